@@ -44,7 +44,8 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
     let is_trait = |name: &str| name.ends_with("-traits");
     let is_provider = |name: &str| name == "provider-adapters" || name.ends_with("-providers");
     match (from, to) {
-        (_, "memory-providers") if is_dev => None,
+        (_, "memory-providers" | "test-support") if is_dev => None,
+        (_, "test-support") => Some("test-support is not published; make it a dev-dependency"),
         (_, "memory-providers") => Some("memory-providers is for tests; make it a dev-dependency"),
         (from, to) if is_trait(from) && is_trait(to) => Some("trait crates must not depend on each other"),
         // The adapters are tested on real sockets with the libraries that use them.

@@ -1,0 +1,21 @@
+//! Code that the tests of this workspace share. The crate is not published.
+//!
+//! - [`skip`] and [`require!`] are the only way for a test to pass without running.
+//! - [`is_long`] and [`size`] choose between a sample and all cases.
+//! - [`wait_until`] and [`HANG_TIMEOUT`] replace sleeps and deadlines.
+
+#![forbid(unsafe_code)]
+
+mod long;
+mod skip;
+mod wait;
+
+pub use long::{is_long, size};
+pub use skip::{Capability, Missing, skip};
+pub use wait::{HANG_TIMEOUT, wait_until};
+
+/// The value of an environment variable. An unset variable is empty.
+#[expect(clippy::disallowed_methods, reason = "the environment selects the mode of the tests")]
+fn variable(name: &str) -> String {
+    std::env::var_os(name).unwrap_or_default().to_string_lossy().into_owned()
+}
