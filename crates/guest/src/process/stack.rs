@@ -172,7 +172,7 @@ mod tests {
     #[test]
     fn published_crates_are_passed_over() {
         let frames = "   4: parking_lot::raw_mutex::RawMutex::lock_slow\n             at \
-                      /root/.cargo/registry/src/index/parking_lot-0.12.0/src/raw_mutex.rs:1:1\n   5: shop::settle\n             \
+                      /home/me/.cargo/registry/src/index/parking_lot-0.12.0/src/raw_mutex.rs:1:1\n   5: shop::settle\n             \
                       at ./src/shop.rs:12:5\n";
         let expected = place("raw_mutex::lock_slow", "shop::settle at ./src/shop.rs:12:5");
         assert_eq!(place_in(&format!("{KERNEL}{frames}")), expected);
@@ -192,7 +192,7 @@ mod tests {
             let start = format!("   5: {start}\n             at ./src/start.rs:40:36\n");
             assert_eq!(place_in(&format!("{KERNEL}   4: settle\n{start}")), place("", "settle"));
             let library =
-                "   4: tokio::park\n             at /root/.cargo/registry/src/index/tokio/src/park.rs:1:1\n";
+                "   4: tokio::park\n             at /home/me/.cargo/registry/src/index/tokio/src/park.rs:1:1\n";
             assert!(place_in(&format!("{KERNEL}{library}{start}")).caller.starts_with("an unknown function"));
         }
     }

@@ -91,43 +91,49 @@ pub struct LocalityConfig {
 /// are flipped, and connections close. The first client that ends without an error **ends the run for all other
 /// clients**. For new tests, prefer [`check`](crate::check).
 ///
+/// Each member of the topology runs the same closure. Here the client waits until three replicas have started:
+///
 /// ```
+/// use std::time::Duration;
 /// use samestep_sim::{SimulationBuilder, WorkloadTopology};
 ///
-/// SimulationBuilder::new()
-///     .topology(WorkloadTopology::ClientServer { clients: 2, servers: 1 })
-///     .run(|ctx| async move {
-///         // Your workload runs on each member. `ctx` identifies the member.
-///         let _ = ctx.name();
-///     });
+/// let three_replicas = WorkloadTopology::ClientServer { clients: 1, servers: 3 };
+/// SimulationBuilder::new().topology(three_replicas).run(|member| async move {
+///     member.state().publish(member.name(), true);
+///     while !member.servers().all(|replica| member.state().contains(&replica.name)) {
+///         member.sleep(Duration::from_millis(10)).await;
+///     }
+/// });
 /// ```
 ///
-/// Runs many seeds until each `sometimes` check has held, but at most 1,000:
+/// A search ends when each `sometimes` check has passed once, or at its limit of runs:
 ///
 /// ```
-/// use samestep_sim::{IterationControl, SimulationBuilder, sim_random_range, sometimes_assert};
+/// use samestep_sim::{IterationControl, SimContext, SimulationBuilder, sim_random_range, sometimes_assert};
 ///
-/// # let workload = |_ctx| async {
-/// #     sometimes_assert!(rolls_a_six, sim_random_range(1..7) == 6, "a six comes");
-/// # };
-/// let report = SimulationBuilder::new()
-///     .run_count(IterationControl::UntilAllSometimesReached(1000))
-///     .run(workload);
-/// assert!(report.iterations < 1000);
+/// async fn draw_timeouts(_: SimContext) {
+///     let (first_ms, second_ms) = (sim_random_range(150..155), sim_random_range(150..155));
+///     sometimes_assert!(split_vote, first_ms == second_ms, "two candidates time out together");
+/// }
+///
+/// let until_split_vote = IterationControl::UntilAllSometimesReached(200);
+/// let search = SimulationBuilder::new().run_count(until_split_vote).run(draw_timeouts);
+/// assert!(search.coverage_violations.is_empty());
 /// ```
 ///
-/// Runs one seed that failed:
+/// A seed from a report reproduces its failure:
 ///
 /// ```
-/// use samestep_sim::{IterationControl, SimulationBuilder};
+/// use samestep_sim::{SimContext, SimulationBuilder, sim_random_range};
 ///
-/// # let workload = |_ctx| async {};
-/// # let failing_seed = 7;
-/// let report = SimulationBuilder::new()
-///     .set_seed(failing_seed)
-///     .run_count(IterationControl::FixedCount(1))
-///     .run(workload);
-/// assert_eq!(report.seeds_used, [7]);
+/// async fn write_batch(_: SimContext) -> Result<(), &'static str> {
+///     if sim_random_range(0..4) == 0 { Err("the batch is empty") } else { Ok(()) }
+/// }
+///
+/// let search = SimulationBuilder::new().set_iterations(40).run_report(write_batch);
+/// let seed = search.seeds_failing[0];
+/// let again = SimulationBuilder::new().set_seed(seed).run_report(write_batch);
+/// assert_eq!(again.seeds_failing, [seed]);
 /// ```
 pub struct SimulationBuilder {
     settings: Settings,
