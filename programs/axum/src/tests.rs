@@ -1,47 +1,47 @@
-//! The program of this package on nodes that crash.
+//! Three passengers compete for each seat.
 
-#![warn(clippy::all, clippy::pedantic, unused)]
+use std::collections::BTreeMap;
 
-use std::time::Duration;
+use programs_support::{PAUSE, RETRY_DELAY, ROUNDS, TIMEOUT, check};
+use reqwest::{Client, Method, StatusCode};
+use tokio::time::sleep;
 
-use programs_support::{Program, Server, check};
-use reqwest::{Client, StatusCode};
-
-/// Sets values and reads them. A restart of the store forgets them.
 #[tokio::main]
-async fn customer() {
-    let client = Client::builder().timeout(Duration::from_secs(2)).build().unwrap();
-    for number in 0..10 {
-        let (url, value) = (format!("http://server:3000/key{number}"), format!("{number} pears"));
-        while !is_kept(&client, &url, &value).await {
-            tokio::time::sleep(Duration::from_millis(300)).await;
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
+async fn passengers() {
+    let client = Client::builder().timeout(TIMEOUT).build().unwrap();
+    let (first, second, third) = tokio::join!(travel(&client, 1), travel(&client, 2), travel(&client, 3));
+    assert_eq!(first, second, "a seat has two holders");
+    assert_eq!(first, third, "a seat has two holders");
+    let plan = send(&client, Method::GET, "seats").await;
+    assert_eq!(plan, (StatusCode::OK, format!("{first:?}")), "a reservation is lost");
 }
 
-async fn is_kept(client: &Client, url: &str, value: &str) -> bool {
-    match client.post(url).body(value.to_owned()).send().await {
-        Ok(response) if response.status().is_success() => {}
-        _ => return false,
+/// Claims each seat, and returns the holders that the server reported.
+async fn travel(client: &Client, passenger: u32) -> BTreeMap<u32, u32> {
+    let mut holders = BTreeMap::new();
+    for seat in 0..ROUNDS {
+        let (status, holder) = send(client, Method::PUT, &format!("seats/{seat}/{passenger}")).await;
+        let holder = holder.parse().unwrap();
+        assert_eq!(status, if holder == passenger { StatusCode::OK } else { StatusCode::CONFLICT });
+        holders.insert(seat, holder);
+        sleep(PAUSE).await;
     }
-    let Ok(response) = client.get(url).send().await else { return false };
-    if response.status() == StatusCode::NOT_FOUND {
-        return false;
+    holders
+}
+
+/// Retries until a whole response arrives.
+async fn send(client: &Client, method: Method, path: &str) -> (StatusCode, String) {
+    loop {
+        if let Ok(response) = client.request(method.clone(), format!("http://server/{path}")).send().await
+            && let (status, Ok(body)) = (response.status(), response.text().await)
+        {
+            return (status, body);
+        }
+        sleep(RETRY_DELAY).await;
     }
-    assert_eq!(response.status(), StatusCode::OK);
-    response.text().await.is_ok_and(|text| {
-        assert_eq!(text, value);
-        true
-    })
 }
 
 #[test]
-fn the_store_of_axum_answers_reqwest_across_crashes() {
-    check(|test| {
-        test.node("server", 1, |context| {
-            Server::from(([127, 0, 0, 1], 3000)).run(context, Program::new(crate::main))
-        });
-        test.client("customer", |context| samestep_guest::run(context.providers(), customer));
-    });
+fn each_seat_keeps_one_holder_across_crashes() {
+    check(crate::main, passengers);
 }

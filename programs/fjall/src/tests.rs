@@ -1,56 +1,32 @@
-//! The program of this package on nodes that crash.
+//! A buyer orders more than the warehouse has, and compares the stock with its own count after each order.
 
-#![warn(clippy::all, clippy::pedantic, unused)]
+use std::thread;
 
-use std::fs::File;
+use programs_support::{PAUSE, ROUNDS, ask, check, check_finds};
 
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, PersistMode};
-use programs_support::{LOST_ORDER, Store, check, check_finds, keep_shop, open_shop};
+use crate::{INITIAL_STOCK, Warehouse};
 
-struct Orders {
-    database: Database,
-    orders: Keyspace,
-}
+const MISMATCH: &str = "an order is lost or shipped twice";
 
-impl Store for Orders {
-    fn put(&mut self, number: u64, order: &str) {
-        self.orders.insert(number.to_be_bytes(), order).unwrap();
-        self.database.persist(PersistMode::SyncAll).unwrap();
-    }
-
-    fn all(&mut self) -> Vec<(u64, String)> {
-        let order = |entry: fjall::Guard| {
-            let (number, order) = entry.into_inner().unwrap();
-            (u64::from_be_bytes(*number.first_chunk().unwrap()), String::from_utf8_lossy(&order).into_owned())
-        };
-        self.orders.iter().map(order).collect()
+fn buyer() {
+    let mut stock = [INITIAL_STOCK; 2];
+    for id in 0..ROUNDS {
+        let (item, count) = (id as usize % 2, 3 + id % 5);
+        let rest = stock[item].checked_sub(count);
+        let decision = if rest.is_some() { "shipped" } else { "refused" };
+        assert_eq!(ask(&format!("order {id} {item} {count}")), decision, "{MISMATCH}");
+        stock[item] = rest.unwrap_or(stock[item]);
+        thread::sleep(PAUSE);
+        assert_eq!(ask(&format!("stock {item}")), stock[item].to_string(), "{MISMATCH}");
     }
 }
 
-fn open() -> Orders {
-    let database = Database::builder("orders").open().unwrap();
-    let orders = database.keyspace("orders", KeyspaceCreateOptions::default).unwrap();
-    File::open(".").unwrap().sync_all().unwrap();
-    Orders { database, orders }
-}
-
-fn shop() {
-    let orders = open();
-    // fjall 3.1.13 does not make the name of a new keyspace's folder durable.
-    File::open("orders/keyspaces").unwrap().sync_all().unwrap();
-    keep_shop(orders).unwrap();
-}
-
-fn careless_shop() {
-    keep_shop(open()).unwrap();
+#[test]
+fn the_stock_matches_the_shipped_orders_across_crashes() {
+    check(crate::main, buyer);
 }
 
 #[test]
-fn confirmed_orders_are_in_fjall_after_crashes() {
-    check(|test| open_shop(test, crate::main, shop));
-}
-
-#[test]
-fn a_keyspace_without_a_durable_name_is_found() {
-    check_finds(LOST_ORDER, |test| open_shop(test, crate::main, careless_shop));
+fn a_missing_directory_fsync_loses_a_keyspace() {
+    check_finds(MISMATCH, || Warehouse::open()?.serve(), buyer);
 }

@@ -1,50 +1,31 @@
-//! The program of this package on nodes that crash.
+//! A bookkeeper posts transfers, and compares the ledger with its own balances after each.
 
-#![warn(clippy::all, clippy::pedantic, unused)]
+use std::collections::BTreeMap;
+use std::thread;
 
-use std::fs::File;
+use programs_support::{PAUSE, ROUNDS, ask, check, check_finds};
 
-use programs_support::{LOST_ORDER, Store, check, check_finds, keep_shop, open_shop};
-use redb::{Database, ReadableDatabase, ReadableTable, TableDefinition};
+const MISMATCH: &str = "a transfer is lost, partial or applied twice";
 
-const ORDERS: TableDefinition<u64, &str> = TableDefinition::new("orders");
-
-struct Orders(Database);
-
-impl Store for Orders {
-    fn put(&mut self, number: u64, order: &str) {
-        let transaction = self.0.begin_write().unwrap();
-        transaction.open_table(ORDERS).unwrap().insert(number, order).unwrap();
-        transaction.commit().unwrap();
-    }
-
-    fn all(&mut self) -> Vec<(u64, String)> {
-        let orders = self.0.begin_read().unwrap().open_table(ORDERS).unwrap();
-        let order = |entry: Result<(redb::AccessGuard<'_, u64>, redb::AccessGuard<'_, &str>), _>| {
-            let (number, order) = entry.unwrap();
-            (number.value(), order.value().to_owned())
-        };
-        orders.iter().unwrap().map(order).collect()
+fn bookkeeper() {
+    let mut balances = BTreeMap::<u32, i64>::new();
+    for id in 0..ROUNDS {
+        // Each amount is a different power of two, so no two errors cancel out.
+        let (from, to, cents) = (id % 3, 3 + id % 2, 1 << id);
+        assert_eq!(ask(&format!("transfer {id} {from} {to} {cents}")), "posted");
+        *balances.entry(from).or_default() -= cents;
+        *balances.entry(to).or_default() += cents;
+        thread::sleep(PAUSE);
+        assert_eq!(ask("balances"), format!("{balances:?}"), "{MISMATCH}");
     }
 }
 
-fn shop() {
-    let database = Database::create("orders.redb").unwrap();
-    // redb syncs its file, but not the folder that contains the new name.
-    File::open(".").unwrap().sync_all().unwrap();
-    keep_shop(Orders(database)).unwrap();
-}
-
-fn careless_shop() {
-    keep_shop(Orders(Database::create("orders.redb").unwrap())).unwrap();
+#[test]
+fn each_transfer_is_applied_once_across_crashes() {
+    check(crate::main, bookkeeper);
 }
 
 #[test]
-fn confirmed_orders_are_in_redb_after_crashes() {
-    check(|test| open_shop(test, crate::main, shop));
-}
-
-#[test]
-fn a_file_without_a_durable_name_is_found() {
-    check_finds(LOST_ORDER, |test| open_shop(test, crate::main, careless_shop));
+fn a_missing_directory_fsync_loses_the_database() {
+    check_finds(MISMATCH, || crate::serve(&crate::open()?), bookkeeper);
 }

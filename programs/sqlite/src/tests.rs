@@ -1,51 +1,36 @@
-//! The program of this package on nodes that crash.
+//! An organiser books two rooms, and compares the calendar with its own list after each request.
 
-#![warn(clippy::all, clippy::pedantic, unused)]
+use std::thread;
 
-use programs_support::{LOST_ORDER, Store, check, check_finds, keep_shop, open_shop};
-use rusqlite::Connection;
+use programs_support::{PAUSE, ROUNDS, ask, check, check_finds};
 
-struct Orders(Connection);
+const MISMATCH: &str = "a booking is lost or overlaps another";
 
-impl Store for Orders {
-    fn put(&mut self, number: u64, order: &str) {
-        self.0
-            .execute("INSERT OR REPLACE INTO orders VALUES (?1, ?2)", (number.cast_signed(), order))
-            .unwrap();
+fn organiser() {
+    let mut booked = Vec::new();
+    let mut free_from = [0; 2];
+    for id in 0..ROUNDS {
+        // Each third meeting is too long, and blocks the next one in its room.
+        let (room, until) = (id as usize % 2, id + if id % 3 == 0 { 3 } else { 2 });
+        let is_free = free_from[room] <= id;
+        let expected = if is_free { "booked" } else { "taken" };
+        assert_eq!(ask(&format!("book {id} {room} {id} {until}")), expected, "{MISMATCH}");
+        if is_free {
+            booked.push(id);
+            free_from[room] = until;
+        }
+        thread::sleep(PAUSE);
+        assert_eq!(ask("bookings"), format!("{booked:?}"), "{MISMATCH}");
     }
-
-    fn all(&mut self) -> Vec<(u64, String)> {
-        let mut query = self.0.prepare("SELECT number, what FROM orders ORDER BY number").unwrap();
-        let order = |row: &rusqlite::Row<'_>| Ok((row.get::<_, i64>(0)?.cast_unsigned(), row.get(1)?));
-        query.query_map([], order).unwrap().map(Result::unwrap).collect()
-    }
-}
-
-fn shop() {
-    keep_orders("EXTRA");
-}
-
-/// The default setting. The journal of the last transaction may reappear after a power cut, and then the transaction is
-/// rolled back.
-fn careless_shop() {
-    keep_orders("FULL");
-}
-
-fn keep_orders(synchronous: &str) {
-    let database = Connection::open("orders.db").unwrap();
-    database.pragma_update(None, "synchronous", synchronous).unwrap();
-    database
-        .execute("CREATE TABLE IF NOT EXISTS orders (number INTEGER PRIMARY KEY, what TEXT)", ())
-        .unwrap();
-    keep_shop(Orders(database)).unwrap();
 }
 
 #[test]
-fn confirmed_orders_are_in_sqlite_after_crashes() {
-    check(|test| open_shop(test, crate::main, shop));
+fn bookings_stay_and_never_overlap_across_crashes() {
+    check(crate::main, organiser);
 }
 
+/// With the default setting, a power cut can restore the deleted journal. SQLite then rolls back the last commit.
 #[test]
-fn a_journal_that_comes_back_is_found() {
-    check_finds(LOST_ORDER, |test| open_shop(test, crate::main, careless_shop));
+fn a_missing_directory_fsync_rolls_back_a_commit() {
+    check_finds(MISMATCH, || crate::serve("FULL"), organiser);
 }

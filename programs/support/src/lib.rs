@@ -1,10 +1,7 @@
-//! Shared code of all program tests: seeds and faults, forwarding to programs that listen on loopback, and a shop
-//! that keeps its orders in the store under test.
+//! Shared code of all program tests: seeds, faults, and a client for the line protocol.
 
+mod client;
 mod run;
-mod shop;
 
-pub use run::{Server, check, check_finds, install};
-pub use samestep_guest::Program;
-pub use samestep_sim::{SimContext, Test};
-pub use shop::{LOST_ORDER, Store, keep_shop, open_shop};
+pub use client::{PAUSE, RETRY_DELAY, ROUNDS, TIMEOUT, ask};
+pub use run::{check, check_finds};

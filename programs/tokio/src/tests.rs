@@ -1,62 +1,45 @@
-//! The program of this package on nodes that crash.
+//! Four kiosks draw tickets concurrently, each on its own connection.
 
-#![warn(clippy::all, clippy::pedantic, unused)]
-
+use std::collections::BTreeSet;
 use std::io;
-use std::time::Duration;
 
-use programs_support::{Program, Server, check};
-use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
+use programs_support::{PAUSE, RETRY_DELAY, ROUNDS, TIMEOUT, check};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 
-/// Several concurrent customers, each with its own key. A restart of the database loses the keys.
-#[tokio::main]
-async fn customers() {
-    let customers: Vec<_> = (0..4).map(|number| tokio::spawn(customer(number))).collect();
-    for customer in customers {
-        customer.await.unwrap();
-    }
+#[tokio::main(worker_threads = 4)]
+async fn kiosks() {
+    let kiosks: JoinSet<_> = (0..4).map(|_| kiosk()).collect();
+    let tickets = kiosks.join_all().await.concat();
+    let distinct: BTreeSet<_> = tickets.iter().collect();
+    assert_eq!(distinct.len(), 4 * ROUNDS as usize, "a ticket was issued twice: {tickets:?}");
 }
 
-async fn customer(number: u32) {
-    let mut done = 0;
-    while done < 8 {
-        if let Ok(Ok(())) = timeout(Duration::from_secs(2), set_and_get(number, done)).await {
-            done += 1;
+async fn kiosk() -> Vec<u64> {
+    let mut tickets = Vec::new();
+    while tickets.len() < ROUNDS as usize {
+        if draw_tickets(&mut tickets).await.is_err() {
+            sleep(RETRY_DELAY).await;
         }
-        sleep(Duration::from_millis(500)).await;
     }
+    assert!(tickets.is_sorted(), "the numbers went back: {tickets:?}");
+    tickets
 }
 
-async fn set_and_get(customer: u32, value: u32) -> io::Result<()> {
-    let mut stream = BufReader::new(TcpStream::connect("server:8080").await?);
-    let key = format!("key{customer}");
-    let set = ask(&mut stream, &format!("SET {key} {value}")).await?;
-    assert!(set.starts_with(&format!("set {key} = `{value}`, previous: ")), "{set}");
-    // During one connection, the database does not restart, so it keeps the key.
-    assert_eq!(ask(&mut stream, &format!("GET {key}")).await?, format!("{key} = {value}"));
+/// Draws the missing tickets on one connection.
+async fn draw_tickets(tickets: &mut Vec<u64>) -> io::Result<()> {
+    let mut stream = timeout(TIMEOUT, TcpStream::connect("server:80")).await??;
+    while tickets.len() < ROUNDS as usize {
+        stream.write_u8(0).await?;
+        tickets.push(timeout(TIMEOUT, stream.read_u64()).await??);
+        sleep(PAUSE).await;
+    }
     Ok(())
 }
 
-async fn ask(stream: &mut BufReader<TcpStream>, request: &str) -> io::Result<String> {
-    stream.write_all(format!("{request}\n").as_bytes()).await?;
-    let mut answer = String::new();
-    stream.read_line(&mut answer).await?;
-    answer.strip_suffix('\n').map(str::to_owned).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
-}
-
 #[test]
-fn the_database_of_tokio_serves_with_four_workers() {
-    check(|test| {
-        test.node("server", 1, |context| {
-            let program = Program::new(crate::main).env("TOKIO_WORKER_THREADS", "4");
-            Server::from(([127, 0, 0, 1], 8080)).run(context, program)
-        });
-        test.client("customers", |context| {
-            let program = Program::new(customers).env("TOKIO_WORKER_THREADS", "4");
-            let providers = context.providers();
-            async move { Ok(program.run(providers).await?) }
-        });
-    });
+fn no_ticket_is_issued_twice_across_crashes() {
+    check(crate::main, kiosks);
 }

@@ -1,39 +1,46 @@
-//! The program of this package on nodes that crash.
+//! Two workers compete for the lease over one channel, which reconnects by itself.
 
-#![warn(clippy::all, clippy::pedantic, unused)]
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 
-use std::net::{Ipv6Addr, SocketAddr};
-use std::time::Duration;
-
-use programs_support::{Program, Server, check};
+use programs_support::{PAUSE, RETRY_DELAY, ROUNDS, TIMEOUT, check};
 use tokio::time::{sleep, timeout};
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Response, Status};
 
-use crate::hello_world::HelloRequest;
-use crate::hello_world::greeter_client::GreeterClient;
+use crate::proto::Worker;
+use crate::proto::leases_client::LeasesClient;
 
-/// Sends many greetings over one channel, which reconnects by itself.
 #[tokio::main]
-async fn guest() {
-    let channel = tonic::transport::Endpoint::from_static("http://server:50051").connect_lazy();
-    let mut client = GreeterClient::new(channel);
-    let mut greeted = 0;
-    while greeted < 20 {
-        let request = tonic::Request::new(HelloRequest { name: format!("guest {greeted}") });
-        if let Ok(Ok(response)) = timeout(Duration::from_secs(2), client.say_hello(request)).await {
-            assert_eq!(response.into_inner().message, format!("Hello guest {greeted}!"));
-            greeted += 1;
+async fn workers() {
+    let client = LeasesClient::new(Endpoint::from_static("http://server:80").connect_lazy());
+    let granted = RefCell::default();
+    tokio::join!(work(1, client.clone(), &granted), work(2, client, &granted));
+    assert_eq!(granted.borrow().len(), ROUNDS as usize, "a token was granted twice: {granted:?}");
+}
+
+async fn work(id: u32, mut client: LeasesClient<Channel>, granted: &RefCell<BTreeSet<u64>>) {
+    for _ in 0..ROUNDS / 2 {
+        let newest = granted.borrow().last().copied().unwrap_or(0);
+        let token = retry(async || client.acquire(Worker { id }).await).await;
+        assert!(token.number > newest, "token {} was granted after token {newest}", token.number);
+        granted.borrow_mut().insert(token.number);
+        sleep(PAUSE).await;
+        retry(async || client.release(token).await).await;
+        sleep(PAUSE).await;
+    }
+}
+
+async fn retry<T>(mut call: impl AsyncFnMut() -> Result<Response<T>, Status>) -> T {
+    loop {
+        if let Ok(Ok(response)) = timeout(TIMEOUT, call()).await {
+            return response.into_inner();
         }
-        sleep(Duration::from_millis(500)).await;
+        sleep(RETRY_DELAY).await;
     }
 }
 
 #[test]
-fn the_greeter_of_tonic_greets_across_crashes() {
-    check(|test| {
-        test.node("server", 1, |context| {
-            let server = Server { listens: SocketAddr::new(Ipv6Addr::LOCALHOST.into(), 50051) };
-            server.run(context, Program::new(crate::main))
-        });
-        test.client("guest", |context| samestep_guest::run(context.providers(), guest));
-    });
+fn fencing_tokens_ascend_across_crashes() {
+    check(crate::main, workers);
 }

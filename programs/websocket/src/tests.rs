@@ -1,44 +1,42 @@
-//! The program of this package on nodes that crash.
-
-#![warn(clippy::all, clippy::pedantic, unused)]
-
-use std::time::Duration;
+//! One subscriber follows the feed through all crashes. A second one reads the history afterwards.
 
 use futures_util::{SinkExt, StreamExt};
-use programs_support::{Program, Server, check};
+use programs_common::Fallible;
+use programs_support::{RETRY_DELAY, TIMEOUT, check};
 use tokio::time::{sleep, timeout};
 use tokio_tungstenite::connect_async;
-use tokio_tungstenite::tungstenite::{Error, Message};
+use tokio_tungstenite::tungstenite::Message;
 
-/// Sends messages over one connection until it breaks, and expects each back.
+const READINGS: usize = 32;
+
 #[tokio::main]
-async fn caller() {
-    let mut echoed = 0;
-    while echoed < 40 {
-        let _ended = timeout(Duration::from_secs(8), talk(&mut echoed)).await;
-        sleep(Duration::from_millis(300)).await;
-    }
+async fn subscribers() {
+    let live = subscribe().await;
+    assert_eq!(subscribe().await, live, "a published reading has changed");
 }
 
-async fn talk(echoed: &mut u32) -> Result<(), Error> {
-    let (mut socket, _) = connect_async("ws://server:8080/").await?;
-    while *echoed < 40 {
-        let message = Message::text(format!("message {echoed}"));
-        socket.send(message.clone()).await?;
-        let Some(echo) = socket.next().await else { return Ok(()) };
-        assert_eq!(echo?, message);
-        *echoed += 1;
-        sleep(Duration::from_millis(250)).await;
+async fn subscribe() -> Vec<String> {
+    let mut readings = Vec::new();
+    while resume(&mut readings).await.is_err() {
+        sleep(RETRY_DELAY).await;
     }
-    socket.close(None).await
+    readings
+}
+
+/// Receives the missing readings on one connection.
+async fn resume(readings: &mut Vec<String>) -> Fallible {
+    let (mut socket, _) = timeout(TIMEOUT, connect_async("ws://server/")).await??;
+    socket.send(Message::text(readings.len().to_string())).await?;
+    while readings.len() < READINGS {
+        let message = timeout(TIMEOUT, socket.next()).await?.ok_or("the feed has ended")??;
+        let reading = message.to_text().unwrap();
+        assert!(reading.starts_with(&format!("{} ", readings.len())), "{reading:?} follows {readings:?}");
+        readings.push(reading.to_owned());
+    }
+    Ok(())
 }
 
 #[test]
-fn the_server_of_tungstenite_echoes_across_crashes() {
-    check(|test| {
-        test.node("server", 1, |context| {
-            Server::from(([127, 0, 0, 1], 8080)).run(context, Program::new(crate::main))
-        });
-        test.client("caller", |context| samestep_guest::run(context.providers(), caller));
-    });
+fn the_feed_has_no_gap_and_never_changes_across_crashes() {
+    check(crate::main, subscribers);
 }
