@@ -3,7 +3,13 @@
 #[cfg(test)]
 mod tests;
 
-#[allow(unreachable_pub, unused_qualifications, clippy::pedantic, reason = "generated code")]
+#[allow(
+    unreachable_pub,
+    unused_qualifications,
+    clippy::pedantic,
+    clippy::allow_attributes_without_reason,
+    reason = "generated code"
+)]
 mod proto {
     tonic::include_proto!("lease");
 }
