@@ -9,6 +9,7 @@ mod modules;
 mod readmes;
 mod reasons;
 mod root_docs;
+mod skips;
 mod source;
 mod stubs;
 mod tree;
@@ -60,6 +61,7 @@ const RULES: &[Rule] = &[
     root_docs::check,
     unsafety::check,
     reasons::check,
+    skips::check,
     stubs::check,
 ];
 

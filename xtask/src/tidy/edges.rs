@@ -46,6 +46,8 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
     match (from, to) {
         (_, "memory-providers" | "test-support") if is_dev => None,
         (_, "test-support") => Some("test-support is not published; make it a dev-dependency"),
+        // The tests of both LMDB crates write their logs with the same code.
+        ("test-support", "lmdb-log") => None,
         (_, "memory-providers") => Some("memory-providers is for tests; make it a dev-dependency"),
         (from, to) if is_trait(from) && is_trait(to) => Some("trait crates must not depend on each other"),
         // The adapters are tested on real sockets with the libraries that use them.

@@ -26,8 +26,8 @@ pub(crate) struct Token {
 pub(crate) enum Text {
     Word(String),
     Sign(char),
-    /// A number, character or string. Its value is not stored.
-    Literal,
+    /// A number, character or string. It includes its quotes.
+    Literal(String),
 }
 
 impl Source {
@@ -102,7 +102,7 @@ fn open_up(stream: TokenStream, tokens: &mut Vec<Token>) {
         match tree {
             TokenTree::Ident(word) => push(Text::Word(word.to_string()), line_number),
             TokenTree::Punct(sign) => push(Text::Sign(sign.as_char()), line_number),
-            TokenTree::Literal(_) => push(Text::Literal, line_number),
+            TokenTree::Literal(literal) => push(Text::Literal(literal.to_string()), line_number),
             TokenTree::Group(group) => {
                 let brackets = match group.delimiter() {
                     Delimiter::Parenthesis => Some(('(', ')')),

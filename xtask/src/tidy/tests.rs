@@ -226,6 +226,90 @@ fn nothing_is_put_off() {
     check(&[(path, &innocent)], &[]);
 }
 
+/// Checks that exactly the lines of `text` that end with `// refused` are violations, in a file at `path`.
+#[track_caller]
+fn check_marked(path: &str, text: &str) {
+    let marked = (1..).zip(text.lines()).filter(|(_, line)| line.ends_with("// refused"));
+    let expected: Vec<String> = marked.map(|(number, _)| format!("{path}:{number}: ")).collect();
+    check(&[(path, text)], &expected.iter().map(String::as_str).collect::<Vec<_>>());
+}
+
+#[test]
+fn tests_do_not_print_their_own_skips() {
+    let text = r#"
+        fn probe() { eprintln!("Skipping: no {}", "ring"); } // refused
+        fn other() { writeln!(stderr(), "{}", "skipped"); } // refused
+        fn fine() { println!("{count} cases"); assert!(report.contains("skipped")); }
+    "#;
+    check_marked("crates/wal/tests/it/probe.rs", text);
+    check_marked("crates/wal/src/log/tests.rs", text);
+    check_marked(
+        "programs/shop/src/report.rs",
+        &format!("fn a() {{ println!(\"skipped\"); }}\nmod tests {{{text}}}"),
+    );
+}
+
+#[test]
+fn only_commands_and_test_support_read_the_modes() {
+    let text = r#"
+        fn a() { env::var("SAMESTEP_REQUIRE"); } // refused
+        fn b() { is_set("SAMESTEP_LONG", "1"); } // refused
+        fn c() { option_env!("SAMESTEP_LONG"); } // refused
+        const KEY: &str = "SAMESTEP_OPTIONAL"; // refused
+        fn d() { child.env("SAMESTEP_LONG", "1").env_remove("SAMESTEP_REQUIRE"); }
+        fn e() { child.envs([("SAMESTEP_REQUIRE", "all"), ("SAMESTEP_LONG", long)]); }
+    "#;
+    check_marked("programs/support/src/run.rs", text);
+    check_marked("xtask/tests/it/long.rs", text);
+    check_marked("xtask/src/long.rs", &text.replace("// refused", ""));
+}
+
+#[test]
+fn tests_do_not_return_early() {
+    let text = r"
+        #[test]
+        #[cfg(unix)]
+        fn refused() -> Result<(), Error> {
+            let Some(ring) = rings().find(|ring| ring.works()) else { return }; // refused
+            if probes.any(|probe| probe.fails()) { return Ok(()); } // refused
+            if is_child() { return run_child(); } // refused
+            match probe() { Ok(_) => {} Err(error) => return println!(), } // refused
+            if is_slow() { std::process::exit(0); } // refused
+            run(|world| async move {
+                let Ok(file) = world.open() else { return }; // refused
+                assert!(file.is_empty());
+            });
+        }
+        #[tokio::test]
+        async fn asynchronous() { let Ok(_) = probe() else { return }; } // refused
+        #[test]
+        fn allowed() {
+            let ring = require!(probe());
+            if let Err(missing) = probe() { return skip(&missing); }
+            fn nested() -> u8 { return 1; }
+            let is_even = |number: u8, _: u8| -> bool { if number == 0 { return true; } assert!(number > 0); false };
+            spawn(move || loop { if is_done() { return; } });
+            spawn(async { let Ok(_) = receive().await else { return Ok(()) }; });
+            assert!(is_even(2, 0));
+        }
+    ";
+    check_marked("crates/wal/tests/it/ring.rs", text);
+}
+
+#[test]
+fn tests_do_not_assert_only_under_a_condition() {
+    let text = r"
+        #[test] fn a() { let ring = probe(); if let Ok(Ring { fd }) = ring { assert!(fd > 0); } } // refused
+        #[test] fn b() { if let Ring { fd: 1 } = probe() { run(); } } // refused
+        #[test] fn c() { run(async { if is_supported() { check_ring(); } }); } // refused
+        #[test] fn d() { if is_root() { assert!(a); } else { run(); } }
+        #[test] fn property(text in texts()) { if let Ok(noun) = parse(text) { prop_assert!(a); } }
+        #[test] fn e() { assert!(a); if is_root() { assert!(b); } }
+        #[test] fn f() { match probe() { Ok(fd) if fd > 0 => { assert!(a) } _ => panic!() } }
+    ";
+    check_marked("crates/wal/tests/it/ring.rs", text);
+}
+
 #[test]
 fn what_is_no_rust_is_named() {
     check(
