@@ -6,11 +6,20 @@
 
 #![forbid(unsafe_code)]
 
+#[cfg(feature = "browser")]
+pub mod browser;
+pub mod c;
+pub mod child;
+#[cfg(feature = "lmdb")]
+pub mod lmdb;
 mod long;
+mod mount;
+pub mod piers;
 mod skip;
 mod wait;
 
 pub use long::{is_long, size};
+pub use mount::Mount;
 pub use skip::{Capability, Missing, skip};
 pub use wait::{HANG_TIMEOUT, wait_until};
 

@@ -1,73 +1,87 @@
-//! The other tests of this binary once more, in places that allow less: as an ordinary user, and in a container.
+//! Other tests of this binary once more, in places that allow less: as an ordinary user, and in a container.
 
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::os::unix::process::CommandExt;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use samestep_test_support::{child, is_long, require};
 use seccompiler::{
     BpfProgram, SeccompAction, SeccompCmpArgLen, SeccompCmpOp, SeccompCondition, SeccompFilter, SeccompRule,
     TargetArch,
 };
 
-use crate::node::is_supported;
+use crate::node::support;
 
-/// Set in the process of a test that runs with fewer permissions.
-const INSIDE: &str = "SAMESTEP_GUEST_TEST_INSIDE";
+/// One test for each thing that `guest` needs from the host: fixed addresses, threads, signals, timers and symbols.
+const SAMPLE: [&str; 6] = [
+    "endings::a_crash_of_the_process_is_a_signal",
+    "endings::a_loop_without_system_calls_is_named",
+    "files::a_power_cut_leaves_what_was_synced",
+    "signals::a_service_ends_in_its_own_way",
+    "start::a_program_gets_its_arguments_and_nothing_of_the_test",
+    "threads::a_run_is_its_seed",
+];
 
-/// Runs all tests but those of this module and of [`leftovers`](crate::leftovers), with all test threads.
-fn run_all(mut command: Command) {
-    let output = command
-        .args(["--skip", "elsewhere::", "--skip", "leftovers::"])
-        .env("SAMESTEP_REQUIRE", "all")
-        .env_remove(INSIDE)
-        .output()
-        .unwrap();
+/// Runs the [`SAMPLE`]. The long mode runs all tests but those of this module and of [`leftovers`](crate::leftovers).
+fn check_others(mut command: Command) {
+    let expected = if is_long() {
+        command.args(["--skip", "elsewhere::", "--skip", "leftovers::"]);
+        "test result: ok".to_owned()
+    } else {
+        command.arg("--exact").args(SAMPLE);
+        format!("test result: ok. {} passed", SAMPLE.len())
+    };
+    let output = command.env("SAMESTEP_REQUIRE", "all").env_remove("SAMESTEP_OPTIONAL").output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.contains("test result: ok"), "{said}");
+    assert!(output.status.success() && said.contains(&expected), "{said}");
+}
+
+/// Copies the test binary to `directory`. Another process writes the copy, because a child of another test could
+/// inherit a descriptor of this one. The copy would then fail to start with `ETXTBSY`.
+pub(crate) fn copy_binary(directory: &Path) -> PathBuf {
+    let binary = directory.join("tests");
+    assert!(
+        Command::new("cp").arg(std::env::current_exe().unwrap()).arg(&binary).status().unwrap().success()
+    );
+    fs::set_permissions(&binary, PermissionsExt::from_mode(0o755)).unwrap();
+    binary
 }
 
 #[test]
 fn ordinary_users_can_run_programs() {
-    if !is_supported() || !rustix::process::geteuid().is_root() {
-        // Then all tests here are run by an ordinary user.
-        return;
-    }
+    require!(support());
     let folder = tempfile::tempdir_in("/tmp").unwrap();
-    let binary = folder.path().join("tests");
-    fs::copy("/proc/self/exe", &binary).unwrap();
     fs::set_permissions(folder.path(), PermissionsExt::from_mode(0o777)).unwrap();
-    let mut command = Command::new(binary);
-    command.uid(NOBODY).gid(NOBODY).current_dir(folder.path()).env("TMPDIR", folder.path());
-    run_all(command);
+    let mut command = Command::new(copy_binary(folder.path()));
+    command.current_dir(folder.path()).env("TMPDIR", folder.path());
+    if rustix::process::geteuid().is_root() {
+        command.uid(NOBODY).gid(NOBODY);
+    }
+    check_others(command);
 }
 
-/// Runs `test`, which calls this, once more in a process with these rules, and there `check`.
-fn run_under<const N: usize>(rules: impl Fn() -> [SeccompFilter; N], test: &str, check: impl Fn()) {
-    if std::env::var_os(INSIDE).is_some() {
+/// Runs `check` in a child process with these rules.
+fn run_under<const N: usize>(rules: impl Fn() -> [SeccompFilter; N], check: impl Fn()) {
+    child::enter(|| {
         for filter in rules() {
             let program = BpfProgram::try_from(filter).unwrap();
             seccompiler::apply_filter_all_threads(&program).unwrap();
         }
         let status = fs::read_to_string("/proc/self/status").unwrap();
         assert!(status.contains("Seccomp:\t2"), "no filter: {status}");
-        return check();
-    }
-    let mut inside = Command::new("/proc/self/exe");
-    inside.args(["--exact", &format!("elsewhere::{test}"), "--nocapture"]).env(INSIDE, "1");
-    let output = inside.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && said.contains("1 passed"), "{said}");
+        check();
+    });
+    let output = child::command().output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]
 fn programs_run_under_the_rules_of_docker() {
-    if std::env::var_os(INSIDE).is_some() || is_supported() {
-        run_under(docker_rules, "programs_run_under_the_rules_of_docker", || {
-            run_all(Command::new("/proc/self/exe"));
-        });
-    }
+    require!(support());
+    run_under(docker_rules, || check_others(Command::new("/proc/self/exe")));
 }
 
 /// The answer of Linux before 5.11.
@@ -83,7 +97,7 @@ fn without_dispatch() -> [SeccompFilter; 1] {
 
 #[test]
 fn a_kernel_without_the_mechanism_is_named_in_one_line() {
-    run_under(without_dispatch, "a_kernel_without_the_mechanism_is_named_in_one_line", || {
+    run_under(without_dispatch, || {
         let unsupported = samestep_guest::check_support().unwrap_err().to_string();
         assert!(unsupported.contains("Linux 5.11 or newer"), "{unsupported}");
         assert_eq!(unsupported.lines().count(), 1);

@@ -9,8 +9,9 @@ use std::time::Duration;
 use samestep_guest::{Program, RunError};
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_test_support::require;
 
-use crate::node::{failure, is_supported, run};
+use crate::node::{failure, run, support};
 
 fn panic_in_main() {
     panic!("the till is empty");
@@ -18,7 +19,8 @@ fn panic_in_main() {
 
 #[test]
 fn the_text_of_a_panic_is_in_the_error() {
-    let Some(error) = failure(panic_in_main) else { return };
+    require!(support());
+    let error = failure(panic_in_main);
     let RunError::Exited { code: 101, errors } = &error else { panic!("{error:?}") };
     assert!(errors.contains("thread 'main'") && errors.contains("the till is empty"), "{errors}");
     assert!(error.to_string().contains("the till is empty"), "{error}");
@@ -42,10 +44,11 @@ fn exit_in_a_thread() {
 
 #[test]
 fn exit_codes_are_those_of_linux() {
+    require!(support());
     let exits: [(Program, u8); 3] =
         [(Program::new(fail), 1), (Program::new(exit_with_3), 3), (Program::new(exit_in_a_thread), 4)];
     for (program, expected) in exits {
-        let Some((result, lines)) = run(1, program) else { return };
+        let (result, lines) = run(1, program);
         assert!(matches!(result, Err(RunError::Exited { code, .. }) if code == expected), "{result:?}");
         assert_eq!(lines, [&["Error: \"no stock\""][..], &[], &["unfinished"]][usize::from(expected) / 2]);
     }
@@ -58,7 +61,8 @@ fn abort() {
 
 #[test]
 fn an_abort_is_a_signal() {
-    let Some(error) = failure(abort) else { return };
+    require!(support());
+    let error = failure(abort);
     assert!(matches!(&error, RunError::Signal { signal: 6, errors } if errors == "giving up\n"), "{error:?}");
 }
 
@@ -72,7 +76,8 @@ fn recurse_for_ever() {
 
 #[test]
 fn a_crash_of_the_process_is_a_signal() {
-    let Some(error) = failure(recurse_for_ever) else { return };
+    require!(support());
+    let error = failure(recurse_for_ever);
     assert!(matches!(error, RunError::Signal { signal: 11, .. }), "{error:?}");
 }
 
@@ -93,7 +98,8 @@ fn lock_in_two_orders() {
 
 #[test]
 fn a_deadlock_names_threads_and_locks() {
-    let Some(error) = failure(lock_in_two_orders) else { return };
+    require!(support());
+    let error = failure(lock_in_two_orders);
     let RunError::Deadlock { threads } = &error else { panic!("{error:?}") };
     let found: Vec<_> =
         threads.iter().map(|thread| (&*thread.thread, &*thread.operation, thread.lock)).collect();
@@ -107,7 +113,8 @@ fn change_the_root() {
 
 #[test]
 fn a_missing_system_call_is_named_with_its_caller() {
-    let Some(error) = failure(change_the_root) else { return };
+    require!(support());
+    let error = failure(change_the_root);
     let RunError::NotImplemented { call, caller } = &error else { panic!("{error:?}") };
     assert_eq!(call, "chroot");
     assert!(caller.contains("change_the_root"), "{caller}");
@@ -123,20 +130,17 @@ fn spin() {
 
 #[test]
 fn a_loop_without_system_calls_is_named() {
-    if !is_supported() {
-        return;
-    }
+    require!(support());
     let limit = Duration::from_millis(50);
-    let stuck = (0..16).find_map(|seed| run(seed, Program::new(spin).compute_limit(limit))?.0.err());
+    let stuck = (0..16).find_map(|seed| run(seed, Program::new(spin).compute_limit(limit)).0.err());
     let error = stuck.expect("in one of 16 seeds the loop begins before the thread");
     assert!(matches!(&error, RunError::Stuck { caller, .. } if caller.contains("spin")), "{error:?}");
 }
 
 #[test]
 fn a_program_may_compute_without_a_limit() {
-    let Some((result, lines)) = run(1, Program::new(exit_in_a_thread).compute_limit(Duration::MAX)) else {
-        return;
-    };
+    require!(support());
+    let (result, lines) = run(1, Program::new(exit_in_a_thread).compute_limit(Duration::MAX));
     assert!(matches!(result, Err(RunError::Exited { code: 4, .. })), "{result:?}");
     assert_eq!(lines, ["unfinished"]);
 }
@@ -150,9 +154,7 @@ fn count_seconds() {
 
 #[test]
 fn a_dropped_program_is_killed() {
-    if !is_supported() {
-        return;
-    }
+    require!(support());
     let lines = std::rc::Rc::new(std::cell::Cell::new(0));
     let program = Program::new(count_seconds).on_line({
         let lines = std::rc::Rc::clone(&lines);

@@ -7,8 +7,9 @@ use std::{env, io, thread};
 
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
+use samestep_test_support::require;
 
-use crate::node::{is_supported, lines};
+use crate::node::{lines, support};
 
 fn keep_books() -> io::Result<()> {
     fs::create_dir_all("books/2026")?;
@@ -40,7 +41,8 @@ fn keep_books() -> io::Result<()> {
 
 #[test]
 fn a_program_keeps_files() {
-    let Some(lines) = lines(1, keep_books) else { return };
+    require!(support());
+    let lines = lines(1, keep_books);
     assert_eq!(lines, ["/ /books/2026/june"]);
 }
 
@@ -79,6 +81,7 @@ fn meet_errors() -> io::Result<()> {
 
 #[test]
 fn errors_of_files_are_those_of_linux() {
+    require!(support());
     lines(1, meet_errors);
 }
 
@@ -98,9 +101,10 @@ fn write_from_many_threads() {
 
 #[test]
 fn lines_that_are_appended_stay_whole() {
+    require!(support());
     for seed in 0..4 {
-        let Some(log) = lines(seed, write_from_many_threads) else { return };
-        assert_eq!(lines(seed, write_from_many_threads), Some(log), "seed {seed}");
+        let log = lines(seed, write_from_many_threads);
+        assert_eq!(lines(seed, write_from_many_threads), log, "seed {seed}");
     }
 }
 
@@ -121,9 +125,7 @@ fn look_after_the_cut() {
 
 #[test]
 fn a_power_cut_leaves_what_was_synced() {
-    if !is_supported() {
-        return;
-    }
+    require!(support());
     let world = MemoryWorld::new(1);
     world.block_on(|providers| Program::new(sell).run(providers)).unwrap();
     let world = world.power_cut();

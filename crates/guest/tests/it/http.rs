@@ -12,10 +12,11 @@ use hyper_util::rt::TokioIo;
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{JoinError, JoinHandle, Providers, TaskProvider, TimeProvider};
+use samestep_test_support::require;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
 
-use crate::node::{is_supported, lines};
+use crate::node::{lines, support};
 
 fn run<F: Future>(future: F) -> F::Output {
     Builder::new_multi_thread().worker_threads(4).enable_all().build().unwrap().block_on(future)
@@ -63,11 +64,12 @@ fn shop_with_customers() {
 
 #[test]
 fn the_seed_decides_the_order_of_requests() {
+    require!(support());
     let mut orders = BTreeSet::new();
     for seed in 0..6 {
-        let Some(sales) = lines(seed, shop_with_customers) else { return };
+        let sales = lines(seed, shop_with_customers);
         assert_eq!(sales.len(), 9);
-        assert_eq!(lines(seed, shop_with_customers).as_ref(), Some(&sales), "seed {seed}");
+        assert_eq!(lines(seed, shop_with_customers), sales, "seed {seed}");
         orders.insert(sales);
     }
     assert!(orders.len() > 1, "6 seeds gave {orders:?}");
@@ -83,9 +85,7 @@ fn customer() {
 
 #[test]
 fn a_killed_service_is_started_again() {
-    if !is_supported() {
-        return;
-    }
+    require!(support());
     MemoryWorld::new(1).block_on(|providers| async move {
         for _ in 0..3 {
             let server = providers.task().spawn("shop", Program::new(shop).run(providers.clone()));

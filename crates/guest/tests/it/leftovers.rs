@@ -5,18 +5,20 @@ use std::fs;
 use std::io::{BufRead, BufReader};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
+use samestep_test_support::{child, require, wait_until};
 use signal_hook::consts::SIGINT;
 
-use crate::node::is_supported;
+use crate::elsewhere::copy_binary;
+use crate::node::support;
 
 /// Set in the process that this test starts and ends. The value is the way in which it ends.
 const WAY: &str = "SAMESTEP_GUEST_TEST_END";
@@ -76,42 +78,26 @@ fn ports_of(processes: &BTreeSet<i32>) -> Vec<String> {
     sockets.filter(|inode| inodes.contains(inode)).collect()
 }
 
-fn is_gone(binary: &Path) -> bool {
-    let start = Instant::now();
-    while !processes_of(binary).is_empty() {
-        if start.elapsed() > Duration::from_secs(20) {
-            return false;
-        }
-        thread::sleep(Duration::from_millis(10));
-    }
-    true
-}
-
 fn end(child: &Child, signal: Signal) {
     kill_process(Pid::from_child(child), signal).unwrap();
 }
 
 #[test]
 fn no_process_no_file_and_no_port_is_left() {
-    if !is_supported() {
-        return;
-    }
-    if let Some(way) = std::env::var_os(WAY) {
+    require!(support());
+    child::enter(|| {
         // Shells let their background jobs ignore it, and this process inherits that.
         let is_default = Arc::new(AtomicBool::new(true));
         signal_hook::flag::register_conditional_default(SIGINT, is_default).unwrap();
-        return run_until_ended(way == "panic");
-    }
+        run_until_ended(std::env::var(WAY).unwrap() == "panic");
+    });
     // Ctrl-C, a panic, and SIGKILL, which cannot be handled.
     for way in ["interrupt", "panic", "kill"] {
         let folder = tempfile::tempdir().unwrap();
-        let binary = folder.path().join("tests");
-        fs::copy("/proc/self/exe", &binary).unwrap();
+        let binary = copy_binary(folder.path());
         let work = folder.path().join("work");
         fs::create_dir(&work).unwrap();
-        let test = "leftovers::no_process_no_file_and_no_port_is_left";
-        let mut child = Command::new(&binary)
-            .args(["--exact", test, "--nocapture"])
+        let mut child = child::command_of(&binary)
             .env(WAY, way)
             .env("TMPDIR", &work)
             .current_dir(&work)
@@ -136,7 +122,7 @@ fn no_process_no_file_and_no_port_is_left() {
             _ => None,
         };
         assert_eq!(status.signal(), signal, "{way}: {status}");
-        assert!(is_gone(&binary), "{way}: {:?} are left", processes_of(&binary));
+        wait_until(&format!("no process is left after the {way}"), || processes_of(&binary).is_empty());
         assert_eq!(fs::read_dir(&work).unwrap().count(), 0, "{way}: files are left");
     }
 }

@@ -6,6 +6,7 @@ use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::os::unix::fs::{FileExt, FileTypeExt, MetadataExt, PermissionsExt};
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
@@ -13,8 +14,9 @@ use rustix::event::epoll::{self, CreateFlags, EventData, EventFlags};
 use rustix::fs::{FlockOperation, fcntl_getfl, fcntl_lock, flock};
 use rustix::net::{Shutdown as Shut, shutdown};
 use rustix::time::Timespec;
+use samestep_test_support::{HANG_TIMEOUT, require};
 
-use crate::node::lines;
+use crate::node::{lines, support};
 
 /// Results as text: a value, or the number of an error.
 #[derive(Default)]
@@ -33,9 +35,14 @@ fn connection() -> (TcpStream, TcpStream) {
     (client, listener.accept().unwrap().0)
 }
 
-/// Lets bytes and ends of streams arrive.
+/// Whether this process is the program on the node.
+static IS_SIMULATED: AtomicBool = AtomicBool::new(false);
+
+/// On the node, lets simulated time pass until all other threads wait and all events have arrived.
 fn settle() {
-    thread::sleep(Duration::from_millis(50));
+    if IS_SIMULATED.load(Ordering::Relaxed) {
+        thread::sleep(Duration::from_millis(50));
+    }
 }
 
 fn use_sockets(report: &mut Report) {
@@ -48,22 +55,20 @@ fn use_sockets(report: &mut Report) {
     server.set_nonblocking(true).unwrap();
     report.add("nothing there", server.read(&mut buffer));
     client.shutdown(Shutdown::Write).unwrap();
-    settle();
+    server.set_nonblocking(false).unwrap();
     report.add("the end", server.read(&mut buffer));
+    server.set_nonblocking(true).unwrap();
     report.add("after the end", server.read(&mut buffer));
     report.add("the other way", server.write(b"figs"));
-    settle();
     report.add("half closed", client.read(&mut buffer));
     report.add("write after shutdown", client.write(b"x"));
     drop(server);
-    settle();
     report.add("closed", client.read(&mut buffer));
 
     let (mut client, server) = connection();
     client.write_all(b"pears").unwrap();
-    settle();
+    server.peek(&mut buffer).unwrap();
     drop(server);
-    settle();
     report.add("closed with unread bytes", client.read(&mut buffer));
     report.add("after the reset", client.read(&mut buffer));
     report.add("write after the reset", client.write(b"x"));
@@ -96,10 +101,10 @@ fn use_epoll(report: &mut Report) {
     let epoll = epoll::create(CreateFlags::CLOEXEC).unwrap();
     let conditions = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::ET;
     epoll::add(&epoll, &server, EventData::new_u64(7), conditions).unwrap();
-    let wait = |report: &mut Report, what: &str| {
+    let wait = |report: &mut Report, what: &str, timeout: Duration| {
         settle();
-        let (mut events, now) = (Vec::with_capacity(4), Timespec { tv_sec: 0, tv_nsec: 0 });
-        let count = epoll::wait(&epoll, rustix::buffer::spare_capacity(&mut events), Some(&now));
+        let (mut events, timeout) = (Vec::with_capacity(4), Timespec::try_from(timeout).unwrap());
+        let count = epoll::wait(&epoll, rustix::buffer::spare_capacity(&mut events), Some(&timeout));
         let seen = |event: epoll::Event| {
             let (data, flags) = (event.data, event.flags);
             (data.u64(), flags.bits())
@@ -107,21 +112,21 @@ fn use_epoll(report: &mut Report) {
         let seen: Vec<_> = events.into_iter().map(seen).collect();
         report.add(what, count.map(|count| (count, seen)).map_err(Into::into));
     };
-    wait(report, "at first");
-    wait(report, "no news");
+    wait(report, "at first", HANG_TIMEOUT);
+    wait(report, "no news", Duration::ZERO);
     client.write_all(b"pears").unwrap();
-    wait(report, "bytes");
-    wait(report, "the same bytes");
+    wait(report, "bytes", HANG_TIMEOUT);
+    wait(report, "the same bytes", Duration::ZERO);
     client.write_all(b"plums").unwrap();
-    wait(report, "more bytes");
+    wait(report, "more bytes", HANG_TIMEOUT);
     server.read_exact(&mut [0; 10]).unwrap();
-    wait(report, "all read");
+    wait(report, "all read", Duration::ZERO);
     client.shutdown(Shutdown::Write).unwrap();
-    wait(report, "half closed");
+    wait(report, "half closed", HANG_TIMEOUT);
     drop(client);
-    wait(report, "closed");
+    wait(report, "closed", Duration::ZERO);
     drop(server);
-    wait(report, "forgotten");
+    wait(report, "forgotten", Duration::ZERO);
 }
 
 fn use_files(report: &mut Report, folder: &Path) {
@@ -270,6 +275,7 @@ fn report(folder: &Path) -> Vec<String> {
 }
 
 fn print_report() {
+    IS_SIMULATED.store(true, Ordering::Relaxed);
     for line in report(Path::new(".")) {
         println!("{line}");
     }
@@ -277,8 +283,9 @@ fn print_report() {
 
 #[test]
 fn a_node_answers_as_linux_does() {
+    require!(support());
     let folder = tempfile::tempdir().unwrap();
-    let Some(simulated) = lines(1, print_report) else { return };
+    let simulated = lines(1, print_report);
     let real = report(folder.path());
     let differing: Vec<_> =
         real.iter().zip(&simulated).filter(|(real, simulated)| real != simulated).collect();

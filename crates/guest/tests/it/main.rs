@@ -1,4 +1,4 @@
-//! Ordinary programs on a node in memory. Where the machine lacks the mechanism, each test says so and passes.
+//! Ordinary programs on a node in memory.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the programs are ordinary ones")]

@@ -9,16 +9,14 @@ use std::time::{Duration, Instant};
 use samestep_guest::{Program, RunError};
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_test_support::require;
 use signal_hook::consts::{SIGTERM, SIGUSR1};
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::node::{failure, is_supported, lines};
+use crate::node::{failure, lines, support};
 
 /// Runs a program, asks it to stop after 5 seconds, and returns its result, its lines, and the seconds that it ran.
-fn stop(program: Program) -> Option<(Result<(), RunError>, Vec<String>, f64)> {
-    if !is_supported() {
-        return None;
-    }
+fn stop(program: Program) -> (Result<(), RunError>, Vec<String>, f64) {
     let lines = std::rc::Rc::new(std::cell::RefCell::new(Vec::new()));
     let seen = std::rc::Rc::clone(&lines);
     let (result, seconds) = MemoryWorld::new(1).block_on(|providers| async move {
@@ -28,7 +26,7 @@ fn stop(program: Program) -> Option<(Result<(), RunError>, Vec<String>, f64)> {
         let result = program.stop_when(stop).grace(Duration::from_secs(3)).run(providers).await;
         (result, time.now().as_secs_f64())
     });
-    Some((result, lines.take(), seconds))
+    (result, lines.take(), seconds)
 }
 
 fn serve_with_tokio() {
@@ -58,8 +56,9 @@ fn serve_until_flag() {
 
 #[test]
 fn a_service_ends_in_its_own_way() {
+    require!(support());
     for service in [serve_with_tokio, serve_until_flag] {
-        let Some((result, lines, seconds)) = stop(Program::new(service)) else { return };
+        let (result, lines, seconds) = stop(Program::new(service));
         result.unwrap();
         assert_eq!(lines, ["stopping", "stopped"]);
         assert!((6.0..6.6).contains(&seconds), "it ended after {seconds} s");
@@ -72,7 +71,8 @@ fn sleep_for_an_hour() {
 
 #[test]
 fn sigterm_ends_a_program_without_a_handler() {
-    let Some((result, _, seconds)) = stop(Program::new(sleep_for_an_hour)) else { return };
+    require!(support());
+    let (result, _, seconds) = stop(Program::new(sleep_for_an_hour));
     result.unwrap();
     assert!((5.0..5.1).contains(&seconds), "it ended after {seconds} s");
 }
@@ -85,7 +85,8 @@ fn ignore_the_request() {
 
 #[test]
 fn a_program_that_does_not_stop_is_killed_after_its_grace() {
-    let Some((result, _, seconds)) = stop(Program::new(ignore_the_request)) else { return };
+    require!(support());
+    let (result, _, seconds) = stop(Program::new(ignore_the_request));
     let error = result.unwrap_err();
     assert!(matches!(&error, RunError::Killed { errors, .. } if errors == "busy\n"), "{error:?}");
     assert!((8.0..8.1).contains(&seconds), "it ended after {seconds} s");
@@ -106,7 +107,8 @@ fn signal_itself() {
 
 #[test]
 fn a_program_handles_its_own_signals() {
-    let Some(lines) = lines(1, signal_itself) else { return };
+    require!(support());
+    let lines = lines(1, signal_itself);
     assert_eq!(lines, ["raised: true", "killed: true", "2s"]);
 }
 
@@ -116,7 +118,8 @@ fn end_itself() {
 
 #[test]
 fn a_signal_without_a_handler_ends_the_program() {
-    let Some(error) = failure(end_itself) else { return };
+    require!(support());
+    let error = failure(end_itself);
     assert!(matches!(error, RunError::Signal { signal: SIGTERM, .. }), "{error:?}");
 }
 
@@ -132,8 +135,9 @@ fn start_a_child_by_fork() {
 
 #[test]
 fn child_processes_are_refused_with_their_place() {
+    require!(support());
     for program in [start_a_child, start_a_child_by_fork] {
-        let Some(error) = failure(program) else { return };
+        let error = failure(program);
         let RunError::ChildProcess { caller, .. } = &error else { panic!("{error:?}") };
         assert!(caller.contains("start_a_child"), "{caller}");
         assert!(error.to_string().contains("a node of its own"), "{error}");

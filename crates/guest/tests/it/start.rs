@@ -5,8 +5,9 @@ use std::io::ErrorKind;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use samestep_guest::{Program, RunError};
+use samestep_test_support::require;
 
-use crate::node::{lines, run};
+use crate::node::{lines, run, support};
 
 fn print_arguments() {
     println!("{:?}", env::args().collect::<Vec<_>>());
@@ -15,27 +16,30 @@ fn print_arguments() {
 
 #[test]
 fn a_program_gets_its_arguments_and_nothing_of_the_test() {
+    require!(support());
     let program = Program::new(print_arguments).arg("--replica").arg("2").env("ZONE", "north");
-    let Some((result, lines)) = run(1, program) else { return };
+    let (result, lines) = run(1, program);
     result.unwrap();
     assert_eq!(lines, [r#"["program", "--replica", "2"]"#, r#"[("ZONE", "north")]"#]);
-    let Some((_, lines)) = run(1, Program::new(print_arguments)) else { return };
+    let (_, lines) = run(1, Program::new(print_arguments));
     assert_eq!(lines, [r#"["program"]"#, "[]"]);
 }
 
 #[test]
 fn the_limit_of_arguments_is_exact() {
+    require!(support());
     let program =
         |count: usize| (0..count).fold(Program::new(print_arguments), |program, _| program.arg("x"));
-    let Some((result, lines)) = run(1, program(255)) else { return };
+    let (result, lines) = run(1, program(255));
     result.unwrap();
     assert_eq!(lines[0].matches("\"x\"").count(), 255);
-    let (result, _) = run(1, program(256)).expect("it ran before");
+    let (result, _) = run(1, program(256));
     assert!(matches!(result, Err(RunError::TooManyArguments { count: 256, limit: 255 })), "{result:?}");
 }
 
 #[test]
 fn texts_that_no_process_can_have_are_refused() {
+    require!(support());
     let program = || Program::new(print_arguments);
     let refused = [
         program().arg("three\0pears"),
@@ -45,7 +49,7 @@ fn texts_that_no_process_can_have_are_refused() {
         program().env("ZONE", "no\0rth"),
     ];
     for program in refused {
-        let Some((result, _)) = run(1, program) else { return };
+        let (result, _) = run(1, program);
         let is_invalid = |error: &std::io::Error| error.kind() == ErrorKind::InvalidInput;
         assert!(matches!(&result, Err(RunError::Process(error)) if is_invalid(error)), "{result:?}");
     }
@@ -59,9 +63,10 @@ fn count_starts() {
 
 #[test]
 fn each_run_begins_with_fresh_statics() {
+    require!(support());
     STARTS.store(7, Ordering::Relaxed);
     for _ in 0..2 {
-        let Some(lines) = lines(1, count_starts) else { return };
+        let lines = lines(1, count_starts);
         assert_eq!(lines, ["0"]);
     }
 }

@@ -9,8 +9,9 @@ use std::time::Duration;
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{Providers, TaskProvider};
+use samestep_test_support::require;
 
-use crate::node::{is_supported, lines};
+use crate::node::{lines, support};
 
 fn echo(listener: &TcpListener) {
     let (mut stream, peer) = listener.accept().unwrap();
@@ -38,7 +39,8 @@ fn talk_to_itself() {
 
 #[test]
 fn a_server_and_a_client_in_one_program() {
-    let Some(lines) = lines(1, talk_to_itself) else { return };
+    require!(support());
+    let lines = lines(1, talk_to_itself);
     assert_eq!(lines, ["1000000 bytes"]);
 }
 
@@ -59,9 +61,7 @@ fn buy() {
 
 #[test]
 fn two_programs_talk_over_the_network_of_the_node() {
-    if !is_supported() {
-        return;
-    }
+    require!(support());
     MemoryWorld::new(1).block_on(|providers| async move {
         let server = providers.task().spawn("server", Program::new(serve).run(providers.clone()));
         Program::new(buy).run(providers).await.unwrap();
@@ -87,7 +87,8 @@ fn meet_errors() {
 
 #[test]
 fn errors_are_those_of_linux() {
-    let Some(lines) = lines(1, meet_errors) else { return };
+    require!(support());
+    let lines = lines(1, meet_errors);
     assert_eq!(lines, ["all errors"]);
 }
 
@@ -118,10 +119,9 @@ fn write_in_parts() {
 
 #[test]
 fn parts_follow_each_other_without_a_gap() {
+    require!(support());
     for seed in 0..8 {
-        if lines(seed, write_in_parts).is_none() {
-            return;
-        }
+        lines(seed, write_in_parts);
     }
 }
 
@@ -141,6 +141,7 @@ fn send_datagrams() {
 
 #[test]
 fn datagrams_keep_their_bounds() {
-    let Some(lines) = lines(1, send_datagrams) else { return };
+    require!(support());
+    let lines = lines(1, send_datagrams);
     assert_eq!(lines, ["all datagrams"]);
 }

@@ -5,7 +5,9 @@ use std::sync::{Arc, Barrier, Condvar, Mutex, OnceLock, RwLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
-use crate::node::lines;
+use samestep_test_support::require;
+
+use crate::node::{lines, support};
 
 /// Threads that wake at the same time and race for a lock.
 fn race() {
@@ -26,10 +28,11 @@ fn race() {
 
 #[test]
 fn the_seed_decides_a_race() {
+    require!(support());
     let mut orders = BTreeSet::new();
     for seed in 0..8 {
-        let Some(order) = lines(seed, race) else { return };
-        assert_eq!(lines(seed, race), Some(order.clone()), "seed {seed}");
+        let order = lines(seed, race);
+        assert_eq!(lines(seed, race), order, "seed {seed}");
         orders.insert(order);
     }
     assert!(orders.len() > 4, "8 seeds gave {orders:?}");
@@ -55,11 +58,12 @@ fn look_around() {
 
 #[test]
 fn a_run_is_its_seed() {
-    let Some(first) = lines(1, look_around) else { return };
+    require!(support());
+    let first = lines(1, look_around);
     for _ in 0..8 {
-        assert_eq!(lines(1, look_around).as_ref(), Some(&first));
+        assert_eq!(lines(1, look_around), first);
     }
-    assert_ne!(lines(2, look_around).unwrap()[0], first[0], "hash maps have other keys");
+    assert_ne!(lines(2, look_around)[0], first[0], "hash maps have other keys");
 }
 
 /// Each kind of lock, with threads that wait for it.
@@ -95,8 +99,9 @@ fn use_all_locks() {
 
 #[test]
 fn all_locks_of_the_standard_library_work() {
+    require!(support());
     for seed in 0..8 {
-        let Some(lines) = lines(seed, use_all_locks) else { return };
+        let lines = lines(seed, use_all_locks);
         assert_eq!(lines, ["[0, 1, 2, 3]"], "seed {seed}");
     }
 }
@@ -111,7 +116,7 @@ fn use_the_heap() {
         if round % 3 == 0 {
             blocks[round / 3] = Vec::new();
         }
-        assert!(vec![0_u8; round * 5000].iter().all(|byte| *byte == 0));
+        assert!(vec![0_u8; round * 5000].chunks(5000).all(|chunk| chunk == [0; 5000]));
     }
     let intact =
         |(place, block): (usize, &Vec<u8>)| block.first().is_none_or(|first| usize::from(*first) >= place);
@@ -122,6 +127,7 @@ fn use_the_heap() {
 
 #[test]
 fn the_heap_keeps_its_contents() {
-    let Some(lines) = lines(1, use_the_heap) else { return };
+    require!(support());
+    let lines = lines(1, use_the_heap);
     assert_eq!(lines.len(), 1);
 }

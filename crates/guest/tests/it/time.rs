@@ -8,8 +8,9 @@ use std::time::{Duration, Instant, SystemTime};
 use rustix::time::{
     Itimerspec, TimerfdClockId, TimerfdFlags, TimerfdTimerFlags, Timespec, timerfd_create, timerfd_settime,
 };
+use samestep_test_support::require;
 
-use crate::node::lines;
+use crate::node::{lines, support};
 
 fn sleep_for_an_hour() {
     let (start, wall) = (Instant::now(), SystemTime::now());
@@ -19,7 +20,8 @@ fn sleep_for_an_hour() {
 
 #[test]
 fn an_hour_passes_at_once() {
-    let Some(lines) = lines(1, sleep_for_an_hour) else { return };
+    require!(support());
+    let lines = lines(1, sleep_for_an_hour);
     assert_eq!(lines, ["3600s 3600s"]);
 }
 
@@ -32,7 +34,8 @@ fn wait_in_vain() {
 
 #[test]
 fn a_wait_ends_with_its_time_out() {
-    let Some(lines) = lines(1, wait_in_vain) else { return };
+    require!(support());
+    let lines = lines(1, wait_in_vain);
     assert_eq!(lines, ["true 1.5s"]);
 }
 
@@ -49,7 +52,8 @@ fn wait_for_a_time_of_day() {
 
 #[test]
 fn a_timer_ends_at_a_time_of_the_wall_clock() {
-    let Some(lines) = lines(1, wait_for_a_time_of_day) else { return };
+    require!(support());
+    let lines = lines(1, wait_for_a_time_of_day);
     assert_eq!(lines, ["2s"]);
 }
 
@@ -61,7 +65,8 @@ fn look_at_the_clock() {
 
 #[test]
 fn a_loop_around_a_clock_ends() {
-    let Some(lines) = lines(1, look_at_the_clock) else { return };
+    require!(support());
+    let lines = lines(1, look_at_the_clock);
     assert_eq!(lines, ["late enough"]);
 }
 
@@ -80,6 +85,7 @@ fn yield_until_ready() {
 
 #[test]
 fn a_loop_around_a_yield_ends() {
-    let Some(lines) = lines(1, yield_until_ready) else { return };
+    require!(support());
+    let lines = lines(1, yield_until_ready);
     assert_eq!(lines, ["ready"]);
 }

@@ -3,12 +3,13 @@
 use std::io;
 use std::time::Duration;
 
+use samestep_test_support::require;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::{Builder, Runtime};
 use tokio::time::{sleep, timeout};
 
-use crate::node::lines;
+use crate::node::{lines, support};
 
 fn one_thread() {
     shop(&Builder::new_current_thread().enable_all().build().unwrap());
@@ -61,15 +62,17 @@ async fn serve(mut stream: TcpStream) {
 
 #[test]
 fn a_server_on_one_thread() {
-    let Some(first) = lines(1, one_thread) else { return };
+    require!(support());
+    let first = lines(1, one_thread);
     assert!(first[0].ends_with("served"));
-    assert_eq!(lines(1, one_thread), Some(first));
+    assert_eq!(lines(1, one_thread), first);
 }
 
 #[test]
 fn a_server_on_four_workers() {
+    require!(support());
     for seed in 0..8 {
-        let Some(first) = lines(seed, four_workers) else { return };
-        assert_eq!(lines(seed, four_workers), Some(first), "seed {seed}");
+        let first = lines(seed, four_workers);
+        assert_eq!(lines(seed, four_workers), first, "seed {seed}");
     }
 }

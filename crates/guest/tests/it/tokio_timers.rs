@@ -3,11 +3,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use samestep_test_support::require;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep, timeout};
 
-use crate::node::lines;
+use crate::node::{lines, support};
 
 fn one_thread() {
     race(&Builder::new_current_thread().enable_time().build().unwrap());
@@ -46,18 +47,20 @@ fn race(runtime: &Runtime) {
 
 #[test]
 fn timers_of_one_thread_take_no_time() {
-    let Some(first) = lines(1, one_thread) else { return };
+    require!(support());
+    let first = lines(1, one_thread);
     assert_eq!(first[1], "65 s");
-    assert_eq!(lines(1, one_thread), Some(first));
+    assert_eq!(lines(1, one_thread), first);
 }
 
 #[test]
 fn the_seed_decides_between_workers() {
+    require!(support());
     let mut orders = BTreeSet::new();
     for seed in 0..8 {
-        let Some(first) = lines(seed, four_workers) else { return };
+        let first = lines(seed, four_workers);
         assert_eq!(first[1], "65 s");
-        assert_eq!(lines(seed, four_workers), Some(first.clone()), "seed {seed}");
+        assert_eq!(lines(seed, four_workers), first, "seed {seed}");
         orders.insert(first);
     }
     assert!(orders.len() > 1, "8 seeds gave {orders:?}");

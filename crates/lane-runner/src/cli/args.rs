@@ -191,6 +191,9 @@ pub(crate) struct SoakArgs {
     /// How long to run new seeds, such as 90s, 30m or 2h. All saved seeds run first
     #[arg(long = "for", value_name = "TIME", value_parser = parse_time)]
     pub(crate) time: Duration,
+    /// Stop after this many new seeds, even if time is left [default: no limit]
+    #[arg(long, value_name = "N")]
+    pub(crate) max_seeds: Option<usize>,
     /// Run only this lane, or all lanes that begin with NAME if it ends in `/`. May be repeated
     #[arg(long = "lane", value_name = "NAME")]
     pub(crate) lanes: Vec<String>,

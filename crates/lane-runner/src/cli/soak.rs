@@ -62,7 +62,7 @@ pub(crate) fn soak(suite: &Suite<'_>, args: &SoakArgs) -> Result<CheckOutcome, B
     ));
     let capabilities = capabilities();
     let soak = Soak {
-        draws: Draws { lanes, base, saved, time: args.time },
+        draws: Draws { lanes, base, saved, time: args.time, max_seeds: args.max_seeds },
         spawner: Spawner::new(args.timeout, Print::Kept)?,
         capabilities: capabilities.clone(),
         skips: required_skips()?,
@@ -100,17 +100,20 @@ struct Draws<'a> {
     base: Seed,
     saved: Vec<(&'a dyn Lane, Seed)>,
     time: Duration,
+    /// Maximum number of new seeds.
+    max_seeds: Option<usize>,
 }
 
 impl<'a> Draws<'a> {
-    /// The seed with this number, or `None` if the time is over.
+    /// The seed with this number, or `None` if the time is over or all new seeds have been drawn.
     fn draw(&self, number: usize, elapsed: Duration) -> Option<(&'a dyn Lane, Seed)> {
         if let Some(saved) = self.saved.get(number) {
             return Some(*saved);
         }
         let lane = self.lanes[number % self.lanes.len()];
         let fork = format!("{} {number}", lane.name());
-        (elapsed < self.time).then(|| (lane, self.base.fork(&fork)))
+        let is_wanted = self.max_seeds.is_none_or(|max| number - self.saved.len() < max);
+        (is_wanted && elapsed < self.time).then(|| (lane, self.base.fork(&fork)))
     }
 }
 

@@ -271,10 +271,12 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::remove;
+    use crate::run::reaper::tests::obey_permissions;
 
-    /// Scenarios about read-only folders do not remove them. For root, every folder is writable.
+    /// Scenarios about read-only folders do not remove them.
     #[test]
     fn folders_without_write_permission_are_removed() {
+        obey_permissions();
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().to_owned();
         let locked = path.join("scratch/locked");
@@ -283,6 +285,7 @@ mod tests {
             fs::write(folder.join("file"), "").unwrap();
             fs::set_permissions(folder, Permissions::from_mode(0o500)).unwrap();
         }
+        fs::remove_dir_all(&path).unwrap_err();
         remove(folder);
         assert!(!path.exists());
     }

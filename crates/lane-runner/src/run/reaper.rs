@@ -129,7 +129,7 @@ const TRIES: usize = 20;
 const PAUSE: Duration = Duration::from_millis(25);
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use std::ffi::OsStr;
     use std::fs::{self, Permissions};
     use std::os::unix::ffi::OsStrExt as _;
@@ -140,16 +140,15 @@ mod tests {
     /// `TMPDIR` may be any folder. Its name may have line breaks, or bytes that are not UTF-8.
     #[test]
     fn only_the_folders_that_are_left_are_removed() {
-        for name in [&b"a"[..], b"a b", b"a\nb", b"caf\xe9"] {
+        // The file systems of macOS accept UTF-8 only.
+        let latin_1: &[u8] = if cfg!(target_os = "linux") { b"caf\xe9" } else { b"cafe" };
+        for name in [&b"a"[..], b"a b", b"a\nb", latin_1] {
             let root = tempfile::tempdir().unwrap();
             // A reader of lines would take this folder for the first half of `a\nb`.
             let other = root.path().join("a");
             fs::create_dir(&other).unwrap();
             let temporary = root.path().join(OsStr::from_bytes(name));
-            if fs::create_dir_all(&temporary).is_err() {
-                // The file systems of macOS accept UTF-8 only.
-                continue;
-            }
+            fs::create_dir_all(&temporary).unwrap();
             let [left, ended, torn] = ["left", "ended", "torn"].map(|run| temporary.join(run));
             for folder in [&left, &ended, &torn] {
                 fs::create_dir(folder).unwrap();
@@ -164,14 +163,25 @@ mod tests {
         }
     }
 
-    /// For root, every folder is writable.
+    /// Drops the capabilities of this thread on Linux, so that file permissions also apply to root.
+    pub(crate) fn obey_permissions() {
+        #[cfg(target_os = "linux")]
+        {
+            let mut sets = rustix::thread::capabilities(None).unwrap();
+            sets.effective = rustix::thread::CapabilitySet::empty();
+            rustix::thread::set_capabilities(None, sets).unwrap();
+        }
+    }
+
     #[test]
     fn a_run_with_a_read_only_folder_is_removed() {
+        obey_permissions();
         let root = tempfile::tempdir().unwrap();
         let run = root.path().join("run");
         let locked = run.join("scratch/locked");
         fs::create_dir_all(locked.join("below")).unwrap();
         fs::set_permissions(locked, Permissions::from_mode(0o500)).unwrap();
+        fs::remove_dir_all(&run).unwrap_err();
         reap(&message(NO_GROUP, &run)[..]);
         assert!(!run.exists());
     }

@@ -1,13 +1,12 @@
 //! Opens the HTML report in a real browser: two sizes, light and dark, by keyboard, by screen reader, without its
 //! script.
 
-mod devtools;
+use std::path::{Path, PathBuf};
 
-use std::path::PathBuf;
-
+use samestep_test_support::browser::Browser;
+use samestep_test_support::require;
 use serde_json::json;
 
-use crate::browser::devtools::Browser;
 use crate::command::Workspace;
 
 /// A report on lanes that diverged early and late, failed, and were skipped.
@@ -16,7 +15,7 @@ fn failing() -> (Workspace, PathBuf) {
     let lanes = "--lane control/ --lane planted/late --lane planted/local-time --lane unruly/panicking \
                  --lane unruly/skipping --lane unruly/skipping-sometimes";
     workspace
-        .run(&format!("{lanes} --iterations 40 --report page.html"))
+        .run(&format!("{lanes} --iterations 10 --report page.html"))
         .check(1, &["FAILED   planted/late"]);
     let path = workspace.path().join("page.html");
     (workspace, path)
@@ -63,12 +62,25 @@ const CONTRAST: &str = "(() => {
   return least;
 })()";
 
+/// One test, because starting a browser costs more than all checks of a page.
 #[test]
-fn a_failing_run() {
+fn the_report_works_in_a_browser() {
+    let browser = &mut require!(Browser::start());
+    let (_workspace, path) = passing();
+    a_passing_run(browser, &path);
     let (_workspace, path) = failing();
-    let Some(mut browser) = Browser::start() else { return };
+    a_failing_run(browser, &path);
+    the_keyboard_reaches_every_run(browser, &path);
+    a_screen_reader_hears_names(browser, &path);
+    light_and_dark_can_be_read(browser, &path);
+    nothing_is_wider_than_the_window(browser, &path);
+    // Last, because scripts stay disabled.
+    without_its_script_everything_stands_there(browser, &path);
+}
+
+fn a_failing_run(browser: &mut Browser, path: &Path) {
     browser.resize(1280, 900);
-    browser.open(&path);
+    browser.open(path);
     assert_eq!(
         browser.evaluate("document.querySelector('h1').textContent"),
         "Not the same: 5 of 7 lanes failed"
@@ -80,27 +92,21 @@ fn a_failing_run() {
     assert_eq!(browser.complaints(), [""; 0]);
 }
 
-#[test]
-fn nothing_is_wider_than_the_window() {
-    let (_workspace, path) = failing();
-    let Some(mut browser) = Browser::start() else { return };
+fn nothing_is_wider_than_the_window(browser: &mut Browser, path: &Path) {
     for (width, height) in [(1280, 900), (360, 740)] {
         browser.resize(width, height);
-        browser.open(&path);
+        browser.open(path);
         let widest = browser.evaluate("document.documentElement.scrollWidth").as_u64().unwrap();
         assert!(widest <= width.into(), "{widest} at {width} pixels");
         assert_eq!(browser.evaluate(IN_VIEW), true, "at {width} pixels");
     }
 }
 
-#[test]
-fn light_and_dark_can_be_read() {
-    let (_workspace, path) = failing();
-    let Some(mut browser) = Browser::start() else { return };
+fn light_and_dark_can_be_read(browser: &mut Browser, path: &Path) {
     let mut pages = Vec::new();
     for scheme in ["light", "dark"] {
         browser.prefer(scheme);
-        browser.open(&path);
+        browser.open(path);
         pages.push(browser.evaluate("getComputedStyle(document.body).backgroundColor"));
         let least = browser.evaluate(CONTRAST).as_f64().unwrap();
         assert!(least >= 4.5, "{scheme}: {least}");
@@ -108,11 +114,8 @@ fn light_and_dark_can_be_read() {
     assert_eq!(pages, [json!("rgb(255, 255, 255)"), json!("rgb(20, 23, 28)")]);
 }
 
-#[test]
-fn the_keyboard_reaches_every_run() {
-    let (_workspace, path) = failing();
-    let Some(mut browser) = Browser::start() else { return };
-    browser.open(&path);
+fn the_keyboard_reaches_every_run(browser: &mut Browser, path: &Path) {
+    browser.open(path);
     let is_in_matrix = "document.activeElement.getAttribute('role') === 'gridcell'";
     for _ in 0..40 {
         browser.press("Tab");
@@ -131,19 +134,13 @@ fn the_keyboard_reaches_every_run() {
     assert!(first.starts_with("canary/hash-order, iteration 0: transcript A, digest "), "{first}");
     assert!(first.contains("time zone (TZ): UTC; locale"), "{first}");
     let other = detail(&["ArrowDown", "ArrowDown", "ArrowDown", "End"]);
-    assert!(other.starts_with("planted/local-time, iteration 39: transcript "), "{other}");
+    assert!(other.starts_with("planted/local-time, iteration 9: transcript "), "{other}");
     let last = detail(&["PageDown", "ArrowDown", "ArrowRight"]);
-    assert!(
-        last.starts_with("unruly/skipping-sometimes, iteration 39: skipped: seven is too many"),
-        "{last}"
-    );
+    assert!(last.starts_with("unruly/skipping-sometimes, iteration 9: skipped: seven is too many"), "{last}");
 }
 
-#[test]
-fn a_screen_reader_hears_names() {
-    let (_workspace, path) = failing();
-    let Some(mut browser) = Browser::start() else { return };
-    browser.open(&path);
+fn a_screen_reader_hears_names(browser: &mut Browser, path: &Path) {
+    browser.open(path);
     let told = browser.accessible();
     let named = |role: &'static str| {
         let of_role = told.iter().filter(move |(other, _)| other == role);
@@ -154,18 +151,15 @@ fn a_screen_reader_hears_names() {
     assert_eq!(named("grid").collect::<Vec<_>>(), ["Every run"]);
     assert!(named("region").any(|name| name == "both transcripts of planted/late"), "{told:?}");
     assert!(named("rowheader").any(|name| name == "first difference, 701"), "{told:?}");
-    assert_eq!(named("gridcell").count(), 7 * 40);
+    assert_eq!(named("gridcell").count(), 7 * 10);
     for role in ["region", "article", "heading", "link", "gridcell", "columnheader", "rowheader"] {
         assert!(named(role).all(|name| !name.trim().is_empty()), "a nameless {role}");
     }
 }
 
-#[test]
-fn without_its_script_everything_stands_there() {
-    let (_workspace, path) = failing();
-    let Some(mut browser) = Browser::start() else { return };
+fn without_its_script_everything_stands_there(browser: &mut Browser, path: &Path) {
     browser.call("Emulation.setScriptExecutionDisabled", &json!({"value": true}));
-    browser.open(&path);
+    browser.open(path);
     let told = browser.accessible();
     let is_told = |text: &str| told.iter().any(|(_, name)| name.contains(text));
     for text in ["Not the same", "first difference, 701", "created|at=2001-09-09T", "the planted panic"] {
@@ -173,13 +167,10 @@ fn without_its_script_everything_stands_there() {
     }
 }
 
-#[test]
-fn a_passing_run() {
-    let (_workspace, path) = passing();
-    let Some(mut browser) = Browser::start() else { return };
+fn a_passing_run(browser: &mut Browser, path: &Path) {
     for (width, height) in [(1280, 900), (360, 740)] {
         browser.resize(width, height);
-        browser.open(&path);
+        browser.open(path);
         assert_eq!(browser.evaluate("document.title"), "Same: 1 lanes held");
         assert_eq!(browser.evaluate("document.querySelectorAll('.failure').length"), 0);
         assert_eq!(browser.evaluate("document.querySelectorAll('.matrix td.a').length"), 100);

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::os::unix::fs::symlink;
-use std::process::Command;
 
 use crate::command::{Workspace, fixture};
 
@@ -143,13 +142,12 @@ fn show_prints_the_transcript_and_nothing_else() {
 
 /// A write to `/dev/full` fails like one to a full disk.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_transcript_that_cannot_be_written_is_an_error() {
     for line in ["show control/holds", "--list"] {
-        let Ok(full) = fs::File::options().write(true).open("/dev/full") else {
-            return eprintln!("skipped: this system has no /dev/full");
-        };
+        let full = fs::File::options().write(true).open("/dev/full").unwrap();
         let workspace = Workspace::new();
-        let mut command = Command::new(fixture());
+        let mut command = std::process::Command::new(fixture());
         let output =
             command.args(line.split(' ')).current_dir(workspace.path()).stdout(full).output().unwrap();
         let said = String::from_utf8_lossy(&output.stderr);
@@ -207,7 +205,7 @@ fn suites_that_make_no_sense_are_refused() {
 #[test]
 fn help_teaches_and_hides_the_worker() {
     let ran = Workspace::new().run("--help");
-    ran.check(0, &["Examples:", "Exit codes: 0", "SAMESTEP_REQUIRE", "--variation <K>", "show"]);
+    ran.check(0, &["Examples:", "Exit codes: 0", "SAMESTEP_REQUIRE=all", "--variation <K>", "show"]);
     assert!(!ran.stdout.contains("\n  worker"), "{ran}");
     Workspace::new().run("--iterations many").check(2, &[]);
 }

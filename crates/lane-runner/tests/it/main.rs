@@ -5,6 +5,5 @@ mod command;
 mod expected;
 mod planted;
 mod reports;
-mod sanitized;
 mod soak;
 mod unruly;

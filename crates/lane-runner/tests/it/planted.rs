@@ -1,19 +1,27 @@
-//! Planted bugs, each caught by a check of a hundred iterations, and a control lane that holds.
+//! Planted bugs, each caught by a check, and a control lane that holds.
 
 use std::fs;
 
+use samestep_test_support::size;
+
 use crate::command::Workspace;
 
-/// Runs `lane` with the default options. The check must catch it and show the first difference on both sides.
+/// The check must catch `lane` and show the first difference on both sides. Eight iterations have every time zone and
+/// heap fill.
 #[track_caller]
 fn check_caught(lane: &str, marked: &str) {
+    check_caught_in(size(8, 100), lane, marked);
+}
+
+#[track_caller]
+fn check_caught_in(iterations: u32, lane: &str, marked: &str) {
     let workspace = Workspace::new();
-    let ran = workspace.run(&format!("--lane {lane}"));
+    let ran = workspace.run(&format!("--lane {lane} --iterations {iterations}"));
     ran.check(
         1,
         &[
             &format!("FAILED   {lane}  two runs wrote different transcripts\n"),
-            "seed 1, 100 runs",
+            &format!("seed 1, {iterations} runs"),
             "the first line that differs is line 2:\n  iteration 0\n          1 | begin\n    >     2 | ",
             "differences between the processes (iteration 0 / iteration",
             &format!("repeat: lanes --lane {lane} --seed 1 --variation 0 --variation "),
@@ -63,16 +71,20 @@ fn uninitialised_padding() {
     check_caught("planted/uninitialised-padding", "record|bytes=[07, ");
 }
 
-/// A machine with one CPU has nothing to vary, so the test is skipped.
+/// The runner chooses among the CPUs only on Linux.
 #[test]
+#[cfg(target_os = "linux")]
 fn the_number_of_threads() {
+    use samestep_test_support::{Capability, skip};
+
     #[expect(clippy::disallowed_methods, reason = "whether the bug can show depends on the machine")]
     let cpu_count = std::thread::available_parallelism().unwrap().get();
-    if cpu_count == 1 || cfg!(not(target_os = "linux")) {
-        eprintln!("skipped: one CPU, or no way to choose among them");
-        return;
+    if cpu_count == 1 {
+        return skip(&Capability::Cpus.missing("this process may use only one"));
     }
-    check_caught("planted/thread-count", "part|sum=");
+    // With a quota of CPU time, only the runs with the fewest CPUs differ. Each iteration has one CPU less.
+    let iterations = rustix::thread::sched_getaffinity(None).unwrap().count();
+    check_caught_in(iterations, "planted/thread-count", "part|sum=");
 }
 
 /// The last run of a lane starts at least a second after the first, so the seconds differ.
@@ -85,7 +97,9 @@ fn wall_time_in_seconds() {
 #[test]
 fn the_control_holds() {
     let workspace = Workspace::new();
-    workspace.run("--lane control/holds --bless").check(0, &["held     control/holds", "wrote "]);
+    workspace
+        .run("--lane control/holds --bless --iterations 2")
+        .check(0, &["held     control/holds", "wrote "]);
     workspace.run("--lane control/holds").check(
         0,
         &[
@@ -96,13 +110,13 @@ fn the_control_holds() {
     );
 }
 
-/// A race and a use after free do not change the transcript in a hundred runs. `tests/it/sanitized.rs` finds them.
+/// A race and a use after free do not change the transcript. `tests/sanitized.rs` finds them.
 #[test]
 fn what_only_a_sanitizer_sees() {
     let workspace = Workspace::new();
     let line = "--lane planted/race --lane planted/use-after-free";
     workspace.run(&format!("{line} --iterations 2 --bless")).check(0, &[]);
-    workspace
-        .run(line)
-        .check(0, &["held     planted/race  100 runs", "held     planted/use-after-free  100 runs"]);
+    let iterations = size(4, 100);
+    let held = ["race", "use-after-free"].map(|lane| format!("held     planted/{lane}  {iterations} runs"));
+    workspace.run(&format!("{line} --iterations {iterations}")).check(0, &[&held[0], &held[1]]);
 }

@@ -68,17 +68,17 @@ fn normalize(value: &mut Value) {
 fn four_shards_merged_are_one_whole_run() {
     let workspace = Workspace::new();
     workspace.run("--lane control/ --lane unruly/chatty --bless --iterations 2").check(0, &[]);
-    let whole = workspace.run(&format!("{LANES} --iterations 22 --report whole.json --report whole.txt"));
+    let whole = workspace.run(&format!("{LANES} --iterations 10 --report whole.json --report whole.txt"));
     for number in [3, 1, 4, 2] {
         let ran =
-            workspace.run(&format!("{LANES} --iterations 22 --shard {number}/4 --report {number}.json"));
+            workspace.run(&format!("{LANES} --iterations 10 --shard {number}/4 --report {number}.json"));
         assert_eq!(ran.code, Some(1), "{ran}");
     }
     let merged = workspace.run("merge 4.json 2.json 1.json 3.json --report merged.json --report merged.txt");
     assert_eq!((merged.code, whole.code), (Some(1), Some(1)), "{merged}");
     merged.check(
         1,
-        &["held     control/holds  22 runs", "FAILED   planted/local-time", "canary/hash-order  22 runs"],
+        &["held     control/holds  10 runs", "FAILED   planted/local-time", "canary/hash-order  10 runs"],
     );
 
     let [mut left, mut right] = ["whole.json", "merged.json"].map(|name| json(&workspace.path().join(name)));

@@ -8,7 +8,7 @@ use crate::command::Workspace;
 fn seeds_that_fail_are_saved_and_run_first_ever_after() {
     let workspace = Workspace::new();
     let path = workspace.path().join("determinism.seeds");
-    let ran = workspace.run("soak --for 2s --seed 1 --lane random/");
+    let ran = workspace.run("soak --for 1h --max-seeds 24 --seed 1 --lane random/");
     ran.check(
         1,
         &[
@@ -39,13 +39,16 @@ fn seeds_that_fail_are_saved_and_run_first_ever_after() {
         ],
     );
     assert_eq!(fs::read_to_string(&path).unwrap(), saved, "none is saved twice");
+    // The limit does not count saved seeds.
+    let total = format!("soak: {} seeds, ", count + 2);
+    workspace.run("soak --for 1h --max-seeds 2 --seed 1").check(1, &[&total]);
 }
 
 /// An editor has added a byte-order mark before the first line. The seed on it still counts.
 #[test]
 fn a_saved_seed_runs_however_the_file_was_saved() {
     let workspace = Workspace::new();
-    let ran = workspace.run("soak --for 1s --seed 1 --lane random/odd-one-out");
+    let ran = workspace.run("soak --for 1h --max-seeds 24 --seed 1 --lane random/odd-one-out");
     let saved = ran.stdout.lines().find_map(|line| line.trim().strip_prefix("saved:  ")).unwrap();
     let seed = saved.split(" in ").next().unwrap();
     fs::write(workspace.path().join("determinism.seeds"), format!("\u{feff}{seed}\r\n")).unwrap();
@@ -55,7 +58,9 @@ fn a_saved_seed_runs_however_the_file_was_saved() {
 #[test]
 fn what_holds_saves_nothing() {
     let workspace = Workspace::new();
-    workspace.run("soak --for 1s --lane random/sound").check(0, &[" 0 failures; faults: bit-flip "]);
+    workspace
+        .run("soak --for 1h --max-seeds 3 --lane random/sound")
+        .check(0, &["soak: 3 seeds, ", " 0 failures; faults: bit-flip "]);
     assert!(!workspace.path().join("determinism.seeds").exists());
 }
 
@@ -63,8 +68,10 @@ fn what_holds_saves_nothing() {
 #[test]
 fn seeds_of_a_lane_that_cannot_run_are_not_saved() {
     let workspace = Workspace::new();
-    let ran =
-        workspace.run_with("soak --for 1s", &[("SAMESTEP_FIXTURE", "skipped"), ("SAMESTEP_REQUIRE", "all")]);
+    let ran = workspace.run_with(
+        "soak --for 1h --max-seeds 3",
+        &[("SAMESTEP_FIXTURE", "skipped"), ("SAMESTEP_REQUIRE", "all")],
+    );
     ran.check(1, &["FAILED   random/skipped  skipped, but SAMESTEP_REQUIRE=all forbids it: no ring here"]);
     assert_eq!(ran.stdout.matches("FAILED").count(), 1, "each seed would have the same report: {ran}");
     assert!(!workspace.path().join("determinism.seeds").exists());

@@ -2,8 +2,8 @@
 
 use std::fs;
 use std::process::{Command, Stdio};
-use std::thread;
-use std::time::Duration;
+
+use samestep_test_support::{HANG_TIMEOUT, wait_until};
 
 use crate::command::{Workspace, fixture};
 
@@ -56,16 +56,22 @@ fn a_relative_temporary_folder_will_do() {
 /// The timeout applies to one run. The first run that exceeds it settles its lane.
 #[test]
 fn a_hanging_lane_is_killed() {
-    check(
-        "--lane unruly/hanging --timeout 0.5 --jobs 1",
-        1,
-        &[
-            "FAILED   unruly/hanging  iteration 0 timed out after 0.5 s and was killed",
-            "seed 1, 1 runs",
-            "| about to hang",
-            "repeat: lanes --timeout 0.5 --lane unruly/hanging --seed 1 --variation 0",
-        ],
-    );
+    // On a busy machine, a short timeout may expire before the lane prints its line.
+    let timeouts = std::iter::successors(Some(0.25), |seconds| Some(seconds * 2.0));
+    let shows_output = timeouts.take_while(|seconds| *seconds < HANG_TIMEOUT.as_secs_f64()).any(|seconds| {
+        let line = format!("--lane unruly/hanging --variation 0 --variation 1 --timeout {seconds} --jobs 1");
+        let ran = Workspace::new().run(&line);
+        ran.check(
+            1,
+            &[
+                &format!("FAILED   unruly/hanging  iteration 0 timed out after {seconds} s and was killed"),
+                "seed 1, 1 runs",
+                &format!("repeat: lanes --timeout {seconds} --lane unruly/hanging --seed 1 --variation 0"),
+            ],
+        );
+        ran.stdout.contains("| about to hang")
+    });
+    assert!(shows_output);
 }
 
 #[test]
@@ -105,7 +111,7 @@ fn a_canary_that_agrees_fails_the_run() {
     // The built-in canary runs as well, and is caught.
     let workspace = Workspace::new();
     let suite = [("SAMESTEP_FIXTURE", "agreed")];
-    workspace.run_with("--lane control/ --bless", &suite).check(0, &[]);
+    workspace.run_with("--lane control/ --bless --iterations 2", &suite).check(0, &[]);
     workspace.run_with("--iterations 3", &suite).check(
         1,
         &[
@@ -167,7 +173,6 @@ fn both_transcripts_of_an_iteration_are_kept() {
 /// The processes that lanes have started end, although neither the terminal's interrupt nor a kill of the check reaches
 /// them. TERM ends a check like an interrupt, which is ignored if the tests run in the background.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "it waits for processes that are not its children")]
 fn nothing_is_left_of_a_check_that_was_ended() {
     for signal in ["TERM", "KILL"] {
         let workspace = Workspace::new();
@@ -181,33 +186,27 @@ fn nothing_is_left_of_a_check_that_was_ended() {
             .stderr(Stdio::null())
             .spawn()
             .unwrap();
-        let wait_until = |is_so: &dyn Fn() -> bool, what: &str| {
-            for _ in 0..6000 {
-                if is_so() {
-                    return;
-                }
-                thread::sleep(Duration::from_millis(10));
-            }
-            panic!("{signal}: {what}");
-        };
         // The lane writes the process id of its child.
         let children = || -> Vec<String> {
             let folders = fs::read_dir(&temporary).into_iter().flatten().flatten();
             folders
                 .filter_map(|folder| fs::read_to_string(folder.path().join("scratch/child")).ok())
+                .filter(|child| !child.is_empty())
                 .collect()
         };
-        wait_until(&|| children().iter().any(|child| !child.is_empty()), "no child is started");
+        wait_until("a lane has started a child", || !children().is_empty());
         let children = children();
-        let id = check.id().to_string();
-        assert!(Command::new("kill").args(["-s", signal, &id]).status().unwrap().success());
+        let kill = format!("kill -s {signal} {}", check.id());
+        assert!(Command::new("sh").args(["-c", &kill]).status().unwrap().success());
         check.wait().unwrap();
-        wait_until(&|| fs::read_dir(&temporary).unwrap().count() == 0, "folders are left");
+        wait_until(&format!("{signal} has left no directory"), || {
+            fs::read_dir(&temporary).unwrap().count() == 0
+        });
         let is_gone = |child: &String| {
             let state = fs::read_to_string(format!("/proc/{child}/stat")).unwrap_or_default();
             state.is_empty() || state.contains(") Z ")
         };
-        wait_until(&|| children.iter().all(is_gone), "a process is left");
+        wait_until(&format!("{signal} has left no process"), || children.iter().all(is_gone));
     }
 }
 

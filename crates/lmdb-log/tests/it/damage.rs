@@ -7,8 +7,8 @@ use samestep_lmdb_log::{
     DataFile, EpochLog, Index, Layout, LogError, MetaChoice, MetaProblem, OpenError, PageProblem, ReadError,
     structure,
 };
-
-use crate::common::{Lcg, value, write_epoch};
+use samestep_test_support::lmdb::{Lcg, value, write_epoch};
+use samestep_test_support::size;
 
 const EVENTS: u64 = 400;
 
@@ -102,15 +102,17 @@ fn truncation_at_every_page_and_at_random_bytes() {
     }
 }
 
-/// Changes each byte of both meta pages to every other value. The result is a refusal, a finding, or the correct log.
+/// Changes each byte of both meta pages to two other values, or to all in the long mode. The result is a refusal, a
+/// finding, or the correct log.
 #[test]
 fn every_byte_of_both_meta_pages() {
     let whole = small_log();
     let mut bytes = Arc::new(whole.clone());
     let mut refused = 0;
+    let masks: Vec<u8> = size(vec![0x01, 0xff], (1..=255).collect());
     for (at, &right) in whole.iter().enumerate().take(2 * 4096) {
-        for byte in (0..=255).filter(|byte| *byte != right) {
-            Arc::get_mut(&mut bytes).unwrap()[at] = byte;
+        for mask in &masks {
+            Arc::get_mut(&mut bytes).unwrap()[at] = right ^ mask;
             // The rest of a meta page is not used.
             if at % 4096 >= 152 {
                 let opened = DataFile::with_reader(Arc::clone(&bytes), MetaChoice::Newest);
@@ -126,16 +128,17 @@ fn every_byte_of_both_meta_pages() {
         Arc::get_mut(&mut bytes).unwrap()[at] = right;
     }
     // At least the magic number, version, page size, last page and roots are checked in both pages.
-    assert!(refused > 300 * 64, "{refused}");
+    assert!(refused > 75 * masks.len(), "{refused}");
 }
 
-/// Changes ten thousand other bytes, one at a time. The numbers of the events that are read are never wrong.
+/// Changes other bytes, one at a time. The numbers of the events that are read are never wrong.
 #[test]
-fn ten_thousand_random_bytes_elsewhere() {
+fn random_bytes_elsewhere() {
     let whole = small_log();
     let mut random = Lcg(7);
     let (mut noticed, mut unnoticed) = (0, 0);
-    for _ in 0..10_000 {
+    let count = size(1000, 10_000);
+    for _ in 0..count {
         let at = 8192 + random.below(whole.len() - 8192);
         let mut bytes = whole.clone();
         bytes[at] = bytes[at].wrapping_add(1 + random.byte() % 255);
@@ -152,7 +155,7 @@ fn ten_thousand_random_bytes_elsewhere() {
         }
     }
     // Most bytes are values and free space, for which this format has no checksum.
-    assert!(noticed > 200 && unnoticed > 5000, "{noticed} {unnoticed}");
+    assert!(noticed > count / 50 && unnoticed > count / 2, "{noticed} {unnoticed}");
 }
 
 /// Changes many bytes at once, and whole pages to noise and zeros.
@@ -160,7 +163,7 @@ fn ten_thousand_random_bytes_elsewhere() {
 fn noise() {
     let whole = small_log();
     let mut random = Lcg(3);
-    for round in 0..500 {
+    for round in 0..size(80, 500) {
         let mut bytes = whole.clone();
         for _ in 0..=round % 40 {
             let at = random.below(bytes.len());
@@ -172,7 +175,7 @@ fn noise() {
         }
         read_all(&bytes);
     }
-    for round in 0..200 {
+    for round in 0..size(20, 200) {
         let noise: Vec<u8> = (0..random.below(40_000)).map(|_| random.byte()).collect();
         assert!(matches!(read_all(&noise), Outcome::Refused(_)), "round {round}");
     }

@@ -1,18 +1,13 @@
 //! Tests logs of epochs, independent of the meaning of events.
 
-use std::path::PathBuf;
-use std::process::Command;
-use std::{env, fs};
+use std::fs;
 
 use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{
-    DataFile, EpochLog, EpochWriter, Index, Layout, LogError, LogTag, MetaChoice, Snapshot, SnapshotStore,
-    WriteError, WriteOptions, structure,
+    DataFile, EpochLog, EpochWriter, Index, Layout, LogError, MetaChoice, WriteError, WriteOptions, structure,
 };
 use samestep_replay_traits::contract;
-
-use crate::common::{value, write_epoch};
-use crate::programs::try_compile;
+use samestep_test_support::lmdb::{value, write_epoch};
 
 /// Three epochs, the last one empty, are read as one log, from the start and from any event.
 #[test]
@@ -163,9 +158,13 @@ fn a_log_with_another_name_is_not_started_again() {
 /// A created data file is synced with its meta pages, and then its name. So a power failure leaves a file that opens.
 /// The names of all folders that a snapshot needs are synced, too.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_created_file_is_durable() {
-    if let Some(folder) = env::var_os("SYNC_FOLDER").map(PathBuf::from) {
-        // This is the process that the test starts below.
+    use samestep_lmdb_log::{LogTag, Snapshot, SnapshotStore};
+    use samestep_test_support::{c, child};
+
+    child::enter(|| {
+        let folder = std::env::current_dir().unwrap();
         let guard = lock::write(&folder.join(".lock"), ProcessIds::Honour).unwrap();
         let options = WriteOptions::default().map_bytes(1 << 30);
         let writer = EpochWriter::create(&folder, 0, Layout::VERE, options, &guard).unwrap();
@@ -174,20 +173,18 @@ fn a_created_file_is_durable() {
         EpochWriter::open(&folder, 0, Layout::VERE, options, &guard).unwrap();
         let store = SnapshotStore::new(folder.join("deep/states"), LogTag([0; 16]));
         store.save(&Snapshot { number: 0, state_hash: None, state: Vec::new() }).unwrap();
-        return;
-    }
+    });
     let folder = tempfile::tempdir().unwrap();
-    let library = match try_compile(folder.path(), "log_syncs", &["-shared", "-fPIC", "-ldl"]) {
-        Ok(library) if cfg!(target_os = "linux") => library,
-        other => return println!("skipped: there is no library that logs syncs: {other:?}"),
-    };
+    let library = c::compile_preload(folder.path(), "log_syncs", include_str!("../c/log_syncs.c"));
     let path = folder.path().canonicalize().unwrap();
     let log = path.join("syncs");
     fs::write(&log, "").unwrap();
-    let mut creator = Command::new(env::current_exe().unwrap());
-    creator.args(["--exact", "epochs::a_created_file_is_durable"]);
-    creator.env("SYNC_FOLDER", &path).env("SYNC_LOG", &log).env("LD_PRELOAD", library);
-    let output = creator.output().unwrap();
+    let output = child::command()
+        .current_dir(&path)
+        .env("SYNC_LOG", &log)
+        .env("LD_PRELOAD", library)
+        .output()
+        .unwrap();
     assert!(output.status.success(), "{output:?}");
     let syncs = fs::read_to_string(path.join("syncs-of-create")).unwrap();
     let data = fs::metadata(path.join("data.mdb")).unwrap().len();

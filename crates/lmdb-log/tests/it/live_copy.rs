@@ -9,8 +9,7 @@ use std::sync::Arc;
 use samestep_lmdb_log::live_copy::{self, LiveCopyError};
 use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{DataFile, EpochWriter, Layout, ReadAt, WriteOptions, structure};
-
-use crate::common;
+use samestep_test_support::lmdb;
 
 /// A data file to which events are appended during reads.
 struct Busy<'w, 'g> {
@@ -45,7 +44,7 @@ impl ReadAt for Busy<'_, '_> {
 
 /// The value of event `number`. Some are long, so that the file has many megabytes.
 fn value(number: u64) -> Vec<u8> {
-    let mut value = common::value(number);
+    let mut value = lmdb::value(number);
     if number.is_multiple_of(20) {
         value.resize(200_000, 7);
     }

@@ -5,16 +5,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Barrier;
 use std::thread;
-use std::time::Duration;
 
 use samestep_lmdb_log::lock::{self, Evidence, Holder, LockError, LockState, ProcessIds, Stale, WriteGuard};
-
-use crate::programs::{Holding, try_compile};
+use samestep_test_support::c::{self, Holding};
 
 const HONOUR: ProcessIds = ProcessIds::Honour;
 
 fn compile(folder: &Path) -> PathBuf {
-    try_compile(folder, "hold", &[]).unwrap()
+    c::compile(folder, "hold", include_str!("../c/hold.c"), &[])
 }
 
 fn hold(folder: &Path, file: &Path, kind: &str) -> Holding {
@@ -148,11 +146,8 @@ fn stale_files_are_taken() {
 
 /// If a process started long after the file was written, its id was reused.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_reused_id_is_stale() {
-    if !cfg!(target_os = "linux") {
-        println!("skipped: the start time of a process is known only on Linux");
-        return;
-    }
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join(".vere.lock");
     let program = compile(folder.path());
@@ -160,7 +155,7 @@ fn a_reused_id_is_stale() {
     fs::write(&path, format!("{}\n", stranger.pid())).unwrap();
     let written = fs::metadata(&path).unwrap().modified().unwrap();
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();
-    file.set_modified(written - Duration::from_secs(1000)).unwrap();
+    file.set_modified(written - std::time::Duration::from_secs(1000)).unwrap();
     drop(file);
     let stale = Stale::Reused { pid: stranger.pid() };
     assert_eq!(lock::probe(&path).unwrap(), LockState::Stale(stale.clone()));

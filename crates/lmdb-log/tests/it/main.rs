@@ -3,10 +3,8 @@
 
 mod boot;
 mod by_hand;
-mod common;
 mod damage;
 mod epochs;
 mod live_copy;
 mod locks;
 mod other_tables;
-mod programs;

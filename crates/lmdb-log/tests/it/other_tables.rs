@@ -11,8 +11,7 @@ use samestep_lmdb_log::{
     DataFile, EpochDir, EpochLog, EpochWriter, Index, Layout, Limits, LogError, MetaChoice, OpenError,
     PageProblem, ReadError, WriteError, WriteOptions, structure,
 };
-
-use crate::common::{value, write_epoch};
+use samestep_test_support::lmdb::{value, write_epoch};
 
 /// Both files were written by LMDB, with `tests/c/other_tables.c`.
 const TABLES: &[u8] = include_bytes!("../golden/tables.mdb");

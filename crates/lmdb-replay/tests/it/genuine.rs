@@ -1,11 +1,8 @@
-//! Replays piers that Vere's own C code wrote. The folder in `SAMESTEP_PIERS` must contain `piers.json`, and
-//! `piers.tar.xz` or its content. Otherwise the tests are skipped.
+//! Replays piers that Vere's own C code wrote.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::path::Path;
 
 use samestep_lmdb_replay::LogError;
 use samestep_lmdb_replay::lock::ProcessIds;
@@ -15,29 +12,8 @@ use samestep_lmdb_replay::play::{
 };
 use samestep_lmdb_replay::rock;
 use samestep_lmdb_replay::vere::{Access, Pier};
+use samestep_test_support::{piers, require};
 use serde_json::Value;
-
-/// The folder, or `None` with a message that the test is skipped.
-pub(crate) fn folder() -> Option<PathBuf> {
-    let folder = std::env::var_os("SAMESTEP_PIERS").map(PathBuf::from);
-    if folder.is_none() {
-        println!("skipped: SAMESTEP_PIERS is not set");
-    }
-    folder
-}
-
-/// The piers, unpacked into `scratch` if necessary, and their known properties.
-pub(crate) fn piers(scratch: &Path) -> Option<(PathBuf, Value)> {
-    let folder = folder()?;
-    let known = serde_json::from_slice(&fs::read(folder.join("piers.json")).unwrap()).unwrap();
-    let packed = folder.join("piers.tar.xz");
-    if !packed.exists() {
-        return Some((folder, known));
-    }
-    let status = Command::new("tar").arg("-C").arg(scratch).arg("-xf").arg(packed).status();
-    assert!(status.unwrap().success());
-    Some((scratch.to_owned(), known))
-}
 
 fn open(path: &Path) -> Pier {
     Pier::open(path, Access::Read, ProcessIds::Honour).unwrap()
@@ -61,7 +37,9 @@ impl Observer for Mugs {
 #[test]
 fn good_piers_replay_with_every_mug() {
     let scratch = tempfile::tempdir().unwrap();
-    let Some((folder, truth)) = piers(scratch.path()) else { return };
+    let folder = scratch.path();
+    require!(piers::unpack(folder));
+    let truth: Value = serde_json::from_str(&require!(piers::read("piers.json"))).unwrap();
     for (name, expected) in truth["good"].as_object().unwrap() {
         let pier = open(&folder.join("good").join(name));
         let mut starts: Vec<Start> =
@@ -118,13 +96,10 @@ fn recorded(pier: &Value) -> BTreeMap<u64, u32> {
 #[test]
 fn damaged_piers_stop_where_they_are_damaged() {
     let scratch = tempfile::tempdir().unwrap();
-    let Some((folder, _)) = piers(scratch.path()) else { return };
+    let folder = scratch.path();
+    require!(piers::unpack(folder));
     let check = |name: &str, mugs: MugCheck, is_it: &dyn Fn(&Outcome) -> bool, last: u64| {
         let path = folder.join("damaged").join(name);
-        if !path.is_dir() {
-            println!("skipped: {name} does not exist");
-            return;
-        }
         let mut options = PlayOptions::default();
         options.mugs = mugs;
         let mut seen = Mugs::default();

@@ -4,11 +4,9 @@ use std::ffi::OsStr;
 use std::fs;
 use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::mpsc;
 use std::thread;
-use std::time::Duration;
 
 use samestep_lmdb_replay::Machine;
 use samestep_lmdb_replay::ipc::newt::{Decoder, FrameError, encode};
@@ -19,8 +17,9 @@ use samestep_lmdb_replay::machine::{Budget, FailureKind, NockMachine};
 use samestep_lmdb_replay::play::{PlayError, PlayOptions, ReplayFailure, Start, play};
 use samestep_lmdb_replay::rock;
 use samestep_noun::{CueError, Noun};
+use samestep_test_support::{HANG_TIMEOUT, piers, require};
 
-use crate::genuine::{Mugs, folder, piers};
+use crate::genuine::Mugs;
 use crate::kernel;
 
 /// A message: whether the king sent it, the mug of its noun, and its frame.
@@ -28,6 +27,14 @@ struct Said {
     is_king: bool,
     mug: u32,
     frame: Vec<u8>,
+}
+
+/// Creates an executable shell script. A shell writes it, because a child of another test could inherit a descriptor of
+/// this process. The script would then fail to start with `ETXTBSY`.
+fn write_script(path: &Path, script: &str) {
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", r#"printf '#!/bin/sh\n%s\n' "$1" >"$0" && chmod +x "$0""#]).arg(path).arg(script);
+    assert!(shell.status().unwrap().success());
 }
 
 fn unhex(text: &str) -> Vec<u8> {
@@ -44,10 +51,9 @@ fn conversation() -> Vec<Said> {
     text.lines().filter(|line| !line.starts_with('#')).map(said).collect()
 }
 
-/// Another conversation, if `ipc-v30.jsonl` is in the folder that `SAMESTEP_PIERS` names.
-fn other_conversation() -> Vec<Said> {
-    let Some(folder) = folder() else { return Vec::new() };
-    let text = fs::read_to_string(folder.join("ipc-v30.jsonl")).unwrap();
+#[test]
+fn a_second_conversation_is_read_and_written_byte_for_byte() {
+    let text = require!(piers::read("ipc-v30.jsonl"));
     let said = |line: &str| {
         let said: serde_json::Value = serde_json::from_str(line).unwrap();
         Said {
@@ -56,13 +62,18 @@ fn other_conversation() -> Vec<Said> {
             frame: unhex(said["frame"].as_str().unwrap()),
         }
     };
-    text.lines().map(said).collect()
+    check_round_trips(&text.lines().map(said).collect::<Vec<_>>());
+}
+
+#[test]
+fn genuine_messages_are_read_and_written_byte_for_byte() {
+    check_round_trips(&conversation());
 }
 
 /// Each frame is decoded to a typed message, which is encoded to the same bytes.
-#[test]
-fn genuine_messages_are_read_and_written_byte_for_byte() {
-    for said in conversation().iter().chain(&other_conversation()) {
+fn check_round_trips(conversation: &[Said]) {
+    assert!(!conversation.is_empty());
+    for said in conversation {
         let mut decoder = Decoder::new(1 << 20);
         decoder.handle_bytes(&said.frame);
         let noun = Noun::cue(decoder.poll_frame().unwrap().unwrap()).unwrap();
@@ -258,12 +269,12 @@ fn a_replay_through_a_process_is_the_same() {
     assert_eq!(serf.mug(), events[30].mug);
 }
 
-/// Replays genuine piers through a serf, if there are any.
+/// Replays genuine piers through a serf.
 #[test]
 fn genuine_piers_replay_through_a_process() {
     let scratch = tempfile::tempdir().unwrap();
-    let Some((piers, _)) = piers(scratch.path()) else { return };
-    for entry in fs::read_dir(piers.join("good")).unwrap() {
+    require!(piers::unpack(scratch.path()));
+    for entry in fs::read_dir(scratch.path().join("good")).unwrap() {
         let root = entry.unwrap().path();
         let pier = samestep_lmdb_replay::vere::Pier::open(
             &root,
@@ -302,8 +313,7 @@ fn a_process_that_misbehaves_is_told() {
     let folder = tempfile::tempdir().unwrap();
     let start = |name: &str, script: &str| {
         let path = folder.path().join(name);
-        fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
-        fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+        write_script(&path, script);
         SerfMachine::start(SerfProcess::new(path, folder.path()))
     };
     let say = |noun: &str| {
@@ -373,18 +383,18 @@ fn a_serf_takes_any_path() {
 
 /// A process that sends more than is read does not keep this one waiting at the end.
 #[test]
+#[expect(clippy::disallowed_methods, reason = "the thread detects a hang")]
 fn a_process_with_unread_output_is_ended() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("endless");
-    fs::write(&path, "#!/bin/sh\nexec yes\n").unwrap();
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o755)).unwrap();
+    write_script(&path, "exec yes");
     let (ended, wait) = mpsc::channel();
     // Without the thread, this test would hang instead of fail.
     thread::spawn(move || {
         let started = SerfMachine::start(SerfProcess::new(path, folder.path()));
         ended.send(matches!(started, Err(ClientError::Frame(FrameError::Mark { found: b'y' })))).unwrap();
     });
-    assert_eq!(wait.recv_timeout(Duration::from_secs(60)), Ok(true));
+    assert_eq!(wait.recv_timeout(HANG_TIMEOUT), Ok(true));
 }
 
 /// The serf's standard output has only frames.

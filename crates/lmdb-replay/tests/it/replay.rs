@@ -10,8 +10,7 @@ use samestep_lmdb_replay::snapshot::{LogTag, Snapshot, SnapshotStore};
 use samestep_lmdb_replay::{
     EpochLog, Index, Layout, Machine, Record, Replay, ReplayError, ReplayOptions, ReplaySource,
 };
-
-use crate::common;
+use samestep_test_support::lmdb;
 
 /// The state is a polynomial of all payload bytes. The machine can be set to fail.
 #[derive(Debug, Default)]
@@ -144,13 +143,13 @@ impl Observer for StopBefore {
 #[test]
 fn a_log_of_epochs_drives_any_machine() {
     let folder = tempfile::tempdir().unwrap();
-    common::write_epoch(folder.path(), 0, 40, 7);
-    common::write_epoch(folder.path(), 40, 100, 100);
+    lmdb::write_epoch(folder.path(), 0, 40, 7);
+    lmdb::write_epoch(folder.path(), 40, 100, 100);
     let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
     let mut replay = Replay::new(Sum::default());
     let mut reader = log.reader(Index::new(1)).unwrap();
     let report = replay.run(&mut reader, &ReplayOptions::default(), None, &mut ()).unwrap();
-    let expected = (1..=100).fold(0, |sum, number| step(sum, &common::value(number)));
+    let expected = (1..=100).fold(0, |sum, number| step(sum, &lmdb::value(number)));
     assert_eq!((report.number, report.mug, report.end), (100, expected, End::LogEnd));
     assert_eq!((report.applied, report.unverifiable), (100, 100));
 }

@@ -14,8 +14,7 @@ use samestep_lmdb_replay::{
     DataFile, EpochWriter, Layout, MetaChoice, OpenError, PageProblem, WriteOptions, structure,
 };
 use samestep_noun::{Atom, Noun};
-
-use crate::common::Lcg;
+use samestep_test_support::lmdb::Lcg;
 
 const WRITE: WriteOptions = WriteOptions { map_bytes: 1 << 30 };
 

@@ -9,6 +9,7 @@ use samestep_lmdb_replay::lock::{self, ProcessIds};
 use samestep_lmdb_replay::vere::maintain::Appender;
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Pier, StoredEvent};
 use samestep_lmdb_replay::{EpochWriter, Layout};
+use samestep_test_support::{Mount, skip};
 use serde_json::Value;
 
 use crate::model::{
@@ -56,13 +57,9 @@ fn looking_changes_nothing() {
         look(root, root);
         let mounted = folder.path().join("mounted");
         fs::create_dir_all(&mounted).unwrap();
-        let bind = Command::new("mount").args(["--bind", "-o", "ro"]).arg(root).arg(&mounted).output();
-        if bind.is_ok_and(|output| output.status.success()) {
-            let looked = std::panic::catch_unwind(|| look(root, &mounted));
-            assert!(Command::new("umount").arg(&mounted).status().unwrap().success());
-            looked.unwrap();
-        } else {
-            println!("skipped: a read-only mount needs more rights than these");
+        match Mount::new(&["--bind", "-o", "ro", text(root)], &mounted) {
+            Ok(_mount) => look(root, &mounted),
+            Err(missing) => skip(&missing),
         }
     }
 }
@@ -273,11 +270,8 @@ fn roll_asks_which_event_an_unknown_snapshot_is_of() {
 
 /// With little address space, reading works, and the error of writing has the remedy.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_map_that_is_refused_can_be_made_smaller() {
-    if !cfg!(target_os = "linux") {
-        println!("skipped: address space is limited on Linux only");
-        return;
-    }
     let folder = scratch();
     let root = folder.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);

@@ -13,7 +13,6 @@ use crate::cli::stdout;
 use crate::model::{
     WRITE, append, command, events, jam, make_pier, make_three_epochs, put_snapshot, run, scratch, text,
 };
-use crate::programs::try_compile;
 
 /// A copy has the same log. Copying over another log is refused.
 #[test]
@@ -212,12 +211,11 @@ fn export_to_a_bare_name() {
 
 /// If a page of the log cannot be read, the error is that of the disk, not damage.
 #[test]
+#[cfg(target_os = "linux")]
 fn an_export_from_a_bad_disk_says_so() {
     let folder = scratch();
-    let library = match try_compile(folder.path(), "fail_reads", &["-shared", "-fPIC", "-ldl"]) {
-        Ok(library) if cfg!(target_os = "linux") => library,
-        other => return println!("skipped: there is no library that fails reads: {other:?}"),
-    };
+    let source = include_str!("../c/fail_reads.c");
+    let library = samestep_test_support::c::compile_preload(folder.path(), "fail_reads", source);
     let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 60);
     // Only the last page of the epoch fails. The file beside the epochs is shorter.

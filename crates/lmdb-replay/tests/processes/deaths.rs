@@ -4,29 +4,17 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::process::ExitStatusExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 use samestep_lmdb_replay::lock::ProcessIds;
 use samestep_lmdb_replay::vere::{Access, Depth, DiskVersion, Pier, Severity, verify};
+use samestep_test_support::c;
 
 use crate::model::{
     append, command, copy_tree, epochs, events, make_pier, make_three_epochs, put_snapshot, run, scratch,
     text, tree,
 };
-use crate::programs::try_compile;
-
-/// The library that kills the process, or `None` if it cannot be built here.
-fn shim(folder: &Path) -> Option<PathBuf> {
-    let compiled = try_compile(folder, "die_at", &["-shared", "-fPIC", "-ldl"]);
-    match compiled {
-        Ok(library) if cfg!(target_os = "linux") => Some(library),
-        other => {
-            println!("skipped: there is no library that kills at a system call: {other:?}");
-            None
-        }
-    }
-}
 
 /// Runs `command` on copies of `base`, killed before call 0, 1, 2 and so on, until it ends without being killed. After
 /// each kill, `check` checks the pier. Then the command must succeed, and `check_done` checks the result.
@@ -37,7 +25,7 @@ pub(crate) fn kill_everywhere(
     check: impl Fn(&Path, usize),
     check_done: impl Fn(&Path, usize),
 ) {
-    let Some(library) = shim(folder) else { return };
+    let library = c::compile_preload(folder, "die_at", include_str!("../c/die_at.c"));
     let mut deaths = 0;
     for at in 0.. {
         let work = folder.join("work");

@@ -8,14 +8,15 @@ use std::process::Command;
 use samestep_lmdb_replay::lock::{self, Evidence, Holder, LockError, ProcessIds};
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Pier, PierError};
 use samestep_lmdb_replay::{DataFile, EpochLog, EpochWriter, Index, Layout, WriteError, structure};
+use samestep_test_support::c::{self, Holding};
+use samestep_test_support::{Missing, require};
 
 use crate::model::{WRITE, append, events, make_pier, run, scratch, text};
-use crate::programs::{Holding, try_compile};
 
-/// The program that uses the installed LMDB, or `None` if LMDB is not installed.
-fn peer(folder: &Path) -> Option<PathBuf> {
-    let compiled = try_compile(folder, "lmdb_peer", &["-O2", "-llmdb"]);
-    compiled.map_err(|error| println!("skipped: liblmdb is not installed: {error}")).ok()
+/// The program that uses the installed LMDB.
+fn peer(folder: &Path) -> Result<PathBuf, Missing> {
+    c::probe_liblmdb(folder)?;
+    Ok(c::compile(folder, "lmdb_peer", include_str!("../c/lmdb_peer.c"), &["-llmdb"]))
 }
 
 /// The events in `dir`, as the peer prints them.
@@ -38,7 +39,7 @@ const LOOKS: [&str; 3] = ["info", "epochs", "stats"];
 #[test]
 fn a_held_environment_is_in_use() {
     let folder = scratch();
-    let Some(peer) = peer(folder.path()) else { return };
+    let peer = require!(peer(folder.path()));
     let root = folder.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
     let dir = root.join(".urb/log/0i0");
@@ -71,7 +72,7 @@ fn a_held_environment_is_in_use() {
 #[test]
 fn lmdb_refuses_a_held_environment() {
     let folder = scratch();
-    let Some(peer) = peer(folder.path()) else { return };
+    let peer = require!(peer(folder.path()));
     let root = folder.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
     let dir = root.join(".urb/log/0i0");
@@ -136,7 +137,7 @@ fn a_writer_in_another_process() {
 #[test]
 fn the_installed_lmdb_reads_what_is_written_here() {
     let folder = scratch();
-    let Some(peer) = peer(folder.path()) else { return };
+    let peer = require!(peer(folder.path()));
     let root = folder.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 300);
     let expected: String = events(&root).iter().map(|(number, value)| line(*number, value)).collect();
@@ -147,7 +148,7 @@ fn the_installed_lmdb_reads_what_is_written_here() {
 #[test]
 fn what_the_installed_lmdb_writes_is_read_here() {
     let folder = scratch();
-    let Some(peer) = peer(folder.path()) else { return };
+    let peer = require!(peer(folder.path()));
     let dir = folder.path().join("0i0");
     fs::create_dir(&dir).unwrap();
     let status = Command::new(&peer).arg("write").arg(&dir).arg("3000").status().unwrap();

@@ -4,6 +4,7 @@
 mod cli;
 mod copies;
 mod damages;
+#[cfg(target_os = "linux")]
 mod deaths;
 #[path = "../it/kernel.rs"]
 mod kernel;
@@ -12,6 +13,7 @@ mod migrate;
 mod model;
 mod piers;
 mod play;
-mod programs;
 mod salvage;
+#[cfg(target_os = "linux")]
+mod signals;
 mod verify;

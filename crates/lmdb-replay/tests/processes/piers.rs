@@ -1,32 +1,18 @@
-//! Verifies piers that Vere's own code wrote. The folder in `SAMESTEP_PIERS` must contain `piers.json`, and
-//! `piers.tar.xz` or its content. Otherwise the tests are skipped.
+//! Verifies piers that Vere's own code wrote.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::path::Path;
+use std::process::Output;
 
+use samestep_test_support::{Missing, piers, require};
 use serde_json::Value;
 
 use crate::model::{run, text, tree};
 
-/// The piers, unpacked into a temporary folder, and their known properties.
-fn piers(folder: &Path) -> Option<(PathBuf, Value)> {
-    let Some(from) = std::env::var_os("SAMESTEP_PIERS").map(PathBuf::from) else {
-        println!("skipped: SAMESTEP_PIERS is not set");
-        return None;
-    };
-    let known = serde_json::from_slice(&fs::read(from.join("piers.json")).unwrap()).unwrap();
-    let packed = from.join("piers.tar.xz");
-    let mut unpack = Command::new("tar");
-    unpack.arg("-C").arg(folder);
-    let status = if packed.exists() {
-        unpack.arg("-xf").arg(packed).status()
-    } else {
-        Command::new("cp").arg("-a").arg(from.join("good")).arg(from.join("damaged")).arg(folder).status()
-    };
-    assert!(status.unwrap().success());
-    Some((folder.to_owned(), known))
+/// Unpacks the piers into `directory`, and returns their known properties.
+fn unpack(directory: &Path) -> Result<Value, Missing> {
+    piers::unpack(directory)?;
+    Ok(serde_json::from_str(&piers::read("piers.json")?).unwrap())
 }
 
 fn json(output: &Output) -> Value {
@@ -37,9 +23,9 @@ fn json(output: &Output) -> Value {
 #[test]
 fn good_piers_are_what_is_known_of_them() {
     let folder = tempfile::tempdir().unwrap();
-    let Some((folder, known)) = piers(folder.path()) else { return };
+    let known = require!(unpack(folder.path()));
     for (name, known) in known["good"].as_object().unwrap() {
-        let root = folder.join("good").join(name);
+        let root = folder.path().join("good").join(name);
         let before = tree(&root);
         let verified = run(&["verify", "--json", text(&root)]);
         assert_eq!(verified.status.code(), Some(0), "{name}: {}", json(&verified));
@@ -97,9 +83,9 @@ fn good_piers_are_what_is_known_of_them() {
 #[test]
 fn damaged_piers_give_their_findings() {
     let folder = tempfile::tempdir().unwrap();
-    let Some((folder, known)) = piers(folder.path()) else { return };
+    let known = require!(unpack(folder.path()));
     for (name, known) in known["damaged"].as_object().unwrap() {
-        let root = folder.join("damaged").join(name);
+        let root = folder.path().join("damaged").join(name);
         let before = tree(&root);
         for words in [&["info"][..], &["epochs"], &["verify"], &["dump"], &["stats"], &["lock"]] {
             let output = run(&[words, &[text(&root)]].concat());

@@ -1,27 +1,20 @@
-//! Runs `play` and `rock` as processes: their output and files, also after a signal or a kill.
+//! Runs `play` and `rock` as processes: their output and files.
 
 use std::ffi::OsStr;
 use std::fs;
-use std::io::Read;
 use std::os::unix::ffi::OsStrExt;
-use std::path::Path;
-use std::process::{Command, Output, Stdio};
-use std::time::Duration;
+use std::process::Output;
 
-use rustix::process::{Pid, Signal, kill_process};
-use samestep_lmdb_replay::snapshot::{LogTag, SnapshotStore};
-use samestep_noun::Noun;
 use serde_json::Value;
 
-use crate::deaths::kill_everywhere;
 use crate::kernel::{self, Logged};
-use crate::model::{command, events, run, scratch, text, tree};
+use crate::model::{command, run, scratch, text, tree};
 
 fn json(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
 }
 
-fn check(arguments: &[&str], code: i32, said: &str) -> Output {
+pub(crate) fn check(arguments: &[&str], code: i32, said: &str) -> Output {
     let output = run(arguments);
     let error = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(code), "{arguments:?}: {error}");
@@ -153,54 +146,6 @@ fn a_rock_has_any_name() {
     check(&["rock", "save", text(&failing)], 4, "event 46 failed");
 }
 
-/// A kernel that accepts atoms and loops endlessly on cells: `[battery sample kernel]`. The battery is
-/// `[6 [3 0 6] [9 2 0 1] [[1 0] 0 7]]`.
-fn looping() -> Vec<Logged> {
-    let arm: Noun = "[[1 6 [3 0 6] [9 2 0 1] [1 0] 0 7] [1 0] 0 1]".parse().unwrap();
-    let kernel = Noun::from(((0, 0, 0, arm), 0));
-    let boot = Noun::from((1, 0, 0, kernel));
-    let log = |number: u64, noun: Noun| Logged { number, mug: 0, jam: noun.jam() };
-    vec![log(1, boot), log(2, 0.into()), log(3, 7.into()), log(4, Noun::from((1, 2))), log(5, 7.into())]
-}
-
-/// An interrupt or a deadline inside an endless event saves the state before it, and reports that.
-#[test]
-fn an_interrupt_saves_the_state() {
-    let folder = scratch();
-    let (pier, state) = (folder.path().join("pier"), folder.path().join("state"));
-    drop(kernel::write(&pier, &looping(), &[]));
-    let saved = || {
-        let mut tag = [0; 16];
-        tag[1] = 1;
-        let store = SnapshotStore::new(&state, LogTag(tag));
-        store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number)
-    };
-    for signal in [Signal::INT, Signal::TERM] {
-        let mut playing = command(&["play", "--state", text(&state), "--snap-at", "1", text(&pier)]);
-        let mut child = playing.stderr(Stdio::piped()).stdout(Stdio::null()).spawn().unwrap();
-        // The state after event 3 is saved once event 4 is running, or was saved before.
-        while saved() != Some(3) {
-            std::thread::sleep(Duration::from_millis(5));
-        }
-        // The second process starts from the saved state. Give it time to install its signal handlers.
-        std::thread::sleep(Duration::from_millis(300));
-        kill_process(Pid::from_child(&child), signal).unwrap();
-        let mut error = String::new();
-        child.stderr.take().unwrap().read_to_string(&mut error).unwrap();
-        assert_eq!(child.wait().unwrap().code(), Some(4), "{error}");
-        assert!(error.contains("stopped after event 3"), "{error}");
-        assert_eq!(saved(), Some(3));
-    }
-    let start = ["play", "--state", text(&state), "--timeout", "1", text(&pier)];
-    check(&start, 4, "event 4 failed: the formula exceeded its time limit");
-    check(
-        &["play", "--fuel", "100000", text(&pier)],
-        4,
-        "event 4 failed: the formula needs more than its limit",
-    );
-    check(&["play", "-n", "3", text(&pier)], 0, "");
-}
-
 /// If the reader of the mugs has gone, the replay goes on and keeps its exit code.
 #[test]
 fn a_replay_goes_on_without_a_reader() {
@@ -219,39 +164,4 @@ fn a_replay_goes_on_without_a_reader() {
     let said = String::from_utf8(output.stderr).unwrap();
     assert_eq!(output.status.code(), Some(4), "{said}");
     assert!(said.contains("event 1046 failed: crash: "), "{said}");
-}
-
-/// If a replay is killed before any system call that changes a file, there is a sound state or none, and the next
-/// replay continues.
-#[test]
-fn play_is_killed_everywhere() {
-    let folder = scratch();
-    let base = folder.path().join("base");
-    drop(kernel::write(&base, &kernel::events(), &[20]));
-    let expected = events(&base);
-    let playing = |work: &Path| -> Command {
-        let state = work.join("state");
-        command(&["play", "--state", text(&state), "--snap-at", "8", text(work)])
-    };
-    let saved = |work: &Path| {
-        let mut tag = [0; 16];
-        tag[1] = 1;
-        let loaded = SnapshotStore::new(work.join("state"), LogTag(tag)).load(u64::MAX).unwrap();
-        assert!(loaded.damaged.is_empty(), "{:?}", loaded.damaged);
-        loaded.snapshot.map(|snapshot| snapshot.number)
-    };
-    kill_everywhere(
-        folder.path(),
-        &base,
-        playing,
-        |work, at| {
-            assert_eq!(events(work), expected, "call {at}");
-            let whole = [None, Some(8), Some(16), Some(24), Some(32), Some(40), Some(45)];
-            assert!(whole.contains(&saved(work)), "call {at}");
-        },
-        |work, at| {
-            assert_eq!(saved(work), Some(45), "call {at}");
-            assert_eq!(events(work), expected, "call {at}");
-        },
-    );
 }

@@ -2,10 +2,11 @@
 
 use crate::deferred::{Defect, DeferredHarness};
 use samestep_provider_traits::contract;
+use samestep_test_support::size;
 
 #[test]
 fn the_contract_is_kept() {
-    for seed in 0..20 {
+    for seed in 0..size(4, 20) {
         let harness = DeferredHarness { seed, defect: Defect::None };
         contract::check(&harness, &contract::time::cases());
         contract::check(&harness, &contract::task::cases());
@@ -15,9 +16,9 @@ fn the_contract_is_kept() {
     }
 }
 
-/// The names of the cases that detect `defect` with any of ten seeds, without duplicates.
+/// The names of the cases that detect `defect` with any of several seeds, without duplicates.
 fn noticed_by(defect: Defect) -> Vec<&'static str> {
-    let mut names: Vec<&str> = (0..10)
+    let mut names: Vec<&str> = (0..size(3, 10))
         .flat_map(|seed| {
             let harness = DeferredHarness { seed, defect };
             let network = contract::failures(&harness, &contract::network::cases());

@@ -9,7 +9,7 @@ use crate::nouns::{any_noun, rebuilt, size};
 const WRITTEN_OUT_MAX: usize = 20_000;
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::long::cases(1000)))]
+    #![proptest_config(ProptestConfig::with_cases(samestep_test_support::size(64, 1000)))]
 
     /// A jam can be cued, and the result has the same jam.
     #[test]

@@ -1,13 +1,23 @@
 //! Tests nouns that break recursive code, and bytes that break code without limits.
 
 use samestep_noun::{CueError, CueLimits, Noun, live_bytes};
+use samestep_test_support::size;
 
 use crate::alloc::peak_bytes;
 
-const DEEP: u64 = 10_000_000;
+/// Number of cells in a chain.
+fn depth() -> u64 {
+    size(100_000, 10_000_000)
+}
 
-/// A chain of ten million cells, which `wrap` creates. Every operation works on the stack of a test thread, and freeing
-/// needs no memory.
+/// Runs `test` on a stack of 128 KiB, which has less than two bytes per cell of a chain. So any recursion overflows it.
+fn on_small_stack(test: impl FnOnce() + Send) {
+    std::thread::scope(|scope| {
+        std::thread::Builder::new().stack_size(128 << 10).spawn_scoped(scope, test).unwrap();
+    });
+}
+
+/// A chain of cells, which `wrap` creates. Every operation works on it, and freeing needs no memory.
 fn check_chain(steps: u64, wrap: impl Fn(Noun, u64) -> Noun) {
     let before = live_bytes();
     let build = || (0..steps).fold(Noun::ZERO, |inner, at| wrap(inner, at % 3));
@@ -15,7 +25,7 @@ fn check_chain(steps: u64, wrap: impl Fn(Noun, u64) -> Noun) {
     let mug = noun.mug();
     let jam = noun.jam();
     let (again, peak) = peak_bytes(|| Noun::cue_within(&jam, &CueLimits::new(4 << 30)).unwrap());
-    assert!(peak < 3 << 30, "{peak}");
+    assert!((peak as u64) < 320 * depth(), "{peak}");
     assert!(again == noun, "and is equal, cell by cell, before any mug is known");
     assert_eq!(again.mug(), mug);
     drop(again);
@@ -25,22 +35,20 @@ fn check_chain(steps: u64, wrap: impl Fn(Noun, u64) -> Noun) {
 }
 
 #[test]
-fn ten_million_cells_to_the_right() {
-    check_chain(DEEP, |inner, at| Noun::cell(at, inner));
+fn a_deep_chain_to_the_right() {
+    on_small_stack(|| check_chain(depth(), |inner, at| Noun::cell(at, inner)));
 }
 
 #[test]
-fn ten_million_cells_to_the_left() {
-    check_chain(DEEP, Noun::cell);
+fn a_deep_chain_to_the_left() {
+    on_small_stack(|| check_chain(depth(), Noun::cell));
 }
 
 #[test]
-fn ten_million_cells_in_zigzag() {
+fn a_deep_chain_in_zigzag() {
     // Each step adds two cells.
-    check_chain(
-        DEEP / 2,
-        |inner, at| if at == 1 { Noun::cell((at, at), inner) } else { Noun::cell(inner, (at, at)) },
-    );
+    let step = |inner, at| if at == 1 { Noun::cell((at, at), inner) } else { Noun::cell(inner, (at, at)) };
+    on_small_stack(|| check_chain(depth() / 2, step));
 }
 
 /// [x x], doubled 60 times.
@@ -65,13 +73,16 @@ fn a_doubling_bomb_stays_small() {
     assert!(noun.to_string().len() < 5000);
 }
 
-/// A million doublings: a jam of 2^1000000 cells in which every byte matters.
+/// After n doublings, the jam stands for 2^n cells, and every byte of it matters.
 #[test]
-fn a_million_doublings_are_a_million_cells() {
-    let (bytes, _) = peak_bytes(|| doubled(1_000_000).jam());
-    let (noun, peak) = peak_bytes(|| Noun::cue(&bytes).unwrap());
-    assert!(peak < 300_000_000, "{peak}");
-    assert!(noun == doubled(1_000_000));
+fn each_doubling_takes_one_cell() {
+    let times = size(30_000, 1_000_000);
+    on_small_stack(|| {
+        let bytes = doubled(times).jam();
+        let (noun, peak) = peak_bytes(|| Noun::cue(&bytes).unwrap());
+        assert!(peak < 300 * times as usize, "{peak}");
+        assert!(noun == doubled(times));
+    });
 }
 
 /// The densest possible jam, a comb of cells with zeros, needs the memory that the documentation of the limits states.

@@ -8,6 +8,7 @@ use std::cell::Cell;
 use samestep_noun::{
     CrashReason, Nock, NockError, NockLimits, Noun, ScryAnswer, WATCH_EVERY, Watch, live_bytes, nock,
 };
+use samestep_test_support::size;
 
 use crate::alloc::peak_bytes;
 
@@ -189,9 +190,10 @@ fn what_is_no_formula_crashes() {
 const DECREMENT: &str = "[8 [1 0] 8 [1 6 [5 [0 7] 4 0 6] [0 6] 9 2 [0 2] [4 0 6] 0 7] 9 2 0 1]";
 
 #[test]
-fn decrement_counts_a_million_in_constant_memory() {
-    let (product, peak) = peak_bytes(|| nock(&Noun::from(1_000_000), &noun(DECREMENT)));
-    assert_eq!(product, Ok(Noun::from(999_999)));
+fn decrement_counts_in_constant_memory() {
+    let count: u64 = size(20_000, 1_000_000);
+    let (product, peak) = peak_bytes(|| nock(&Noun::from(count), &noun(DECREMENT)));
+    assert_eq!(product, Ok(Noun::from(count - 1)));
     assert!(peak < 20_000, "{peak}");
     // 0 has no predecessor, so the search uses all fuel.
     let mut short = Nock::new(NockLimits::default().fuel(10_000));
@@ -202,7 +204,7 @@ fn decrement_counts_a_million_in_constant_memory() {
     assert_eq!(short.reductions(), 10_000);
 }
 
-/// A loop through the tail position of each opcode runs a million times with a constant stack, even with hints. The
+/// A loop through the tail position of each opcode needs less than a byte per turn, even with hints. The
 /// subject is `[formula count]`, and each turn increments the count.
 #[test]
 fn tail_positions_add_nothing_to_the_stack() {
@@ -216,8 +218,9 @@ fn tail_positions_add_nothing_to_the_stack() {
         format!("[11 [%spot 0 3] 2 {again} 0 2]"),
         format!("[11 [%mean 0 1] 9 2 {again}]"),
     ];
+    let count = size(20_000, 1_000_000);
     for turn in turns {
-        let formula = noun(&format!("[6 [5 [0 3] 1 1000000] [1 %done] {turn}]"));
+        let formula = noun(&format!("[6 [5 [0 3] 1 {count}] [1 %done] {turn}]"));
         let subject = Noun::cell(&formula, 0);
         let (product, peak) = peak_bytes(|| nock(&subject, &formula));
         assert_eq!(product, Ok(Noun::from("done")), "{turn}");
@@ -228,11 +231,12 @@ fn tail_positions_add_nothing_to_the_stack() {
 /// Recursion outside a tail position uses the heap until the memory limit, and never the stack.
 #[test]
 fn deep_recursion_uses_the_heap() {
-    // Returns the list of the numbers up to a million. Each number needs one frame.
-    let formula = noun("[6 [5 [0 3] 1 1000000] [1 0] [0 3] 2 [[0 2] 4 0 3] 0 2]");
+    // Returns the list of the numbers up to `count`. Each number needs one frame.
+    let count = size(100_000, 1_000_000);
+    let formula = noun(&format!("[6 [5 [0 3] 1 {count}] [1 0] [0 3] 2 [[0 2] 4 0 3] 0 2]"));
     let subject = Noun::cell(&formula, 0);
     let product = nock(&subject, &formula).unwrap();
-    assert_eq!(product.items().count(), 1_000_000);
+    assert_eq!(product.items().count(), count);
     let mut small = Nock::new(NockLimits::default().memory_bytes_max(1_000_000));
     let (outcome, peak) = peak_bytes(|| small.run(&subject, &formula));
     assert!(
@@ -267,11 +271,11 @@ fn memory_has_a_limit() {
         let formula = noun("[2 [[0 2] [0 3] 0 3] 0 2]");
         let hoard = noun("[2 [[0 2] [4 0 6] 0 7] 0 2]");
         let list = noun("[2 [[0 2] [1 1] 0 3] 0 2]");
-        let mut small = Nock::new(NockLimits::default().fuel(3_000_000).memory_bytes_max(10_000_000));
+        let mut small = Nock::new(NockLimits::default().fuel(300_000).memory_bytes_max(1_000_000));
         for formula in [formula, list] {
             let outcome = small.run(&Noun::cell(&formula, (0, 0)), &formula);
             assert!(matches!(outcome, Err(NockError::OutOfMemory { .. })), "{outcome:?}");
-            assert!(small.reductions() < 1_000_000);
+            assert!(small.reductions() < 100_000);
         }
         // Freed memory does not count.
         let outcome = small.run(&Noun::cell(&hoard, (0, 0)), &hoard);

@@ -4,7 +4,6 @@
 mod alloc;
 mod any;
 mod deep;
-mod long;
 mod machine;
 mod nouns;
 mod public;

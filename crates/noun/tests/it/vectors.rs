@@ -1,9 +1,7 @@
 //! Compares with results of Vere.
 
-use std::fs;
-use std::path::Path;
-
 use samestep_noun::{Atom, Noun};
+use samestep_test_support::{piers, require};
 
 /// Results of Vere's C code: noun, mug, and jam in hexadecimal. A field is empty if it is unknown.
 const VECTORS: &[(&str, &str, &str)] = &[
@@ -55,26 +53,17 @@ fn a_reference_is_written_where_it_is_shorter() {
 /// A list of nouns with mugs that Vere's C code wrote. The repository contains this sample.
 #[test]
 fn a_list_from_vere_agrees() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/nouns.json");
-    assert_eq!(check_list(&path), 24);
+    assert_eq!(check_list(include_str!("nouns.json")), 24);
 }
 
-/// A longer list, if `nouns.json` is in the folder that `SAMESTEP_PIERS` names.
 #[test]
 fn a_longer_list_from_vere_agrees() {
-    #[expect(clippy::disallowed_methods, reason = "the path of the list depends on the machine")]
-    let Some(folder) = std::env::var_os("SAMESTEP_PIERS") else {
-        println!("skipped: SAMESTEP_PIERS names no folder");
-        return;
-    };
-    let count = check_list(&Path::new(&folder).join("nouns.json"));
-    println!("{count} nouns agree");
-    assert!(count > 0);
+    assert!(check_list(&require!(piers::read("nouns.json"))) > 0);
 }
 
 /// Checks a list of `{"mug": hex, "cell": bool, "jam": hex}`, and returns its length.
-fn check_list(path: &Path) -> usize {
-    let list: Vec<serde_json::Value> = serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap();
+fn check_list(json: &str) -> usize {
+    let list: Vec<serde_json::Value> = serde_json::from_str(json).unwrap();
     for item in &list {
         let (jam, mug) = (item["jam"].as_str().unwrap(), item["mug"].as_str().unwrap());
         let noun = Noun::cue(&unhex(jam)).unwrap();

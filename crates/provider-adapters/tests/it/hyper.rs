@@ -18,6 +18,7 @@ use samestep_provider_adapters::{HyperExecutor, HyperTimer, PollStream};
 use samestep_provider_traits::{
     JoinHandle, NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
 };
+use samestep_test_support::HANG_TIMEOUT;
 use samestep_tokio_providers::{TokioJoinHandle, TokioProviders, TokioTimeProvider};
 
 use crate::world::run;
@@ -45,7 +46,7 @@ where
         let service = service_fn(serve);
         http1::Builder::new()
             .timer(timer)
-            .header_read_timeout(Duration::from_secs(30))
+            .header_read_timeout(HANG_TIMEOUT)
             .serve_connection(PollStream::new(accepted), service)
             .await
     });

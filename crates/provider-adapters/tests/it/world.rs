@@ -1,11 +1,11 @@
 //! The environment of the tests.
 
 use std::future::Future;
-use std::time::Duration;
 
 #[cfg(any(feature = "futures-io", feature = "tokio-io"))]
 pub(crate) use byte_streams::pair;
 use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_test_support::HANG_TIMEOUT;
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 
 /// Runs `test`, and fails if it hangs.
@@ -13,8 +13,7 @@ pub(crate) fn run<Fut: Future<Output = ()>>(test: impl FnOnce(TokioProviders) ->
     let root = tempfile::tempdir().unwrap();
     let world = TokioProviders::new(root.path(), 7);
     let time = world.time().clone();
-    let limit = Duration::from_secs(60);
-    TokioRuntime::new().unwrap().block_on(time.timeout(limit, test(world))).expect("the test hangs");
+    TokioRuntime::new().unwrap().block_on(time.timeout(HANG_TIMEOUT, test(world))).expect("the test hangs");
 }
 
 #[cfg(any(feature = "futures-io", feature = "tokio-io"))]

@@ -128,7 +128,7 @@ async fn poll_once<F: Future>(mut future: Pin<&mut F>) -> Poll<F::Output> {
     poll_fn(|cx| Poll::Ready(future.as_mut().poll(cx))).await
 }
 
-/// Waits until operations in flight have had time to end, even on a slow disk or socket.
+/// Gives operations in flight time to end. A correct implementation must pass a case even if they need longer.
 async fn settle<P: Providers>(world: &P) {
     for _ in 0..8 {
         world.task().yield_now().await;
@@ -136,12 +136,13 @@ async fn settle<P: Providers>(world: &P) {
     world.time().sleep(SETTLE).await;
 }
 
-/// Enough for a byte over loopback or a write to a file on a busy machine. A suite waits this long several dozen
+/// Usually enough for a byte over loopback or a write to a file. A suite waits this long several dozen
 /// times.
 const SETTLE: Duration = Duration::from_millis(3);
 
-/// Longer than any operation of the suites takes. A call that hangs fails its own case instead of the whole run.
-const PATIENCE: Duration = Duration::from_secs(20);
+/// Longer than any operation of the suites takes, even on an overloaded machine. A call that hangs fails its own case
+/// instead of the whole run.
+const PATIENCE: Duration = Duration::from_secs(300);
 
 /// Awaits `future` for at most [`PATIENCE`].
 async fn soon<P: Providers, F: Future>(world: &P, what: &str, future: F) -> F::Output {

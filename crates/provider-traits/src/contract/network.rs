@@ -335,8 +335,12 @@ async fn a_dropped_write_sends_a_prefix_of_its_own_bytes<P: Providers>(world: P)
     let most = received.chunk_by(|one, other| one == other).map(<[u8]>::len).max().unwrap_or(0);
     assert!(most <= LEN, "one write of {LEN} bytes sent {most} bytes");
     drop(near);
-    settle(&world).await;
-    assert_eq!(freed_count.get(), 40, "a buffer was never freed");
+    let all_freed = async {
+        while freed_count.get() != 40 {
+            settle(&world).await;
+        }
+    };
+    soon(&world, "a buffer was never freed", all_freed).await;
 }
 
 async fn a_written_buffer_is_left_alone<P: Providers>(world: P) {

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{Case, Harness, Outcome, case, soon};
+use super::{Case, Harness, Outcome, PATIENCE, case, soon};
 use crate::{JoinHandle, Providers, TaskProvider, TimeProvider};
 
 /// The test cases for clocks and timers. Pass them to [`check`](super::check).
@@ -104,7 +104,7 @@ async fn a_future_in_time_gives_its_output<P: Providers>(world: P) {
         time.sleep(Duration::from_millis(1)).await;
         7
     };
-    assert_eq!(world.time().timeout(Duration::from_secs(20), slow).await, Ok(7));
+    assert_eq!(world.time().timeout(PATIENCE, slow).await, Ok(7));
 }
 
 async fn a_future_that_is_ready_beats_a_limit_of_zero<P: Providers>(world: P) {

@@ -434,13 +434,13 @@ mod tests {
     fn a_single_run_is_shown_though_its_test_passes() {
         if Environment::read().until_event.is_some() {
             Check::new().without_regressions().run(|test| test.client("client", |_| async { Ok(()) }));
-            return;
+        } else {
+            let name = TestName::current().test.expect("the test harness names the thread");
+            let mut command = Command::new(std::env::current_exe().unwrap());
+            command.args(["--exact", &name]).env_remove("RUST_TEST_NOCAPTURE");
+            let output = command.envs([("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", "3")]).output().unwrap();
+            let text = String::from_utf8_lossy(&output.stderr);
+            assert!(output.status.success() && text.contains("these tasks are there:"), "{text}");
         }
-        let name = TestName::current().test.expect("the test harness names the thread");
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args(["--exact", &name]).env_remove("RUST_TEST_NOCAPTURE");
-        let output = command.envs([("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", "3")]).output().unwrap();
-        let text = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && text.contains("these tasks are there:"), "{text}");
     }
 }

@@ -4,7 +4,7 @@ use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr};
 
 use samestep_provider_traits::JoinError;
-use samestep_provider_traits::contract::{self, Harness};
+use samestep_provider_traits::contract::{self, Harness, Outcome};
 use samestep_sim::{SchedulePolicy, SimProviders, SimWorld, WorldConfig};
 
 /// Creates a new world for each case.
@@ -25,6 +25,14 @@ impl Harness for Fresh {
             Some(Err(JoinError::Panicked { message })) => panic!("{message}"),
             other => panic!("{other:?}: {world:?}"),
         }
+    }
+
+    fn run_across_power_cut<Before, After>(
+        &self,
+        _: impl FnOnce(SimProviders) -> Before,
+        _: impl FnOnce(SimProviders) -> After,
+    ) -> Outcome {
+        panic!("a case that needs a power cut belongs in `storage_contract`")
     }
 }
 

@@ -66,12 +66,11 @@ fn sim_seeds_is_how_many_seeds_are_run() {
 #[test]
 fn sim_jobs_is_on_how_many_threads() {
     let most = |jobs| {
-        let text = said("counts", &[("SIM_JOBS", jobs), ("SIM_CHECK", "0")]);
+        let text = said("counts", &[("SIM_JOBS", jobs), ("SIM_CHECK", "0"), ("OVERLAPPING_RUNS", jobs)]);
         told(&text, "most at once")[0].parse::<u64>().unwrap()
     };
     assert_eq!(most("1"), 1);
-    // The three runs need not all overlap.
-    assert!((2..=3).contains(&most("3")));
+    assert_eq!(most("3"), 3);
 }
 
 #[test]
@@ -131,7 +130,7 @@ fn a_test_that_is_stopped_while_it_shrinks_has_told_and_kept_its_failure() {
 fn sim_shrink_is_for_how_long_failures_are_shrunk() {
     let text = complained("fails", &[("SIM_SHRINK", "0")]);
     assert!(!text.contains("shrunk from") && text.contains("repeat it:   SIM_REPLAY='"), "{text}");
-    assert!(complained("fails", &[("SIM_SHRINK", "9")]).contains("shrunk from"));
+    assert!(complained("fails", &[("SIM_SHRINK", "300")]).contains("shrunk from"));
 }
 
 #[test]
@@ -235,12 +234,13 @@ fn what_only_another_process_sees_is_found() {
 #[test]
 fn a_test_that_cannot_be_run_twice_says_so() {
     if is_started_by_a_check() {
-        return;
+        // The child process must end before the check.
+    } else {
+        let check = samestep_sim::Check::new().seeds(2).without_regressions().ignore_environment();
+        let report = check.report(|test| test.client("client", |_| async { Ok(()) }));
+        assert!(report.is_ok(), "{}", report.text());
+        assert!(report.text().contains("before it reached check 1"), "{}", report.text());
     }
-    let check = samestep_sim::Check::new().seeds(2).without_regressions().ignore_environment();
-    let report = check.report(|test| test.client("client", |_| async { Ok(()) }));
-    assert!(report.is_ok(), "{}", report.text());
-    assert!(report.text().contains("before it reached check 1"), "{}", report.text());
 }
 
 #[expect(clippy::disallowed_methods, reason = "distinguishes the child process")]
@@ -256,6 +256,7 @@ mod child {
     use samestep_provider_traits::workload::{Workload, WorkloadContext, WorkloadResult};
     use samestep_provider_traits::{Providers, RandomProvider, TimeProvider};
     use samestep_sim::{Check, NetworkConfiguration, SimulationBuilder, Test};
+    use samestep_test_support::wait_until;
 
     fn sleeper(test: &mut Test) {
         test.client("client", |context| async move {
@@ -266,26 +267,28 @@ mod child {
         });
     }
 
-    /// Prints the number of seeds and runs, and how many runs overlapped.
+    /// Prints the number of seeds and runs, and how many runs overlapped. Runs wait until `OVERLAPPING_RUNS` have begun.
     #[test]
-    #[expect(clippy::disallowed_methods, reason = "runs on several threads must overlap")]
+    #[expect(clippy::disallowed_methods, reason = "the parent process sets the variables")]
     fn counts() {
+        let overlap = std::env::var("OVERLAPPING_RUNS").map_or(1, |count| count.parse().unwrap());
         let [runs, at_once, most_at_once] = [const { AtomicU64::new(0) }; 3];
         let define = |test: &mut Test| {
             runs.fetch_add(1, Ordering::Relaxed);
             most_at_once.fetch_max(at_once.fetch_add(1, Ordering::Relaxed) + 1, Ordering::Relaxed);
-            std::thread::sleep(Duration::from_millis(1));
+            wait_until("the runs overlap", || most_at_once.load(Ordering::Relaxed) >= overlap);
             at_once.fetch_sub(1, Ordering::Relaxed);
             sleeper(test);
         };
         let check = Check::new().without_regressions().without_process();
         if std::env::var_os("SIM_SEED").is_some() || std::env::var_os("SIM_REPLAY").is_some() {
-            return check.run(define);
+            check.run(define);
+        } else {
+            let report = check.report(define);
+            assert!(report.is_ok(), "{}", report.text());
+            println!("\nseeds: {}\nruns: {}", report.runs(), runs.into_inner());
+            println!("most at once: {}", most_at_once.into_inner());
         }
-        let report = check.report(define);
-        assert!(report.is_ok(), "{}", report.text());
-        println!("\nseeds: {}\nruns: {}", report.runs(), runs.into_inner());
-        println!("most at once: {}", most_at_once.into_inner());
     }
 
     #[test]

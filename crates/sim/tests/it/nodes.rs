@@ -152,9 +152,8 @@ fn polls_of_a_slow_node_take_their_time_one_after_the_other() {
 /// Both cases take less than a second. If the time per item grew with the number of items, they would take many
 /// minutes.
 #[test]
-#[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "the test measures real time")]
+#[cfg(target_os = "linux")]
 fn thousands_of_nodes_and_of_ready_tasks_take_no_longer_each() {
-    let start = std::time::Instant::now();
     let world = SimWorld::new_with_seed(1);
     let ended = Rc::new(Cell::new(0));
     for number in 0..5_000_u32 {
@@ -170,5 +169,8 @@ fn thousands_of_nodes_and_of_ready_tasks_take_no_longer_each() {
     }
     world.run_until_empty();
     assert_eq!(ended.get(), 50_000);
-    assert!(start.elapsed() < Duration::from_secs(60), "{:?}", start.elapsed());
+    // Field 14 is the CPU time of the thread in hundredths of a second. Other processes do not add to it.
+    let stat = std::fs::read_to_string("/proc/thread-self/stat").unwrap();
+    let ticks: u64 = stat.rsplit_once(')').unwrap().1.split_whitespace().nth(11).unwrap().parse().unwrap();
+    assert!(ticks < 6000, "{ticks}");
 }

@@ -11,6 +11,7 @@ use samestep_provider_traits::{
     File, NetworkProvider, OpenOptions, Providers, RandomProvider, StorageProvider, TaskProvider,
     TcpListener, TcpStream, TimeProvider,
 };
+use samestep_test_support::HANG_TIMEOUT;
 use samestep_tokio_providers::{MemberOutcome, MemberReport, Phase, TokioReport, TokioRunner};
 
 /// Echoes received bytes until shutdown is requested.
@@ -136,7 +137,8 @@ impl<P: Providers> Workload<P> for Deaf {
 /// Runs in a new root folder, with limits long enough for a busy machine.
 fn run(build: impl FnOnce(TokioRunner) -> TokioRunner) -> TokioReport {
     let root = tempfile::tempdir().unwrap();
-    let report = build(TokioRunner::new(root.path(), 7)).run().unwrap();
+    let report =
+        build(TokioRunner::new(root.path(), 7).grace(HANG_TIMEOUT).time_limit(HANG_TIMEOUT)).run().unwrap();
     println!("{report}");
     report
 }
@@ -206,23 +208,39 @@ impl<P: Providers> Workload<P> for ChecksSlowly {
     }
 }
 
+/// Pauses tokio's clock in its setup. The clock then jumps to the next timer whenever all tasks wait.
+struct PausesClock;
+
+impl<P: Providers> Workload<P> for PausesClock {
+    async fn setup(&mut self, _: &WorkloadContext<P>) -> WorkloadResult {
+        tokio::time::pause();
+        Ok(())
+    }
+
+    async fn run(&mut self, _: &WorkloadContext<P>) -> WorkloadResult {
+        Ok(())
+    }
+}
+
 #[test]
 fn a_server_that_ignores_the_signal_leaves_time_for_the_checks() {
     let report = run(|runner| {
-        let runner = runner.servers(1, |_| Deaf(Rc::default())).clients(1, |_| ChecksSlowly);
-        runner.time_limit(Duration::from_secs(1))
+        let runner = runner.servers(1, |_| PausesClock).servers(1, |_| Deaf(Rc::default()));
+        runner.clients(1, |_| ChecksSlowly).grace(2 * HANG_TIMEOUT)
     });
-    assert_eq!(outcome(&report, "server-0"), MemberOutcome::Stopped);
+    assert_eq!(outcome(&report, "server-1"), MemberOutcome::Stopped);
     assert_eq!(outcome(&report, "client-0"), MemberOutcome::Ended);
 }
 
 #[test]
 fn a_client_out_of_time_is_stopped() {
+    let limit = Duration::from_secs(3600);
     for phase in [Phase::Setup, Phase::Run, Phase::Check] {
         let report = run(|runner| {
-            let runner = runner.servers(1, |_| Echo).clients(1, move |_| Odd::RunsForever(phase));
-            runner.time_limit(Duration::from_millis(200))
+            let runner = runner.servers(1, |_| PausesClock).servers(1, |_| Echo);
+            runner.clients(1, move |_| Odd::RunsForever(phase)).time_limit(limit)
         });
+        assert!((limit..2 * limit).contains(&report.elapsed()), "{report}");
         assert_eq!(outcome(&report, "client-0"), MemberOutcome::TimedOut { phase });
         assert!(!report.is_ok());
     }

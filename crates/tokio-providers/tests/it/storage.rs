@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use samestep_provider_traits::{AlignedBuf, File, IoBufMut, OpenOptions, Providers, StorageProvider};
+use samestep_test_support::{Capability, skip};
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 
 use crate::world::run;
@@ -63,8 +64,7 @@ fn direct_files_demand_their_alignment() {
             Ok(file) => file,
             Err(error) => {
                 assert_eq!(error.kind(), ErrorKind::Unsupported, "{error}");
-                println!("skipped: no direct I/O to be had here");
-                return;
+                return skip(&Capability::DirectIo.missing(error));
             }
         };
         let alignment = file.alignment();

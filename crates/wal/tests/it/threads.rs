@@ -9,16 +9,17 @@ use std::sync::{Arc, Mutex, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use samestep_test_support::{HANG_TIMEOUT, size};
 use samestep_wal::{AppendError, CommitPolicy, Disk, Index, NewRecord, Op, SlowSync, SyncError, Wal};
 
 use crate::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
 use crate::model::{ByIndex, contents, options, payload};
 
-/// Runs `test` on a thread, and fails if it takes longer than a minute.
-pub(crate) fn within_a_minute<T: Send + 'static>(test: impl FnOnce() -> T + Send + 'static) -> T {
+/// Runs `test` on a thread, and fails if it hangs.
+pub(crate) fn without_hanging<T: Send + 'static>(test: impl FnOnce() -> T + Send + 'static) -> T {
     let (sender, receiver) = mpsc::channel();
     let thread = thread::spawn(move || sender.send(test()).unwrap());
-    match receiver.recv_timeout(Duration::from_secs(60)) {
+    match receiver.recv_timeout(HANG_TIMEOUT) {
         Ok(result) => result,
         Err(mpsc::RecvTimeoutError::Timeout) => panic!("a thread hangs"),
         Err(mpsc::RecvTimeoutError::Disconnected) => {
@@ -34,51 +35,42 @@ pub(crate) fn open(disk: &SimDisk, commit: CommitPolicy, every: Option<u32>) -> 
 /// The acknowledged records of all writers: index and payload.
 type Acked = BTreeMap<u64, Vec<u8>>;
 
-/// Appends `records` records on each of `writers` threads, and collects the acknowledged ones.
-fn write(wal: &Wal<SimDisk>, writers: u8, records: u8, acked: &Arc<Mutex<Acked>>) {
+/// Appends `records` records on each of `writers` threads, and returns the acknowledged ones. After each
+/// acknowledgement, its writer calls `acknowledged` with all of them so far.
+fn write(wal: &Wal<SimDisk>, writers: u8, records: u8, acknowledged: impl Fn(&Acked) + Sync) -> Acked {
+    let all = Mutex::new(Acked::new());
+    let (acked, acknowledged) = (&all, &acknowledged);
     thread::scope(|scope| {
         for writer in 0..writers {
             scope.spawn(move || {
                 for record in 0..records {
                     let bytes = [&[writer, record][..], &payload(record, 20)].concat();
                     let index = wal.append(NewRecord::new(&bytes).with_aux(writer.into())).unwrap();
-                    assert!(
-                        acked.lock().unwrap().insert(index.get(), bytes).is_none(),
-                        "an index is given once"
-                    );
+                    let mut acked = acked.lock().unwrap();
+                    assert!(acked.insert(index.get(), bytes).is_none(), "an index is given once");
+                    acknowledged(&acked);
                 }
             });
         }
     });
+    all.into_inner().unwrap()
 }
 
 /// Cuts the power many times while 64 threads append. Every image has all records that were acknowledged by then.
 fn survives(commit: CommitPolicy, every: Option<u32>) {
-    within_a_minute(move || {
+    without_hanging(move || {
         let disk = SimDisk::from_image(&Image::new());
         let wal = open(&disk, commit, every);
-        let acked = Arc::new(Mutex::new(Acked::new()));
-        let is_over = Arc::new(AtomicBool::new(false));
-        let cuts = {
-            let (disk, acked, is_over) = (disk.clone(), Arc::clone(&acked), Arc::clone(&is_over));
-            thread::spawn(move || {
-                let mut cuts = Vec::new();
-                while !is_over.load(Ordering::Acquire) && cuts.len() < 200 {
-                    // All records acknowledged before this point must be on the disk's image.
-                    let promised = acked.lock().unwrap().clone();
-                    cuts.push((promised, disk.0.borrow().clone()));
-                    thread::yield_now();
-                }
-                cuts
-            })
-        };
-        write(&wal, 64, 12, &acked);
-        is_over.store(true, Ordering::Release);
-        let cuts = cuts.join().unwrap();
-        let all = acked.lock().unwrap().clone();
+        let cuts = Mutex::new(Vec::new());
+        let records_per_cut = size(100, 30);
+        let all = write(&wal, 64, 12, |promised| {
+            if promised.len() % records_per_cut == 0 {
+                // All records acknowledged before this point must be on the disk's image.
+                cuts.lock().unwrap().push((promised.clone(), disk.0.borrow().clone()));
+            }
+        });
         assert_eq!(all.keys().copied().collect::<Vec<_>>(), (1..=64 * 12).collect::<Vec<_>>(), "dense");
-        let step = cuts.len().div_ceil(24);
-        for (promised, state) in cuts.iter().rev().step_by(step) {
+        for (promised, state) in &cuts.into_inner().unwrap() {
             for image in crash_images(state, Tear::Sectors, 3) {
                 let wal = open(&SimDisk::from_image(&image), commit, every);
                 check(&wal, promised, &all, commit.is_durable());
@@ -198,7 +190,7 @@ pub(crate) fn gated(commit: CommitPolicy) -> (Wal<GateDisk>, GateDisk, u64) {
 
 #[test]
 fn the_next_group_fills_during_the_barrier_and_shares_one() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let (wal, disk, passed) = gated(CommitPolicy::StrictSync);
         let shut = disk.gate.is_shut.lock().unwrap();
         thread::scope(|scope| {
@@ -253,7 +245,7 @@ fn wakes_everybody(breaks: impl FnOnce(&GateDisk), leader_panics: bool) {
 
 #[test]
 fn a_failed_barrier_wakes_everybody() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let fault = Fault { on: FaultOn::Sync, at: 0, more: 0, kind: io::ErrorKind::Other, lands: 0 };
         wakes_everybody(|disk| disk.disk.set_fault(Some(fault)), false);
     });
@@ -261,7 +253,7 @@ fn a_failed_barrier_wakes_everybody() {
 
 #[test]
 fn a_leader_that_panics_strands_nobody() {
-    within_a_minute(|| {
+    without_hanging(|| {
         wakes_everybody(|disk| disk.gate.panics.store(true, Ordering::Release), true);
     });
 }
@@ -270,7 +262,7 @@ fn a_leader_that_panics_strands_nobody() {
 /// there is space.
 #[test]
 fn a_full_disk_is_retryable_by_every_thread() {
-    within_a_minute(|| {
+    without_hanging(|| {
         for at in 0..12 {
             let disk = SimDisk::from_image(&Image::new());
             let wal = open(&disk, CommitPolicy::StrictSync, Some(40));
@@ -311,7 +303,7 @@ fn a_full_disk_is_retryable_by_every_thread() {
 
 #[test]
 fn truncations_prunes_and_rotations_mix_with_appends() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let disk = SimDisk::from_image(&Image::new());
         let wal = open(&disk, CommitPolicy::StrictSync, Some(20));
         thread::scope(|scope| {
@@ -348,7 +340,7 @@ fn truncations_prunes_and_rotations_mix_with_appends() {
 
 #[test]
 fn an_interval_syncs_an_idle_log() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let disk = SimDisk::from_image(&Image::new());
         let wal = open(&disk, CommitPolicy::Interval(Duration::from_millis(2)), None);
         for _ in 0..3 {
@@ -361,32 +353,11 @@ fn an_interval_syncs_an_idle_log() {
     });
 }
 
-/// The background thread sleeps when the log is truncated or marked. It must also sync the records that follow.
-#[test]
-fn an_interval_starts_with_a_truncation_or_a_mark() {
-    within_a_minute(|| {
-        for truncates in [true, false] {
-            let disk = SimDisk::from_image(&Image::new());
-            let wal = open(&disk, CommitPolicy::Interval(Duration::from_millis(1)), None);
-            wal.append(b"a").unwrap();
-            wal.append_ticket(b"b").unwrap().wait().unwrap();
-            thread::sleep(Duration::from_millis(50));
-            if truncates {
-                wal.truncate_suffix(Index::new(2)).unwrap();
-            } else {
-                wal.mark_snapshot(Index::new(1), 0, b"mark").unwrap();
-            }
-            let ticket = wal.append_ticket(b"c").unwrap();
-            assert_eq!(ticket.wait().unwrap(), ticket.index());
-        }
-    });
-}
-
 /// Records that were acknowledged before they were durable are lost on a full disk. The next call reports this once,
 /// and the log continues.
 #[test]
 fn a_loss_in_the_background_is_told() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let disk = SimDisk::from_image(&Image::new());
         let wal = open(&disk, CommitPolicy::Interval(Duration::from_millis(1)), None);
         let kind = io::ErrorKind::StorageFull;

@@ -14,7 +14,7 @@ use std::time::Duration;
 use samestep_wal::{CommitPolicy, Index, SyncError, Ticket, Wal};
 
 use crate::disk::{Fault, FaultOn, Image, SimDisk};
-use crate::threads::{gated, open, within_a_minute};
+use crate::threads::{gated, open, without_hanging};
 
 struct Unpark(Thread);
 
@@ -45,7 +45,7 @@ const POLICIES: [CommitPolicy; 4] = [
 
 #[test]
 fn tickets_are_waited_for_and_awaited_under_every_policy() {
-    within_a_minute(|| {
+    without_hanging(|| {
         for commit in POLICIES {
             let wal = open(&SimDisk::from_image(&Image::new()), commit, Some(9));
             thread::scope(|scope| {
@@ -69,7 +69,7 @@ fn tickets_are_waited_for_and_awaited_under_every_policy() {
 /// Some tickets are dropped during a sync, with and without a waiting task. The others are still notified.
 #[test]
 fn dropped_tickets_strand_nobody() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let (wal, disk, passed) = gated(CommitPolicy::StrictSync);
         let shut = disk.gate.is_shut.lock().unwrap();
         let mut polled = Box::pin(wal.append_ticket(b"polled and dropped").unwrap());
@@ -103,7 +103,7 @@ impl Wake for Count {
 /// If a future moves from one task to another, only the last task is woken.
 #[test]
 fn the_last_waker_counts() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let (wal, disk, passed) = gated(CommitPolicy::NoSync);
         let shut = disk.gate.is_shut.lock().unwrap();
         let counts = [Arc::new(Count(AtomicU64::new(0))), Arc::new(Count(AtomicU64::new(0)))];
@@ -125,7 +125,7 @@ fn the_last_waker_counts() {
 
 #[test]
 fn a_failed_barrier_fails_futures_too() {
-    within_a_minute(|| {
+    without_hanging(|| {
         for commit in POLICIES {
             let disk = SimDisk::from_image(&Image::new());
             let wal = open(&disk, commit, None);
@@ -143,7 +143,7 @@ fn a_failed_barrier_fails_futures_too() {
 /// A ticket can be the last handle of a log. It may even be owned by the waker that the background thread wakes.
 #[test]
 fn a_ticket_keeps_the_log_open() {
-    within_a_minute(|| {
+    without_hanging(|| {
         let disk = SimDisk::from_image(&Image::new());
         let wal = open(&disk, CommitPolicy::NoSync, None);
         let ticket = wal.append_ticket(b"a").unwrap();

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use expect_test::{Expect, expect};
 use samestep_wal::{Index, Options, StateRecord, Wal};
@@ -442,15 +441,6 @@ fn an_export_is_consistent() {
     assert_eq!(wal.read(Index::new(9)).unwrap().payload[..], b"entry 9"[..]);
 }
 
-/// Stops the writer, even if an assertion fails.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
-}
-
 /// Verifies and exports a log while a writer appends, rotates and prunes, with real files and processes. The unit tests
 /// of `export` try every interleaving.
 #[test]
@@ -458,43 +448,36 @@ fn a_log_in_motion_is_verified_and_copied() {
     let _alone = crate::alone();
     let (_folder, dir) = log(true);
     let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
-    let stop = AtomicBool::new(false);
-    std::thread::scope(|scope| {
-        let stop_at_end = Stop(&stop);
-        scope.spawn(|| {
-            for _ in 0..APPENDS_MAX {
-                let last = wal.append(&[0x77; 300]).unwrap();
-                if last.get().is_multiple_of(100) {
-                    wal.prune_through(Index::new(last.get() - 100)).unwrap();
+    for number in 0..samestep_test_support::size(2, 6) {
+        let copy = format!("copy{number}");
+        for args in [&["inspect", "log"][..], &["verify", "log"], &["export", "log", &copy]] {
+            let mut text = std::thread::scope(|scope| {
+                let command = scope.spawn(|| run(&dir, args));
+                for _ in (0..APPENDS_MAX).take_while(|_| !command.is_finished()) {
+                    let last = wal.append(&[0x77; 300]).unwrap();
+                    if last.get().is_multiple_of(100) {
+                        wal.prune_through(Index::new(last.get() - 100)).unwrap();
+                    }
                 }
-                if stop.load(Ordering::Relaxed) {
-                    break;
-                }
+                command.join().unwrap()
+            });
+            // A command may give up if the writer gets much more CPU time. It must succeed while the writer pauses.
+            if text.starts_with("exit 3") || text.contains("the log changes faster than it can be copied") {
+                text = run(&dir, args);
             }
-        });
-        for number in 0..6 {
-            let copy = format!("copy{number}");
-            for args in [
-                vec!["inspect", "log"],
-                vec!["verify", "log"],
-                vec!["export", "log", &copy],
-                vec!["verify", &copy],
-            ] {
-                let text = run(&dir, &args);
-                assert!(text.starts_with("exit 0"), "{args:?}: {text}");
-            }
-            let (copy, report) = Wal::open(dir.with_file_name(copy), Options::default()).unwrap();
-            assert_eq!(report.outcome, samestep_wal::OpenOutcome::Clean);
-            assert_eq!(copy.state(1).unwrap().payload, b"vote");
+            assert!(text.starts_with("exit 0"), "{args:?}: {text}");
         }
-        drop(stop_at_end);
-    });
+        assert!(run(&dir, &["verify", &copy]).starts_with("exit 0"));
+        let (copy, report) = Wal::open(dir.with_file_name(copy), Options::default()).unwrap();
+        assert_eq!(report.outcome, samestep_wal::OpenOutcome::Clean);
+        assert_eq!(copy.state(1).unwrap().payload, b"vote");
+    }
     wal.close().unwrap();
     assert!(run(&dir, &["verify", "log"]).starts_with("exit 0"));
 }
 
-/// The limit on appends, in case the writer is not stopped.
-const APPENDS_MAX: usize = 200_000;
+/// Maximum number of appends during one command.
+const APPENDS_MAX: usize = 2000;
 
 #[test]
 fn mistakes_are_explained() {

@@ -11,8 +11,9 @@ use std::fs;
 use std::io::{self, BufRead, BufReader, Write};
 use std::ops::Range;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
+use samestep_test_support::{child, size};
 use samestep_wal::{Disk, FileName, Index, Op, OpenError, Options, ReadError, StateRecord, StdDisk, Wal};
 
 /// Everything that was acknowledged by all children.
@@ -77,10 +78,9 @@ fn options() -> Options {
     options
 }
 
-/// The program of the child. In a normal test run, it does nothing.
-#[test]
-fn child() {
-    let Ok(dir) = std::env::var("SAMESTEP_WAL_DIR") else { return };
+/// The program of the child.
+fn write_until_death() {
+    let dir = std::env::var("SAMESTEP_WAL_DIR").unwrap();
     let number = |name: &str| std::env::var(name).unwrap().parse::<u64>().unwrap();
     let disk = Mortal {
         disk: StdDisk::new(dir),
@@ -143,8 +143,7 @@ fn honest(draw: &mut impl FnMut(u64) -> u64) -> Fate {
 
 /// Runs a child to its end, and collects its output. Returns whether it died before its work was done.
 fn live_and_die(dir: &Path, fate: &Fate, acked: &mut Acked) -> bool {
-    let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["deaths::child", "--exact", "--nocapture", "--test-threads=1"])
+    let mut child = child::command()
         .env("SAMESTEP_WAL_DIR", dir)
         .env("SAMESTEP_WAL_STEPS", fate.steps.to_string())
         .env("SAMESTEP_WAL_FORGETS_FROM", fate.forgets.start.to_string())
@@ -242,11 +241,13 @@ fn drawing(mut seed: u64) -> impl FnMut(u64) -> u64 {
     }
 }
 
-/// Runs a hundred deaths, or the number in `SAMESTEP_WAL_DEATHS`.
+/// Runs 24 deaths, 100 in the long mode, or the number in `SAMESTEP_WAL_DEATHS`.
 #[test]
 fn what_was_acknowledged_survives_every_death() {
+    child::enter(write_until_death);
     let _alone = crate::alone();
-    let deaths: u64 = std::env::var("SAMESTEP_WAL_DEATHS").map_or(100, |deaths| deaths.parse().unwrap());
+    let deaths: u64 =
+        std::env::var("SAMESTEP_WAL_DEATHS").map_or(size(24, 100), |deaths| deaths.parse().unwrap());
     let mut draw = drawing(1);
     let (mut died, mut checked) = (0, 0);
     while died < deaths {
@@ -268,10 +269,12 @@ fn what_was_acknowledged_survives_every_death() {
 /// those records. The child performs all syncs. A process that dies does not need them.
 #[test]
 fn a_write_that_is_left_out_is_noticed() {
+    child::enter(write_until_death);
     let _alone = crate::alone();
     let mut draw = drawing(5);
     let mut noticed = 0;
-    for number in 0..20 {
+    let numbers = (0..20).step_by(size(4, 1));
+    for number in numbers.clone() {
         for forgets in [number..number + 1, number..u64::MAX] {
             let folder = tempfile::tempdir().unwrap();
             let dir = folder.path().join("log");
@@ -283,7 +286,10 @@ fn a_write_that_is_left_out_is_noticed() {
             noticed += usize::from(acked.is_forgetful);
         }
     }
-    assert!(noticed >= 36, "most of them acknowledge what they left out: {noticed}");
+    assert!(
+        noticed >= 2 * numbers.count() * 9 / 10,
+        "most of them acknowledge what they left out: {noticed}"
+    );
 }
 
 /// The offset of the first record in a segment.

@@ -5,8 +5,8 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
 use std::os::unix::process::CommandExt;
 use std::path::Path;
-use std::process::Command;
 
+use samestep_test_support::{child, size};
 use samestep_wal::{
     AppendError, CommitPolicy, Index, LogId, OpenError, Options, PruneError, RestartError, SyncError,
     TruncateError, Wal, is_in_use,
@@ -33,23 +33,19 @@ fn assert_holds(dir: &Path, byte: u8, first: u64, next: u64) {
     }
 }
 
-/// Runs the test `child` in a separate process. If this user is root, the child gets another user.
+/// Runs [`child_main`] in a separate process. If this user is root, the child gets another user.
 fn run_child(dir: &Path, what: &str, user: Option<u32>) {
-    let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["folders::child", "--exact", "--test-threads=1"]).current_dir(dir);
-    command.env("SAMESTEP_WAL_FOLDER", dir).env("SAMESTEP_WAL_WHAT", what);
+    let mut command = child::command();
+    command.current_dir(dir).env("SAMESTEP_WAL_WHAT", what);
     if let Some(user) = user {
         command.uid(user).gid(user);
     }
     let out = command.output().unwrap();
-    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stdout));
+    assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));
 }
 
-/// The program of the child. In a normal test run, it does nothing.
-#[test]
-fn child() {
-    let Ok(what) = std::env::var("SAMESTEP_WAL_WHAT") else { return };
-    match what.as_str() {
+fn child_main() {
+    match std::env::var("SAMESTEP_WAL_WHAT").unwrap().as_str() {
         "changes folder" => {
             let (wal, _) = Wal::open("one/log", options(1)).unwrap();
             append(&wal, 1, 1);
@@ -87,6 +83,7 @@ fn child() {
 
 #[test]
 fn a_log_stays_in_its_folder_when_the_process_leaves() {
+    child::enter(child_main);
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
     for name in ["one", "two/one"] {
@@ -142,6 +139,7 @@ fn removing_the_lock_file_lets_nobody_in() {
 /// If any file is not writable, opening the log fails.
 #[test]
 fn files_that_cannot_be_written_are_refused_at_opening() {
+    child::enter(child_main);
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
@@ -190,13 +188,15 @@ fn a_log_in_use_can_be_read() {
     assert!(matches!(Wal::open_read_only(dir.path().join("none")), Err(OpenError::NotFound)));
     assert!(matches!(Wal::open_read_only(dir.path()), Err(OpenError::NotFound)));
     let (wal, _) = Wal::open(dir.path(), options(1).commit(CommitPolicy::NoSync).buffer_bytes(0)).unwrap();
-    std::thread::scope(|scope| {
-        let writer = scope.spawn(|| append(&wal, 1, 3000));
-        while !writer.is_finished() {
+    for _ in 0..size(20, 100) {
+        std::thread::scope(|scope| {
             let before = wal.next_index();
-            let (look, _) = match Wal::open_read_only(dir.path()) {
-                Err(OpenError::Locked) => continue,
-                opened => opened.unwrap(),
+            scope.spawn(|| append(&wal, 1, 30));
+            let (look, _) = loop {
+                match Wal::open_read_only(dir.path()) {
+                    Err(OpenError::Locked) => {}
+                    opened => break opened.unwrap(),
+                }
             };
             assert!(look.next_index().get() + 1 >= before.get(), "one may still be in a buffer");
             let mut reader = look.reader(Index::new(1)).unwrap();
@@ -206,8 +206,8 @@ fn a_log_in_use_can_be_read() {
                 next += 1;
             }
             assert_eq!(look.next_index().get(), next);
-        }
-    });
+        });
+    }
 }
 
 /// A user that is not root.

@@ -9,6 +9,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 #[cfg(feature = "cli")]
 mod cli;
 mod deaths;
+#[cfg(target_os = "linux")]
+mod failed_fsync;
 mod folders;
 #[path = "../it/model.rs"]
 #[expect(dead_code, reason = "the tests in memory use more of it")]

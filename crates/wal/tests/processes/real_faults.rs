@@ -1,13 +1,10 @@
-//! Failures of real files. A wrapper around the real driver, a library loaded before the C library, and a full file
-//! system cause them.
-#![expect(clippy::disallowed_methods, reason = "the environment sets the task of a child process")]
+//! Failures of real files. A wrapper around the real driver and a full file system cause them.
 
-use std::fs;
 use std::io;
 use std::path::Path;
-use std::process::Command;
 
-use samestep_wal::{CommitPolicy, Disk, Index, Op, OpenError, Options, StdDisk, Wal};
+use samestep_test_support::{Mount, require};
+use samestep_wal::{CommitPolicy, Disk, Op, OpenError, Options, StdDisk, Wal};
 
 use crate::model::{ByIndex, Call, CallError, Model, contents, options, run};
 
@@ -56,7 +53,7 @@ fn is_write(op: &Op) -> bool {
     matches!(op, Op::WriteAt { .. } | Op::WriteZeros { .. } | Op::Create { .. })
 }
 
-fn strict() -> Options {
+pub(crate) fn strict() -> Options {
     options(CommitPolicy::StrictSync, Some(4))
 }
 
@@ -161,110 +158,13 @@ fn every_write_that_finds_the_disk_full_can_be_repeated() {
     assert!(failures > 10, "the full disk is felt: {failures}");
 }
 
-/// The source of the preloaded library. It makes call number `FAIL_AT` of fsync and fdatasync fail.
-const SHIM: &str = r#"
-#define _GNU_SOURCE
-#include <dlfcn.h>
-#include <errno.h>
-#include <stdlib.h>
-static int count;
-static int fails(void) {
-    const char *at = getenv("FAIL_AT");
-    return at != NULL && count++ == atoi(at);
-}
-int fsync(int fd) {
-    if (fails()) { errno = EIO; return -1; }
-    return ((int (*)(int)) dlsym(RTLD_NEXT, "fsync"))(fd);
-}
-int fdatasync(int fd) {
-    if (fails()) { errno = EIO; return -1; }
-    return ((int (*)(int)) dlsym(RTLD_NEXT, "fdatasync"))(fd);
-}
-"#;
-
-/// The program of the child that uses the library. In a normal test run, it does nothing.
-#[test]
-fn child() {
-    let Ok(dir) = std::env::var("SAMESTEP_WAL_SHIM_DIR") else { return };
-    let acked = match Wal::open(&dir, strict()) {
-        Ok((mut wal, _)) => {
-            let mut acked = 0;
-            for seed in 1..=8 {
-                match run(&mut wal, Call::Append { seed, len: 30 }) {
-                    Ok(()) => acked += 1,
-                    Err(CallError::Poisoned) => {
-                        assert!(matches!(
-                            run(&mut wal, Call::Append { seed, len: 3 }),
-                            Err(CallError::Poisoned)
-                        ));
-                        assert!(matches!(run(&mut wal, Call::Sync), Err(CallError::Poisoned)));
-                        break;
-                    }
-                    Err(CallError::NoSpace) => panic!("EIO is not a full disk"),
-                }
-            }
-            acked
-        }
-        Err(OpenError::Disk(_)) => 0,
-        Err(error) => panic!("{error}"),
-    };
-    fs::write(Path::new(&dir).with_file_name("acked"), acked.to_string()).unwrap();
-}
-
-/// The system call itself fails, so the test covers everything above the kernel.
-#[test]
-fn an_fsync_that_the_kernel_fails_poisons() {
-    let _alone = crate::alone();
-    let folder = tempfile::tempdir().unwrap();
-    let (source, library) = (folder.path().join("shim.c"), folder.path().join("shim.so"));
-    fs::write(&source, SHIM).unwrap();
-    let mut cc = Command::new("cc");
-    cc.args(["-shared", "-fPIC", "-o"]).arg(&library).arg(&source).arg("-ldl");
-    if !cfg!(target_os = "linux") || !cc.status().is_ok_and(|status| status.success()) {
-        println!("skipped: there is no C compiler for a library that fails fsync");
-        return;
-    }
-    let mut poisoned = 0;
-    for at in 0..40 {
-        let dir = folder.path().join(format!("log-{at}")).join("log");
-        fs::create_dir(dir.parent().unwrap()).unwrap();
-        let child = Command::new(std::env::current_exe().unwrap())
-            .args(["real_faults::child", "--exact", "--test-threads=1"])
-            .env("SAMESTEP_WAL_SHIM_DIR", &dir)
-            .env("LD_PRELOAD", &library)
-            .env("FAIL_AT", at.to_string())
-            .output()
-            .unwrap();
-        assert!(child.status.success(), "call {at}: {}", String::from_utf8_lossy(&child.stdout));
-        let acked: u64 = fs::read_to_string(dir.with_file_name("acked")).unwrap().parse().unwrap();
-        let (mut wal, _) = Wal::open(&dir, strict()).unwrap();
-        let last = wal.last_index().map_or(0, Index::get);
-        assert!(last == acked || last == acked + 1, "call {at}: {acked} acknowledged, {last} found");
-        contents(&mut wal, ByIndex::Too).unwrap();
-        poisoned += usize::from(acked < 8);
-    }
-    assert!(poisoned > 10, "the failures are felt: {poisoned}");
-}
-
 /// Fills a file system of 64 KiB, frees space and continues. The mount needs root.
 #[test]
 fn a_file_system_that_is_really_full_recovers() {
     let _alone = crate::alone();
     let folder = tempfile::tempdir().unwrap();
-    let mounted = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=64k", "none"])
-        .arg(folder.path())
-        .output()
-        .is_ok_and(|out| out.status.success());
-    if !mounted {
-        println!("skipped: a small file system cannot be mounted here; the wrapper covers the same failure");
-        return;
-    }
-    let dir = folder.path().join("log");
-    let filled = std::panic::catch_unwind(|| fill_and_go_on(&dir));
-    let unmounted = Command::new("umount").arg(folder.path()).status().unwrap();
-    assert!(unmounted.success());
-    filled.unwrap();
+    let _mount = require!(Mount::new(&["-t", "tmpfs", "-o", "size=64k", "none"], folder.path()));
+    fill_and_go_on(&folder.path().join("log"));
 }
 
 fn fill_and_go_on(dir: &Path) {

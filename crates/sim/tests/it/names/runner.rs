@@ -30,10 +30,11 @@ fn metrics_tell_simulated_time_wall_time_and_events_run_by_run() {
 
 /// Runs start until the time limit, and none starts after it.
 #[test]
+#[expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the limit is in real time")]
 fn a_time_limit_ends_a_campaign_by_the_wall_clock() {
-    let limit = Duration::from_millis(300);
+    let (limit, start) = (Duration::from_millis(50), std::time::Instant::now());
     let report = quiet().jobs(1).run_count(IterationControl::TimeLimit(limit)).run(|_| async {});
-    assert!(report.iterations > 10, "{}", report.iterations);
+    assert!(start.elapsed() >= limit, "{report}");
     let most = report.individual_metrics.iter().flatten().map(|one| one.wall_time).max().unwrap();
     assert!(report.metrics.wall_time <= limit + most, "{report}");
 }

@@ -2,13 +2,13 @@
 
 use std::path::Path;
 
+use samestep_test_support::browser::Browser;
+use samestep_test_support::{require, wait_until};
 use serde_json::Value;
-
-use super::devtools::Browser;
 
 /// Opens the page, and tries each function.
 pub(super) fn try_page(path: &Path) {
-    let Some(mut browser) = Browser::start() else { return };
+    let mut browser = require!(Browser::start());
     for (width, height) in [(1280, 800), (390, 844)] {
         browser.resize(width, height);
         browser.open(path);
@@ -102,8 +102,7 @@ fn zooms(browser: &mut Browser) {
     let under = "timeOf(chart.clientWidth / 2)";
     let before = number(browser, under);
     browser.mouse("mouseWheel", at, -600.0);
-    // The event of a wheel is handled before the next frame.
-    browser.evaluate("new Promise(requestAnimationFrame)");
+    wait_until("the page has handled the wheel", || number(browser, "span") < 0.99 * whole);
     let zoomed = number(browser, "span") / whole;
     assert!((0.3..0.6).contains(&zoomed), "{zoomed} of the whole");
     assert!((number(browser, under) - before).abs() < whole * 0.01);

@@ -1,7 +1,6 @@
 //! The timeline of a failing run with three nodes.
 
 mod browser;
-mod devtools;
 
 use std::cell::Cell;
 use std::rc::Rc;
@@ -59,11 +58,11 @@ fn a_failing_run_of_three_nodes_is_drawn() {
     for part in ["node-0", "node-2", "one leader: nodes", "sends 5 bytes to node-1"] {
         assert!(page.contains(part), "{part}");
     }
-    let folder = std::path::Path::new(env!("CARGO_TARGET_TMPDIR"));
-    let path = folder.join("three-nodes.html");
-    std::fs::write(&path, page).unwrap();
-    browser::try_page(&path);
     let trace: serde_json::Value = serde_json::from_str(&timeline.to_perfetto()).unwrap();
     let flows = trace["traceEvents"].as_array().unwrap().iter().filter(|event| event["ph"] == "s").count();
     assert!(flows > 20, "{flows}");
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("three-nodes.html");
+    std::fs::write(&path, page).unwrap();
+    browser::try_page(&path);
 }

@@ -2,12 +2,11 @@
 
 use std::fs;
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use expect_test::expect;
 use samestep_wal::{Index, Options, StateRecord, Wal};
 
-use super::{Stop, fingerprint, flip, log, look, run, segment};
+use super::{fingerprint, flip, log, look, run, segment};
 
 #[test]
 fn rot_is_found_named_and_repaired_by_cutting() {
@@ -119,38 +118,57 @@ fn a_damaged_pruned_entry_leaves_an_empty_log() {
     assert_eq!((wal.first_index(), wal.next_index()), (None, Index::new(10)));
 }
 
-/// A service tries to open its log until that succeeds. It must find the newest state, which the repair stores last.
+/// A preloaded library that prints `L` for each exclusive lock, `U` for each unlock, and `S` for each sync.
+#[cfg(target_os = "linux")]
+const TRACE_LOCKS: &str = r#"
+#define _GNU_SOURCE
+#include <dlfcn.h>
+#include <stdio.h>
+#include <sys/file.h>
+int flock(int fd, int operation) {
+    if (operation & LOCK_EX) fputc('L', stderr);
+    if (operation & LOCK_UN) fputc('U', stderr);
+    return ((int (*)(int, int)) dlsym(RTLD_NEXT, "flock"))(fd, operation);
+}
+int fsync(int fd) {
+    fputc('S', stderr);
+    return ((int (*)(int)) dlsym(RTLD_NEXT, "fsync"))(fd);
+}
+int fdatasync(int fd) {
+    fputc('S', stderr);
+    return ((int (*)(int)) dlsym(RTLD_NEXT, "fdatasync"))(fd);
+}
+"#;
+
+/// A service may open the log as soon as it is unlocked. It must find the newest state, which the repair stores last.
 #[test]
+#[cfg(target_os = "linux")]
 fn a_log_stays_locked_until_its_repair_is_complete() {
     let _alone = crate::alone();
-    for _ in 0..20 {
-        let (_folder, dir) = log(true);
-        let (wal, _) = Wal::open(&dir, Options::default()).unwrap();
-        let newest = StateRecord { index: Index::new(12), aux: 3, payload: b"newest vote".to_vec() };
-        wal.put_state(1, &newest).unwrap();
-        wal.close().unwrap();
-        flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
-        let stop = AtomicBool::new(false);
-        std::thread::scope(|scope| {
-            let stop_at_end = Stop(&stop);
-            let service = scope.spawn(|| {
-                while !stop.load(Ordering::Relaxed) {
-                    // The repair locks the log before it creates this folder.
-                    if dir.join("quarantine").exists()
-                        && let Ok((wal, _)) = Wal::open(&dir, Options::default())
-                    {
-                        return wal.state(1);
-                    }
-                }
-                None
-            });
-            let args = ["repair", "log", "--loss-budget", "4096", "--accept-damage", "--apply"];
-            let repaired = run(&dir, &args);
-            drop(stop_at_end);
-            assert!(repaired.starts_with("exit 0"), "{repaired}");
-            assert!(service.join().unwrap().is_none_or(|state| state == newest));
-        });
-    }
+    let (folder, dir) = log(true);
+    let (wal, _) = Wal::open(&dir, Options::default()).unwrap();
+    let newest = StateRecord { index: Index::new(12), aux: 3, payload: b"newest vote".to_vec() };
+    wal.put_state(1, &newest).unwrap();
+    wal.close().unwrap();
+    flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
+    let output = Command::new(env!("CARGO_BIN_EXE_samestep-wal"))
+        .args(["repair", "log", "--loss-budget", "4096", "--accept-damage", "--apply"])
+        .current_dir(folder.path())
+        .env(
+            "LD_PRELOAD",
+            samestep_test_support::c::compile_preload(folder.path(), "trace_locks", TRACE_LOCKS),
+        )
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let mut calls = output.stderr;
+    calls.dedup();
+    assert_eq!(
+        String::from_utf8(calls).unwrap(),
+        "LSU",
+        "all syncs must be between one lock and its release"
+    );
+    assert_eq!(Wal::open(&dir, Options::default()).unwrap().0.state(1), Some(newest));
 }
 
 /// As with `| head`: the exit codes of `verify` and `inspect` are still right, and `repair` still repairs.

@@ -14,6 +14,9 @@ fn a_file_that_cannot_be_read_is_not_damaged() {
     let _alone = crate::alone();
     let (folder, dir) = log(true);
     fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
+    // The other user may have no access to the target directory.
+    let program = folder.path().join("samestep-wal");
+    fs::copy(env!("CARGO_BIN_EXE_samestep-wal"), &program).unwrap();
     let files: Vec<fs::DirEntry> = fs::read_dir(&dir).unwrap().collect::<Result<_, _>>().unwrap();
     let user = chown(&dir, Some(USER), Some(USER)).is_ok().then_some(USER);
     for file in &files {
@@ -28,7 +31,7 @@ fn a_file_that_cannot_be_read_is_not_damaged() {
         }
         fs::set_permissions(file.path(), Permissions::from_mode(0o000)).unwrap();
         for command in ["inspect", "verify", "dump"] {
-            let mut run = Command::new(env!("CARGO_BIN_EXE_samestep-wal"));
+            let mut run = Command::new(&program);
             run.args([command, "log"]).current_dir(folder.path());
             if let Some(user) = user {
                 run.uid(user).gid(user);

@@ -85,10 +85,8 @@ fn a_truncation_that_was_taken_back_is_not_acknowledged() {
                         let _full = wal.append(&[thread; 9]);
                     }
                 }));
-                if *truncated.lock().unwrap() {
-                    let payload = |index| wal.read(Index::new(index)).map(|entry| entry.payload.to_vec());
-                    assert!(payload(2).map_or(true, |payload| payload.len() == 9), "entry 2 is truncated");
-                }
+                let has_old_entry = wal.read(Index::new(2)).is_ok_and(|entry| entry.payload.len() != 9);
+                assert!(!(*truncated.lock().unwrap() && has_old_entry), "entry 2 is truncated");
             });
         }
     }

@@ -1,6 +1,9 @@
 //! Calls that need exclusive access, among threads and futures that append.
 
+use std::time::Duration;
+
 use samestep_replay_traits::Index;
+use samestep_test_support::wait_until;
 
 use super::disk::MemoryDisk;
 use super::{POLICIES, block_on, join, open, schedules, threads};
@@ -36,15 +39,33 @@ fn no_later_append_overtakes_a_call_that_waits_for_exclusive_access() {
                 join(threads(&wal, 2, |wal, thread| {
                     if thread == 0 {
                         wal.rotate().unwrap();
-                        return;
-                    }
-                    for record in 0..5 {
-                        let waits = wal.inner.shared.lock().candidates > 0;
-                        wal.append(&[record]).unwrap();
-                        assert!(!waits || wal.segment_count() > 1, "the rotation comes first");
+                    } else {
+                        for record in 0..5 {
+                            let waits = wal.inner.shared.lock().candidates > 0;
+                            wal.append(&[record]).unwrap();
+                            assert!(!waits || wal.segment_count() > 1, "the rotation comes first");
+                        }
                     }
                 }));
             });
         }
+    }
+}
+
+/// The background thread sleeps when the log is truncated or marked. It must also sync the records that follow.
+#[test]
+fn an_interval_starts_with_a_truncation_or_a_mark() {
+    for truncates in [true, false] {
+        let wal = open(&MemoryDisk::default(), CommitPolicy::Interval(Duration::from_millis(1)), 50, 2);
+        wal.append(b"a").unwrap();
+        wal.append_ticket(b"b").unwrap().wait().unwrap();
+        wait_until("the background thread sleeps", || wal.inner.shared.lock().background.sleeps);
+        if truncates {
+            wal.truncate_suffix(Index::new(2)).unwrap();
+        } else {
+            wal.mark_snapshot(Index::new(1), 0, b"mark").unwrap();
+        }
+        let index = wal.append_ticket(b"c").unwrap().index();
+        wait_until("the record is durable", || wal.durable_index() == Some(index));
     }
 }

@@ -1,4 +1,4 @@
-//! Creates logs for tests.
+//! Sample logs in LMDB files.
 
 use std::fs;
 use std::path::Path;
@@ -7,13 +7,13 @@ use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{EpochWriter, Layout, WriteOptions};
 
 /// The payload of event `number`. Most are short. Every seventeenth is a long value with pages of its own.
-pub(crate) fn value(number: u64) -> Vec<u8> {
+pub fn value(number: u64) -> Vec<u8> {
     let len = if number.is_multiple_of(17) { 3000 + 700 * (number % 5) } else { 20 + number % 50 };
     (0..len).map(|at| (number.wrapping_mul(31).wrapping_add(at * 7) % 251) as u8).collect()
 }
 
 /// Writes an epoch with events up to `last` into `folder`, with `batch` events per transaction.
-pub(crate) fn write_epoch(folder: &Path, number: u64, last: u64, batch: usize) {
+pub fn write_epoch(folder: &Path, number: u64, last: u64, batch: usize) {
     let dir = folder.join(Layout::VERE.epoch_name(number));
     fs::create_dir_all(&dir).unwrap();
     let guard = lock::write(&folder.join(".lock"), ProcessIds::Honour).unwrap();
@@ -28,15 +28,18 @@ pub(crate) fn write_epoch(folder: &Path, number: u64, last: u64, batch: usize) {
 }
 
 /// A linear congruential generator, the same in each run. Only the high bits are used.
-pub(crate) struct Lcg(pub(crate) u64);
+#[derive(Debug)]
+pub struct Lcg(pub u64);
 
 impl Lcg {
-    pub(crate) fn below(&mut self, end: usize) -> usize {
+    /// The next number, from 0 to `end - 1`.
+    pub fn below(&mut self, end: usize) -> usize {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         usize::try_from((self.0 >> 33) % end as u64).unwrap()
     }
 
-    pub(crate) fn byte(&mut self) -> u8 {
+    /// The next byte.
+    pub fn byte(&mut self) -> u8 {
         self.below(256).try_into().unwrap()
     }
 }

@@ -1,0 +1,54 @@
+//! Finds planted bugs that a hundred runs do not show, with the sanitizers of a nightly compiler. Building the standard
+//! library for a sanitizer takes longer than all other tests, so this target runs only if it is named.
+#![cfg(target_env = "gnu")]
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use samestep_test_support::{Capability, Missing, require, skip};
+
+/// The fixture builds itself with the sanitizer, and the sanitizer reports the bug in the lane's own code.
+#[track_caller]
+fn check_found(flag: &str, lane: &str, finding: &str) {
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    let output = Command::new(env!("CARGO"))
+        .args(["run", "--quiet", "--example", "lane-runner-fixture", "--"])
+        .args([flag, "--lane", lane, "--iterations", "2", "--bless", "--lock"])
+        .arg(folder.path().join("lock"))
+        .arg("--keep")
+        .arg(folder.path())
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .env("CARGO_TARGET_DIR", target)
+        .output()
+        .unwrap();
+    let said = [output.stdout, output.stderr].map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
+    let text = said.concat();
+    assert_eq!(output.status.code(), Some(1), "{text}");
+    assert!(text.contains("caught   a planted bug  "), "{text}");
+    assert!(text.contains(&format!("FAILED   {lane}  iteration ")), "{text}");
+    let is_it = |line: &str| line.contains(finding) && line.contains("tests/fixture/memory/bugs.rs");
+    assert!(text.lines().any(is_it), "{text}");
+}
+
+#[test]
+fn a_race() {
+    if !require!(nightly_sysroot()).join("lib/rustlib/src/rust/library/Cargo.lock").is_file() {
+        return skip(&Capability::Nightly.missing("the component rust-src is not installed"));
+    }
+    check_found("--race", "planted/race", "SUMMARY: ThreadSanitizer: data race");
+}
+
+#[test]
+fn a_use_after_free() {
+    require!(nightly_sysroot());
+    check_found("--asan", "planted/use-after-free", "SUMMARY: AddressSanitizer: heap-use-after-free");
+}
+
+fn nightly_sysroot() -> Result<PathBuf, Missing> {
+    match Command::new("rustup").args(["run", "nightly", "rustc", "--print", "sysroot"]).output() {
+        Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
+        Ok(output) => Err(Capability::Nightly.missing(String::from_utf8_lossy(&output.stderr))),
+        Err(error) => Err(Capability::Nightly.missing(format_args!("cannot run rustup: {error}"))),
+    }
+}
