@@ -12,7 +12,7 @@ use hyper_util::rt::TokioIo;
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{JoinError, JoinHandle, Providers, TaskProvider, TimeProvider};
-use samestep_test_support::require;
+use samestep_test_support::{require, size};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Builder;
 
@@ -66,13 +66,13 @@ fn shop_with_customers() {
 fn the_seed_decides_the_order_of_requests() {
     require!(support());
     let mut orders = BTreeSet::new();
-    for seed in 0..6 {
+    for seed in 0..size(3, 6) {
         let sales = lines(seed, shop_with_customers);
         assert_eq!(sales.len(), 9);
         assert_eq!(lines(seed, shop_with_customers), sales, "seed {seed}");
         orders.insert(sales);
     }
-    assert!(orders.len() > 1, "6 seeds gave {orders:?}");
+    assert!(orders.len() > 1, "the seeds gave {orders:?}");
 }
 
 fn shop() {

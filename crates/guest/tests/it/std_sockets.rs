@@ -9,7 +9,7 @@ use std::time::Duration;
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{Providers, TaskProvider};
-use samestep_test_support::require;
+use samestep_test_support::{require, size};
 
 use crate::node::{lines, support};
 
@@ -101,7 +101,7 @@ fn write_in_parts() {
         far.read_to_end(&mut received).unwrap();
         received
     });
-    let sent: Vec<u8> = (0..=250).cycle().take(2_000_000).collect();
+    let sent = (0..=250).collect::<Vec<u8>>().repeat(8000);
     let mut rest = &sent[..];
     while !rest.is_empty() {
         let (first, later) = rest.split_at(rest.len().min(40_000));
@@ -120,7 +120,7 @@ fn write_in_parts() {
 #[test]
 fn parts_follow_each_other_without_a_gap() {
     require!(support());
-    for seed in 0..8 {
+    for seed in 0..size(3, 8) {
         lines(seed, write_in_parts);
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::time::Duration;
 
-use samestep_test_support::require;
+use samestep_test_support::{require, size};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::runtime::{Builder, Runtime};
@@ -71,7 +71,7 @@ fn a_server_on_one_thread() {
 #[test]
 fn a_server_on_four_workers() {
     require!(support());
-    for seed in 0..8 {
+    for seed in 0..size(2, 8) {
         let first = lines(seed, four_workers);
         assert_eq!(lines(seed, four_workers), first, "seed {seed}");
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use samestep_test_support::require;
+use samestep_test_support::{require, size};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, interval, sleep, timeout};
@@ -57,11 +57,11 @@ fn timers_of_one_thread_take_no_time() {
 fn the_seed_decides_between_workers() {
     require!(support());
     let mut orders = BTreeSet::new();
-    for seed in 0..8 {
+    for seed in 0..size(4, 8) {
         let first = lines(seed, four_workers);
         assert_eq!(first[1], "65 s");
         assert_eq!(lines(seed, four_workers), first, "seed {seed}");
         orders.insert(first);
     }
-    assert!(orders.len() > 1, "8 seeds gave {orders:?}");
+    assert!(orders.len() > 1, "the seeds gave {orders:?}");
 }

@@ -137,7 +137,7 @@ fn random_bytes_elsewhere() {
     let whole = small_log();
     let mut random = Lcg(7);
     let (mut noticed, mut unnoticed) = (0, 0);
-    let count = size(1000, 10_000);
+    let count = size(500, 10_000);
     for _ in 0..count {
         let at = 8192 + random.below(whole.len() - 8192);
         let mut bytes = whole.clone();

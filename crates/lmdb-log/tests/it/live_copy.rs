@@ -46,7 +46,7 @@ impl ReadAt for Busy<'_, '_> {
 fn value(number: u64) -> Vec<u8> {
     let mut value = lmdb::value(number);
     if number.is_multiple_of(20) {
-        value.resize(200_000, 7);
+        value.extend(vec![7; 200_000 - value.len()]);
     }
     value
 }

@@ -356,8 +356,8 @@ fn exchanged_rocks_are_removed() {
 /// Both ends decode events that need more memory than the default limit, like those that boot a large ship.
 #[test]
 fn large_events_are_decoded() {
-    // A list of six million zeros, without its end. Each takes four bits.
-    let jam = vec![0x99; 3_000_000];
+    // The starts of six million cells, without their contents. Each takes two bits.
+    let jam = vec![0x55; 1_500_000];
     let folder = tempfile::tempdir().unwrap();
     let mut serf = SerfMachine::start(serf_in(folder.path())).unwrap();
     let outcome = serf.poke(1, &jam);

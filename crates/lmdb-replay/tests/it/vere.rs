@@ -15,6 +15,7 @@ use samestep_lmdb_replay::{
 };
 use samestep_noun::{Atom, Noun};
 use samestep_test_support::lmdb::Lcg;
+use samestep_test_support::size;
 
 const WRITE: WriteOptions = WriteOptions { map_bytes: 1 << 30 };
 
@@ -218,7 +219,8 @@ fn any_damage_has_a_result() {
     let whole: Vec<Vec<u8>> = files.iter().map(|file| fs::read(file).unwrap()).collect();
     let mut random = Lcg(11);
     let mut refused = 0;
-    for round in 0..600 {
+    let rounds = size(140, 600);
+    for round in 0..rounds {
         let which = usize::from(round % 5 == 0);
         let mut bytes = whole[which].clone();
         match round % 7 {
@@ -249,7 +251,7 @@ fn any_damage_has_a_result() {
         }
         fs::write(&files[which], &whole[which]).unwrap();
     }
-    assert!(refused < 300, "epochs tell the version where the file beside them does not: {refused}");
+    assert!(refused < rounds / 2, "epochs tell the version where the file beside them does not: {refused}");
 }
 
 /// Meta pages with impossible transactions are a finding, even if the file can be read.

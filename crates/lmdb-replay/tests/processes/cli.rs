@@ -13,8 +13,8 @@ use samestep_test_support::{Mount, skip};
 use serde_json::Value;
 
 use crate::model::{
-    WRITE, command, copy_tree, events, hex, make_pier, make_three_epochs, put_snapshot, run, scratch, text,
-    tree,
+    WRITE, command, copy_tree, events, hex, make_pier, make_three_epochs, oversized_jam, put_snapshot, run,
+    scratch, text, tree,
 };
 
 fn json(output: &Output) -> Value {
@@ -602,9 +602,7 @@ fn a_large_event_is_not_damaged() {
     let folder = scratch();
     let root = folder.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);
-    // A list of six million zeros. Each takes four bits.
-    let mut jam = vec![0x99; 3_000_000];
-    jam.push(2);
+    let jam = oversized_jam();
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
     Appender::open(&pier, WRITE).unwrap().append(&[StoredEvent { mug: 5, jam: &jam }]).unwrap();
     drop(pier);

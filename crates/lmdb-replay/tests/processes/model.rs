@@ -10,7 +10,6 @@ use samestep_lmdb_replay::vere::maintain::{Appender, EpochFormat, PierSpec, crea
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Identity, Pier, StoredEvent};
 use samestep_lmdb_replay::{EpochDir, WriteOptions};
 use samestep_noun::{Atom, Noun};
-use sha2::{Digest, Sha256};
 
 pub(crate) const WRITE: WriteOptions = WriteOptions { map_bytes: 1 << 30 };
 pub(crate) const IDENTITY: Identity = Identity { who: 256, is_fake: true, life: 2 };
@@ -113,7 +112,7 @@ pub(crate) fn epochs(root: &Path) -> Vec<u64> {
     pier.epochs().unwrap().into_iter().map(|EpochDir { number, .. }| number).collect()
 }
 
-/// Every file and folder below `root`. Files have a digest of their bytes, and folders have `/`.
+/// Every file and folder below `root`. Files have their length and checksum, and folders have `/`.
 pub(crate) fn tree(root: &Path) -> BTreeMap<String, String> {
     let mut tree = BTreeMap::new();
     let mut dirs = vec![root.to_owned()];
@@ -125,7 +124,8 @@ pub(crate) fn tree(root: &Path) -> BTreeMap<String, String> {
                 tree.insert(name, "/".to_owned());
                 dirs.push(path);
             } else {
-                tree.insert(name, hex(&Sha256::digest(fs::read(&path).unwrap())));
+                let bytes = fs::read(&path).unwrap();
+                tree.insert(name, format!("{} bytes, CRC {:08x}", bytes.len(), crc32fast::hash(&bytes)));
             }
         }
     }
@@ -136,6 +136,12 @@ pub(crate) fn tree(root: &Path) -> BTreeMap<String, String> {
 pub(crate) fn copy_tree(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
     assert!(status.success());
+}
+
+/// A jam that needs more memory to decode than the default limit: six million cells, nested to the left. The start of a
+/// cell is `01`, and the atom 0 is `10`. Decoding reaches the limit among the starts, which are the cheapest to read.
+pub(crate) fn oversized_jam() -> Vec<u8> {
+    [vec![0x55; 1_500_000], vec![0xaa; 1_500_000], vec![2]].concat()
 }
 
 pub(crate) fn hex(bytes: &[u8]) -> String {

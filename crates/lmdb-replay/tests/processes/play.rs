@@ -8,7 +8,7 @@ use std::process::Output;
 use serde_json::Value;
 
 use crate::kernel::{self, Logged};
-use crate::model::{command, run, scratch, text, tree};
+use crate::model::{command, oversized_jam, run, scratch, text, tree};
 
 fn json(output: &Output) -> Value {
     serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
@@ -118,9 +118,7 @@ fn a_large_rock_is_not_damaged() {
     let pier = folder.path().join("pier");
     drop(kernel::write(&pier, &kernel::events(), &[]));
     fs::create_dir(pier.join(".urb/roc")).unwrap();
-    // A list of six million zeros. Each takes four bits.
-    let mut jam = vec![0x99; 3_000_000];
-    jam.push(2);
+    let jam = oversized_jam();
     fs::write(pier.join(".urb/roc/9.jam"), jam).unwrap();
     let listed = String::from_utf8(check(&["rock", "list", text(&pier)], 0, "").stdout).unwrap();
     assert!(listed.contains("too large to decode"), "{listed}");

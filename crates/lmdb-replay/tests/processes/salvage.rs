@@ -8,6 +8,7 @@ use std::process::Command;
 use samestep_lmdb_replay::lock::{self, ProcessIds};
 use samestep_lmdb_replay::vere::{DiskVersion, StoredEvent};
 use samestep_lmdb_replay::{DataFile, EpochWriter, Layout};
+use samestep_test_support::size;
 use serde_json::Value;
 
 use crate::damages::{DAMAGES, change_pages_of};
@@ -442,7 +443,8 @@ fn every_event_around_a_lost_page_is_written_or_named() {
         let all = events(root);
         let path = root.join(".urb/log").join(name);
         let bytes = fs::read(&path).unwrap();
-        for page in 0..bytes.len() / 4096 {
+        // Both meta pages, and by default every third of the others.
+        for page in (0..2).chain((2..bytes.len() / 4096).step_by(size(3, 1))) {
             let mut zeroed = bytes.clone();
             zeroed[page * 4096..][..4096].fill(0);
             for (what, damaged) in [("zero", &zeroed[..]), ("cut off", &bytes[..page * 4096 + 100])] {

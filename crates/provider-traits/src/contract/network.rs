@@ -102,7 +102,10 @@ async fn both_ends_know_their_addresses<P: Providers>(world: P) {
 async fn bytes_arrive_in_order_both_ways_at_once<P: Providers>(world: P) {
     const LEN: usize = 1 << 20;
     let (near, far) = pair(&world).await;
-    let pattern = |step: usize| -> Vec<u8> { (0..=250).cycle().step_by(step).take(LEN).collect() };
+    let pattern = |step: usize| {
+        let period: Vec<u8> = (0..=250).cycle().step_by(step).take(251).collect();
+        period.repeat(LEN.div_ceil(251))[..LEN].to_vec()
+    };
     let tasks: Vec<_> = [(near, pattern(7), pattern(5)), (far, pattern(5), pattern(7))]
         .into_iter()
         .flat_map(|(stream, sent, expected)| {

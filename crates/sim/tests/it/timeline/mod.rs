@@ -50,7 +50,8 @@ fn define(test: &mut Test) {
 #[test]
 fn a_failing_run_of_three_nodes_is_drawn() {
     let check = Check::new().seeds(200).stop_at_first_failure().without_regressions().ignore_environment();
-    let report = check.report(define);
+    // Shrinking ends after a real time, so its result could depend on the machine.
+    let report = check.shrink_time_max(Duration::ZERO).report(define);
     let (line, _) = report.replays().next().expect("it is wrong");
     let timeline = timeline(&line, define);
     assert!(timeline.events().len() > 100, "{timeline:?}");
