@@ -236,6 +236,7 @@ mod tests {
     use std::ptr;
 
     use samestep_memory_providers::MemoryWorld;
+    use samestep_test_support::{Capability, require};
 
     use crate::{Program, RunError, check_support};
 
@@ -247,9 +248,7 @@ mod tests {
 
     #[test]
     fn a_crash_loses_no_output() {
-        if check_support().is_err() {
-            return;
-        }
+        require!(check_support().map_err(|error| Capability::Guest.missing(error)));
         let ended = MemoryWorld::new(1).block_on(|providers| Program::new(crash).run(providers));
         assert!(
             matches!(&ended, Err(RunError::Signal { signal: 11, errors }) if errors == "giving up\n"),

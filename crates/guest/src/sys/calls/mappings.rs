@@ -142,6 +142,7 @@ mod tests {
     use std::rc::Rc;
 
     use samestep_memory_providers::MemoryWorld;
+    use samestep_test_support::{Capability, require};
 
     use crate::{Program, check_support};
 
@@ -201,9 +202,7 @@ mod tests {
 
     #[test]
     fn a_file_in_memory_looks_as_on_linux() {
-        if check_support().is_err() {
-            return;
-        }
+        require!(check_support().map_err(|error| Capability::Guest.missing(error)));
         let lines = Rc::new(RefCell::new(Vec::new()));
         let seen = Rc::clone(&lines);
         let program =

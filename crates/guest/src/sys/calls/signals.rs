@@ -108,6 +108,7 @@ mod tests {
     use std::task::Poll;
 
     use samestep_memory_providers::MemoryWorld;
+    use samestep_test_support::{Capability, require};
 
     use crate::{Program, check_support};
 
@@ -141,9 +142,7 @@ mod tests {
 
     #[test]
     fn a_signal_harms_no_call_at_any_time() {
-        if check_support().is_err() {
-            return;
-        }
+        require!(check_support().map_err(|error| Capability::Guest.missing(error)));
         for polls in 0..40 {
             let mut left = polls;
             let stop = poll_fn(move |_| {
@@ -200,9 +199,7 @@ mod tests {
 
     #[test]
     fn a_signal_that_was_blocked_ends_a_wait_that_allows_it() {
-        if check_support().is_err() {
-            return;
-        }
+        require!(check_support().map_err(|error| Capability::Guest.missing(error)));
         MemoryWorld::new(1).block_on(|providers| Program::new(wait_with_a_mask).run(providers)).unwrap();
     }
 }
