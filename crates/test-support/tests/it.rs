@@ -19,9 +19,9 @@ fn run(variables: &[(&str, &str)]) -> (bool, String) {
 }
 
 #[track_caller]
-fn check(variables: &[(&str, &str)], passes: bool, expected: &str) {
+fn check(variables: &[(&str, &str)], must_pass: bool, expected: &str) {
     let (passed, output) = run(variables);
-    assert!(passed == passes && output.contains(expected), "{variables:?}: {output}");
+    assert!(passed == must_pass && output.contains(expected), "{variables:?}: {output}");
 }
 
 fn no_browser() -> Missing {

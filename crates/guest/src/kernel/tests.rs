@@ -46,14 +46,14 @@ fn a_thread_is_interrupted_at_the_call_that_is_decided() {
     let thread = kernel.add_thread();
     assert_eq!(kernel.missing_decision(), None, "there is one thread");
     assert_eq!(kernel.choose(), Next::Run(thread));
-    assert_eq!(interrupted(&mut kernel), [], "no other thread can run");
+    assert_eq!(interrupted(&mut kernel), [0_usize; 0], "no other thread can run");
     kernel.add_thread();
     assert_eq!(kernel.missing_decision(), Some(Decision::Next));
     kernel.add_decisions(Decision::Next, vec![0]);
     assert_eq!(kernel.missing_decision(), Some(Decision::Interruption));
     kernel.add_decisions(Decision::Interruption, vec![3, 0]);
     assert_eq!(interrupted(&mut kernel), [3]);
-    assert_eq!(interrupted(&mut kernel), []);
+    assert_eq!(interrupted(&mut kernel), [0_usize; 0]);
 }
 
 #[test]
@@ -164,7 +164,7 @@ fn a_signal_goes_to_the_first_thread_that_does_not_block_it() {
     park_all(&mut kernel);
     assert_eq!(kernel.send_signal(TERM, None), Effect::Ends, "no handler");
     kernel.set_signal_action(TERM, handler(0));
-    assert_eq!(kernel.set_signal_mask(one, 1 << (TERM - 1)), []);
+    assert_eq!(kernel.set_signal_mask(one, 1 << (TERM - 1)), [0_u8; 0]);
     assert_eq!(kernel.send_signal(TERM, None), Effect::Handled(two));
     assert_eq!(kernel.choose(), Next::Run(two));
     assert_eq!(kernel.wakeup(two), Wakeup::Interrupted);
@@ -195,7 +195,7 @@ fn a_blocked_signal_waits_until_it_is_free() {
     kernel.set_signal_mask(thread, u64::MAX);
     assert_eq!(kernel.send_signal(TERM, None), Effect::None);
     assert_eq!(kernel.set_signal_mask(thread, 0), [TERM]);
-    assert_eq!(kernel.set_signal_mask(thread, 0), [], "it is reported once");
+    assert_eq!(kernel.set_signal_mask(thread, 0), [0_u8; 0], "it is reported once");
 }
 
 /// Programs block SIGTERM while they save.
