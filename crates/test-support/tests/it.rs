@@ -6,7 +6,7 @@ use samestep_test_support::{Capability, Missing, c, child, piers, require, size,
 
 /// Runs the child of the current test with only these variables. Returns whether it passed, and its output.
 fn run(variables: &[(&str, &str)]) -> (bool, String) {
-    // Without `--nocapture`, so that the harness captures what it can.
+    // Without `--nocapture`, so that the harness captures the output of the test.
     let template = child::command();
     let output = Command::new(template.get_program())
         .args(template.get_args().filter(|argument| *argument != "--nocapture"))

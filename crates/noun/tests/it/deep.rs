@@ -73,7 +73,7 @@ fn a_doubling_bomb_stays_small() {
     assert!(noun.to_string().len() < 5000);
 }
 
-/// After n doublings, the jam stands for 2^n cells, and every byte of it matters.
+/// After n doublings, the noun has 2^n cells, and every byte of its jam matters.
 #[test]
 fn each_doubling_takes_one_cell() {
     let times = size(30_000, 1_000_000);
