@@ -10,6 +10,8 @@
 pub mod browser;
 pub mod c;
 pub mod child;
+#[cfg(all(feature = "kernel", target_os = "linux"))]
+pub mod kernel;
 #[cfg(feature = "lmdb")]
 pub mod lmdb;
 mod long;

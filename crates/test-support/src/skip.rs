@@ -41,12 +41,16 @@ capabilities! {
     IoUring = "io-uring",
     /// The system's LMDB library and its header.
     Liblmdb = "liblmdb",
+    /// The permission to run without `CAP_IPC_LOCK` and with an `RLIMIT_MEMLOCK` of 8 MiB.
+    LockedMemory = "locked-memory",
     /// The permission to mount a file system in a namespace.
     Mount = "mount",
     /// A nightly compiler with the sources of the standard library.
     Nightly = "nightly",
     /// Piers that Vere wrote, in the directory that `SAMESTEP_PIERS` names.
     Piers = "piers",
+    /// A file system that accepts `O_TMPFILE`.
+    UnnamedFiles = "unnamed-files",
 }
 
 impl Capability {
