@@ -47,7 +47,7 @@ impl Clues {
     fn explain(self, source: io::Error) -> StartError {
         match source.raw_os_error() {
             Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => self.explain_denial(source),
-            Some(libc::EINVAL) => {
+            Some(libc::EINVAL) if self.is_too_old() => {
                 StartError::TooOld { release: self.release, missing: "deferred task run".into() }
             }
             Some(libc::ENOMEM) => match self.memlock_bytes.filter(|_| !self.may_lock_all()) {
@@ -74,6 +74,12 @@ impl Clues {
         StartError::TooOld { release: self.release, missing: "io_uring".into() }
     }
 
+    /// Whether the kernel is older than 6.1. On a newer one, `EINVAL` has another cause.
+    fn is_too_old(&self) -> bool {
+        let mut numbers = self.release.split(|sign: char| !sign.is_ascii_digit()).map(str::parse::<u32>);
+        matches!((numbers.next(), numbers.next()), (Some(Ok(major)), Some(Ok(minor))) if (major, minor) < (6, 1))
+    }
+
     /// Whether this process is exempt from the limit on locked memory.
     fn may_lock_all(&self) -> bool {
         let effective = self.status.lines().find_map(|line| line.strip_prefix("CapEff:"));
@@ -95,7 +101,7 @@ const CAP_IPC_LOCK: u64 = 1 << 14;
 mod tests {
     use std::io;
 
-    use super::Clues;
+    use super::{Clues, StartError};
 
     /// Returns the message for this error number on a machine with these settings.
     fn explained(errno: i32, disabled: &str, seccomp: &str, memlock_bytes: Option<u64>) -> String {
@@ -106,6 +112,17 @@ mod tests {
             memlock_bytes,
         };
         clues.explain(io::Error::from_raw_os_error(errno)).to_string()
+    }
+
+    #[test]
+    fn einval_means_too_old_only_before_linux_6_1() {
+        for (release, is_too_old) in [("5.19.0", true), ("6.0.12", true), ("6.1.0-9", false), ("10.0", false)]
+        {
+            let (disabled, status) = Default::default();
+            let clues = Clues { disabled, status, release: release.into(), memlock_bytes: None };
+            let error = clues.explain(io::Error::from_raw_os_error(libc::EINVAL));
+            assert_eq!(matches!(error, StartError::TooOld { .. }), is_too_old, "{release}: {error}");
+        }
     }
 
     #[test]
