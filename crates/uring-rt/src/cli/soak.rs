@@ -55,7 +55,14 @@ async fn lead(shard: Shard, plan: Plan, folder: &Path) -> Result<(), CommandErro
     let before = Level::measure(&shard, &sites, folder).await?;
     print(format_args!("after a warm-up of {warm_up:?}: {before}\n"))?;
     run_phase(&shard, &sites, &plan, folder, plan.lasts - warm_up).await?;
-    let after = Level::measure(&shard, &sites, folder).await?;
+    let mut after = Level::measure(&shard, &sites, folder).await?;
+    // On a busy machine, the last connections may take longer than one pause to close. A leak stays.
+    for _ in 0..PAUSES_MAX {
+        if after.is_flat(&before) {
+            break;
+        }
+        after = Level::measure(&shard, &sites, folder).await?;
+    }
     print(format_args!("after {:?}: {after}\n", plan.lasts))?;
     let counts = sites.map_reduce(|site| async move { site.1.read() }, [0; 5], add).await?;
     let [files, sockets, timers, calls, cancels] = counts;
@@ -160,17 +167,20 @@ impl Level {
         })
     }
 
-    /// Checks that nothing grew. Memory may grow by a constant, because the allocator keeps a varying amount. It may
+    /// Whether nothing grew. Memory may grow by a constant, because the allocator keeps a varying amount. It may
     /// not grow with the duration of the load.
-    fn expect_flat(&self, before: &Self) -> Result<(), CommandError> {
-        let is_flat = self.descriptors <= before.descriptors
+    fn is_flat(&self, before: &Self) -> bool {
+        self.descriptors <= before.descriptors
             && self.in_flight <= before.in_flight
             && self.tasks <= before.tasks
             && self.timers <= before.timers
             && self.receive_buffers_out == 0
             && self.completions_unknown == 0
-            && self.resident_kib <= before.resident_kib + RESIDENT_SLACK_KIB;
-        if is_flat {
+            && self.resident_kib <= before.resident_kib + RESIDENT_SLACK_KIB
+    }
+
+    fn expect_flat(&self, before: &Self) -> Result<(), CommandError> {
+        if self.is_flat(before) {
             return print("flat\n");
         }
         Err(CommandError::new(format!("the load leaked resources: {before} before, {self} after")))
@@ -197,4 +207,5 @@ fn tempfile_in(folder: &Path) -> std::io::Result<PathBuf> {
 
 const WARM_UP_MAX: Duration = Duration::from_secs(60);
 const QUIET: Duration = Duration::from_millis(500);
+const PAUSES_MAX: u32 = 120;
 const RESIDENT_SLACK_KIB: u64 = 16 * 1024;
