@@ -18,7 +18,8 @@ use hyper::service::service_fn;
 use hyper::{Request, Response};
 use samestep_provider_adapters::{HyperExecutor, HyperTimer, PollStream};
 use samestep_provider_traits::{NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream};
-use samestep_uring_rt::{Driver, DriverChoice, Runtime, UringProviders};
+use samestep_test_support::{kernel, require};
+use samestep_uring_rt::{DriverChoice, Runtime, UringProviders};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 /// Both ends of a connection.
@@ -58,14 +59,13 @@ fn futures_streams_carry_bytes_both_ways() {
     });
 }
 
-/// Runs `test` with io_uring, if this machine supports it, and with threads. No operation may be left in flight.
+/// Runs `test` with threads, and with io_uring if this machine has it. No operation may be left in flight.
 fn on_each_driver<Fut: Future<Output = ()>>(test: impl Fn(UringProviders) -> Fut) {
-    for driver in [DriverChoice::RingOrThreads, DriverChoice::Threads] {
-        let runtime = Runtime::builder().driver(driver).build().expect("the threads driver works everywhere");
-        if driver == DriverChoice::RingOrThreads && runtime.info().driver() != Driver::Ring {
-            println!("skipped: no ring");
-            continue;
+    for driver in [DriverChoice::Threads, DriverChoice::Ring] {
+        if driver == DriverChoice::Ring {
+            require!(kernel::io_uring());
         }
+        let runtime = Runtime::builder().driver(driver).build().expect("the driver is available");
         let world = runtime.providers(".", 1).expect("this folder can be opened");
         runtime.block_on(test(world));
         let stats = runtime.stats();

@@ -6,6 +6,7 @@ mod wal_face;
 pub(crate) use echo::ECHO;
 pub(crate) use wal_face::WAL_FACE;
 
+use std::io::ErrorKind;
 use std::path::Path;
 
 use samestep_replay_traits::LaneError;
@@ -21,7 +22,8 @@ fn on_driver<Fut: Future>(
     std::fs::create_dir(root)?;
     let runtime = match Runtime::builder().driver(driver).build() {
         Ok(runtime) => runtime,
-        Err(error) => return Err(refused(&error)),
+        Err(error) if is_unavailable(&error) => return Err(LaneError::skipped(error.to_string())),
+        Err(error) => return Err(error.into()),
     };
     let world = runtime.providers(root, seed)?;
     let output = runtime.block_on(program(world));
@@ -29,7 +31,14 @@ fn on_driver<Fut: Future>(
     Ok(output)
 }
 
-/// Without io_uring the lane is skipped: the machine is not at fault, but nothing was tested.
-fn refused(error: &StartError) -> LaneError {
-    LaneError::skipped(error.to_string())
+/// Whether io_uring is denied or absent on this machine. Any other error, such as `EINVAL`, must fail the lane.
+pub(crate) fn is_unavailable(error: &StartError) -> bool {
+    match error {
+        StartError::DeniedBySeccomp { .. }
+        | StartError::DisabledBySysctl { .. }
+        | StartError::TooOld { .. } => true,
+        // A security module denies it.
+        StartError::Refused { source, .. } => source.kind() == ErrorKind::PermissionDenied,
+        _ => false,
+    }
 }

@@ -194,7 +194,12 @@ fn run<T: Program>(on: On, root: &Path, program: T) -> Result<T::Output, Box<dyn
 fn run_on_uring<T: Program>(root: &Path, program: T) -> Result<T::Output, Box<dyn Error>> {
     use samestep_uring_rt::{DriverChoice, Runtime};
 
-    let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+    let runtime = match Runtime::new() {
+        Err(error) if crate::uring::is_unavailable(&error) => {
+            Runtime::builder().driver(DriverChoice::Threads).build()?
+        }
+        built => built?,
+    };
     let world = runtime.providers(root, 0)?;
     let output = runtime.block_on(program.run(world));
     runtime.shutdown()?;
