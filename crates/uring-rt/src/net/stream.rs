@@ -431,6 +431,7 @@ const OWN_BYTES: usize = 16 * 1024;
 #[cfg(test)]
 mod tests {
     use samestep_provider_traits::{NetworkProvider, Providers, TcpListener};
+    use samestep_test_support::{kernel, require};
 
     use super::sockopt;
     use crate::{DriverChoice, Runtime};
@@ -438,7 +439,13 @@ mod tests {
     /// Neither end delays small writes. An accepted socket inherits this from the listener.
     #[test]
     fn both_ends_send_at_once() {
-        let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build().unwrap();
+        check_both_ends(DriverChoice::Threads);
+        require!(kernel::io_uring());
+        check_both_ends(DriverChoice::Ring);
+    }
+
+    fn check_both_ends(driver: DriverChoice) {
+        let runtime = Runtime::builder().driver(driver).build().unwrap();
         let world = runtime.providers(".", 1).unwrap();
         runtime.block_on(async {
             let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();

@@ -338,7 +338,11 @@ const ANSWER_WAITS_MAX: u32 = 500;
 mod tests {
     use std::time::Duration;
 
-    use super::{Finding, Vigil};
+    use samestep_provider_traits::Providers;
+    use samestep_test_support::wait_until;
+
+    use super::{Finding, Heartbeat, StallDetection, Vigil};
+    use crate::{DriverChoice, Runtime};
 
     const fn ms(ms: u64) -> Duration {
         Duration::from_millis(ms)
@@ -352,6 +356,24 @@ mod tests {
             vigil.look(ms(at), turns(at)).map(|Finding { lasts, is_new, .. }| (at, lasts.as_millis(), is_new))
         };
         (0..=100).step_by(5).filter_map(look).collect()
+    }
+
+    /// The detector finds no stall while it gets no number of turns; see the next test.
+    #[test]
+    fn a_shard_reports_turns_only_while_it_runs_and_is_awake() {
+        let runtime = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
+        let world = runtime.providers(".", 1).unwrap();
+        let pulse = Heartbeat::new(StallDetection::longer_than(ms(10)).signal_number()).unwrap();
+        runtime.core().watch(&pulse);
+        assert_eq!(pulse.turns(), None);
+        runtime.block_on(async {
+            assert!(pulse.turns().is_some());
+            let watched = std::sync::Arc::clone(&pulse);
+            let watch = move || wait_until("the shard sleeps", || watched.turns().is_none());
+            world.task().run_blocking(watch).await.unwrap();
+            assert!(pulse.turns().is_some());
+        });
+        assert_eq!(pulse.turns(), None);
     }
 
     #[test]

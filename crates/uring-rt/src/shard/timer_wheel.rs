@@ -283,7 +283,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(crate::tests::long::cases(600)))]
+        #![proptest_config(ProptestConfig::with_cases(samestep_test_support::size(40, 600)))]
 
         /// Compares the wheel with a sorted map. The same timers fire at the same calls, in the same order. The wheel
         /// never asks to be called later than the earliest deadline.

@@ -1,6 +1,7 @@
 //! Failing disks and rings: which calls return the error, and when.
 
 use std::cell::Cell;
+use std::fs;
 use std::future::Future;
 use std::io::ErrorKind;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -14,8 +15,9 @@ use samestep_provider_traits::{
     File, GuardedBuf, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener,
     TcpStream,
 };
+use samestep_test_support::{HANG_TIMEOUT, kernel, require};
 
-use super::{PATIENCE, runtime, world};
+use super::{runtime, world};
 use crate::UringFile;
 use crate::sys::Adversary;
 
@@ -131,12 +133,10 @@ fn a_direct_file_is_made_longer_without_fallocate() {
     // Here, direct reads are short only at the end of the file.
     let failing = Some(("fallocate", libc::EOPNOTSUPP));
     let adversary = Adversary { failing, file_shortness: 0, ..Adversary::new(4) };
+    require!(kernel::direct_io(tempfile::tempdir().unwrap().path()));
     let ended = world(adversary, |world| async move {
         let options = OpenOptions::read_write().create().direct();
-        let file = match world.storage().open(Path::new("f"), options).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => return println!("skipped: {error}"),
-            file => file.unwrap(),
-        };
+        let file = world.storage().open(Path::new("f"), options).await.unwrap();
         file.set_len(1001).await.unwrap();
         file.allocate(100_000).await.unwrap();
         assert_eq!(file.metadata().await.unwrap().len, 100_000);
@@ -144,6 +144,28 @@ fn a_direct_file_is_made_longer_without_fallocate() {
         assert!(zeros.len() == 100_000 && zeros.iter().all(|byte| *byte == 0));
     });
     ended.unwrap();
+}
+
+#[test]
+fn refused_direct_files_are_neither_created_nor_emptied() {
+    let dir = tempfile::tempdir().unwrap();
+    let (runtime, _) = runtime(Adversary { has_direct_io: false, ..Adversary::new(7) }, HANG_TIMEOUT);
+    let world = runtime.providers(dir.path(), 7).unwrap();
+    runtime.block_on(async move {
+        let open = |options: OpenOptions| world.storage().open(Path::new("f"), options.direct());
+        let new = OpenOptions::read_write();
+        for options in [new.create_new(), new.create(), new.create_empty()] {
+            assert_eq!(open(options).await.map(drop).unwrap_err().kind(), ErrorKind::Unsupported);
+            assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0, "{options:?}");
+        }
+        fs::write(dir.path().join("f"), b"kept").unwrap();
+        for options in [new, new.create(), new.create_empty()] {
+            assert_eq!(open(options).await.map(drop).unwrap_err().kind(), ErrorKind::Unsupported);
+            assert_eq!(fs::read(dir.path().join("f")).unwrap(), b"kept", "{options:?}");
+        }
+        assert_eq!(open(new.create_new()).await.map(drop).unwrap_err().kind(), ErrorKind::AlreadyExists);
+    });
+    runtime.shutdown().unwrap();
 }
 
 /// If the kernel lost a completion, the program would wait for it without end. It panics with the reason instead.
@@ -181,7 +203,7 @@ fn a_send_is_copied_if_no_memory_can_be_locked() {
 /// Slow name lookups do not delay other blocking operations.
 #[test]
 fn slow_names_do_not_hold_up_folders() {
-    let (runtime, _) = runtime(Adversary::new(1), PATIENCE);
+    let (runtime, _) = runtime(Adversary::new(1), HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     let (end, ended) = std::sync::mpsc::channel::<()>();

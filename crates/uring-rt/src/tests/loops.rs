@@ -10,8 +10,9 @@ use samestep_provider_traits::{
     File, JoinError, JoinHandle, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider,
     TcpListener, TcpStream, TimeProvider,
 };
+use samestep_test_support::HANG_TIMEOUT;
 
-use super::{PATIENCE, runtime};
+use super::runtime;
 use crate::ListenOptions;
 use crate::shard::tasks::{Latency, Shares, TaskGroup};
 use crate::sys::{Adversary, Seen};
@@ -37,7 +38,7 @@ fn a_read_alone_costs_one_enter() {
     const READS: usize = 50;
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
-    let (runtime, [main, latency]) = runtime(prompt(), PATIENCE);
+    let (runtime, [main, latency]) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let file = world.storage().open("f".as_ref(), OpenOptions::read_only()).await.unwrap();
@@ -63,14 +64,17 @@ fn a_read_alone_costs_one_enter() {
 #[test]
 fn the_shard_sleeps_only_after_everything_was_submitted() {
     const READS: usize = 50;
-    let (runtime, [main, _]) = runtime(Adversary { entries: 4, completions: 3, ..prompt() }, PATIENCE);
+    let (runtime, [main, _]) = runtime(Adversary { entries: 4, completions: 3, ..prompt() }, HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let pairs: Vec<_> = (0..READS).map(|_| world.network().unix_pair().unwrap()).collect();
         let reads: Vec<_> =
             pairs.iter().map(|(near, _)| world.task().spawn("read", near.read(vec![0; 1]))).collect();
-        world.time().sleep(Duration::from_millis(1)).await;
+        // If this thread is preempted, a timer may be due before the shard sleeps.
+        while !main.borrow().iter().any(|seen| matches!(seen, Seen::Entered(_, true))) {
+            world.time().sleep(Duration::from_millis(1)).await;
+        }
         pairs[READS - 1].1.write_all(vec![7]).await.0.unwrap();
         let last = reads.into_iter().next_back().unwrap().await.unwrap();
         assert_eq!((last.0.unwrap(), last.1), (1, vec![7]));
@@ -85,7 +89,7 @@ fn the_shard_sleeps_only_after_everything_was_submitted() {
 #[test]
 fn few_connections_are_accepted_ahead() {
     const PEERS: usize = 40;
-    let (runtime, [main, _]) = runtime(prompt(), PATIENCE);
+    let (runtime, [main, _]) = runtime(prompt(), HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
@@ -107,7 +111,7 @@ fn few_connections_are_accepted_ahead() {
 #[test]
 fn yields_enter_no_ring() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, logs) = runtime(prompt(), PATIENCE);
+    let (runtime, logs) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         for _ in 0..10_000 {
@@ -127,7 +131,7 @@ fn timers(log: &[Seen]) -> usize {
 #[test]
 fn the_preempt_timer_runs_only_for_a_queue_that_waits_and_matters() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, [_, latency]) = runtime(prompt(), PATIENCE);
+    let (runtime, [_, latency]) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let bulk = tasks.create_queue("bulk", TaskGroup::ROOT, Shares::new(100), Latency::NotImportant);
@@ -165,7 +169,7 @@ fn the_preempt_timer_runs_only_for_a_queue_that_waits_and_matters() {
 fn the_most_urgent_queue_sets_the_preempt_timer() {
     let root = tempfile::tempdir().unwrap();
     // The timers end only when they are cancelled.
-    let (runtime, [_, latency]) = runtime(Adversary { promptness: 0, ..prompt() }, PATIENCE);
+    let (runtime, [_, latency]) = runtime(Adversary { promptness: 0, ..prompt() }, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let queue =
@@ -190,7 +194,7 @@ fn the_most_urgent_queue_sets_the_preempt_timer() {
 #[test]
 fn a_task_is_asked_to_yield_until_it_does() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), PATIENCE);
+    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let urgent = tasks.create_queue(
@@ -208,7 +212,7 @@ fn a_task_is_asked_to_yield_until_it_does() {
                     let ran = Rc::clone(&ran);
                     tasks.spawn_into(urgent, "urgent", async move { ran.set(1) })
                 };
-                let end = time.now() + Duration::from_secs(20);
+                let end = time.now() + HANG_TIMEOUT;
                 while ran.get() == 0 && time.now() < end {
                     tasks.yield_now().await;
                     // The latency-sensitive queue is waiting, so this loop ends soon.
@@ -228,7 +232,7 @@ fn a_task_is_asked_to_yield_until_it_does() {
 #[test]
 fn no_queue_starves() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), PATIENCE);
+    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let queues = [50, 10_000].map(|shares| {
@@ -244,7 +248,7 @@ fn no_queue_starves() {
             let begun = world.time().now();
             while ran.get() < round * 2 {
                 let waited = world.time().now() - begun;
-                assert!(waited < Duration::from_secs(60), "a queue starves in round {round}");
+                assert!(waited < HANG_TIMEOUT, "a queue starves in round {round}");
                 tasks.yield_now().await;
             }
         }
@@ -255,7 +259,7 @@ fn no_queue_starves() {
 #[test]
 fn a_task_that_wakes_an_urgent_one_is_asked_to_yield() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, [_, latency]) = runtime(prompt(), PATIENCE);
+    let (runtime, [_, latency]) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let matters = Latency::Matters(Duration::from_micros(50));
@@ -267,7 +271,7 @@ fn a_task_that_wakes_an_urgent_one_is_asked_to_yield() {
             let has_run = Rc::clone(&has_run);
             tasks.spawn_into(urgent, "urgent", async move { has_run.set(true) })
         };
-        let give_up = world.time().now() + Duration::from_secs(5);
+        let give_up = world.time().now() + HANG_TIMEOUT;
         while !tasks.needs_preempt() {
             assert!(world.time().now() < give_up, "it was never asked");
         }
@@ -282,7 +286,7 @@ fn a_task_that_wakes_an_urgent_one_is_asked_to_yield() {
 fn files_are_cut_on_the_ring_if_it_can() {
     for can_truncate in [true, false] {
         let root = tempfile::tempdir().unwrap();
-        let (runtime, [main, _]) = runtime(Adversary { can_truncate, ..prompt() }, PATIENCE);
+        let (runtime, [main, _]) = runtime(Adversary { can_truncate, ..prompt() }, HANG_TIMEOUT);
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
             let options = OpenOptions::read_write().create();
@@ -302,7 +306,7 @@ fn files_are_cut_on_the_ring_if_it_can() {
 fn what_an_urgent_task_waits_for_is_submitted_before_others_run() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
-    let (runtime, [main, latency]) = runtime(prompt(), PATIENCE);
+    let (runtime, [main, latency]) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let matters = Latency::Matters(Duration::from_secs(100));
@@ -321,10 +325,9 @@ fn what_an_urgent_task_waits_for_is_submitted_before_others_run() {
                 }
             });
             let pushed = || log.borrow().iter().position(|seen| *seen == Seen::Pushed(name));
-            let mut yields = 0;
+            let give_up = world.time().now() + HANG_TIMEOUT;
             while pushed().is_none() {
-                yields += 1;
-                assert!(yields < 1000, "its turn never came");
+                assert!(world.time().now() < give_up, "its turn never came");
                 tasks.yield_now().await;
             }
             // From here on, this task might compute without yielding.
@@ -341,7 +344,7 @@ fn what_an_urgent_task_waits_for_is_submitted_before_others_run() {
 fn the_loop_looks_around_after_64_polls() {
     const YIELDS: u64 = 6400;
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), PATIENCE);
+    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let before = runtime.stats().turns;
     runtime.block_on(async {
@@ -361,7 +364,7 @@ fn the_loop_looks_around_after_64_polls() {
 #[test]
 fn shutdown_ends_tasks_that_were_never_polled() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), PATIENCE);
+    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let kept = Rc::new(());
     let (late, mut handle) = (Rc::clone(&kept), None);
@@ -382,9 +385,8 @@ fn close_waits_for_shared_read_index_and_for_no_others() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
     // Half of the completions are late.
-    let (runtime, _) = runtime(Adversary { promptness: 128, ..prompt() }, PATIENCE);
+    let (runtime, _) = runtime(Adversary { promptness: 128, ..prompt() }, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
-    let soon = Duration::from_secs(5);
     runtime.block_on(async {
         for _ in 0..8 {
             let file = world.storage().open("f".as_ref(), OpenOptions::read_only()).await.unwrap();
@@ -392,7 +394,7 @@ fn close_waits_for_shared_read_index_and_for_no_others() {
             assert_eq!(over.unwrap(), 512);
             let mut read = std::pin::pin!(file.read_at(vec![0; 512], 0));
             assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
-            let closed = world.time().timeout(soon, file.clone().close()).await;
+            let closed = world.time().timeout(HANG_TIMEOUT, file.clone().close()).await;
             closed.expect("the read has ended").unwrap();
             let (under_way, _) = read.await;
             assert_eq!(under_way.unwrap(), 512);
@@ -401,7 +403,7 @@ fn close_waits_for_shared_read_index_and_for_no_others() {
         let file = world.storage().open("f".as_ref(), OpenOptions::read_only()).await.unwrap();
         let (over, _) = file.read_at(vec![0; 512], 0).await;
         assert_eq!(over.unwrap(), 512);
-        let closed = world.time().timeout(soon, file.close()).await;
+        let closed = world.time().timeout(HANG_TIMEOUT, file.close()).await;
         closed.expect("nothing is in flight").unwrap();
     });
     runtime.shutdown().unwrap();

@@ -2,10 +2,10 @@
 
 mod contract;
 mod failures;
-pub(crate) mod long;
 mod loops;
 mod ownership;
 mod polled;
+mod power_cut;
 mod scheduled;
 mod shared;
 mod shares;
@@ -15,6 +15,8 @@ use std::cell::RefCell;
 use std::future::Future;
 use std::rc::Rc;
 use std::time::Duration;
+
+use samestep_test_support::HANG_TIMEOUT;
 
 use crate::runtime::Runtime;
 use crate::shard::devices::Devices;
@@ -40,7 +42,7 @@ fn polled_runtime(main: Adversary, poll: Adversary) -> (Runtime, [Log; 2]) {
     let logs = [rings[0].seen(), rings[2].seen()];
     let [main, latency, poll] = rings.map(|ring| Box::new(ring) as Box<dyn Ring>);
     let devices = Devices::polled(true, Box::new(|| Ok(poll)));
-    (Runtime::on_rings(main, Some(latency), devices, PATIENCE), logs)
+    (Runtime::on_rings(main, Some(latency), devices, HANG_TIMEOUT), logs)
 }
 
 /// Like [`polled_runtime`], with scheduled devices. They are polled only as `polling` says.
@@ -53,7 +55,7 @@ fn scheduled_runtime(main: Adversary, polling: PollChoice, properties: IoPropert
         _ => Devices::polled(true, Box::new(|| Ok(poll))),
     };
     let devices = devices.scheduled(properties);
-    (Runtime::on_rings(main, Some(latency), devices, PATIENCE), logs)
+    (Runtime::on_rings(main, Some(latency), devices, HANG_TIMEOUT), logs)
 }
 
 /// Runs `test` on mock rings, and shuts the runtime down.
@@ -62,12 +64,9 @@ fn world<Fut: Future<Output = ()>>(
     test: impl FnOnce(UringProviders) -> Fut,
 ) -> Result<(), ShutdownError> {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(adversary, PATIENCE);
+    let (runtime, _) = runtime(adversary, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), adversary.seed).unwrap();
     runtime.block_on(test(world));
     assert_eq!(runtime.stats().completions_unknown, 0, "a completion named nothing");
     runtime.shutdown()
 }
-
-/// Long enough that a ring on an overloaded machine does not seem stuck.
-const PATIENCE: Duration = Duration::from_secs(60);

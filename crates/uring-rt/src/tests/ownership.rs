@@ -14,8 +14,9 @@ use samestep_provider_traits::{
     File, GuardedBuf, IoBuf, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider,
     TcpListener, TcpStream, TimeProvider, UdpSocket,
 };
+use samestep_test_support::{HANG_TIMEOUT, size};
 
-use super::{PATIENCE, runtime, world};
+use super::{runtime, world};
 use crate::sys::{Adversary, Seen};
 use crate::{DmaBuffer, ShutdownError, UringProviders};
 
@@ -228,7 +229,7 @@ fn check_file(root: &Path) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(120))]
+    #![proptest_config(ProptestConfig::with_cases(size(24, 120)))]
 
     /// Every operation is finished or dropped at any time, in any order. Each buffer is freed once the runtime is gone,
     /// and never before the kernel has finished with it.
@@ -236,7 +237,7 @@ proptest! {
     fn every_operation_gives_back_what_it_owned(steps in steps(), seed in any::<u64>()) {
         let root = tempfile::tempdir().unwrap();
         let freed = Rc::new(Cell::new(0));
-        let (runtime, _) = runtime(Adversary::new(seed), Duration::from_secs(5));
+        let (runtime, _) = runtime(Adversary::new(seed), HANG_TIMEOUT);
         let world = runtime.providers(root.path(), seed).unwrap();
         runtime.block_on(async {
             let file = world.storage().open(Path::new("f"), OpenOptions::read_write().create()).await.unwrap();
@@ -355,7 +356,7 @@ fn sockets_are_closed_though_cancellations_are_missed() {
                 listener.close().await.unwrap();
                 socket.close().await.unwrap();
             };
-            time.timeout(PATIENCE, closed).await.unwrap();
+            time.timeout(HANG_TIMEOUT, closed).await.unwrap();
         });
         closed.unwrap();
     }
@@ -366,7 +367,7 @@ fn sockets_are_closed_though_cancellations_are_missed() {
 fn a_dropped_stream_is_closed_though_a_cancellation_is_missed() {
     let is_repeated = |seed| {
         let deaf = Adversary { deafness: 200, fatigue: 0, ..Adversary::new(seed) };
-        let (root, (runtime, [main, _])) = (tempfile::tempdir().unwrap(), runtime(deaf, PATIENCE));
+        let (root, (runtime, [main, _])) = (tempfile::tempdir().unwrap(), runtime(deaf, HANG_TIMEOUT));
         let world = runtime.providers(root.path(), seed).unwrap();
         let cancels = || main.borrow().iter().filter(|seen| **seen == Seen::Pushed("cancel")).count();
         let has_repeated = runtime.block_on(async {
@@ -375,7 +376,11 @@ fn a_dropped_stream_is_closed_though_a_cancellation_is_missed() {
             drop(near);
             // This fails if the first cancellation was not missed.
             let _ = far.write(vec![1]).await;
-            world.time().sleep(Duration::from_millis(20)).await;
+            // The mock ring makes progress only when it is entered.
+            let enters = runtime.stats().enters;
+            while runtime.stats().enters < enters + 50 {
+                world.time().sleep(Duration::from_micros(200)).await;
+            }
             cancels() > 1
         });
         runtime.shutdown().unwrap();

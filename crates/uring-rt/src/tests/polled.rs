@@ -8,6 +8,7 @@ use std::task::{Context, Waker};
 use samestep_provider_traits::{
     AlignedBuf, File, IoBuf, OpenOptions, Providers, StorageProvider, TaskProvider,
 };
+use samestep_test_support::{kernel, require};
 
 use super::{Log, polled_runtime};
 use crate::sys::{Adversary, Seen};
@@ -18,23 +19,19 @@ fn disk(seed: u64) -> Adversary {
     Adversary { file_shortness: 0, ..Adversary::new(seed) }
 }
 
-/// Runs `test` with a new direct file, of which the device takes `part` bytes in one piece. Does nothing if the file
+/// Runs `test` with a new direct file, of which the device takes `part` bytes in one piece. Skips it if the file
 /// system has no direct I/O.
 fn on_file<Fut: Future<Output = ()>>(
     poll: Adversary,
     test: impl FnOnce(UringProviders, UringFile, usize, [Log; 2]) -> Fut,
 ) {
     let root = tempfile::tempdir().unwrap();
+    require!(kernel::direct_io(root.path()));
     let (runtime, logs) = polled_runtime(disk(poll.seed), poll);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let options = OpenOptions::read_write().create().direct();
-        let file = match world.storage().open(Path::new("f"), options).await {
-            Err(error) if error.kind() == std::io::ErrorKind::Unsupported => {
-                return println!("skipped: {error}");
-            }
-            file => file.unwrap(),
-        };
+        let file = world.storage().open(Path::new("f"), options).await.unwrap();
         assert_eq!(file.polling(), Polling::Polled);
         let part = runtime.info().devices()[0].part_bytes_max as usize;
         // Writes beyond the end of the file are not polled.

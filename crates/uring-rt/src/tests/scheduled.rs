@@ -11,6 +11,7 @@ use std::time::Duration;
 use samestep_provider_traits::{
     AlignedBuf, File, IoBuf, OpenOptions, Providers, Slice, StorageProvider, TaskProvider,
 };
+use samestep_test_support::{Missing, kernel, require};
 
 use super::{Log, scheduled_runtime};
 use crate::io_scheduler::REQUESTS_MAX;
@@ -46,31 +47,25 @@ fn disk(seed: u64) -> Adversary {
     Adversary { file_shortness: 0, ..Adversary::new(seed) }
 }
 
-/// Runs `test` with a new direct file on a device with these properties, and returns the runtime. Does nothing if the
-/// file system has no direct I/O.
+/// Runs `test` with a new direct file on a device with these properties, and returns the runtime.
 fn on_file<Fut: Future<Output = ()>>(
     (seed, polling): (u64, PollChoice),
     properties: DeviceProperties,
     test: impl FnOnce(UringProviders, UringFile, [Log; 2]) -> Fut,
-) -> Option<(Runtime, UringFile)> {
+) -> Result<(Runtime, UringFile), Missing> {
     let root = tempfile::tempdir().unwrap();
+    kernel::direct_io(root.path())?;
     let known = IoProperties::new().folder(root.path(), properties).unwrap();
     let (runtime, logs) = scheduled_runtime(disk(seed), polling, known);
     let world = runtime.providers(root.path(), 1).unwrap();
     let file = runtime.block_on(async {
         let options = OpenOptions::read_write().create().direct();
-        let file = match world.storage().open(Path::new("f"), options).await {
-            Err(error) if error.kind() == ErrorKind::Unsupported => {
-                println!("skipped: {error}");
-                return None;
-            }
-            file => file.unwrap(),
-        };
+        let file = world.storage().open(Path::new("f"), options).await.unwrap();
         file.allocate(1 << 20).await.unwrap();
         test(world.clone(), file.clone(), logs).await;
-        Some(file)
-    })?;
-    Some((runtime, file))
+        file
+    });
+    Ok((runtime, file))
 }
 
 const UNPOLLED: PollChoice = PollChoice::Never;
@@ -125,7 +120,7 @@ fn long_requests_go_in_parts_and_come_back_as_one() {
                 assert_eq!(outcome.unwrap(), count);
             }
         });
-        let Some((runtime, file)) = ended else { return };
+        let (runtime, file) = require!(ended);
         let stats = &runtime.stats().io_devices[0];
         assert_eq!((stats.in_flight, stats.in_flight_ns), (0, 0));
         let class = &stats.classes[0];
@@ -161,7 +156,7 @@ fn what_is_under_way_is_bounded() {
             }
             assert_eq!((under_way, most), (0, 2));
         });
-        let Some((runtime, file)) = ended else { return };
+        let (runtime, file) = require!(ended);
         drop(file);
         runtime.shutdown().unwrap();
     }
@@ -187,7 +182,7 @@ fn a_request_that_is_given_up_before_its_turn_never_began() {
         file.sync_data().await.unwrap();
         assert_eq!((pushed(&main, "write"), pushed(&main, "read")), (1, 0));
     });
-    let Some((runtime, file)) = ended else { return };
+    let (runtime, file) = require!(ended);
     let class = &runtime.stats().io_devices[0].classes[0];
     assert_eq!((class.requests, class.parts, class.cancelled, class.waiting), (3, 1, 2, 0));
     drop(file);
@@ -216,7 +211,7 @@ fn a_request_that_is_given_up_halfway_leaves_what_began() {
             outcome.unwrap();
             assert!(read.iter().all(|byte| *byte == 9), "what went is there");
         });
-        let Some((runtime, file)) = ended else { return };
+        let (runtime, file) = require!(ended);
         assert_eq!(runtime.stats().io_devices[0].in_flight_ns, 0);
         drop(file);
         runtime.shutdown().unwrap();
@@ -227,15 +222,14 @@ fn a_request_that_is_given_up_halfway_leaves_what_began() {
 #[test]
 fn a_part_that_fails_fails_the_write() {
     let root = tempfile::tempdir().unwrap();
+    require!(kernel::direct_io(root.path()));
     let known = IoProperties::new().folder(root.path(), SHALLOW).unwrap();
     let failing = Adversary { failing: Some(("write", libc::EIO)), ..disk(6) };
     let (runtime, [main, _]) = scheduled_runtime(failing, UNPOLLED, known);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let options = OpenOptions::read_write().create().direct();
-        let Ok(file) = world.storage().open(Path::new("f"), options).await else {
-            return println!("skipped: no direct I/O");
-        };
+        let file = world.storage().open(Path::new("f"), options).await.unwrap();
         let (outcome, _) = file.write_at(filled(5 * PART, 1), 0).await;
         assert_eq!(outcome.unwrap_err().raw_os_error(), Some(libc::EIO));
         {
@@ -255,7 +249,7 @@ fn a_runtime_that_ends_waits_for_no_turn() {
     let ended = on_file((4, UNPOLLED), STUCK, |_, file, _| async move {
         file.write_all_at(filled(4096, 1), 0).await.0.unwrap();
     });
-    let Some((runtime, file)) = ended else { return };
+    let (runtime, file) = require!(ended);
     let (bytes, buf) = shared(4 * PART);
     let mut write = Box::pin(file.write_at(buf, 0));
     runtime.block_on(async { begin(write.as_mut()) });
@@ -298,7 +292,7 @@ fn a_class_that_matters_goes_first() {
         assert!(between < 40, "{between} parts went first");
         write.await.unwrap().unwrap();
     });
-    let Some((runtime, file)) = ended else { return };
+    let (runtime, file) = require!(ended);
     let stats = runtime.stats();
     let classes: Vec<(&str, u64)> =
         stats.io_devices[0].classes.iter().map(|class| (class.queue.as_str(), class.parts)).collect();
@@ -330,7 +324,7 @@ fn a_write_with_a_sync_waits_for_its_turn() {
         assert!(pushed(&main, "fdatasync") > before);
         busy.await.unwrap().unwrap();
     });
-    let Some((runtime, file)) = ended else { return };
+    let (runtime, file) = require!(ended);
     assert_eq!(runtime.stats().io_devices[0].classes[0].requests, 3);
     drop(file);
     runtime.shutdown().unwrap();
@@ -358,7 +352,7 @@ fn as_many_wait_as_may() {
         let mut write = pin!(file.write_at(filled(4096, 1), 0));
         begin(write.as_mut());
     });
-    let Some((runtime, file)) = ended else { return };
+    let (runtime, file) = require!(ended);
     assert_eq!(waiting(&runtime), 0);
     drop(file);
     runtime.shutdown().unwrap();

@@ -5,12 +5,12 @@ use std::io::ErrorKind;
 use std::path::Path;
 use std::pin::pin;
 use std::task::{Context, Waker};
-use std::time::Duration;
 
 use proptest::prelude::*;
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider, TaskProvider, TimeProvider};
+use samestep_test_support::{HANG_TIMEOUT, size};
 
-use super::{Log, PATIENCE, runtime, world};
+use super::{Log, runtime, world};
 use crate::sys::{Adversary, Seen};
 use crate::{Merging, Streaming, UringFile, UringProviders};
 
@@ -34,7 +34,7 @@ fn on_file<Fut: Future<Output = ()>>(
 ) {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), content(9000)).unwrap();
-    let (runtime, [main, _]) = runtime(adversary, PATIENCE);
+    let (runtime, [main, _]) = runtime(adversary, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let file = world.storage().open(Path::new("f"), OpenOptions::read_write()).await.unwrap();
@@ -119,7 +119,7 @@ fn a_failure_is_told_to_all() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(40))]
+    #![proptest_config(ProptestConfig::with_cases(size(10, 40)))]
 
     /// If some callers of a shared read are cancelled, at any time and in any order, the others still get their bytes.
     #[test]
@@ -156,8 +156,7 @@ proptest! {
                 })
                 .collect();
             for task in tasks {
-                let patience = Duration::from_secs(20);
-                world.time().timeout(patience, task).await.expect("a reader hangs").unwrap();
+                world.time().timeout(HANG_TIMEOUT, task).await.expect("a reader hangs").unwrap();
             }
         });
     }

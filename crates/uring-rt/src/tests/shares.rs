@@ -5,8 +5,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
+use samestep_test_support::HANG_TIMEOUT;
 
-use super::{PATIENCE, loops::prompt, runtime};
+use super::{loops::prompt, runtime};
 use crate::{DeadlineController, DeadlineWork, Latency, Shares, TaskGroup};
 
 /// Two queues always have work. While the controlled one is ahead of its schedule, it gets little of the time. When it
@@ -14,7 +15,7 @@ use crate::{DeadlineController, DeadlineWork, Latency, Shares, TaskGroup};
 #[test]
 fn a_queue_that_falls_behind_gets_more_turns() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), PATIENCE);
+    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let [urgent, bulk] = ["urgent", "bulk"]
@@ -42,7 +43,7 @@ fn a_queue_that_falls_behind_gets_more_turns() {
         // Measures the first queue's part of the run time once it has these shares. It measures for a fifth of a
         // second, and continues until the part is as expected. On a busy machine the system may take time from either
         // queue, and the scheduler makes up for that later.
-        let give_up = world.time().now() + Duration::from_secs(30);
+        let give_up = world.time().now() + HANG_TIMEOUT;
         let part_with = async |shares, is_expected: fn(u64) -> bool| {
             while look().0 != shares {
                 assert!(world.time().now() < give_up, "the shares never changed");

@@ -8,8 +8,9 @@ use std::rc::Rc;
 
 use proptest::prelude::*;
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
+use samestep_test_support::{HANG_TIMEOUT, kernel, require, size};
 
-use super::{Log, PATIENCE, runtime};
+use super::{Log, runtime};
 use crate::sys::{Adversary, Seen};
 use crate::{Merging, Streaming, UringFile};
 
@@ -18,7 +19,7 @@ fn content(len: usize) -> Vec<u8> {
     (0..len).map(|at| u8::try_from(at % 251).unwrap()).collect()
 }
 
-/// Runs `test` with a file of `len` bytes. Does nothing if direct I/O is requested but not supported.
+/// Runs `test` with a file of `len` bytes. Skips it if direct I/O is requested but not supported.
 fn on_file<Fut: Future<Output = ()>>(
     adversary: Adversary,
     options: OpenOptions,
@@ -26,14 +27,14 @@ fn on_file<Fut: Future<Output = ()>>(
     test: impl FnOnce(UringFile, Log) -> Fut,
 ) {
     let root = tempfile::tempdir().unwrap();
+    if options.is_direct() {
+        require!(kernel::direct_io(root.path()));
+    }
     std::fs::write(root.path().join("f"), content(len)).unwrap();
-    let (runtime, [main, _]) = runtime(adversary, PATIENCE);
+    let (runtime, [main, _]) = runtime(adversary, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
-        match world.storage().open(Path::new("f"), options).await {
-            Err(error) if error.kind() == std::io::ErrorKind::Unsupported => println!("skipped: {error}"),
-            file => test(file.unwrap(), main).await,
-        }
+        test(world.storage().open(Path::new("f"), options).await.unwrap(), main).await;
     });
     runtime.shutdown().unwrap();
 }
@@ -104,7 +105,7 @@ fn a_range_can_be_read_again_and_again() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(24))]
+    #![proptest_config(ProptestConfig::with_cases(size(8, 24)))]
 
     /// Any ranges, in any order, empty or past the end, return the bytes of the file.
     #[test]

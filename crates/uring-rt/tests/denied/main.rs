@@ -15,168 +15,188 @@ fn main() {}
 
 #[cfg(target_os = "linux")]
 mod linux {
-    use std::panic::{AssertUnwindSafe, catch_unwind};
+    use std::panic::{self, AssertUnwindSafe, catch_unwind};
     use std::process::Command;
+    use std::thread;
+    use std::time::Duration;
 
     use rustix::io::Errno;
-    use rustix::process::{Resource, Rlimit, WaitOptions, setrlimit, wait, waitpid};
+    use rustix::process::{Resource, Rlimit, WaitOptions, geteuid, setrlimit, wait, waitpid};
+    use rustix::time::{ClockId, clock_gettime};
     use samestep_provider_traits::{
         File, NetworkProvider, OpenOptions, Providers, StorageProvider, TcpListener, TcpStream,
     };
+    use samestep_test_support::{Capability, HANG_TIMEOUT, Missing, kernel, require, size, wait_until};
     use samestep_uring_rt::{
-        Driver, DriverChoice, Registration, Runtime, ShutdownError, StartError, run_shards,
+        Driver, DriverChoice, HugePages, Registration, Runtime, RuntimeBuilder, ShardsError, ShutdownError,
+        StartError, run_shards,
     };
 
     use crate::filter;
 
-    /// A case: its name, the child's program, and a check of the child's output.
-    type Case = (&'static str, fn() -> String, fn(&str) -> bool);
-
-    const CASES: &[Case] = &[
-        ("seccomp_eperm", || denied(libc::EPERM), is_denied_by_seccomp),
-        ("seccomp_enosys", || denied(libc::ENOSYS), is_denied_by_seccomp),
-        ("seccomp_threads_if_asked", threads_if_asked, |said| said == "threads: hello"),
-        ("no_pidfd", no_pidfd, |said| said == "PermissionDenied, and no child is left"),
-        ("memlock_zero", memlock_zero, |said| {
-            said == "io_uring: hello" || said.contains("RLIMIT_MEMLOCK is 0 bytes") || is_skipped(said)
-        }),
-        ("memlock_some", memlock_some, |said| {
-            said.contains(": hello, 128 KiB of 4096 KiB") || is_skipped(said)
-        }),
-        ("memlock_none_for_the_arena", memlock_arena, |said| {
-            said.contains(": hello, the limit on locked memory is too low") || is_skipped(said)
-        }),
-        ("memlock_of_many", memlock_of_many, |said| said == "all on io_uring" || is_skipped(said)),
-        ("forked", forked, |said| said == "io_uring: hello, and again: io_uring: hello" || is_skipped(said)),
+    const CASES: &[(&str, fn())] = &[
+        ("seccomp_eperm", || denied(libc::EPERM)),
+        ("seccomp_enosys", || denied(libc::ENOSYS)),
+        ("seccomp_threads_if_asked", threads_if_asked),
+        ("no_pidfd", no_pidfd),
+        ("memlock_zero", memlock_zero),
+        ("memlock_some", memlock_some),
+        ("memlock_none_for_the_arena", memlock_none_for_the_arena),
+        ("memlock_of_many", memlock_of_many),
+        ("forked", forked),
     ];
 
+    /// The argument that makes this program a child that only waits.
+    const IDLE: &str = "idle-child";
+    /// The usual `RLIMIT_MEMLOCK` of an unprivileged user.
+    const MEMLOCK_BYTES: u64 = 8 << 20;
+
     pub(crate) fn main() {
-        let mut arguments = std::env::args().skip(1);
-        if let Some(name) = arguments.next().filter(|argument| argument.starts_with("child-")) {
-            let (_, child, _) = CASES.iter().find(|(case, ..)| name == format!("child-{case}")).unwrap();
-            println!("{}", child());
-            return;
-        }
-        for (name, _, expects) in CASES {
-            let output =
-                Command::new(std::env::current_exe().unwrap()).arg(format!("child-{name}")).output().unwrap();
-            let said = String::from_utf8(output.stdout).unwrap();
-            let (said, errors) = (said.trim(), String::from_utf8_lossy(&output.stderr).into_owned());
-            assert!(output.status.success(), "{name}: {said} {errors}");
-            assert!(expects(said), "{name} said: {said}");
-            println!("test {name} ... ok: {said}");
-        }
-    }
-
-    fn is_denied_by_seccomp(said: &str) -> bool {
-        said.starts_with("DeniedBySeccomp")
-            && said.contains("a seccomp filter denies io_uring")
-            && said.contains("--security-opt seccomp=")
-            && said.contains("threads driver")
-    }
-
-    fn is_skipped(said: &str) -> bool {
-        said.starts_with("skipped")
-    }
-
-    fn denied(error: i32) -> String {
-        filter::deny_io_uring(u16::try_from(error).unwrap()).unwrap();
-        match Runtime::new() {
-            Err(error @ StartError::DeniedBySeccomp { .. }) => format!("DeniedBySeccomp {error}"),
-            other => format!("{other:?}"),
+        let argument = std::env::args().nth(1).unwrap_or_default();
+        if argument == IDLE {
+            thread::park_timeout(HANG_TIMEOUT);
+        } else if let Some(name) = argument.strip_prefix("child-") {
+            CASES.iter().find(|(case, _)| *case == name).unwrap().1();
+        } else {
+            let fails = |name: &&str| {
+                let status = this_program().arg(format!("child-{name}")).status().unwrap();
+                println!("test {name} ... {}", if status.success() { "ok" } else { "FAILED" });
+                !status.success()
+            };
+            let failed: Vec<&str> = CASES.iter().map(|(name, _)| *name).filter(fails).collect();
+            assert!(failed.is_empty(), "these cases failed: {failed:?}");
         }
     }
 
-    fn threads_if_asked() -> String {
+    fn this_program() -> Command {
+        Command::new(std::env::current_exe().unwrap())
+    }
+
+    fn denied(errno: i32) {
+        filter::deny_io_uring(u16::try_from(errno).unwrap()).unwrap();
+        let error = Runtime::new().unwrap_err();
+        let message = error.to_string();
+        assert!(message.contains("threads driver"), "{message}");
+        // The sysctl causes `EPERM`, too, and the error names it if it is set.
+        let sysctl = std::fs::read_to_string("/proc/sys/kernel/io_uring_disabled");
+        if errno == libc::EPERM && sysctl.is_ok_and(|value| value.trim() != "0") {
+            assert!(matches!(error, StartError::DisabledBySysctl { .. }), "{error:?}");
+        } else {
+            assert!(matches!(error, StartError::DeniedBySeccomp { .. }), "{error:?}");
+            assert!(message.contains("a seccomp filter denies io_uring"), "{message}");
+            assert!(message.contains("--security-opt seccomp="), "{message}");
+        }
+    }
+
+    fn threads_if_asked() {
         filter::deny_io_uring(1).unwrap();
         let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build().unwrap();
         assert_eq!(runtime.info().driver(), Driver::Threads);
-        program(&runtime)
+        check_io(&runtime);
     }
 
     /// Older seccomp filters of containers lack `pidfd_open`. A child that cannot be awaited does not go on.
-    fn no_pidfd() -> String {
+    fn no_pidfd() {
         filter::deny([libc::SYS_pidfd_open; 3], 1).unwrap();
         let runtime = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
         let world = runtime.providers(".", 1).unwrap();
-        let error = world.process().spawn(Command::new("sleep").arg("1000")).unwrap_err();
+        let error = world.process().spawn(this_program().arg(IDLE)).unwrap_err();
+        assert_eq!(error.kind(), std::io::ErrorKind::PermissionDenied);
         assert_eq!(wait(WaitOptions::NOHANG).unwrap_err(), Errno::CHILD);
-        format!("{:?}, and no child is left", error.kind())
     }
 
-    fn memlock_zero() -> String {
-        setrlimit(Resource::Memlock, Rlimit { current: Some(0), maximum: Some(0) }).unwrap();
-        if let Err(error) = filter::become_nobody() {
-            return format!("skipped: cannot become a user without rights: {error}");
-        }
-        match Runtime::new() {
-            Ok(runtime) => program(&runtime),
-            Err(error) => error.to_string(),
-        }
-    }
-
-    /// A user who may lock 256 KiB gets the largest halved arena that fits beside the rings.
-    fn memlock_some() -> String {
-        limit_memlock(256 * 1024)
-    }
-
-    /// A user whose limit has room only for the rings.
-    fn memlock_arena() -> String {
-        limit_memlock(112 * 1024)
-    }
-
-    /// A runtime whose arena is smaller than configured still works, and reports the reason.
-    fn limit_memlock(bytes: u64) -> String {
+    /// Sets the limit on locked memory, and gives up the privileges that exempt a process from it.
+    fn limit_memlock(bytes: u64) -> Result<(), Missing> {
+        kernel::io_uring()?;
+        let missing =
+            |step: &str, error: std::io::Error| Capability::LockedMemory.missing(format!("{step}: {error}"));
         let limit = Rlimit { current: Some(bytes), maximum: Some(bytes) };
-        setrlimit(Resource::Memlock, limit).unwrap();
-        if let Err(error) = filter::become_nobody() {
-            return format!("skipped: cannot become a user without rights: {error}");
+        setrlimit(Resource::Memlock, limit).map_err(|error| missing("setrlimit", error.into()))?;
+        if geteuid().is_root() {
+            filter::become_nobody().map_err(|error| missing("setuid", error))?;
         }
-        // The kernel releases the locked memory of the user's last process some time after its end.
-        let started = (0..2000).find_map(|_| Runtime::new().ok());
-        let Some(runtime) = started else { return "skipped: no ring with so little".into() };
-        let said = program(&runtime);
+        Ok(())
+    }
+
+    /// Builds a runtime, however long the kernel takes to release the locked memory of closed rings. The builder itself
+    /// must wait for 200 ms before it gives up.
+    fn build(builder: &RuntimeBuilder) -> Runtime {
+        let now = || Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap();
+        let mut runtime = None;
+        wait_until("locked memory is released", || {
+            let start = now();
+            match builder.clone().build() {
+                Err(StartError::NoLockedMemory { .. }) => {
+                    assert!(now() - start >= Duration::from_millis(200));
+                }
+                built => runtime = Some(built.unwrap()),
+            }
+            runtime.is_some()
+        });
+        runtime.unwrap()
+    }
+
+    /// Some kernels count rings as locked memory, and others do not.
+    fn memlock_zero() {
+        require!(limit_memlock(0));
+        match Runtime::new() {
+            Ok(runtime) => check_io(&runtime),
+            Err(error) => assert!(error.to_string().contains("RLIMIT_MEMLOCK is 0 bytes"), "{error}"),
+        }
+    }
+
+    /// An arena that exceeds the limit is halved until it fits. It works, and reports the reason for its size.
+    fn memlock_some() {
+        const WANTED_BYTES: usize = 64 << 20;
+        require!(limit_memlock(MEMLOCK_BYTES));
+        let builder = Runtime::builder().dma_arena(WANTED_BYTES, HugePages::None);
+        // Other processes of this user count against the limit. An older kernel counts the arena once per ring.
+        wait_until("the arena gets at least an eighth of the limit", || {
+            let runtime = build(&builder);
+            check_io(&runtime);
+            let arena = runtime.info().arena();
+            assert_eq!((arena.wanted_bytes, arena.memlock_bytes), (WANTED_BYTES, Some(MEMLOCK_BYTES)));
+            assert!(arena.to_string().contains("RLIMIT_MEMLOCK is 8192 KiB"), "{arena}");
+            if arena.registration == Registration::NoLockedMemory {
+                return false;
+            }
+            assert!(matches!(arena.registration, Registration::Shared | Registration::Each), "{arena}");
+            assert!(arena.bytes.is_power_of_two() && arena.bytes as u64 <= MEMLOCK_BYTES, "{arena}");
+            arena.bytes as u64 >= MEMLOCK_BYTES / 8
+        });
+    }
+
+    /// If not even the smallest arena fits the limit, the arena has its full size and is not registered.
+    fn memlock_none_for_the_arena() {
+        require!(limit_memlock(MEMLOCK_BYTES));
+        let runtime = build(&Runtime::builder());
+        // The rings exist by now, and the first buffer creates the arena.
+        require!(limit_memlock(32 << 10));
+        check_io(&runtime);
         let arena = runtime.info().arena();
-        assert_eq!((arena.wanted_bytes, arena.memlock_bytes), (4 << 20, Some(bytes)));
-        if arena.registration == Registration::NoLockedMemory {
-            assert_eq!((arena.bytes, runtime.stats().registered_operations), (4 << 20, 0));
-            return format!("{said}, {}", arena.registration);
-        }
-        let line = arena.to_string();
-        assert!(line.contains(&format!("RLIMIT_MEMLOCK is {} KiB", bytes / 1024)), "{line}");
-        format!("{said}, {} KiB of {} KiB", arena.bytes / 1024, arena.wanted_bytes / 1024)
+        assert_eq!((arena.registration, arena.memlock_bytes), (Registration::NoLockedMemory, Some(32 << 10)));
+        assert_eq!(arena.bytes, arena.wanted_bytes);
     }
 
     /// With the usual limit of unprivileged users, several shards that want more memory share it, and runtimes can be
     /// created one after the other.
-    fn memlock_of_many() -> String {
-        let limit = Rlimit { current: Some(8 << 20), maximum: Some(8 << 20) };
-        setrlimit(Resource::Memlock, limit).unwrap();
-        if let Err(error) = filter::become_nobody() {
-            return format!("skipped: cannot become a user without rights: {error}");
+    fn memlock_of_many() {
+        require!(limit_memlock(MEMLOCK_BYTES));
+        let builder = Runtime::builder().ring_entries(4096);
+        wait_until("eight shards start on io_uring", || match run_shards(8, &builder, |_| async {}) {
+            Err(ShardsError::Start(StartError::NoLockedMemory { .. })) => false,
+            started => started.unwrap().len() == 8,
+        });
+        for _ in 0..size(30, 100) {
+            build(&Runtime::builder().ring_entries(2048));
         }
-        if let Err(error) = Runtime::new() {
-            return format!("skipped: {error}");
-        }
-        let builder = Runtime::builder().driver(DriverChoice::RingOrThreads).ring_entries(4096);
-        let infos = run_shards(8, &builder, |shard| async move { shard.info() }).unwrap();
-        for info in infos {
-            assert_eq!((info.driver(), info.why_no_ring()), (Driver::Ring, None), "{info}");
-        }
-        for number in 1..=100 {
-            let built = Runtime::builder().ring_entries(2048).build();
-            assert!(built.is_ok(), "runtime {number}: {}", built.unwrap_err());
-        }
-        "all on io_uring".into()
     }
 
     /// A forked child has neither rings nor an arena, and gets an error. The runtime of the parent continues.
-    fn forked() -> String {
-        let runtime = match Runtime::new() {
-            Ok(runtime) => runtime,
-            Err(error) => return format!("skipped: {error}"),
-        };
-        let said = program(&runtime);
+    fn forked() {
+        require!(kernel::io_uring());
+        let runtime = build(&Runtime::builder());
+        check_io(&runtime);
         let buffer = runtime.alloc_dma(4096);
         let start = buffer.as_ptr().addr();
         assert!(buffer.is_in_arena() && is_mapped(start));
@@ -187,18 +207,22 @@ mod linux {
                 assert!(!is_mapped(start), "the arena is mapped in a process that was forked off");
                 assert_eq!(mappings_of_rings(), 0, "rings are mapped in a process that was forked off");
                 let runs = AssertUnwindSafe(|| runtime.block_on(async {}));
-                catch_unwind(runs).unwrap_err();
+                // This panic is expected, so it is not printed.
+                panic::set_hook(Box::new(|_| {}));
+                let unwound = catch_unwind(runs);
+                drop(panic::take_hook());
+                unwound.unwrap_err();
                 drop(buffer);
                 assert_eq!(runtime.shutdown(), Err(ShutdownError::Forked));
                 // The child can create its own runtime.
-                program(&Runtime::new().unwrap());
+                check_io(&build(&Runtime::builder()));
             });
             std::process::exit(i32::from(catch_unwind(looks).is_err()));
         };
         let (_, status) = waitpid(Some(child), WaitOptions::empty()).unwrap().unwrap();
         assert_eq!(status.exit_status(), Some(0), "the process that was forked off failed: {status:?}");
         drop(buffer);
-        format!("{said}, and again: {}", program(&runtime))
+        check_io(&runtime);
     }
 
     /// Whether this address is mapped.
@@ -218,10 +242,10 @@ mod linux {
     }
 
     /// Uses a file and a connection.
-    fn program(runtime: &Runtime) -> String {
+    fn check_io(runtime: &Runtime) {
         let root = tempfile::tempdir().unwrap();
         let world = runtime.providers(root.path(), 1).unwrap();
-        let said = runtime.block_on(async {
+        runtime.block_on(async {
             let file = world.storage().open("f".as_ref(), OpenOptions::read_write().create()).await.unwrap();
             let mut buf = runtime.alloc_dma(5);
             buf.copy_from_slice(b"hello");
@@ -234,8 +258,7 @@ mod linux {
             near.write_all(buf).await.0.unwrap();
             let (outcome, buf) = far.read_exact(vec![0; 5]).await;
             outcome.unwrap();
-            String::from_utf8(buf).unwrap()
+            assert_eq!(buf, b"hello");
         });
-        format!("{}: {said}", runtime.info().driver())
     }
 }

@@ -3,47 +3,32 @@
 use std::path::Path;
 
 use samestep_provider_traits::{AlignedBuf, File, IoBuf, IoBufMut, OpenOptions, Providers, StorageProvider};
-use samestep_uring_rt::{
-    DmaBuffer, DriverChoice, HugePages, Registration, Runtime, RuntimeBuilder, Streaming, UringFile,
-    UringProviders,
-};
+use samestep_test_support::{kernel, require};
+use samestep_uring_rt::{DmaBuffer, HugePages, Registration, Runtime, Streaming, UringFile, UringProviders};
 
-use crate::machine::ALL;
+use crate::machine::{Machine, direct_root, machines};
 
-/// A folder on a disk. Files in memory have no direct I/O.
-fn root() -> tempfile::TempDir {
-    tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap()
+async fn open(world: &UringProviders) -> UringFile {
+    world.storage().open(Path::new("f"), OpenOptions::read_write().create().direct()).await.unwrap()
 }
 
-async fn open(world: &UringProviders) -> Option<UringFile> {
-    let options = OpenOptions::read_write().create().direct();
-    match world.storage().open(Path::new("f"), options).await {
-        Err(error) if error.kind() == std::io::ErrorKind::Unsupported => {
-            println!("skipped: {error}");
-            None
-        }
-        file => Some(file.unwrap()),
-    }
-}
-
-fn ring(builder: RuntimeBuilder) -> Option<Runtime> {
-    match builder.driver(DriverChoice::Ring).build() {
-        Ok(runtime) => Some(runtime),
-        Err(error) => {
-            println!("skipped: {error}");
-            None
-        }
+/// Whether the arena is registered. On a ring, only the limit on locked memory may prevent that.
+fn is_registered(machine: Machine, runtime: &Runtime) -> bool {
+    match (machine, runtime.info().arena().registration) {
+        (Machine::Threads, Registration::NoRing) | (_, Registration::NoLockedMemory) => false,
+        (_, Registration::Shared | Registration::Each) => true,
+        (_, other) => panic!("{machine:?}: {other}"),
     }
 }
 
 #[test]
 fn what_is_written_from_the_arena_is_read_into_it() {
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { return };
-        let root = root();
+    for machine in machines() {
+        let runtime = machine.runtime();
+        let root = require!(direct_root());
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
-            let Some(file) = open(&world).await else { return };
+            let file = open(&world).await;
             let mut buf = world.storage().alloc_dma(3 * 4096);
             assert!(buf.is_in_arena(), "{machine:?}");
             for (number, bytes) in (1..).zip(buf.chunks_mut(4096)) {
@@ -60,15 +45,12 @@ fn what_is_written_from_the_arena_is_read_into_it() {
         });
         let (stats, arena) = (runtime.stats(), runtime.info().arena());
         assert_eq!((stats.arena_bytes_taken, stats.arena_misses), (0, 0));
-        if arena.registration == Registration::Shared {
-            assert!(stats.registered_operations == 3 || stats.completions < 4, "{stats:?}");
-            let choices = runtime.info().choices().to_vec();
-            let is_used =
-                |name| choices.iter().any(|choice| choice.feature().name() == name && choice.is_used());
-            assert!(is_used("registered buffers") && is_used("cloned buffers"));
-        } else {
-            assert_eq!(stats.registered_operations, 0, "{arena:?}");
-        }
+        let is_registered = is_registered(machine, &runtime);
+        assert_eq!(stats.registered_operations, if is_registered { 3 } else { 0 }, "{arena:?}");
+        let choices = runtime.info().choices().to_vec();
+        let is_used = |name| choices.iter().any(|choice| choice.feature().name() == name && choice.is_used());
+        assert_eq!(is_used("registered buffers"), is_registered);
+        assert_eq!(is_used("cloned buffers"), arena.registration == Registration::Shared);
         runtime.shutdown().unwrap();
     }
 }
@@ -76,13 +58,14 @@ fn what_is_written_from_the_arena_is_read_into_it() {
 /// Heap buffers and those of another shard's arena are not used as registered memory.
 #[test]
 fn other_memory_goes_the_usual_way() {
-    let (Some(one), Some(other)) = (ring(Runtime::builder()), ring(Runtime::builder())) else { return };
-    let root = root();
+    require!(kernel::io_uring());
+    let (one, other) = (Machine::Ring.runtime(), Machine::Ring.runtime());
+    let root = require!(direct_root());
     drop(one.alloc_dma(1));
     let world = one.providers(root.path(), 1).unwrap();
     let foreign = other.alloc_dma(4096);
     one.block_on(async {
-        let Some(file) = open(&world).await else { return };
+        let file = open(&world).await;
         file.write_all_at(AlignedBuf::zeroed(4096, 4096), 0).await.0.unwrap();
         file.read_exact_at(foreign, 0).await.0.unwrap();
     });
@@ -91,7 +74,8 @@ fn other_memory_goes_the_usual_way() {
 
 #[test]
 fn a_full_arena_gives_buffers_of_the_heap() {
-    let Some(runtime) = ring(Runtime::builder().dma_arena(16 * 1024, HugePages::None)) else { return };
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.build(|builder| builder.dma_arena(16 * 1024, HugePages::None));
     let buffers: Vec<_> = (0..3).map(|_| runtime.alloc_dma(8192)).collect();
     assert_eq!(buffers.iter().map(DmaBuffer::is_in_arena).collect::<Vec<_>>(), [true, true, false]);
     assert!(buffers.iter().all(|buffer| buffer.stable_ptr().addr().is_multiple_of(4096)));
@@ -105,15 +89,16 @@ fn a_full_arena_gives_buffers_of_the_heap() {
 
 #[test]
 fn an_arena_is_made_when_it_is_needed_and_not_if_unwanted() {
-    let Some(runtime) = ring(Runtime::builder()) else { return };
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.runtime();
     assert_eq!(
         (runtime.info().arena().registration, runtime.info().arena().bytes),
         (Registration::NotAsked, 0)
     );
-    let Some(runtime) = ring(Runtime::builder().dma_arena(0, HugePages::None)) else { return };
+    let runtime = Machine::Ring.build(|builder| builder.dma_arena(0, HugePages::None));
     assert!(!runtime.alloc_dma(4096).is_in_arena());
     assert_eq!(runtime.info().arena().registration, Registration::SwitchedOff);
-    let Some(runtime) = ring(Runtime::builder().dma_arena(1, HugePages::Reserved)) else { return };
+    let runtime = Machine::Ring.build(|builder| builder.dma_arena(1, HugePages::Reserved));
     assert!(runtime.alloc_dma(2 << 20).is_in_arena());
     let arena = runtime.info().arena();
     assert!(arena.bytes >= 2 << 20 && arena.huge_pages != HugePages::None, "{arena:?}");
@@ -122,11 +107,12 @@ fn an_arena_is_made_when_it_is_needed_and_not_if_unwanted() {
 /// Streams and `read_many` of direct files take their buffers from the arena.
 #[test]
 fn streams_of_direct_files_go_by_way_of_the_arena() {
-    let Some(runtime) = ring(Runtime::builder()) else { return };
-    let root = root();
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.runtime();
+    let root = require!(direct_root());
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
-        let Some(file) = open(&world).await else { return };
+        let file = open(&world).await;
         let streaming = Streaming { chunk_bytes: 8192, chunks_max: 3 };
         let mut writer = file.stream_writer(streaming);
         let bytes: Vec<u8> = (0..=250).cycle().take(100_000).collect();
@@ -139,11 +125,10 @@ fn streams_of_direct_files_go_by_way_of_the_arena() {
             read.extend_from_slice(&chunk.unwrap());
         }
         assert!(read == bytes);
-        if runtime.info().arena().registration == Registration::Shared {
-            // 13 chunks of 8192 bytes each way, plus the reads beyond the end.
-            assert_eq!(written, 13);
-            assert!(runtime.stats().registered_operations >= 26);
-        }
+        // 13 chunks of 8192 bytes each way, plus the reads beyond the end.
+        let chunks = if is_registered(Machine::Ring, &runtime) { 13 } else { 0 };
+        assert_eq!(written, chunks);
+        assert!(runtime.stats().registered_operations >= 2 * chunks);
         // Dropping the reader cancels its reads in flight. The close waits for them.
         drop(reader);
         file.close().await.unwrap();

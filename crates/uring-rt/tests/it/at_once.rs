@@ -3,6 +3,7 @@
 
 use std::cell::Cell;
 use std::future::{Future, poll_fn};
+use std::io::IoSliceMut;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::pin::pin;
@@ -10,19 +11,22 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use rustix::io::{ReadWriteFlags, preadv2};
+use rustix::net::sockopt::set_socket_send_buffer_size;
 use samestep_provider_traits::{
     File, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener, TcpStream,
     TimeProvider,
 };
+use samestep_test_support::size;
 use samestep_uring_rt::Streaming;
 
-use crate::machine::{ALL, Machine};
+use crate::machine::{Machine, is_full, machines, until};
 
 /// Reads of cached bytes return the content of the file, also at its end and beyond it.
 #[test]
 fn cached_bytes_are_read_as_others() {
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { continue };
+    for machine in machines() {
+        let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
         let bytes: Vec<u8> = (0..100).collect();
         std::fs::write(root.path().join("f"), &bytes).unwrap();
@@ -38,14 +42,17 @@ fn cached_bytes_are_read_as_others() {
             }
         });
         let at_once = runtime.stats().operations_at_once;
-        assert_eq!(at_once > 0, machine != Machine::Threads, "{machine:?}: {at_once}");
+        // Some file systems refuse `RWF_NOWAIT`.
+        let file = std::fs::File::open(root.path().join("f")).unwrap();
+        let has_nowait = preadv2(file, &mut [IoSliceMut::new(&mut [0])], 0, ReadWriteFlags::NOWAIT).is_ok();
+        assert_eq!(at_once > 0, has_nowait && machine != Machine::Threads, "{machine:?}: {at_once}");
     }
 }
 
 /// A task that reads cached bytes in a loop does not keep timers from firing.
 #[test]
 fn reads_that_never_wait_leave_others_their_turn() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create_new();
             let file = world.storage().open(Path::new("f"), options).await.unwrap();
@@ -69,20 +76,33 @@ fn reads_that_never_wait_leave_others_their_turn() {
 /// Sends complete at once while the socket has room, and wait when it is full. The bytes keep their order.
 #[test]
 fn sends_to_a_peer_that_is_slow_keep_their_order() {
-    const PIECES: u8 = 200;
     const PIECE_BYTES: usize = 50_000;
-    for machine in ALL {
+    let byte_of = |piece: usize| piece.to_le_bytes()[0];
+    for machine in machines() {
         machine.world(|world| async move {
             let any_port = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
             let listener = world.network().bind(any_port).await.unwrap();
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
             let (far, _) = listener.accept().await.unwrap();
-            let sending = world.task().spawn("sends", async move {
-                for number in 0..PIECES {
-                    near.write_all(vec![number; PIECE_BYTES]).await.0.unwrap();
+            // A small buffer is full sooner.
+            near.with_fd(|fd| Ok(set_socket_send_buffer_size(fd, 2 * PIECE_BYTES)?)).unwrap();
+            let (writer, is_reading) = (near.clone(), Rc::new(Cell::new(false)));
+            let sending = world.task().spawn("sends", {
+                let is_reading = Rc::clone(&is_reading);
+                async move {
+                    // Fills the socket, whatever its size, and then sends some more.
+                    let (mut pieces, mut left) = (0, size(10, 200));
+                    while left > 0 {
+                        writer.write_all(vec![byte_of(pieces); PIECE_BYTES]).await.0.unwrap();
+                        pieces += 1;
+                        left -= u32::from(is_reading.get());
+                    }
+                    writer.shutdown().await.unwrap();
+                    pieces
                 }
             });
-            world.time().sleep(Duration::from_millis(5)).await;
+            until(&world, "the socket is full", || near.with_fd(|fd| Ok(is_full(fd))).unwrap()).await;
+            is_reading.set(true);
             let mut total = 0;
             loop {
                 let (count, bytes) = far.read(Vec::with_capacity(9999)).await;
@@ -90,12 +110,11 @@ fn sends_to_a_peer_that_is_slow_keep_their_order() {
                     break;
                 }
                 for byte in bytes {
-                    assert_eq!(usize::from(byte), total / PIECE_BYTES, "{machine:?}: byte {total}");
+                    assert_eq!(byte, byte_of(total / PIECE_BYTES), "{machine:?}: byte {total}");
                     total += 1;
                 }
             }
-            assert_eq!(total, usize::from(PIECES) * PIECE_BYTES);
-            sending.await.unwrap();
+            assert_eq!(total, sending.await.unwrap() * PIECE_BYTES);
         });
     }
 }
@@ -103,7 +122,7 @@ fn sends_to_a_peer_that_is_slow_keep_their_order() {
 /// Bytes that are put into a stream's buffer are written like copied ones.
 #[test]
 fn a_stream_is_filled_in_place() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create_new();
             let file = world.storage().open(Path::new("f"), options).await.unwrap();
@@ -128,7 +147,7 @@ fn a_stream_is_filled_in_place() {
 /// If a call is dropped while it waits for an earlier write, the full buffer is written by the next call.
 #[test]
 fn a_dropped_call_of_a_stream_loses_no_byte() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create_new();
             let file = world.storage().open(Path::new("f"), options).await.unwrap();

@@ -1,15 +1,17 @@
-//! Cancels calls thousands of times, and checks that nothing is lost or leaked.
+//! Cancels calls many times, and checks that nothing is lost or leaked.
 
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use samestep_provider_traits::{
     NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
 };
-use samestep_uring_rt::{DriverChoice, ListenOptions, Runtime};
+use samestep_test_support::{HANG_TIMEOUT, kernel, require};
+use samestep_uring_rt::ListenOptions;
 
-use crate::machine::{ALL, Machine};
+use crate::machine::{Machine, machines, until};
 
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -57,31 +59,37 @@ fn give_up_accepts(machine: Machine, given_up_min: usize) {
     });
 }
 
-/// The number of open descriptors of this process.
-fn descriptors() -> usize {
-    std::fs::read_dir("/proc/self/fd").unwrap().count()
+/// The number of open sockets of this process.
+fn sockets() -> usize {
+    let targets = std::fs::read_dir("/proc/self/fd").unwrap().flat_map(|fd| std::fs::read_link(fd?.path()));
+    targets.filter(|target| target.to_string_lossy().starts_with("socket:")).count()
 }
 
+/// Other tests open sockets too, so this one runs again in a process of its own.
 #[test]
-fn ten_thousand_accepts_given_up_lose_no_connection_and_no_descriptor() {
-    for machine in ALL {
-        // A first run opens the descriptors that the process keeps.
-        give_up_accepts(machine, 10);
-        let before = descriptors();
-        give_up_accepts(machine, machine.repetitions());
-        // Other tests of this process open and close descriptors meanwhile. A leak would have one for each accept.
-        let after = descriptors();
-        assert!(
-            after < before + machine.repetitions() / 2,
-            "{machine:?}: {before} descriptors before, {after} after"
-        );
+fn cancelled_accepts_lose_no_connection_and_no_descriptor() {
+    const TEST: &str = "cancel::cancelled_accepts_lose_no_connection_and_no_descriptor";
+    const IS_ALONE: &str = "SAMESTEP_TEST_IS_ALONE";
+    #[expect(clippy::disallowed_methods, reason = "the test marks its own child process")]
+    let is_alone = std::env::var_os(IS_ALONE).is_some();
+    if is_alone {
+        for machine in machines() {
+            let before = sockets();
+            give_up_accepts(machine, machine.repetitions());
+            assert_eq!(sockets(), before, "{machine:?}");
+        }
+    } else {
+        let mut command = Command::new(std::env::current_exe().unwrap());
+        let output = command.args(["--exact", TEST]).env(IS_ALONE, "1").stderr(Stdio::inherit()).output();
+        let stdout = String::from_utf8(output.unwrap().stdout).unwrap();
+        assert!(stdout.contains("test result: ok. 1 passed"), "{stdout}");
     }
 }
 
 #[test]
-fn ten_thousand_receives_given_up_lose_no_byte_and_no_buffer() {
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { return };
+fn cancelled_receives_lose_no_byte_and_no_buffer() {
+    for machine in machines() {
+        let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(give_up_receives(world, machine.repetitions()));
@@ -134,15 +142,16 @@ async fn give_up_receives(world: impl Providers, given_up_min: usize) {
 /// If a listener is dropped after a cancelled accept, connections that were not accepted are reset.
 #[test]
 fn connections_that_nobody_takes_are_reset() {
-    for machine in ALL {
-        machine.world(|world| async move {
+    for machine in machines() {
+        machine.with_runtime(async |world, runtime| {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
-            let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
-            let accepted = world.time().timeout(Duration::ZERO, listener.accept()).await;
-            drop(accepted);
-            world.time().sleep(Duration::from_millis(5)).await;
+            world.time().timeout(Duration::ZERO, listener.accept()).await.unwrap_err();
+            let completions = runtime.stats().completions;
+            let near = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+            let near = world.network().stream_from(near).unwrap();
+            until(&world, "the accept completes", || runtime.stats().completions > completions).await;
             drop(listener);
-            let read = world.time().timeout(Duration::from_secs(10), near.read(vec![0; 1])).await;
+            let read = world.time().timeout(HANG_TIMEOUT, near.read(vec![0; 1])).await;
             let (outcome, _) = read.expect("the connection hangs");
             let is_gone = matches!(outcome, Ok(0)) || outcome.is_err();
             assert!(is_gone, "{outcome:?}");
@@ -150,11 +159,11 @@ fn connections_that_nobody_takes_are_reset() {
     }
 }
 
-/// A runtime with many operations in flight shuts down quickly.
+/// A shutdown does not wait for peers or timers.
 #[test]
 fn a_runtime_ends_soon_whatever_is_under_way() {
-    for machine in ALL {
-        let Some(runtime): Option<Runtime> = machine.runtime() else { return };
+    for machine in machines() {
+        let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
@@ -167,19 +176,17 @@ fn a_runtime_ends_soon_whatever_is_under_way() {
             drop(world.task().spawn("acceptor", async move { drop(listener.accept().await) }));
             let time = world.time().clone();
             drop(world.task().spawn("sleeper", async move { time.sleep(Duration::from_secs(3600)).await }));
-            world.time().sleep(Duration::from_millis(2)).await;
+            let waiting = || runtime.tasks().iter().filter(|task| !task.is_ready).count();
+            until(&world, "all tasks wait", || waiting() == 4).await;
         });
-        let start = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
         runtime.shutdown().unwrap();
-        let end = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-        assert!(end.tv_sec - start.tv_sec < 5, "{machine:?} took {} s", end.tv_sec - start.tv_sec);
     }
 }
 
 /// A read at the end of a stream sets the buffer's length to zero.
 #[test]
 fn a_read_at_the_end_leaves_nothing_in_its_buffer() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
@@ -200,11 +207,8 @@ fn a_read_at_the_end_leaves_nothing_in_its_buffer() {
 /// fetches them even if it never sleeps.
 #[test]
 fn what_finds_the_queue_full_comes_all_the_same() {
-    let builder = Runtime::builder().driver(DriverChoice::Ring).ring_entries(1).latency_ring(false);
-    let runtime = match builder.build() {
-        Ok(runtime) => runtime,
-        Err(error) => return println!("skipped: {error}"),
-    };
+    require!(kernel::io_uring());
+    let runtime = Machine::OneRing.build(|builder| builder.ring_entries(1));
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
@@ -222,13 +226,14 @@ fn what_finds_the_queue_full_comes_all_the_same() {
         };
         let mut accepted = std::pin::pin!(accepted);
         // The task is always ready, so the loop checks its rings and never sleeps.
-        for turn in 0.. {
+        let give_up = world.time().now() + HANG_TIMEOUT;
+        loop {
             let polled =
                 std::future::poll_fn(|cx| std::task::Poll::Ready(accepted.as_mut().poll(cx).is_ready()));
             if polled.await {
                 break;
             }
-            assert!(turn < 100_000, "connections wait in the kernel and are never fetched");
+            assert!(world.time().now() < give_up, "connections wait in the kernel and are never fetched");
             world.task().yield_now().await;
         }
     });

@@ -2,6 +2,15 @@
 
 use std::process::Command;
 
+use samestep_test_support::{kernel, require, size};
+
+use crate::machine::{Machine, direct_root, drivers};
+
+/// The value of `--driver`.
+fn name_of(driver: Machine) -> &'static str {
+    if driver == Machine::Threads { "threads" } else { "ring" }
+}
+
 #[test]
 fn info_tells_the_driver_and_each_choice() {
     let run = |arguments: &[&str]| {
@@ -10,21 +19,18 @@ fn info_tells_the_driver_and_each_choice() {
     let output = run(&["info", "--driver", "threads"]);
     let said = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success() && said.starts_with("driver    threads\nkernel    "), "{said}");
-    let output = run(&["info"]);
-    if output.status.success() {
-        let said = String::from_utf8(output.stdout).unwrap();
-        for line in ["\nnode ", "\n    core: cpu ", "\nusable    cpus ", "\nspread    on cpus "] {
-            assert!(said.contains(line), "{said}");
-        }
-        for line in ["driver    io_uring", "deferred task run       yes", "buffer ring             yes"] {
-            assert!(said.contains(line), "{said}");
-        }
-    } else {
-        let said = String::from_utf8(output.stderr).unwrap();
-        assert!(said.contains("use the threads driver"), "{said}");
-    }
     assert_eq!(run(&["unheard-of"]).status.code(), Some(2));
     assert_eq!(run(&["soak", "--for", "1d"]).status.code(), Some(2));
+    let output = run(&["info"]);
+    assert_eq!(output.status.success(), kernel::io_uring().is_ok(), "{output:?}");
+    require!(kernel::io_uring());
+    let said = String::from_utf8(output.stdout).unwrap();
+    for line in ["\nnode ", "\n    core: cpu ", "\nusable    cpus ", "\nspread    on cpus "] {
+        assert!(said.contains(line), "{said}");
+    }
+    for line in ["driver    io_uring", "deferred task run       yes", "buffer ring             yes"] {
+        assert!(said.contains(line), "{said}");
+    }
 }
 
 /// As with `info | head -1`: the text is lost, and nothing else happens.
@@ -44,10 +50,10 @@ fn a_reader_that_has_gone_is_no_failure() {
 /// A short soak test on each driver reports no leak, and removes its folder.
 #[test]
 fn a_soak_ends_flat() {
-    for driver in ["threads", "ring-or-threads"] {
+    for driver in drivers() {
         let root = tempfile::tempdir().unwrap();
         let output = Command::new(env!("CARGO_BIN_EXE_samestep-uring"))
-            .args(["soak", "--for", "3s", "--driver", driver, "--folder"])
+            .args(["soak", "--for", size("1s", "3s"), "--driver", name_of(driver), "--folder"])
             .arg(root.path())
             .output()
             .unwrap();
@@ -71,34 +77,31 @@ fn run_in(folder: &std::path::Path, arguments: &[&str]) -> (Option<i32>, String,
 /// The runtime and `latency` read the file that `tune` writes. Both commands remove their own files.
 #[test]
 fn a_device_is_tuned_and_then_scheduled() {
-    let (root, elsewhere) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (root, elsewhere) = (require!(direct_root()), tempfile::tempdir().unwrap());
     let properties = elsewhere.path().join("properties");
     let out = properties.to_str().unwrap();
-    let tune = ["tune", "--for", "1s", "--size-mib", "8", "--driver", "ring-or-threads", "--out", out];
-    let (code, said, told) = run_in(root.path(), &tune);
+    let driver = name_of(drivers()[0]);
+    let tune = |lasts| {
+        run_in(root.path(), &["tune", "--for", lasts, "--size-mib", "8", "--driver", driver, "--out", out])
+    };
+    // On a slow machine, the command asks for more time.
+    let mut runs = ["1s", "8s", "64s", "512s"].into_iter().map(tune);
+    let (code, said, told) = runs.find(|(_, _, told)| !told.contains("set a longer time")).unwrap();
     assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
-    if code != Some(0) && told.contains("no direct I/O") {
-        return println!("skipped: {told}");
-    }
     assert_eq!((code, said.as_str()), (Some(0), ""), "{told}");
     assert!(told.starts_with("this command writes a file of 8.0 MiB in "), "{told}");
     let known = samestep_uring_rt::IoProperties::read(&properties).unwrap();
     let text = known.to_string();
     assert!(text.starts_with(&format!("[{}]\n", root.path().display())), "{text}");
-    // Any disk does more than one operation per second, and none does 10^12.
-    for line in text.lines().filter(|line| line.contains("s_per_s")) {
-        let number: u64 = line.split_once(" = ").unwrap().1.parse().unwrap();
-        assert!((2..1_000_000_000_000).contains(&number), "{text}");
-    }
+    let rates = text.lines().filter_map(|line| line.split_once("s_per_s = ")?.1.parse::<u64>().ok());
+    assert_eq!(rates.filter(|rate| *rate > 0).count(), 4, "{text}");
+    require!(kernel::io_uring());
     let latency = ["latency", "--for", "1s", "--rounds", "1", "--size-mib", "8", "--properties", out];
     let (code, said, told) = run_in(root.path(), &latency);
     assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
-    if code == Some(0) {
-        for line in ["alone ", "with a bulk load ", "with a scheduled load ", "meanwhile "] {
-            assert!(said.lines().any(|told| told.starts_with(line)), "{said}");
-        }
-    } else {
-        assert!(told.contains("use the threads driver"), "{told}");
+    assert_eq!(code, Some(0), "{told}");
+    for line in ["alone ", "with a bulk load ", "with a scheduled load ", "meanwhile "] {
+        assert!(said.lines().any(|told| told.starts_with(line)), "{said}");
     }
 }
 
@@ -127,6 +130,7 @@ fn what_cannot_be_measured_is_refused() {
 /// Each completion mode prints its measurements.
 #[test]
 fn preempt_measures_each_mode() {
+    require!(kernel::io_uring());
     let root = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_samestep-uring"))
         .args(["preempt", "--events", "5"])
@@ -134,10 +138,7 @@ fn preempt_measures_each_mode() {
         .output()
         .unwrap();
     let (said, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    if !output.status.success() {
-        assert!(told.contains("use the threads driver"), "{told}");
-        return;
-    }
+    assert!(output.status.success(), "{told}");
     for mode in ["deferred", "cooperative"] {
         assert!(said.contains(&format!("an event on the latency ring, {mode} task run\n")), "{said}");
     }

@@ -2,17 +2,19 @@
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
+use samestep_test_support::{Capability, HANG_TIMEOUT, skip, wait_until};
 use samestep_uring_rt::{
-    CallError, Caller, Choice, Feature, Mesh, MeshSendError, ShardPtr, Sharded, run_shards,
+    CallError, Caller, Choice, Feature, Mesh, MeshSendError, RuntimeBuilder, ShardPtr, ShardStats, Sharded,
+    run_shards, shard_channel,
 };
 
-use crate::shards::builders;
+use crate::machine::builders;
 
 /// Counts drops on its own thread and on other threads.
 struct Homebody {
@@ -220,7 +222,7 @@ fn room_that_nobody_takes_any_more_is_the_next_ones() {
             let slow = {
                 let time = time.clone();
                 let caller = shard.caller();
-                let (go, gone) = samestep_uring_rt::shard_channel::<()>(1);
+                let (go, gone) = shard_channel::<()>(1);
                 let mut gone = gone;
                 let call = caller.submit_in(&group, 0, move || async move { gone.recv().await });
                 let task = world.task().spawn("slow", call);
@@ -289,39 +291,32 @@ fn a_mesh_tells_what_is_full_and_who_is_gone() {
     assert_eq!(senders.try_send_to(2, 4), Err(MeshSendError::NoSuchPeer(4)));
 }
 
+/// Runs `calls` on another thread while a shard has nothing else to do. Returns the counters of the shard.
+fn called_by_a_thread(builder: &RuntimeBuilder, calls: fn(&Caller)) -> ShardStats {
+    let stats = run_shards(1, builder, move |shard| async move {
+        let (caller, (ended, mut end)) = (shard.caller(), shard_channel::<()>(1));
+        #[expect(clippy::disallowed_methods, reason = "the test calls from a thread that is not a shard")]
+        let thread = thread::spawn(move || {
+            // Dropping this notifies the shard, even after a panic.
+            let _ended = ended;
+            calls(&caller);
+        });
+        assert_eq!(end.recv().await, None);
+        thread.join().unwrap();
+        shard.stats()
+    });
+    stats.unwrap().remove(0)
+}
+
 /// A sleeping shard is woken by a message to its ring if the kernel supports it, and otherwise by its event counter.
 #[test]
 fn a_sleeping_shard_is_woken() {
     for builder in builders() {
-        let (callers, for_caller) = mpsc::channel::<Caller>();
-        let is_done = Arc::new(AtomicBool::new(false));
-        let done = Arc::clone(&is_done);
-        #[expect(clippy::disallowed_methods, reason = "the test calls from a thread that is not a shard")]
-        let foreign = thread::spawn(move || {
-            let caller = for_caller.recv().unwrap();
-            for number in 0..50 {
-                // Waits until the shard is probably asleep.
-                thread::park_timeout(Duration::from_micros(300));
-                assert_eq!(caller.submit_to(0, move || async move { number }).wait(), Ok(number));
-            }
+        let stats = called_by_a_thread(&builder, |caller| {
+            wait_until("calls find the shard asleep", || caller.stats_of(0).wait().unwrap().bell_rings >= 10);
             let beyond = caller.submit_to(1, || async {}).wait();
             assert_eq!(beyond, Err(CallError::NoSuchShard { shard: 1, count: 1 }));
-            done.store(true, Ordering::Relaxed);
         });
-        let stats = run_shards(1, &builder, move |shard| {
-            let (callers, is_done) = (callers.clone(), Arc::clone(&is_done));
-            async move {
-                let world = shard.providers("/", 1).unwrap();
-                callers.send(shard.caller()).unwrap();
-                while !is_done.load(Ordering::Relaxed) {
-                    world.time().sleep(Duration::from_millis(1)).await;
-                }
-                shard.stats()
-            }
-        });
-        foreign.join().unwrap();
-        let stats = stats.unwrap().remove(0);
-        assert!(stats.bell_rings > 0, "it never slept: {stats:?}");
         let runtime = builder.build().unwrap();
         let is_used = |choice: &Choice| choice.feature() == Feature::RingMessage && choice.is_used();
         let expected = if runtime.info().choices().iter().any(is_used) { stats.bell_rings } else { 0 };
@@ -333,35 +328,17 @@ fn a_sleeping_shard_is_woken() {
 #[test]
 fn a_shard_that_looks_around_need_not_be_woken() {
     for builder in builders() {
-        let (callers, for_caller) = mpsc::channel::<Caller>();
-        #[expect(clippy::disallowed_methods, reason = "the test calls from a thread that is not a shard")]
-        let foreign = thread::spawn(move || {
-            let caller = for_caller.recv().unwrap();
-            for number in 0..50 {
-                assert_eq!(caller.submit_to(0, move || async move { number }).wait(), Ok(number));
-            }
+        let builder = builder.spin_before_park(HANG_TIMEOUT);
+        let info = builder.clone().build().unwrap().info();
+        if let Some(choice) = info.choices().iter().find(|choice| choice.reason().contains("cpu quota")) {
+            return skip(&Capability::Cpus.missing(choice.reason()));
+        }
+        let stats = called_by_a_thread(&builder, |caller| {
+            wait_until("calls find the shard idle", || {
+                let stats = caller.stats_of(0).wait().unwrap();
+                stats.parks_spared + stats.parks >= 10
+            });
         });
-        let builder = builder.spin_before_park(Duration::from_secs(5));
-        let stats = run_shards(1, &builder, move |shard| {
-            let callers = callers.clone();
-            async move {
-                callers.send(shard.caller()).unwrap();
-                let time = shard.providers("/", 1).unwrap().time().clone();
-                for _ in 0..50_000 {
-                    time.sleep(Duration::from_micros(200)).await;
-                    let stats = shard.stats();
-                    // Each call spawns two tasks, one for its future and one for its answer. The inbox is a task, too.
-                    // If all calls arrive together, the shard spins until the timer fires.
-                    if (stats.tasks_spawned, stats.tasks) == (1 + 2 * 50, 1) && stats.parks_spared > 0 {
-                        return stats;
-                    }
-                }
-                shard.stats()
-            }
-        });
-        foreign.join().unwrap();
-        let stats = stats.unwrap().remove(0);
         assert_eq!((stats.bell_rings, stats.parks), (0, 0), "{stats:?}");
-        assert!(stats.parks_spared > 0, "{stats:?}");
     }
 }

@@ -10,16 +10,16 @@ use std::rc::Rc;
 use std::task::{Context, Waker};
 use std::time::{Duration, SystemTime};
 
-use samestep_provider_traits::{
-    File, FileKind, OpenOptions, Providers, StorageProvider, TaskProvider, TimeProvider,
-};
-use samestep_uring_rt::{DriverChoice, Runtime, Streaming, UringFile};
+use rustix::fs::{CWD, FileType, MemfdFlags, Mode, inotify, memfd_create, mknodat};
+use samestep_provider_traits::{File, FileKind, OpenOptions, Providers, StorageProvider, TaskProvider};
+use samestep_test_support::{kernel, require, size, wait_until};
+use samestep_uring_rt::{Streaming, UringFile};
 
-use crate::machine::ALL;
+use crate::machine::{Machine, direct_root, machines, until};
 
 #[test]
 fn a_second_name_is_the_same_file() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
             let file = storage.open(Path::new("a"), OpenOptions::read_write().create()).await.unwrap();
@@ -38,7 +38,7 @@ fn a_second_name_is_the_same_file() {
 
 #[test]
 fn a_folder_is_removed_when_it_is_empty() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
             storage.create_dir_all(Path::new("a/b")).await.unwrap();
@@ -53,15 +53,13 @@ fn a_folder_is_removed_when_it_is_empty() {
 
 #[test]
 fn what_is_deallocated_reads_as_zeros() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
-            let options = OpenOptions::read_write().create();
-            let file = world.storage().open(Path::new("f"), options).await.unwrap();
+            // Not every file system can punch holes, but that of files in memory can.
+            let file =
+                world.storage().file_from(memfd_create("f", MemfdFlags::CLOEXEC).unwrap()).await.unwrap();
             file.write_all_at(vec![1; 20_000], 0).await.0.unwrap();
-            match file.deallocate(5000..15_000).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => return println!("skipped: {error}"),
-                done => done.unwrap(),
-            }
+            file.deallocate(5000..15_000).await.unwrap();
             file.deallocate(7..7).await.unwrap();
             let (outcome, bytes) = file.read_exact_at(vec![0; 20_000], 0).await;
             outcome.unwrap();
@@ -70,7 +68,8 @@ fn what_is_deallocated_reads_as_zeros() {
                 bytes.iter().enumerate().all(|(at, byte)| *byte == u8::from(!is_zero(at))),
                 "{machine:?}"
             );
-            let reader = world.storage().open(Path::new("f"), OpenOptions::read_only()).await.unwrap();
+            let reader =
+                world.storage().open(Path::new("f"), OpenOptions::read_only().create()).await.unwrap();
             assert_eq!(reader.deallocate(0..1).await.unwrap_err().kind(), ErrorKind::PermissionDenied);
         });
     }
@@ -91,20 +90,16 @@ fn kernel_workers() -> usize {
 
 #[test]
 fn the_kernel_makes_no_more_threads_than_it_may() {
-    let Ok(runtime) = Runtime::builder().driver(DriverChoice::Ring).kernel_workers(2).build() else {
-        return println!("skipped: no ring");
-    };
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.build(|builder| builder.kernel_workers(2));
     let info = runtime.info();
-    let Some(count) = info.workers_max() else {
-        return println!("skipped: the kernel refused the limit");
-    };
-    assert_eq!(count, 2);
+    assert_eq!(info.workers_max(), Some(2));
     assert!(info.to_string().lines().any(|line| line.starts_with("workers at most") && line.ends_with('2')));
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     let most = Rc::new(Cell::new(0));
     runtime.block_on(async {
-        let opens: Vec<_> = (0..200)
+        let opens: Vec<_> = (0..size(50, 200))
             .map(|number| {
                 let (storage, most) = (world.storage().clone(), Rc::clone(&most));
                 world.task().spawn("open", async move {
@@ -126,18 +121,14 @@ fn the_kernel_makes_no_more_threads_than_it_may() {
 /// table. When the table is full, further files work without it.
 #[test]
 fn many_direct_files_are_told_apart() {
-    for machine in ALL {
-        let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let Some(runtime) = machine.runtime() else { return };
+    for machine in machines() {
+        let root = require!(direct_root());
+        let runtime = machine.runtime();
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
             let open = async |number: u16| {
                 let options = OpenOptions::read_write().create().direct();
-                let opened = world.storage().open(format!("f{number}").as_ref(), options).await;
-                match opened {
-                    Err(error) if error.kind() == ErrorKind::Unsupported => None,
-                    opened => Some(opened.unwrap()),
-                }
+                world.storage().open(format!("f{number}").as_ref(), options).await.unwrap()
             };
             let write = async |file: &UringFile, number: u16| {
                 let mut buf = world.storage().alloc_dma(4096);
@@ -151,7 +142,7 @@ fn many_direct_files_are_told_apart() {
             };
             let mut files = Vec::new();
             for number in 0..270 {
-                let Some(file) = open(number).await else { return println!("skipped: no direct I/O here") };
+                let file = open(number).await;
                 write(&file, number).await;
                 files.push(file);
             }
@@ -170,7 +161,7 @@ fn many_direct_files_are_told_apart() {
                 }
             }
             for number in 1000..1200 {
-                let file = open(number).await.unwrap();
+                let file = open(number).await;
                 write(&file, number).await;
                 files.push(file);
             }
@@ -178,7 +169,7 @@ fn many_direct_files_are_told_apart() {
                 check(file, number).await;
             }
             for number in (0..200).step_by(7) {
-                check(&open(number).await.unwrap(), number).await;
+                check(&open(number).await, number).await;
             }
         });
         runtime.shutdown().unwrap();
@@ -188,21 +179,16 @@ fn many_direct_files_are_told_apart() {
 /// A write that was started just before a close still reaches the file, also if the `close` is dropped while it waits.
 #[test]
 fn a_close_lets_earlier_writes_end() {
-    for machine in ALL {
-        let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let Some(runtime) = machine.runtime() else { continue };
+    for machine in machines() {
+        let root = require!(direct_root());
+        let runtime = machine.runtime();
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
             let buffered = OpenOptions::read_write().create();
             for (options, is_dropped) in
                 [(buffered, false), (buffered, true), (buffered.direct(), false), (buffered.direct(), true)]
             {
-                let file = match world.storage().open(Path::new("f"), options).await {
-                    Err(error) if error.kind() == ErrorKind::Unsupported => {
-                        return println!("skipped: {error}");
-                    }
-                    file => file.unwrap(),
-                };
+                let file = world.storage().open(Path::new("f"), options).await.unwrap();
                 let mut buf = world.storage().alloc_dma(4096);
                 buf.fill(7);
                 // Nothing is submitted to the kernel before this task waits.
@@ -219,15 +205,10 @@ fn a_close_lets_earlier_writes_end() {
                 }
                 // If the descriptor were free by now, this file would get its number, and the write.
                 let other = fs::File::create(root.path().join("other")).unwrap();
-                for _ in 0..2000 {
-                    if fs::read(root.path().join("f")).unwrap() == [7; 4096] {
-                        break;
-                    }
-                    world.time().sleep(Duration::from_millis(1)).await;
-                }
-                let written = fs::read(root.path().join("f")).unwrap();
-                assert!(written == [7; 4096], "{machine:?}, {options:?}, dropped: {is_dropped}");
-                assert_eq!(other.metadata().unwrap().len(), 0);
+                let is_written = || fs::read(root.path().join("f")).unwrap() == [7; 4096];
+                let other_len = || other.metadata().unwrap().len();
+                until(&world, "the write reaches a file", || is_written() || other_len() > 0).await;
+                assert_eq!(other_len(), 0, "{machine:?}, {options:?}, dropped: {is_dropped}");
                 fs::remove_file(root.path().join("f")).unwrap();
             }
         });
@@ -238,9 +219,9 @@ fn a_close_lets_earlier_writes_end() {
 /// The future of a write that has ended does not keep a closed file open until its next poll.
 #[test]
 fn a_close_does_not_wait_for_the_poll_of_a_write() {
-    for machine in ALL {
+    for machine in machines() {
         let root = tempfile::tempdir().unwrap();
-        let Some(runtime) = machine.runtime() else { continue };
+        let runtime = machine.runtime();
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
             let options = OpenOptions::read_write().create();
@@ -259,36 +240,33 @@ fn a_close_does_not_wait_for_the_poll_of_a_write() {
     }
 }
 
-/// After a close, the ring's file table no longer holds the file open. The test executes the file, which the system
-/// refuses while it is open for writing.
+/// After a close, the ring's file table no longer holds the file open. The kernel reports to inotify when
+/// it drops the last reference to an open file.
 #[test]
 fn a_closed_file_is_not_held_open() {
-    for machine in ALL {
-        let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let Some(runtime) = machine.runtime() else { return };
+    for machine in machines() {
+        let root = require!(direct_root());
+        let runtime = machine.runtime();
         let world = runtime.providers(root.path(), 1).unwrap();
-        fs::copy("/bin/true", root.path().join("f")).unwrap();
-        let is_busy = || {
-            let ran = std::process::Command::new(root.path().join("f")).status();
-            ran.is_err_and(|error| error.kind() == ErrorKind::ExecutableFileBusy)
-        };
+        let path = root.path().join("f");
+        mknodat(CWD, &path, FileType::RegularFile, Mode::RUSR | Mode::WUSR, 0).unwrap();
+        let events = inotify::init(inotify::CreateFlags::CLOEXEC).unwrap();
+        inotify::add_watch(&events, &path, inotify::WatchFlags::CLOSE_WRITE).unwrap();
+        let is_released = || rustix::io::ioctl_fionread(&events).unwrap() > 0;
         runtime.block_on(async {
-            let options = OpenOptions::read_write().direct();
-            let file = match world.storage().open(Path::new("f"), options).await {
-                Err(error) if error.kind() == ErrorKind::Unsupported => return println!("skipped: {error}"),
-                file => file.unwrap(),
-            };
-            assert!(is_busy(), "the check detects an open file");
+            let file =
+                world.storage().open(Path::new("f"), OpenOptions::read_write().direct()).await.unwrap();
+            assert!(!is_released(), "{machine:?}");
             file.close().await.unwrap();
-            // Another test may be starting a process, which inherits open files for a moment.
-            assert!((0..100).any(|_| !is_busy()), "{machine:?}");
+            // Linux 6.1 releases an entry of the table later. A child that is being started holds the file, too.
+            wait_until("the file is released", is_released);
         });
     }
 }
 
 #[test]
 fn a_range_is_copied_from_file_to_file() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
             let open = |name| storage.open(Path::new(name), OpenOptions::read_write().create());
@@ -328,7 +306,7 @@ fn a_range_is_copied_from_file_to_file() {
 /// If a copy's future is dropped, the next sync waits for the copy, and returns its error.
 #[test]
 fn a_copy_that_is_given_up_is_synced() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
             let open = |name| storage.open(Path::new(name), OpenOptions::read_write().create());
@@ -355,16 +333,17 @@ fn a_copy_that_is_given_up_is_synced() {
 
 #[test]
 fn a_file_without_a_name_is_gone_when_it_is_closed() {
-    for machine in ALL {
-        machine.world(|world| async move {
-            let storage = world.storage();
-            storage.create_dir_all(Path::new("d")).await.unwrap();
-            for options in [OpenOptions::read_only(), OpenOptions::read_only().direct()] {
-                let file = match storage.create_unnamed(Path::new("d"), options).await {
-                    // For example, a file system in memory.
-                    Err(error) if error.kind() == ErrorKind::Unsupported => continue,
-                    file => file.unwrap(),
-                };
+    let root = tempfile::tempdir().unwrap();
+    require!(kernel::unnamed_files(root.path()));
+    for options in [OpenOptions::read_only(), OpenOptions::read_only().direct()] {
+        if options.is_direct() {
+            require!(kernel::direct_io(root.path()));
+        }
+        for machine in machines() {
+            machine.world(|world| async move {
+                let storage = world.storage();
+                storage.create_dir_all(Path::new("d")).await.unwrap();
+                let file = storage.create_unnamed(Path::new("d"), options).await.unwrap();
                 assert_eq!(file.is_direct(), options.is_direct());
                 let mut buf = storage.alloc_dma(8192);
                 buf.fill(5);
@@ -374,11 +353,11 @@ fn a_file_without_a_name_is_gone_when_it_is_closed() {
                 assert!(storage.list(Path::new("d")).await.unwrap().is_empty());
                 file.close().await.unwrap();
                 assert!(storage.list(Path::new("d")).await.unwrap().is_empty());
-            }
-            let missing =
-                storage.create_unnamed(Path::new("no"), OpenOptions::read_write()).await.unwrap_err();
-            assert_eq!(missing.kind(), ErrorKind::NotFound);
-        });
+                let missing =
+                    storage.create_unnamed(Path::new("no"), OpenOptions::read_write()).await.unwrap_err();
+                assert_eq!(missing.kind(), ErrorKind::NotFound);
+            });
+        }
     }
 }
 
@@ -386,8 +365,8 @@ fn a_file_without_a_name_is_gone_when_it_is_closed() {
 #[test]
 fn folders_without_a_barrier_are_in_order() {
     assert!(fs::File::open("/proc").unwrap().sync_all().is_err());
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { continue };
+    for machine in machines() {
+        let runtime = machine.runtime();
         let world = runtime.providers("/proc", 7).unwrap();
         runtime.block_on(async { world.storage().sync_dir(Path::new("")).await.unwrap() });
         runtime.shutdown().unwrap();
@@ -396,7 +375,7 @@ fn folders_without_a_barrier_are_in_order() {
 
 #[test]
 fn writes_of_a_file_for_appending_go_to_its_end() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let (storage, path) = (world.storage(), Path::new("log"));
             let options = OpenOptions::read_write().create().append();
@@ -424,9 +403,9 @@ fn writes_of_a_file_for_appending_go_to_its_end() {
 
 #[test]
 fn files_have_the_times_and_permissions_of_the_file_system() {
-    for machine in ALL {
+    for machine in machines() {
         let folder = tempfile::tempdir().unwrap();
-        let Some(runtime) = machine.runtime() else { continue };
+        let runtime = machine.runtime();
         let world = runtime.providers(folder.path(), 7).unwrap();
         runtime.block_on(async {
             let path = Path::new("secret");

@@ -3,15 +3,16 @@
 use std::io::ErrorKind;
 use std::path::Path;
 
+use rustix::fs::{MemfdFlags, memfd_create};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
-use samestep_uring_rt::{DriverChoice, Merging, Runtime, StartError};
+use samestep_uring_rt::{Merging, StartError};
 
-use crate::machine::ALL;
+use crate::machine::{builders, machines};
 
 /// Offsets and lengths beyond the largest possible file. The kernel gives some of them a special meaning.
 #[test]
 fn offsets_beyond_the_largest_are_refused() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create();
             let file = world.storage().open(Path::new("f"), options).await.unwrap();
@@ -38,7 +39,7 @@ fn offsets_beyond_the_largest_are_refused() {
 /// A length from a damaged file does not determine how much memory is allocated.
 #[test]
 fn ranges_beyond_the_end_cost_no_memory() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create();
             let file = world.storage().open(Path::new("f"), options).await.unwrap();
@@ -58,15 +59,14 @@ fn ranges_beyond_the_end_cost_no_memory() {
 /// If a file is longer than memory, reading all of it returns an error and does not end the process.
 #[test]
 fn a_file_larger_than_memory_is_an_error() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
-            let options = OpenOptions::read_write().create();
-            let file = world.storage().open(Path::new("f"), options).await.unwrap();
-            // Makes a hole. Some file systems do not support one this large.
-            if file.set_len(1 << 43).await.is_ok() {
-                let error = file.read_range(0..1 << 43).await.unwrap_err();
-                assert_eq!(error.kind(), ErrorKind::OutOfMemory, "{error}");
-            }
+            // A file in memory can have a hole that is larger than any address space.
+            let file =
+                world.storage().file_from(memfd_create("f", MemfdFlags::CLOEXEC).unwrap()).await.unwrap();
+            file.set_len(1 << 60).await.unwrap();
+            let error = file.read_range(0..1 << 60).await.unwrap_err();
+            assert_eq!(error.kind(), ErrorKind::OutOfMemory, "{error}");
         });
     }
 }
@@ -74,15 +74,13 @@ fn a_file_larger_than_memory_is_an_error() {
 /// Receive buffers that are larger than allowed, or larger than memory, cause no panic.
 #[test]
 fn receive_buffers_of_any_size_build_or_are_an_error() {
-    for driver in [DriverChoice::Ring, DriverChoice::Threads] {
+    for builder in builders() {
         for count in [1, u16::MAX] {
             // The machine decides whether it has this many addresses. None of them takes memory.
-            let built = Runtime::builder().driver(driver).receive_buffers(count, usize::MAX).build();
-            if let Err(error) = built
-                && driver == DriverChoice::Threads
-            {
-                assert!(matches!(error, StartError::Refused { .. }), "{error}");
-            }
+            let built = builder.clone().receive_buffers(count, usize::MAX).build();
+            let is_refused =
+                |error: &StartError| error.to_string().contains("memory for the receive buffers");
+            assert!(built.as_ref().err().is_none_or(is_refused), "{built:?}");
         }
     }
 }

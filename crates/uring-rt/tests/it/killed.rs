@@ -1,7 +1,7 @@
 //! The addresses that a killed process leaves in use.
 
 use std::future::pending;
-use std::io::{BufRead, BufReader, ErrorKind};
+use std::io::{self, BufRead, BufReader, ErrorKind};
 use std::net::SocketAddr;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -9,6 +9,7 @@ use std::time::Duration;
 use samestep_provider_traits::{
     NetworkProvider, Providers, TaskProvider, TcpListener, TimeProvider, UdpSocket,
 };
+use samestep_test_support::{HANG_TIMEOUT, kernel, require, size};
 
 use crate::machine::Machine;
 
@@ -21,14 +22,12 @@ const HOLDS: &str = "SAMESTEP_TEST_HOLDS";
 #[test]
 fn who_is_started_again_has_its_addresses() {
     const TEST: &str = "killed::who_is_started_again_has_its_addresses";
+    require!(kernel::io_uring());
     if is_to_be_killed() {
         Machine::Ring.world(hold_addresses);
-        return;
+        unreachable!("the parent kills this process");
     }
-    if Machine::Ring.runtime().is_none() {
-        return;
-    }
-    for _ in 0..10 {
+    for _ in 0..size(3, 10) {
         let mut holds = Command::new(std::env::current_exe().unwrap());
         holds.args(["--exact", TEST, "--nocapture"]).env(HOLDS, "yes").stdout(Stdio::piped());
         let mut process = Killed(holds.spawn().unwrap());
@@ -38,8 +37,9 @@ fn who_is_started_again_has_its_addresses() {
         drop(process);
         Machine::Ring.world(|world| async move {
             let network = world.network();
-            assert_eq!(network.bind(listens).await.unwrap().local_addr().unwrap(), listens);
-            assert_eq!(network.bind_udp(receives).await.unwrap().local_addr().unwrap(), receives);
+            assert_eq!(bind_when_free(&world, || network.bind(listens)).await.local_addr().unwrap(), listens);
+            let socket = bind_when_free(&world, || network.bind_udp(receives)).await;
+            assert_eq!(socket.local_addr().unwrap(), receives);
         });
     }
 }
@@ -47,6 +47,7 @@ fn who_is_started_again_has_its_addresses() {
 /// An address that is really in use causes an error, after retries of one second.
 #[test]
 fn an_address_in_use_is_tried_for_a_second() {
+    require!(kernel::io_uring());
     Machine::Ring.world(|world| async move {
         let listener = world.network().bind(ANY_PORT.parse().unwrap()).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -54,11 +55,30 @@ fn an_address_in_use_is_tried_for_a_second() {
         assert_eq!(world.network().bind(address).await.unwrap_err().kind(), ErrorKind::AddrInUse);
         assert!(world.time().now() - begun >= Duration::from_secs(1));
 
-        let again = world.task().spawn("again", world.network().bind(address));
+        let again = world.task().spawn("again", {
+            let world = world.clone();
+            async move { bind_when_free(&world, || world.network().bind(address)).await }
+        });
         world.task().yield_now().await;
         listener.close().await.unwrap();
-        assert_eq!(again.await.unwrap().unwrap().local_addr().unwrap(), address);
+        assert_eq!(again.await.unwrap().local_addr().unwrap(), address);
     });
+}
+
+/// Calls `bind` until it succeeds. On a slow machine a call may fail, but only after retries of one second.
+async fn bind_when_free<T, Fut: Future<Output = io::Result<T>>>(
+    world: &impl Providers,
+    bind: impl Fn() -> Fut,
+) -> T {
+    let give_up = world.time().now() + HANG_TIMEOUT;
+    loop {
+        let begun = world.time().now();
+        match bind().await {
+            Ok(socket) => return socket,
+            Err(error) => assert!(error.kind() == ErrorKind::AddrInUse && begun < give_up, "{error}"),
+        }
+        assert!(world.time().now() - begun >= Duration::from_secs(1), "the bind was not retried");
+    }
 }
 
 #[expect(clippy::disallowed_methods, reason = "the test marks its own child process")]

@@ -4,15 +4,15 @@ use std::io::{ErrorKind, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream as Peer};
 use std::os::linux::net::SocketAddrExt;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Barrier};
+use std::sync::{Arc, Barrier, Mutex};
 use std::time::Duration;
 
 use samestep_provider_traits::{
     File, NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider, UdpSocket,
 };
-use samestep_uring_rt::{DriverChoice, ListenOptions, Runtime, run_shards};
+use samestep_uring_rt::{ListenOptions, run_shards};
 
-use crate::machine::ALL;
+use crate::machine::{builders, machines};
 
 const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -20,16 +20,26 @@ const ANY_PORT: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCA
 #[test]
 fn shards_serve_one_port_together() {
     const CONNECTIONS: usize = 64;
-    for driver in [DriverChoice::RingOrThreads, DriverChoice::Threads] {
-        let port = std::net::TcpListener::bind(ANY_PORT).unwrap().local_addr().unwrap().port();
-        let address = SocketAddr::new(Ipv4Addr::LOCALHOST.into(), port);
+    for builder in builders() {
+        let shared = Arc::new(Mutex::new(ANY_PORT));
         let (all_listen, total) = (Arc::new(Barrier::new(2)), Arc::new(AtomicUsize::new(0)));
-        let served = run_shards(2, &Runtime::builder().driver(driver), move |shard| {
+        let served = run_shards(2, &builder, move |shard| {
+            let shared = Arc::clone(&shared);
             let (all_listen, total) = (Arc::clone(&all_listen), Arc::clone(&total));
             async move {
                 let world = shard.providers(".", 1).unwrap();
                 let options = ListenOptions::new().reuse_port(true).accept_ahead(1);
+                // Shard 0 gets a free port, and shard 1 joins it there.
+                if shard.number() == 1 {
+                    all_listen.wait();
+                }
+                let address = *shared.lock().unwrap();
                 let listener = world.network().listen(address, options).await.unwrap();
+                let address = listener.local_addr().unwrap();
+                *shared.lock().unwrap() = address;
+                if shard.number() == 0 {
+                    all_listen.wait();
+                }
                 all_listen.wait();
                 let network = world.network().clone();
                 let client = world.task().spawn("client", async move {
@@ -59,7 +69,7 @@ fn shards_serve_one_port_together() {
 /// Without `reuse_port`, an address belongs to one listener.
 #[test]
 fn an_address_is_shared_only_by_those_who_say_so() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let first = world.network().bind(ANY_PORT).await.unwrap();
             let address = first.local_addr().unwrap();
@@ -72,7 +82,7 @@ fn an_address_is_shared_only_by_those_who_say_so() {
 
 #[test]
 fn sockets_and_files_that_were_made_elsewhere_are_served() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let network = world.network();
             // Non-blocking, like the sockets that some service managers pass on.
@@ -110,7 +120,7 @@ fn sockets_and_files_that_were_made_elsewhere_are_served() {
 
 #[test]
 fn descriptors_of_another_kind_are_refused() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let file = || tempfile::tempfile().unwrap();
             let udp = || std::net::UdpSocket::bind(ANY_PORT).unwrap();

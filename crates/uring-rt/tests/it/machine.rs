@@ -1,9 +1,16 @@
-//! The runtimes on which the tests run, if this machine supports them.
+//! The runtimes on which the tests run, and ways to wait on them.
 
 use std::future::Future;
+use std::path::Path;
+use std::time::Duration;
 
-use samestep_provider_traits::contract::Harness;
-use samestep_uring_rt::{CompletionMode, DriverChoice, Runtime, RuntimeBuilder, UringProviders};
+use samestep_provider_traits::contract::{Harness, Outcome};
+use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_test_support::{HANG_TIMEOUT, Missing, kernel, size, skip, wait_until};
+use samestep_uring_rt::{
+    CompletionMode, DriverChoice, HugePages, Runtime, RuntimeBuilder, StartError, UringProviders,
+};
+use tempfile::TempDir;
 
 /// A driver and its configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,38 +24,51 @@ pub(crate) enum Machine {
 }
 
 impl Machine {
-    /// Creates a runtime. If this machine has no io_uring, prints a message and returns `None`.
-    pub(crate) fn runtime(self) -> Option<Runtime> {
+    pub(crate) fn builder(self) -> RuntimeBuilder {
+        let driver = if self == Self::Threads { DriverChoice::Threads } else { DriverChoice::Ring };
+        let mode =
+            if self == Self::Cooperative { CompletionMode::Cooperative } else { CompletionMode::Deferred };
+        let builder = Runtime::builder().driver(driver).task_run(mode).latency_ring(self != Self::OneRing);
+        // All tests of an unprivileged user share one limit on locked memory, so the arena is small.
+        builder.dma_arena(256 << 10, HugePages::None).shutdown_patience(HANG_TIMEOUT)
+    }
+
+    /// Creates a runtime. Panics if it does not start.
+    pub(crate) fn runtime(self) -> Runtime {
         self.build(|builder| builder)
     }
 
     /// Like [`Self::runtime`], with settings changed by `change`.
-    pub(crate) fn build(self, change: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder) -> Option<Runtime> {
-        let driver = if self == Self::Threads { DriverChoice::Threads } else { DriverChoice::Ring };
-        let mode =
-            if self == Self::Cooperative { CompletionMode::Cooperative } else { CompletionMode::Deferred };
-        let builder = Runtime::builder().driver(driver).task_run(mode);
-        match change(builder.latency_ring(self != Self::OneRing)).build() {
-            Ok(runtime) => Some(runtime),
-            Err(error) if self != Self::Threads => {
-                println!("skipped: {error}");
-                None
-            }
-            Err(error) => panic!("{error}"),
-        }
+    pub(crate) fn build(self, change: impl FnOnce(RuntimeBuilder) -> RuntimeBuilder) -> Runtime {
+        let (builder, mut runtime) = (change(self.builder()), None);
+        wait_until("other rings have released their locked memory", || {
+            runtime = match builder.clone().build() {
+                Err(StartError::NoLockedMemory { .. }) => None,
+                built => Some(built.unwrap()),
+            };
+            runtime.is_some()
+        });
+        runtime.unwrap()
     }
 
     /// How many times a test cancels a call. The threads driver gets fewer, because each costs two more system calls.
     pub(crate) fn repetitions(self) -> usize {
-        if self == Self::Threads { 1000 } else { 10_000 }
+        if self == Self::Threads { size(100, 1000) } else { size(300, 10_000) }
     }
 
-    /// Runs `test` on a new runtime, if this machine supports it.
+    /// Runs `test` on a new runtime, with an empty root directory.
     pub(crate) fn world<Fut: Future<Output = ()>>(self, test: impl FnOnce(UringProviders) -> Fut) {
-        let root = tempfile::tempdir().unwrap();
-        let Some(runtime) = self.runtime() else { return };
-        let world = runtime.providers(root.path(), 7).unwrap();
-        runtime.block_on(test(world));
+        self.with_runtime(async |world, _| test(world).await);
+    }
+
+    /// Like [`Self::world`], for tests that read the counters or tasks of the runtime.
+    pub(crate) fn with_runtime(self, test: impl AsyncFnOnce(UringProviders, &Runtime)) {
+        self.run_in(tempfile::tempdir().unwrap().path(), test);
+    }
+
+    fn run_in(self, root: &Path, test: impl AsyncFnOnce(UringProviders, &Runtime)) {
+        let runtime = self.runtime();
+        runtime.block_on(test(runtime.providers(root, 7).unwrap(), &runtime));
         runtime.shutdown().unwrap();
     }
 }
@@ -59,8 +79,62 @@ impl Harness for Machine {
     fn run<Fut: Future<Output = ()> + 'static>(&self, test: impl FnOnce(UringProviders) -> Fut) {
         self.world(test);
     }
+
+    /// Restarts the runtime, which loses no write. On the mock ring, these cases lose all that was not synced.
+    fn run_across_power_cut<Before, After>(
+        &self,
+        before: impl FnOnce(UringProviders) -> Before,
+        after: impl FnOnce(UringProviders) -> After,
+    ) -> Outcome
+    where
+        Before: Future<Output = ()> + 'static,
+        After: Future<Output = ()> + 'static,
+    {
+        let root = tempfile::tempdir().unwrap();
+        self.run_in(root.path(), async |world, _| before(world).await);
+        self.run_in(root.path(), async |world, _| after(world).await);
+        Outcome::Held
+    }
 }
 
-/// All configurations, for tests of behaviour that they share.
-pub(crate) const ALL: [Machine; 4] =
-    [Machine::Ring, Machine::OneRing, Machine::Cooperative, Machine::Threads];
+/// All configurations, for tests of behaviour that they share. Without io_uring, reports a skip of the rings.
+pub(crate) fn machines() -> Vec<Machine> {
+    match kernel::io_uring() {
+        Ok(()) => vec![Machine::Ring, Machine::OneRing, Machine::Cooperative, Machine::Threads],
+        Err(missing) => {
+            skip(&missing);
+            vec![Machine::Threads]
+        }
+    }
+}
+
+/// Like [`machines`], with one configuration per driver.
+pub(crate) fn drivers() -> Vec<Machine> {
+    machines().into_iter().filter(|machine| matches!(machine, Machine::Ring | Machine::Threads)).collect()
+}
+
+/// The builders of [`drivers`].
+pub(crate) fn builders() -> Vec<RuntimeBuilder> {
+    drivers().into_iter().map(Machine::builder).collect()
+}
+
+/// An empty directory with direct I/O. It is in the target directory, because `/tmp` is often in memory.
+pub(crate) fn direct_root() -> Result<TempDir, Missing> {
+    let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    kernel::direct_io(root.path()).map(|()| root)
+}
+
+/// Like [`wait_until`], while the shard runs its other tasks.
+pub(crate) async fn until(world: &UringProviders, event: &str, mut is_done: impl FnMut() -> bool) {
+    let give_up = world.time().now() + HANG_TIMEOUT;
+    while !is_done() {
+        assert!(world.time().now() < give_up, "waited {HANG_TIMEOUT:?} until {event}");
+        world.time().sleep(Duration::from_millis(1)).await;
+    }
+}
+
+/// Whether a socket or pipe has no room for a write.
+pub(crate) fn is_full(fd: impl std::os::fd::AsFd) -> bool {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    poll(&mut [PollFd::new(&fd, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
+}

@@ -1,18 +1,21 @@
 //! Signals, standard streams of child processes, and blocking work.
 
+use std::fs::File;
+use std::io::Read;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
 use rustix::process::{Signal as RawSignal, getpid, kill_process};
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
+use samestep_test_support::HANG_TIMEOUT;
 use samestep_uring_rt::Signal;
 
-use crate::machine::ALL;
+use crate::machine::{is_full, machines, until};
 
 /// Each receiver gets each signal that it catches, and a cancelled `recv` loses none.
 #[test]
 fn signals_come_to_all_who_catch_them() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let process = world.process();
             let mut both = process.signals(&[Signal::USER1, Signal::USER2]).unwrap();
@@ -39,7 +42,7 @@ mod libc_signal {
 /// A program may catch only the signals that its configuration lists, and that can be none.
 #[test]
 fn no_signal_is_waited_for_without_using_the_processor() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let mut none = world.process().signals(&[]).unwrap();
             let (mut recv, mut polls) = (std::pin::pin!(none.recv()), 0);
@@ -55,7 +58,7 @@ fn no_signal_is_waited_for_without_using_the_processor() {
 
 #[test]
 fn a_child_is_talked_to_and_waited_for() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let mut command = Command::new("cat");
             command.stdin(Stdio::piped()).stdout(Stdio::piped());
@@ -84,24 +87,27 @@ fn a_child_is_talked_to_and_waited_for() {
     }
 }
 
-/// Two tasks wait for room in a pipe, and the child makes room for one write. The other write must not block the shard.
+/// Two tasks wait for room in a pipe, and the test makes room for one write. The other write must not block the shard.
 #[test]
 fn a_full_pipe_with_two_writers_does_not_stop_the_shard() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
-            let mut command = Command::new("sh");
-            command.args(["-c", "dd bs=4096 count=1 >/dev/null 2>&1; sleep 2; cat >/dev/null"]);
+            // The child reads nothing. If a write blocks the shard, the exit of the child ends it, and fails the test.
+            let mut command = Command::new("sleep");
+            command.arg(HANG_TIMEOUT.as_secs().to_string());
             let mut child = world.process().spawn(command.stdin(Stdio::piped())).unwrap();
             let stdin = child.stdin.take().unwrap();
             for _ in 0..2 {
                 let stdin = stdin.clone();
-                let write = async move { stdin.write_all(vec![7; 200_000]).await.0 };
+                let write = async move { stdin.write_all(vec![7; 2 << 20]).await.0 };
                 drop(world.task().spawn("writer", write));
             }
-            let start = world.time().now();
-            world.time().sleep(Duration::from_millis(300)).await;
-            let lasted = world.time().now() - start;
-            assert!(lasted < Duration::from_millis(1500), "{machine:?} was blocked for {lasted:?}");
+            let path = format!("/proc/{}/fd/0", child.id());
+            let pipe = || File::options().read(true).write(true).open(&path).expect("the shard was blocked");
+            for _ in 0..8 {
+                until(&world, "the pipe is full", || is_full(pipe())).await;
+                pipe().read_exact(&mut [0; 4096]).unwrap();
+            }
             child.kill().unwrap();
             child.wait().await.unwrap();
         });
@@ -110,7 +116,7 @@ fn a_full_pipe_with_two_writers_does_not_stop_the_shard() {
 
 #[test]
 fn a_child_is_killed_and_one_that_is_dropped_leaves_no_zombie() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let process = world.process();
             let mut child = process.spawn(Command::new("sleep").arg("1000")).unwrap();
@@ -121,16 +127,14 @@ fn a_child_is_killed_and_one_that_is_dropped_leaves_no_zombie() {
             let child = process.spawn(Command::new("sleep").arg("0.01")).unwrap();
             let entry = std::path::PathBuf::from(format!("/proc/{}", child.id()));
             drop(child);
-            while entry.exists() {
-                world.time().sleep(Duration::from_millis(1)).await;
-            }
+            until(&world, "the child is reaped", || !entry.exists()).await;
         });
     }
 }
 
 #[test]
 fn work_that_blocks_runs_beside_the_shard() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let (send, receive) = std::sync::mpsc::channel();
             let job = world.task().run_blocking(move || receive.recv().unwrap());

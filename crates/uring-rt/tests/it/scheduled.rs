@@ -7,9 +7,10 @@ use rustix::time::{ClockId, clock_gettime};
 use samestep_provider_traits::{
     AlignedBuf, File, OpenOptions, Providers, StorageProvider, TaskProvider, TimeProvider,
 };
-use samestep_uring_rt::{
-    DeviceProperties, DriverChoice, IoProperties, Runtime, UringFile, UringProviders, run_shards,
-};
+use samestep_test_support::{HANG_TIMEOUT, require};
+use samestep_uring_rt::{DeviceProperties, IoProperties, UringFile, UringProviders, run_shards};
+
+use crate::machine::{builders, direct_root, drivers};
 
 /// One read every five milliseconds, and one in flight.
 const SLOW: DeviceProperties = DeviceProperties {
@@ -25,31 +26,25 @@ fn now() -> Duration {
     Duration::try_from(clock_gettime(ClockId::Monotonic)).unwrap()
 }
 
-/// Creates a direct file of one page. Returns `None` if there is no direct I/O.
-async fn file(world: &UringProviders, name: &str) -> Option<UringFile> {
+/// Creates a direct file of one page.
+async fn file(world: &UringProviders, name: &str) -> UringFile {
     let options = OpenOptions::read_write().create().direct();
-    let file = match world.storage().open(Path::new(name), options).await {
-        Err(error) if error.kind() == std::io::ErrorKind::Unsupported => {
-            println!("skipped: {error}");
-            return None;
-        }
-        file => file.unwrap(),
-    };
+    let file = world.storage().open(Path::new(name), options).await.unwrap();
     file.write_all_at(AlignedBuf::zeroed(4096, 4096), 0).await.0.unwrap();
-    Some(file)
+    file
 }
 
 /// A sleeping shard wakes up when the turn of a request comes, even if no operation has ended. Nothing else in this
 /// test would wake it.
 #[test]
 fn turns_come_by_the_clock() {
-    for driver in [DriverChoice::RingOrThreads, DriverChoice::Threads] {
-        let root = tempfile::tempdir().unwrap();
+    for driver in drivers() {
+        let root = require!(direct_root());
         let known = IoProperties::new().folder(root.path(), SLOW).unwrap();
-        let runtime = Runtime::builder().driver(driver).io_properties(known).build().unwrap();
+        let runtime = driver.build(|builder| builder.io_properties(known));
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
-            let Some(file) = file(&world, "f").await else { return };
+            let file = file(&world, "f").await;
             let begin = now();
             let reads: Vec<_> = (0..6)
                 .map(|_| {
@@ -65,7 +60,7 @@ fn turns_come_by_the_clock() {
                     read.await.unwrap().unwrap();
                 }
             };
-            world.time().timeout(Duration::from_secs(20), all).await.expect("turns never came");
+            world.time().timeout(HANG_TIMEOUT, all).await.expect("turns never came");
             let lasted = now() - begin;
             assert!(lasted >= Duration::from_millis(25), "six reads within {lasted:?}");
             let class = &runtime.stats().io_devices[0].classes[0];
@@ -80,16 +75,16 @@ fn turns_come_by_the_clock() {
 #[test]
 fn shards_have_a_device_together() {
     const READS: u32 = 6;
-    let root = tempfile::tempdir().unwrap();
+    let root = require!(direct_root());
     let known = IoProperties::new().folder(root.path(), SLOW).unwrap();
-    let builder = Runtime::builder().driver(DriverChoice::RingOrThreads).io_properties(known);
+    let builder = builders().remove(0).io_properties(known);
     let folder = root.path().to_owned();
     let begin = now();
     let done = run_shards(2, &builder, move |shard| {
         let folder = folder.clone();
         async move {
             let world = shard.providers(folder, 1).unwrap();
-            let Some(file) = file(&world, &shard.number().to_string()).await else { return 0 };
+            let file = file(&world, &shard.number().to_string()).await;
             for _ in 0..READS {
                 file.read_exact_at(AlignedBuf::zeroed(4096, 4096), 0).await.0.unwrap();
             }

@@ -8,19 +8,10 @@ use std::thread;
 use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
-use samestep_uring_rt::{CallError, DriverChoice, Runtime, RuntimeBuilder, run_shards, shard_channel};
+use samestep_test_support::size;
+use samestep_uring_rt::{CallError, run_shards, shard_channel};
 
-use crate::machine::ALL;
-
-/// Builders for the drivers that this machine supports.
-pub(crate) fn builders() -> Vec<RuntimeBuilder> {
-    let mut builders = vec![Runtime::builder().driver(DriverChoice::Threads)];
-    match Runtime::new() {
-        Ok(_) => builders.push(Runtime::builder()),
-        Err(error) => println!("skipped: {error}"),
-    }
-    builders
-}
+use crate::machine::{builders, machines};
 
 #[test]
 fn calls_come_back_from_every_shard() {
@@ -67,46 +58,28 @@ fn a_call_that_panics_leaves_its_shard_alone() {
 #[test]
 fn other_threads_call_shards() {
     for builder in builders() {
-        let (callers, for_caller) = mpsc::channel();
-        #[expect(clippy::disallowed_methods, reason = "the test calls from a thread that is not a shard")]
-        let foreign = thread::spawn(move || {
-            let caller: samestep_uring_rt::Caller = for_caller.recv().unwrap();
-            let answer = caller.submit_to(0, || async { 5 }).wait();
-            let done = caller.submit_to(0, || async {});
-            (answer, done)
+        let callers = run_shards(1, &builder, |shard| async move {
+            let (caller, (ended, mut end)) = (shard.caller(), shard_channel::<()>(1));
+            #[expect(clippy::disallowed_methods, reason = "the test calls from a thread that is not a shard")]
+            let thread = thread::spawn(move || {
+                // Dropping this notifies the shard.
+                let _ended = ended;
+                caller.submit_to(0, || async { 5 }).wait()
+            });
+            assert_eq!(end.recv().await, None);
+            assert_eq!(thread.join().unwrap(), Ok(5));
+            shard.caller()
         });
-        let ended = run_shards(1, &builder, move |shard| {
-            let callers = callers.clone();
-            async move {
-                let (sender, mut receiver) = shard_channel(1);
-                let caller = shard.caller();
-                callers.send(caller).unwrap();
-                // Keeps the shard running until the call has ended.
-                let me = shard.clone();
-                me.submit_to(0, move || async move { drop(sender) }).await.unwrap();
-                assert_eq!(receiver.recv().await, None::<()>);
-                for _ in 0..100_000 {
-                    std::future::poll_fn(|cx| {
-                        cx.waker().wake_by_ref();
-                        Poll::Ready(())
-                    })
-                    .await;
-                }
-            }
-        });
-        ended.unwrap();
-        let (answer, late) = foreign.join().unwrap();
-        // The shard may have ended before the call, which is also reported.
-        assert!(matches!(answer, Ok(5) | Err(CallError::Ended { shard: 0 })), "{answer:?}");
+        let late = callers.unwrap()[0].submit_to(0, || async {});
         assert_eq!(late.wait(), Err(CallError::Ended { shard: 0 }));
     }
 }
 
 #[test]
 fn a_channel_carries_everything_in_order_and_ends() {
-    const COUNT: u32 = 20_000;
+    let numbers: u32 = size(500, 20_000);
     for builder in builders() {
-        let ended = run_shards(2, &builder, |shard| async move {
+        let ended = run_shards(2, &builder, move |shard| async move {
             if shard.number() == 1 {
                 return;
             }
@@ -123,15 +96,15 @@ fn a_channel_carries_everything_in_order_and_ends() {
             let world = shard.providers("/", 1).unwrap();
             let echo = world.task().spawn("echo", echo);
             let sender = world.task().spawn("sender", async move {
-                for number in 0..COUNT {
+                for number in 0..numbers {
                     there.send(number).await.unwrap();
                 }
             });
-            for number in 0..COUNT {
+            for number in 0..numbers {
                 assert_eq!(echoed.recv().await, Some(number));
             }
             sender.await.unwrap();
-            assert_eq!(echo.await.unwrap(), Ok(COUNT));
+            assert_eq!(echo.await.unwrap(), Ok(numbers));
             assert_eq!(echoed.recv().await, None);
         });
         ended.unwrap();
@@ -167,8 +140,8 @@ fn a_program_that_panics_ends_all_and_goes_on_as_a_panic() {
 /// Wakers can be used on any thread, any number of times, and after the runtime is gone.
 #[test]
 fn wakers_outlive_task_runtime_and_thread() {
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { return };
+    for machine in machines() {
+        let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
         let world = runtime.providers(root.path(), 1).unwrap();
         let polls = Rc::new(Cell::new(0));
@@ -176,7 +149,7 @@ fn wakers_outlive_task_runtime_and_thread() {
         #[expect(clippy::disallowed_methods, reason = "the test wakes from another thread")]
         let thread = thread::spawn(move || {
             let waker = for_wakers.recv().unwrap();
-            let clones: Vec<Waker> = (0..100_000).map(|_| waker.clone()).collect();
+            let clones: Vec<Waker> = (0..size(10_000, 100_000)).map(|_| waker.clone()).collect();
             for waker in clones {
                 waker.wake();
             }

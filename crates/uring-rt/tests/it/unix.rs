@@ -7,13 +7,13 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TaskProvider, TcpStream, TimeProvider};
-use samestep_uring_rt::{DriverChoice, Runtime};
+use samestep_test_support::{kernel, require, size};
 
-use crate::machine::{ALL, Machine};
+use crate::machine::{Machine, machines};
 
 #[test]
 fn bytes_come_in_order_and_the_end_is_told() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
             let path = root.path().join("s");
@@ -66,8 +66,8 @@ fn paths_that_are_none_are_refused() {
 /// The kernel does not support zero-copy sends on Unix sockets.
 #[test]
 fn what_tcp_sends_without_a_copy_is_copied() {
-    let builder = Runtime::builder().driver(DriverChoice::RingOrThreads).zero_copy_sends(Some(1));
-    let runtime = builder.build().unwrap();
+    require!(kernel::io_uring());
+    let runtime = Machine::Ring.build(|builder| builder.zero_copy_sends(Some(1)));
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
@@ -80,8 +80,8 @@ fn what_tcp_sends_without_a_copy_is_copied() {
 /// Cancelled accepts and reads lose nothing while a client connects and writes.
 #[test]
 fn accepts_and_reads_given_up_lose_nothing() {
-    for machine in ALL {
-        let given_up_min = machine.repetitions() / 5;
+    for machine in machines() {
+        let given_up_min = machine.repetitions() / size(2, 5);
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
             let path = root.path().join("s");
@@ -139,7 +139,7 @@ fn datagram(number: u32) -> Vec<u8> {
 
 #[test]
 fn datagrams_come_whole_and_in_order() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
             let [one, other] = ["one", "other"].map(|name| root.path().join(name));
@@ -164,7 +164,9 @@ fn datagrams_come_whole_and_in_order() {
             // Replies to the sender's path. An empty datagram is delivered, too.
             far.send_to(Vec::new(), &other).await.0.unwrap();
             assert_eq!(near.recv_from(vec![7; 4]).await.0.unwrap().0, 0);
-            let long = near.send_to(vec![0; 4 << 20], &root.path().join("one")).await.0;
+            let bytes_max =
+                near.with_fd(|fd| Ok(rustix::net::sockopt::socket_send_buffer_size(fd)?)).unwrap();
+            let long = near.send_to(vec![0; bytes_max + 1], &root.path().join("one")).await.0;
             assert_eq!(long.unwrap_err().raw_os_error(), Some(libc::EMSGSIZE));
             far.close().await.unwrap();
             let refused = near.send_to(vec![1], &root.path().join("one")).await.0.unwrap_err();
@@ -179,7 +181,7 @@ fn datagrams_come_whole_and_in_order() {
 
 #[test]
 fn datagrams_know_where_they_go() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
             let path = root.path().join("s");
@@ -212,7 +214,7 @@ fn datagrams_know_where_they_go() {
 /// A datagram that is longer than the system's default limit is reported as lost, and the next one is received.
 #[test]
 fn a_datagram_that_was_cut_is_told() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
             let path = root.path().join("s");
@@ -236,8 +238,8 @@ fn a_datagram_that_was_cut_is_told() {
 /// Cancelled receives lose no datagram.
 #[test]
 fn receives_of_datagrams_given_up_lose_nothing() {
-    for machine in ALL {
-        let given_up_min = machine.repetitions() / 10;
+    for machine in machines() {
+        let given_up_min = machine.repetitions() / size(2, 10);
         machine.world(|world| async move {
             let (one, other) = world.network().unix_datagram_pair().unwrap();
             let (time, is_enough) = (world.time().clone(), Rc::new(Cell::new(false)));

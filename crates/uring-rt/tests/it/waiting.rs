@@ -2,7 +2,9 @@
 
 use std::io::ErrorKind;
 use std::path::Path;
-use std::task::{Context, Waker};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Wake, Waker};
 use std::time::Duration;
 
 use rustix::fs::{CWD, FileType, Mode, mknodat};
@@ -10,15 +12,16 @@ use samestep_provider_traits::{
     File, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener, TcpStream,
     TimeProvider, UdpSocket,
 };
+use samestep_test_support::HANG_TIMEOUT;
 
-use crate::machine::ALL;
+use crate::machine::{is_full, machines, until};
 
 /// Idle connections block neither other connections nor files, even on small rings.
 #[test]
 fn idle_connections_do_not_stop_the_shard() {
     const CONNECTIONS: usize = 200;
-    for machine in ALL {
-        let Some(runtime) = machine.build(|builder| builder.ring_entries(4)) else { continue };
+    for machine in machines() {
+        let runtime = machine.build(|builder| builder.ring_entries(4));
         let root = tempfile::tempdir().unwrap();
         std::fs::write(root.path().join("file"), "text").unwrap();
         let world = runtime.providers(root.path(), 1).unwrap();
@@ -38,7 +41,7 @@ fn idle_connections_do_not_stop_the_shard() {
                     assert_eq!((count.unwrap(), bytes), (8, number.to_ne_bytes().to_vec()));
                 }
             };
-            let served = world.time().timeout(Duration::from_secs(60), served).await;
+            let served = world.time().timeout(HANG_TIMEOUT, served).await;
             assert!(served.is_ok(), "{machine:?}: the shard is blocked");
         });
         runtime.shutdown().unwrap();
@@ -49,8 +52,8 @@ fn idle_connections_do_not_stop_the_shard() {
 #[test]
 fn files_that_never_open_do_not_stop_others() {
     const PIPES: usize = 12;
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { continue };
+    for machine in machines() {
+        let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
         std::fs::write(root.path().join("file"), "text").unwrap();
         let pipes: Vec<_> = (0..PIPES).map(|number| root.path().join(format!("pipe{number}"))).collect();
@@ -70,7 +73,7 @@ fn files_that_never_open_do_not_stop_others() {
                 let file = storage.open(Path::new("file"), OpenOptions::read_only()).await.unwrap();
                 assert_eq!(file.read_at(Vec::with_capacity(8), 0).await.1, b"text");
             };
-            assert!(time.timeout(Duration::from_secs(60), read).await.is_ok(), "{machine:?}: no file opens");
+            assert!(time.timeout(HANG_TIMEOUT, read).await.is_ok(), "{machine:?}: no file opens");
         });
         // Opening a pipe for both directions never blocks, and releases those that wait for the other end.
         let other_ends: Vec<_> = pipes
@@ -85,18 +88,18 @@ fn files_that_never_open_do_not_stop_others() {
 /// If a peer does not read, the connection can still be closed, and a blocked write ends.
 #[test]
 fn a_connection_is_closed_though_the_peer_does_not_read() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let (near, _far) = world.network().unix_pair().unwrap();
             let writer = near.clone();
             let write = async move { writer.write_all(vec![1; 32 << 20]).await.0 };
             let writing = world.task().spawn("writing", write);
-            world.time().sleep(Duration::from_millis(5)).await;
+            until(&world, "the socket is full", || near.with_fd(|fd| Ok(is_full(fd))).unwrap()).await;
             let closed = async {
                 near.close().await.unwrap();
                 writing.await.unwrap().unwrap_err();
             };
-            assert!(world.time().timeout(Duration::from_secs(60), closed).await.is_ok(), "{machine:?}");
+            assert!(world.time().timeout(HANG_TIMEOUT, closed).await.is_ok(), "{machine:?}");
         });
     }
 }
@@ -104,19 +107,21 @@ fn a_connection_is_closed_though_the_peer_does_not_read() {
 /// A zero-copy send keeps its buffer until the peer has received the bytes. A close does not wait for that.
 #[test]
 fn a_connection_is_closed_though_the_peer_does_not_take_a_zero_copy_send() {
-    for machine in ALL {
+    for machine in machines() {
         let root = tempfile::tempdir().unwrap();
-        let Some(runtime) = machine.build(|builder| builder.zero_copy_sends(Some(1))) else { continue };
+        let runtime = machine.build(|builder| builder.zero_copy_sends(Some(1)));
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
             let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
             let (far, _) = listener.accept().await.unwrap();
+            // Otherwise the kernel chooses the size, and could take the whole write.
+            near.with_fd(|fd| Ok(rustix::net::sockopt::set_socket_send_buffer_size(fd, 64 << 10)?)).unwrap();
             let writer = near.clone();
             let write = async move { writer.write_all(vec![1; 32 << 20]).await.0 };
             let writing = world.task().spawn("writing", write);
-            world.time().sleep(Duration::from_millis(5)).await;
-            let closed = world.time().timeout(Duration::from_secs(10), near.close()).await;
+            until(&world, "the socket is full", || near.with_fd(|fd| Ok(is_full(fd))).unwrap()).await;
+            let closed = world.time().timeout(HANG_TIMEOUT, near.close()).await;
             assert!(closed.is_ok(), "{machine:?}");
             // This resets the connection, which releases the buffer.
             drop(far);
@@ -126,19 +131,30 @@ fn a_connection_is_closed_though_the_peer_does_not_take_a_zero_copy_send() {
     }
 }
 
+#[derive(Default)]
+struct Woken(AtomicBool);
+
+impl Wake for Woken {
+    fn wake(self: Arc<Self>) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 /// A write that another handle starts during a close fails. It does not reach the socket that is opened next.
 #[test]
 fn a_write_during_a_close_goes_nowhere() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let (near, _far) = world.network().unix_pair().unwrap();
             let read = world.time().timeout(Duration::ZERO, near.read(vec![0; 1])).await;
             read.unwrap_err();
-            let mut cx = Context::from_waker(Waker::noop());
+            let woken = Arc::new(Woken::default());
+            let waker = Waker::from(Arc::clone(&woken));
+            let mut cx = Context::from_waker(&waker);
             let mut close = Box::pin(near.clone().close());
             assert!(close.as_mut().poll(&mut cx).is_pending());
             // The receive of the read ends, and the close could go on.
-            world.time().sleep(Duration::from_millis(20)).await;
+            until(&world, "the close is woken", || woken.0.load(Ordering::Relaxed)).await;
             // Too long for a plain system call, so the ring gets it when this task waits.
             let mut write = Box::pin(near.write(vec![1; 100_000]));
             assert!(write.as_mut().poll(&mut cx).is_pending());
@@ -155,13 +171,13 @@ fn a_write_during_a_close_goes_nowhere() {
 /// A task that waits for a datagram does not keep its socket open. Its call fails.
 #[test]
 fn a_datagram_socket_is_closed_though_a_task_receives() {
-    for machine in ALL {
-        machine.world(|world| async move {
+    for machine in machines() {
+        machine.with_runtime(async |world, runtime| {
             for is_dropped in [false, true] {
                 let socket = world.network().bind_udp("127.0.0.1:0".parse().unwrap()).await.unwrap();
                 let address = socket.local_addr().unwrap();
                 let receiving = world.task().spawn("receives", socket.recv_from(vec![0; 8]));
-                world.time().sleep(Duration::from_millis(2)).await;
+                until(&world, "the task waits", || runtime.tasks().iter().all(|task| !task.is_ready)).await;
                 let closed = async {
                     if is_dropped {
                         drop(socket);
@@ -172,7 +188,7 @@ fn a_datagram_socket_is_closed_though_a_task_receives() {
                     assert_eq!(error.kind(), ErrorKind::NotConnected);
                     world.network().bind_udp(address).await.unwrap();
                 };
-                let closed = world.time().timeout(Duration::from_secs(10), closed).await;
+                let closed = world.time().timeout(HANG_TIMEOUT, closed).await;
                 assert!(closed.is_ok(), "{machine:?}, dropped: {is_dropped}");
             }
         });
@@ -182,7 +198,7 @@ fn a_datagram_socket_is_closed_though_a_task_receives() {
 /// A datagram whose send has just begun is sent, though its socket is closed at once.
 #[test]
 fn a_last_datagram_is_sent_before_the_close() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let any_port = "127.0.0.1:0".parse().unwrap();
             let far = world.network().bind_udp(any_port).await.unwrap();
@@ -207,7 +223,7 @@ fn a_last_datagram_is_sent_before_the_close() {
 /// If the peer closes without reading its answer, shutting down the connection is not an error.
 #[test]
 fn a_connection_that_was_reset_is_shut_down_without_error() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
             let peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
@@ -227,7 +243,7 @@ fn a_connection_that_was_reset_is_shut_down_without_error() {
 /// A read that is polled once finds bytes that have arrived, and a loop of such reads lets other tasks run.
 #[test]
 fn a_look_for_bytes_finds_those_that_arrived() {
-    for machine in ALL {
+    for machine in machines() {
         machine.world(|world| async move {
             let (near, far) = world.network().unix_pair().unwrap();
             let look = || world.time().timeout(Duration::ZERO, near.read(Vec::with_capacity(8)));
@@ -248,15 +264,15 @@ fn a_look_for_bytes_finds_those_that_arrived() {
 /// A sleep that a timer ends is a wait that succeeded, and no call to repeat.
 #[test]
 fn sleeps_are_no_retries() {
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { continue };
+    for machine in machines() {
+        let runtime = machine.runtime();
         let world = runtime.providers("/", 1).unwrap();
         runtime.block_on(async {
-            for _ in 0..20 {
+            while runtime.stats().parks < 20 {
                 world.time().sleep(Duration::from_millis(2)).await;
             }
         });
         let stats = runtime.stats();
-        assert!(stats.parks > 10 && stats.enters_retried < 10, "{machine:?}: {stats:?}");
+        assert!(stats.enters_retried < stats.parks / 2, "{machine:?}: {stats:?}");
     }
 }

@@ -46,11 +46,11 @@ use loom::thread;
 
 use sleeper::Sleeper;
 
-/// Runs `model` in every interleaving with at most three preemptions. More find no further errors in algorithms of this
-/// size, and take far too long (M. Musuvathi and S. Qadeer, 2007).
+/// Runs `model` in every interleaving with at most two preemptions, or three in the long mode. More find no further
+/// errors in algorithms of this size, and take far too long (M. Musuvathi and S. Qadeer, 2007).
 fn explore(model: impl Fn() + Sync + Send + 'static) {
     let mut builder = loom::model::Builder::new();
-    builder.preemption_bound = Some(3);
+    builder.preemption_bound = Some(samestep_test_support::size(2, 3));
     builder.check(model);
 }
 

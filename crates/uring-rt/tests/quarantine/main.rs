@@ -9,17 +9,19 @@ mod alloc;
 #[expect(unsafe_code, reason = "shows what the tested crate must not do")]
 mod raw;
 
-use std::future::Future;
-use std::os::unix::fs::OpenOptionsExt;
+use std::future::{Future, pending};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::pin::Pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use rustix::fs::inotify;
 use samestep_provider_traits::{
     AlignedBuf, BufResult, File, JoinHandle, OpenOptions, Providers, StorageProvider, TaskProvider,
+    TimeProvider,
 };
+use samestep_test_support::{HANG_TIMEOUT, kernel, require, wait_until};
 use samestep_uring_rt::{DmaBuffer, DriverChoice, HugePages, Runtime, UringFile, UringProviders};
 
 use alloc::BLOCK_BYTES;
@@ -44,55 +46,60 @@ const WAYS: [(&str, Way); 7] = [
 #[test]
 fn the_kernel_writes_to_nothing_that_was_freed() {
     let root = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    require!(kernel::direct_io(root.path()));
     let path = root.path().join("f");
     std::fs::write(&path, vec![0x55; READS * BLOCK_BYTES]).unwrap();
     std::fs::File::open(&path).unwrap().sync_all().unwrap();
-    if let Err(error) = Runtime::new() {
-        return println!("skipped: {error}");
-    }
-    let direct = std::fs::OpenOptions::new().read(true).custom_flags(O_DIRECT).open(&path);
-    let Ok(direct) = direct else { return println!("skipped: no direct I/O here") };
+    check(DriverChoice::Threads, root.path());
 
-    // Checks the detector: without a drain it must find writes. Sometimes the kernel is done in time, so there are
-    // several tries.
-    let is_seen = (0..20).any(|_| {
+    require!(kernel::io_uring());
+    alloc::start();
+    raw::read_into_freed_memory().unwrap();
+    assert_eq!(alloc::stop(), (1, 1), "the quarantine must detect a late write of the kernel");
+    check(DriverChoice::Ring, root.path());
+}
+
+fn check(driver: DriverChoice, root: &Path) {
+    for (name, way) in WAYS {
         alloc::start();
-        raw::close_without_drain(&direct).unwrap();
-        settle();
+        to_the_last_read(root, || way(driver, root));
         let (freed, written) = alloc::stop();
-        println!("control, no drain: {written} of {freed} blocks were written to after they were freed");
-        written > 0
-    });
-    assert!(is_seen, "reads whose ring was closed never wrote to freed memory, so the test shows nothing");
-
-    for driver in [DriverChoice::Ring, DriverChoice::Threads] {
-        for (name, way) in WAYS {
-            alloc::start();
-            way(driver, root.path());
-            settle();
-            let (freed, written) = alloc::stop();
-            println!("{driver:?}, {name}: {written} of {freed} blocks");
-            assert_eq!(
-                written, 0,
-                "{name}: {written} of {freed} blocks were written to after they were freed"
-            );
-            assert_eq!(freed, READS, "{name}: buffers were not freed");
-        }
-        let (taken, written) = arena_is_taken_again(driver, root.path());
-        println!("{driver:?}, the arena: {written} of {taken} buffers");
-        assert_eq!(written, 0, "{written} of {taken} buffers were written to that had another owner");
-        assert_eq!(taken, READS, "all of the arena can be had again");
-        alloc::start();
-        forgotten(driver, root.path());
-        settle();
-        // Reads that completed in time were freed.
-        let (_, written) = alloc::stop();
-        assert_eq!(written, 0, "a leaked runtime freed memory that the kernel writes to");
+        assert_eq!(
+            written, 0,
+            "{driver:?}, {name}: {written} of {freed} blocks were written to after they were freed"
+        );
+        assert_eq!(freed, READS, "{driver:?}, {name}: buffers were not freed");
     }
+    let taken = to_the_last_read(root, || arena_is_taken_again(driver, root));
+    let written = taken.iter().filter(|buffer| buffer.iter().step_by(512).any(|byte| *byte != 0xAA)).count();
+    assert_eq!(written, 0, "{driver:?}: buffers were written to that had another owner");
+    alloc::start();
+    let in_flight = forgotten(driver, root);
+    let (freed, _) = alloc::stop();
+    assert_eq!(
+        freed,
+        READS - in_flight,
+        "{driver:?}: a leaked runtime freed memory that the kernel writes to"
+    );
+}
+
+/// Runs `program`, which opens the file once, and waits until the kernel has finished all its reads. Each read holds a
+/// reference to the open file, and inotify reports when the last one is gone.
+fn to_the_last_read<T>(root: &Path, program: impl FnOnce() -> T) -> T {
+    let events = inotify::init(inotify::CreateFlags::CLOEXEC).unwrap();
+    inotify::add_watch(&events, root.join("f"), inotify::WatchFlags::CLOSE_NOWRITE).unwrap();
+    let output = program();
+    wait_until("the file is released", || rustix::io::ioctl_fionread(&events).unwrap() > 0);
+    output
+}
+
+/// Runs one turn of the event loop, which passes the reads to the kernel. A yield does not.
+async fn submit(world: &UringProviders) {
+    world.time().timeout(Duration::ZERO, pending::<()>()).await.unwrap_err();
 }
 
 fn runtime(driver: DriverChoice, root: &Path) -> (Runtime, UringProviders) {
-    let runtime = Runtime::builder().driver(driver).build().unwrap();
+    let runtime = Runtime::builder().driver(driver).shutdown_patience(HANG_TIMEOUT).build().unwrap();
     let world = runtime.providers(root, 1).unwrap();
     (runtime, world)
 }
@@ -116,8 +123,8 @@ fn futures_dropped(driver: DriverChoice, root: &Path) {
     let (runtime, world) = runtime(driver, root);
     runtime.block_on(async {
         let reads = begin(&open(&world).await);
-        // Submits the reads. They are dropped while the kernel works.
-        world.task().yield_now().await;
+        // The reads are dropped while the kernel works.
+        submit(&world).await;
         drop(reads);
     });
     drop(world);
@@ -129,7 +136,7 @@ fn futures_dropped_and_on(driver: DriverChoice, root: &Path) {
     runtime.block_on(async {
         let file = open(&world).await;
         let reads = begin(&file);
-        world.task().yield_now().await;
+        submit(&world).await;
         drop(reads);
         // Waits for all operations in flight on the file.
         file.close().await.unwrap();
@@ -151,7 +158,7 @@ fn tasks_dropped(driver: DriverChoice, root: &Path) {
     let (runtime, world) = runtime(driver, root);
     let handles = runtime.block_on(async {
         let handles = tasks(&world, &open(&world).await);
-        world.task().yield_now().await;
+        submit(&world).await;
         handles
     });
     drop(runtime);
@@ -162,7 +169,7 @@ fn tasks_aborted(driver: DriverChoice, root: &Path) {
     let (runtime, world) = runtime(driver, root);
     runtime.block_on(async {
         let handles = tasks(&world, &open(&world).await);
-        world.task().yield_now().await;
+        submit(&world).await;
         for handle in handles {
             handle.abort();
             // The task may have ended before.
@@ -176,7 +183,7 @@ fn panic_in_program(driver: DriverChoice, root: &Path) {
     let unwound = catch_unwind(AssertUnwindSafe(move || {
         runtime.block_on(async {
             let _reads = begin(&open(&world).await);
-            world.task().yield_now().await;
+            submit(&world).await;
             panic!("on purpose");
         });
     }));
@@ -190,7 +197,7 @@ fn panic_in_task(driver: DriverChoice, root: &Path) {
             let world = world.clone();
             world.clone().task().spawn("panics", async move {
                 let _reads = begin(&open(&world).await);
-                world.task().yield_now().await;
+                submit(&world).await;
                 panic!("on purpose");
             })
         };
@@ -208,7 +215,7 @@ fn thread_ends(driver: DriverChoice, root: &Path) {
         let (runtime, world) = runtime(driver, &root);
         let reads = runtime.block_on(async {
             let reads = begin(&open(&world).await);
-            world.task().yield_now().await;
+            submit(&world).await;
             reads
         });
         // Dropped when the thread ends, first the futures and then the runtime.
@@ -217,41 +224,49 @@ fn thread_ends(driver: DriverChoice, root: &Path) {
     thread.join().unwrap();
 }
 
-fn forgotten(driver: DriverChoice, root: &Path) {
+/// Leaks a runtime, and returns the number of reads that it had in flight.
+fn forgotten(driver: DriverChoice, root: &Path) -> usize {
     let (runtime, world) = runtime(driver, root);
+    let file = runtime.block_on(open(&world));
+    let others = runtime.stats().operations_in_flight;
     runtime.block_on(async {
-        let reads = begin(&open(&world).await);
-        world.task().yield_now().await;
+        let reads = begin(&file);
+        submit(&world).await;
         drop(reads);
     });
-    std::mem::forget((runtime, world));
+    let in_flight = runtime.stats().operations_in_flight - others;
+    std::mem::forget((runtime, world, file));
+    in_flight
 }
 
 /// Drops the futures of reads into the arena while the kernel works. Their memory may be allocated again only when the
-/// kernel has finished with it. So the test allocates all free memory at once, and checks it afterwards.
-fn arena_is_taken_again(driver: DriverChoice, root: &Path) -> (usize, usize) {
+/// kernel has finished with it. So the test allocates all free memory at once, fills it and returns it.
+fn arena_is_taken_again(driver: DriverChoice, root: &Path) -> Vec<DmaBuffer> {
     let builder = Runtime::builder().driver(driver).dma_arena(READS * BLOCK_BYTES, HugePages::None);
-    let runtime = builder.build().unwrap();
+    let runtime = builder.shutdown_patience(HANG_TIMEOUT).build().unwrap();
+    // The limit on locked memory may make the arena smaller.
+    drop(runtime.alloc_dma(1));
+    let bytes = runtime.info().arena().bytes / READS;
     let world = runtime.providers(root, 1).unwrap();
     let file = runtime.block_on(async {
         let file = open(&world).await;
         let reads: Vec<ReadArena> = (0..READS)
             .map(|number| {
-                let buf = world.storage().alloc_dma(BLOCK_BYTES);
+                let buf = world.storage().alloc_dma(bytes);
                 assert!(buf.is_in_arena());
                 let mut read: ReadArena = Box::pin(file.read_at(buf, (number * BLOCK_BYTES) as u64));
                 assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
                 read
             })
             .collect();
-        world.task().yield_now().await;
+        submit(&world).await;
         drop(reads);
         file
     });
     let mut taken = Vec::new();
     let mut take = |runtime: &Runtime| {
         loop {
-            let mut buffer = runtime.alloc_dma(BLOCK_BYTES);
+            let mut buffer = runtime.alloc_dma(bytes);
             if !buffer.is_in_arena() {
                 return;
             }
@@ -261,23 +276,16 @@ fn arena_is_taken_again(driver: DriverChoice, root: &Path) -> (usize, usize) {
     };
     take(&runtime);
     // Some reads end here, and their memory is allocated, too.
-    runtime.block_on(world.task().yield_now());
+    runtime.block_on(submit(&world));
     take(&runtime);
     runtime.block_on(file.close()).unwrap();
     take(&runtime);
     drop(world);
     // Buffers stay valid after the runtime is gone.
     runtime.shutdown().unwrap();
-    settle();
-    let written = taken.iter().filter(|buffer| buffer.iter().step_by(512).any(|byte| *byte != 0xAA)).count();
-    (taken.len(), written)
+    assert_eq!(taken.len(), READS, "all of the arena can be had again");
+    taken
 }
 
-/// Waits long enough for every read in flight.
-fn settle() {
-    #[expect(clippy::disallowed_methods, reason = "there is no event to wait for")]
-    std::thread::sleep(Duration::from_millis(400));
-}
-
-const READS: usize = 32;
-const O_DIRECT: i32 = 0o40_000;
+/// The smallest arena has this many pages.
+const READS: usize = 16;

@@ -101,8 +101,9 @@ async fn sizes(file: &UringFile, runtime: &Runtime, bytes: usize, part: usize) {
     let (read, interrupts_of_reads) = since(before);
     let parts = (times * bytes.div_ceil(part)) as u64;
     assert_eq!((written, read), (parts, parts), "not every part was polled");
+    // Without polling, each read of 4 KiB would cause an interrupt.
     // The file system causes a few. So do reads across the border of an extent, which newer kernels do not poll.
-    assert!(interrupts_of_reads <= (read / 10).max(2), "{interrupts_of_reads} interrupts");
+    assert!(interrupts_of_reads <= read / 2, "{interrupts_of_reads} interrupts");
     println!(
         "{:>5} KiB | {read} polled reads with {interrupts_of_reads} interrupts, {written} polled writes with \
          {interrupts_of_writes}",

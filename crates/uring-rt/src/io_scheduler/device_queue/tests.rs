@@ -334,7 +334,7 @@ struct Modelled {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(crate::tests::long::cases(256)))]
+    #![proptest_config(ProptestConfig::with_cases(samestep_test_support::size(16, 256)))]
 
     /// Runs random requests, ends, cancellations and waits on two shards of one device, and checks:
     ///

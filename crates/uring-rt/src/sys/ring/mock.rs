@@ -14,11 +14,12 @@ use std::time::Duration;
 use super::sqe::{Opcode, Sqe};
 use super::threads::is_full_success;
 use crate::sys::memory::receive_buffers::Arena;
-use crate::sys::ring::syscalls::{perform_short, receive};
+use crate::sys::ring::syscalls::{perform, perform_short, receive};
 use crate::sys::ring::{Cqe, FLAG_BUFFER, FLAG_MORE, FLAG_NOTIFICATION, Full, Ring, Wait};
 
 /// How badly a mock ring behaves.
 #[derive(Clone, Copy, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the faults are independent")]
 pub(crate) struct Adversary {
     pub(crate) seed: u64,
     /// Submissions that the ring takes before the next enter.
@@ -45,6 +46,8 @@ pub(crate) struct Adversary {
     pub(crate) is_stuck: bool,
     /// Whether the ring can truncate files. Otherwise threads do it.
     pub(crate) can_truncate: bool,
+    /// Whether the file system accepts `O_DIRECT`.
+    pub(crate) has_direct_io: bool,
 }
 
 impl Adversary {
@@ -64,6 +67,7 @@ impl Adversary {
             has_lost_completion: false,
             is_stuck: false,
             can_truncate: seed.is_multiple_of(2),
+            has_direct_io: true,
         }
     }
 }
@@ -91,6 +95,7 @@ pub(crate) struct MockRing {
     done: Vec<Cqe>,
     buffers: VecDeque<(u16, usize, u32)>,
     seen: Rc<RefCell<Vec<Seen>>>,
+    on_fsync: Box<dyn Fn(RawFd)>,
 }
 
 impl MockRing {
@@ -106,7 +111,13 @@ impl MockRing {
             done: Vec::new(),
             buffers: VecDeque::new(),
             seen: Rc::default(),
+            on_fsync: Box::new(drop),
         }
+    }
+
+    /// Sets a function that gets the descriptor of each `fsync` or `fdatasync` that succeeds.
+    pub(crate) fn on_fsync(&mut self, call: impl Fn(RawFd) + 'static) {
+        self.on_fsync = Box::new(call);
     }
 
     /// The shared record of calls and completions.
@@ -239,9 +250,26 @@ impl MockRing {
                 let more = if self.chance(self.adversary.fatigue) { 0 } else { FLAG_MORE };
                 Some((result?, FLAG_BUFFER | more | u32::from(buffer) << 16))
             }
+            Opcode::OpenAt { folder, path, flags, mode }
+                if flags & libc::O_DIRECT != 0 && !self.adversary.has_direct_io =>
+            {
+                // The kernel creates the file before it checks for direct I/O, and truncates it afterwards.
+                let flags = flags & !(libc::O_DIRECT | libc::O_TRUNC);
+                // SAFETY: promised to `push`.
+                let fd = unsafe { perform(&Opcode::OpenAt { folder, path, flags, mode }) }?;
+                if fd < 0 {
+                    return Some((fd, 0));
+                }
+                // SAFETY: the descriptor was just opened, and the operation has no address.
+                unsafe { perform(&Opcode::Close { fd }) };
+                Some((-libc::EINVAL, 0))
+            }
             op => {
                 // SAFETY: promised to `push`.
                 let result = unsafe { perform_short(&op, bytes_max) }?;
+                if let (Opcode::Fsync { fd, .. }, 0) = (op, result) {
+                    (self.on_fsync)(fd);
+                }
                 Some((result, 0))
             }
         }

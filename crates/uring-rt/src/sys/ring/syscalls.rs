@@ -162,6 +162,7 @@ mod tests {
     use std::sync::atomic::{AtomicBool, Ordering};
 
     use rustix::event::{EventfdFlags, eventfd};
+    use samestep_test_support::size;
 
     use super::is_ready;
 
@@ -181,7 +182,7 @@ mod tests {
                     let _ = unsafe { libc::syscall(libc::SYS_tgkill, process, thread, libc::SIGWINCH) };
                 }
             });
-            let was_ready = (0..200_000).any(|_| is_ready(event.as_raw_fd(), libc::POLLIN));
+            let was_ready = (0..size(10_000, 200_000)).any(|_| is_ready(event.as_raw_fd(), libc::POLLIN));
             is_over.store(true, Ordering::Relaxed);
             was_ready
         });

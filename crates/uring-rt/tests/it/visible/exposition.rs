@@ -7,7 +7,7 @@ use std::num::NonZeroU32;
 use samestep_provider_traits::Providers;
 use samestep_uring_rt::{Latency, Shares, TaskGroup, prometheus_page};
 
-use crate::machine::{ALL, Machine};
+use crate::machine::{Machine, machines};
 
 /// Samples by name and labels. Values are kept as text.
 pub(crate) type Samples = BTreeMap<(String, Labels), String>;
@@ -178,8 +178,8 @@ fn the_reader_reads_no_garbage() {
 /// A page of several shards has each family once, with samples of every shard.
 #[test]
 fn a_page_of_several_shards_has_each_family_once() {
-    for machine in ALL {
-        let Some(runtime) = machine.runtime() else { continue };
+    for machine in machines() {
+        let runtime = machine.runtime();
         runtime.block_on(async {});
         let stats = runtime.stats();
         let page = prometheus_page([("0", &stats), ("a \"name\"\\\n", &stats)]);
@@ -195,7 +195,7 @@ fn a_page_of_several_shards_has_each_family_once() {
 /// Two parts of a program may choose the same name for their queues.
 #[test]
 fn queues_with_one_name_count_together() {
-    let runtime = Machine::Threads.build(|builder| builder.latency_sampling(Some(NonZeroU32::MIN))).unwrap();
+    let runtime = Machine::Threads.build(|builder| builder.latency_sampling(Some(NonZeroU32::MIN)));
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     for shares in [3, 4] {

@@ -14,7 +14,7 @@ use samestep_uring_rt::{
 };
 
 use super::exposition::read;
-use crate::shards::builders;
+use crate::machine::builders;
 
 fn latency(stats: &ShardStats, kind: OperationKind) -> &Histogram {
     &stats.latencies.iter().find(|of| of.kind == kind).unwrap().latency

@@ -1,25 +1,26 @@
 //! The metrics page, and clients that behave well or badly.
 
-use std::io::{ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::mpsc;
 use std::thread;
 use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TaskProvider};
+use samestep_test_support::{HANG_TIMEOUT, wait_until};
 use samestep_uring_rt::{
     Latency, MetricsEndpoint, Shares, TaskGroup, UringProviders, UringTasks, run_shards, shard_channel,
 };
 
 use super::exposition::{Samples, read};
-use crate::shards::builders;
+use crate::machine::builders;
 
 /// Serves the metrics of two shards on each driver, while `client` runs on its own thread. `make` runs on shard 0
-/// before.
+/// before. The client gets the addresses of two servers: one with this `patience`, and one that never times out.
 fn served(
     patience: Duration,
     make: impl Fn(&UringTasks) + Send + Clone + 'static,
-    client: impl Fn(SocketAddr) + Send + Sync + Clone + 'static,
+    client: impl Fn(SocketAddr, SocketAddr) + Send + Sync + Clone + 'static,
 ) {
     for builder in builders() {
         let (make, client) = (make.clone(), client.clone());
@@ -34,13 +35,16 @@ fn served(
                 let endpoint = MetricsEndpoint::loopback(0).patience(patience);
                 let server = shard.serve_metrics(&endpoint).await.unwrap();
                 let address = server.local_addr();
+                let endpoint = MetricsEndpoint::loopback(0).patience(HANG_TIMEOUT);
+                let patient_server = shard.serve_metrics(&endpoint).await.unwrap();
+                let patient = patient_server.local_addr();
                 assert!(address.ip().is_loopback());
                 let (ended, mut end) = shard_channel::<()>(1);
                 #[expect(clippy::disallowed_methods, reason = "the client is on another thread")]
                 let client = thread::spawn(move || {
                     // Dropping this notifies the shard, even after a panic.
                     let _ended = ended;
-                    client(address);
+                    client(address, patient);
                 });
                 assert_eq!(end.recv().await, None);
                 client.join().unwrap();
@@ -50,29 +54,48 @@ fn served(
     }
 }
 
-/// Sends these bytes, and returns everything until the end of the connection.
-fn ask(address: SocketAddr, request: &[u8]) -> String {
-    let mut stream = TcpStream::connect(address).unwrap();
-    stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-    stream.write_all(request).unwrap();
-    let mut answer = Vec::new();
-    stream.read_to_end(&mut answer).unwrap();
-    String::from_utf8(answer).unwrap()
+/// Connects and sends these bytes.
+fn send(address: SocketAddr, request: &[u8]) -> io::Result<TcpStream> {
+    let mut stream = TcpStream::connect(address)?;
+    stream.set_read_timeout(Some(HANG_TIMEOUT))?;
+    stream.write_all(request).map(|()| stream)
 }
 
-/// The body of a successful answer, after a check of its header.
-fn page(address: SocketAddr, path: &str) -> String {
-    let answer = ask(address, format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n").as_bytes());
-    let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+/// Sends these bytes, and returns everything until the end of the connection.
+fn ask(address: SocketAddr, request: &[u8]) -> String {
+    io::read_to_string(send(address, request).unwrap()).unwrap()
+}
+
+/// The body of a successful answer, after a check of its header. `None` if a time limit of the server ended first.
+fn try_page(address: SocketAddr, path: &str) -> Option<String> {
+    let request = format!("GET {path} HTTP/1.1\r\nHost: {address}\r\n\r\n");
+    let answer = send(address, request.as_bytes()).and_then(io::read_to_string).ok()?;
+    let (head, body) = answer.split_once("\r\n\r\n").filter(|_| !answer.starts_with(TIMED_OUT))?;
     assert!(head.starts_with("HTTP/1.1 200 OK\r\n"), "{head}");
-    assert!(head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())), "{head}");
     assert!(head.contains("\r\nContent-Type: text/plain; version=0.0.4"), "{head}");
-    body.to_owned()
+    head.contains(&format!("\r\nContent-Length: {}\r\n", body.len())).then(|| body.to_owned())
+}
+
+fn page(address: SocketAddr, path: &str) -> String {
+    try_page(address, path).expect("the answer is incomplete")
+}
+
+/// Requests a page from a server with short time limits, until it arrives and contains `text`.
+fn page_with(address: SocketAddr, path: &str, text: &str) -> String {
+    let mut page = None;
+    wait_until(&format!("{path} contains {text}"), || {
+        page = try_page(address, path).filter(|page| page.contains(text));
+        page.is_some()
+    });
+    page.unwrap()
+}
+
+fn parse(page: &str) -> Samples {
+    read(page).unwrap_or_else(|wrong| panic!("{wrong}\n{page}"))
 }
 
 fn metrics(address: SocketAddr) -> Samples {
-    let page = page(address, "/metrics");
-    read(&page).unwrap_or_else(|wrong| panic!("{wrong}\n{page}"))
+    parse(&page(address, "/metrics"))
 }
 
 fn of_shard(samples: &Samples, name: &str, shard: &str) -> u64 {
@@ -80,21 +103,20 @@ fn of_shard(samples: &Samples, name: &str, shard: &str) -> u64 {
     samples[&(format!("samestep_uring_{name}"), labels)].parse().unwrap()
 }
 
-const PATIENT: Duration = Duration::from_secs(20);
+const TIMED_OUT: &str = "HTTP/1.1 408 Request Timeout\r\n";
+const SHARD_0_IS_UP: &str = "samestep_uring_up{shard=\"0\"} 1\n";
 
 #[test]
 fn all_shards_are_on_one_page() {
     served(
-        PATIENT,
+        HANG_TIMEOUT,
         |_| {},
-        |address| {
-            let (first, second) = (metrics(address), metrics(address));
+        |address, _| {
+            let first = metrics(address);
             for shard in ["0", "1"] {
                 assert_eq!(of_shard(&first, "up", shard), 1);
-                // Each answer takes a turn of the event loop. Polls would not do: they are counted only after the
-                // queue's turn.
-                let [before, after] = [&first, &second].map(|page| of_shard(page, "turns_total", shard));
-                assert!(before > 0 && before < after, "turns of shard {shard}: {before}, then {after}");
+                let turns = |page: &Samples| of_shard(page, "turns_total", shard);
+                wait_until("the page shows more turns", || turns(&metrics(address)) > turns(&first));
             }
             let tasks = page(address, "/tasks?x=y");
             assert!(tasks.contains("shard 0\ntask ") && tasks.contains("shard 1\ntask "), "{tasks}");
@@ -106,9 +128,9 @@ fn all_shards_are_on_one_page() {
 #[test]
 fn what_is_no_request_for_a_page_is_refused() {
     served(
-        PATIENT,
+        HANG_TIMEOUT,
         |_| {},
-        |address| {
+        |address, _| {
             let status = |request: &[u8]| ask(address, request).split("\r\n").next().unwrap().to_owned();
             assert_eq!(status(b"GET /else HTTP/1.1\r\nHost: a\r\n\r\n"), "HTTP/1.1 404 Not Found");
             assert_eq!(status(b"\x16\x03\x01\x02\x00"), "HTTP/1.1 400 Bad Request");
@@ -138,32 +160,28 @@ fn slow_clients_are_let_go() {
     served(
         Duration::from_millis(100),
         |_| {},
-        |address| {
+        |address, _| {
             // More than the limit on connections, so the last ones wait until the first are disconnected.
-            let silent: Vec<TcpStream> = (0..40).map(|_| TcpStream::connect(address).unwrap()).collect();
-            let mut slow = TcpStream::connect(address).unwrap();
-            slow.set_read_timeout(Some(Duration::from_millis(5))).unwrap();
-            let mut answer = Vec::new();
-            // One byte at a time, for longer than the time limit.
-            for _ in 0..4000 {
-                if slow.write_all(b"G").is_err() {
-                    break;
-                }
-                match slow.read_to_end(&mut answer) {
-                    Err(error) if [ErrorKind::WouldBlock, ErrorKind::TimedOut].contains(&error.kind()) => {}
-                    _ => break,
-                }
+            let silent: Vec<TcpStream> = (0..40).map(|_| send(address, b"").unwrap()).collect();
+            page_with(address, "/metrics", SHARD_0_IS_UP);
+            // On a busy machine, the time limit for sending the refusal may end, too.
+            for silent in silent {
+                let answer = io::read_to_string(silent).unwrap();
+                assert!(answer.is_empty() || answer.starts_with(TIMED_OUT), "{answer:?}");
             }
-            let answer = String::from_utf8(answer).unwrap();
-            let refused = ["HTTP/1.1 408 ", "HTTP/1.1 400 "].iter().any(|status| answer.starts_with(status));
-            assert!(refused, "{answer:?}");
-            for mut silent in silent {
-                silent.set_read_timeout(Some(PATIENT)).unwrap();
-                let mut answer = String::new();
-                silent.read_to_string(&mut answer).unwrap();
-                assert!(answer.starts_with("HTTP/1.1 408 Request Timeout\r\n"), "{answer:?}");
-            }
-            assert_eq!(of_shard(&metrics(address), "up", "0"), 1);
+            wait_until("a silent client gets its refusal", || ask(address, b"").starts_with(TIMED_OUT));
+            wait_until("a slow client gets its refusal", || {
+                let (mut slow, mut answer) = (send(address, b"GET /").unwrap(), String::new());
+                slow.set_read_timeout(Some(Duration::from_millis(40))).unwrap();
+                // One byte at a time, until the server closes the connection.
+                while slow.write_all(b"a").is_ok()
+                    && slow
+                        .read_to_string(&mut answer)
+                        .is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
+                {}
+                assert!(answer.is_empty() || answer.starts_with(TIMED_OUT), "{answer:?}");
+                !answer.is_empty()
+            });
         },
     );
 }
@@ -172,24 +190,25 @@ fn slow_clients_are_let_go() {
 #[test]
 fn a_client_that_reads_nothing_is_let_go() {
     // A page that is longer than all socket buffers.
+    const QUEUES: usize = 1000;
+    const NAME_BYTES: usize = 2000;
     let make = |tasks: &UringTasks| {
-        for number in 0..20_000 {
-            let name = format!("{number:0>100}");
+        for number in 0..QUEUES {
+            let name = format!("{number:0>NAME_BYTES$}");
             tasks.create_queue(&name, TaskGroup::ROOT, Shares::default(), Latency::NotImportant);
         }
     };
-    served(Duration::from_millis(300), make, |address| {
-        let mut deaf = TcpStream::connect(address).unwrap();
-        deaf.write_all(b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").unwrap();
-        let connections = || page(address, "/tasks").matches("\nmetrics connection").count();
-        let mut most = 0;
-        // The list includes the connection of this request.
-        let is_gone = (0..20_000).any(|_| {
-            let now = connections();
-            most = most.max(now);
-            most > 1 && now == 1
+    served(Duration::from_millis(300), make, |address, patient| {
+        let mut deaf = None;
+        wait_until("the server begins to send the long page", || {
+            let mut start = [0; 1000];
+            deaf = send(address, b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").ok();
+            let is_read = deaf.as_ref().is_some_and(|mut deaf| deaf.read_exact(&mut start).is_ok());
+            is_read && String::from_utf8_lossy(&start).contains(SHARD_0_IS_UP)
         });
-        assert!(is_gone, "{most} connections");
+        // The list includes the connection of this request.
+        let connections = || page(patient, "/tasks").matches("\nmetrics connection").count();
+        wait_until("the task of the connection has ended", || connections() == 1);
         drop(deaf);
     });
 }
@@ -206,12 +225,14 @@ fn a_shard_that_does_not_answer_is_told_apart() {
                 if shard.number() == 1 {
                     return;
                 }
+                let (blocks, mut is_blocked) = shard_channel::<()>(1);
                 let busy = shard.submit_to(1, move || async move {
+                    drop(blocks);
                     let _ = for_stop.lock().unwrap().recv();
                 });
                 let world: UringProviders = shard.providers("/", 1).unwrap();
                 let busy = world.task().spawn("busy", busy);
-                world.task().yield_now().await;
+                assert_eq!(is_blocked.recv().await, None);
                 let endpoint = MetricsEndpoint::loopback(0).patience(Duration::from_millis(200));
                 let server = shard.serve_metrics(&endpoint).await.unwrap();
                 let address = server.local_addr();
@@ -219,7 +240,8 @@ fn a_shard_that_does_not_answer_is_told_apart() {
                 #[expect(clippy::disallowed_methods, reason = "the client is on another thread")]
                 let client = thread::spawn(move || {
                     let mut samples = samples;
-                    assert!(samples.try_send((metrics(address), page(address, "/tasks"))).is_ok());
+                    let metrics = parse(&page_with(address, "/metrics", SHARD_0_IS_UP));
+                    assert!(samples.try_send((metrics, page_with(address, "/tasks", "shard 0\n"))).is_ok());
                 });
                 let (samples, tasks) = for_samples.recv().await.unwrap();
                 client.join().unwrap();

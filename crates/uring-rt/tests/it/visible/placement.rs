@@ -3,12 +3,14 @@
 use rustix::thread::sched_getaffinity;
 use samestep_provider_traits::Providers;
 use samestep_uring_rt::{
-    CpuSet, DriverChoice, Machine, Placement, Runtime, RuntimeBuilder, ShardsError, StartError, run_on_all,
-    run_shards,
+    CpuSet, Machine, Placement, RuntimeBuilder, ShardsError, StartError, run_on_all, run_shards,
 };
 
+use crate::machine::builders;
+
+/// A builder for io_uring, or for threads if this machine has no io_uring.
 fn builder() -> RuntimeBuilder {
-    Runtime::builder().driver(DriverChoice::RingOrThreads)
+    builders().remove(0)
 }
 
 /// The processors that this thread may use.
@@ -73,10 +75,10 @@ fn a_processor_that_may_not_be_used_starts_nothing() {
 /// A single runtime reports its processor.
 #[test]
 fn a_runtime_tells_its_processor() {
-    let cpu = here().iter().next().unwrap();
+    let (cpu, builder) = (here().iter().next().unwrap(), builder());
     #[expect(clippy::disallowed_methods, reason = "a thread that is pinned stays so")]
     let thread = std::thread::spawn(move || {
-        let runtime = builder().placement(Placement::Fixed(cpu)).build().unwrap();
+        let runtime = builder.placement(Placement::Fixed(cpu)).build().unwrap();
         (runtime.info().cpu(), here(), runtime.info().to_string())
     });
     let (told, is, text) = thread.join().unwrap();

@@ -15,8 +15,7 @@ use samestep_uring_rt::sync::{
 };
 use samestep_uring_rt::{TaskList, UringProviders, run_shards, shard_channel};
 
-use crate::machine::ALL;
-use crate::shards::builders;
+use crate::machine::{builders, machines};
 
 /// The wait reasons of the task with this name.
 fn waits_for(tasks: &TaskList, name: &str) -> Vec<String> {
@@ -52,9 +51,9 @@ fn loopback() -> SocketAddr {
 
 #[test]
 fn sockets_timers_and_tasks_are_told() {
-    for machine in ALL {
+    for machine in machines() {
         let root = tempfile::tempdir().unwrap();
-        let Some(runtime) = machine.runtime() else { continue };
+        let runtime = machine.runtime();
         let (world, reader) = (runtime.providers(root.path(), 1).unwrap(), runtime.stats_reader());
         runtime.block_on(async {
             let tasks = || reader.tasks();
@@ -88,8 +87,8 @@ fn sockets_timers_and_tasks_are_told() {
             let join = told(&world, &tasks, target).await;
             assert_eq!(join, ["the end of task target"]);
             let both = told(&world, &tasks, {
-                let (timer, time) = (world.time().sleep(Duration::from_secs(9)), world.time().clone());
-                async move { time.timeout(Duration::from_secs(5), timer).await }
+                let (timer, time) = (world.time().sleep(Duration::from_secs(7200)), world.time().clone());
+                async move { time.timeout(Duration::from_secs(3600), timer).await }
             });
             assert_eq!(both.await.len(), 2, "both reasons are listed");
             assert_eq!(told(&world, &tasks, pending::<()>()).await, Vec::<String>::new());
@@ -100,7 +99,7 @@ fn sockets_timers_and_tasks_are_told() {
 /// Each way to wait within a shard has its own description.
 #[test]
 fn locks_signals_and_channels_are_told() {
-    let runtime = crate::machine::Machine::Threads.runtime().unwrap();
+    let runtime = crate::machine::Machine::Threads.runtime();
     let root = tempfile::tempdir().unwrap();
     let (world, reader) = (runtime.providers(root.path(), 1).unwrap(), runtime.stats_reader());
     runtime.block_on(async {
@@ -154,7 +153,7 @@ fn locks_signals_and_channels_are_told() {
 /// The list has only the reasons of the last poll.
 #[test]
 fn a_note_is_of_the_last_poll() {
-    let runtime = crate::machine::Machine::Threads.runtime().unwrap();
+    let runtime = crate::machine::Machine::Threads.runtime();
     let root = tempfile::tempdir().unwrap();
     let (world, reader) = (runtime.providers(root.path(), 1).unwrap(), runtime.stats_reader());
     runtime.block_on(async {
@@ -181,7 +180,7 @@ fn a_note_is_of_the_last_poll() {
 /// Names can contain line ends and the control sequences of terminals. The table has neither.
 #[test]
 fn names_do_not_break_the_table() {
-    let runtime = crate::machine::Machine::Threads.runtime().unwrap();
+    let runtime = crate::machine::Machine::Threads.runtime();
     let root = tempfile::tempdir().unwrap();
     let (world, reader) = (runtime.providers(root.path(), 1).unwrap(), runtime.stats_reader());
     runtime.block_on(async {
