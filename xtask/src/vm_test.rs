@@ -1,13 +1,15 @@
-//! Boots Debian kernels in qemu, with the test `vm` of `uring-rt` as the first process.
+//! Boots Debian kernels in qemu, with the test `vm` of `uring-rt` as the first process. It also runs the test
+//! `denied`.
 //!
 //! The processor is emulated, so this works without KVM. It does not measure speed.
 
 mod initramfs;
 mod kernel;
 
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::fs;
-use std::io::BufReader;
+use std::io::{self, BufReader};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
@@ -26,65 +28,85 @@ pub(crate) struct VmTestArgs {
     suite: Vec<String>,
 }
 
-/// Boots each kernel with and without poll queues, and prints the results. If a program or kernel is not available, it
-/// is skipped with a line that gives the reason.
+/// Boots each kernel with and without poll queues, and prints the results. A kernel that is not available is skipped,
+/// unless `SAMESTEP_REQUIRE` is `all`.
+///
+/// # Errors
+///
+/// If a program is missing, or if no kernel is available.
 pub(crate) fn run(args: &VmTestArgs) -> Result<ExitCode, Box<dyn Error>> {
     if let Some((program, package)) = PROGRAMS.iter().find(|(program, _)| !is_installed(program)) {
-        print_line(format_args!(
-            "vm-test skipped: {program} is not installed; install the Debian package {package}"
-        ))?;
-        return Ok(ExitCode::SUCCESS);
+        return Err(format!("{program} is not installed: install the Debian package {package}").into());
     }
     let folder = root().join("target/vm");
     fs::create_dir_all(&folder)?;
+    let kernels = kernels(&args.suite, is_required()?, |suite| Kernel::of(suite, &folder), print_line)?;
     let initramfs = folder.join("initramfs.cpio");
-    fs::write(&initramfs, pack(&test_program()?)?)?;
+    fs::write(&initramfs, pack(&[("init", test_program("vm")?), ("denied", test_program("denied")?)])?)?;
     let mut has_failed = false;
-    for suite in &args.suite {
-        let kernel = match Kernel::of(suite, &folder) {
-            Ok(kernel) => kernel,
-            Err(error) => {
-                print_line(format_args!("the kernel of {suite} was skipped: {error}"))?;
-                continue;
-            }
-        };
-        for boot in BOOTS {
-            print_line(format_args!("\nLinux {}, {}", kernel.release, boot.0))?;
-            has_failed |= !boot_twice(&kernel, &initramfs, &folder, boot.1)?;
+    for kernel in &kernels {
+        for (name, arguments) in BOOTS {
+            print_line(format_args!("\nLinux {}, {name}", kernel.release))?;
+            has_failed |= !report(&boot(kernel, &initramfs, &folder, arguments)?)?;
         }
     }
     Ok(ExitCode::from(u8::from(has_failed)))
 }
 
-/// Boots at most twice, because an emulated machine may reach its timeout if the host is busy. A failed check is not
-/// repeated.
-fn boot_twice(
-    kernel: &Kernel,
-    initramfs: &Path,
-    folder: &Path,
-    arguments: &str,
-) -> Result<bool, Box<dyn Error>> {
-    for _ in 0..2 {
-        let console = boot(kernel, initramfs, folder, arguments)?;
-        for (check, outcome) in console.lines().filter_map(|line| line.split_once(" | ")) {
-            // The firmware clears the screen before the first line.
-            let check = check.rsplit("\u{1b}[2J").next().unwrap_or(check);
-            print_line(format_args!("  {check:<22}{}", outcome.trim_end()))?;
+/// Whether `SAMESTEP_REQUIRE` forbids skips.
+#[expect(clippy::disallowed_methods, reason = "the variable is an option of this command")]
+fn is_required() -> Result<bool, Box<dyn Error>> {
+    match std::env::var_os("SAMESTEP_REQUIRE").unwrap_or_default() {
+        value if value.is_empty() => Ok(false),
+        value if value == "all" => Ok(true),
+        value => {
+            Err(format!("SAMESTEP_REQUIRE is `{}`: expected `all`, or an unset variable", value.display())
+                .into())
         }
-        if console.contains(ALL_WELL) {
-            return Ok(true);
-        }
-        if console.contains(PANICKED) {
-            print_line(format_args!("FAILED: a check panicked; the console of the machine:\n{console}"))?;
-            return Ok(false);
-        }
-        print_line(format_args!(
-            "  the machine stopped early, or ran longer than {BOOT_SECONDS_MAX} s; the last lines of its console:"
-        ))?;
-        let lines: Vec<&str> = console.lines().collect();
-        lines.iter().rev().take(5).rev().try_for_each(|line| print_line(format_args!("    {line}")))?;
     }
-    Ok(false)
+}
+
+/// The kernels of `suites` that `get` returns: at least one, and all if they are required.
+fn kernels(
+    suites: &[String],
+    is_required: bool,
+    get: impl Fn(&str) -> Result<Kernel, Box<dyn Error>>,
+    print: impl Fn(String) -> io::Result<()>,
+) -> Result<Vec<Kernel>, Box<dyn Error>> {
+    let mut kernels = Vec::new();
+    for suite in suites {
+        match get(suite) {
+            Ok(kernel) => kernels.push(kernel),
+            Err(error) if is_required => {
+                return Err(
+                    format!("SAMESTEP_REQUIRE=all forbids a skip of the kernel of {suite}: {error}").into()
+                );
+            }
+            Err(error) => print(format!("SKIPPED the kernel of {suite}: {error}"))?,
+        }
+    }
+    if kernels.is_empty() {
+        return Err(
+            "no kernel is available: check that `apt-get update` works, or choose another --suite".into()
+        );
+    }
+    Ok(kernels)
+}
+
+/// Prints the results in the console output of a machine, and returns whether all checks passed.
+fn report(console: &str) -> Result<bool, Box<dyn Error>> {
+    for (check, outcome) in console.lines().filter_map(|line| line.split_once(" | ")) {
+        // The firmware clears the screen before the first line.
+        let check = check.rsplit("\u{1b}[2J").next().unwrap_or(check);
+        print_line(format_args!("  {check:<22}{}", outcome.trim_end()))?;
+    }
+    let has_passed = console.contains(ALL_WELL);
+    if !has_passed {
+        print_line(format_args!(
+            "FAILED: a check failed, or the machine stopped or ran for {BOOT_SECONDS_MAX} s; its console:\n{console}"
+        ))?;
+    }
+    Ok(has_passed)
 }
 
 /// Boots a machine with a new disk, and returns its console output.
@@ -113,10 +135,10 @@ fn boot(kernel: &Kernel, initramfs: &Path, folder: &Path, arguments: &str) -> Re
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
-/// Builds the test and returns its path.
-fn test_program() -> Result<PathBuf, Box<dyn Error>> {
+/// Builds a test of `uring-rt` and returns its path.
+fn test_program(test: &str) -> Result<PathBuf, Box<dyn Error>> {
     let mut building = cargo()
-        .args(["test", "--quiet", "--package", "samestep-uring-rt", "--test", TEST, "--no-run"])
+        .args(["test", "--quiet", "--package", "samestep-uring-rt", "--test", test, "--no-run"])
         .arg("--message-format=json-render-diagnostics")
         .current_dir(root())
         .stdout(Stdio::piped())
@@ -125,31 +147,33 @@ fn test_program() -> Result<PathBuf, Box<dyn Error>> {
     let mut program = None;
     for message in Message::parse_stream(BufReader::new(messages)) {
         if let Message::CompilerArtifact(artifact) = message?
-            && artifact.target.name == TEST
+            && artifact.target.name == test
         {
             program = artifact.executable.or(program);
         }
     }
     if !building.wait()?.success() {
-        return Err(format!("cargo could not build the test `{TEST}`").into());
+        return Err(format!("cargo could not build the test `{test}`").into());
     }
-    Ok(program.ok_or_else(|| format!("cargo built no test called `{TEST}`"))?.into_std_path_buf())
+    Ok(program.ok_or_else(|| format!("cargo built no test called `{test}`"))?.into_std_path_buf())
 }
 
-/// An archive with the test as the first process, and the libraries that it needs.
-fn pack(program: &Path) -> Result<Vec<u8>, Box<dyn Error>> {
+/// An archive with these programs under these names, and the libraries that they need.
+fn pack(programs: &[(&str, PathBuf)]) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut initramfs = Initramfs::new();
-    for folder in ["dev", "proc", "sys", "mnt"] {
+    for folder in ["dev", "proc", "sys", "mnt", "tmp"] {
         initramfs.add_folder(Path::new(folder));
     }
     initramfs.add_console();
-    initramfs.add_program(Path::new("init"), &fs::read(program)?);
-    let output = Command::new("ldd").arg(program).output()?;
-    for line in String::from_utf8(output.stdout)?.lines() {
+    let mut libraries = BTreeSet::new();
+    for (name, program) in programs {
+        initramfs.add_program(Path::new(name), &fs::read(program)?);
+        let output = String::from_utf8(Command::new("ldd").arg(program).output()?.stdout)?;
         // `name => /path (address)` or `/path (address)`. The kernel's own library has no path.
-        let words = line.split_whitespace().find(|word| word.starts_with('/'));
-        let Some(library) = words.map(Path::new) else { continue };
-        initramfs.add_program(library.strip_prefix("/")?, &fs::read(library)?);
+        libraries.extend(output.split_whitespace().filter(|word| word.starts_with('/')).map(PathBuf::from));
+    }
+    for library in libraries {
+        initramfs.add_program(library.strip_prefix("/")?, &fs::read(&library)?);
     }
     Ok(initramfs.into_bytes())
 }
@@ -171,10 +195,29 @@ const PROGRAMS: [(&str, &str); 5] = [
 const BOOTS: [(&str, &str); 2] =
     [("one poll queue", "nvme.poll_queues=1"), ("no poll queue", "nvme.poll_queues=0")];
 const QEMU: &str = "qemu-system-x86_64";
-const TEST: &str = "vm";
-/// The last line of a successful test, and the text of a panic.
+/// The last line of a successful test.
 const ALL_WELL: &str = "all checks of this boot went well";
-const PANICKED: &str = "panicked at";
 const DISK_BYTES: u64 = 256 << 20;
-/// Ten times the duration on an idle machine.
-const BOOT_SECONDS_MAX: u32 = 240;
+/// Ends a machine that hangs. This is fifty times the duration on an idle host.
+const BOOT_SECONDS_MAX: u32 = 1200;
+
+#[cfg(test)]
+mod tests {
+    use super::{Kernel, kernels};
+
+    #[test]
+    fn a_missing_kernel_is_an_error_if_it_is_required_or_no_other_is_left() {
+        let count = |suites: &[&str], is_required| {
+            let suites: Vec<String> = suites.iter().map(ToString::to_string).collect();
+            let get = |suite: &str| match suite {
+                "missing" => Err("no such package".into()),
+                _ => Ok(Kernel { release: suite.into(), image: suite.into() }),
+            };
+            kernels(&suites, is_required, get, |_| Ok(())).ok().map(|kernels| kernels.len())
+        };
+        assert_eq!(count(&["old", "new"], true), Some(2));
+        assert_eq!(count(&["missing", "new"], true), None);
+        assert_eq!(count(&["missing", "new"], false), Some(1));
+        assert_eq!(count(&["missing"], false), None);
+    }
+}
