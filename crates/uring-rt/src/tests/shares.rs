@@ -57,7 +57,7 @@ fn a_queue_that_falls_behind_gets_more_turns() {
                 if urgent + bulk > 200_000_000 {
                     let part = urgent * 100 / (urgent + bulk);
                     if is_expected(part) {
-                        return;
+                        break;
                     }
                     assert!(world.time().now() < give_up, "{part} of a hundred with {shares} shares");
                 }

@@ -1,8 +1,10 @@
 //! Cancels calls many times, and checks that nothing is lost or leaked.
 
+use std::cell::Cell;
 use std::future::Future;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::process::{Command, Stdio};
+use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_provider_traits::{
@@ -103,21 +105,21 @@ async fn give_up_receives(world: impl Providers, given_up_min: usize) {
     let listener = world.network().bind(ANY_PORT).await.unwrap();
     let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
     let (far, _) = listener.accept().await.unwrap();
-    let done = samestep_provider_traits::workload::Shutdown::new();
+    let given_up = Rc::new(Cell::new(0));
     let writer = {
-        let (world, done) = (world.clone(), done.clone());
+        let (world, given_up) = (world.clone(), Rc::clone(&given_up));
         world.clone().task().spawn("writer", async move {
             let mut sent = 0_u64;
-            while !done.is_requested() {
+            while given_up.get() < given_up_min {
                 near.write_all(sent.to_le_bytes().to_vec()).await.0.unwrap();
                 sent += 1;
-                world.time().sleep(Duration::from_micros(sent % 150)).await;
+                pause(world.time(), sent, &given_up).await;
             }
             near.shutdown().await.unwrap();
             sent
         })
     };
-    let (mut received, mut given_up) = (Vec::new(), 0);
+    let mut received = Vec::new();
     loop {
         match world.time().timeout(Duration::from_micros(20), far.read(Vec::with_capacity(5))).await {
             Ok((count, bytes)) => {
@@ -127,16 +129,22 @@ async fn give_up_receives(world: impl Providers, given_up_min: usize) {
                 }
                 received.extend(bytes);
             }
-            Err(_) => given_up += 1,
-        }
-        if given_up >= given_up_min {
-            done.request();
+            Err(_) => given_up.set(given_up.get() + 1),
         }
     }
     let sent = writer.await.unwrap();
     let expected: Vec<u8> = (0..sent).flat_map(u64::to_le_bytes).collect();
     assert!(received == expected, "other bytes came than were sent");
-    assert!(given_up >= given_up_min);
+}
+
+/// Pauses a sender for a time that varies with the number of messages. After every fourth, the pause lasts until a
+/// receive has timed out: on a slow machine, each receive would otherwise find a message.
+pub(crate) async fn pause(time: &impl TimeProvider, sent: u64, given_up: &Cell<usize>) {
+    let before = given_up.get();
+    time.sleep(Duration::from_micros(sent % 150)).await;
+    while sent.is_multiple_of(4) && given_up.get() == before {
+        time.sleep(Duration::from_micros(20)).await;
+    }
 }
 
 /// If a listener is dropped after a cancelled accept, connections that were not accepted are reset.

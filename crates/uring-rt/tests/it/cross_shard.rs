@@ -14,7 +14,7 @@ use samestep_uring_rt::{
     run_shards, shard_channel,
 };
 
-use crate::machine::builders;
+use crate::machine::{builders, run_on_one};
 
 /// Counts drops on its own thread and on other threads.
 struct Homebody {
@@ -48,12 +48,9 @@ fn a_sharded_value_is_made_used_and_dropped_at_home() {
     for builder in builders() {
         let dropped: Arc<[AtomicUsize; 2]> = Arc::default();
         let counted = Arc::clone(&dropped);
-        let ended = run_shards(3, &builder, move |shard| {
+        let ended = run_on_one(1, 3, &builder, move |shard| {
             let dropped = Arc::clone(&dropped);
             async move {
-                if shard.number() != 1 {
-                    return;
-                }
                 let (caller, made) = (shard.caller(), Arc::clone(&dropped));
                 let values = Sharded::start(&caller, move |shard| {
                     let body = Homebody::new(&made);
@@ -142,12 +139,9 @@ fn a_value_at_home_is_used_and_dropped_at_home() {
     for builder in builders() {
         let dropped: Arc<[AtomicUsize; 2]> = Arc::default();
         let counted = Arc::clone(&dropped);
-        let ended = run_shards(2, &builder, move |shard| {
+        let ended = run_on_one(0, 2, &builder, move |shard| {
             let dropped = Arc::clone(&dropped);
             async move {
-                if shard.number() == 1 {
-                    return;
-                }
                 let kept: ShardPtr<(Homebody, RefCell<u32>)> =
                     shard.share((Homebody::new(&dropped), RefCell::new(5)));
                 assert_eq!((kept.home(), *kept.local(&shard).unwrap().1.borrow()), (0, 5));
@@ -173,10 +167,7 @@ fn a_value_at_home_is_used_and_dropped_at_home() {
 fn a_service_group_bounds_its_calls_and_no_others() {
     const CALLS: usize = 20;
     for builder in builders() {
-        let ended = run_shards(2, &builder, |shard| async move {
-            if shard.number() == 1 {
-                return;
-            }
+        let ended = run_on_one(0, 2, &builder, |shard| async move {
             let world = shard.providers("/", 1).unwrap();
             let (group, other) =
                 (shard.caller().service_group("reads", 3), shard.caller().service_group("own", 1));

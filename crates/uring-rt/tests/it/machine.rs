@@ -8,7 +8,8 @@ use samestep_provider_traits::contract::{Harness, Outcome};
 use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_test_support::{HANG_TIMEOUT, Missing, kernel, size, skip, wait_until};
 use samestep_uring_rt::{
-    CompletionMode, DriverChoice, HugePages, Runtime, RuntimeBuilder, StartError, UringProviders,
+    CompletionMode, DriverChoice, HugePages, Runtime, RuntimeBuilder, Shard, ShardsError, StartError,
+    UringProviders, run_shards,
 };
 use tempfile::TempDir;
 
@@ -116,6 +117,23 @@ pub(crate) fn drivers() -> Vec<Machine> {
 /// The builders of [`drivers`].
 pub(crate) fn builders() -> Vec<RuntimeBuilder> {
     drivers().into_iter().map(Machine::builder).collect()
+}
+
+/// Starts `count` shards, and runs `program` on the one with this number. The others only serve calls.
+pub(crate) fn run_on_one<Fut: Future<Output = ()>>(
+    number: usize,
+    count: usize,
+    builder: &RuntimeBuilder,
+    program: impl Fn(Shard) -> Fut + Clone + Send + 'static,
+) -> Result<Vec<()>, ShardsError> {
+    run_shards(count, builder, move |shard| {
+        let program = (shard.number() == number).then(|| program(shard));
+        async move {
+            if let Some(program) = program {
+                program.await;
+            }
+        }
+    })
 }
 
 /// An empty directory with direct I/O. It is in the target directory, because `/tmp` is often in memory.

@@ -11,7 +11,7 @@ use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
 use samestep_test_support::size;
 use samestep_uring_rt::{CallError, run_shards, shard_channel};
 
-use crate::machine::{builders, machines};
+use crate::machine::{builders, machines, run_on_one};
 
 #[test]
 fn calls_come_back_from_every_shard() {
@@ -40,10 +40,7 @@ fn calls_come_back_from_every_shard() {
 #[test]
 fn a_call_that_panics_leaves_its_shard_alone() {
     for builder in builders() {
-        let ended = run_shards(2, &builder, |shard| async move {
-            if shard.number() == 1 {
-                return;
-            }
+        let ended = run_on_one(0, 2, &builder, |shard| async move {
             let error = shard.submit_to(1, || async { panic!("on purpose") }).await;
             assert_eq!(error, Err::<(), _>(CallError::Panicked { message: "on purpose".into() }));
             assert_eq!(shard.submit_to(1, || async { 7 }).await, Ok(7));
@@ -79,10 +76,7 @@ fn other_threads_call_shards() {
 fn a_channel_carries_everything_in_order_and_ends() {
     let numbers: u32 = size(500, 20_000);
     for builder in builders() {
-        let ended = run_shards(2, &builder, move |shard| async move {
-            if shard.number() == 1 {
-                return;
-            }
+        let ended = run_on_one(0, 2, &builder, move |shard| async move {
             let (mut there, mut from_here) = shard_channel(7);
             let (mut back, mut echoed) = shard_channel(5);
             let echo = shard.submit_to(1, move || async move {

@@ -9,6 +9,7 @@ use std::time::Duration;
 use samestep_provider_traits::{Providers, TaskProvider, TcpStream, TimeProvider};
 use samestep_test_support::{kernel, require, size};
 
+use crate::cancel::pause;
 use crate::machine::{Machine, machines};
 
 #[test]
@@ -242,13 +243,13 @@ fn receives_of_datagrams_given_up_lose_nothing() {
         let given_up_min = machine.repetitions() / size(2, 10);
         machine.world(|world| async move {
             let (one, other) = world.network().unix_datagram_pair().unwrap();
-            let (time, is_enough) = (world.time().clone(), Rc::new(Cell::new(false)));
+            let (time, given_up) = (world.time().clone(), Rc::new(Cell::new(0)));
             let sends = world.task().spawn("sends", {
-                let is_enough = Rc::clone(&is_enough);
+                let given_up = Rc::clone(&given_up);
                 async move {
                     let mut sent = 0_u64;
-                    while !is_enough.get() {
-                        time.sleep(Duration::from_micros(sent % 100)).await;
+                    while given_up.get() < given_up_min {
+                        pause(&time, sent, &given_up).await;
                         other.send(sent.to_le_bytes().to_vec()).await.0.unwrap();
                         sent += 1;
                     }
@@ -256,7 +257,7 @@ fn receives_of_datagrams_given_up_lose_nothing() {
                     sent
                 }
             });
-            let (mut received, mut given_up, patience) = (0_u64, 0, Duration::from_micros(20));
+            let (mut received, patience) = (0_u64, Duration::from_micros(20));
             loop {
                 match world.time().timeout(patience, one.recv_from(vec![0; 8])).await {
                     Ok((_, bytes)) if bytes == u64::MAX.to_le_bytes() => break,
@@ -264,9 +265,8 @@ fn receives_of_datagrams_given_up_lose_nothing() {
                         assert_eq!(bytes, received.to_le_bytes());
                         received += 1;
                     }
-                    Err(_) => given_up += 1,
+                    Err(_) => given_up.set(given_up.get() + 1),
                 }
-                is_enough.set(given_up >= given_up_min);
             }
             assert_eq!(sends.await.unwrap(), received);
         });

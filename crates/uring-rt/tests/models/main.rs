@@ -145,14 +145,14 @@ fn who_sleeps_on_a_queue_is_woken() {
             if let Some(number) = consumer.pop() {
                 assert_eq!(number, taken);
                 taken += 1;
-                continue;
+            } else {
+                sleeper.fall_asleep();
+                if consumer.is_empty() {
+                    // Without a wake-up this would wait forever, which loom reports.
+                    bell.wait();
+                }
+                sleeper.awake();
             }
-            sleeper.fall_asleep();
-            if consumer.is_empty() {
-                // Without a wake-up this would wait forever, which loom reports.
-                bell.wait();
-            }
-            sleeper.awake();
         }
         putting.join().unwrap();
     });

@@ -9,11 +9,11 @@ use std::time::Duration;
 use samestep_provider_traits::{Providers, TaskProvider};
 use samestep_test_support::{HANG_TIMEOUT, wait_until};
 use samestep_uring_rt::{
-    Latency, MetricsEndpoint, Shares, TaskGroup, UringProviders, UringTasks, run_shards, shard_channel,
+    Latency, MetricsEndpoint, Shares, TaskGroup, UringProviders, UringTasks, shard_channel,
 };
 
 use super::exposition::{Samples, read};
-use crate::machine::builders;
+use crate::machine::{builders, run_on_one};
 
 /// Serves the metrics of two shards on each driver, while `client` runs on its own thread. `make` runs on shard 0
 /// before. The client gets the addresses of two servers: one with this `patience`, and one that never times out.
@@ -24,12 +24,9 @@ fn served(
 ) {
     for builder in builders() {
         let (make, client) = (make.clone(), client.clone());
-        let ended = run_shards(2, &builder, move |shard| {
+        let ended = run_on_one(0, 2, &builder, move |shard| {
             let (make, client) = (make.clone(), client.clone());
             async move {
-                if shard.number() == 1 {
-                    return;
-                }
                 let world: UringProviders = shard.providers("/", 1).unwrap();
                 make(world.task());
                 let endpoint = MetricsEndpoint::loopback(0).patience(patience);
@@ -219,12 +216,9 @@ fn a_shard_that_does_not_answer_is_told_apart() {
     for builder in builders() {
         let (stop, for_stop) = mpsc::channel::<()>();
         let for_stop = std::sync::Arc::new(std::sync::Mutex::new(for_stop));
-        let ended = run_shards(2, &builder, move |shard| {
+        let ended = run_on_one(0, 2, &builder, move |shard| {
             let (stop, for_stop) = (stop.clone(), std::sync::Arc::clone(&for_stop));
             async move {
-                if shard.number() == 1 {
-                    return;
-                }
                 let (blocks, mut is_blocked) = shard_channel::<()>(1);
                 let busy = shard.submit_to(1, move || async move {
                     drop(blocks);
