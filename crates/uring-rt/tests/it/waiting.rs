@@ -261,6 +261,25 @@ fn a_look_for_bytes_finds_those_that_arrived() {
     }
 }
 
+/// Bytes arrive even if a task is always ready, so that the shard never sleeps.
+#[test]
+fn a_busy_shard_still_receives() {
+    for machine in machines() {
+        machine.world(|world| async move {
+            let (near, mut peer) = std::os::unix::net::UnixStream::pair().unwrap();
+            let near = world.network().unix_stream_from(near).unwrap();
+            // A timeout of zero polls the read and runs one turn of the loop.
+            let read = || world.time().timeout(Duration::ZERO, near.read(vec![0; 1]));
+            read().await.unwrap_err();
+            std::io::Write::write_all(&mut peer, &[1]).unwrap();
+            let give_up = world.time().now() + HANG_TIMEOUT;
+            while read().await.is_err() {
+                assert!(world.time().now() < give_up, "{machine:?} never checks its sockets");
+            }
+        });
+    }
+}
+
 /// A sleep that a timer ends is a wait that succeeded, and no call to repeat.
 #[test]
 fn sleeps_are_no_retries() {

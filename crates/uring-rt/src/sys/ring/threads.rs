@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd, RawFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, epoll, eventfd, p
 use super::sqe::{Opcode, Sqe};
 use crate::base::clock::monotonic;
 use crate::sys::memory::receive_buffers::Arena;
-use crate::sys::ring::syscalls::{perform, receive};
+use crate::sys::ring::syscalls::{is_ready, perform, receive};
 use crate::sys::ring::{Cqe, FLAG_BUFFER, FLAG_MORE, Full, Ring, Wait};
 
 /// The ring of the threads driver.
@@ -232,7 +232,9 @@ impl Ring for ThreadsRing {
     }
 
     fn has_events(&self) -> bool {
-        !self.done.is_empty() || !self.pool.lock().done.is_empty()
+        // Without this check, a shard whose tasks are always ready would never serve its sockets.
+        let has_ready_socket = || !self.waiting.is_empty() && is_ready(self.epoll.as_raw_fd(), libc::POLLIN);
+        !self.done.is_empty() || !self.pool.lock().done.is_empty() || has_ready_socket()
     }
 
     unsafe fn give_arena(&mut self, arena: &Arena) -> io::Result<()> {
