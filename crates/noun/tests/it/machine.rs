@@ -60,14 +60,14 @@ fn opcode_0_is_a_part_of_the_subject() {
 
 #[test]
 fn opcode_1_is_a_constant() {
-    check(&[("42", "[1 0]", "0"), ("42", "[1 153 218]", "[153 218]")]);
+    check(&[("42", "[1 0]", "0"), ("9", "[1 30 31]", "[30 31]")]);
 }
 
 #[test]
 fn opcode_2_evaluates_a_formula_that_was_made() {
     check(&[
         ("[40 [4 0 1]]", "[2 [0 2] 0 3]", "41"),
-        ("77", "[2 [1 42] 1 1 153 218]", "[153 218]"),
+        ("9", "[2 [1 20] 1 [1 30] 0 1]", "[30 20]"),
         ("[1 2]", "[2 [[0 3] 0 2] 1 0 1]", "[2 1]"),
     ]);
     assert_eq!(crash("1", "[2 0 1]"), CrashReason::AtomicFormula);
@@ -106,7 +106,7 @@ fn opcode_5_compares() {
 fn opcode_6_branches_and_leaves_the_other_branch_alone() {
     check(&[
         ("42", "[6 [1 0] [4 0 1] 0 0]", "43"),
-        ("42", "[6 [1 1] [0 0] 1 233]", "233"),
+        ("9", "[6 [1 1] [0 0] 1 30]", "30"),
         ("42", "[6 [3 0 1] [0 0] 4 4 0 1]", "44"),
     ]);
     assert_eq!(crash("1", "[6 [1 2] [1 0] 1 0]"), CrashReason::NotLoobean);
@@ -116,13 +116,13 @@ fn opcode_6_branches_and_leaves_the_other_branch_alone() {
 
 #[test]
 fn opcode_7_composes() {
-    check(&[("42", "[7 [4 0 1] 4 0 1]", "44"), ("[1 2]", "[7 [0 3] [0 1] 0 1]", "[2 2]")]);
+    check(&[("9", "[7 [4 0 1] 4 4 0 1]", "12"), ("[1 2]", "[7 [0 3] [0 1] 0 1]", "[2 2]")]);
     assert_eq!(crash("1", "[7 [0 1] 1]"), CrashReason::AtomicFormula);
 }
 
 #[test]
 fn opcode_8_extends_the_subject() {
-    check(&[("42", "[8 [4 0 1] 0 1]", "[43 42]"), ("42", "[8 [4 0 1] 4 0 3]", "43")]);
+    check(&[("9", "[8 [1 30] 0 1]", "[30 9]"), ("9", "[8 [4 4 0 1] 4 0 3]", "10")]);
     assert_eq!(crash("1", "[8 0 1]"), CrashReason::AtomicFormula);
 }
 
@@ -152,7 +152,7 @@ fn opcode_10_edits() {
 
 #[test]
 fn opcode_11_gives_hints_that_change_nothing() {
-    check(&[("41", "[11 37 4 0 1]", "42"), ("41", "[11 [%mean 4 0 1] 4 0 1]", "42")]);
+    check(&[("41", "[11 %fast 4 0 1]", "42"), ("41", "[11 [%mean 4 0 1] 4 0 1]", "42")]);
     // A clue is evaluated, and can crash.
     assert_eq!(crash("41", "[11 [%mean 0 2] 4 0 1]"), no_axis("2"));
 }
@@ -175,7 +175,7 @@ fn opcode_12_asks_the_handler() {
 
 #[test]
 fn a_cell_as_operator_makes_a_cell() {
-    check(&[("42", "[[4 0 1] 3 0 1]", "[43 1]"), ("1", "[[[0 1] 0 1] [0 1] [1 2]]", "[[1 1] 1 2]")]);
+    check(&[("9", "[[3 0 1] 4 0 1]", "[1 10]"), ("1", "[[[0 1] 0 1] [0 1] [1 2]]", "[[1 1] 1 2]")]);
 }
 
 #[test]
@@ -187,7 +187,7 @@ fn what_is_no_formula_crashes() {
 }
 
 /// Decrement counts up to the number. It needs n calls and a constant stack.
-const DECREMENT: &str = "[8 [1 0] 8 [1 6 [5 [0 7] 4 0 6] [0 6] 9 2 [0 2] [4 0 6] 0 7] 9 2 0 1]";
+const DECREMENT: &str = "[9 2 [1 6 [5 [4 0 6] 0 7] [0 6] 9 2 10 [6 4 0 6] 0 1] [1 0] 0 1]";
 
 #[test]
 fn decrement_counts_in_constant_memory() {

@@ -58,13 +58,12 @@ fn matching_takes_nouns_apart() {
 /// Axes are those of the specification: `/[1]`, `/[2a]`, `/[2a+1]`.
 #[test]
 fn axes_lead_to_parts() {
-    let tree = noun("[[4 5] 6 14 15]");
-    for (axis, part) in [(1, "[[4 5] 6 14 15]"), (2, "[4 5]"), (3, "[6 14 15]"), (4, "4"), (5, "5"), (6, "6")]
-    {
+    let tree = noun("[[1 2] 3 8 9]");
+    for (axis, part) in [(1, "[[1 2] 3 8 9]"), (2, "[1 2]"), (3, "[3 8 9]"), (4, "1"), (5, "2"), (6, "3")] {
         assert_eq!(tree.at(axis), Some(&noun(part)), "{axis}");
         assert_eq!(tree.at_axis(&Atom::new(axis)), Some(&noun(part)), "{axis}");
     }
-    assert_eq!((tree.at(14), tree.at(15)), (Some(&Noun::from(14)), Some(&Noun::from(15))));
+    assert_eq!((tree.at(14), tree.at(15)), (Some(&Noun::from(8)), Some(&Noun::from(9))));
     for axis in [0, 8, 12, 30, u64::MAX] {
         assert_eq!(tree.at(axis), None, "{axis}");
     }
