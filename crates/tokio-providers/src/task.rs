@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::task::{Context, Poll};
 
 use samestep_provider_traits::{JoinError, JoinHandle, TaskProvider};
@@ -34,21 +34,23 @@ impl TaskProvider for TokioTaskProvider {
         F: Future + 'static,
         F::Output: 'static,
     {
-        let name = name.to_owned();
-        let named = async move {
-            let mut future = pin!(future);
-            poll_fn(|cx| {
-                let _names_the_panic = NamesThePanic { task: &name };
-                future.as_mut().poll(cx)
-            })
-            .await
-        };
-        TokioJoinHandle { task: tokio::task::spawn_local(named) }
+        TokioJoinHandle { task: spawn_named(name.to_owned(), Box::pin(future)) }
     }
 
     fn yield_now(&self) -> impl Future<Output = ()> + use<> {
         tokio::task::yield_now()
     }
+}
+
+/// The future is boxed so that tokio's task code is compiled once per output type, and not once per future.
+fn spawn_named<T: 'static>(
+    name: String,
+    mut future: Pin<Box<dyn Future<Output = T>>>,
+) -> tokio::task::JoinHandle<T> {
+    tokio::task::spawn_local(poll_fn(move |cx| {
+        let _names_the_panic = NamesThePanic { task: &name };
+        future.as_mut().poll(cx)
+    }))
 }
 
 /// Handle to a task of a `LocalSet`.
