@@ -163,7 +163,7 @@ fn unescape(text: &str) -> Vec<u8> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 2000, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: samestep_test_support::size(250, 2000), ..ProptestConfig::default() })]
 
     #[test]
     fn v2_lines_can_be_read_back(emission in owned()) {

@@ -156,7 +156,7 @@ fn check_invariants(outbox: &Outbox) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 512, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: samestep_test_support::size(96, 512), ..ProptestConfig::default() })]
 
     /// No history panics or breaks a total. Emitted events never change. Limits hold after every accepted event. A
     /// producer's event is emitted once, and only then answered as a duplicate.

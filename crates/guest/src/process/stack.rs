@@ -191,8 +191,7 @@ mod tests {
         {
             let start = format!("   5: {start}\n             at ./src/start.rs:40:36\n");
             assert_eq!(place_in(&format!("{KERNEL}   4: settle\n{start}")), place("", "settle"));
-            let library =
-                "   4: tokio::park\n             at /home/me/.cargo/registry/src/index/tokio/src/park.rs:1:1\n";
+            let library = "   4: tokio::park\n             at /home/me/.cargo/registry/src/index/tokio/src/park.rs:1:1\n";
             assert!(place_in(&format!("{KERNEL}{library}{start}")).caller.starts_with("an unknown function"));
         }
     }

@@ -84,9 +84,9 @@ fn a_new_pier_is_sound() {
     assert!(matches!(again, Err(MaintainError::Refused(Refusal::Exists { .. }))));
 }
 
-/// A new pier has no table of events, which is not damage. PR #241 panicked here.
+/// A new pier has no table of events, which is not damage.
 #[test]
-fn pr_241_defect_8_an_epoch_without_events_is_empty() {
+fn an_epoch_without_events_is_empty() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().join("pier");
     make_pier(&root, ZOD, 0);
@@ -98,10 +98,9 @@ fn pr_241_defect_8_an_epoch_without_events_is_empty() {
     assert_eq!(problems(&root), [Problem::Life { life: 3, last: 0 }]);
 }
 
-/// A missing event is a finding with its number, at any place in the log. PR #241 panicked if it was in the boot
-/// sequence.
+/// A missing event is a finding with its number, at any place in the log.
 #[test]
-fn pr_241_defect_4_gaps_are_findings() {
+fn gaps_are_findings() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().join("pier");
     make_pier(&root, ZOD, 0);
@@ -114,9 +113,9 @@ fn pr_241_defect_4_gaps_are_findings() {
     assert_eq!(quick, [Problem::Count { entries: 4, first: 1, last: 9 }]);
 }
 
-/// `verify` checks epoch numbers, versions and first events. PR #241 read none of them.
+/// `verify` checks epoch numbers, versions and first events.
 #[test]
-fn pr_241_defect_7_versions_and_first_events_are_checked() {
+fn versions_and_first_events_are_checked() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path().join("pier");
     make_pier(&root, ZOD, 0);

@@ -67,7 +67,7 @@ fn randomness_keeps_the_contract() {
 
 #[test]
 fn the_network_keeps_the_contract() {
-    for seed in 0..20 {
+    for seed in 0..samestep_test_support::size(4, 20) {
         let config = WorldConfig::new(seed);
         contract::check(&Fresh { config }, &contract::network::cases());
     }

@@ -3,6 +3,8 @@
 #[path = "../../examples/lease/server.rs"]
 mod server;
 
+use std::time::Duration;
+
 use samestep_sim::Check;
 
 fn check() -> Check {
@@ -11,7 +13,8 @@ fn check() -> Check {
 
 #[test]
 fn a_lease_that_is_not_checked_after_an_await_is_found_and_explained() {
-    let report = check().stop_at_first_failure().report(|test| server::define(test, false));
+    let check = check().stop_at_first_failure().shrink_runs_max(80).shrink_time_max(Duration::MAX);
+    let report = check.report(|test| server::define(test, false));
     let text = report.text();
     assert!(text.contains("no lease writes after a later one") && text.contains("shrunk from "), "{text}");
     let source = include_str!("../../examples/lease/server.rs");
@@ -21,6 +24,6 @@ fn a_lease_that_is_not_checked_after_an_await_is_found_and_explained() {
 
 #[test]
 fn a_lease_that_is_checked_again_passes() {
-    let report = check().report(|test| server::define(test, true));
+    let report = check().seeds(samestep_test_support::size(16, 64)).report(|test| server::define(test, true));
     assert!(report.is_ok(), "{}", report.text());
 }

@@ -10,9 +10,10 @@ pub(crate) fn node_of(world: &SimWorld, name: &str) -> NodeId {
     world.add_node(name, IpAddr::V4(Ipv4Addr::new(10, 0, 0, number)))
 }
 
-/// The number of seeds from `SIM_SEEDS`, or `default`. A usual run has a few hundred, and a long one 10,000.
+/// The number of seeds in `SIM_SEEDS`. Without it, `long` in the long mode, and a quarter of that otherwise.
 #[expect(clippy::disallowed_methods, reason = "the user decides how long a test takes")]
-pub(crate) fn count(default: u64) -> u64 {
+pub(crate) fn count(long: u64) -> u64 {
+    let default = samestep_test_support::size(long / 4, long);
     std::env::var("SIM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(default)
 }
 

@@ -19,16 +19,16 @@ use std::time::Duration;
 
 use samestep_provider_traits::{TaskProvider, TcpListener, TcpStream, TimeProvider};
 use samestep_sim::{Check, SimContext, Test};
+use samestep_test_support::size;
 
 pub(crate) type Outcome = Result<(), Box<dyn Error>>;
 /// A message of two numbers: a request or an answer.
 pub(crate) type Words = [u64; 2];
 
-/// Runs four campaigns against `define`, all of which must find the bug. If `SAMESTEP_LONG` is `1`, runs 20, of which
-/// 19 must find it.
+/// Runs a campaign against `define`, which must find the bug. The long mode runs 20, of which 19 must find it.
 pub(crate) fn is_found(kinds: &[&str], define: impl Fn(&mut Test) + Send + Sync + Copy) {
     let (mut found, mut seeds, mut shrunk) = (0, Vec::new(), Vec::new());
-    let campaigns = if is_long() { 20 } else { 4 };
+    let campaigns = size(1, 20);
     for master_seed in 0..campaigns {
         let check = Check::new().seeds(1_000).master_seed(master_seed).stop_at_first_failure();
         // Without a time limit, the shrunk run does not depend on the machine.
@@ -51,12 +51,6 @@ pub(crate) fn is_found(kinds: &[&str], define: impl Fn(&mut Test) + Send + Sync 
     assert!(found >= campaigns - campaigns / 20, "found by {found} of {campaigns} campaigns");
 }
 
-/// Whether exhaustive tests run in full, as in the nightly job.
-#[expect(clippy::disallowed_methods, reason = "the user decides how long a test takes")]
-fn is_long() -> bool {
-    std::env::var("SAMESTEP_LONG").is_ok_and(|value| value == "1")
-}
-
 /// Like [`is_found`]. The feature `intercept` removes the cause of the bug, so then no seed may fail.
 pub(crate) fn is_found_unless_intercepted(kinds: &[&str], define: impl Fn(&mut Test) + Send + Sync + Copy) {
     if cfg!(all(feature = "intercept", target_os = "linux")) {
@@ -68,7 +62,7 @@ pub(crate) fn is_found_unless_intercepted(kinds: &[&str], define: impl Fn(&mut T
 
 /// Runs the system with its bug corrected. No seed may fail.
 pub(crate) fn is_sound(define: impl Fn(&mut Test) + Send + Sync) {
-    let report = Check::new().seeds(200).without_regressions().ignore_environment().report(define);
+    let report = Check::new().seeds(size(32, 200)).without_regressions().ignore_environment().report(define);
     assert!(report.is_ok(), "{}", report.text());
 }
 

@@ -31,7 +31,7 @@ fn calls_come_back_from_every_shard() {
             sum
         });
         let expected = |here: usize| {
-            (0..50).flat_map(|round| (0..3).map(move |target| target * 10 + here + round)).sum()
+            (0..50).flat_map(|round| (0..3).map(move |target| target * 10 + here + round)).sum::<usize>()
         };
         assert_eq!(sums.unwrap(), [0, 1, 2].map(expected));
     }

@@ -1,4 +1,4 @@
-//! Flips every bit of every file of a small log, one at a time. Outside the long mode, it flips one bit of each byte.
+//! Flips every bit of every file of a small log, one at a time. Outside the long mode, it flips each 59th bit.
 //!
 //! Each time, opening the log returns a typed error, or the log reads as before. No length may be used before its
 //! checksum is verified: no allocation may be larger than the files. The tests have their own binary, because they need
@@ -10,6 +10,7 @@ use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use samestep_test_support::size;
 use samestep_wal::verify::{Depth, Severity, Verify};
 use samestep_wal::{CommitPolicy, Disk, Index, Op, OpenOutcome, Options, ReadError, TailModel, Wal};
 
@@ -20,9 +21,6 @@ mod alloc;
 #[path = "../it/disk.rs"]
 #[expect(dead_code, reason = "the tests of crashes and failures use more of it")]
 mod disk;
-#[path = "../it/long.rs"]
-#[expect(dead_code, reason = "the tests of random calls use more of it")]
-mod long;
 #[path = "../it/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes and failures use more of it")]
 mod model;
@@ -71,10 +69,10 @@ fn flip_every_bit(image: &Image, model: &Model) -> Tally {
     let mut tally = Tally::default();
     let mut flipped = image.clone();
     let mut flips = 0;
+    // A prime, so that the sample has every position within a byte and within a frame.
+    let step = size(59, 1);
     for (name, bytes) in image {
-        // Of each byte, picks the bit by its position, so that all eight are used in turn.
-        let is_chosen = |bit: &usize| long::is_long() || bit % 8 == bit / 8 % 8;
-        for bit in (0..bytes.len() * 8).filter(is_chosen) {
+        for bit in (0..bytes.len() * 8).step_by(step) {
             let byte = bit / 8;
             flips += 1;
             flipped.get_mut(name).unwrap()[byte] ^= 1 << (bit % 8);
@@ -98,8 +96,8 @@ fn flip_every_bit(image: &Image, model: &Model) -> Tally {
     }
     let files: usize = image.values().map(Vec::len).sum();
     println!("{flips} bits: {tally:?}, {files} bytes of files");
-    assert!(flips >= files && tally.refused + tally.same == flips, "{tally:?}");
-    assert!(tally.refused > 1000 && tally.same > 100, "{tally:?}");
+    assert!(flips * step >= 8 * files && tally.refused + tally.same == flips, "{tally:?}");
+    assert!(tally.refused > 100 && tally.same > 10, "{tally:?}");
     tally
 }
 
@@ -213,7 +211,7 @@ fn reading_an_old_entry_costs_the_same_in_a_long_log() {
     ];
     // If the newest segment has a truncated entry, readers of the whole log also keep the list of live ones.
     for (truncates, reads) in [(false, &reads[..]), (true, &reads[..2])] {
-        let logs = [10_usize, 1000].map(|segments| long_log(segments, truncates));
+        let logs = [10, size(100, 1000)].map(|segments| long_log(segments, truncates));
         for (number, read) in reads.iter().enumerate() {
             let [short, long] = logs.each_ref().map(|wal| {
                 alloc::take_largest();

@@ -2,11 +2,12 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use samestep_test_support::size;
 
 use crate::any_files::{Checksums, survive};
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: crate::long::cases(1024), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: size(64, 1024), ..ProptestConfig::default() })]
 
     #[test]
     fn any_bytes_are_survived(data in vec(any::<u8>(), 0..2000)) {

@@ -75,7 +75,7 @@ impl Inode {
         for write in self.writes.drain(..) {
             match write {
                 Write::Bytes { offset, bytes } => put(&mut self.durable, offset, &bytes),
-                Write::Resize { len } => self.durable.resize(len, 0),
+                Write::Resize { len } => resize(&mut self.durable, len),
             }
         }
     }
@@ -262,7 +262,7 @@ impl State {
             Op::SetLen { file, len } => {
                 let inode = self.inode(*file)?;
                 let len = usize::try_from(*len).unwrap();
-                self.inodes[inode].seen.resize(len, 0);
+                resize(&mut self.inodes[inode].seen, len);
                 self.inodes[inode].writes.push(Write::Resize { len });
             }
             Op::Remove { file } => {
@@ -305,9 +305,19 @@ impl State {
 
 fn put(file: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     if file.len() < offset + bytes.len() {
-        file.resize(offset + bytes.len(), 0);
+        resize(file, offset + bytes.len());
     }
     file[offset..offset + bytes.len()].copy_from_slice(bytes);
+}
+
+/// Like `Vec::resize` with zeros, which writes one byte at a time in an unoptimized build.
+fn resize(file: &mut Vec<u8>, len: usize) {
+    file.extend_from_slice(&vec![0; len.saturating_sub(file.len())]);
+    file.truncate(len);
+}
+
+fn is_zero(bytes: &[u8]) -> bool {
+    bytes == vec![0; bytes.len()]
 }
 
 /// The granularity of torn writes.
@@ -380,7 +390,7 @@ fn build(
 fn ways(write: &Write, tear: Tear) -> usize {
     match (write, tear) {
         (Write::Resize { .. }, _) => 2,
-        (Write::Bytes { bytes, .. }, _) if bytes.iter().all(|&byte| byte == 0) => 3,
+        (Write::Bytes { bytes, .. }, _) if is_zero(bytes) => 3,
         (Write::Bytes { offset, bytes }, Tear::Sectors) => {
             let sectors = sectors_of(*offset, bytes.len()).len();
             // Lost, complete, each single sector missing, and each single sector present.
@@ -394,12 +404,12 @@ fn land(file: &mut Vec<u8>, write: &Write, choice: usize, ways: usize, tear: Tea
     let (offset, bytes) = match (write, choice) {
         (_, 0) => return,
         (Write::Resize { len }, _) => {
-            file.resize(*len, 0);
+            resize(file, *len);
             return;
         }
         (Write::Bytes { offset, bytes }, _) => (*offset, bytes),
     };
-    let is_zero = bytes.iter().all(|&byte| byte == 0);
+    let is_zero = is_zero(bytes);
     if choice == 1 && (is_zero || tear == Tear::Sectors) {
         put(file, offset, bytes);
     } else if is_zero {
@@ -416,7 +426,7 @@ fn land(file: &mut Vec<u8>, write: &Write, choice: usize, ways: usize, tear: Tea
                 put(file, sector.start, &bytes[sector.start - offset..sector.end - offset]);
             } else if file.len() < sector.end {
                 // The file may have grown even if the bytes are lost.
-                file.resize(sector.end, 0);
+                resize(file, sector.end);
             }
         }
     }

@@ -11,7 +11,6 @@ mod faces;
 mod faults;
 mod follow;
 mod golden;
-mod long;
 mod losses;
 mod lost_pages;
 mod model;

@@ -11,6 +11,7 @@ use std::time::Duration;
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::Index as Pick;
+use samestep_test_support::size;
 use samestep_wal::{CommitPolicy, Index, NewRecord, OpenOutcome, Options, Ticket, Wal};
 
 use crate::disk::{Image, SimDisk, Tear, crash_images};
@@ -204,7 +205,7 @@ impl Run {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: crate::long::cases(256), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: size(32, 256), ..ProptestConfig::default() })]
 
     #[test]
     fn the_log_is_as_the_model(

@@ -7,6 +7,7 @@ use proptest::collection::vec;
 use proptest::prelude::*;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{Providers, StorageProvider};
+use samestep_test_support::size;
 use samestep_wal::{AsyncWal, CommitPolicy, Index, OpenOutcome, Options};
 
 use crate::model::{Call, Model, options};
@@ -125,7 +126,7 @@ async fn live<S: StorageProvider>(
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: crate::long::cases(192), ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: size(24, 192), ..ProptestConfig::default() })]
 
     #[test]
     fn the_asynchronous_face_is_as_the_model(

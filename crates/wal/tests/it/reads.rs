@@ -1,6 +1,7 @@
 //! Reads of ranges, owned entries, and the number of disk reads of a seek.
 
 use bytes::Bytes;
+use samestep_test_support::size;
 use samestep_wal::{CommitPolicy, FileName, Index, Op, ReadError, SegmentId, Wal};
 
 use crate::disk::{Image, SimDisk};
@@ -98,7 +99,7 @@ fn a_broken_sidecar_changes_nothing_that_is_read() {
         let good = image[&sidecar(3)].clone();
         let mut bad: Vec<(String, Option<Vec<u8>>)> = vec![("deleted".into(), None)];
         bad.extend((0..good.len()).map(|len| (format!("cut at {len}"), Some(good[..len].to_vec()))));
-        bad.extend((0..good.len() * 8).map(|bit| {
+        bad.extend((0..good.len() * 8).step_by(size(7, 1)).map(|bit| {
             let mut bytes = good.clone();
             bytes[bit / 8] ^= 1 << (bit % 8);
             (format!("bit {bit}"), Some(bytes))

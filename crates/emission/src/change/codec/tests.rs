@@ -125,7 +125,7 @@ fn what_cannot_be_encoded() {
     assert_eq!(emit(None, &long).encode(&mut out), Err(EncodeError::Payload { bytes: long.len() }));
     assert_eq!(emit(numberless, &[]).encode(&mut out), Err(EncodeError::Origin));
     assert_eq!(subscribe.encode(&mut out), Err(EncodeError::Client { bytes: 256 }));
-    assert_eq!(out, []);
+    assert_eq!(out, [0_u8; 0]);
 }
 
 proptest! {

@@ -11,10 +11,9 @@ fn issues(pairs: &[(&str, &[u8])]) -> Vec<String> {
     decode(pairs).issues.iter().map(ToString::to_string).collect()
 }
 
-/// Numbers of two and more bytes are little-endian. PR #241 folded them the other way round, and died of a ship's
-/// number of more than 8 bytes.
+/// Numbers of two and more bytes are little-endian.
 #[test]
-fn pr_241_defect_1_numbers_are_little_endian_and_long_ones_are_read() {
+fn numbers_are_little_endian_and_long_ones_are_read() {
     let comet = [0x11; 16];
     let record = decode(&[("version", &[3]), ("who", &comet), ("fake", &[1]), ("life", &[0x02, 0x01])]);
     assert_eq!(record.issues, []);

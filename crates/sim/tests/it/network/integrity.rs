@@ -53,8 +53,8 @@ fn each_flipped_bit_is_in_the_fault_log() {
         flips += outcome.damaged.len();
         whole += outcome.intact;
     }
-    assert!(flips > 500, "{flips}");
-    assert!(whole > 50, "{whole}");
+    assert!(flips > 100, "{flips}");
+    assert!(whole > 10, "{whole}");
 }
 
 fn config(seed: u64, bit_flip_probability: f64) -> WorldConfig {

@@ -95,7 +95,7 @@ fn serve<Fut: Future<Output = ()> + 'static>(
     });
 }
 
-/// The seeds of a test: as many as `SIM_SEEDS` sets, or `usual`.
-fn seeds(usual: u64) -> std::ops::Range<u64> {
-    0..crate::seeds::count(usual)
+/// The seeds of a test: as many as [`crate::seeds::count`] returns.
+fn seeds(long: u64) -> std::ops::Range<u64> {
+    0..crate::seeds::count(long)
 }

@@ -306,7 +306,7 @@ mod tests {
         drop(spares.take(100, 4096));
         let many: Vec<_> = (0..40).map(|_| spares.take(1 << 20, 4096)).collect();
         drop((many, again));
-        assert_eq!(spares.bytes.get(), spares.bufs.borrow().iter().map(|buf| buf.len()).sum());
+        assert_eq!(spares.bytes.get(), spares.bufs.borrow().iter().map(|buf| buf.len()).sum::<usize>());
         assert!(spares.bytes.get() <= 16 << 20 && spares.bufs.borrow().len() >= 14);
         assert!(spares.bufs.borrow().iter().all(|buf| buf.len() >= 64 << 10));
     }
