@@ -82,13 +82,27 @@ pub const LANES: &[&dyn Lane] = &[
     &wal::WRITERS_64,
 ];
 
-/// Exhaustive lanes. Each has a sample of its work in [`LANES`], under the same name with `-sampled` at the end.
+/// Exhaustive lanes. Each has a sample of its work in [`LANES`]: `NAME` for `NAME-full`, and otherwise `NAME-sampled`.
 /// `SAMESTEP_LONG=1` adds them to a check. `soak` runs those with random seeds.
 pub const LONG_LANES: &[&dyn Lane] = &[
+    &emission::BIT_ROT_FULL,
+    &emission::CRASH_MATRIX_FULL,
+    &emission::LEADER_KILLED_FULL,
+    &emission::ONE_TRANSCRIPT_FULL,
+    &emission::PARTITIONED_LEADER_FULL,
+    &emission::RANDOM_WORKLOADS_FULL,
     &emission::SIMULATED,
+    &emission::SNAPSHOT_FAILOVER_FULL,
+    &emission::TORN_TAIL_FULL,
     &lmdb::DAMAGE,
     &lmdb::FROM_EVERY_STATE,
+    &lmdb::INTERRUPTED_FULL,
+    &sim::REGISTER_FULL,
+    &sim::TRACE_HASH_FULL,
     &sim::WAL_UNDER_FAULTS,
     &wal::BIT_FLIPS,
+    &wal::PROCESS_DEATH_FULL,
+    &wal::SIDECAR_DAMAGE_FULL,
     &wal::TORN_TAIL_IMAGES,
+    &wal::WRITERS_64_FULL,
 ];

@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use samestep_sim::{Chaos, Check, FaultFamily, Test};
+use samestep_test_support::{Capability, require, size};
 
 /// Writes each order into a file, and then confirms it. `list` returns all orders.
 fn keep_shop() -> io::Result<()> {
@@ -72,21 +73,10 @@ fn crashes(test: &mut Test) {
     test.chaos(Chaos::swarm().for_secs(10));
 }
 
-/// Whether this machine can run guest programs. If `SAMESTEP_REQUIRE` is `all`, it must.
-fn is_supported() -> bool {
-    let Err(unsupported) = samestep_guest::check_support() else { return true };
-    let is_required = std::env::var("SAMESTEP_REQUIRE").is_ok_and(|value| value == "all");
-    assert!(!is_required, "SAMESTEP_REQUIRE=all is set, but this test cannot run: {unsupported}");
-    eprintln!("skipped: {unsupported}");
-    false
-}
-
 #[test]
 fn confirmed_orders_survive_crashes() {
-    if is_supported() {
-        let check = Check::new().seeds(32).check_every(1).without_regressions();
-        let report = check.report(crashes);
-        assert!(report.is_ok(), "{}", report.text());
-        assert!(report.acted(FaultFamily::Crash) > 0, "{}", report.text());
-    }
+    require!(samestep_guest::check_support().map_err(|error| Capability::Guest.missing(error)));
+    let report = Check::new().seeds(size(8, 32)).check_every(1).without_regressions().report(crashes);
+    assert!(report.is_ok(), "{}", report.text());
+    assert!(report.acted(FaultFamily::Crash) > 0, "{}", report.text());
 }

@@ -147,14 +147,14 @@ const COMMAND_KEY: &str = "SAMESTEP_COMMAND";
 
 /// Lanes that use threads. `--race=short` runs only these, and `--race` runs them first.
 const THREADED: &[&str] = &[
-    "wal/writers-64",
+    "wal/writers-64-full",
     "wal/faces",
-    "wal/process-death",
+    "wal/process-death-full",
     "lmdb/ipc",
-    "sim/register-on-three",
+    "sim/register-on-three-full",
     "uring/echo",
     "uring/wal-face",
-    "emission/outbox-one-transcript",
+    "emission/outbox-one-transcript-full",
 ];
 const THREADED_ITERATIONS: &str = "6";
 

@@ -7,10 +7,10 @@ fn three_leaders_are_killed_on_tokio() {
     check("tokio");
 }
 
-/// If io_uring is blocked, this runs on threads.
 #[test]
 #[cfg(target_os = "linux")]
 fn three_leaders_are_killed_on_uring() {
+    samestep_test_support::require!(samestep_test_support::kernel::io_uring());
     check("uring");
 }
 
@@ -30,7 +30,7 @@ fn check(runtime: &str) {
         .expect("the program starts");
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{text}{}", String::from_utf8_lossy(&output.stderr));
-    assert!(text.contains(&format!("three nodes on {runtime}")) || text.contains("Going on with"), "{text}");
+    assert!(text.contains(&format!("three nodes on {runtime} at")), "{text}");
     assert!(text.contains("0 lost, 0 doubled"), "{text}");
     assert_eq!(text.lines().filter(|line| line.starts_with("kill ")).count(), 3, "{text}");
 }

@@ -26,7 +26,7 @@ impl Log {
     /// Opens and replays the log in the folder `dir`, or creates an empty one.
     pub(super) fn open(dir: &Path) -> Result<Self, LaneError> {
         let mut options = Options::create(LogId::new(*b"emission's lanes"));
-        options.segment_bytes = 64 << 10;
+        options.segment_bytes = 16 << 10;
         let (wal, _) = Wal::open(dir, options)?;
         let mut outbox = Outbox::new();
         outbox.replay(wal.reader(Index::new(1))?)?;

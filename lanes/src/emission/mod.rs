@@ -18,8 +18,10 @@ pub(crate) use bounds::{BACK_PRESSURE_EVICTED, BACK_PRESSURE_FULL};
 pub(crate) use crash::CRASH_POINTS;
 pub(crate) use many::MANY_CLIENTS;
 pub(crate) use raft::{
-    BIT_ROT, CRASH_MATRIX, LEADER_KILLED, ONE_TRANSCRIPT, PARTITIONED_LEADER, SIMULATED, SIMULATED_SAMPLED,
-    SNAPSHOT_FAILOVER, TORN_TAIL, V1_MULTI_REPLICA_3,
+    BIT_ROT, BIT_ROT_FULL, CRASH_MATRIX, CRASH_MATRIX_FULL, LEADER_KILLED, LEADER_KILLED_FULL,
+    ONE_TRANSCRIPT, ONE_TRANSCRIPT_FULL, PARTITIONED_LEADER, PARTITIONED_LEADER_FULL, SIMULATED,
+    SIMULATED_SAMPLED, SNAPSHOT_FAILOVER, SNAPSHOT_FAILOVER_FULL, TORN_TAIL, TORN_TAIL_FULL,
+    V1_MULTI_REPLICA_3,
 };
 pub(crate) use reconnect::{LOST_ACK, NOT_FOUND, UNKNOWN_FUTURE};
 pub(crate) use sevendb::{
@@ -27,7 +29,7 @@ pub(crate) use sevendb::{
     V1_RECONNECT_STALE, V1_SINGLE_NODE,
 };
 pub(crate) use snapshot::SNAPSHOT_INSTALL;
-pub(crate) use workload::RANDOM_WORKLOADS;
+pub(crate) use workload::{RANDOM_WORKLOADS, RANDOM_WORKLOADS_FULL};
 
 use samestep_emission::{Answer, Restart, Token};
 use samestep_replay_traits::{Event, LaneError, Transcript};

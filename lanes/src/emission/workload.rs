@@ -14,18 +14,28 @@ use super::expect;
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// Forty workloads of four hundred steps.
-pub(crate) const RANDOM_WORKLOADS: Random = Random(Scenario {
-    name: "emission/random-workloads",
+pub(crate) const RANDOM_WORKLOADS_FULL: Random = Random(Scenario {
+    name: "emission/random-workloads-full",
     about: "40 random workloads on 3 replicas: all snapshots are equal, and every client gets exactly the events in the log",
-    run: random_workloads,
+    run: |context, transcript| random_workloads(context, transcript, 40),
 });
 
-const WORKLOADS: u64 = 40;
+/// The first five of those workloads.
+pub(crate) const RANDOM_WORKLOADS: Random = Random(Scenario {
+    name: "emission/random-workloads",
+    about: "5 random workloads on 3 replicas: all snapshots are equal, and every client gets exactly the events in the log",
+    run: |context, transcript| random_workloads(context, transcript, 5),
+});
+
 const STEPS: u64 = 400;
 
-fn random_workloads(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn random_workloads(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    workloads: u64,
+) -> Result<(), LaneError> {
     let mut faults = Faults::default();
-    for number in 0..WORKLOADS {
+    for number in 0..workloads {
         let seed = context.seed().fork("workload").fork(&number.to_string());
         let told = Workload::new(seed)?.run(&mut faults)?;
         transcript.event(&told.field("number", number));

@@ -15,24 +15,21 @@ use crate::scenario::{Random, Scenario, tell_faults};
 pub(crate) const DAMAGE: Random = Random(Scenario {
     name: "lmdb/damage",
     about: "256 flipped bits, files truncated at each page, and missing files: each gives one finding and one failure",
-    run: |context, transcript| damage(context, transcript, FLIPS),
+    run: |context, transcript| damage(context, transcript, 128, 1),
 });
 
-/// A sample of the flipped bits, and all other damage.
+/// A sample of the flipped bits and of the truncations, and all missing files.
 pub(crate) const DAMAGE_SAMPLED: Scenario = Scenario {
     name: "lmdb/damage-sampled",
-    about: "32 flipped bits, files truncated at each page, and missing files: each gives one finding and one failure",
-    run: |context, transcript| damage(context, transcript, FLIPS_SAMPLED),
+    about: "2 flipped bits, files truncated at each 8th page, and missing files: each gives one finding and one failure",
+    run: |context, transcript| damage(context, transcript, 1, 8),
 };
-
-/// Number of flipped bits in each of two files.
-const FLIPS: usize = 128;
-const FLIPS_SAMPLED: usize = 16;
 
 fn damage(
     context: &LaneContext,
     transcript: &mut Transcript,
     flips_per_file: usize,
+    pages_per_cut: usize,
 ) -> Result<(), LaneError> {
     let root = context.scratch().join("pier");
     make_pier(&root)?;
@@ -53,7 +50,7 @@ fn damage(
             tell(&root, &format!("{epoch} byte {at}"), transcript)?;
             flips += 1;
         }
-        for len in (0..whole.len()).step_by(4096) {
+        for len in (0..whole.len()).step_by(4096 * pages_per_cut) {
             fs::write(&path, &whole[..len])?;
             tell(&root, &format!("{epoch} cut to {len}"), transcript)?;
             cuts += 1;

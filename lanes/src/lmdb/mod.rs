@@ -8,7 +8,7 @@ mod replays;
 pub(crate) use damage::{DAMAGE, DAMAGE_SAMPLED};
 pub(crate) use ipc::IPC;
 pub(crate) use maintenance::MAINTENANCE;
-pub(crate) use replays::{FROM_EVERY_STATE, FROM_SOME_STATES, INTERRUPTED, REPLAY, SOURCE};
+pub(crate) use replays::{FROM_EVERY_STATE, FROM_SOME_STATES, INTERRUPTED, INTERRUPTED_FULL, REPLAY, SOURCE};
 
 use std::collections::BTreeMap;
 use std::fs;

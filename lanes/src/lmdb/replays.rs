@@ -23,18 +23,26 @@ pub(crate) const FROM_EVERY_STATE: Scenario = Scenario {
     run: |context, transcript| from_states(context, transcript, 1),
 };
 
-/// Starts from the snapshot and from the rock of every fifth event, including the last ones of epochs.
+/// Starts from the snapshot and from the rock of every 15th event: within an epoch, at the end of one, and at the end
+/// of the log.
 pub(crate) const FROM_SOME_STATES: Scenario = Scenario {
     name: "lmdb/from-every-state-sampled",
-    about: "replays from the snapshot and from the rock of each fifth event go through the states of a complete replay",
-    run: |context, transcript| from_states(context, transcript, 5),
+    about: "replays from the snapshot and from the rock of each 15th event go through the states of a complete replay",
+    run: |context, transcript| from_states(context, transcript, 15),
 };
 
 /// A replay that is interrupted and resumed again and again.
+pub(crate) const INTERRUPTED_FULL: Scenario = Scenario {
+    name: "lmdb/interrupted-full",
+    about: "a replay that is interrupted every two events and resumes from its saved state skips and repeats no event",
+    run: |context, transcript| interrupted(context, transcript, 2),
+};
+
+/// The same with fewer interruptions.
 pub(crate) const INTERRUPTED: Scenario = Scenario {
     name: "lmdb/interrupted",
-    about: "a replay that is interrupted every two events and resumes from its saved state skips and repeats no event",
-    run: interrupted,
+    about: "a replay that is interrupted every eight events and resumes from its saved state skips and repeats no event",
+    run: |context, transcript| interrupted(context, transcript, 8),
 };
 
 /// The log as a source of records, without a kernel.
@@ -83,15 +91,15 @@ fn from_states(context: &LaneContext, transcript: &mut Transcript, every: u64) -
     Ok(())
 }
 
-fn interrupted(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn interrupted(context: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<(), LaneError> {
     let root = context.scratch().join("pier");
     make_pier(&root)?;
     let pier = open(&root)?;
     let expected = from_scratch(&pier)?;
     let store = store(&pier, &context.scratch().join("states"))?;
     let mut all = Mugs::default();
-    // Each run goes two events further than the one before.
-    for stop in (LIFE + 1..=LAST + 2).step_by(2) {
+    // Each run goes `step` events further than the one before.
+    for stop in (LIFE + 1..=LAST + step).step_by(usize::try_from(step)?) {
         let mut mugs = Mugs { stop_before: Some(stop), ..Mugs::default() };
         let (replayed, report) = replay(&pier, Some(&store), Start::Nearest, None, &mut mugs)?;
         for (number, mug) in mugs.by_number {

@@ -16,15 +16,22 @@ use super::add_node;
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// A seed has the same run in every process, in debug and release builds, and on every machine.
-pub(crate) const TRACE_HASH: Random = Random(Scenario {
-    name: "sim/trace-hash",
+pub(crate) const TRACE_HASH_FULL: Random = Random(Scenario {
+    name: "sim/trace-hash-full",
     about: "three nodes with tasks, timers, files, wrong clocks and crashes: each of 40 seeds has the same hash everywhere",
-    run: trace_hash,
+    run: |context, transcript| trace_hash(context, transcript, 40),
 });
 
-fn trace_hash(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+/// The first of those seeds.
+pub(crate) const TRACE_HASH: Random = Random(Scenario {
+    name: "sim/trace-hash",
+    about: "three nodes with tasks, timers, files, wrong clocks and crashes: a seed has the same hash everywhere",
+    run: |context, transcript| trace_hash(context, transcript, 1),
+});
+
+fn trace_hash(context: &LaneContext, transcript: &mut Transcript, seeds: u64) -> Result<(), LaneError> {
     let mut acted = FaultFamily::ALL.map(|family| (family, 0));
-    for number in 0..40_u64 {
+    for number in 0..seeds {
         let seed = context.seed().fork(&number.to_string()).get();
         let world = run(seed);
         let same = run(seed);

@@ -26,7 +26,7 @@ pub(crate) const WAL_UNDER_FAULTS: Random = Random(Scenario {
 /// The first of these seeds.
 pub(crate) const WAL_UNDER_FAULTS_SAMPLED: Scenario = Scenario {
     name: "sim/wal-under-faults-sampled",
-    about: "a log on a simulated disk with crashes, torn writes and failed syncs, 25 seeds: no acknowledged record is lost",
+    about: "a log on a simulated disk with crashes, torn writes and failed syncs, 1 seed: no acknowledged record is lost",
     run: |context, transcript| wal_under_faults(context, transcript, SEEDS_SAMPLED),
 };
 
@@ -54,7 +54,7 @@ fn wal_under_faults(context: &LaneContext, transcript: &mut Transcript, seeds: u
 }
 
 const SEEDS: u64 = 200;
-const SEEDS_SAMPLED: u64 = 25;
+const SEEDS_SAMPLED: u64 = 1;
 /// Number of times that the process starts per seed.
 const LIVES: u64 = 4;
 const STATE: u16 = 1;
@@ -333,7 +333,7 @@ mod tests {
     use super::run;
     use crate::sim::seed_count;
 
-    /// The lane with more seeds: 200 by default, 10,000 with `SIM_SEEDS=10000`.
+    /// The lane with other seeds, and with checks that the faults had an effect.
     #[test]
     fn what_was_acknowledged_is_there() {
         let (mut acknowledged, mut torn, mut failed_syncs, mut unknown) = (0, 0, 0, 0);

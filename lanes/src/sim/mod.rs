@@ -4,9 +4,9 @@ mod hash;
 mod log;
 mod register;
 
-pub(crate) use hash::TRACE_HASH;
+pub(crate) use hash::{TRACE_HASH, TRACE_HASH_FULL};
 pub(crate) use log::{WAL_UNDER_FAULTS, WAL_UNDER_FAULTS_SAMPLED};
-pub(crate) use register::REGISTER;
+pub(crate) use register::{REGISTER, REGISTER_FULL};
 
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -30,9 +30,10 @@ impl Numbers {
     }
 }
 
-/// The number of seeds in `SIM_SEEDS`, or `default`.
+/// The number of seeds in `SIM_SEEDS`, or else `long` in the long mode and an eighth of it otherwise.
 #[cfg(test)]
 #[expect(clippy::disallowed_methods, reason = "the user chooses the duration of a test")]
-fn seed_count(default: u64) -> u64 {
+fn seed_count(long: u64) -> u64 {
+    let default = samestep_test_support::size(long / 8, long);
     std::env::var("SIM_SEEDS").ok().and_then(|seeds| seeds.parse().ok()).unwrap_or(default)
 }

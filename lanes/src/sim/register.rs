@@ -19,14 +19,25 @@ use crate::scenario::{Random, Scenario, tell_faults};
 /// The register of Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing systems", 1995), for several
 /// writers. A client asks a majority for the newest tag, and then sends the new value to a majority. Readers do both,
 /// too.
-pub(crate) const REGISTER: Random = Random(Scenario {
-    name: "sim/register-on-three",
+pub(crate) const REGISTER_FULL: Random = Random(Scenario {
+    name: "sim/register-on-three-full",
     about: "a register on three nodes with crashes, partitions, lost messages and pauses, 40 seeds: each history is linearizable",
-    run: register_on_three,
+    run: |context, transcript| register_on_three(context, transcript, 40),
 });
 
-fn register_on_three(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    let report = check(40, context.seed().get(), Durability::Synced);
+/// The first two of those seeds.
+pub(crate) const REGISTER: Random = Random(Scenario {
+    name: "sim/register-on-three",
+    about: "a register on three nodes with crashes, partitions, lost messages and pauses, 2 seeds: each history is linearizable",
+    run: |context, transcript| register_on_three(context, transcript, 2),
+});
+
+fn register_on_three(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    seeds: usize,
+) -> Result<(), LaneError> {
+    let report = check(seeds, context.seed().get(), Durability::Synced);
     if !report.is_ok() {
         return Err(LaneError::failed(report.text().to_owned()));
     }

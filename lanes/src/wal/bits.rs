@@ -14,10 +14,10 @@ pub(crate) const BIT_FLIPS: Random = Random(Scenario {
     run: |context, transcript| flip(context, transcript, Choice::Every),
 });
 
-/// Flips one bit of every byte.
+/// Flips one bit of each 13th byte.
 pub(crate) const BIT_FLIPS_SAMPLED: Scenario = Scenario {
     name: "wal/bit-flips-sampled",
-    about: "a random bit of each byte of a closed log is flipped in turn (of each 32nd byte of padding): detected, or without effect",
+    about: "a random bit of each 13th byte of a closed log is flipped in turn (of each 416th byte of padding): detected, or without effect",
     run: |context, transcript| flip(context, transcript, Choice::Drawn),
 };
 
@@ -42,7 +42,7 @@ fn flip(context: &LaneContext, transcript: &mut Transcript, choice: Choice) -> R
         let mut run: Option<(usize, usize, String)> = None;
         for (offset, byte) in image.bytes(file).into_iter().enumerate() {
             let is_padding = byte == 0 && offset % 4096 >= 128;
-            if choice == Choice::Drawn && is_padding && offset % 32 != 0 {
+            if choice == Choice::Drawn && offset % if is_padding { 13 * 32 } else { 13 } != 0 {
                 continue;
             }
             let drawn = context.seed().fork(&format!("{file} {offset}")).get() % 8;

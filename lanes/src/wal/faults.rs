@@ -32,10 +32,17 @@ pub(crate) const FULL_DISK: Scenario = Scenario {
 };
 
 /// The process dies at random steps of its I/O.
+pub(crate) const PROCESS_DEATH_FULL: Random = Random(Scenario {
+    name: "wal/process-death-full",
+    about: "a process dies at twelve random I/O steps on real files, and again during recovery: no acknowledged record is lost",
+    run: |context, transcript| process_death(context, transcript, 12),
+});
+
+/// The first four of those deaths.
 pub(crate) const PROCESS_DEATH: Random = Random(Scenario {
     name: "wal/process-death",
-    about: "a process dies at twelve random I/O steps on real files, and again during recovery: no acknowledged record is lost",
-    run: process_death,
+    about: "a process dies at four random I/O steps on real files, and again during recovery: no acknowledged record is lost",
+    run: |context, transcript| process_death(context, transcript, 4),
 });
 
 fn fsync_errors(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
@@ -64,8 +71,8 @@ fn fsync_error_file(context: &LaneContext, transcript: &mut Transcript) -> Resul
     Ok(())
 }
 
-fn process_death(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    for number in 0..12 {
+fn process_death(context: &LaneContext, transcript: &mut Transcript, deaths: u32) -> Result<(), LaneError> {
+    for number in 0..deaths {
         let dir = context.scratch().join(format!("log-{number}"));
         let seed = context.seed().fork(&number.to_string());
         let at = seed.get() % 90;

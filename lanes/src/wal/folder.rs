@@ -33,7 +33,9 @@ fn folder_bytes(context: &LaneContext, transcript: &mut Transcript) -> Result<()
 /// Writes a history to `dir`, and returns the digests of its files.
 fn digest_of_one_history(dir: &Path) -> Result<Vec<(String, usize, String)>, LaneError> {
     for session in 0..3_u64 {
-        let (mut wal, _) = Wal::open(dir, rotating_every(5))?;
+        let mut options = rotating_every(5);
+        options.segment_bytes = 64 << 10;
+        let (mut wal, _) = Wal::open(dir, options)?;
         let next = wal.next_index().get();
         for index in next..next + 12 {
             append(

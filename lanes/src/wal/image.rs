@@ -118,14 +118,19 @@ fn read(bytes: &[u8], offset: u64, buf: &mut [u8]) -> u64 {
 
 fn write(bytes: &mut Vec<u8>, offset: u64, buf: &[u8]) -> u64 {
     let start = usize::try_from(offset).expect("images are small");
-    if bytes.len() < start + buf.len() {
-        bytes.resize(start + buf.len(), 0);
-    }
+    grow(bytes, start + buf.len());
     bytes[start..start + buf.len()].copy_from_slice(buf);
     buf.len() as u64
 }
 
 fn resize(bytes: &mut Vec<u8>, len: u64) -> u64 {
-    bytes.resize(usize::try_from(len).expect("images are small"), 0);
+    let len_bytes = usize::try_from(len).expect("images are small");
+    grow(bytes, len_bytes);
+    bytes.truncate(len_bytes);
     len
+}
+
+/// Appends zeros up to `len`. Without optimization, `Vec::resize` would write them one at a time.
+fn grow(bytes: &mut Vec<u8>, len: usize) {
+    bytes.extend_from_slice(&vec![0; len.saturating_sub(bytes.len())]);
 }

@@ -22,10 +22,17 @@ pub(crate) const SEGMENT_COUNTS: Scenario = Scenario {
 };
 
 /// Deleted, truncated, outdated and damaged sidecar files.
+pub(crate) const SIDECAR_DAMAGE_FULL: Scenario = Scenario {
+    name: "wal/sidecar-damage-full",
+    about: "wal/sidecar-damage with each sidecar instead of the first",
+    run: |context, transcript| sidecar_damage(context, transcript, usize::MAX),
+};
+
+/// The same for the first sidecar only.
 pub(crate) const SIDECAR_DAMAGE: Scenario = Scenario {
     name: "wal/sidecar-damage",
     about: "deleted, truncated, emptied, swapped, outdated and damaged sidecars do not change the content of the log",
-    run: sidecar_damage,
+    run: |context, transcript| sidecar_damage(context, transcript, 1),
 };
 
 fn prune_reopen_append(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
@@ -83,7 +90,7 @@ fn segment_counts(_: &LaneContext, transcript: &mut Transcript) -> Result<(), La
     Ok(())
 }
 
-fn sidecar_damage(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn sidecar_damage(_: &LaneContext, transcript: &mut Transcript, files_max: usize) -> Result<(), LaneError> {
     let image = Image::default();
     let (mut wal, _) = Wal::open_on(image.handle(), rotating_every(4))?;
     for index in 1..=30 {
@@ -97,7 +104,7 @@ fn sidecar_damage(_: &LaneContext, transcript: &mut Transcript) -> Result<(), La
     }
     let originals: Vec<_> = sidecars.iter().map(|file| image.bytes(*file)).collect();
     read_all(&image, "whole", transcript)?;
-    for (&file, bytes) in sidecars.iter().zip(&originals) {
+    for (&file, bytes) in sidecars.iter().zip(&originals).take(files_max) {
         image.remove(file);
         read_all(&image, "deleted", transcript)?;
         for cut in [0, 1, bytes.len() / 2, bytes.len() - 1] {

@@ -18,16 +18,16 @@ pub(crate) use bits::{BIT_FLIPS, BIT_FLIPS_SAMPLED};
 pub(crate) use faces::FACES;
 #[cfg(target_os = "linux")]
 pub(crate) use faces::{expect_alike, through_async_face, through_blocking_face};
-pub(crate) use faults::{FSYNC_ERROR_FILE, FSYNC_ERRORS, FULL_DISK, PROCESS_DEATH};
+pub(crate) use faults::{FSYNC_ERROR_FILE, FSYNC_ERRORS, FULL_DISK, PROCESS_DEATH, PROCESS_DEATH_FULL};
 pub(crate) use folder::FOLDER_BYTES;
 #[cfg(target_os = "linux")]
 pub(crate) use folder::digest_of;
-pub(crate) use layout::{PRUNE_REOPEN_APPEND, SEGMENT_COUNTS, SIDECAR_DAMAGE};
+pub(crate) use layout::{PRUNE_REOPEN_APPEND, SEGMENT_COUNTS, SIDECAR_DAMAGE, SIDECAR_DAMAGE_FULL};
 pub(crate) use raft::{CONFLICT_TRUNCATION, HARD_STATE_ACROSS_PRUNE};
 pub(crate) use sevendb::{NO_APP_CRC, PRUNE, REOPEN_CONTINUE, ROLLOVER};
 pub(crate) use snapshot::SNAPSHOT_MARKS;
 pub(crate) use torn::{TORN_TAIL_FILE, TORN_TAIL_IMAGES, TORN_TAIL_IMAGES_SAMPLED};
-pub(crate) use writers::WRITERS_64;
+pub(crate) use writers::{WRITERS_64, WRITERS_64_FULL};
 
 use std::path::Path;
 
@@ -42,7 +42,7 @@ const HARD_STATE: u16 = 1;
 /// Options of a small log that starts a new segment after `appends` records.
 fn rotating_every(appends: u32) -> Options {
     let mut options = Options::create(LOG_ID);
-    options.segment_bytes = 64 << 10;
+    options.segment_bytes = 16 << 10;
     options.force_rotate_every = Some(appends);
     options
 }

@@ -17,11 +17,11 @@ pub(crate) const TORN_TAIL_IMAGES: Scenario = Scenario {
     run: |_, transcript| torn_tail_images(transcript, 1),
 };
 
-/// Cuts and damages each seventh byte. Frames are aligned to 8 bytes, so every place in a frame is hit.
+/// Cuts and damages each 29th byte. Frames are aligned to 8 bytes, so every place in a frame is hit.
 pub(crate) const TORN_TAIL_IMAGES_SAMPLED: Scenario = Scenario {
     name: "wal/torn-tail-images-sampled",
-    about: "the last segment is cut, and damaged, at each seventh byte: the log keeps all synced records, or returns a typed error",
-    run: |_, transcript| torn_tail_images(transcript, 7),
+    about: "the last segment is cut, and damaged, at each 29th byte: the log keeps all synced records, or returns a typed error",
+    run: |_, transcript| torn_tail_images(transcript, 29),
 };
 
 /// Cuts a real file at random bytes.

@@ -10,23 +10,35 @@ use super::{LOG_ID, replay};
 use crate::scenario::Scenario;
 
 /// The scheduler decides the order of the threads. The transcript must not depend on it.
+pub(crate) const WRITERS_64_FULL: Scenario = Scenario {
+    name: "wal/writers-64-full",
+    about: "wal/writers-64 with all four commit policies, and 12 records per thread instead of 3",
+    run: |context, transcript| writers_64(context, transcript, &POLICIES, 12),
+};
+
+/// The first two policies, and three records per thread: one for each way to append.
 pub(crate) const WRITERS_64: Scenario = Scenario {
     name: "wal/writers-64",
-    about: "64 threads append to one log on real files with each commit policy: every record is there once, in its thread's order",
-    run: writers_64,
+    about: "64 threads append to one log on real files with strict and with group commit: every record is there once, in its thread's order",
+    run: |context, transcript| writers_64(context, transcript, &POLICIES[..2], 3),
 };
 
 const WRITERS: u64 = 64;
-const RECORDS: u64 = 12;
 
-fn writers_64(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    let policies = [
-        ("strict", CommitPolicy::StrictSync),
-        ("group", CommitPolicy::Group { max_bytes: 4096 }),
-        ("interval", CommitPolicy::Interval(std::time::Duration::from_millis(1))),
-        ("none", CommitPolicy::NoSync),
-    ];
-    for (name, commit) in policies {
+const POLICIES: [(&str, CommitPolicy); 4] = [
+    ("strict", CommitPolicy::StrictSync),
+    ("group", CommitPolicy::Group { max_bytes: 4096 }),
+    ("interval", CommitPolicy::Interval(std::time::Duration::from_millis(1))),
+    ("none", CommitPolicy::NoSync),
+];
+
+fn writers_64(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    policies: &[(&str, CommitPolicy)],
+    records: u64,
+) -> Result<(), LaneError> {
+    for &(name, commit) in policies {
         let mut options = Options::create(LOG_ID);
         options.segment_bytes = 32 << 10;
         options.commit = commit;
@@ -35,7 +47,7 @@ fn writers_64(context: &LaneContext, transcript: &mut Transcript) -> Result<(), 
         let outcomes: Vec<Result<(), String>> = thread::scope(|scope| {
             let write = |writer| {
                 let wal = wal.clone();
-                scope.spawn(move || write(&wal, writer).map_err(|error| error.to_string()))
+                scope.spawn(move || write(&wal, writer, records).map_err(|error| error.to_string()))
             };
             let threads: Vec<_> = (0..WRITERS).map(write).collect();
             let join = |thread: thread::ScopedJoinHandle<'_, _>| {
@@ -53,8 +65,8 @@ fn writers_64(context: &LaneContext, transcript: &mut Transcript) -> Result<(), 
 }
 
 /// Appends records in three ways in turn. A record of the last two ways is durable before the next one is appended.
-fn write(wal: &Wal, writer: u64) -> Result<(), Box<dyn std::error::Error>> {
-    for record in 0..RECORDS {
+fn write(wal: &Wal, writer: u64, records: u64) -> Result<(), Box<dyn std::error::Error>> {
+    for record in 0..records {
         let bytes = payload(writer, record);
         let prepared = NewRecord::new(&bytes).with_aux(writer);
         let index = match record % 3 {

@@ -1,5 +1,6 @@
 //! Ordinary programs with one bug each. `check` must find the bug within 64 seeds, shrink it to at most ten choices,
-//! and repeat it from the printed line. The same program without the bug must pass all 64 seeds.
+//! and repeat it from the printed line. The same program without the bug must pass 16 seeds, and all 64 in
+//! the long mode.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the programs are ordinary ones")]
@@ -13,15 +14,16 @@ mod requests;
 mod unsynced_rename;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::Duration;
 
 use samestep_sim::{Check, Test};
+use samestep_test_support::{Capability, Missing, require, size};
 
 /// Checks that the bug is found, and that the failure mentions `symptom`.
 fn is_found(symptom: &str, define: fn(&mut Test)) {
-    if !is_supported() {
-        return;
-    }
-    let report = check().stop_at_first_failure().shrink_runs_max(200).report(define);
+    require!(supported());
+    let report =
+        check().stop_at_first_failure().shrink_runs_max(200).shrink_time_max(Duration::MAX).report(define);
     let (line, choices) = report.replays().next().expect("64 seeds find the bug");
     let choices = choices.unwrap_or_else(|| panic!("not repeated: {}", report.text()));
     assert!(choices <= 10, "{choices} choices: {}", report.text());
@@ -33,21 +35,15 @@ fn is_found(symptom: &str, define: fn(&mut Test)) {
 
 /// Checks that no seed fails.
 fn is_sound(define: fn(&mut Test)) {
-    if is_supported() {
-        let report = check().report(define);
-        assert!(report.is_ok(), "{}", report.text());
-    }
+    require!(supported());
+    let report = check().seeds(size(16, 64)).report(define);
+    assert!(report.is_ok(), "{}", report.text());
 }
 
 fn check() -> Check {
     Check::new().seeds(64).without_regressions().ignore_environment()
 }
 
-/// Whether this machine can run guest programs. If `SAMESTEP_REQUIRE` is `all`, it must.
-fn is_supported() -> bool {
-    let Err(unsupported) = samestep_guest::check_support() else { return true };
-    let is_required = std::env::var("SAMESTEP_REQUIRE").is_ok_and(|value| value == "all");
-    assert!(!is_required, "SAMESTEP_REQUIRE=all, and this test was skipped: {unsupported}");
-    eprintln!("skipped: {unsupported}");
-    false
+fn supported() -> Result<(), Missing> {
+    samestep_guest::check_support().map_err(|error| Capability::Guest.missing(error))
 }

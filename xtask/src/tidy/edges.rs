@@ -32,10 +32,10 @@ fn forbids(from: Place<'_>, edge: &Edge) -> Option<&'static str> {
     };
     match (from, to) {
         (Place::Xtask, _) => Some("xtask must not depend on other crates; run them as programs"),
-        (_, Place::Xtask | Place::Composition) => {
+        (Place::Lanes, Place::Example) | (Place::Lanes | Place::Example, Place::Crate(_)) => None,
+        (_, Place::Xtask | Place::Lanes | Place::Example) => {
             Some("no crate may depend on lanes, examples or xtask; move the code into a crate")
         }
-        (Place::Composition, Place::Crate(_)) => None,
         (Place::Crate(from), Place::Crate(to)) => forbids_crate(from, to, edge.is_dev),
     }
 }
@@ -71,8 +71,10 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
 enum Place<'a> {
     /// `crates/<name>`.
     Crate(&'a str),
-    /// `lanes` and `examples/*`, which may use every crate.
-    Composition,
+    /// `examples/*`, which may use every crate.
+    Example,
+    /// `lanes`, which may use every crate and example.
+    Lanes,
     Xtask,
 }
 
@@ -81,7 +83,8 @@ impl<'a> Place<'a> {
         let parts: Vec<&str> = folder.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {
             ["crates", name] => Some(Self::Crate(name)),
-            ["lanes"] | ["examples", _] => Some(Self::Composition),
+            ["examples", _] => Some(Self::Example),
+            ["lanes"] => Some(Self::Lanes),
             ["xtask"] => Some(Self::Xtask),
             _ => None,
         }

@@ -12,7 +12,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener};
 /// # Errors
 ///
 /// If the system has no free port.
-pub(crate) fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
+pub fn free(count: usize) -> io::Result<Vec<SocketAddr>> {
     let listen = |_| TcpListener::bind((own_ip(), 0));
     let taken = (0..count).map(listen).collect::<io::Result<Vec<_>>>()?;
     taken.iter().map(TcpListener::local_addr).collect()

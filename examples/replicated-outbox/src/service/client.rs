@@ -14,27 +14,27 @@ use super::wire::{ToClient, ToNode};
 
 /// The state of the client.
 #[derive(Debug)]
-pub(crate) struct Progress {
+pub struct Progress {
     /// The node that it is connected to, and the term in which that node leads.
-    pub(crate) leader: Option<(u64, u64)>,
+    pub leader: Option<(u64, u64)>,
     /// Events whose publication has begun.
-    pub(crate) begun: u64,
+    pub begun: u64,
     /// Events that a leader has reported as committed.
-    pub(crate) published: u64,
+    pub published: u64,
     /// Processed events. Each was checked to be the next one.
-    pub(crate) processed: u64,
+    pub processed: u64,
     /// Deliveries of events that were already processed.
-    pub(crate) duplicates: u64,
+    pub duplicates: u64,
     /// Deliveries from deposed leaders.
-    pub(crate) fenced: u64,
+    pub fenced: u64,
     /// Number of connections to a leader.
-    pub(crate) connections: u64,
+    pub connections: u64,
     /// The error with which the client ended; empty if there is none.
-    pub(crate) failure: String,
+    pub failure: String,
     /// Set by the caller: number of the last event to publish.
-    pub(crate) allowed: u64,
+    pub allowed: u64,
     /// Set by the caller: the client ends after the events that have begun.
-    pub(crate) is_ending: bool,
+    pub is_ending: bool,
 }
 
 impl Default for Progress {
@@ -56,29 +56,32 @@ impl Default for Progress {
 
 impl Progress {
     /// Whether every event that has begun is published and processed.
-    pub(crate) fn is_done(&self) -> bool {
+    pub fn is_done(&self) -> bool {
         self.published == self.begun && self.processed == self.begun
     }
 }
 
 /// Settings of the client.
-pub(crate) struct Conduct {
+pub struct Conduct {
     /// Minimum time between two events.
-    pub(crate) gap: Duration,
-    pub(crate) duplicates: Duplicates,
+    pub gap: Duration,
+    /// Delay before the client tries the next node.
+    pub retry: Duration,
+    /// The handling of events that were already processed.
+    pub duplicates: Duplicates,
     /// Called for each processed delivery.
-    pub(crate) watch: Rc<dyn Fn(&Delivery<'_>)>,
+    pub watch: Rc<dyn Fn(&Delivery<'_>)>,
 }
 
 impl Default for Conduct {
     fn default() -> Self {
-        Self { gap: Duration::ZERO, duplicates: Duplicates::Dropped, watch: Rc::new(|_| {}) }
+        Self { gap: Duration::ZERO, retry: RETRY, duplicates: Duplicates::Dropped, watch: Rc::new(|_| {}) }
     }
 }
 
 /// What to do with an event that was already processed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Duplicates {
+pub enum Duplicates {
     /// Drop it, as the receiver says.
     Dropped,
     /// Process it again: the planted bug that a simulation must find.
@@ -86,7 +89,7 @@ pub(crate) enum Duplicates {
 }
 
 /// Publishes and processes events until it is asked to end and every published event is processed.
-pub(crate) async fn run<P: Providers>(
+pub async fn run<P: Providers>(
     world: P,
     nodes: Vec<SocketAddr>,
     conduct: Conduct,
@@ -109,7 +112,7 @@ pub(crate) async fn run<P: Providers>(
         if connected == Ended::Done {
             return Ok(());
         }
-        world.time().sleep(RETRY).await;
+        world.time().sleep(conduct.retry).await;
     }
 }
 

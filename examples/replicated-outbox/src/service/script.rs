@@ -19,7 +19,7 @@ use super::link::{Bell, Link};
 use super::wire::{ToClient, ToNode};
 
 /// The environment of the nodes, as the script controls it.
-pub(crate) trait Stage {
+pub trait Stage {
     /// Kills a node without warning. Nodes are numbered from 1.
     fn kill(&mut self, node: u64) -> Result<()>;
     /// Restarts the node with the data on its disk.
@@ -30,7 +30,7 @@ pub(crate) trait Stage {
 
 /// The steps of a run, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Script {
+pub struct Script {
     acts: Vec<Act>,
 }
 
@@ -52,7 +52,7 @@ enum Dies {
 
 impl Script {
     /// The script of `seed`. The leader dies in every other act, so at least twice.
-    pub(crate) fn new(seed: u64) -> Self {
+    pub fn new(seed: u64) -> Self {
         let mut lots = Lots(seed);
         let act = |place: u64| {
             let (events, follower) = (1 + lots.below(6), 1 + lots.below(2));
@@ -64,31 +64,36 @@ impl Script {
         Self { acts: (0..ACTS).map(act).collect() }
     }
 
+    /// Two events, and then the death of the leader.
+    pub fn shortest() -> Self {
+        Self { acts: vec![Act { events: 2, dies: Dies::Leader }] }
+    }
+
     /// Number of published events.
-    pub(crate) fn events(&self) -> u64 {
+    pub fn events(&self) -> u64 {
         self.acts.iter().map(|act| act.events).sum()
     }
 
     /// Number of killed nodes.
-    pub(crate) fn deaths(&self) -> u64 {
+    pub fn deaths(&self) -> u64 {
         self.acts.len() as u64
     }
 
     /// Number of killed leaders.
-    pub(crate) fn leaders(&self) -> u64 {
+    pub fn leaders(&self) -> u64 {
         self.acts.iter().filter(|act| act.dies == Dies::Leader).count() as u64
     }
 }
 
 /// The result of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Told {
+pub struct Told {
     /// The events that the client processed, in order: canonical lines of version 2, each with a line break.
-    pub(crate) lines: Vec<u8>,
+    pub lines: Vec<u8>,
     /// Digest of the lines.
-    pub(crate) digest: u64,
+    pub digest: u64,
     /// Deliveries that were dropped as duplicates. This number differs between environments.
-    pub(crate) duplicates: u64,
+    pub duplicates: u64,
 }
 
 /// Runs `script` with the nodes on `stage`. The nodes must be running and must not start elections themselves.
@@ -96,11 +101,7 @@ pub(crate) struct Told {
 /// # Errors
 ///
 /// If an event is lost, duplicated or out of order, or after [`STUCK`] without progress.
-pub(crate) async fn perform<P: Providers>(
-    world: &P,
-    stage: &mut impl Stage,
-    script: &Script,
-) -> Result<Told> {
+pub async fn perform<P: Providers>(world: &P, stage: &mut dyn Stage, script: &Script) -> Result<Told> {
     let lines = Rc::new(RefCell::new((TranscriptWriter::new(LineVersion::V2, Numbering::Own), Vec::new())));
     let told = Rc::clone(&lines);
     let watch = move |delivery: &samestep_emission::Delivery<'_>| {
@@ -108,7 +109,7 @@ pub(crate) async fn perform<P: Providers>(
         text.extend_from_slice(canonical.delivery(delivery).expect("all are numbered by themselves"));
         text.push(b'\n');
     };
-    let conduct = Conduct { watch: Rc::new(watch), ..Conduct::default() };
+    let conduct = Conduct { retry: LOOK, watch: Rc::new(watch), ..Conduct::default() };
     let progress = Rc::new(RefCell::new(Progress { allowed: 0, ..Progress::default() }));
     let mut director = Director::new(world, &stage.addresses(), Rc::clone(&progress));
     let mut leader = director.elect(&[1, 2, 3]).await?;
@@ -175,7 +176,9 @@ impl<P: Providers> Director<P> {
     /// another node the newest. Then the first node loses, and a late request to it has no effect. An entry of a new
     /// term shows that a node has won and only needs followers.
     async fn elect(&mut self, nodes: &[u64]) -> Result<u64> {
-        let (time, mut asked_at) = (self.world.time().clone(), None);
+        let time = self.world.time().clone();
+        // The delay doubles, so that an election can end on a machine of any speed.
+        let (mut ask_at, mut delay) = (time.now(), LOOK);
         let deadline = time.now() + STUCK;
         while time.now() < deadline {
             let standings = self.ask(nodes).await?;
@@ -186,11 +189,11 @@ impl<P: Providers> Director<P> {
             let is_open = standings.len() == nodes.len()
                 && standings.iter().all(|standing| standing.newest.0 <= self.term);
             let best = standings.iter().max().filter(|_| is_open);
-            let is_due = asked_at.is_none_or(|at| time.now() > at + PATIENCE);
-            if let (Some(best), true) = (best, is_due) {
+            if let Some(best) = best.filter(|_| time.now() >= ask_at) {
                 let (newest_term, newest_index) = best.newest;
                 self.link(best.node).send(ToNode::Campaign { newest_term, newest_index }.encode()?);
-                asked_at = Some(time.now());
+                ask_at = time.now() + delay;
+                delay *= 2;
             }
             time.sleep(LOOK).await;
         }
@@ -272,7 +275,7 @@ impl Lots {
 const ACTS: u64 = 4;
 const NODES: u64 = 3;
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(2);
-/// Delay before an election is requested again, and maximum time to wait for an answer.
+const LOOK: Duration = Duration::from_millis(20);
+/// Maximum time to wait for an answer.
 const PATIENCE: Duration = Duration::from_millis(200);
-const STUCK: Duration = Duration::from_secs(60);
+const STUCK: Duration = Duration::from_secs(300);

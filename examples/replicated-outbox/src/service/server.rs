@@ -15,19 +15,22 @@ use samestep_wal::TailModel;
 
 use super::Result;
 use super::link::{Bell, Link};
-use super::node::{Durability, Elections, Node, NodeOptions};
 use super::wire::{Delivered, ToClient, ToNode};
+use crate::node::{Durability, Elections, Node, NodeOptions};
 
 /// Settings of a node. They are the same on every node, except for `watch`.
 #[derive(Clone)]
-pub(crate) struct Settings {
+pub struct Settings {
     /// Number of entries after which a snapshot replaces the log.
-    pub(crate) snapshot_entries: u64,
+    pub snapshot_entries: u64,
     /// Number of ticks of 20 ms after which an unacknowledged event is sent again.
-    pub(crate) resend_ticks: u64,
-    pub(crate) elections: Elections,
-    pub(crate) durability: Durability,
-    pub(crate) watch: Rc<dyn Watch>,
+    pub resend_ticks: u64,
+    /// The cause of elections.
+    pub elections: Elections,
+    /// The state of the disk before messages are sent.
+    pub durability: Durability,
+    /// Observes the applied entries.
+    pub watch: Rc<dyn Watch>,
 }
 
 impl Default for Settings {
@@ -43,7 +46,7 @@ impl Default for Settings {
 }
 
 /// Observes the entries that a node applies, for external checks.
-pub(crate) trait Watch {
+pub trait Watch {
     /// The node applied this entry, which resulted in this state.
     fn applied(&self, index: u64, entry: &[u8], outbox: &Outbox);
     /// The node has applied all available entries, has just started, or has installed a snapshot.
@@ -58,7 +61,7 @@ impl Watch for Unwatched {
 }
 
 /// Serves without end, or until the disk fails.
-pub(crate) async fn serve<P: Providers>(
+pub async fn serve<P: Providers>(
     world: P,
     id: u64,
     nodes: Vec<SocketAddr>,

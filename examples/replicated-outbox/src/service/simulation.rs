@@ -16,13 +16,14 @@ use samestep_sim::{Chaos, FaultFamily, SimContext, Test, current_sim_seed};
 
 use super::Result;
 use super::client::{self, Conduct, Duplicates, Progress};
-use super::node::{Durability, Elections};
 use super::oracle::Oracle;
 use super::server::{self, Settings};
+use crate::node::{Durability, Elections};
 
 /// A planted bug, to check that the simulation finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Mistake {
+pub enum Mistake {
+    /// No bug.
     None,
     /// Messages are sent before the data that they refer to is durable.
     Unsynced,
@@ -31,34 +32,36 @@ pub(crate) enum Mistake {
 }
 
 /// The results of all runs, by seed.
-pub(crate) type Runs = Arc<Mutex<BTreeMap<u64, Run>>>;
+pub type Runs = Arc<Mutex<BTreeMap<u64, Run>>>;
 
 /// The result of a successful run.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Run {
-    pub(crate) nodes: u64,
+pub struct Run {
+    /// Number of nodes.
+    pub nodes: u64,
     /// Events that were published, and then processed once and in order.
-    pub(crate) events: u64,
-    pub(crate) duplicates: u64,
+    pub events: u64,
+    /// Deliveries of events that were already processed.
+    pub duplicates: u64,
     /// Deliveries from deposed leaders.
-    pub(crate) fenced: u64,
+    pub fenced: u64,
     /// Number of times that the client connected to a leader.
-    pub(crate) connections: u64,
+    pub connections: u64,
     /// Number of times that nodes started, including the first.
-    pub(crate) boots: u64,
+    pub boots: u64,
     /// Entries of the log.
-    pub(crate) entries: u64,
+    pub entries: u64,
     /// Number of snapshots that nodes installed from a leader.
-    pub(crate) installed: u64,
+    pub installed: u64,
     /// Digest of the processed events, as canonical lines of version 2.
-    pub(crate) lines: u64,
+    pub lines: u64,
 }
 
-/// Three or five nodes, and a client that publishes while faults occur.
+/// Three or five nodes, and a client that publishes while faults occur, for `fault_secs` simulated seconds.
 ///
 /// No acknowledged event is lost, and none is processed twice. All logs agree, and so do all states after the same
 /// entry. When the faults are healed, every node gets every entry.
-pub(crate) fn define(test: &mut Test, mistake: Mistake, runs: &Runs) {
+pub fn define(test: &mut Test, mistake: Mistake, fault_secs: u64, runs: &Runs) {
     let (oracle, progress) = (Oracle::default(), Rc::new(RefCell::new(Progress::default())));
     let lines = Rc::new(RefCell::new(TranscriptWriter::new(LineVersion::V2, Numbering::Own)));
 
@@ -85,7 +88,9 @@ pub(crate) fn define(test: &mut Test, mistake: Mistake, runs: &Runs) {
     let _servers = servers.restarts(RESTART);
 
     let (seen, told) = (Rc::clone(&progress), Rc::clone(&lines));
-    test.client("shop", move |context| shop(context, mistake, Rc::clone(&seen), Rc::clone(&told)));
+    test.client("shop", move |context| {
+        shop(context, mistake, fault_secs, Rc::clone(&seen), Rc::clone(&told))
+    });
 
     let audited = oracle.clone();
     test.finally("every node has everything", move |context| async move {
@@ -120,7 +125,7 @@ pub(crate) fn define(test: &mut Test, mistake: Mistake, runs: &Runs) {
         runs.lock().unwrap_or_else(PoisonError::into_inner).insert(current_sim_seed(), run);
         Ok(())
     });
-    let mut chaos = Chaos::swarm().with_bad_disks().for_secs(FAULT_SECS);
+    let mut chaos = Chaos::swarm().with_bad_disks().for_secs(fault_secs);
     for family in UNUSED {
         chaos = chaos.without(family);
     }
@@ -141,12 +146,13 @@ fn with_causes(error: &dyn Error) -> String {
 async fn shop(
     context: SimContext,
     mistake: Mistake,
+    fault_secs: u64,
     progress: Rc<RefCell<Progress>>,
     lines: Rc<RefCell<TranscriptWriter>>,
 ) -> Result<()> {
     let ending = (Rc::clone(&progress), context.clone());
     drop(context.task().spawn("closing time", async move {
-        ending.1.sleep(Duration::from_secs(FAULT_SECS)).await;
+        ending.1.sleep(Duration::from_secs(fault_secs)).await;
         ending.0.borrow_mut().is_ending = true;
     }));
     let conduct = Conduct {
@@ -155,6 +161,7 @@ async fn shop(
         watch: Rc::new(move |delivery| {
             lines.borrow_mut().delivery(delivery);
         }),
+        ..Conduct::default()
     };
     client::run(context.providers(), addresses(&context), conduct, progress).await
 }
@@ -177,8 +184,8 @@ const UNUSED: [FaultFamily; 7] = [
 ];
 /// Delay before a node whose disk failed is restarted.
 const RESTART: Duration = Duration::from_millis(500);
-/// How long faults occur, in simulated seconds.
-const FAULT_SECS: u64 = 20;
+/// The usual time for which faults occur, in simulated seconds.
+pub const FAULT_SECS: u64 = 20;
 /// How long the last node may take to get every entry, in simulated seconds.
 const CATCH_UP_SECS: u64 = 60;
 /// Time between two events, so that faults occur between them.

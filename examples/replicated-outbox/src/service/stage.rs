@@ -7,12 +7,12 @@ use std::rc::Rc;
 use samestep_sim::{Down, NetworkFaults, NodeId, PartitionStrategy, SimWorld, WeakSimWorld, WorldConfig};
 
 use super::Result;
-use super::node::Elections;
 use super::script::{Script, Stage, Told, perform};
 use super::server::{self, Settings};
+use crate::node::Elections;
 
 /// Settings of nodes whose elections the script starts.
-pub(crate) fn directed() -> Settings {
+pub fn directed() -> Settings {
     // A short log, so that nodes that were down get snapshots. A short resend time, so that some events arrive twice.
     Settings { snapshot_entries: 8, resend_ticks: 4, elections: Elections::OnDemand, ..Settings::default() }
 }
@@ -22,7 +22,7 @@ pub(crate) fn directed() -> Settings {
 /// # Errors
 ///
 /// A message that says what failed.
-pub(crate) fn perform_simulated(config: WorldConfig, script: &Script) -> Result<Told> {
+pub fn perform_simulated(config: WorldConfig, script: &Script) -> Result<Told> {
     let world = SimWorld::with_config(config);
     let node = |number: u64| world.add_node(&format!("node {number}"), ip(number));
     let nodes: Vec<NodeId> = (1..=NODES).map(node).collect();
@@ -43,7 +43,7 @@ pub(crate) fn perform_simulated(config: WorldConfig, script: &Script) -> Result<
 }
 
 /// A world whose network stalls, closes connections and partitions nodes.
-pub(crate) fn troubled(seed: u64) -> WorldConfig {
+pub fn troubled(seed: u64) -> WorldConfig {
     WorldConfig::new(seed).network_faults(NetworkFaults {
         partitions_per_second: 1.0,
         partition_strategies: vec![PartitionStrategy::Random],

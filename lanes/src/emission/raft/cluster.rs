@@ -4,10 +4,10 @@ use samestep_emission::{Outbox, RelayOptions};
 use samestep_memory_providers::{MemoryStorageProvider, MemoryWorld};
 use samestep_provider_traits::Providers;
 use samestep_replay_traits::{LaneError, Seed};
+use samestep_replicated_outbox::node::{Durability, Elections, Node, NodeError, NodeOptions};
 use samestep_wal::TailModel;
 
 use super::bus::{Bus, BusFaults};
-use super::node::{Durability, Elections, Node, NodeError, NodeOptions};
 use crate::emission::dice::Dice;
 
 pub(super) type MemoryNode = Node<MemoryStorageProvider>;

@@ -19,10 +19,17 @@ pub(crate) const V1_MULTI_REPLICA_3: Scenario = Scenario {
 };
 
 /// Three and five nodes. The leader is killed before it applies each entry in turn.
+pub(crate) const LEADER_KILLED_FULL: Random = Random(Scenario {
+    name: "emission/raft-leader-killed-full",
+    about: "the leader of 3 and of 5 nodes is killed at every position of the log: no event is lost or doubled, and all agree",
+    run: |context, transcript| leader_killed(context, transcript, 1),
+});
+
+/// The same before each 13th entry.
 pub(crate) const LEADER_KILLED: Random = Random(Scenario {
     name: "emission/raft-leader-killed",
-    about: "the leader of 3 and of 5 nodes is killed at every position of the log: no event is lost or doubled, and all agree",
-    run: leader_killed,
+    about: "the leader of 3 and of 5 nodes is killed at each 13th position of the log: no event is lost or doubled, and all agree",
+    run: |context, transcript| leader_killed(context, transcript, 13),
 });
 
 fn multi_replica_3(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
@@ -39,10 +46,10 @@ fn multi_replica_3(context: &LaneContext, transcript: &mut Transcript) -> Result
     expect_golden(&lines, transcript, &golden, 0xe253_45c4_1184_0f6f)
 }
 
-fn leader_killed(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn leader_killed(context: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<(), LaneError> {
     let mut kills = 0_u64;
     for (nodes, events) in [(3, 6), (5, 3)] {
-        let mut index = 1;
+        let mut index = step.div_ceil(2);
         loop {
             let seed = context.seed().fork(&format!("{nodes} nodes, killed at {index}"));
             let mut cluster = Cluster::new(Setup { nodes, ..SETUP }, seed)?;
@@ -67,7 +74,7 @@ fn leader_killed(context: &LaneContext, transcript: &mut Transcript) -> Result<(
             }
             // The leader can change just before the position. Then no leader applies that entry.
             kills += u64::from(is_hit);
-            index += 1;
+            index += step;
         }
     }
     tell_faults(transcript, [("leader-killed", kills)]);

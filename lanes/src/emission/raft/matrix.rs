@@ -11,15 +11,26 @@ use crate::emission::dice::Dice;
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// Each of the eighteen combinations, three times.
-pub(crate) const CRASH_MATRIX: Random = Random(Scenario {
-    name: "emission/raft-crash-matrix",
+pub(crate) const CRASH_MATRIX_FULL: Random = Random(Scenario {
+    name: "emission/raft-crash-matrix-full",
     about: "six crash windows x restart, failover, partition: each is hit, and no event is lost or doubled",
-    run: crash_matrix,
+    run: |context, transcript| crash_matrix(context, transcript, 0..3 * CELLS),
 });
 
-fn crash_matrix(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+/// Each fault once, in three different windows.
+pub(crate) const CRASH_MATRIX: Random = Random(Scenario {
+    name: "emission/raft-crash-matrix",
+    about: "a restart, a failover and a partition, in three of six crash windows: no event is lost or doubled",
+    run: |context, transcript| crash_matrix(context, transcript, SAMPLE),
+});
+
+fn crash_matrix(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    numbers: impl IntoIterator<Item = u64>,
+) -> Result<(), LaneError> {
     let mut cells = BTreeMap::new();
-    for number in 0..3 * CELLS {
+    for number in numbers {
         run_seed(context.seed().fork("matrix"), number, &mut cells)?;
     }
     for (cell, told) in &cells {
@@ -88,6 +99,8 @@ fn run_seed(seed: Seed, number: u64, cells: &mut BTreeMap<Cell, Told>) -> Result
 
 const EVENTS: u64 = 10;
 const CELLS: u64 = 18;
+/// The number of a combination is three times its window plus its fault.
+const SAMPLE: [u64; 3] = [3, 10, 14];
 
 #[cfg(test)]
 mod tests {
@@ -97,12 +110,13 @@ mod tests {
 
     use super::{CELLS, EVENTS, run_seed};
 
-    /// Runs a thousand seeds over all combinations. Each run checks that the client processed every event once and in
-    /// order, and that all nodes agree. This test checks that the faults had an effect.
+    /// Runs 54 seeds over all combinations, and 1,000 in the long mode. Each run checks that the client processed every
+    /// event once and in order, and that all nodes agree. This test checks that the faults had an effect.
     #[test]
-    fn a_thousand_seeds() {
+    fn every_fault_hits_every_window() {
+        let seeds = samestep_test_support::size(3 * CELLS, 1000);
         let mut cells = BTreeMap::new();
-        for number in 0..1000 {
+        for number in 0..seeds {
             if let Err(error) = run_seed(Seed::new(1), number, &mut cells) {
                 panic!("{error}");
             }
@@ -116,7 +130,7 @@ mod tests {
         }
         println!(
             "events {}, deliveries {deliveries}, duplicates {duplicates}, lost 0, doubled 0",
-            1000 * EVENTS
+            seeds * EVENTS
         );
         assert_eq!(cells.len() as u64, CELLS);
         assert!(duplicates > 0, "no event was delivered twice, so the test tried nothing");

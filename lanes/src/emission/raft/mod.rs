@@ -5,24 +5,21 @@ mod cluster;
 mod drive;
 mod killed;
 mod matrix;
-pub(crate) mod node;
 mod one_transcript;
 mod partition;
 mod rot;
-#[path = "../../../../examples/replicated-outbox/src/service/mod.rs"]
-mod service;
 mod simulated;
-#[cfg(test)]
-mod tests;
 mod torn;
 
-pub(crate) use killed::{LEADER_KILLED, V1_MULTI_REPLICA_3};
-pub(crate) use matrix::CRASH_MATRIX;
-pub(crate) use one_transcript::ONE_TRANSCRIPT;
-pub(crate) use partition::{PARTITIONED_LEADER, SNAPSHOT_FAILOVER};
-pub(crate) use rot::BIT_ROT;
+pub(crate) use killed::{LEADER_KILLED, LEADER_KILLED_FULL, V1_MULTI_REPLICA_3};
+pub(crate) use matrix::{CRASH_MATRIX, CRASH_MATRIX_FULL};
+pub(crate) use one_transcript::{ONE_TRANSCRIPT, ONE_TRANSCRIPT_FULL};
+pub(crate) use partition::{
+    PARTITIONED_LEADER, PARTITIONED_LEADER_FULL, SNAPSHOT_FAILOVER, SNAPSHOT_FAILOVER_FULL,
+};
+pub(crate) use rot::{BIT_ROT, BIT_ROT_FULL};
 pub(crate) use simulated::{SIMULATED, SIMULATED_SAMPLED};
-pub(crate) use torn::TORN_TAIL;
+pub(crate) use torn::{TORN_TAIL, TORN_TAIL_FULL};
 
 /// Three nodes, a network that delays, reorders and loses messages, and a short log.
 const SETUP: cluster::Setup = cluster::Setup {

@@ -10,22 +10,40 @@ use crate::emission::expect;
 use crate::scenario::Scenario;
 
 /// Two nodes that both believe to lead, and both send.
+pub(crate) const PARTITIONED_LEADER_FULL: Scenario = Scenario {
+    name: "emission/raft-partitioned-leader-full",
+    about: "emission/raft-partitioned-leader with 6 seeds instead of 1",
+    run: |context, transcript| partitioned_leader(context, transcript, 6),
+};
+
+/// The first of those runs.
 pub(crate) const PARTITIONED_LEADER: Scenario = Scenario {
     name: "emission/raft-partitioned-leader",
     about: "a leader that is cut off sends on beside its successor: the client accepts only one, and gets each event once",
-    run: partitioned_leader,
+    run: |context, transcript| partitioned_leader(context, transcript, 1),
 };
 
 /// A node that is down until the log no longer has the entries that it lacks.
+pub(crate) const SNAPSHOT_FAILOVER_FULL: Scenario = Scenario {
+    name: "emission/raft-snapshot-failover-full",
+    about: "emission/raft-snapshot-failover with 6 seeds instead of 1",
+    run: |context, transcript| snapshot_failover(context, transcript, 6),
+};
+
+/// The first of those runs.
 pub(crate) const SNAPSHOT_FAILOVER: Scenario = Scenario {
     name: "emission/raft-snapshot-failover",
     about: "a follower that was down for longer than the log reaches back installs a snapshot, and then leads",
-    run: snapshot_failover,
+    run: |context, transcript| snapshot_failover(context, transcript, 1),
 };
 
-fn partitioned_leader(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn partitioned_leader(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    runs: usize,
+) -> Result<(), LaneError> {
     let mut fenced = 0;
-    for number in 0..6 {
+    for number in 0..runs {
         let seed = context.seed().fork("partition").fork(&number.to_string());
         // The old leader never steps down by itself.
         let mut drive = Drive::new(
@@ -72,9 +90,13 @@ fn partitioned_leader(context: &LaneContext, transcript: &mut Transcript) -> Res
     expect("a deposed leader was not listened to", &(fenced > 0), &true)
 }
 
-fn snapshot_failover(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn snapshot_failover(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    runs: usize,
+) -> Result<(), LaneError> {
     let mut led_from_snapshot = 0;
-    for number in 0..6 {
+    for number in 0..runs {
         let seed = context.seed().fork("install").fork(&number.to_string());
         let mut drive = Drive::new(Cluster::new(SETUP, seed)?, seed, 40, Plan::Nothing)?;
         let mut ignore = |_: &samestep_emission::Delivery<'_>, _| {};

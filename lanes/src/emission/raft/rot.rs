@@ -8,22 +8,29 @@ use samestep_emission::{Change, ClientId, Fingerprint, OverflowPolicy, Target};
 use samestep_memory_providers::{MemoryDisk, MemoryStorageProvider, MemoryWorld};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
+use samestep_replicated_outbox::node::{Node, NodeOptions};
 use samestep_wal::TailModel;
 
-use super::node::{Node, NodeOptions};
 use super::torn::{options, settle};
 use crate::emission::TOKEN;
 use crate::scenario::Scenario;
 
 /// Flips one bit in every byte of a node's snapshot, and in some bytes of its log, while the node is down.
 /// `wal/bit-flips` flips every bit of a log.
-pub(crate) const BIT_ROT: Scenario = Scenario {
-    name: "emission/raft-bit-rot",
+pub(crate) const BIT_ROT_FULL: Scenario = Scenario {
+    name: "emission/raft-bit-rot-full",
     about: "a flipped bit in any byte of a node's snapshot is detected; one in its log is detected, or gives an earlier outbox",
-    run: bit_rot,
+    run: |context, transcript| bit_rot(context, transcript, 1),
 };
 
-fn bit_rot(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+/// An eleventh of those bytes.
+pub(crate) const BIT_ROT: Scenario = Scenario {
+    name: "emission/raft-bit-rot",
+    about: "a flipped bit in each 11th byte of a node's snapshot is detected; one in its log is detected, or gives an earlier outbox",
+    run: |context, transcript| bit_rot(context, transcript, 11),
+};
+
+fn bit_rot(_: &LaneContext, transcript: &mut Transcript, stride: usize) -> Result<(), LaneError> {
     let world = MemoryWorld::new(1);
     let mut node = world.block_on(|providers| Node::open(providers.storage().clone(), rotting()))?;
     let mut states = BTreeMap::new();
@@ -48,7 +55,7 @@ fn bit_rot(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError
         let (mut refused, mut kept, mut shorter) = (0, 0, 0);
         let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let is_snapshot = path.to_string_lossy().contains("snapshot-");
-        let step = if is_snapshot { 1 } else { LOG_STEP_BYTES };
+        let step = stride * if is_snapshot { 1 } else { LOG_STEP_BYTES };
         for (at, byte) in bytes[..written].iter().enumerate().step_by(step) {
             match rotten(&disk, &path, at as u64, byte ^ (1 << (at % 8)))? {
                 None => refused += 1,
@@ -66,7 +73,7 @@ fn bit_rot(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError
         transcript.event(&event.field("without_the_last", shorter));
         if is_snapshot {
             has_snapshot = true;
-            super::super::expect("rot in a snapshot that is refused", &refused, &written)?;
+            super::super::expect("rot in a snapshot that is refused", &refused, &written.div_ceil(step))?;
         }
     }
     super::super::expect("there is a snapshot", &has_snapshot, &true)

@@ -10,29 +10,36 @@ use samestep_emission::{
 use samestep_memory_providers::{MemoryDisk, MemoryStorageProvider, MemoryWorld};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
+use samestep_replicated_outbox::node::{Durability, Elections, Node, NodeOptions};
 use samestep_wal::{FileName, TailModel};
 
-use super::node::{Durability, Elections, Node, NodeOptions};
 use crate::emission::client::Client;
 use crate::emission::{TOKEN, expect};
 use crate::scenario::Scenario;
 
 /// Restarts one node from its disk, with the tail missing from each byte on.
-pub(crate) const TORN_TAIL: Scenario = Scenario {
-    name: "emission/raft-torn-tail",
+pub(crate) const TORN_TAIL_FULL: Scenario = Scenario {
+    name: "emission/raft-torn-tail-full",
     about: "a node restarts with its last segment cut at every byte: the log is refused, or gives an earlier outbox",
-    run: torn_tail,
+    run: |context, transcript| torn_tail(context, transcript, 1),
 };
 
-fn torn_tail(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+/// The same from each 23rd byte on.
+pub(crate) const TORN_TAIL: Scenario = Scenario {
+    name: "emission/raft-torn-tail",
+    about: "a node restarts with its last segment cut at each 23rd byte: the log is refused, or gives an earlier outbox",
+    run: |context, transcript| torn_tail(context, transcript, 23),
+};
+
+fn torn_tail(_: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<(), LaneError> {
     for tail in [TailModel::Sector, TailModel::Evidence] {
         transcript.event(&Event::new("tail").field("model", format_args!("{tail:?}")));
-        cut_everywhere(tail, transcript)?;
+        cut_segment(tail, step, transcript)?;
     }
     Ok(())
 }
 
-fn cut_everywhere(tail: TailModel, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn cut_segment(tail: TailModel, step: u64, transcript: &mut Transcript) -> Result<(), LaneError> {
     let world = MemoryWorld::new(1);
     let mut node = world.block_on(|providers| Node::open(providers.storage().clone(), options(tail)))?;
     let mut states = BTreeMap::new();
@@ -73,7 +80,7 @@ fn cut_everywhere(tail: TailModel, transcript: &mut Transcript) -> Result<(), La
     let (path, bytes) = last_segment(&disk)?;
     let written = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last as u64 + 1);
     let mut runs = Runs::default();
-    for cut in 0..=written {
+    for cut in (0..=written).filter(|cut| cut.is_multiple_of(step) || *cut == written) {
         // The byte is zero already, so the next cut gives the same image.
         if cut < written && bytes[usize::try_from(cut)?] == 0 {
             continue;

@@ -10,7 +10,7 @@ use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{Providers, StorageProvider};
 use samestep_wal::TailModel;
 
-use super::node::{Durability, Elections, Node, NodeOptions};
+use super::{Durability, Elections, Node, NodeOptions};
 
 /// A snapshot and the entry after it arrive together, both committed. The power fails when the snapshot is durable and
 /// the log after it is not. The node must not claim to have the entry.

@@ -5,6 +5,8 @@
 
 mod disk;
 mod store;
+#[cfg(test)]
+mod tests;
 
 use std::collections::VecDeque;
 
@@ -17,11 +19,11 @@ use samestep_provider_traits::StorageProvider;
 use samestep_wal::TailModel;
 
 use disk::Disk;
-pub(crate) use disk::DiskError;
+pub use disk::DiskError;
 use store::Store;
 
 /// A replica.
-pub(crate) struct Node<S: StorageProvider> {
+pub struct Node<S: StorageProvider> {
     raw: RawNode<Store>,
     disk: Disk<S>,
     outbox: Outbox,
@@ -36,7 +38,7 @@ pub(crate) struct Node<S: StorageProvider> {
 
 /// The state of the disk before a node sends messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Durability {
+pub enum Durability {
     /// Everything that the messages refer to is durable.
     Synced,
     /// It is written, but not synced. This is a deliberate mistake that a simulation must find.
@@ -45,7 +47,7 @@ pub(crate) enum Durability {
 
 /// The cause of elections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Elections {
+pub enum Elections {
     /// Each node calls one if it has no leader for long enough.
     ByTime,
     /// The caller decides, with [`Node::campaign`]. So a script controls which node leads.
@@ -54,26 +56,29 @@ pub(crate) enum Elections {
 
 /// Options of a node. All nodes have the same, except for `id`.
 #[derive(Clone, Debug)]
-pub(crate) struct NodeOptions {
+pub struct NodeOptions {
     /// The id of this node, one of `voters`.
-    pub(crate) id: u64,
+    pub id: u64,
     /// The ids of all nodes, from 1.
-    pub(crate) voters: Vec<u64>,
+    pub voters: Vec<u64>,
     /// Number of entries between snapshots. A snapshot removes the log before it.
-    pub(crate) snapshot_entries: u64,
-    pub(crate) elections: Elections,
+    pub snapshot_entries: u64,
+    /// The cause of elections.
+    pub elections: Elections,
     /// Whether a leader without contact to a majority steps down.
-    pub(crate) checks_quorum: bool,
+    pub checks_quorum: bool,
     /// The possible states of a torn end of the log.
-    pub(crate) tail: TailModel,
-    pub(crate) relay: RelayOptions,
-    pub(crate) durability: Durability,
+    pub tail: TailModel,
+    /// Options of the relay that the leader runs.
+    pub relay: RelayOptions,
+    /// The state of the disk before messages are sent.
+    pub durability: Durability,
 }
 
 /// The node cannot continue. Open it again.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub(crate) enum NodeError {
+#[expect(missing_docs, reason = "the message describes each variant")]
+pub enum NodeError {
     #[error("Raft failed")]
     Raft(#[from] raft::Error),
     #[error("the disk failed")]
@@ -88,8 +93,8 @@ pub(crate) enum NodeError {
 
 /// The record was not proposed. Ask the leader later.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub(crate) enum ProposeError {
+#[expect(missing_docs, reason = "the message describes each variant")]
+pub enum ProposeError {
     #[error("this node does not lead")]
     NotLeading,
     #[error("Raft rejects the proposal")]
@@ -100,7 +105,7 @@ pub(crate) enum ProposeError {
 
 impl<S: StorageProvider> Node<S> {
     /// Opens the node in the storage, or creates a new one if the storage is empty.
-    pub(crate) async fn open(storage: S, options: NodeOptions) -> Result<Self, NodeError> {
+    pub async fn open(storage: S, options: NodeOptions) -> Result<Self, NodeError> {
         let voters = ConfState { voters: options.voters.clone(), ..ConfState::default() };
         let (disk, recovered) = Disk::open(storage, options.tail).await?;
         let outbox = match &recovered.snapshot {
@@ -132,22 +137,22 @@ impl<S: StorageProvider> Node<S> {
     }
 
     /// Advances the node's time by one tick.
-    pub(crate) fn tick(&mut self) {
+    pub fn tick(&mut self) {
         self.raw.tick();
     }
 
     /// Handles a message. Messages that do not apply now are ignored, as if they had been lost.
-    pub(crate) fn step(&mut self, message: Message) {
+    pub fn step(&mut self, message: Message) {
         let _ignored = self.raw.step(message);
     }
 
     /// Calls an election, unless this node leads. It may lose it.
-    pub(crate) fn campaign(&mut self) {
+    pub fn campaign(&mut self) {
         let _ignored = self.raw.campaign();
     }
 
     /// Proposes a record. It may never be committed.
-    pub(crate) fn propose(&mut self, change: &Change<'_>) -> Result<(), ProposeError> {
+    pub fn propose(&mut self, change: &Change<'_>) -> Result<(), ProposeError> {
         if !self.is_leader() {
             return Err(ProposeError::NotLeading);
         }
@@ -158,7 +163,7 @@ impl<S: StorageProvider> Node<S> {
 
     /// Makes durable everything that must be before messages are sent, and returns the messages. Call it until it
     /// returns `None`.
-    pub(crate) async fn persist(&mut self) -> Result<Option<Vec<Message>>, NodeError> {
+    pub async fn persist(&mut self) -> Result<Option<Vec<Message>>, NodeError> {
         self.follow_role()?;
         if !self.raw.has_ready() {
             return Ok(None);
@@ -201,16 +206,14 @@ impl<S: StorageProvider> Node<S> {
     }
 
     /// Index and bytes of the next committed entry. Raft's own entries are empty.
-    pub(crate) fn next_committed(&self) -> Option<(Index, &[u8])> {
+    pub fn next_committed(&self) -> Option<(Index, &[u8])> {
         self.committed.front().map(|entry| (Index::new(entry.index), &entry.data[..]))
     }
 
     /// Applies the next committed entry. Returns `None` if there is none. The inner result is the outbox's answer, or
     /// `None` for an entry of Raft itself.
     #[expect(clippy::type_complexity, reason = "the entry, its record and the answer can each be missing")]
-    pub(crate) fn apply_next(
-        &mut self,
-    ) -> Result<Option<(Index, Option<Result<Applied, Rejected>>)>, NodeError> {
+    pub fn apply_next(&mut self) -> Result<Option<(Index, Option<Result<Applied, Rejected>>)>, NodeError> {
         if let Some(snapshot) = self.installed.take() {
             self.outbox = Outbox::restore(&snapshot)?;
             self.raw.advance_apply_to(self.outbox.applied().get());
@@ -228,7 +231,7 @@ impl<S: StorageProvider> Node<S> {
     }
 
     /// Makes a snapshot of the outbox if the log has grown enough, and removes the log before it.
-    pub(crate) async fn compact(&mut self) -> Result<bool, NodeError> {
+    pub async fn compact(&mut self) -> Result<bool, NodeError> {
         let applied = self.outbox.applied().get();
         if applied < self.raw.store().snapshot_index() + self.options.snapshot_entries {
             return Ok(false);
@@ -241,41 +244,43 @@ impl<S: StorageProvider> Node<S> {
     }
 
     /// The relay and its outbox, while this node leads. See [`Relay::poll`].
-    pub(crate) fn relay(&mut self) -> Option<(&mut Relay, &mut Outbox)> {
+    pub fn relay(&mut self) -> Option<(&mut Relay, &mut Outbox)> {
         Some((self.relay.as_mut()?, &mut self.outbox))
     }
 
     /// The outbox that the log feeds.
-    pub(crate) fn outbox(&self) -> &Outbox {
+    pub fn outbox(&self) -> &Outbox {
         &self.outbox
     }
 
     /// Whether this node was elected, as far as it knows.
-    pub(crate) fn is_leader(&self) -> bool {
+    pub fn is_leader(&self) -> bool {
         self.raw.raft.state == StateRole::Leader
     }
 
     /// Whether this node leads and has applied its own epoch, so that it can serve clients.
-    pub(crate) fn serves(&self) -> bool {
+    pub fn serves(&self) -> bool {
         self.relay.as_ref().is_some_and(|relay| relay.leads(&self.outbox))
     }
 
-    pub(crate) fn id(&self) -> u64 {
+    /// The id of this node.
+    pub fn id(&self) -> u64 {
         self.options.id
     }
 
-    pub(crate) fn term(&self) -> u64 {
+    /// The current Raft term.
+    pub fn term(&self) -> u64 {
         self.raw.raft.term
     }
 
     /// Term and index of the newest entry. The node with the higher pair can win an election.
-    pub(crate) fn newest(&self) -> (u64, u64) {
+    pub fn newest(&self) -> (u64, u64) {
         let log = &self.raw.raft.raft_log;
         (log.last_term(), log.last_index())
     }
 
     /// Index of the snapshot before the log; 0 if there is none.
-    pub(crate) fn snapshot_index(&self) -> u64 {
+    pub fn snapshot_index(&self) -> u64 {
         self.raw.store().snapshot_index()
     }
 

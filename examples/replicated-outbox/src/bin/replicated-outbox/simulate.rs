@@ -3,10 +3,9 @@
 use std::sync::PoisonError;
 
 use clap::{Args, ValueEnum};
+use samestep_replicated_outbox::service::Result;
+use samestep_replicated_outbox::service::simulation::{FAULT_SECS, Mistake, Run, Runs, define};
 use samestep_sim::{Check, FaultFamily};
-
-use crate::service::Result;
-use crate::service::simulation::{Mistake, Run, Runs, define};
 
 /// Arguments of the simulation.
 #[derive(Args, Debug)]
@@ -47,15 +46,15 @@ pub(crate) fn run(args: &SimulateArgs, seeds: usize) -> Result<()> {
     };
     let runs = Runs::default();
     if names_one_run() {
-        Check::new().run(|test| define(test, mistake, &runs));
+        Check::new().run(|test| define(test, mistake, FAULT_SECS, &runs));
         return Ok(());
     }
     let check = Check::new().seeds(seeds).master_seed(args.master_seed).shrink_runs_max(SHRINK_RUNS_MAX);
     let check = check.stop_at_first_failure().without_regressions().ignore_environment();
-    let report = check.report(|test| define(test, mistake, &runs));
+    let report = check.report(|test| define(test, mistake, FAULT_SECS, &runs));
     let runs = runs.lock().unwrap_or_else(PoisonError::into_inner);
     println!(
-        "three or five nodes and a client for 20 s in each of {seeds} worlds, and what went wrong there"
+        "three or five nodes and a client for {FAULT_SECS} s in each of {seeds} worlds, and what went wrong there"
     );
     println!(
         "{:>20} {:>5} {:>6} {:>6} {:>8} {:>9} {:>10} {:>16}",

@@ -5,10 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use clap::ValueEnum;
-
-use crate::runtime::RuntimeName;
-use crate::service::script::Stage;
-use crate::service::{Result, addresses};
+use samestep_replicated_outbox::runtime::RuntimeName;
+use samestep_replicated_outbox::service::script::Stage;
+use samestep_replicated_outbox::service::{Result, addresses};
 
 /// The node processes. Dropping this kills them.
 pub(crate) struct Nodes {
@@ -42,7 +41,6 @@ impl Nodes {
 
     fn spawn(&self, id: u64) -> Result<Child> {
         let dir = self.dir.join(format!("node-{id}"));
-        std::fs::create_dir_all(&dir)?;
         let nodes: Vec<String> = self.addresses.iter().map(SocketAddr::to_string).collect();
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["node", "--id", &id.to_string(), "--nodes", &nodes.join(",")]);

@@ -31,8 +31,8 @@ pub(super) struct Recovered {
 
 /// The folder cannot be used.
 #[derive(Debug, thiserror::Error)]
-#[non_exhaustive]
-pub(crate) enum DiskError {
+#[expect(missing_docs, reason = "the message describes each variant")]
+pub enum DiskError {
     #[error("a file operation failed")]
     Io(#[from] io::Error),
     #[error("the log cannot be opened")]

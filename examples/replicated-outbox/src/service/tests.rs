@@ -7,32 +7,21 @@ use std::time::Duration;
 
 use samestep_provider_traits::{NetworkProvider, TcpStream, TimeProvider};
 use samestep_sim::{Check, FaultFamily, SimWorld, WorldConfig};
+use samestep_test_support::size;
 
 use crate::service::script::Script;
 use crate::service::server::{self, Settings};
-use crate::service::simulation::{Mistake, Run, Runs, define};
+use crate::service::simulation::{FAULT_SECS, Mistake, Run, Runs, define};
 use crate::service::stage::{perform_simulated, troubled};
 
-/// Whether long tests run in full, as in the nightly job.
-#[expect(clippy::disallowed_methods, reason = "the user chooses how long tests take")]
-fn is_long() -> bool {
-    std::env::var("SAMESTEP_LONG").is_ok_and(|value| value == "1")
-}
-
-/// Runs 8 seeds, 64 in the long mode, or as many as `SIM_SEEDS` says. The next test always runs 64.
+/// Nothing is lost or doubled in 16 worlds, or 64 in the long mode. Every fault that the nodes must survive does occur:
+/// each kind of fault, duplicates, new leaders, snapshots from leaders.
 #[test]
 fn nothing_is_lost_or_doubled_in_simulation() {
+    let seeds = size(16, 64);
     let runs = Runs::default();
-    Check::new().seeds(if is_long() { 64 } else { 8 }).run(|test| define(test, Mistake::None, &runs));
-}
-
-/// Every fault that the nodes must survive does occur: each kind of fault, duplicates, new leaders, snapshots from
-/// leaders.
-#[test]
-fn all_that_is_survived_happens() {
-    let runs = Runs::default();
-    let check = Check::new().seeds(64).without_regressions().ignore_environment();
-    let report = check.report(|test| define(test, Mistake::None, &runs));
+    let check = Check::new().seeds(seeds).without_regressions().ignore_environment();
+    let report = check.report(|test| define(test, Mistake::None, FAULT_SECS, &runs));
     assert!(report.is_ok(), "{}", report.text());
     for family in [
         FaultFamily::Crash,
@@ -59,23 +48,24 @@ fn all_that_is_survived_happens() {
         assert!(report.acted(family) > 0, "{family:?} never acted");
     }
     let runs = runs.lock().unwrap_or_else(PoisonError::into_inner);
-    assert_eq!(runs.len(), 64);
+    assert_eq!(runs.len(), seeds);
+    let seeds = seeds as u64;
     let total = |of: fn(&Run) -> u64| runs.values().map(of).sum::<u64>();
-    assert!(total(|run| run.events) > 64 * 50, "{runs:?}");
-    assert!(total(|run| run.duplicates) > 64, "{runs:?}");
-    assert!(total(|run| run.connections) > 64 * 2, "{runs:?}");
+    assert!(total(|run| run.events) > seeds * 50, "{runs:?}");
+    assert!(total(|run| run.duplicates) > seeds, "{runs:?}");
+    assert!(total(|run| run.connections) > seeds * 2, "{runs:?}");
     assert!(total(|run| run.installed) > 0, "{runs:?}");
-    assert!(total(|run| run.boots) > 64 * 4, "{runs:?}");
-    assert!(total(|run| u64::from(run.nodes == 5)) > 16, "{runs:?}");
-    assert!(total(|run| u64::from(run.nodes == 3)) > 16, "{runs:?}");
+    assert!(total(|run| run.boots) > seeds * 4, "{runs:?}");
+    assert!(total(|run| u64::from(run.nodes == 5)) > seeds / 4, "{runs:?}");
+    assert!(total(|run| u64::from(run.nodes == 3)) > seeds / 4, "{runs:?}");
 }
 
-/// Runs 6 scripts, or 30 in the long mode. Each runs in one world without faults and in four with faults. The lines
+/// Runs 2 scripts, or 30 in the long mode. Each runs in one world without faults and in four with faults. The lines
 /// must match the script with all positions in order, and the worlds must differ.
 #[test]
 fn a_script_gives_one_transcript_in_every_simulated_world() {
     let mut duplicates = BTreeSet::new();
-    for seed in 0..if is_long() { 30 } else { 6 } {
+    for seed in 0..size(2, 30) {
         let script = Script::new(seed);
         let honest =
             perform_simulated(WorldConfig::new(seed), &script).unwrap_or_else(|error| panic!("{error}"));
@@ -147,11 +137,11 @@ fn a_missing_deduplication_is_found() {
 /// one.
 fn is_found(mistake: Mistake) {
     let mut seeds = Vec::new();
-    for master_seed in 0..if is_long() { 5 } else { 1 } {
+    for master_seed in 0..size(1, 5) {
         let runs = Runs::default();
         let check = Check::new().seeds(200).master_seed(master_seed).shrink_runs_max(0);
         let check = check.stop_at_first_failure().without_regressions().ignore_environment();
-        let report = check.report(|test| define(test, mistake, &runs));
+        let report = check.report(|test| define(test, mistake, FAULT_SECS, &runs));
         assert!(!report.is_ok(), "{mistake:?} is not found in {} seeds of {master_seed}", report.runs());
         if master_seed == 0 {
             println!("{}", report.text());

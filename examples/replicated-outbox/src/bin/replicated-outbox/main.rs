@@ -10,25 +10,12 @@
 //! To run one script in all environments and compare the bytes:
 //!
 //! `cargo run -p samestep-replicated-outbox -- --transcript 1`
-//!
-//! The code in `service` is generic over `Providers` and does not use tokio or io_uring directly.
-//!
-//! # Limits
-//!
-//! The program has no TLS, no discovery and no change of membership.
 
 #![forbid(unsafe_code)]
 
 mod demo;
-#[path = "../../../lanes/src/emission/raft/node/mod.rs"]
-#[expect(dead_code, reason = "the lanes use more of it")]
-mod node;
 mod processes;
-mod runtime;
-mod service;
 mod simulate;
-#[cfg(test)]
-mod tests;
 mod transcript;
 
 use std::net::SocketAddr;
@@ -36,11 +23,10 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand};
-use samestep_provider_traits::Providers;
+use samestep_replicated_outbox::runtime::{RuntimeName, Server};
+use samestep_replicated_outbox::service::{Result, server, stage};
 
 use processes::ElectionsName;
-use runtime::{Program, RuntimeName};
-use service::{Result, server, stage};
 
 #[derive(Debug, Parser)]
 #[command(about = "Kills the leaders of a replicated log, and checks that the client loses no event", long_about = None)]
@@ -104,18 +90,9 @@ fn main() -> ExitCode {
 }
 
 fn run_node(args: NodeArgs) -> Result<()> {
-    let dir = args.dir.clone();
-    runtime::run(args.runtime, &dir, args.id, args)?
-}
-
-impl Program for NodeArgs {
-    type Output = Result<()>;
-
-    async fn run<P: Providers>(self, world: P) -> Result<()> {
-        let settings = match self.elections {
-            ElectionsName::ByTime => server::Settings::default(),
-            ElectionsName::OnDemand => stage::directed(),
-        };
-        server::serve(world, self.id, self.nodes, settings).await
-    }
+    let settings = match args.elections {
+        ElectionsName::ByTime => server::Settings::default(),
+        ElectionsName::OnDemand => stage::directed(),
+    };
+    Server { id: args.id, nodes: args.nodes, settings, kill: None }.serve(args.runtime, &args.dir)
 }

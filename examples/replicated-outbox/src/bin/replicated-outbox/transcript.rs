@@ -3,14 +3,13 @@
 use std::path::Path;
 
 use clap::Args;
-use samestep_provider_traits::Providers;
+use samestep_replicated_outbox::runtime::{self, RuntimeName};
+use samestep_replicated_outbox::service::Result;
+use samestep_replicated_outbox::service::script::{Script, Told};
+use samestep_replicated_outbox::service::stage::{perform_simulated, troubled};
 use samestep_sim::WorldConfig;
 
 use crate::processes::{ElectionsName, Nodes};
-use crate::runtime::{self, Program, RuntimeName};
-use crate::service::Result;
-use crate::service::script::{Script, Told, perform};
-use crate::service::stage::{perform_simulated, troubled};
 
 /// Arguments of the comparison.
 #[derive(Args, Debug)]
@@ -49,8 +48,8 @@ pub(crate) fn run(dir: Option<&Path>, seed: u64) -> Result<()> {
             Some(dir) => tempfile::tempdir_in(dir)?,
             None => tempfile::tempdir()?,
         };
-        let on_processes = OnProcesses { dir: scratch.path(), runtime, script: &script };
-        let told = runtime::run(runtime, &scratch.path().join("client"), 0, on_processes)??;
+        let mut nodes = Nodes::start(scratch.path(), runtime, ElectionsName::OnDemand)?;
+        let told = runtime::perform(runtime, &scratch.path().join("client"), &mut nodes, &script)?;
         tell(&format!("three processes on {runtime}, SIGKILL"), &first, &told)?;
     }
     println!("\none transcript");
@@ -64,19 +63,4 @@ fn tell(world: &str, first: &Told, told: &Told) -> Result<()> {
     }
     let text = String::from_utf8_lossy(&told.lines);
     Err(format!("{world}: the transcript differs:\n{text}").into())
-}
-
-struct OnProcesses<'a> {
-    dir: &'a Path,
-    runtime: RuntimeName,
-    script: &'a Script,
-}
-
-impl Program for OnProcesses<'_> {
-    type Output = Result<Told>;
-
-    async fn run<P: Providers>(self, world: P) -> Result<Told> {
-        let mut nodes = Nodes::start(self.dir, self.runtime, ElectionsName::OnDemand)?;
-        perform(&world, &mut nodes, self.script).await
-    }
 }

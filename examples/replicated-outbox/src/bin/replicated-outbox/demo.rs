@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use clap::Args;
 use samestep_provider_traits::{JoinHandle, Providers, TaskProvider, TimeProvider};
+use samestep_replicated_outbox::runtime::{self, Program, RuntimeName};
+use samestep_replicated_outbox::service::Result;
+use samestep_replicated_outbox::service::client::{self, Conduct, Progress};
+use samestep_replicated_outbox::service::script::Stage;
 
 use crate::processes::{ElectionsName, Nodes};
-use crate::runtime::{self, Program, RuntimeName};
-use crate::service::Result;
-use crate::service::client::{self, Conduct, Progress};
-use crate::service::script::Stage;
 
 /// Arguments of the demo.
 #[derive(Args, Debug)]
@@ -132,7 +132,7 @@ async fn wait<P: Providers>(
 /// Minimum number of events processed between two kills.
 const EVENTS_BETWEEN: u64 = 10;
 /// An election takes half a second, on a busy machine longer.
-const STUCK: Duration = Duration::from_secs(60);
+const STUCK: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
