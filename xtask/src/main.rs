@@ -1,66 +1,38 @@
 //! The tasks of this workspace, as `cargo xtask`.
 //!
-//! It depends on no crate of the workspace. So it builds in seconds, and works even if they are broken.
+//! This program has no dependencies, so it builds in a second, even if the crates of the workspace are broken. It runs
+//! the lanes itself, and passes all other tasks to the program `chores`.
 
 #![forbid(unsafe_code)]
 
-mod ci;
 mod determinism;
-mod feature_sets;
-mod tidy;
-mod vm_test;
 mod workspace;
 
 use std::error::Error;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{Parser, Subcommand};
-
-/// The tasks of this workspace.
-#[derive(Debug, Parser)]
-#[command(bin_name = "cargo xtask", disable_help_subcommand = true)]
-struct Cli {
-    #[command(subcommand)]
-    chore: Chore,
-}
-
-#[derive(Debug, Subcommand)]
-enum Chore {
-    /// Build and run the determinism lanes; see `--help` of this command. Its own options are `--race=short` and
-    /// `--asan=short` (only lanes with threads), and `--race=tests` and `--asan=tests`
-    #[command(disable_help_flag = true)]
-    Determinism {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
-    /// Run new seeds on lanes that use random seeds, for example with `--for 2h`
-    #[command(disable_help_flag = true)]
-    Soak {
-        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
-        args: Vec<OsString>,
-    },
-    /// Boot Linux 6.1 and newer from Debian's packages in qemu, and test polled I/O on an NVMe disk
-    VmTest(vm_test::VmTestArgs),
-    /// Check the rules of this workspace that the compiler does not know
-    Tidy,
-    /// Run the steps of CI: `.ci/run`
-    Ci,
-    /// Print cargo arguments for each set of features that CI checks, one set per line
-    FeatureSets,
-}
+use crate::workspace::{cargo, exit_code, status};
 
 fn main() -> ExitCode {
-    let done = match Cli::parse().chore {
-        Chore::Determinism { args } => determinism::run(&args),
-        Chore::Soak { args } => determinism::soak(&args),
-        Chore::VmTest(args) => vm_test::run(&args),
-        Chore::Tidy => tidy::run(),
-        Chore::Ci => ci::run(),
-        Chore::FeatureSets => feature_sets::run(),
+    let args: Vec<OsString> = std::env::args_os().skip(1).collect();
+    let done = match args.split_first() {
+        Some((task, rest)) if task == "determinism" => determinism::run(without_separator(rest)),
+        Some((task, rest)) if task == "soak" => determinism::soak(without_separator(rest)),
+        _ => run_chore(&args),
     };
-    done.unwrap_or_else(|error: Box<dyn Error>| {
+    done.unwrap_or_else(|error| {
         eprintln!("error: {error}");
         ExitCode::from(2)
     })
+}
+
+/// `cargo xtask determinism -- --list` means the same as `cargo xtask determinism --list`.
+fn without_separator(args: &[OsString]) -> &[OsString] {
+    args.strip_prefix(&[OsString::from("--")]).unwrap_or(args)
+}
+
+fn run_chore(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
+    let run = ["run", "--quiet", "--package=samestep-xtask", "--bin=chores", "--"];
+    status(cargo().args(run).args(args)).map(exit_code)
 }

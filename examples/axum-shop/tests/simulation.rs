@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use samestep_guest::Program;
 use samestep_sim::{Chaos, check};
+use samestep_test_support::{Capability, require};
 
 /// Sends each order until it is confirmed, and later checks that all of them are stored.
 fn customer() {
@@ -33,9 +34,7 @@ fn customer() {
 
 #[test]
 fn confirmed_orders_survive() {
-    if let Err(unsupported) = samestep_guest::check_support() {
-        return eprintln!("skipped: {unsupported}");
-    }
+    require!(samestep_guest::check_support().map_err(|error| Capability::Guest.missing(error)));
     check(|test| {
         let _shop = test.node("shop", 1, |context| async move {
             let shop = Program::new(samestep_axum_shop::main).stop_when(context.shutdown().requested());

@@ -138,7 +138,7 @@ fn two_signals_kill_all_processes_of_a_job() {
 fn two_signals_kill_a_job_without_output() {
     let folder = tempfile::tempdir().unwrap();
     let silent = pipe(&folder, "silent");
-    let mut child = start(&["sh", "-c", r#"exec >&-; : < "$0"; exec sleep 20"#]);
+    let mut child = start(&["sh", "-c", r#"exec >&-; : < "$0"; exec sleep 600"#]);
     name(&mut child, &[&silent]);
     // The open completes when the job has closed its output.
     drop(File::create(&silent).unwrap());

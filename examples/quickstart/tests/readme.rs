@@ -2,6 +2,8 @@
 
 use std::process::Command;
 
+use samestep_test_support::{Capability, require};
+
 /// Compares the first program of `readme` with `program`, which may begin with a comment of its own.
 fn assert_shown(readme: &str, program: &str) {
     let code = readme.split("```rust").nth(1).and_then(|rest| rest.split_once('\n')).unwrap().1;
@@ -33,9 +35,7 @@ fn the_readmes_show_these_programs() {
 
 #[test]
 fn each_start_passes_all_seeds() {
-    if let Err(unsupported) = samestep_guest::check_support() {
-        return eprintln!("skipped: {unsupported}");
-    }
+    require!(samestep_guest::check_support().map_err(|error| Capability::Guest.missing(error)));
     let folder = tempfile::tempdir().unwrap();
     for _ in 0..2 {
         let output =

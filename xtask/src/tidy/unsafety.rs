@@ -82,10 +82,10 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/wal/tests/flips", &["alloc"]),
     ("crates/noun/tests/it", &["alloc"]),
     ("crates/sim/tests/allocations", &["alloc"]),
-    // Keeps freed memory to detect writes to it, and closes a ring that is not drained.
+    // Keeps freed memory to detect writes to it.
     ("crates/uring-rt/tests/quarantine", &["alloc", "raw"]),
     // Denies system calls to its own process.
     ("crates/uring-rt/tests/denied", &["filter"]),
     // Puts nodes on a stack, like tasks, and counts references to memory that the last one frees.
-    ("crates/uring-rt/tests/models", &["woken", "references"]),
+    ("models/uring-rt", &["woken", "references"]),
 ];

@@ -1,25 +1,25 @@
 //! Checks with loom the algorithms by which threads wake each other, in every interleaving and with weak memory
 //! ordering.
 //!
-//! This test compiles the source files of the crate with loom's atomics, so it checks the code that runs.
+//! This test compiles the source files of uring-rt with loom's atomics, so it checks the code that runs.
 #![cfg(target_os = "linux")]
 
 mod channel;
-#[path = "../../src/io_scheduler/device_budget.rs"]
+#[path = "../../crates/uring-rt/src/io_scheduler/device_budget.rs"]
 mod device_budget;
-#[path = "../../src/sys/wake/doorbell.rs"]
+#[path = "../../crates/uring-rt/src/sys/wake/doorbell.rs"]
 mod doorbell;
-#[path = "../../src/sys/task/flags.rs"]
+#[path = "../../crates/uring-rt/src/sys/task/flags.rs"]
 mod flags;
 mod references;
-#[path = "../../src/sys/task/refs.rs"]
+#[path = "../../crates/uring-rt/src/sys/task/refs.rs"]
 mod refs;
 mod shares;
-#[path = "../../src/sys/wake/sleeper.rs"]
+#[path = "../../crates/uring-rt/src/sys/wake/sleeper.rs"]
 mod sleeper;
-#[path = "../../src/sys/wake/spsc.rs"]
+#[path = "../../crates/uring-rt/src/sys/wake/spsc.rs"]
 mod spsc;
-#[path = "../../src/sys/wake/treiber_stack.rs"]
+#[path = "../../crates/uring-rt/src/sys/wake/treiber_stack.rs"]
 mod treiber_stack;
 mod woken;
 
