@@ -22,6 +22,8 @@ jobs:
     env:
       # Nothing may be skipped here; what has a job of its own is named.
       SAMESTEP_REQUIRE: all
+      # A hosted runner has no piers, and refuses mounts to an ordinary user.
+      SAMESTEP_OPTIONAL: piers,mount
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
@@ -30,6 +32,7 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       # The library that logs in LMDB are compared with. `.ci/run` installs packages only as root.
       - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
+      - run: cargo install --locked cargo-nextest
       - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v7
@@ -52,7 +55,7 @@ jobs:
       - run: rustup toolchain install nightly --profile minimal --component rust-src
       - run: cargo xtask determinism ${{ matrix.mode }} --report report${{ matrix.mode }}.html
       # The planted race and the planted use after free, each by its sanitizer.
-      - run: cargo test -p samestep-lane-runner --test it sanitized
+      - run: cargo test -p samestep-lane-runner --test sanitized
         env:
           SAMESTEP_REQUIRE: all
       - if: failure()
@@ -75,7 +78,7 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: cargo xtask determinism --builds
 
-  # Polled files on kernels of Debian, in an emulator with an NVMe disk; what cannot be booted is skipped in a line.
+  # Polled files on kernels of Debian, in an emulator with an NVMe disk. It fails if no kernel boots.
   vm:
     runs-on: ubuntu-latest
     # The kernels are those of the machine's own mirror.
@@ -101,7 +104,6 @@ jobs:
           name: guide
           path: target/guide
 
-  # What is for Linux only compiles to nothing here, by cfg; all else builds and passes its tests.
   macos:
     runs-on: macos-latest
     timeout-minutes: 60

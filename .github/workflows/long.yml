@@ -25,6 +25,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     env:
+      # A hosted runner has no piers, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
+      SAMESTEP_OPTIONAL: piers,mount,nightly
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
@@ -32,6 +34,7 @@ jobs:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
+      - run: cargo install --locked cargo-nextest
       - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v7
