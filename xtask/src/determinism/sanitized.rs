@@ -45,7 +45,10 @@ impl Sanitizer {
             command.args(["--", "--skip", HELD_BACK]);
         }
         command
-            .env("RUSTFLAGS", format!("-Zsanitizer={name} -Cunsafe-allow-abi-mismatch=sanitizer"))
+            .env(
+                "RUSTFLAGS",
+                format!("-Zsanitizer={name} -Cdebuginfo=1 -Cunsafe-allow-abi-mismatch=sanitizer"),
+            )
             .env("CARGO_TARGET_DIR", root().join("target").join(format!("sanitizer-{name}")))
             .env("PROPTEST_CASES", PROPTEST_CASES)
             .env(options.0, options.1);

@@ -75,8 +75,9 @@ impl Sanitizer {
     fn cargo(self, nightly: &Nightly, folder: &Path) -> Command {
         let mut command = rustup(&["cargo"]);
         // The flags do not affect the standard library unless it is built too. The compiler must be told that this is
-        // accepted.
-        let flags = format!("-Zsanitizer={} -Cunsafe-allow-abi-mismatch=sanitizer", self.name());
+        // accepted. Reports name source lines, even if the project's profile has no debug info.
+        let flags =
+            format!("-Zsanitizer={} -Cdebuginfo=1 -Cunsafe-allow-abi-mismatch=sanitizer", self.name());
         if self == Self::Thread {
             // The sanitizer must see how locks and atomics of the standard library order threads. Otherwise it reports
             // every use of them as a race.
