@@ -22,15 +22,18 @@ pub(crate) const V1_MULTI_REPLICA_3: Scenario = Scenario {
 pub(crate) const LEADER_KILLED_FULL: Random = Random(Scenario {
     name: "emission/raft-leader-killed-full",
     about: "the leader of 3 and of 5 nodes is killed at every position of the log: no event is lost or doubled, and all agree",
-    run: |context, transcript| leader_killed(context, transcript, 1),
+    run: |context, transcript| leader_killed(context, transcript, &CLUSTERS, 1),
 });
 
-/// The same before each 13th entry.
+/// The same with three nodes, before each 13th entry.
 pub(crate) const LEADER_KILLED: Random = Random(Scenario {
     name: "emission/raft-leader-killed",
-    about: "the leader of 3 and of 5 nodes is killed at each 13th position of the log: no event is lost or doubled, and all agree",
-    run: |context, transcript| leader_killed(context, transcript, 13),
+    about: "the leader of 3 nodes is killed at each 13th position of the log: no event is lost or doubled, and all agree",
+    run: |context, transcript| leader_killed(context, transcript, &CLUSTERS[..1], 13),
 });
+
+/// The numbers of nodes and of events.
+const CLUSTERS: [(u64, u64); 2] = [(3, 6), (5, 3)];
 
 fn multi_replica_3(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let seed = context.seed().fork("multi-replica");
@@ -46,9 +49,14 @@ fn multi_replica_3(context: &LaneContext, transcript: &mut Transcript) -> Result
     expect_golden(&lines, transcript, &golden, 0xe253_45c4_1184_0f6f)
 }
 
-fn leader_killed(context: &LaneContext, transcript: &mut Transcript, step: u64) -> Result<(), LaneError> {
+fn leader_killed(
+    context: &LaneContext,
+    transcript: &mut Transcript,
+    clusters: &[(u64, u64)],
+    step: u64,
+) -> Result<(), LaneError> {
     let mut kills = 0_u64;
-    for (nodes, events) in [(3, 6), (5, 3)] {
+    for &(nodes, events) in clusters {
         let mut index = step.div_ceil(2);
         loop {
             let seed = context.seed().fork(&format!("{nodes} nodes, killed at {index}"));

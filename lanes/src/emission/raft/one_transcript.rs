@@ -19,20 +19,23 @@ use crate::scenario::Scenario;
 /// The lines of the events that the client processes must be equal in each world.
 pub(crate) const ONE_TRANSCRIPT_FULL: Scenario = Scenario {
     name: "emission/outbox-one-transcript-full",
-    about: "emission/outbox-one-transcript with more events, four killed nodes, and three simulated networks with faults",
-    run: |context, transcript| one_transcript(&Script::new(context.seed().get()), 3, context, transcript),
+    about: "one script of events and killed nodes in simulated worlds, on tokio and on uring-rt: the client processes the same bytes",
+    run: |context, transcript| {
+        one_transcript(&Script::new(context.seed().get()), 3, &RUNTIMES, context, transcript)
+    },
 };
 
-/// The same for the shortest script, without faults of the simulated network.
+/// The same for the shortest script, in a simulated world without faults and on uring-rt.
 pub(crate) const ONE_TRANSCRIPT: Scenario = Scenario {
     name: "emission/outbox-one-transcript",
-    about: "one script of two events and a killed leader in a simulated world, on tokio and on uring-rt: the client processes the same bytes",
-    run: |context, transcript| one_transcript(&Script::shortest(), 0, context, transcript),
+    about: "one script of two events and a killed leader in a simulated world and on uring-rt: the client processes the same bytes",
+    run: |context, transcript| one_transcript(&Script::shortest(), 0, &RUNTIMES[1..], context, transcript),
 };
 
 fn one_transcript(
     script: &Script,
     faulty_worlds: u64,
+    runtimes: &[(&str, RuntimeName)],
     context: &LaneContext,
     transcript: &mut Transcript,
 ) -> Result<(), LaneError> {
@@ -58,7 +61,7 @@ fn one_transcript(
         let told = perform_simulated(troubled(world), script);
         compare("troubled", &told.map_err(|error| failed("troubled", error.as_ref()))?)?;
     }
-    for (name, on) in [("tokio", RuntimeName::Tokio), ("uring", RuntimeName::Uring)] {
+    for &(name, on) in runtimes {
         let told = perform_on_threads(on, &context.scratch().join(name), script);
         compare(name, &told.map_err(|error| failed(name, error.as_ref()))?)?;
     }
@@ -135,4 +138,5 @@ impl Drop for Threads<'_, '_> {
     }
 }
 
+const RUNTIMES: [(&str, RuntimeName); 2] = [("tokio", RuntimeName::Tokio), ("uring", RuntimeName::Uring)];
 const NODES: usize = 3;

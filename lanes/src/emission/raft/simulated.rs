@@ -2,7 +2,7 @@
 
 use std::sync::PoisonError;
 
-use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
+use samestep_replay_traits::{Event, LaneError, Seed, Transcript};
 use samestep_replicated_outbox::service::simulation::{FAULT_SECS, Mistake, Runs, define};
 use samestep_sim::{Check, FaultFamily};
 
@@ -13,25 +13,25 @@ use crate::scenario::{Random, Scenario, tell_faults};
 pub(crate) const SIMULATED: Random = Random(Scenario {
     name: "emission/raft-simulated",
     about: "three or five nodes and a client in 10 simulated worlds with crashes, partitions, pauses, lost connections and failing disks: the nodes agree, and the client gets every event once",
-    run: |context, transcript| simulated(context, transcript, 10, FAULT_SECS),
+    run: |context, transcript| simulated(context.seed(), transcript, 10, FAULT_SECS),
 });
 
-/// The first world of [`SIMULATED`], with faults for a shorter time.
+/// One world like those of [`SIMULATED`], with faults for a shorter time.
 pub(crate) const SIMULATED_SAMPLED: Scenario = Scenario {
     name: "emission/raft-simulated-sampled",
-    about: "three or five nodes and a client in the first world of emission/raft-simulated, with faults for 1 s",
-    run: |context, transcript| simulated(context, transcript, 1, 1),
+    about: "three or five nodes and a client in one world like those of emission/raft-simulated, with faults for 1 s",
+    run: |context, transcript| simulated(context.seed().fork("sample"), transcript, 1, 1),
 };
 
 fn simulated(
-    context: &LaneContext,
+    seed: Seed,
     transcript: &mut Transcript,
     seeds: usize,
     fault_secs: u64,
 ) -> Result<(), LaneError> {
     let runs = Runs::default();
     // A failing lane is repeated as a whole, so there is nothing to shrink or save.
-    let check = Check::new().seeds(seeds).master_seed(context.seed().get()).jobs(1).check_every(0);
+    let check = Check::new().seeds(seeds).master_seed(seed.get()).jobs(1).check_every(0);
     let check = check.shrink_runs_max(0).without_regressions().ignore_environment();
     let report = check.report(|test| define(test, Mistake::None, fault_secs, &runs));
     if !report.is_ok() {
