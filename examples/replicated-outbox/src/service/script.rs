@@ -100,7 +100,7 @@ pub struct Told {
 ///
 /// # Errors
 ///
-/// If an event is lost, duplicated or out of order, or after [`STUCK`] without progress.
+/// If an event is lost, duplicated or out of order, or after five minutes without progress.
 pub async fn perform<P: Providers>(world: &P, stage: &mut dyn Stage, script: &Script) -> Result<Told> {
     let lines = Rc::new(RefCell::new((TranscriptWriter::new(LineVersion::V2, Numbering::Own), Vec::new())));
     let told = Rc::clone(&lines);
