@@ -3,10 +3,13 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
+/// Set in the processes that these tests start.
+const CHILD_KEY: &str = "SAMESTEP_ENVIRONMENT_CHILD";
+
 /// Runs only the test `name` of [`child`], with these variables and no others of this crate.
 fn child_with(name: &str, variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(std::env::current_exe().unwrap());
-    command.args(["--exact", &format!("environment::child::{name}"), "--nocapture"]);
+    command.args(["--exact", &format!("environment::child::{name}"), "--nocapture"]).env(CHILD_KEY, "1");
     for name in [
         "SIM_SEED",
         "SIM_SEEDS",
@@ -115,7 +118,10 @@ fn sim_replay_is_the_run_that_a_failure_printed() {
 fn a_test_that_is_stopped_while_it_shrinks_has_told_and_kept_its_failure() {
     let folder = tempfile::tempdir().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child.args(["--exact", "environment::child::is_stopped"]).env("TMPDIR", folder.path());
+    child
+        .args(["--exact", "environment::child::is_stopped"])
+        .env(CHILD_KEY, "1")
+        .env("TMPDIR", folder.path());
     let text = text_of(&child.output().unwrap());
     assert!(
         text.contains("environment::child::is_stopped: seed ") && text.contains("the balance is wrong"),
@@ -314,8 +320,9 @@ mod child {
 
     /// Fails with half of all seeds, but only if this process was started to see it fail.
     #[test]
+    #[expect(clippy::disallowed_methods, reason = "the parent process sets the variable")]
     fn fails() {
-        let is_child = std::env::args().any(|argument| argument == "environment::child::fails");
+        let is_child = std::env::var_os(super::CHILD_KEY).is_some();
         let bound = if is_child { 2 } else { 1 };
         Check::new().without_regressions().without_process().run(|test| {
             let luck = test.pick(bound);
@@ -329,7 +336,7 @@ mod child {
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the file is for the test that started this process")]
     fn is_stopped() {
-        let is_child = std::env::args().any(|argument| argument == "environment::child::is_stopped");
+        let is_child = std::env::var_os(super::CHILD_KEY).is_some();
         let runs = AtomicU64::new(0);
         let check = Check::new().regressions(std::env::temp_dir().join("kept.txt")).without_process();
         let check = if is_child { check.jobs(1) } else { check.seeds(1).without_regressions() };
