@@ -1,8 +1,9 @@
 //! TCP, UDP and names.
 
 use std::future::Future;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::BufResult;
@@ -152,10 +153,32 @@ pub trait TcpStream: Clone + 'static {
     /// Closes both directions of the connection for all handles, and reports any error.
     fn close(self) -> impl Future<Output = io::Result<()>> + use<Self>;
 
-    /// Closes the connection immediately for all handles. The peer sees a reset, and bytes in flight may be lost. By
-    /// default this is [`Self::close`]; implementations may override it.
+    /// Closes the connection immediately for all handles. The peer's read fails with
+    /// [`ConnectionReset`](io::ErrorKind::ConnectionReset), and bytes in flight may be lost.
+    ///
+    /// The default is [`Self::close`], after which the peer takes a part of a reply for all of it. So override it, and
+    /// run `contract::network::reset_cases`.
     fn reset(self) -> impl Future<Output = io::Result<()>> + use<Self> {
         self.close()
+    }
+
+    /// Like [`Self::read`], but `buf` is borrowed only during the call. If the result is `Pending`, nothing was received.
+    /// Only the waker of the last call is woken.
+    ///
+    /// This method is optional: it lets an adapter work without a buffer of its own. The default returns `None`. An
+    /// implementation returns `None` from all calls, or from none.
+    fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
+        let _ = (cx, buf);
+        None
+    }
+
+    /// Like [`Self::write`], from the concatenation of `slices`, which are borrowed only during the call. If the result
+    /// is `Pending`, nothing was sent. Only the waker of the last call is woken.
+    ///
+    /// This method is optional, like [`Self::poll_recv`].
+    fn poll_send(&self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        let _ = (cx, slices);
+        None
     }
 
     /// Sets how long the peer of an idle connection may be unreachable, before this end fails with

@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
 use std::fmt;
 use std::future::{Future, poll_fn};
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker, ready};
@@ -129,6 +129,11 @@ impl TcpStream for MemoryTcpStream {
             let count = ready!(end.outgoing.poll_write(cx, bytes));
             Poll::Ready((count, buf.take().expect("the buffer must be there until the operation completes")))
         })
+    }
+
+    fn poll_send(&self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        let first = slices.iter().find(|slice| !slice.is_empty());
+        Some(self.end.outgoing.poll_write(cx, first.map_or(&[], |slice| slice)))
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {

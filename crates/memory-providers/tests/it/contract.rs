@@ -46,6 +46,7 @@ fn randomness_keeps_the_contract() {
 #[test]
 fn the_network_keeps_the_contract() {
     contract::check(&Memory, &contract::network::cases());
+    contract::check(&Memory, &contract::network::reset_cases());
 }
 
 #[test]

@@ -1,9 +1,11 @@
 //! Tests for every [`NetworkProvider`], its streams, listeners and sockets.
 
 use std::cell::Cell;
-use std::io::ErrorKind;
+use std::future::poll_fn;
+use std::io::{ErrorKind, IoSlice};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::rc::Rc;
+use std::task::Poll;
 use std::time::Duration;
 
 use super::{Case, Harness, Outcome, case, poll_once, settle, soon};
@@ -32,12 +34,18 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
         case!(a_dropped_read_with_bytes_under_way_loses_no_byte),
         case!(a_dropped_write_sends_a_prefix_of_its_own_bytes),
         case!(a_written_buffer_is_left_alone),
+        case!(polled_calls_keep_the_order_of_bytes),
         case!(names_are_looked_up),
         case!(names_are_bound_and_connected),
         case!(datagrams_keep_their_bounds_and_senders),
         case!(a_long_datagram_is_cut),
         case!(a_dropped_receive_loses_no_datagram),
     ]
+}
+
+/// The test cases for networks that override [`TcpStream::reset`]. Pass them to [`check`](super::check).
+pub fn reset_cases<H: Harness>() -> Vec<Case<H>> {
+    vec![case!(a_reset_is_an_error_at_the_peer), case!(a_reset_ends_the_calls_of_other_handles)]
 }
 
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -162,6 +170,77 @@ async fn a_closed_stream_ends_at_its_peer<P: Providers>(world: P) {
     assert_eq!(read_to_end(&world, &far).await, b"sent");
     let (outcome, _) = soon(&world, "write", clone.write(vec![1])).await;
     outcome.expect_err("a write succeeded on a clone of a closed stream");
+}
+
+/// Reads until an error, which must be a reset.
+async fn expect_reset<P: Providers>(world: &P, stream: &Stream<P>) {
+    loop {
+        match soon(world, "read", stream.read(Vec::with_capacity(1 << 16))).await.0 {
+            Ok(count) => assert_ne!(count, 0, "the peer saw the end of the stream instead of a reset"),
+            Err(error) => break assert_eq!(error.kind(), ErrorKind::ConnectionReset),
+        }
+    }
+}
+
+async fn a_reset_is_an_error_at_the_peer<P: Providers>(world: P) {
+    for sent in [&b""[..], b"half a rep"] {
+        let (near, far) = pair(&world).await;
+        write(&world, &near, sent).await;
+        let _clone = near.clone();
+        soon(&world, "reset", near.reset()).await.unwrap();
+        expect_reset(&world, &far).await;
+    }
+}
+
+async fn a_reset_ends_the_calls_of_other_handles<P: Providers>(world: P) {
+    let (near, far) = pair(&world).await;
+    let reading = world.task().spawn("reader", near.read(vec![0; 1]));
+    let writer = near.clone();
+    let writing = world.task().spawn("writer", async move {
+        // The peer does not read, so this soon waits.
+        while writer.write(vec![0; 1 << 20]).await.0.is_ok() {}
+    });
+    settle(&world).await;
+    soon(&world, "reset", near.reset()).await.unwrap();
+    let (read, _) = soon(&world, "a read during a reset", reading).await.unwrap();
+    read.expect_err("a read succeeded during a reset");
+    soon(&world, "a write during a reset", writing).await.unwrap();
+    expect_reset(&world, &far).await;
+}
+
+/// Mixes `poll_send` and `poll_recv`, where they exist, with the other calls. The sender is dropped without a shutdown.
+async fn polled_calls_keep_the_order_of_bytes<P: Providers>(world: P) {
+    let (near, far) = pair(&world).await;
+    let sent = (0..=250).collect::<Vec<u8>>().repeat(1000);
+    let mut rest = sent.clone();
+    let writing = world.task().spawn("writer", async move {
+        while !rest.is_empty() {
+            let (head, tail) = rest.split_at(rest.len().min(7));
+            let slices = [&[], head, &[], &tail[..tail.len().min(50_000)]].map(IoSlice::new);
+            let polled =
+                poll_fn(|cx| near.poll_send(cx, &slices).map_or(Poll::Ready(None), |sent| sent.map(Some)));
+            let count = polled.await.map(Result::unwrap);
+            assert_ne!(count, Some(0), "`poll_send` must take at least one byte");
+            rest.drain(..count.unwrap_or(0));
+            let count = near.write(rest[..rest.len().min(5000)].to_vec()).await.0.unwrap();
+            rest.drain(..count);
+        }
+    });
+    let (mut received, mut room) = (Vec::new(), Vec::with_capacity(30_000));
+    loop {
+        let polled = poll_fn(|cx| match far.poll_recv(cx, &mut room) {
+            Some(polled) => polled.map(|count| received.extend_from_slice(&room[..count.unwrap()])),
+            None => Poll::Ready(()),
+        });
+        soon(&world, "poll_recv", polled).await;
+        let (count, bytes) = soon(&world, "read", far.read(Vec::with_capacity(3000))).await;
+        if count.unwrap() == 0 {
+            break;
+        }
+        received.extend(bytes);
+    }
+    writing.await.unwrap();
+    assert!(received == sent, "the received bytes differ from the sent ones");
 }
 
 async fn writes_after_a_shutdown_fail_and_give_the_buffer_back<P: Providers>(world: P) {

@@ -240,6 +240,16 @@ impl TcpStream for SimTcpStream {
         })
     }
 
+    fn poll_send(&self, cx: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        /// A call is one write of at most this many bytes, so that a full socket costs only a short copy.
+        const GATHERED_BYTES_MAX: usize = 16 * 1024;
+        let mut bytes = Vec::new();
+        for slice in slices {
+            bytes.extend_from_slice(&slice[..slice.len().min(GATHERED_BYTES_MAX - bytes.len())]);
+        }
+        Some(if bytes.is_empty() { Poll::Ready(Ok(0)) } else { self.end.poll_write(cx, &bytes) })
+    }
+
     fn read_exact<B: IoBufMut>(&self, buf: B) -> impl Future<Output = BufResult<(), B>> + use<B> {
         let total = buf.bytes_total();
         ReadExact { end: Rc::clone(&self.end), buf: Some(buf), filled: 0, total }

@@ -70,5 +70,6 @@ fn the_network_keeps_the_contract() {
     for seed in 0..samestep_test_support::size(4, 20) {
         let config = WorldConfig::new(seed);
         contract::check(&Fresh { config }, &contract::network::cases());
+        contract::check(&Fresh { config: WorldConfig::new(seed) }, &contract::network::reset_cases());
     }
 }

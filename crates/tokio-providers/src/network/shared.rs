@@ -44,17 +44,36 @@ impl<S> Shared<S> {
         direction: Direction,
         mut operation: impl FnMut(&S, &mut Context<'_>) -> Poll<io::Result<T>>,
     ) -> io::Result<T> {
-        let waiting = match direction {
+        let call = Call::begin(self.waiting(direction));
+        poll_fn(|cx| self.poll_as(call.number, direction, cx, &mut operation)).await
+    }
+
+    /// Polls `operation` once, for a caller without a future. Such callers share one waker per direction.
+    pub(super) fn poll<T>(
+        &self,
+        direction: Direction,
+        cx: &mut Context<'_>,
+        operation: impl FnOnce(&S, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        self.poll_as(0, direction, cx, operation)
+    }
+
+    fn poll_as<T>(
+        &self,
+        number: u64,
+        direction: Direction,
+        cx: &mut Context<'_>,
+        operation: impl FnOnce(&S, &mut Context<'_>) -> Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        let wakes_all = self.waiting(direction).wait(number, cx.waker());
+        self.with(|socket| Ok(operation(socket, &mut Context::from_waker(&wakes_all))))?
+    }
+
+    fn waiting(&self, direction: Direction) -> &Arc<Waiting> {
+        match direction {
             Direction::In => &self.incoming,
             Direction::Out => &self.outgoing,
-        };
-        let call = Call::begin(waiting);
-        poll_fn(|cx| {
-            let wakes_all = call.wait(cx.waker());
-            self.with(|socket| Ok(operation(socket, &mut Context::from_waker(&wakes_all))))
-                .unwrap_or_else(|error| Poll::Ready(Err(error)))
-        })
-        .await
+        }
     }
 
     /// Calls `ask` on the socket, which must return at once.
@@ -89,12 +108,29 @@ struct Waiting {
 
 #[derive(Debug, Default)]
 struct Calls {
-    /// By number. There are few, mostly one.
+    /// By number. There are few, mostly one. Futures have numbers from 1.
     wakers: Vec<(u64, Waker)>,
     begun_count: u64,
 }
 
 impl Waiting {
+    /// Stores `waker` for the call with this number, and returns the waker that wakes all calls.
+    fn wait(self: &Arc<Self>, number: u64, waker: &Waker) -> Waker {
+        let waker = waker.clone();
+        let mut calls = self.lock();
+        let known = calls.wakers.iter_mut().find(|(other, _)| *other == number);
+        let former = if let Some((_, known)) = known {
+            Some(mem::replace(known, waker))
+        } else {
+            calls.wakers.push((number, waker));
+            None
+        };
+        drop(calls);
+        // Outside the lock: the last waker of a task may drop the task, and with it other calls that wait here.
+        drop(former);
+        Waker::from(Arc::clone(self))
+    }
+
     fn wake_all(&self) {
         let mut wakers = mem::take(&mut self.lock().wakers);
         // Outside the lock: a waker may run code that waits for this socket.
@@ -135,23 +171,6 @@ impl<'a> Call<'a> {
         let mut calls = waiting.lock();
         calls.begun_count += 1;
         Self { waiting, number: calls.begun_count }
-    }
-
-    /// Stores `waker` for this call, and returns the waker that wakes all calls.
-    fn wait(&self, waker: &Waker) -> Waker {
-        let waker = waker.clone();
-        let mut calls = self.waiting.lock();
-        let known = calls.wakers.iter_mut().find(|(number, _)| *number == self.number);
-        let former = if let Some((_, known)) = known {
-            Some(mem::replace(known, waker))
-        } else {
-            calls.wakers.push((self.number, waker));
-            None
-        };
-        drop(calls);
-        // Outside the lock: the last waker of a task may drop the task, and with it other calls that wait here.
-        drop(former);
-        Waker::from(Arc::clone(self.waiting))
     }
 }
 

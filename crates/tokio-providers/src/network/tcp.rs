@@ -1,13 +1,16 @@
 //! TCP.
 
 use std::future::Future;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::rc::Rc;
-use std::task::{Poll, ready};
+use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
-use rustix::net::Shutdown;
+use rustix::buffer::spare_capacity;
+use rustix::net::{RecvFlags, Shutdown, sockopt};
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpListener, TcpStream};
+use tokio::io::Interest;
 use tokio::net;
 
 use super::shared::{Direction, Shared};
@@ -118,22 +121,38 @@ impl TcpStream for TokioTcpStream {
             if buf.bytes_init() == 0 {
                 return (Ok(0), buf);
             }
-            let outcome = socket.when_ready(Direction::Out, |socket, cx| {
-                loop {
-                    ready!(socket.poll_write_ready(cx))?;
-                    match socket.try_write(buf.as_bytes()) {
-                        Err(error) if is_not_over(&error) => {}
-                        outcome => return Poll::Ready(outcome),
-                    }
-                }
-            });
-            let outcome = outcome.await.map_err(|error| match error.kind() {
-                // Another handle closed the stream. For a writer this is the same as a shutdown.
-                io::ErrorKind::NotConnected => io::Error::new(io::ErrorKind::BrokenPipe, error),
-                _ => error,
-            });
-            (outcome, buf)
+            let slices = [IoSlice::new(buf.as_bytes())];
+            let outcome = socket.when_ready(Direction::Out, |socket, cx| send(socket, cx, &slices)).await;
+            (outcome.map_err(as_send_error), buf)
         }
+    }
+
+    fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
+        let room = buf.bytes_total().min(READ_BYTES_MAX);
+        if room == 0 {
+            return Some(Poll::Ready(Ok(0)));
+        }
+        Some(self.socket.poll(Direction::In, cx, |socket, cx| {
+            loop {
+                ready!(socket.poll_read_ready(cx))?;
+                // A copy of the received bytes costs less than zeroing all of `buf` for each attempt.
+                let mut bytes = Vec::with_capacity(room);
+                let receive =
+                    || Ok(rustix::net::recv(socket, spare_capacity(&mut bytes), RecvFlags::empty())?);
+                match socket.try_io(Interest::READABLE, receive) {
+                    Err(error) if is_not_over(&error) => {}
+                    outcome => return Poll::Ready(outcome.map(|_| buf.fill_from(&bytes))),
+                }
+            }
+        }))
+    }
+
+    fn poll_send(&self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        let Some(first) = slices.iter().position(|slice| !slice.is_empty()) else {
+            return Some(Poll::Ready(Ok(0)));
+        };
+        let sent = self.socket.poll(Direction::Out, cx, |socket, cx| send(socket, cx, &slices[first..]));
+        Some(sent.map_err(as_send_error))
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
@@ -152,12 +171,43 @@ impl TcpStream for TokioTcpStream {
         pending_error.map_or(Ok(()), Err)
     }
 
+    /// Resets the connection as the trait describes. Waiting calls on other handles fail as after [`Self::close`].
+    async fn reset(self) -> io::Result<()> {
+        if let Some(stream) = self.socket.take() {
+            // Some systems refuse the option if the connection is already gone. Then there is nothing to reset.
+            let _ = sockopt::set_socket_linger(&stream, Some(Duration::ZERO));
+        }
+        Ok(())
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.socket.with(net::TcpStream::local_addr)
     }
 
     fn peer_addr(&self) -> io::Result<SocketAddr> {
         self.socket.with(net::TcpStream::peer_addr)
+    }
+}
+
+fn send(socket: &net::TcpStream, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    loop {
+        ready!(socket.poll_write_ready(cx))?;
+        let sent = match slices {
+            [bytes] => socket.try_write(bytes),
+            _ => socket.try_write_vectored(slices),
+        };
+        match sent {
+            Err(error) if is_not_over(&error) => {}
+            outcome => return Poll::Ready(outcome),
+        }
+    }
+}
+
+/// If another handle has closed the stream, a writer gets the same error as after a shutdown.
+fn as_send_error(error: io::Error) -> io::Error {
+    match error.kind() {
+        io::ErrorKind::NotConnected => io::Error::new(io::ErrorKind::BrokenPipe, error),
+        _ => error,
     }
 }
 

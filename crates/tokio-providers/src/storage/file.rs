@@ -223,9 +223,9 @@ impl File for TokioFile {
 }
 
 impl Drop for Open {
-    /// If the file was removed, closing the last handle frees its blocks. On a large file this takes time.
+    /// Closes the file now, so that it can be executed, unless the close may block.
     fn drop(&mut self) {
-        let Some(medium) = self.medium.take() else { return };
+        let Some(medium) = self.medium.take().filter(|medium| medium.may_close_block()) else { return };
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
             runtime.spawn_blocking(move || drop(medium));
         }

@@ -20,6 +20,11 @@ pub(super) trait Medium: fmt::Debug + Send + Sync + 'static {
     fn allocate(&self, length: u64) -> io::Result<()>;
     fn set_len(&self, length: u64) -> io::Result<()>;
     fn metadata(&self) -> io::Result<Metadata>;
+
+    /// Whether closing the file may take long.
+    fn may_close_block(&self) -> bool {
+        true
+    }
 }
 
 /// The extent of a sync.
@@ -36,6 +41,7 @@ pub(super) enum SyncExtent {
 pub(super) struct Disk {
     file: fs::File,
     is_append: bool,
+    is_remote: bool,
     /// Locked for reading by all writes, and for writing by [`Self::fill_to`], which must not overwrite what others
     /// append meanwhile.
     growth: RwLock<()>,
@@ -84,7 +90,15 @@ impl Disk {
         if file.metadata()?.is_dir() {
             return Err(io::ErrorKind::IsADirectory.into());
         }
-        Ok((Self { file, is_append: options.is_append(), growth: RwLock::new(()) }, alignment))
+        Ok((
+            Self {
+                is_remote: is_remote(&file),
+                file,
+                is_append: options.is_append(),
+                growth: RwLock::new(()),
+            },
+            alignment,
+        ))
     }
 
     /// Writes zeros from the end up to `length`, for platforms and file systems that cannot reserve space otherwise.
@@ -101,6 +115,11 @@ impl Disk {
 }
 
 impl Medium for Disk {
+    /// The last close of a removed file frees its blocks, and a network file system flushes at each close.
+    fn may_close_block(&self) -> bool {
+        self.is_remote || rustix::fs::fstat(&self.file).map_or(true, |stat| stat.st_nlink == 0)
+    }
+
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize> {
         retry(|| self.file.read_at(bytes, offset))
     }
@@ -224,6 +243,19 @@ const PAGE: Alignment = Alignment { memory_bytes: 4096, offset_bytes: 4096 };
 
 /// Bytes per write when space is reserved by writing zeros.
 const FILL_BYTES: usize = 256 * 1024;
+
+/// Whether a file is on NFS, SMB, Ceph, 9P or FUSE. The numbers are those of statfs(2).
+#[cfg(target_os = "linux")]
+fn is_remote(file: &fs::File) -> bool {
+    const TYPES: [i128; 6] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x0102_1997, 0x6573_5546];
+    rustix::fs::fstatfs(file).map_or(true, |stat| TYPES.contains(&stat.f_type.into()))
+}
+
+/// Other systems execute a file that is still open, so they lose nothing by a close on another thread.
+#[cfg(not(target_os = "linux"))]
+fn is_remote(_: &fs::File) -> bool {
+    true
+}
 
 #[cfg(test)]
 mod tests {

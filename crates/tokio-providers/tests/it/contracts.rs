@@ -58,6 +58,7 @@ fn randomness_keeps_the_contract() {
 #[test]
 fn the_network_keeps_the_contract() {
     contract::check(&Fresh, &contract::network::cases());
+    contract::check(&Fresh, &contract::network::reset_cases());
 }
 
 #[test]
