@@ -2,22 +2,15 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use futures_io::{AsyncBufRead, AsyncRead, AsyncWrite};
 
-use crate::PollStream;
+use crate::{PollStream, lent};
 
 impl<S> AsyncRead for PollStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
-        if buf.is_empty() {
-            return Poll::Ready(Ok(0));
-        }
-        let received = ready!(self.poll_fill(cx))?;
-        let count = received.len().min(buf.len());
-        buf[..count].copy_from_slice(&received[..count]);
-        self.consume(count);
-        Poll::Ready(Ok(count))
+        lent::to_slice(buf, |buf| self.poll_read_into(cx, buf))
     }
 }
 

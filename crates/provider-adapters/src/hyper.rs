@@ -9,29 +9,22 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use hyper::rt::{Executor, Read, ReadBufCursor, Sleep, Timer, Write};
 use samestep_provider_traits::{TaskProvider, TimeProvider};
 use send_wrapper::SendWrapper;
 
-use crate::PollStream;
+use crate::{PollStream, lent};
 
 impl<S> Read for PollStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
-        mut buf: ReadBufCursor<'_>,
+        buf: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        if buf.remaining() == 0 {
-            return Poll::Ready(Ok(()));
-        }
-        let received = ready!(self.poll_fill(cx))?;
-        let count = received.len().min(buf.remaining());
-        buf.put_slice(&received[..count]);
-        self.consume(count);
-        Poll::Ready(Ok(()))
+        lent::to_hyper(buf, |buf| self.poll_read_into(cx, buf))
     }
 }
 

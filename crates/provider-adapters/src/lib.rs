@@ -10,12 +10,15 @@
 //! It has no runtime and no protocol, and spawns only the tasks that hyper asks for. It cannot turn a stream of tokio,
 //! futures or hyper into a [`TcpStream`](samestep_provider_traits::TcpStream).
 
-#![forbid(unsafe_code)]
+#![deny(unsafe_code)]
 
 #[cfg(feature = "futures-io")]
 mod futures_io;
 #[cfg(feature = "hyper")]
 mod hyper;
+#[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]
+#[expect(unsafe_code, reason = "a provider receives into the uninitialised memory of a reader")]
+mod lent;
 #[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]
 mod operation;
 #[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]

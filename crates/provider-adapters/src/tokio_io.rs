@@ -2,11 +2,11 @@
 
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 
 use tokio::io::{AsyncBufRead, AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::PollStream;
+use crate::{PollStream, lent};
 
 impl<S> AsyncRead for PollStream<S> {
     fn poll_read(
@@ -14,14 +14,7 @@ impl<S> AsyncRead for PollStream<S> {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
-        if buf.remaining() == 0 {
-            return Poll::Ready(Ok(()));
-        }
-        let received = ready!(self.poll_fill(cx))?;
-        let count = received.len().min(buf.remaining());
-        buf.put_slice(&received[..count]);
-        self.consume(count);
-        Poll::Ready(Ok(()))
+        lent::to_tokio(buf, |buf| self.poll_read_into(cx, buf))
     }
 }
 

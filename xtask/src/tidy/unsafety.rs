@@ -73,6 +73,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/lmdb-log/src", &["env"]),
     // The contract of owned buffers, and the aligned buffer for direct I/O.
     ("crates/provider-traits/src", &["io_buf", "aligned"]),
+    // Lends the uninitialised memory of a reader to a provider.
+    ("crates/provider-adapters/src", &["lent"]),
     // Functions that the linker uses instead of those of the C library.
     ("crates/interpose/src", &["functions"]),
     // Opens an LMDB environment, and calls the `main` of a test binary.

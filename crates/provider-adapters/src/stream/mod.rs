@@ -1,5 +1,6 @@
 //! A stream for traits whose buffers are borrowed during a poll.
 
+mod direct;
 mod reading;
 #[cfg(test)]
 mod tests;
@@ -7,51 +8,61 @@ mod writing;
 
 use std::fmt;
 use std::io;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
-use samestep_provider_traits::TcpStream;
+use samestep_provider_traits::{IoBufMut, TcpStream};
 
+use crate::lent::Lent;
+use direct::{DirectReading, DirectWriting};
 use reading::Reading;
 use writing::Writing;
 
 /// Gives a [`TcpStream`] the stream traits of tokio, futures or hyper. Enable feature `tokio-io`, `futures-io` or
 /// `hyper`.
 ///
-/// These traits lend a buffer for one poll, but a `TcpStream` owns its buffer until the operation completes. So
-/// bytes are copied through three buffers of equal size that belong to this value: one for reading and two for writing.
+/// If the stream has [`poll_send`](TcpStream::poll_send), as those of all providers in this project do, a write passes
+/// its bytes straight to the socket. They need no flush, and are delivered after a drop. If the stream has
+/// [`poll_recv`](TcpStream::poll_recv), as on uring-rt and tokio, a read fills the caller's buffer. An idle value then
+/// holds no buffer.
 ///
-/// - Reading receives ahead, up to the size of its buffer. A dropped read loses no byte.
-/// - Writing copies bytes while there is room, and starts to send them immediately. While one buffer is being sent, the
-///   other is filled. Later polls send the rest, so **flush** before you wait for an answer. Polls for reading also
-///   continue to send.
-/// - If sending fails, the next write, flush or shutdown returns the error. All later ones fail too, because bytes are
-///   missing.
-/// - Flushing waits until the `TcpStream` has accepted all bytes. Shutting down flushes and then ends the stream.
-/// - If the value is dropped, bytes that were not flushed may be lost.
+/// Otherwise bytes are copied through buffers of this value, one for reading and two for writing:
+///
+/// - Reading receives ahead, up to the size of its buffer.
+/// - Writing copies bytes while there is room, and starts to send them immediately. Later polls send the rest, also
+///   polls for reading. **Flush** before you drop the value: if bytes are left, the drop resets the connection.
+///
+/// A dropped read loses no byte. After a send has failed, each write, flush and shutdown fails.
 pub struct PollStream<S> {
     stream: S,
-    reading: Reading,
-    writing: Writing,
+    reading: Mode<DirectReading<S>, Reading>,
+    writing: Mode<DirectWriting<S>, Writing>,
+}
+
+enum Mode<D, B> {
+    Direct(D),
+    Buffered(Box<B>),
 }
 
 // Everything that is pinned is in a box of its own.
 impl<S> Unpin for PollStream<S> {}
 
 impl<S: TcpStream> PollStream<S> {
-    /// Wraps `stream`, with buffers of 16 KiB.
+    /// Wraps `stream`, with buffers of 16 KiB where it needs any.
     pub fn new(stream: S) -> Self {
         Self::with_buffer_bytes(stream, BUFFER_BYTES)
     }
 
-    /// Wraps `stream`, with three buffers of `buffer_bytes` each, allocated once.
+    /// Wraps `stream`, with buffers of `buffer_bytes` where it needs any.
     ///
     /// # Panics
     ///
     /// If `buffer_bytes` is zero.
     pub fn with_buffer_bytes(stream: S, buffer_bytes: usize) -> Self {
         assert!(buffer_bytes > 0, "buffer_bytes must be at least 1");
-        let reading = Reading::new(&stream, buffer_bytes);
-        let writing = Writing::new(&stream, buffer_bytes);
+        let reading = DirectReading::new(&stream, buffer_bytes)
+            .map_or_else(|| Mode::Buffered(Box::new(Reading::new(&stream, buffer_bytes))), Mode::Direct);
+        let writing = DirectWriting::new(&stream)
+            .map_or_else(|| Mode::Buffered(Box::new(Writing::new(&stream, buffer_bytes))), Mode::Direct);
         Self { stream, reading, writing }
     }
 
@@ -63,24 +74,44 @@ impl<S: TcpStream> PollStream<S> {
 }
 
 impl<S> PollStream<S> {
+    /// Fills the front of `buf`, and returns the number of bytes.
+    pub(crate) fn poll_read_into(&mut self, cx: &mut Context<'_>, buf: &mut Lent) -> Poll<io::Result<usize>> {
+        if let (Mode::Direct(reading), Mode::Direct(_)) = (&mut self.reading, &self.writing)
+            && reading.is_empty()
+        {
+            return reading.poll_read(&self.stream, cx, buf);
+        }
+        let count = buf.fill_from(ready!(self.poll_fill(cx))?);
+        self.consume(count);
+        Poll::Ready(Ok(count))
+    }
+
     /// Bytes that were received and not yet consumed. Empty at the end of the stream.
     pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&[u8]>> {
-        self.writing.help(cx);
-        let filled = self.reading.poll_fill(cx);
-        if filled.is_ready() {
-            self.writing.reader_went_on();
+        if let Mode::Buffered(writing) = &mut self.writing {
+            writing.help(cx);
+        }
+        let filled = match &mut self.reading {
+            Mode::Direct(reading) => reading.poll_fill(&self.stream, cx),
+            Mode::Buffered(reading) => reading.poll_fill(cx),
+        };
+        if let (Poll::Ready(_), Mode::Buffered(writing)) = (&filled, &mut self.writing) {
+            writing.reader_went_on();
         }
         filled
     }
 
     /// Marks the first `count` bytes as read.
     pub(crate) fn consume(&mut self, count: usize) {
-        self.reading.consume(count);
+        match &mut self.reading {
+            Mode::Direct(reading) => reading.consume(count),
+            Mode::Buffered(reading) => reading.consume(count),
+        }
     }
 
-    /// Copies bytes while there is room. Returns their number, which is at least one unless `bytes` is empty.
+    /// Takes bytes while there is room. Returns their number, which is at least one unless `bytes` is empty.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.writing.poll_write(cx, &mut std::iter::once(bytes))
+        self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }
 
     /// The same as [`Self::poll_write`], for several slices in order.
@@ -89,17 +120,26 @@ impl<S> PollStream<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.writing.poll_write(cx, &mut slices.iter().map(|slice| &**slice))
+        match &mut self.writing {
+            Mode::Direct(writing) => writing.poll_write(&self.stream, cx, slices),
+            Mode::Buffered(writing) => writing.poll_write(cx, &mut slices.iter().map(|slice| &**slice)),
+        }
     }
 
-    /// Waits until all copied bytes are sent.
+    /// Waits until the stream has all written bytes.
     pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.writing.poll_flush(cx)
+        match &mut self.writing {
+            Mode::Direct(writing) => Poll::Ready(writing.check()),
+            Mode::Buffered(writing) => writing.poll_flush(cx),
+        }
     }
 
-    /// Waits until all copied bytes are sent, and then ends the stream.
+    /// Flushes, and then ends the stream.
     pub(crate) fn poll_shutdown(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.writing.poll_shutdown(cx)
+        match &mut self.writing {
+            Mode::Direct(writing) => writing.poll_shutdown(&self.stream, cx),
+            Mode::Buffered(writing) => writing.poll_shutdown(cx),
+        }
     }
 }
 

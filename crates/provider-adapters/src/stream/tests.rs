@@ -23,6 +23,7 @@ struct Peer {
     write_failure: Option<ErrorKind>,
     written: Vec<u8>,
     is_shut: bool,
+    is_reset: bool,
     /// Woken when the window grows.
     writer: Option<Waker>,
     /// Addresses of the buffers of all operations.
@@ -89,6 +90,11 @@ impl TcpStream for Scripted {
         Ok(())
     }
 
+    async fn reset(self) -> io::Result<()> {
+        self.0.borrow_mut().is_reset = true;
+        Ok(())
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         Err(ErrorKind::Unsupported.into())
     }
@@ -136,6 +142,18 @@ fn a_write_takes_what_there_is_room_for() {
     peer.borrow_mut().window = 100;
     assert_eq!(over(stream.poll_flush(&mut cx())), Ok(()));
     assert_eq!(written(&peer), "abcdefghij");
+}
+
+#[test]
+fn a_drop_sends_the_rest_or_resets_the_connection() {
+    for (window, expected) in [(100, ("abcdef", false)), (5, ("abcde", true))] {
+        let (mut stream, peer) = scripted(0, 4);
+        assert_eq!(over(stream.poll_write(&mut cx(), b"abcd")), Ok(4));
+        assert_eq!(over(stream.poll_write(&mut cx(), b"ef")), Ok(2));
+        peer.borrow_mut().window = window;
+        drop(stream);
+        assert_eq!((&*written(&peer), peer.borrow().is_reset), expected);
+    }
 }
 
 #[test]

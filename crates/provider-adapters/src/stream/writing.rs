@@ -20,6 +20,7 @@ pub(super) struct Writing {
     spare: Option<Vec<u8>>,
     buffer_bytes: usize,
     shutdown: Shutdown,
+    reset: Box<dyn Fn() -> ShutdownFuture>,
     failure: Option<Failure>,
     /// The waker of the last poll for writing, if it is pending. Its task may have stopped waiting since.
     writer: Option<Waker>,
@@ -35,10 +36,10 @@ enum Shutdown {
     Done,
 }
 
-type ShutdownFuture = Pin<Box<dyn Future<Output = io::Result<()>>>>;
+pub(super) type ShutdownFuture = Pin<Box<dyn Future<Output = io::Result<()>>>>;
 
 /// The error after which nothing more is sent.
-struct Failure {
+pub(super) struct Failure {
     /// The error itself, for the first call that reports it.
     first: Option<io::Error>,
     kind: io::ErrorKind,
@@ -47,13 +48,14 @@ struct Failure {
 
 impl Writing {
     pub(super) fn new<S: TcpStream>(stream: &S, buffer_bytes: usize) -> Self {
-        let (writer, ender) = (stream.clone(), stream.clone());
+        let (writer, ender, resetter) = (stream.clone(), stream.clone(), stream.clone());
         Self {
             write_all: operation(move |buf| writer.write_all(buf)),
             taken: Vec::with_capacity(buffer_bytes),
             spare: Some(Vec::with_capacity(buffer_bytes)),
             buffer_bytes,
             shutdown: Shutdown::Ahead(Some(Box::new(move || Box::pin(ender.shutdown())))),
+            reset: Box::new(move || Box::pin(resetter.clone().reset())),
             failure: None,
             writer: None,
             reader: None,
@@ -68,9 +70,7 @@ impl Writing {
     ) -> Poll<io::Result<usize>> {
         self.awaited(cx, |writing, cx| {
             if !matches!(writing.shutdown, Shutdown::Ahead(_)) {
-                let message =
-                    "the stream was already shut down for writing: write all bytes before the shutdown";
-                return Poll::Ready(Err(io::Error::new(io::ErrorKind::BrokenPipe, message)));
+                return Poll::Ready(Err(already_shut_down()));
             }
             if writing.poll_send(cx)?.is_pending() && writing.room() == 0 {
                 return Poll::Pending;
@@ -180,6 +180,21 @@ impl Writing {
     }
 }
 
+impl Drop for Writing {
+    /// Sends the bytes that the stream takes at once. If any are left, the peer must not see a clean end.
+    fn drop(&mut self) {
+        let mut cx = Context::from_waker(Waker::noop());
+        if self.failure.is_none() && !std::thread::panicking() && self.poll_sent(&mut cx).is_pending() {
+            let _ = (self.reset)().as_mut().poll(&mut cx);
+        }
+    }
+}
+
+pub(super) fn already_shut_down() -> io::Error {
+    let message = "the stream was already shut down for writing: write all bytes before the shutdown";
+    io::Error::new(io::ErrorKind::BrokenPipe, message)
+}
+
 fn keep(place: &mut Option<Waker>, waker: &Waker) {
     match place {
         Some(kept) => kept.clone_from(waker),
@@ -213,11 +228,11 @@ impl Wake for Both {
 }
 
 impl Failure {
-    fn new(error: io::Error) -> Self {
+    pub(super) fn new(error: io::Error) -> Self {
         Self { kind: error.kind(), message: error.to_string(), first: Some(error) }
     }
 
-    fn tell(&mut self) -> io::Error {
+    pub(super) fn tell(&mut self) -> io::Error {
         self.first.take().unwrap_or_else(|| io::Error::new(self.kind, self.message.clone()))
     }
 }

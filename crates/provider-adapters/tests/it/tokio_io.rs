@@ -101,15 +101,14 @@ fn lines_are_read() {
         let (mut near, mut far) = pair(&world, 5).await;
         let slices = ["one\n", "two and more\n", "three"].map(|text| IoSlice::new(text.as_bytes()));
         let count = near.write_vectored(&slices).await.unwrap();
-        assert_eq!(count, 5);
-        near.write_all(b"wo\nthree").await.unwrap();
+        assert_eq!(count, 22);
         near.shutdown().await.unwrap();
         let mut lines = Vec::new();
         let mut line = String::new();
         while far.read_line(&mut line).await.unwrap() > 0 {
             lines.push(std::mem::take(&mut line));
         }
-        assert_eq!(lines, ["one\n", "two\n", "three"]);
+        assert_eq!(lines, ["one\n", "two and more\n", "three"]);
     });
 }
 
@@ -131,6 +130,19 @@ fn an_answer_comes_without_a_flush() {
         assert!(answer.iter().all(|byte| *byte == 7));
         near.shutdown().await.unwrap();
         server.await.unwrap();
+    });
+}
+
+#[test]
+fn accepted_bytes_arrive_after_a_drop() {
+    run(|world| async move {
+        let (mut near, mut far) = pair(&world, 4096).await;
+        let mut accepted = near.write(b"first").await.unwrap();
+        while let Poll::Ready(count) = poll_once(pin!(near.write(&vec![7; 100_000]))).await {
+            accepted += count.unwrap();
+        }
+        drop(near);
+        assert_eq!(far.read_to_end(&mut Vec::new()).await.unwrap(), accepted);
     });
 }
 
