@@ -272,6 +272,9 @@ pub enum Feature {
     /// An idle shard spins for a short time before it sleeps. See
     /// [`spin_before_park`](crate::RuntimeBuilder::spin_before_park).
     SpinBeforePark,
+    /// One submission receives many messages of a connection, up to a limit in bytes (`RECV_MULTISHOT`, with the limit
+    /// since Linux 6.17). Otherwise each message takes a submission.
+    MultishotReceive,
 }
 
 impl Feature {
@@ -293,6 +296,7 @@ impl Feature {
             Self::RegisteredFiles => "registered files",
             Self::RegisteredBuffers => "registered buffers",
             Self::ClonedBuffers => "cloned buffers",
+            Self::MultishotReceive => "multishot receive",
         }
     }
 }

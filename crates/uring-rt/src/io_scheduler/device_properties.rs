@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::text;
 use crate::sys::Budget;
 
 /// The performance of a device, from which the I/O scheduler computes the device time of each operation.
@@ -133,14 +134,15 @@ impl IoProperties {
         Self::default()
     }
 
-    /// Reads the file that `samestep-uring tune` writes.
+    /// Reads the file that `samestep-uring tune` writes. An editor may save it as UTF-8, UTF-16 or UTF-32, with or
+    /// without a byte-order mark, and with any line endings.
     ///
     /// # Errors
     ///
     /// [`PropertiesError`] if the file cannot be read or is not valid.
     pub fn read(path: &Path) -> Result<Self, PropertiesError> {
         let read = |source| PropertiesError::Read { path: path.to_owned(), source };
-        Self::parse(&std::fs::read_to_string(path).map_err(read)?)
+        Self::parse(&text::decode(&std::fs::read(path).map_err(read)?))
     }
 
     /// Parses the text of a file that `samestep-uring tune` wrote.
@@ -151,7 +153,7 @@ impl IoProperties {
     pub fn parse(text: &str) -> Result<Self, PropertiesError> {
         let mut this = Self::new();
         let mut section: Option<Section> = None;
-        for (number, line) in (1..).zip(text.lines()) {
+        for (number, line) in (1..).zip(text::lines(text)) {
             let line = line.split_once('#').map_or(line, |(said, _)| said).trim();
             let wrong = |expected| PropertiesError::Line { line: number, found: line.to_owned(), expected };
             if line.is_empty() {
@@ -277,7 +279,7 @@ fn number_of(name: &str) -> Option<(u32, u32)> {
 /// The path of `folder`, if a section with this name is parsed as the same folder.
 fn section_name(folder: &Path) -> Option<&str> {
     let name = folder.to_str()?;
-    let is_kept = name == name.trim() && !name.contains(['#', '\n']) && number_of(name).is_none();
+    let is_kept = name == name.trim() && !name.contains(['#', '\n', '\r']) && number_of(name).is_none();
     is_kept.then_some(name)
 }
 
@@ -328,12 +330,39 @@ mod tests {
     #[test]
     fn folders_with_any_name_are_read_again() {
         let root = tempfile::tempdir().unwrap();
-        for name in [&b"with space"[..], b"[a]", b"disk #1", b"disk ", b"disk\n", b"disk\xff"] {
+        for name in [&b"with space"[..], b"[a]", b"disk #1", b"disk ", b"disk\n", b"di\rsk", b"disk\xff"] {
             let folder = root.path().join(OsStr::from_bytes(name));
             std::fs::create_dir(&folder).unwrap();
             let written = IoProperties::new().folder(&folder, DISK).unwrap().to_string();
             let read = IoProperties::parse(&written).unwrap_or_else(|error| panic!("{error}: {written:?}"));
             assert_eq!(read.properties(super::device_of(&folder).unwrap()), Some(DISK), "{written:?}");
+        }
+    }
+
+    #[test]
+    fn each_encoding_and_line_ending_is_read() {
+        let written = IoProperties::new().device((7, 1), DISK).to_string();
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for (mark, comment) in [("", ""), ("\u{feff}", ""), ("", "# 100 µs\n"), ("\u{feff}", "# 100 µs\n")]
+        {
+            for ending in ["\n", "\r\n", "\r"] {
+                let text = format!("{mark}{comment}{}", written.trim_end()).replace('\n', ending);
+                let code_points = || text.chars().map(u32::from);
+                let encodings: [Vec<u8>; 6] = [
+                    text.clone().into_bytes(),
+                    // Latin-1.
+                    text.chars().filter_map(|character| u8::try_from(character).ok()).collect(),
+                    text.encode_utf16().flat_map(u16::to_le_bytes).collect(),
+                    text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+                    code_points().flat_map(u32::to_le_bytes).collect(),
+                    code_points().flat_map(u32::to_be_bytes).collect(),
+                ];
+                for bytes in encodings {
+                    std::fs::write(file.path(), &bytes).unwrap();
+                    assert_eq!(IoProperties::read(file.path()).unwrap().to_string(), written, "{bytes:?}");
+                }
+                assert_eq!(IoProperties::parse(&text).unwrap().to_string(), written);
+            }
         }
     }
 

@@ -13,9 +13,8 @@ use super::{ListenOptions, UringListener, UringNetwork, UringSocket, UringStream
 /// Creates sockets from existing descriptors. These can come from a service manager (`LISTEN_FDS`) or a parent process,
 /// or have an abstract name.
 ///
-/// Each method takes any owner of a descriptor, for example a [`std::net::TcpListener`]. It makes the socket blocking,
-/// because the ring waits for it, and sets close-on-exec. Other processes that share the socket see the blocking mode,
-/// too.
+/// Each method takes any owner of a descriptor, for example a [`std::net::TcpListener`]. It sets close-on-exec, and makes
+/// a listener non-blocking and any other socket blocking. Other processes that share the socket see that mode, too.
 ///
 /// # Errors
 ///
@@ -29,7 +28,7 @@ impl UringNetwork {
         socket: impl Into<OwnedFd>,
         options: ListenOptions,
     ) -> io::Result<UringListener> {
-        UringListener::listen(Rc::clone(&self.0), adopt(socket.into(), Kind::TCP)?, options)
+        UringListener::listen(Rc::clone(&self.0), checked(socket.into(), Kind::TCP)?, options)
     }
 
     /// Takes over a connected TCP socket that was created elsewhere, such as a [`std::net::TcpStream`].
@@ -51,7 +50,7 @@ impl UringNetwork {
         socket: impl Into<OwnedFd>,
         options: ListenOptions,
     ) -> io::Result<UringUnixListener> {
-        UringUnixListener::listen(&self.0, adopt(socket.into(), Kind::UNIX_STREAM)?, options)
+        UringUnixListener::listen(&self.0, checked(socket.into(), Kind::UNIX_STREAM)?, options)
     }
 
     /// Takes over a connected Unix stream socket that was created elsewhere, such as a
@@ -91,8 +90,15 @@ impl Kind {
 }
 
 /// Checks the kind of `fd`, and sets it up like the sockets that this crate creates.
-#[expect(clippy::needless_pass_by_value, reason = "callers pass constants")]
 fn adopt(fd: OwnedFd, kind: Kind) -> io::Result<OwnedFd> {
+    let fd = checked(fd, kind)?;
+    ioctl_fionbio(&fd, false)?;
+    Ok(fd)
+}
+
+/// Like [`adopt`], for a listener. It must not be blocking even for a moment, because another shard may accept on it.
+#[expect(clippy::needless_pass_by_value, reason = "callers pass constants")]
+fn checked(fd: OwnedFd, kind: Kind) -> io::Result<OwnedFd> {
     let is_meant = match (sockopt::socket_domain(&fd), sockopt::socket_type(&fd)) {
         (Ok(family), Ok(socket_type)) => kind.families.contains(&family) && socket_type == kind.socket_type,
         _ => false,
@@ -102,7 +108,6 @@ fn adopt(fd: OwnedFd, kind: Kind) -> io::Result<OwnedFd> {
             format!("the file descriptor is not {}: use the method for its kind of socket", kind.name);
         return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
     }
-    ioctl_fionbio(&fd, false)?;
     fcntl_setfd(&fd, FdFlags::CLOEXEC)?;
     Ok(fd)
 }

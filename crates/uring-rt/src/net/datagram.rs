@@ -3,6 +3,7 @@
 use std::cell::{Cell, Ref, RefCell};
 use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::task::Waker;
 use std::time::Duration;
@@ -10,13 +11,15 @@ use std::time::Duration;
 use samestep_local_sync::WaitList;
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TimeProvider};
 
-use super::listener::shut_down;
-use super::{cancelled, closed, is_passing};
+use super::backoff::Backoff;
+use super::{cancelled, closed, is_passing, shut_down};
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
-use crate::sys::{Address, AwaitMode, Completion, CompletionHandler, Message, OnDrop, Submission, Tag};
+use crate::sys::{
+    Address, AwaitMode, Completion, CompletionHandler, Message, OnDrop, Owned, Submission, Tag,
+};
 
 /// A datagram socket and the datagram that it has received.
 pub(super) struct Datagrams(Rc<State>);
@@ -67,16 +70,46 @@ impl Datagrams {
     ) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let state = Rc::clone(&self.0);
         async move {
-            let prepared = match state.fd.borrow().as_ref() {
+            let mut prepared = match state.fd.borrow().as_ref() {
                 Some(fd) => Submission::send_msg(fd, Message::new(), buf, target),
                 None => return (Err(closed()), buf),
             };
+            // A direct call must not overtake a send in flight.
+            if state.sends.get() == 0 && state.core.may_call_directly() {
+                match state.send_now(prepared) {
+                    Ok(sent) => return sent,
+                    Err(unsent) => prepared = unsent,
+                }
+            }
             let owner = Rc::clone(&state) as Rc<dyn CompletionHandler>;
             let ring = state.core.ring_now();
             let op = OpFuture::start(&state.core, ring, prepared, Some(owner), TAG_SEND, OnDrop::Cancel);
             state.sends.set(state.sends.get() + usize::from(op.is_started()));
             let (count, (buf, _)) = op.await.take::<(B, Box<Message>)>();
             (count.map(|count| count as usize), buf)
+        }
+    }
+
+    /// Sends a datagram to a Unix socket. `poll` does not report the room of a receiver that is not connected.
+    pub(super) fn send_to_path<B: IoBuf>(
+        &self,
+        mut buf: B,
+        path: PathBuf,
+    ) -> impl Future<Output = BufResult<usize, B>> + use<B> {
+        let state = Rc::clone(&self.0);
+        async move {
+            let mut backoff = Backoff::new(&state.core).await;
+            loop {
+                let prepared = match (Address::unix(&path), state.fd.borrow().as_ref()) {
+                    (Ok(target), Some(fd)) => Submission::send_msg(fd, Message::new(), buf, Some(target)),
+                    (target, _) => return (Err(target.err().unwrap_or_else(closed)), buf),
+                };
+                match state.send_now(prepared) {
+                    Ok(sent) => return sent,
+                    Err(unsent) => (buf, _) = unsent.into_owned::<(B, Box<Message>)>(),
+                }
+                backoff.wait().await;
+            }
         }
     }
 
@@ -102,21 +135,31 @@ impl Datagrams {
         drop(self);
         let ended = state.waiters.until_true(|| state.receive.get().is_none());
         cancelled(&state.core, ended, || state.end_receive()).await;
-        // The rings look the socket up by its number when a send starts, so it must still be open then.
+        // The rings look the socket up by its number when a send starts, so it stays open until then. If a receiver has
+        // no room, the socket is closed when its last send ends.
         let sent = state.waiters.until_true(|| state.sends.get() == 0);
-        if UringTime(Rc::clone(&state.core)).timeout(SEND_PATIENCE, sent).await.is_ok() {
-            drop(state.fd.take());
-        }
-        // Otherwise a receiver has no room, and the socket is closed when its last send ends.
+        let _ = UringTime(Rc::clone(&state.core)).timeout(SEND_PATIENCE, sent).await;
     }
 }
 
 impl State {
+    /// Sends by a direct call. Returns the submission if the socket has no room.
+    fn send_now<B: IoBuf>(&self, prepared: Submission) -> Result<BufResult<usize, B>, Submission> {
+        let (count, (buf, _)) = prepared.try_now()?.take::<(B, Box<Message>)>();
+        self.core.count_direct_call(buf.bytes_init());
+        Ok((count.map(|count| count as usize), buf))
+    }
+
     fn take<B: IoBufMut, T>(
         self: &Rc<Self>,
         buf: &mut B,
         look: fn(&Message) -> io::Result<T>,
     ) -> Option<io::Result<(usize, T)>> {
+        let is_idle =
+            self.datagram.borrow().is_none() && self.receive.get().is_none() && !self.is_closed.get();
+        if is_idle && let Err(error) = self.begin_receive() {
+            return Some(Err(error));
+        }
         let came = self.datagram.take();
         if let Some(came) = came {
             return Some(came.and_then(|Datagram { bytes, message }| {
@@ -133,13 +176,30 @@ impl State {
                 Ok((count, sender))
             }));
         }
-        if self.is_closed.get() {
-            return Some(Err(closed()));
+        self.is_closed.get().then(|| Err(closed()))
+    }
+
+    fn received(&self, result: i32, owned: Option<Owned>) {
+        if let Some(owned) = owned
+            && result >= 0
+        {
+            let (bytes, message) = owned.into_filled_with();
+            self.datagram.replace(Some(Ok(Datagram { bytes, message })));
+        } else if !is_passing(-result) {
+            self.datagram.replace(Some(Err(io::Error::from_raw_os_error(-result))));
         }
-        if self.receive.get().is_none() {
-            return self.begin_receive().err().map(Err);
+    }
+
+    /// Wakes the waiting calls. Closes the socket if its handle is gone and the ring no longer needs it.
+    fn changed(&self) {
+        if self.is_closed.get() && self.is_quiet() {
+            drop(self.fd.take());
         }
-        None
+        self.waiters.notify();
+    }
+
+    fn is_quiet(&self) -> bool {
+        self.receive.get().is_none() && self.sends.get() == 0
     }
 
     fn end_receive(&self) {
@@ -148,12 +208,24 @@ impl State {
         }
     }
 
+    /// Receives a datagram that is already there, or starts to wait for one.
     fn begin_receive(self: &Rc<Self>) -> io::Result<()> {
         let fd = self.fd.borrow();
         let fd = fd.as_ref().ok_or_else(closed)?;
         let spare = self.spare.take();
         let (bytes, message) = spare.unwrap_or_else(|| (Vec::with_capacity(self.bytes_max), Message::new()));
-        let prepared = Submission::recv_msg(fd, message, bytes);
+        let mut prepared = Submission::recv_msg(fd, message, bytes);
+        if self.core.may_call_directly() {
+            match prepared.try_now() {
+                Ok(outcome) => {
+                    let (result, owned) = outcome.into_parts();
+                    self.core.count_direct_call(usize::try_from(result).unwrap_or(0));
+                    self.received(result, Some(owned));
+                    return Ok(());
+                }
+                Err(waiting) => prepared = waiting,
+            }
+        }
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
         let ring = self.core.ring_now();
         let started = self.core.driver.borrow_mut().start(
@@ -182,20 +254,13 @@ impl CompletionHandler for State {
                 self.sends.set(self.sends.get() - 1);
             }
             if self.is_closed.get() {
-                self.waiters.notify();
+                self.changed();
             }
             return;
         }
         self.receive.set(None);
-        if let Some(owned) = completion.owned
-            && completion.result >= 0
-        {
-            let (bytes, message) = owned.into_filled_with();
-            self.datagram.replace(Some(Ok(Datagram { bytes, message })));
-        } else if !is_passing(-completion.result) {
-            self.datagram.replace(Some(Err(io::Error::from_raw_os_error(-completion.result))));
-        }
-        self.waiters.notify();
+        self.received(completion.result, completion.owned);
+        self.changed();
     }
 
     fn each_waiter(&self, each: &mut dyn FnMut(&Waker, Option<&'static str>)) {
@@ -207,7 +272,8 @@ impl Drop for Datagrams {
     fn drop(&mut self) {
         self.0.is_closed.set(true);
         self.0.end_receive();
-        self.0.waiters.notify();
+        self.0.core.reap_cancelled(|| self.0.is_quiet());
+        self.0.changed();
     }
 }
 

@@ -12,13 +12,12 @@
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ListenOptions {
     reuse_port: bool,
-    accept_ahead: u8,
     backlog: u32,
 }
 
 impl Default for ListenOptions {
     fn default() -> Self {
-        Self { reuse_port: false, accept_ahead: 8, backlog: 1024 }
+        Self { reuse_port: false, backlog: 1024 }
     }
 }
 
@@ -37,12 +36,12 @@ impl ListenOptions {
         Self { reuse_port, ..self }
     }
 
-    /// Sets how many connections the listener accepts in advance, before a task calls `accept`. Default: 8. A value of
-    /// 0 counts as 1. Each of these connections takes a file descriptor, and can no longer go to another listener of
-    /// the address.
+    /// Has no effect. Connections wait in the kernel until a task calls `accept`.
     #[must_use]
+    #[deprecated(note = "a listener accepts no connection in advance: remove the call")]
     pub fn accept_ahead(self, accept_ahead: u8) -> Self {
-        Self { accept_ahead: accept_ahead.max(1), ..self }
+        let _ = accept_ahead;
+        self
     }
 
     /// Sets how many new connections can wait in the kernel until the listener accepts them. Default: 1024. The maximum
@@ -54,10 +53,6 @@ impl ListenOptions {
 
     pub(super) fn has_reuse_port(self) -> bool {
         self.reuse_port
-    }
-
-    pub(super) fn places(self) -> usize {
-        self.accept_ahead.into()
     }
 
     pub(super) fn backlog_len(self) -> i32 {

@@ -1,52 +1,51 @@
-//! Listening sockets. Accepts belong to the socket, and accepted connections are kept for the next caller.
+//! Listening sockets. The ring waits until a connection is there, and the task that asks for it calls `accept4`.
 
 use std::cell::{Cell, Ref, RefCell};
-use std::collections::VecDeque;
 use std::fmt;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::rc::Rc;
 use std::task::Waker;
 
-use rustix::net::{SocketType, sockopt};
+use rustix::io::Errno;
+use rustix::net::{SocketAddrAny, SocketFlags, SocketType, sockopt};
 use samestep_local_sync::WaitList;
 use samestep_provider_traits::TcpListener;
 
 use super::{
-    ListenOptions, UringStream, cancelled, closed, is_passing, local_addr, peer_addr, reset_on_close, socket,
+    ListenOptions, UringStream, address_of, cancelled, closed, is_passing, local_addr, shut_down, socket,
 };
 use crate::base::slots::Key;
 use crate::shard::ShardCore;
-use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Submission, own};
+use crate::sys::{AwaitMode, Completion, CompletionHandler, Submission, is_ready};
 
 /// A listening TCP socket.
 ///
-/// After the first [`accept`](TcpListener::accept), it accepts up to [`ListenOptions::accept_ahead`] connections in
-/// advance. Further connections wait in the kernel. Accepts are cancel-safe: if the future of one is dropped, the next
-/// one returns the connection.
+/// Connections wait in the kernel until [`accept`](TcpListener::accept) returns them, so a dropped future loses none.
+/// Several shards can share one socket through [`listener_from`](crate::UringNetwork::listener_from).
 pub struct UringListener {
     accepts: Accepts,
 }
 
-/// A listening socket of any family, and the connections that it has accepted.
+/// A listening socket of any family.
 pub(super) struct Accepts(Rc<State>);
 
 struct State {
     core: Rc<ShardCore>,
+    /// Non-blocking, because another shard or process may take a connection first.
     fd: RefCell<Option<OwnedFd>>,
-    /// Accepted, but not yet returned by a call.
-    ready: RefCell<VecDeque<OwnedFd>>,
-    error: RefCell<Option<io::Error>>,
-    /// The accepts in flight. The tag of an operation is its index here. Together with `ready` there are never more
-    /// than `accept_ahead`.
-    accepts: RefCell<Vec<Option<Key>>>,
-    /// The ring for new accepts: that of the task that asked last.
-    ring: Cell<RingId>,
+    /// The operation that waits for a connection.
+    wait: Cell<Option<Key>>,
+    /// The result of the last wait, until a call acts on it.
+    waited: Cell<Option<i32>>,
     is_closed: Cell<bool>,
     waiters: WaitList,
 }
+
+/// A connection, and the address of its peer.
+type Accepted = (OwnedFd, Option<SocketAddrAny>);
 
 impl UringListener {
     with_fd!(self, self.accepts.fd());
@@ -75,116 +74,98 @@ impl Accepts {
         if !sockopt::socket_acceptconn(&fd)? {
             rustix::net::listen(&fd, options.backlog_len())?;
         }
+        rustix::io::ioctl_fionbio(&fd, true)?;
         let state = State {
             core,
             fd: RefCell::new(Some(fd)),
-            ready: RefCell::default(),
-            error: RefCell::default(),
-            accepts: RefCell::new(vec![None; options.places()]),
-            ring: Cell::new(RingId::Main),
+            wait: Cell::default(),
+            waited: Cell::default(),
             is_closed: Cell::default(),
             waiters: WaitList::default(),
         };
         Ok(Self(Rc::new(state)))
     }
 
-    /// Returns the next connection and the result of `look`. If `look` returns `None`, the connection is dropped.
-    pub(super) fn next<T>(
+    /// Waits for the next connection, and passes it to `wrap`.
+    pub(super) fn next<T, W: Fn(Rc<ShardCore>, Accepted) -> io::Result<T>>(
         &self,
-        look: fn(&OwnedFd) -> Option<T>,
-    ) -> impl Future<Output = io::Result<(OwnedFd, T)>> + use<T> {
+        wrap: W,
+    ) -> impl Future<Output = io::Result<T>> + use<T, W> {
         let state = Rc::clone(&self.0);
-        async move { state.waiters.until(|| state.take(look)).await }
-    }
-
-    pub(super) fn core(&self) -> &Rc<ShardCore> {
-        &self.0.core
+        async move {
+            let take = || Some(state.take()?.and_then(|accepted| wrap(Rc::clone(&state.core), accepted)));
+            state.waiters.until(take).await
+        }
     }
 
     pub(super) fn fd(&self) -> io::Result<Ref<'_, OwnedFd>> {
         Ref::filter_map(self.0.fd.borrow(), Option::as_ref).map_err(|_| closed())
     }
 
-    /// Stops accepting, and returns after the last accept in flight has ended.
+    /// Stops accepting, and returns after the socket is closed.
     pub(super) async fn close(self) {
         let state = Rc::clone(&self.0);
         drop(self);
-        let ended = state.waiters.until_true(|| state.accepts.borrow().iter().all(Option::is_none));
-        cancelled(&state.core, ended, || state.end_accepts()).await;
-        drop(state.fd.take());
+        let ended = state.waiters.until_true(|| state.wait.get().is_none());
+        cancelled(&state.core, ended, || state.end_wait()).await;
     }
 }
 
 impl State {
-    /// Takes the oldest accepted connection, or the error of the socket. Starts accepts, up to the limit in advance.
-    fn take<T>(self: &Rc<Self>, look: fn(&OwnedFd) -> Option<T>) -> Option<io::Result<(OwnedFd, T)>> {
-        self.ring.set(self.core.ring_now());
-        loop {
-            let accepted = self.ready.borrow_mut().pop_front();
-            let Some(accepted) = accepted else { break };
-            if let Some(found) = look(&accepted) {
-                // If this fails, the next call returns the error.
-                let _ = self.start_accepts();
-                return Some(Ok((accepted, found)));
+    /// Accepts a connection if there is one. Otherwise starts to wait for one.
+    #[inline]
+    fn take(self: &Rc<Self>) -> Option<io::Result<Accepted>> {
+        let fd = self.fd.borrow();
+        let Some(fd) = fd.as_ref().filter(|_| !self.is_closed.get()) else { return Some(Err(closed())) };
+        let has_connection = match self.waited.take() {
+            Some(result @ ..0) if !is_passing(-result) => {
+                return Some(Err(io::Error::from_raw_os_error(-result)));
+            }
+            Some(_) => true,
+            // An `accept4` that finds nothing costs several times as much as this check: it creates a socket first.
+            None => self.core.may_call_directly() && is_ready(fd.as_raw_fd(), libc::POLLIN),
+        };
+        if has_connection {
+            match rustix::net::acceptfrom_with(fd, SocketFlags::CLOEXEC) {
+                // Another shard has taken the connection, or its client has left.
+                Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => {}
+                accepted => {
+                    self.core.count_direct_call(0);
+                    return Some(accepted.map_err(io::Error::from));
+                }
             }
         }
-        if let Some(error) = self.error.take() {
-            return Some(Err(error));
-        }
-        if self.is_closed.get() {
-            return Some(Err(closed()));
-        }
-        self.start_accepts().err().map(Err)
-    }
-
-    /// Starts as many accepts as there is room for, but few at a time. The kernel completes all accepts that it can in
-    /// one call, so the first connection would wait for the last.
-    fn start_accepts(self: &Rc<Self>) -> io::Result<()> {
-        let fd = self.fd.borrow();
-        let fd = fd.as_ref().ok_or_else(closed)?;
-        let mut accepts = self.accepts.borrow_mut();
-        let in_flight_max = accepts.len().div_ceil(PLACES_PER_ACCEPT);
-        let free = accepts.len().saturating_sub(self.ready.borrow().len()).min(in_flight_max);
-        let in_flight = accepts.iter().flatten().count();
-        let places = (0..).zip(accepts.iter_mut()).filter(|(_, key)| key.is_none());
-        for (tag, key) in places.take(free.saturating_sub(in_flight)) {
-            let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
+        if self.wait.get().is_none() {
+            let (owner, ring) = (Rc::clone(self) as Rc<dyn CompletionHandler>, self.core.ring_now());
             let mut driver = self.core.driver.borrow_mut();
-            let accept = Submission::accept(fd);
-            let started = driver.start(self.ring.get(), accept, Some(owner), tag, AwaitMode::Detached);
-            *key = Some(started.map_err(|_| shut_down())?);
+            match driver.start(ring, Submission::accept(fd), Some(owner), 0, AwaitMode::Detached) {
+                Ok(key) => self.wait.set(Some(key)),
+                Err(_) => return Some(Err(shut_down())),
+            }
         }
-        Ok(())
+        None
     }
 
-    fn end_accepts(&self) {
-        for key in self.accepts.borrow().iter().flatten() {
-            self.core.driver.borrow_mut().cancel(*key);
+    fn end_wait(&self) {
+        if let Some(key) = self.wait.get() {
+            self.core.driver.borrow_mut().cancel(key);
         }
+    }
+
+    /// Wakes the waiting calls. Closes the socket if its handle is gone and the ring no longer needs it.
+    fn changed(&self) {
+        if self.is_closed.get() && self.wait.get().is_none() {
+            drop(self.fd.take());
+        }
+        self.waiters.notify();
     }
 }
 
 impl CompletionHandler for State {
     fn on_completion(self: Rc<Self>, completion: Completion) {
-        self.accepts.borrow_mut()[usize::from(completion.tag)] = None;
-        match u32::try_from(completion.result) {
-            Ok(accepted) => {
-                let accepted = own(accepted);
-                if self.is_closed.get() {
-                    reset_on_close(&accepted);
-                } else {
-                    self.ready.borrow_mut().push_back(accepted);
-                    // If this fails, the next call returns the error.
-                    let _ = self.start_accepts();
-                }
-            }
-            // The client closed the connection before it was accepted, or the accept was cancelled.
-            Err(_) if is_passing(-completion.result) || completion.result == -libc::ECONNABORTED => {}
-            Err(_) => {
-                self.error.replace(Some(io::Error::from_raw_os_error(-completion.result)));
-            }
-        }
-        self.waiters.notify();
+        self.wait.set(None);
+        self.waited.set(Some(completion.result));
+        self.changed();
     }
 
     fn each_waiter(&self, each: &mut dyn FnMut(&Waker, Option<&'static str>)) {
@@ -195,14 +176,12 @@ impl CompletionHandler for State {
 impl TcpListener for UringListener {
     type Stream = UringStream;
 
+    /// Accepts a connection as the trait describes. If the peer has already reset it, its first read fails.
     fn accept(&self) -> impl Future<Output = io::Result<(UringStream, SocketAddr)>> + use<> {
-        // A connection that was already reset has no peer address. It is skipped.
-        let next = self.accepts.next(|accepted| peer_addr(accepted).ok());
-        let core = Rc::clone(self.accepts.core());
-        async move {
-            let (accepted, peer) = next.await?;
-            Ok((UringStream::new(core, accepted), peer))
-        }
+        self.accepts.next(|core, (fd, peer)| {
+            let peer = address_of(peer.ok_or(io::ErrorKind::NotConnected)?)?;
+            Ok((UringStream::new(core, fd), peer))
+        })
     }
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
@@ -217,11 +196,11 @@ impl TcpListener for UringListener {
 
 impl Drop for Accepts {
     fn drop(&mut self) {
-        self.0.is_closed.set(true);
-        self.0.end_accepts();
-        let ready = self.0.ready.take();
-        ready.iter().for_each(reset_on_close);
-        self.0.waiters.notify();
+        let state = &self.0;
+        state.is_closed.set(true);
+        state.end_wait();
+        state.core.reap_cancelled(|| state.wait.get().is_none());
+        state.changed();
     }
 }
 
@@ -229,12 +208,4 @@ impl fmt::Debug for UringListener {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("UringListener").field("local_addr", &self.local_addr().ok()).finish_non_exhaustive()
     }
-}
-
-/// One accept is in flight for each of this many connections that may be accepted in advance.
-const PLACES_PER_ACCEPT: usize = 4;
-
-/// The error of a call after the shutdown of the runtime.
-pub(super) fn shut_down() -> io::Error {
-    io::Error::other("the operation failed, because its runtime was shut down")
 }

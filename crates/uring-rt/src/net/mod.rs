@@ -1,4 +1,4 @@
-//! TCP, UDP and Unix sockets. Accepts and receives belong to the socket, not to the future that waits for them, so a
+//! TCP, UDP and Unix sockets. Receives belong to the socket, not to the future that waits for them, so a
 //! dropped future loses nothing.
 
 /// Gives every socket a way to set options that have no method here. `$fd` is its descriptor, or the error of a closed
@@ -8,8 +8,8 @@ macro_rules! with_fd {
         /// Calls `use_it` with the socket's descriptor. Use this to read or set socket options that have no method
         /// here, such as keep-alive, buffer sizes, multicast groups and the credentials of the peer.
         ///
-        /// The descriptor still belongs to the socket. Do not read, write, accept or listen with it, make it
-        /// non-blocking or close it: that breaks the operations in flight.
+        /// The descriptor still belongs to the socket. Do not read, write, accept or listen with it, change its
+        /// blocking mode or close it: that breaks the operations in flight.
         ///
         /// # Errors
         ///
@@ -26,6 +26,7 @@ macro_rules! with_fd {
 }
 
 mod adopted;
+mod backoff;
 mod bind;
 pub(crate) mod datagram;
 mod listen_options;
@@ -56,7 +57,6 @@ pub use unix::{UringUnixDatagram, UringUnixListener, UringUnixStream};
 
 use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
-use crate::sys::Address;
 
 /// The network provider of one shard: creates TCP, UDP and Unix sockets for its tasks.
 #[derive(Clone)]
@@ -140,15 +140,16 @@ impl UringNetwork {
         async move { bound }
     }
 
-    /// Connects to the Unix socket that listens at `path`.
+    /// Connects to the Unix socket that listens at `path`. While its backlog is full, this retries at intervals of up to
+    /// 50 ms.
     ///
     /// # Errors
     ///
     /// [`NotFound`](ErrorKind::NotFound) if the path does not exist.
     /// [`ConnectionRefused`](ErrorKind::ConnectionRefused) if no process listens there.
     pub fn connect_unix(&self, path: &Path) -> impl Future<Output = io::Result<UringUnixStream>> + use<> {
-        let (core, address) = (Rc::clone(&self.0), Address::unix(path));
-        async move { UringUnixStream::connect(core, address?).await }
+        let (core, path) = (Rc::clone(&self.0), path.to_owned());
+        async move { UringUnixStream::connect(core, path).await }
     }
 
     /// Creates a Unix datagram socket at `path`. The rules for the path are those of [`Self::bind_unix`].
@@ -224,6 +225,11 @@ async fn cancelled(core: &Rc<ShardCore>, ended: impl Future<Output = ()>, cancel
 /// The error of a call on a handle whose socket was closed.
 fn closed() -> io::Error {
     io::Error::new(ErrorKind::NotConnected, "the socket is closed: `close` was called on one of its handles")
+}
+
+/// The error of a call after the shutdown of the runtime.
+fn shut_down() -> io::Error {
+    io::Error::other("the operation failed, because its runtime was shut down")
 }
 
 const CANCEL_AGAIN: Duration = Duration::from_millis(10);

@@ -110,6 +110,11 @@ impl OpFuture {
         Self { core: Rc::clone(core), state, on_drop: OnDrop::Leave, place: None }
     }
 
+    /// The key of the operation while it is in flight.
+    pub(crate) fn key(&self) -> Option<Key> {
+        if let State::UnderWay(key) = self.state { Some(key) } else { None }
+    }
+
     /// Whether the operation was started.
     pub(crate) fn is_started(&self) -> bool {
         !matches!(self.state, State::Refused(_))

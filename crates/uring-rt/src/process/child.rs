@@ -10,6 +10,7 @@ use std::rc::Rc;
 use rustix::process::{Pid, PidfdFlags, pidfd_open};
 
 use super::pipe::{UringPipe, Watched, ready};
+use crate::base::affinity::unpinned;
 use crate::shard::ShardCore;
 use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Submission};
 
@@ -32,12 +33,12 @@ pub struct UringChild {
 
 impl UringChild {
     pub(super) fn spawn(core: &Rc<ShardCore>, command: &mut Command) -> io::Result<Self> {
-        let mut child = command.spawn()?;
+        let mut child = unpinned(|| command.spawn())?;
         let ended = pidfd_open(Pid::from_child(&child), PidfdFlags::empty()).inspect_err(|_| {
             // The caller gets no handle to the process, so it must not go on.
             let _ = child.kill().and_then(|()| child.wait());
         })?;
-        let pipe = |fd: Option<OwnedFd>| fd.map(|fd| UringPipe::new(core, fd)).transpose();
+        let pipe = |fd: Option<OwnedFd>| fd.map(|fd| UringPipe::exclusive(core, fd)).transpose();
         let (stdin, stdout) = (child.stdin.take(), child.stdout.take());
         let (stdin, stdout) = (pipe(stdin.map(OwnedFd::from))?, pipe(stdout.map(OwnedFd::from))?);
         let stderr = pipe(child.stderr.take().map(OwnedFd::from))?;

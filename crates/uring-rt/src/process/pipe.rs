@@ -5,21 +5,26 @@ use std::io::{self, ErrorKind};
 use std::os::fd::{AsRawFd, OwnedFd, RawFd};
 use std::rc::Rc;
 
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut};
 
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
-use crate::sys::{Completion, CompletionHandler, OnDrop, RingId, Submission, TAG_UNTOLD};
+use crate::sys::{
+    Completion, CompletionHandler, OnDrop, RingId, Sink, Submission, TAG_UNTOLD, is_ready, unless_to_wait,
+};
 
 /// A byte stream over a pipe, a terminal or a file. Clones are handles to the same stream. Dropping the last one closes
 /// it.
 ///
 /// If the future of a [`read`](Self::read) or [`write`](Self::write) is dropped, it has transferred no bytes.
 #[derive(Clone)]
-pub struct UringPipe {
+pub struct UringPipe(Rc<End>);
+
+struct End {
     core: Rc<ShardCore>,
     fd: Rc<Watched>,
+    /// Other processes may share the mode of a standard stream, so that stays as it is.
+    is_blocking: bool,
     /// How many bytes a write may have so that it does not block once the pipe is ready.
     write_bytes_max: usize,
 }
@@ -47,27 +52,26 @@ pub(super) async fn ready(core: &Rc<ShardCore>, fd: &Rc<Watched>, events: i16) -
 }
 
 impl UringPipe {
+    /// Wraps a descriptor that other processes may use, too.
     pub(super) fn new(core: &Rc<ShardCore>, fd: OwnedFd) -> io::Result<Self> {
         let kind = rustix::fs::FileType::from_raw_mode(rustix::fs::fstat(&fd)?.st_mode);
         let write_bytes_max = if kind.is_file() { usize::MAX } else { PIPE_BYTES_ATOMIC };
-        Ok(Self { core: Rc::clone(core), fd: Rc::new(Watched(fd)), write_bytes_max })
+        let (core, fd) = (Rc::clone(core), Rc::new(Watched(fd)));
+        Ok(Self(Rc::new(End { core, fd, is_blocking: true, write_bytes_max })))
+    }
+
+    /// Wraps an end of a pipe that only this process has.
+    pub(super) fn exclusive(core: &Rc<ShardCore>, fd: OwnedFd) -> io::Result<Self> {
+        rustix::io::ioctl_fionbio(&fd, true)?;
+        let (core, fd) = (Rc::clone(core), Rc::new(Watched(fd)));
+        Ok(Self(Rc::new(End { core, fd, is_blocking: false, write_bytes_max: usize::MAX })))
     }
 
     /// Waits for bytes, and reads as many as are available into the front of `buf`. Returns their number. 0 means that
     /// the stream has ended, or that `buf` has no room.
     pub async fn read<B: IoBufMut>(&self, mut buf: B) -> BufResult<usize, B> {
-        loop {
-            if let Err(error) = ready(&self.core, &self.fd, libc::POLLIN).await {
-                return (Err(error), buf);
-            }
-            let read = self
-                .check_ready(PollFlags::IN)
-                .and_then(|()| buf.fill_with(|bytes| Ok(rustix::io::read(&self.fd.0, bytes)?)));
-            match read {
-                Err(error) if is_to_retry(&error) => {}
-                outcome => return (outcome, buf),
-            }
-        }
+        let count = self.0.transfer(libc::POLLIN, |fd| Sink::over(&mut buf, |sink| sink.read(fd))).await;
+        (count, buf)
     }
 
     /// Writes at least one byte from the front of `buf`, and returns the number of bytes written.
@@ -76,19 +80,9 @@ impl UringPipe {
     ///
     /// [`BrokenPipe`](ErrorKind::BrokenPipe) if the reading end is closed.
     pub async fn write<B: IoBuf>(&self, buf: B) -> BufResult<usize, B> {
-        loop {
-            if let Err(error) = ready(&self.core, &self.fd, libc::POLLOUT).await {
-                return (Err(error), buf);
-            }
-            let bytes = buf.as_bytes();
-            let bytes = &bytes[..bytes.len().min(self.write_bytes_max)];
-            let written =
-                self.check_ready(PollFlags::OUT).and_then(|()| Ok(rustix::io::write(&self.fd.0, bytes)?));
-            match written {
-                Err(error) if is_to_retry(&error) => {}
-                outcome => return (outcome, buf),
-            }
-        }
+        let bytes = &buf.as_bytes()[..buf.bytes_init().min(self.0.write_bytes_max)];
+        let count = self.0.transfer(libc::POLLOUT, |fd| unless_to_wait(rustix::io::write(fd, bytes))).await;
+        (count, buf)
     }
 
     /// Writes all of `buf`. If the future is dropped, any prefix may have been written.
@@ -110,25 +104,39 @@ impl UringPipe {
         }
         (Ok(()), rest.into_inner())
     }
+}
 
-    /// Checks that the next call does not block the shard. Several tasks can wait for the same bytes or the same room,
-    /// and the first of them may have taken all.
-    fn check_ready(&self, events: PollFlags) -> io::Result<()> {
-        match poll(&mut [PollFd::new(&self.fd.0, events)], Some(&Timespec::default()))? {
-            0 => Err(ErrorKind::WouldBlock.into()),
-            _ => Ok(()),
+impl End {
+    /// Repeats `call` until it need not wait for `events`.
+    async fn transfer(
+        &self,
+        events: i16,
+        mut call: impl FnMut(&OwnedFd) -> Option<io::Result<usize>>,
+    ) -> io::Result<usize> {
+        let mut is_to_try = self.core.may_call_directly();
+        loop {
+            // Several tasks can wait for the same bytes or the same room, and the first of them may have taken all.
+            if is_to_try
+                && (!self.is_blocking || is_ready(self.fd.as_raw_fd(), events))
+                && let Some(count) = call(&self.fd.0)
+            {
+                return count.inspect(|count| self.core.count_direct_call(*count));
+            }
+            ready(&self.core, &self.fd, events).await?;
+            is_to_try = true;
         }
     }
 }
 
-/// Whether to wait again. Another task or process may have taken the bytes or the room first.
-fn is_to_retry(error: &io::Error) -> bool {
-    [ErrorKind::WouldBlock, ErrorKind::Interrupted].contains(&error.kind())
+impl Drop for End {
+    fn drop(&mut self) {
+        self.core.reap_cancelled(|| Rc::strong_count(&self.fd) == 1);
+    }
 }
 
 impl fmt::Debug for UringPipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UringPipe").field("fd", &self.fd.as_raw_fd()).finish_non_exhaustive()
+        f.debug_struct("UringPipe").field("fd", &self.0.fd.as_raw_fd()).finish_non_exhaustive()
     }
 }
 

@@ -1,6 +1,7 @@
 //! Signals.
 
 use std::fmt;
+use std::future::poll_fn;
 use std::io;
 use std::os::unix::net::UnixStream;
 use std::rc::Rc;
@@ -11,6 +12,7 @@ use signal_hook::SigId;
 use signal_hook::low_level::{pipe, unregister};
 
 use super::pipe::{Watched, ready};
+use crate::base::budget;
 use crate::shard::ShardCore;
 
 /// A Unix signal, identified by its number.
@@ -89,12 +91,16 @@ impl UringSignals {
     /// Waits for the next signal. If a signal has arrived since the last call, returns that one immediately. A signal
     /// that arrives several times between two calls may be returned only once. This call is cancel-safe.
     pub async fn recv(&mut self) -> Signal {
+        poll_fn(|cx| budget::poll_spend(cx)).await;
         loop {
             // Empties the socket before it reads the flags, so that it misses no signal.
             while rustix::io::read(&self.news.0, &mut [0; 64]).is_ok_and(|count| count > 0) {}
-            let came = self.caught.iter().find(|caught| caught.has_come.swap(false, Ordering::AcqRel));
-            if let Some(caught) = came {
-                return caught.signal;
+            let came = self.caught.iter().position(|caught| caught.has_come.swap(false, Ordering::AcqRel));
+            if let Some(index) = came {
+                // The next call checks this signal last, so that a frequent one does not hide the others.
+                let signal = self.caught[index].signal;
+                self.caught.rotate_left(index + 1);
+                return signal;
             }
             ready(&self.core, &self.news, libc::POLLIN)
                 .await

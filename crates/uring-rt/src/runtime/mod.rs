@@ -15,12 +15,13 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::base::affinity::pin;
 use crate::base::arena_info::HugePages;
 use crate::base::features::{self, Choice, CompletionMode, Feature, Polling, RuntimeInfo};
 use crate::base::latency_sampling::Sampler;
 use crate::error::{ShutdownError, StartError};
 use crate::io_scheduler::IoProperties;
-use crate::runtime::placement::{Machine, Placement, Quota, pin};
+use crate::runtime::placement::{Machine, Placement, Quota};
 use crate::runtime::providers::UringProviders;
 use crate::runtime::stall_detection::{StallDetection, Watcher};
 use crate::shard::ShardCore;
@@ -56,6 +57,7 @@ pub struct RuntimeBuilder {
     zero_copy_bytes: Option<usize>,
     shutdown_patience: Duration,
     spin_before_park: Duration,
+    timer_slack: Duration,
     latency_sampling: Option<NonZeroU32>,
     stalls: Option<StallDetection>,
     placement: Placement,
@@ -117,6 +119,7 @@ impl Runtime {
             zero_copy_bytes: None,
             shutdown_patience: Duration::from_secs(30),
             spin_before_park: Duration::ZERO,
+            timer_slack: Duration::ZERO,
             latency_sampling: None,
             stalls: None,
             placement: Placement::Unbound,
@@ -199,6 +202,7 @@ impl Runtime {
         };
         let remote = Arc::new(Remote::new().unwrap());
         let core = ShardCore::new(driver, remote, info, polling, dma, Some(2000), Duration::ZERO).unwrap();
+        core.forbid_direct_calls();
         Self { core, patience, _watcher: None }
     }
 
@@ -294,6 +298,13 @@ impl RuntimeBuilder {
         Self { spin_before_park: at_most, ..self }
     }
 
+    /// Sets how late a timer may fire, so that one wake-up serves many timers. Default: zero, each timer wakes the
+    /// shard at its deadline. With a slack, timers wake an idle shard only at multiples of it. No timer fires early, and
+    /// timers keep their order. tokio and monoio behave like a slack of 2 ms.
+    pub fn timer_slack(self, at_most: Duration) -> Self {
+        Self { timer_slack: at_most, ..self }
+    }
+
     /// Measures the latency of every n-th operation, and for every n-th wake-up of a task, the delay until the task is
     /// polled. Default: `None`, no measurements. Each measurement reads the clock twice, which takes some tens of
     /// nanoseconds each time. The results are in [`ShardStats::latencies`](crate::ShardStats::latencies) and
@@ -312,7 +323,8 @@ impl RuntimeBuilder {
     ///
     /// [`run_shards`](crate::run_shards) pins the thread of each shard. [`Self::build`] pins the calling thread, as for
     /// a single shard. That thread stays pinned after the runtime is dropped. [Blocking
-    /// jobs](crate::UringTasks::run_blocking) can run on all processors that the thread could use before.
+    /// jobs](crate::UringTasks::run_blocking), [child processes](crate::UringProcess::spawn) and the runtime's helper
+    /// threads can run on all processors that the thread could use before.
     pub fn placement(self, placement: Placement) -> Self {
         Self { placement, ..self }
     }
@@ -406,7 +418,6 @@ impl RuntimeBuilder {
     }
 
     fn build_with(self, cpu: Option<u32>, no_ring: Option<String>) -> Result<Runtime, StartError> {
-        let cpus = cpu.and_then(|_| placement::allowed().ok());
         let (spin, how) = self.pin_to(cpu, Quota::here)?;
         let pinned = match cpu {
             Some(_) => Choice::used(Feature::PinnedThread, "the placement of the builder"),
@@ -438,13 +449,11 @@ impl RuntimeBuilder {
         let devices = devices.scheduled(self.io_properties);
         let core = ShardCore::new(driver, remote, info, devices, dma, self.zero_copy_bytes, spin);
         let core = core.map_err(refused("map memory for its tasks"))?;
-        if let Some(cpus) = cpus {
-            // New threads inherit the processor of the shard, and long computations would take it away.
-            core.work_pool.prepare_threads(move || _ = placement::allow(&cpus));
-        }
+        core.set_timer_slack(self.timer_slack);
         if let Some(every) = self.latency_sampling {
             core.driver.borrow_mut().sample_latencies(Sampler::new(every));
             core.queues.sample_delays(every);
+            core.forbid_direct_calls();
         }
         let watcher = match self.stalls {
             Some(detection) => {

@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use crate::base::affinity::unpinned;
 use crate::base::clock::monotonic;
 use crate::runtime::proc_maps::Maps;
 use crate::sys::{Heartbeat, Moment, default_signal};
@@ -174,7 +175,7 @@ impl Watcher {
             clippy::disallowed_methods,
             reason = "a blocked shard can be observed only from another thread"
         )]
-        let thread = thread.spawn(move || watch.run())?;
+        let thread = unpinned(|| thread.spawn(move || watch.run()))?;
         Ok(Self { stop, thread: Some(thread) })
     }
 }

@@ -5,11 +5,12 @@ use std::collections::VecDeque;
 use std::future::poll_fn;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::task::{Poll, Waker};
 use std::thread;
 use std::time::Duration;
 
+use crate::base::affinity::unpinned;
 use crate::base::wait_reason::WaitsOn;
 
 /// A shard's blocking threads. They are started when needed, and end after some idle time.
@@ -20,8 +21,6 @@ struct Shared {
     threads_max: usize,
     state: Mutex<State>,
     has_jobs: Condvar,
-    /// Called at the start of each thread.
-    prepare: OnceLock<Box<dyn Fn() + Send + Sync>>,
 }
 
 #[derive(Default)]
@@ -43,14 +42,7 @@ struct Desk<T> {
 impl BlockingPool {
     /// A pool of at most `threads_max` threads. Further jobs wait.
     pub(crate) fn new(threads_max: usize) -> Self {
-        let (state, has_jobs, prepare) = Default::default();
-        Self(Arc::new(Shared { threads_max, state, has_jobs, prepare }))
-    }
-
-    /// Calls `prepare` at the start of each thread. Call this once, before the first job.
-    pub(crate) fn prepare_threads(&self, prepare: impl Fn() + Send + Sync + 'static) {
-        let is_first = self.0.prepare.set(Box::new(prepare)).is_ok();
-        assert!(is_first, "the threads of a pool must be prepared in only one way");
+        Self(Arc::new(Shared { threads_max, state: Mutex::default(), has_jobs: Condvar::new() }))
     }
 
     /// Runs `job` on a thread of the pool and returns its output. If the job panics, the future panics. The job is
@@ -145,7 +137,7 @@ impl Shared {
         let shared = Arc::clone(self);
         let thread = thread::Builder::new().name("uring-rt blocking".into());
         #[expect(clippy::disallowed_methods, reason = "blocking jobs need threads outside of any shard")]
-        let spawned = thread.spawn(move || shared.work());
+        let spawned = unpinned(|| thread.spawn(move || shared.work()));
         let Err(error) = spawned else { return Ok(()) };
         let mut state = lock(&self.state);
         state.threads -= 1;
@@ -159,9 +151,6 @@ impl Shared {
     }
 
     fn work(&self) {
-        if let Some(prepare) = self.prepare.get() {
-            prepare();
-        }
         let mut state = lock(&self.state);
         loop {
             if let Some(job) = state.jobs.pop_front() {

@@ -3,6 +3,7 @@
 pub(crate) mod blocking_pool;
 pub(crate) mod buffer_arena;
 pub(crate) mod devices;
+mod direct;
 mod info;
 pub(crate) mod locals;
 pub(crate) mod run_queues;
@@ -27,6 +28,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::JoinError;
 
+use crate::base::budget;
 use crate::base::clock::monotonic;
 use crate::base::features::RuntimeInfo;
 use crate::base::preempt_flags::{PreemptFlags, PreemptReason};
@@ -67,6 +69,8 @@ pub(crate) struct ShardCore {
     /// The smallest send that uses zero-copy; `None` always copies.
     pub(crate) zero_copy_bytes: Option<usize>,
     spin: Spin,
+    /// Timers wake the shard only at multiples of this. At least 1.
+    timer_slack_ns: Cell<u64>,
     fork_mark: ForkMark,
     pub(crate) counters: Counters,
     /// The controllers of the queues' shares.
@@ -82,6 +86,10 @@ pub(crate) struct ShardCore {
     is_bell_read: Cell<bool>,
     is_closed: Cell<bool>,
     is_turning: Cell<bool>,
+    /// Reaped completions are being passed to their owners. Later ones must not overtake them.
+    is_dispatching: Cell<bool>,
+    /// Whether sockets and pipes may bypass the ring, see [`Self::may_call_directly`].
+    has_direct_calls: Cell<bool>,
     /// Number of operations that may still be done [at once](Self::may_act_at_once) before the next turn of the loop.
     at_once_left: Cell<u32>,
     fired: RefCell<Vec<Option<Waker>>>,
@@ -137,6 +145,9 @@ impl ShardCore {
         let queues = RunQueues::new(&TaskHome::new(&remote), Rc::clone(&attention));
         Ok(Rc::new_cyclic(|this| Self {
             attention,
+            has_direct_calls: Cell::new(true),
+            is_dispatching: Cell::new(false),
+            timer_slack_ns: Cell::new(1),
             driver: RefCell::new(driver),
             timers: RefCell::new(Wheel::new()),
             queue_now: RefCell::new(queues.queue(DEFAULT_QUEUE)),
@@ -236,6 +247,7 @@ impl ShardCore {
                 && let Some(task) = ready.pop()
             {
                 left -= 1;
+                budget::renew();
                 if let Some(pulse) = pulse {
                     pulse.run(&task);
                 }
@@ -347,7 +359,7 @@ impl ShardCore {
             } else {
                 let mut taken = std::mem::take(&mut *effects);
                 drop(effects);
-                Self::dispatch(&mut taken);
+                self.dispatch_reaped(&mut taken);
                 self.effects.replace(taken);
             }
             if let Err(error) = turned {
@@ -366,9 +378,8 @@ impl ShardCore {
         self.at_once_left.set(if self.driver.borrow().may_be_spared() { AT_ONCE_MAX } else { 0 });
     }
 
-    /// Whether the running task may do an operation that need not wait by a plain call, and go on. After
-    /// `AT_ONCE_MAX` of them it may not: its next operation goes through the ring, so that other tasks get their
-    /// turn.
+    /// Whether the running task may read cached bytes of a file by a plain call. After `AT_ONCE_MAX` such reads per
+    /// turn of the loop, reads go through the ring, so that other tasks run.
     #[inline]
     pub(crate) fn may_act_at_once(&self) -> bool {
         let left = self.at_once_left.get();
@@ -436,6 +447,8 @@ impl ShardCore {
             let timers = self.timers.borrow();
             if timers.len() == 0 { None } else { timers.next_event() }
         };
+        let slack_ns = self.timer_slack_ns.get();
+        let timer_ns = timer_ns.map(|ns| ns.checked_next_multiple_of(slack_ns).unwrap_or(u64::MAX));
         let Some(due_ns) = self.devices.next_due() else { return timer_ns };
         let start_ns = u64::try_from(self.start.as_nanos()).unwrap_or(u64::MAX);
         let due_ns = due_ns.saturating_sub(start_ns);
@@ -451,6 +464,17 @@ impl ShardCore {
                 Effect::Drop(owned) => drop(owned),
             }
         }
+    }
+
+    /// Like [`Self::dispatch`], for the effects of a turn of the rings.
+    fn dispatch_reaped(&self, effects: &mut Vec<Effect>) {
+        let was_dispatching = self.is_dispatching.replace(true);
+        Self::dispatch(effects);
+        self.is_dispatching.set(was_dispatching);
+    }
+
+    pub(crate) fn set_timer_slack(&self, slack: Duration) {
+        self.timer_slack_ns.set(u64::try_from(slack.as_nanos()).unwrap_or(u64::MAX).max(1));
     }
 
     #[inline]
@@ -494,7 +518,7 @@ impl ShardCore {
         } else {
             self.attention.set(PreemptReason::Preempted);
         }
-        Self::dispatch(&mut effects);
+        self.dispatch_reaped(&mut effects);
         self.effects.replace(effects);
         if let Err(error) = turned {
             panic!("{}", ring_failure(&error));
@@ -636,6 +660,7 @@ impl ShardCore {
             return Err(ShutdownError::Forked);
         }
         self.at_once_left.set(0);
+        self.forbid_direct_calls();
         let _current = CurrentGuard::new(&self.queues);
         loop {
             // One by one and without a borrow: dropping a future may end, wake or cancel other tasks.
@@ -693,6 +718,7 @@ struct Running<'a>(&'a ShardCore);
 impl Drop for Running<'_> {
     fn drop(&mut self) {
         self.0.is_turning.set(false);
+        budget::lift();
     }
 }
 

@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use rustix::time::{ClockId, clock_gettime};
 use samestep_provider_traits::{Elapsed, TimeProvider};
 
+use crate::base::budget;
 use crate::base::slots::Key;
 use crate::shard::ShardCore;
 
@@ -59,6 +60,7 @@ impl TimeProvider for UringTime {
                         cx.waker().wake_by_ref();
                         return Poll::Pending;
                     }
+                    return Poll::Ready(Err(Elapsed::new(limit)));
                 }
                 sleep.as_mut().poll(cx).map(|()| Err(Elapsed::new(limit)))
             })
@@ -103,6 +105,8 @@ impl Future for Sleep {
                     Until::Deadline(deadline) => deadline,
                 };
                 if deadline <= now {
+                    // A periodic task that has fallen behind never waits.
+                    std::task::ready!(budget::poll_spend(cx));
                     self.state = State::Over;
                     return Poll::Ready(());
                 }

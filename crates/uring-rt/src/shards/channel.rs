@@ -2,8 +2,9 @@
 
 use std::fmt;
 use std::future::poll_fn;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
+use crate::base::budget;
 use crate::base::wait_reason::WaitsOn;
 use crate::sys::{Consumer, Producer, queue};
 
@@ -58,6 +59,7 @@ impl<T: Send> ShardSender<T> {
     }
 
     fn poll_send(&mut self, value: &mut Option<T>, cx: &mut Context<'_>) -> Poll<Result<(), T>> {
+        ready!(budget::poll_spend(cx));
         for is_announced in [false, true] {
             if is_announced {
                 WaitsOn::ShardChannelRoom.note(cx.waker());
@@ -77,7 +79,11 @@ impl<T: Send> ShardSender<T> {
 impl<T: Send> ShardReceiver<T> {
     /// Waits for the next value. Returns `None` once the sender was dropped and all values were received. Cancel-safe.
     pub async fn recv(&mut self) -> Option<T> {
-        poll_fn(|cx| self.poll_recv(cx)).await
+        poll_fn(|cx| {
+            ready!(budget::poll_spend(cx));
+            self.poll_recv(cx)
+        })
+        .await
     }
 
     /// Returns the next value, or `None` if the channel is empty. Does not wait.

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
+use crate::base::budget;
 use crate::shards::channel::{ShardReceiver, ShardSender, shard_channel};
 
 /// Channels between several peers: one from each peer to every peer, including itself. Create the mesh before the
@@ -137,6 +138,7 @@ impl<T: Send> MeshReceivers<T> {
     }
 
     fn poll_recv(&mut self, cx: &mut Context<'_>) -> Poll<Option<(usize, T)>> {
+        std::task::ready!(budget::poll_spend(cx));
         let count = self.from.len();
         for step in 0..count {
             let peer = (self.next + step) % count;

@@ -23,6 +23,7 @@ use std::thread;
 
 use samestep_provider_traits::JoinError;
 
+use crate::base::budget;
 use crate::base::features::{Driver, RuntimeInfo};
 use crate::base::wait_reason::WaitsOn;
 use crate::error::{ShutdownError, StartError};
@@ -615,6 +616,7 @@ impl Peer {
     }
 
     fn poll_call(&self, cx: &mut Context<'_>) -> Poll<Request> {
+        std::task::ready!(budget::poll_spend(cx));
         let (call, next) = {
             let mut inbox = lock(&self.inbox);
             let Some(call) = inbox.calls.pop_front() else {

@@ -1,4 +1,4 @@
-//! Closes descriptors on the ring, so that dropping a file never waits for the disk.
+//! Closes files. A close that may wait for a disk or a server runs on the ring.
 
 use std::cell::{Cell, RefCell};
 use std::io;
@@ -6,10 +6,27 @@ use std::os::fd::{IntoRawFd, OwnedFd};
 use std::rc::Rc;
 use std::task::Waker;
 
+use rustix::fs::{AtFlags, StatxFlags, fstatfs, statx};
 use samestep_local_sync::WaitList;
 
 use crate::shard::ShardCore;
 use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Submission, outcome};
+
+/// Closes a dropped file. Unless that may block, the file is closed when this returns, so that it can be executed.
+pub(super) fn close_dropped(core: &ShardCore, fd: OwnedFd) {
+    if may_close_block(&fd) {
+        drop(Closing::start(core, fd));
+    }
+}
+
+/// The last close of a removed file frees its blocks, and a network file system flushes at each close.
+fn may_close_block(fd: &OwnedFd) -> bool {
+    /// NFS, SMB, SMB2, Ceph, 9P and FUSE, by the numbers of statfs(2).
+    const REMOTE: [i128; 6] = [0x6969, 0xff53_4d42, 0xfe53_4d42, 0x00c3_6400, 0x0102_1997, 0x6573_5546];
+    let is_remote = || fstatfs(fd).map_or(true, |stat| REMOTE.contains(&stat.f_type.into()));
+    let stat = statx(fd, c"", AtFlags::EMPTY_PATH | AtFlags::STATX_DONT_SYNC, StatxFlags::NLINK);
+    stat.map_or(true, |stat| stat.stx_nlink == 0 || stat.stx_dev_major == 0 && is_remote())
+}
 
 /// A close in flight.
 pub(super) struct Closing {

@@ -25,7 +25,7 @@ use crate::base::wait_reason::WaitsOn;
 use crate::shard::devices::{Device, Devices};
 use crate::shard::tasks::TaskQueue;
 use crate::shard::{Counters, ShardCore};
-use crate::storage::close::Closing;
+use crate::storage::close::{Closing, close_dropped};
 use crate::storage::pending_writes::{WriteEpoch, Writes};
 use crate::storage::shared_read_index::SharedReads;
 use crate::sys::{
@@ -690,7 +690,7 @@ impl Drop for State {
         let fd = self.fd.take().or_else(|| self.closing.take());
         self.forget(fd.as_ref());
         if let Some(fd) = fd.and_then(Arc::into_inner) {
-            drop(Closing::start(&self.core, fd));
+            close_dropped(&self.core, fd);
         }
     }
 }

@@ -3,10 +3,13 @@
 //!
 //! The call has ended when these functions return, so the kernel keeps no address of a buffer.
 
-use std::io;
-use std::os::fd::AsRawFd;
+use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
+use std::os::fd::{AsFd, AsRawFd};
 
-use samestep_provider_traits::{IoBuf, IoBufMut};
+use rustix::io::Errno;
+use rustix::net::{RecvFlags, SendAncillaryBuffer, SendFlags};
+use samestep_provider_traits::IoBufMut;
 
 /// Reads into the start of `buf` if all of its bytes are in the page cache, and returns their number. Otherwise returns
 /// `None`, and the contents of `buf` are unspecified. This happens at the end of a file, for example, or if the file
@@ -26,20 +29,81 @@ pub(crate) fn read_at_once<B: IoBufMut>(fd: &impl AsRawFd, buf: &mut B, offset: 
     Some(len)
 }
 
-/// Sends as many bytes from the start of `buf` as the socket has room for. Returns their number or the error, or `None`
-/// if the send would have to wait.
+/// Sends as many bytes of `slices` as the socket has room for. Returns their number or the error, or `None` if the send
+/// would have to wait.
 #[inline]
-pub(crate) fn send_at_once(fd: &impl AsRawFd, buf: &impl IoBuf) -> Option<io::Result<usize>> {
-    let len = buf.bytes_init();
-    let flags = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL;
-    // SAFETY: `buf` has so many bytes there, and is borrowed until the call has returned.
-    let count = unsafe { libc::send(fd.as_raw_fd(), buf.stable_ptr().cast(), len, flags) };
-    if let Ok(count) = usize::try_from(count) {
-        return Some(Ok(count));
+pub(crate) fn send_at_once(fd: &impl AsFd, slices: &[IoSlice<'_>]) -> Option<io::Result<usize>> {
+    let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
+    if let [bytes] = slices {
+        return unless_to_wait(rustix::net::send(fd, bytes, flags));
     }
-    let error = io::Error::last_os_error();
-    let is_to_wait = matches!(error.raw_os_error(), Some(libc::EAGAIN | libc::EINTR));
-    (!is_to_wait).then_some(Err(error))
+    let slices = &slices[..slices.len().min(libc::UIO_MAXIOV as usize)];
+    unless_to_wait(rustix::net::sendmsg(fd, slices, &mut SendAncillaryBuffer::default(), flags))
+}
+
+/// The result of a non-blocking call, or `None` if it has to be repeated.
+pub(crate) fn unless_to_wait<T>(result: rustix::io::Result<T>) -> Option<io::Result<T>> {
+    match result {
+        Err(Errno::AGAIN | Errno::INTR) => None,
+        result => Some(result.map_err(io::Error::from)),
+    }
+}
+
+/// Borrowed memory that a receive fills from the front.
+pub(crate) struct Sink<'a> {
+    memory: &'a mut [MaybeUninit<u8>],
+    /// The number of bytes at the front that were written.
+    filled: usize,
+}
+
+impl Sink<'_> {
+    /// Passes all of `buf` to `fill`. If that succeeds, `buf` has the filled bytes, and their number is returned.
+    #[inline]
+    pub(crate) fn over<B: IoBufMut>(
+        buf: &mut B,
+        fill: impl FnOnce(&mut Sink<'_>) -> Option<io::Result<()>>,
+    ) -> Option<io::Result<usize>> {
+        let len = buf.bytes_total();
+        // SAFETY: `buf` owns that many bytes and is borrowed. A sink writes only initialised bytes.
+        let memory = unsafe { std::slice::from_raw_parts_mut(buf.stable_mut_ptr().cast(), len) };
+        let mut sink = Sink { memory, filled: 0 };
+        let filled = fill(&mut sink)?.map(|()| sink.filled);
+        if let Ok(count) = filled {
+            // SAFETY: the sink has written that many bytes to the front of `buf`.
+            unsafe { buf.set_init(count) };
+        }
+        Some(filled)
+    }
+
+    /// The number of bytes that still fit.
+    pub(crate) fn room(&self) -> usize {
+        self.memory.len() - self.filled
+    }
+
+    /// Appends as many of `bytes` as fit, and returns their number.
+    #[inline]
+    pub(crate) fn put(&mut self, bytes: &[u8]) -> usize {
+        let count = bytes.len().min(self.room());
+        let to = self.memory[self.filled..].as_mut_ptr().cast::<u8>();
+        // SAFETY: both have `count` bytes, and the memory is borrowed exclusively.
+        unsafe { to.copy_from_nonoverlapping(bytes.as_ptr(), count) };
+        self.filled += count;
+        count
+    }
+
+    /// Appends bytes of a stream socket. Returns their number or the error, or `None` if the socket has none.
+    pub(crate) fn receive(&mut self, fd: &impl AsFd) -> Option<io::Result<usize>> {
+        let received = rustix::net::recv(fd, &mut self.memory[self.filled..], RecvFlags::DONTWAIT);
+        let count = unless_to_wait(received.map(|((bytes, _), _)| bytes.len()))?;
+        Some(count.inspect(|count| self.filled += count))
+    }
+
+    /// Like [`Self::receive`], for a pipe or file that is ready or non-blocking.
+    pub(crate) fn read(&mut self, fd: &impl AsFd) -> Option<io::Result<()>> {
+        let read = rustix::io::read(fd, &mut self.memory[self.filled..]);
+        let count = unless_to_wait(read.map(|(bytes, _)| bytes.len()))?;
+        Some(count.map(|count| self.filled += count))
+    }
 }
 
 /// The largest transfer that is done at once. Copying more would block the shard for too long, so the ring does it.

@@ -15,10 +15,10 @@ mod task;
 pub(crate) mod wake;
 
 pub(crate) use crate::io_scheduler::device_budget::Budget;
-pub(crate) use at_once::{AT_ONCE_BYTES_MAX, read_at_once, send_at_once};
+pub(crate) use at_once::{AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, unless_to_wait};
 pub use driver::RingStats;
 pub(crate) use driver::{
-    AwaitMode, Closed, Completion, CompletionHandler, Driver, DriverCounters, Effect, OnDrop, Outcome,
+    AwaitMode, Closed, Completion, CompletionHandler, Driver, DriverCounters, Effect, OnDrop, Outcome, Owned,
     ProvidedBuffer, RingId, TAG_UNTOLD, Tag, outcome,
 };
 pub(crate) use fork::ForkMark;
@@ -26,11 +26,14 @@ pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
 pub(crate) use memory::registered_arena::{DmaArena, Spares};
 pub(crate) use ring::handle::RingHandle;
+#[cfg(test)]
+pub(crate) use ring::kernel::IS_RECEIVE_LIMIT_HIDDEN;
 pub(crate) use ring::kernel::KernelRing;
 #[cfg(test)]
 pub(crate) use ring::mock::{Adversary, MockRing, Seen};
 pub(crate) use ring::socket_address::{Address, Message};
 pub(crate) use ring::sqe::{Stat, Submission};
+pub(crate) use ring::syscalls::is_ready;
 pub(crate) use ring::threads::ThreadsRing;
 pub(crate) use ring::{Registered, Ring, Wait};
 pub(crate) use stall_signal::{Heartbeat, Moment, default_signal};
@@ -43,7 +46,7 @@ pub(crate) use wake::spsc::{Consumer, Producer, queue};
 
 use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 
-/// Takes ownership of the descriptor that a completed accept or open returned.
+/// Takes ownership of the descriptor that a completed open returned.
 pub(crate) fn own(result: u32) -> OwnedFd {
     let fd = RawFd::try_from(result).expect("a file descriptor must fit an i32");
     // SAFETY: it comes from a completion, which is looked at once, so nobody else has it.

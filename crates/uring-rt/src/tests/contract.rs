@@ -80,6 +80,7 @@ fn tasks_and_time_keep_the_contract_on_a_hostile_ring() {
 fn the_network_keeps_the_contract_on_a_hostile_ring() {
     for seed in 0..size(2, 4) {
         contract::check(&Mock { seed }, &contract::network::cases());
+        contract::check(&Mock { seed }, &contract::network::reset_cases());
     }
 }
 
@@ -90,4 +91,25 @@ fn storage_keeps_the_contract_on_a_hostile_ring() {
         contract::check(&Mock { seed }, &contract::storage::append_cases());
         contract::check(&Mock { seed }, &contract::storage::folder_removal_cases());
     }
+}
+
+/// The kernel's ring as on Linux before 6.17, where each receive takes one buffer.
+struct OldKernel;
+
+impl Harness for OldKernel {
+    type Providers = UringProviders;
+
+    fn run<Fut: Future<Output = ()> + 'static>(&self, test: impl FnOnce(UringProviders) -> Fut) {
+        crate::sys::IS_RECEIVE_LIMIT_HIDDEN.set(true);
+        let runtime = Runtime::new().unwrap();
+        runtime.block_on(test(runtime.providers(".", 1).unwrap()));
+        assert_eq!(runtime.stats().receive_buffers_out, 0);
+    }
+}
+
+#[test]
+fn the_network_keeps_the_contract_without_multishot_receives() {
+    samestep_test_support::require!(samestep_test_support::kernel::io_uring());
+    contract::check(&OldKernel, &contract::network::cases());
+    contract::check(&OldKernel, &contract::network::reset_cases());
 }

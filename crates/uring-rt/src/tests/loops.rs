@@ -13,7 +13,6 @@ use samestep_provider_traits::{
 use samestep_test_support::HANG_TIMEOUT;
 
 use super::runtime;
-use crate::ListenOptions;
 use crate::shard::tasks::{Latency, Shares, TaskGroup};
 use crate::sys::{Adversary, Seen};
 
@@ -83,28 +82,6 @@ fn the_shard_sleeps_only_after_everything_was_submitted() {
     let first_sleep = log.iter().position(|seen| matches!(seen, Seen::Entered(_, true))).unwrap();
     let submitted = log[..first_sleep].iter().filter(|seen| **seen == Seen::Pushed("recv")).count();
     assert_eq!(submitted, READS);
-}
-
-/// A listener accepts only its limit of connections in advance, so that idle ones hold few descriptors.
-#[test]
-fn few_connections_are_accepted_ahead() {
-    const PEERS: usize = 40;
-    let (runtime, [main, _]) = runtime(prompt(), HANG_TIMEOUT);
-    let root = tempfile::tempdir().unwrap();
-    let world = runtime.providers(root.path(), 1).unwrap();
-    runtime.block_on(async {
-        let options = ListenOptions::new().accept_ahead(3);
-        let listener = world.network().listen("127.0.0.1:0".parse().unwrap(), options).await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let _peers: Vec<_> = (0..PEERS).map(|_| std::net::TcpStream::connect(address).unwrap()).collect();
-        for taken in 1..=PEERS {
-            listener.accept().await.unwrap();
-            world.time().sleep(Duration::from_micros(500)).await;
-            let accepted = |seen: &&Seen| matches!(seen, Seen::Completed("accept", 0..));
-            let accepted = main.borrow().iter().filter(accepted).count();
-            assert!(accepted <= taken + 3, "{accepted} accepted, {taken} taken");
-        }
-    });
 }
 
 /// A task that yields all the time causes no system call.

@@ -11,7 +11,6 @@ use samestep_provider_traits::{
     NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
 };
 use samestep_test_support::{HANG_TIMEOUT, kernel, require};
-use samestep_uring_rt::ListenOptions;
 
 use crate::machine::{Machine, machines, until};
 
@@ -220,28 +219,29 @@ fn what_finds_the_queue_full_comes_all_the_same() {
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
-        let options = ListenOptions::new().accept_ahead(60);
-        let listener = world.network().listen(ANY_PORT, options).await.unwrap();
-        let address = listener.local_addr().unwrap();
-        // From here on, the kernel accepts connections.
-        let none = world.time().timeout(Duration::from_millis(1), listener.accept()).await;
-        none.expect_err("there is no client yet");
-        let clients: Vec<_> = (0..60).map(|_| std::net::TcpStream::connect(address).unwrap()).collect();
-        let accepted = async {
-            for _ in &clients {
-                listener.accept().await.unwrap();
+        let pairs: Vec<_> = (0..60).map(|_| world.network().unix_pair().unwrap()).collect();
+        for (near, _) in &pairs {
+            // From here on, the kernel receives.
+            world.time().timeout(Duration::ZERO, near.read(vec![0; 1])).await.unwrap_err();
+        }
+        for (_, far) in &pairs {
+            far.write_all("x").await.0.unwrap();
+        }
+        let received = async {
+            for (near, _) in &pairs {
+                near.read_exact(vec![0; 1]).await.0.unwrap();
             }
         };
-        let mut accepted = std::pin::pin!(accepted);
+        let mut received = std::pin::pin!(received);
         // The task is always ready, so the loop checks its rings and never sleeps.
         let give_up = world.time().now() + HANG_TIMEOUT;
         loop {
             let polled =
-                std::future::poll_fn(|cx| std::task::Poll::Ready(accepted.as_mut().poll(cx).is_ready()));
+                std::future::poll_fn(|cx| std::task::Poll::Ready(received.as_mut().poll(cx).is_ready()));
             if polled.await {
                 break;
             }
-            assert!(world.time().now() < give_up, "connections wait in the kernel and are never fetched");
+            assert!(world.time().now() < give_up, "completions wait in the kernel and are never fetched");
             world.task().yield_now().await;
         }
     });

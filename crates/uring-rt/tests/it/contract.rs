@@ -27,6 +27,7 @@ fn randomness_keeps_the_contract() {
 fn the_network_keeps_the_contract() {
     for machine in &machines() {
         contract::check(machine, &contract::network::cases());
+        contract::check(machine, &contract::network::reset_cases());
     }
 }
 

@@ -1,4 +1,4 @@
-//! Several listeners at one address, sockets from existing descriptors, and connections accepted in advance.
+//! Several listeners at one address, and sockets from existing descriptors.
 
 use std::io::{ErrorKind, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream as Peer};
@@ -28,7 +28,7 @@ fn shards_serve_one_port_together() {
             let (all_listen, total) = (Arc::clone(&all_listen), Arc::clone(&total));
             async move {
                 let world = shard.providers(".", 1).unwrap();
-                let options = ListenOptions::new().reuse_port(true).accept_ahead(1);
+                let options = ListenOptions::new().reuse_port(true);
                 // Shard 0 gets a free port, and shard 1 joins it there.
                 if shard.number() == 1 {
                     all_listen.wait();
@@ -63,6 +63,42 @@ fn shards_serve_one_port_together() {
         let served = served.unwrap();
         assert_eq!(served.iter().sum::<usize>(), CONNECTIONS, "{served:?}");
         assert!(!served.contains(&0), "one shard served all: {served:?}");
+    }
+}
+
+/// Two shards are woken for each connection of a shared socket. The one that loses the race must not block.
+#[test]
+fn shards_share_one_listening_socket() {
+    for builder in builders() {
+        let socket = Arc::new(std::net::TcpListener::bind(ANY_PORT).unwrap());
+        let address = socket.local_addr().unwrap();
+        let total = Arc::new(AtomicUsize::new(0));
+        let served = run_shards(2, &builder, move |shard| {
+            let (socket, total) = (socket.try_clone().unwrap(), Arc::clone(&total));
+            async move {
+                let world = shard.providers(".", 1).unwrap();
+                let listener = world.network().listener_from(socket, ListenOptions::new()).unwrap();
+                let flags = listener.with_fd(|fd| Ok(rustix::fs::fcntl_getfl(fd)?)).unwrap();
+                assert!(flags.contains(rustix::fs::OFlags::NONBLOCK));
+                let network = world.network().clone();
+                let client = world.task().spawn("client", async move {
+                    for _ in 0..100 {
+                        let stream = network.connect(address).await.unwrap();
+                        assert_eq!(stream.read(Vec::with_capacity(8)).await.1, b"served");
+                    }
+                });
+                while total.load(Ordering::Relaxed) < 200 {
+                    if let Ok(accepted) =
+                        world.time().timeout(Duration::from_millis(5), listener.accept()).await
+                    {
+                        accepted.unwrap().0.write_all("served").await.0.unwrap();
+                        total.fetch_add(1, Ordering::Relaxed);
+                    }
+                }
+                client.await.unwrap();
+            }
+        });
+        served.unwrap();
     }
 }
 

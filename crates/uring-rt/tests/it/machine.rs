@@ -1,15 +1,16 @@
 //! The runtimes on which the tests run, and ways to wait on them.
 
 use std::future::Future;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::time::Duration;
 
 use samestep_provider_traits::contract::{Harness, Outcome};
-use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TimeProvider};
 use samestep_test_support::{HANG_TIMEOUT, Missing, kernel, size, skip, wait_until};
 use samestep_uring_rt::{
     CompletionMode, DriverChoice, HugePages, Runtime, RuntimeBuilder, Shard, ShardsError, StartError,
-    UringProviders, run_shards,
+    UringProviders, UringStream, run_shards,
 };
 use tempfile::TempDir;
 
@@ -156,3 +157,25 @@ pub(crate) fn is_full(fd: impl std::os::fd::AsFd) -> bool {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     poll(&mut [PollFd::new(&fd, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)
 }
+
+/// Uses up the operations that the running task may complete without yielding.
+pub(crate) fn spend_budget(world: &UringProviders) {
+    let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+    while std::pin::pin!(world.time().sleep(Duration::ZERO)).poll(&mut cx).is_ready() {}
+}
+
+/// Whether a socket or pipe has bytes, a connection or its end.
+pub(crate) fn is_readable(fd: impl std::os::fd::AsFd) -> bool {
+    use rustix::event::{PollFd, PollFlags, Timespec, poll};
+    poll(&mut [PollFd::new(&fd, PollFlags::IN)], Some(&Timespec::default())) == Ok(1)
+}
+
+/// A connection between the runtime and a blocking socket.
+pub(crate) async fn connection(world: &UringProviders) -> (UringStream, std::net::TcpStream) {
+    let listener = world.network().bind(ANY_PORT).await.unwrap();
+    let peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+    peer.set_read_timeout(Some(HANG_TIMEOUT)).unwrap();
+    (listener.accept().await.unwrap().0, peer)
+}
+
+pub(crate) const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);

@@ -168,3 +168,18 @@ async fn both<A: Future, B: Future>(one: A, other: B) -> (A::Output, B::Output) 
     .await;
     (first.expect("it is over"), second.expect("it is over"))
 }
+
+/// A pipe takes 64 KiB at once, so a write of one page per turn of the event loop would need 1,024 turns.
+#[test]
+fn a_long_write_to_a_child_takes_few_turns() {
+    for machine in machines() {
+        machine.with_runtime(async |world, runtime| {
+            let mut command = Command::new("cat");
+            let mut child =
+                world.process().spawn(command.stdin(Stdio::piped()).stdout(Stdio::null())).unwrap();
+            child.stdin.take().unwrap().write_all(vec![1; 4 << 20]).await.0.unwrap();
+            assert!(child.wait().await.unwrap().success());
+            assert!(runtime.stats().turns < 512, "{machine:?}: {} turns", runtime.stats().turns);
+        });
+    }
+}

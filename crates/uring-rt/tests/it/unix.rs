@@ -272,3 +272,38 @@ fn receives_of_datagrams_given_up_lose_nothing() {
         });
     }
 }
+
+/// The kernel has no event for room in the backlog of a listener, or in a receiver that is not connected.
+#[test]
+fn a_full_socket_at_a_path_is_awaited_without_spinning() {
+    for machine in machines() {
+        machine.with_runtime(async |world, runtime| {
+            let root = tempfile::tempdir().unwrap();
+            let (streams, datagrams) = (root.path().join("streams"), root.path().join("datagrams"));
+            let listener = std::os::unix::net::UnixListener::bind(&streams).unwrap();
+            rustix::net::listen(&listener, 0).unwrap();
+            let _first = std::os::unix::net::UnixStream::connect(&streams).unwrap();
+            let receiver = std::os::unix::net::UnixDatagram::bind(&datagrams).unwrap();
+            let sender = world.network().unix_datagram().unwrap();
+            while world
+                .time()
+                .timeout(Duration::from_millis(5), sender.send_to("x", &datagrams))
+                .await
+                .is_ok()
+            {}
+
+            let connect = world.task().spawn("connects", world.network().connect_unix(&streams));
+            let send = world.task().spawn("sends", sender.send_to("x", &datagrams));
+            let (before, start) = (runtime.stats().turns, world.time().now());
+            world.time().sleep(Duration::from_millis(50)).await;
+            // Each call retries ten times in its first 50 ms, and a timer takes up to three turns.
+            let retries_max = 2 * (10 + (world.time().now() - start).as_millis() / 50);
+            let turns = runtime.stats().turns - before;
+            assert!(u128::from(turns) <= 3 * retries_max + 10, "{machine:?}: {turns} turns");
+            listener.accept().unwrap();
+            receiver.recv(&mut [0]).unwrap();
+            connect.await.unwrap().unwrap();
+            send.await.unwrap().0.unwrap();
+        });
+    }
+}

@@ -14,7 +14,7 @@ use samestep_provider_traits::{
 };
 use samestep_test_support::HANG_TIMEOUT;
 
-use crate::machine::{is_full, machines, until};
+use crate::machine::{is_full, machines, spend_budget, until};
 
 /// Idle connections block neither other connections nor files, even on small rings.
 #[test]
@@ -205,6 +205,8 @@ fn a_last_datagram_is_sent_before_the_close() {
             for is_dropped in [false, true] {
                 let socket = world.network().bind_udp(any_port).await.unwrap();
                 let mut send = Box::pin(socket.send_to("last", far.local_addr().unwrap()));
+                // Without a budget, the send goes through the ring.
+                spend_budget(&world);
                 assert!(send.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
                 if is_dropped {
                     // It may or may not be sent. The close ends in both cases.

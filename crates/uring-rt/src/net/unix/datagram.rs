@@ -72,9 +72,8 @@ impl UringUnixDatagram {
         self.0.send(buf, None)
     }
 
-    /// Sends one datagram to the socket at `path`. On the threads driver, a send to a full receiver uses CPU time until
-    /// there is room, because epoll cannot wait for the room of an unconnected receiver. Use [`Self::connect`] and
-    /// [`Self::send`] to avoid this.
+    /// Sends one datagram to the socket at `path`. While the receiver is full, this retries at intervals of up to 50 ms.
+    /// After [`Self::connect`], [`Self::send`] continues as soon as there is room.
     ///
     /// # Errors
     ///
@@ -84,16 +83,7 @@ impl UringUnixDatagram {
         buf: B,
         path: &Path,
     ) -> impl Future<Output = BufResult<usize, B>> + use<B> {
-        let send = match Address::unix(path) {
-            Ok(target) => Ok(self.0.send(buf, Some(target))),
-            Err(error) => Err((error, buf)),
-        };
-        async move {
-            match send {
-                Ok(send) => send.await,
-                Err((error, buf)) => (Err(error), buf),
-            }
-        }
+        self.0.send_to_path(buf, path.to_owned())
     }
 
     /// Receives one datagram into the front of `buf`. Returns its length, and the sender's path if the sender has one.

@@ -2,20 +2,23 @@
 
 use std::fmt;
 use std::future::Future;
-use std::io;
+use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
+use std::task::{Context, Poll};
 
+use rustix::io::ioctl_fionbio;
 use rustix::net::{SocketAddrUnix, SocketType};
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpStream};
 
 use super::{pair, socket};
+use crate::net::backoff::Backoff;
 use crate::net::listener::Accepts;
 use crate::net::{ListenOptions, UringStream};
 use crate::shard::ShardCore;
-use crate::sys::{Address, Submission};
+use crate::sys::{Address, unless_to_wait};
 
 /// A listening Unix socket, from [`UringNetwork::bind_unix`](crate::UringNetwork::bind_unix). Accepts are cancel-safe:
 /// if the future of one is dropped, the next one returns the connection.
@@ -27,6 +30,7 @@ pub struct UringUnixListener {
 ///
 /// This type implements [`TcpStream`], so generic programs can use it like a TCP connection. If the future of a read is
 /// dropped, no byte is lost. `local_addr` and `peer_addr` return an error, because Unix sockets have no [`SocketAddr`].
+/// They have no reset either: `reset` closes the stream, and the peer sees its end.
 #[derive(Clone)]
 pub struct UringUnixStream(UringStream);
 
@@ -51,8 +55,7 @@ impl UringUnixListener {
 
     /// Waits for the next connection and returns it. If the future is dropped, the next call returns that connection.
     pub fn accept(&self) -> impl Future<Output = io::Result<UringUnixStream>> + use<> {
-        let (next, core) = (self.accepts.next(|_| Some(())), Rc::clone(self.accepts.core()));
-        async move { Ok(UringUnixStream(UringStream::of_other_family(core, next.await?.0))) }
+        self.accepts.next(|core, (fd, _)| Ok(UringUnixStream(UringStream::of_other_family(core, fd))))
     }
 
     /// Stops listening. Connections that [`Self::accept`] has not returned yet are closed. When `close` returns, new
@@ -66,10 +69,17 @@ impl UringUnixListener {
 impl UringUnixStream {
     with_fd!(self, self.0.fd());
 
-    pub(in crate::net) async fn connect(core: Rc<ShardCore>, address: Address) -> io::Result<Self> {
-        let fd = socket(SocketType::STREAM)?;
-        let prepared = Submission::connect(&fd, address);
-        UringStream::of_other_family(core, fd).connected(prepared).await.map(Self)
+    /// Connects without the ring. A Unix socket connects at once, or fails with `EAGAIN` while the backlog is full.
+    pub(in crate::net) async fn connect(core: Rc<ShardCore>, path: PathBuf) -> io::Result<Self> {
+        Address::unix(&path)?;
+        let (fd, address) = (socket(SocketType::STREAM)?, SocketAddrUnix::new(path)?);
+        ioctl_fionbio(&fd, true)?;
+        let mut backoff = Backoff::new(&core).await;
+        while unless_to_wait(rustix::net::connect(&fd, &address)).transpose()?.is_none() {
+            backoff.wait().await;
+        }
+        ioctl_fionbio(&fd, false)?;
+        Ok(Self::new(&core, fd))
     }
 
     pub(in crate::net) fn pair(core: &Rc<ShardCore>) -> io::Result<(Self, Self)> {
@@ -89,6 +99,14 @@ impl TcpStream for UringUnixStream {
 
     fn write<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         self.0.write(buf)
+    }
+
+    fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
+        self.0.poll_recv(cx, buf)
+    }
+
+    fn poll_send(&self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        self.0.poll_send(cx, slices)
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
 
-use rustix::thread::{CpuSet as Mask, sched_getaffinity, sched_setaffinity};
+use rustix::thread::{CpuSet as Mask, sched_getaffinity};
 
 pub(crate) use self::cgroup_quota::Quota;
 pub use self::cpu_set::{CpuSet, NoCpuSet};
@@ -127,18 +127,6 @@ impl fmt::Display for Machine {
         };
         writeln!(f, "shards    {}, {why}", self.shards())
     }
-}
-
-/// Pins this thread to one processor.
-pub(crate) fn pin(cpu: u32) -> io::Result<()> {
-    allow(&[cpu].into_iter().collect())
-}
-
-/// Lets this thread run on these processors only.
-pub(crate) fn allow(cpus: &CpuSet) -> io::Result<()> {
-    let mut mask = Mask::new();
-    cpus.iter().for_each(|cpu| mask.set(cpu as usize));
-    Ok(sched_setaffinity(None, &mask)?)
 }
 
 /// Returns the processors that this thread may run on.

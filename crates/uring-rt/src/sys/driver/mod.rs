@@ -9,6 +9,7 @@ mod drain;
 mod dropped_futures;
 mod outcome;
 mod polled;
+mod provided;
 mod samples;
 pub(crate) mod split;
 
@@ -19,8 +20,6 @@ use std::os::fd::AsRawFd;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
-
-use samestep_provider_traits::IoBufMut;
 
 pub use self::counters::RingStats;
 pub(crate) use self::counters::{DriverCounters, RingCounters};
@@ -341,8 +340,8 @@ impl Driver {
     }
 
     /// Runs one turn of the rings: submits queued operations, waits if `wait` says so, and adds the remaining work to
-    /// `effects`. Enters a ring only if there is a reason to, and more than once only if it does not take all
-    /// submissions at once. Never waits while submissions are left.
+    /// `effects`. Enters a ring only if there is a reason to, and more than once only for a backlog of
+    /// submissions or completions. Never waits while submissions are left.
     ///
     /// # Errors
     ///
@@ -369,7 +368,15 @@ impl Driver {
             // If a ring shows no events, only an enter can produce completions.
             if wait != Wait::No || has_events || is_asked || ring.pending() > 0 {
                 self.enter(lane, wait)?;
-                self.reap(lane, effects);
+                let mut reaped = self.reap(lane, effects);
+                // The kernel posts few completions per call. A busy shard would fall behind with one call per turn.
+                for _ in 1..ENTERS_MAX {
+                    if reaped < POSTED_PER_ENTER || !self.lanes[lane].ring.has_events() {
+                        break;
+                    }
+                    self.enter(lane, Wait::No)?;
+                    reaped = self.reap(lane, effects);
+                }
             }
         }
         Ok(())
@@ -434,34 +441,6 @@ impl Driver {
     /// Whether there is a latency ring, whose events ask the running task to yield.
     pub(crate) fn has_latency_ring(&self) -> bool {
         self.latency.is_some() && !self.lanes.is_empty()
-    }
-
-    /// Copies bytes out of a buffer that a completion named, see [`Arena::copy_out`].
-    ///
-    /// # Panics
-    ///
-    /// If the driver was shut down, see [`Self::is_drained`].
-    pub(crate) fn copy_out<B: IoBufMut>(
-        &self,
-        buffer: &ProvidedBuffer,
-        start: usize,
-        end: usize,
-        buf: &mut B,
-    ) -> usize {
-        // SAFETY: a `ProvidedBuffer` exists for each buffer that is not the ring's, and `give_back` consumes it.
-        unsafe { self.lanes[buffer.lane].arena().copy_out(buffer.buffer, start, end, buf) }
-    }
-
-    /// Returns a buffer to the ring.
-    #[expect(clippy::needless_pass_by_value, reason = "the handle must not be used after this call")]
-    pub(crate) fn give_back(&mut self, buffer: ProvidedBuffer) {
-        if matches!(self.phase, Phase::Open | Phase::Draining) {
-            self.counters.buffers_back += 1;
-            let lane = &mut self.lanes[buffer.lane];
-            let arena = lane.arena.as_ref().expect("the buffer must belong to a ring with receive buffers");
-            // SAFETY: `buffer` was the only handle to it, so nobody touches it from here on but the ring.
-            unsafe { lane.ring.give_buffer(arena, buffer.buffer) };
-        }
     }
 
     /// Registers the memory of `arena` with all rings, including those created later. A ring that cannot register it
@@ -597,7 +576,9 @@ impl Driver {
         }
     }
 
-    fn reap(&mut self, lane: usize, effects: &mut Vec<Effect>) {
+    /// Handles the completions of a ring, and returns their number.
+    fn reap(&mut self, lane: usize, effects: &mut Vec<Effect>) -> u64 {
+        let before = self.lanes[lane].counters.completions;
         if self.lanes[lane].ring.is_kernel() {
             // More completions may arrive meanwhile. They are left to the next turn.
             for _ in 0..REAPED_MAX {
@@ -615,6 +596,7 @@ impl Driver {
         if self.latency == Some(lane) && self.lanes[lane].in_flight == 0 {
             self.attention.clear(PreemptReason::UrgentUnderWay);
         }
+        self.lanes[lane].counters.completions - before
     }
 
     fn complete(&mut self, lane: usize, cqe: Cqe, effects: &mut Vec<Effect>) {
@@ -774,5 +756,8 @@ pub(crate) const TAG_UNTOLD: Tag = 0;
 const USER_DATA_RESERVED: u64 = USER_DATA_SILENT;
 /// The maximum number of completions that one turn handles per ring.
 const REAPED_MAX: usize = 1 << 14;
+/// Linux 6.13 and later complete this many deferred operations per enter. One turn repeats it for about 256.
+const POSTED_PER_ENTER: u64 = 20;
+const ENTERS_MAX: usize = 13;
 /// How long dropping a driver waits for its operations to end.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(30);

@@ -7,6 +7,8 @@ use samestep_provider_traits::{IoBuf, IoBufMut};
 
 use super::CompletionHandler;
 use crate::sys::ring::erased::Erased;
+use crate::sys::ring::sqe::{Opcode, Submission};
+use crate::sys::ring::syscalls::perform;
 
 /// The result of an operation, and the values it owned.
 pub(crate) struct Outcome {
@@ -56,7 +58,27 @@ impl Owned {
     }
 }
 
+impl Submission {
+    /// Sends or receives a datagram by a non-blocking system call. Returns the submission if it has to wait.
+    pub(crate) fn try_now(self) -> Result<Outcome, Self> {
+        assert!(matches!(self.op, Opcode::SendMsg { .. } | Opcode::RecvMsg { .. }), "other calls may block");
+        // SAFETY: the submission owns the memory of its operation.
+        let Some(result) = (unsafe { perform(&self.op) }) else { return Err(self) };
+        Ok(Outcome { result, owned: Owned::new(self.owned, self.fills, result), _owner: None })
+    }
+
+    /// Returns the values of an operation that was not started.
+    pub(crate) fn into_owned<T: 'static>(self) -> T {
+        self.owned.take()
+    }
+}
+
 impl Outcome {
+    /// The result or negated error number, and the owned values.
+    pub(crate) fn into_parts(self) -> (i32, Owned) {
+        (self.result, self.owned)
+    }
+
     /// The operation's result, or its error.
     pub(crate) fn result(&self) -> io::Result<u32> {
         outcome(self.result)

@@ -2,8 +2,6 @@
 
 use std::io;
 
-use samestep_provider_traits::IoBufMut;
-
 use super::pages::{PageSize, Pages};
 
 /// A block of equal buffers. The driver keeps track of which of them the ring has. A buffer takes no memory until it is
@@ -47,27 +45,14 @@ impl Arena {
         self.pages.start().as_ptr().wrapping_add(usize::from(buffer) * self.buffer_bytes)
     }
 
-    /// Copies the bytes from `start` to `end` of a buffer to the start of `buf`, as many as fit. Returns their number.
+    /// The contents of a buffer.
     ///
     /// # Safety
     ///
-    /// The buffer is not the ring's.
-    pub(crate) unsafe fn copy_out<B: IoBufMut>(
-        &self,
-        buffer: u16,
-        start: usize,
-        end: usize,
-        buf: &mut B,
-    ) -> usize {
-        assert!(
-            start <= end && end <= self.buffer_bytes,
-            "{start}..{end} is not a range of a receive buffer with {} bytes",
-            self.buffer_bytes
-        );
-        let from = self.address(buffer).wrapping_add(start);
-        // SAFETY: the part is within the block, all of which is initialised; nobody writes to it by the caller's
-        // promise.
-        let bytes = unsafe { std::slice::from_raw_parts(from, end - start) };
-        buf.fill_from(bytes)
+    /// The buffer is not the ring's while the result is borrowed.
+    pub(crate) unsafe fn bytes(&self, buffer: u16) -> &[u8] {
+        // SAFETY: the buffer is within the block, all of which is initialised. By the caller's promise, the kernel does
+        // not write to it.
+        unsafe { std::slice::from_raw_parts(self.address(buffer), self.buffer_bytes) }
     }
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 use io_uring::types::{self, BufRingEntry, CancelBuilder, Fd, Fixed, FsyncFlags};
 use io_uring::{IoUring, cqueue, opcode, squeue};
 
-use super::message::send_message;
+use super::message::{USER_DATA_SILENT, send_message};
 use super::sqe::{Opcode, Sqe};
 use crate::base::features::CompletionMode;
 use crate::base::features::{Choice, Feature};
@@ -24,6 +24,7 @@ use crate::sys::ring::syscalls::PUNCH_HOLE;
 use crate::sys::ring::{Cqe, Full, Registered, Ring, Wait};
 
 /// An io_uring, used only by the thread that created it.
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about the kernel")]
 pub(crate) struct KernelRing {
     uring: IoUring,
     /// Submissions that the kernel has not taken yet.
@@ -40,6 +41,9 @@ pub(crate) struct KernelRing {
     is_polled: bool,
     /// Whether the kernel has the truncate operation.
     can_truncate: bool,
+    /// Whether a multishot receive can be limited. Otherwise each receive takes one buffer.
+    has_receive_limit: bool,
+    is_under_valgrind: bool,
     /// How often the ring was entered while its completion queue had overflowed.
     overflows: u64,
     /// Sends messages to this ring, until the ring is dropped.
@@ -96,6 +100,8 @@ impl KernelRing {
             arena: None,
             files: FileSlots::default(),
             can_truncate: false,
+            has_receive_limit: false,
+            is_under_valgrind: is_under_valgrind(),
             overflows: 0,
             is_polled: kind == Kind::Polled,
             reached_by: None,
@@ -123,7 +129,63 @@ impl KernelRing {
         } else {
             choices.push(Choice::unused(Feature::NoIoWait, "the kernel is older than 6.15"));
         }
+        this.has_receive_limit = !this.is_polled && this.probe_receive_limit();
+        choices.push(if this.has_receive_limit {
+            Choice::used(Feature::MultishotReceive, "one submission receives many messages")
+        } else {
+            Choice::unused(Feature::MultishotReceive, "the kernel is older than 6.17, and cannot limit it")
+        });
         Ok(this)
+    }
+
+    /// Submits a limited receive without a descriptor. Old kernels refuse the limit before they miss the descriptor.
+    fn probe_receive_limit(&mut self) -> bool {
+        #[cfg(test)]
+        if IS_RECEIVE_LIMIT_HIDDEN.get() {
+            return false;
+        }
+        let probe = opcode::RecvMulti::new(Fd(-1), BUFFER_GROUP).total_len(1).build();
+        // SAFETY: the operation has no address.
+        let pushed = unsafe { self.uring.submission().push(&probe.user_data(USER_DATA_SILENT)) };
+        self.pending += usize::from(pushed.is_ok());
+        self.enter(Wait::No).is_ok() && self.next_completion().is_some_and(|cqe| cqe.result == -libc::EBADF)
+    }
+
+    /// Waits in short steps, and sleeps between them. valgrind runs one thread at a time, and does not switch to
+    /// another one during `io_uring_enter`.
+    #[cold]
+    fn pause_for_valgrind(&mut self, patience: Option<Duration>) -> io::Result<()> {
+        let step = patience.map_or(VALGRIND_STEP, |patience| patience.min(VALGRIND_STEP));
+        let entered = self.enter_now(Wait::AtMost(Some(step)));
+        if patience != Some(step) && !self.has_events() {
+            #[expect(clippy::disallowed_methods, reason = "the shard is idle")]
+            std::thread::sleep(VALGRIND_STEP / 4);
+        }
+        entered
+    }
+
+    fn enter_now(&mut self, wait: Wait) -> io::Result<()> {
+        let to_submit = u32::try_from(self.pending).expect("the number of submissions must fit 32 bits");
+        // The kernel keeps completions that did not fit. This enter moves them to the queue as far as there is room.
+        self.overflows += u64::from(self.uring.submission().cq_overflow());
+        // With a wait, the kernel would poll the device in a loop, and no task of this thread could run.
+        let wait = if self.is_polled { Wait::No } else { wait };
+        let entered = match wait {
+            Wait::No => self.call(to_submit, 0, ENTER_GETEVENTS, None),
+            Wait::AtMost(None) => self.call(to_submit, 1, ENTER_GETEVENTS, None),
+            Wait::AtMost(Some(patience)) => {
+                let timespec = types::Timespec::from(patience.min(PATIENCE_MAX));
+                let argument = WaitArgument {
+                    sigmask: 0,
+                    sigmask_bytes: 0,
+                    min_wait_us: 0,
+                    timespec: ptr::from_ref(&timespec),
+                };
+                self.call(to_submit, 1, ENTER_GETEVENTS, Some(&argument))
+            }
+        };
+        self.pending = self.uring.submission().len();
+        entered.map(|_| ())
     }
 
     /// Registers `event` to be signalled on completions, initially switched off.
@@ -235,7 +297,13 @@ impl Ring for KernelRing {
         if let Some(arena) = fixed {
             arena.note_operation();
         }
-        let entry = entry_of(&sqe, fixed.is_some(), slot);
+        let entry = match sqe.op {
+            Opcode::RecvMulti { fd, .. } if !self.has_receive_limit => {
+                let receive = opcode::Recv::new(Fd(fd), ptr::null_mut(), 0).buf_group(BUFFER_GROUP);
+                receive.build().flags(squeue::Flags::BUFFER_SELECT).user_data(sqe.user_data)
+            }
+            _ => entry_of(&sqe, fixed.is_some(), slot),
+        };
         // SAFETY: the caller's promise is what this asks for.
         unsafe { self.uring.submission().push(&entry) }.map_err(|_| Full)?;
         self.pending += 1;
@@ -251,27 +319,10 @@ impl Ring for KernelRing {
     }
 
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
-        let to_submit = u32::try_from(self.pending).expect("the number of submissions must fit 32 bits");
-        // The kernel keeps completions that did not fit. This enter moves them to the queue as far as there is room.
-        self.overflows += u64::from(self.uring.submission().cq_overflow());
-        // With a wait, the kernel would poll the device in a loop, and no task of this thread could run.
-        let wait = if self.is_polled { Wait::No } else { wait };
-        let entered = match wait {
-            Wait::No => self.call(to_submit, 0, ENTER_GETEVENTS, None),
-            Wait::AtMost(None) => self.call(to_submit, 1, ENTER_GETEVENTS, None),
-            Wait::AtMost(Some(patience)) => {
-                let timespec = types::Timespec::from(patience.min(PATIENCE_MAX));
-                let argument = WaitArgument {
-                    sigmask: 0,
-                    sigmask_bytes: 0,
-                    min_wait_us: 0,
-                    timespec: ptr::from_ref(&timespec),
-                };
-                self.call(to_submit, 1, ENTER_GETEVENTS, Some(&argument))
-            }
-        };
-        self.pending = self.uring.submission().len();
-        entered.map(|_| ())
+        match wait {
+            Wait::AtMost(patience) if self.is_under_valgrind => self.pause_for_valgrind(patience),
+            _ => self.enter_now(wait),
+        }
     }
 
     fn reap(&mut self, into: &mut Vec<Cqe>) {
@@ -430,6 +481,11 @@ impl BufferRing {
     }
 }
 
+#[expect(clippy::disallowed_methods, reason = "valgrind shows itself in the environment")]
+fn is_under_valgrind() -> bool {
+    std::env::var_os("LD_PRELOAD").is_some_and(|libraries| libraries.to_string_lossy().contains("vgpreload"))
+}
+
 fn cqe_of(entry: &cqueue::Entry) -> Cqe {
     Cqe { user_data: entry.user_data(), result: entry.result(), flags: entry.flags() }
 }
@@ -478,7 +534,9 @@ fn entry_of(sqe: &Sqe, is_fixed: bool, slot: Option<u16>) -> squeue::Entry {
         }
         Opcode::Truncate { fd, len } => opcode::Ftruncate::new(Fd(fd), len).build(),
         Opcode::Recv { fd, to, len } => opcode::Recv::new(Fd(fd), to, len).build(),
-        Opcode::RecvMulti { fd, group } => opcode::RecvMulti::new(Fd(fd), group).build(),
+        Opcode::RecvMulti { fd, bytes_max } => {
+            opcode::RecvMulti::new(Fd(fd), BUFFER_GROUP).total_len(bytes_max).build()
+        }
         Opcode::Send { fd, from, len } => {
             opcode::Send::new(Fd(fd), from, len).flags(libc::MSG_NOSIGNAL).build()
         }
@@ -490,9 +548,7 @@ fn entry_of(sqe: &Sqe, is_fixed: bool, slot: Option<u16>) -> squeue::Entry {
         Opcode::SendMsg { fd, header } => {
             opcode::SendMsg::new(Fd(fd), header).flags(libc::MSG_NOSIGNAL.cast_unsigned()).build()
         }
-        Opcode::Accept { fd } => {
-            opcode::Accept::new(Fd(fd), ptr::null_mut(), ptr::null_mut()).flags(libc::SOCK_CLOEXEC).build()
-        }
+        Opcode::Accept { fd } => opcode::PollAdd::new(Fd(fd), libc::POLLIN.cast_unsigned().into()).build(),
         Opcode::Connect { fd, address, len } => opcode::Connect::new(Fd(fd), address, len).build(),
         Opcode::Poll { fd, events } => {
             opcode::PollAdd::new(Fd(fd), u32::from(events.cast_unsigned())).build()
@@ -556,7 +612,14 @@ const REQUIRED: &[(u8, &str)] = &[
     (opcode::LinkAt::CODE, "linkat"),
 ];
 
+#[cfg(test)]
+thread_local! {
+    /// Makes the rings of this thread behave as on Linux before 6.17.
+    pub(crate) static IS_RECEIVE_LIMIT_HIDDEN: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
 const BUFFER_GROUP: u16 = 0;
+const VALGRIND_STEP: Duration = Duration::from_millis(4);
 /// The maximum number of registered files per ring.
 const FILES_MAX: u16 = 256;
 /// The longest single wait. Callers that wait longer check the clock and wait again.

@@ -43,8 +43,9 @@ pub(crate) enum Opcode {
     Truncate { fd: RawFd, len: u64 },
     /// Receives from a stream.
     Recv { fd: RawFd, to: *mut u8, len: u32 },
-    /// Receives from a stream into buffers of the ring, until it is cancelled or no buffer is left.
-    RecvMulti { fd: RawFd, group: u16 },
+    /// Receives from a stream into buffers of the ring, until it is cancelled, no buffer is left, or it has about
+    /// `bytes_max` bytes. It may end after any completion.
+    RecvMulti { fd: RawFd, bytes_max: u32 },
     /// Sends to a stream.
     Send { fd: RawFd, from: *const u8, len: u32 },
     /// Sends to a stream without copying. Has two completions: the result, and the release of the buffer.
@@ -53,11 +54,12 @@ pub(crate) enum Opcode {
     RecvMsg { fd: RawFd, header: *mut libc::msghdr },
     /// Sends a datagram.
     SendMsg { fd: RawFd, header: *const libc::msghdr },
-    /// Accepts a connection. The result is its descriptor.
+    /// Ends when a listener has a connection to accept.
     Accept { fd: RawFd },
     /// Connects a stream.
     Connect { fd: RawFd, address: *const libc::sockaddr, len: u32 },
-    /// Ends when a descriptor is ready for one of these `poll` events.
+    /// Ends when a descriptor is ready for one of these `poll` events. The result has the events. The kernel's ring
+    /// also ends it for `POLLRDHUP`.
     Poll { fd: RawFd, events: i16 },
     /// Reads the eight bytes of an event counter, which resets it.
     ReadEvent { fd: RawFd, to: *mut u64 },
@@ -242,8 +244,8 @@ impl Submission {
     }
 
     /// Receives into the ring's own buffers.
-    pub(crate) fn recv_multi(fd: &impl AsRawFd, group: u16) -> Self {
-        Self::new(Opcode::RecvMulti { fd: fd.as_raw_fd(), group }, Erased::new(()))
+    pub(crate) fn recv_multi(fd: &impl AsRawFd, bytes_max: usize) -> Self {
+        Self::new(Opcode::RecvMulti { fd: fd.as_raw_fd(), bytes_max: clip(bytes_max) }, Erased::new(()))
     }
 
     pub(crate) fn send<B: IoBuf>(fd: &impl AsRawFd, buf: B) -> Self {

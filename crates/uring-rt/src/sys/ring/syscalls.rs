@@ -1,7 +1,6 @@
 //! Operations as plain system calls, for rings other than the kernel's.
 
 use std::os::fd::RawFd;
-use std::ptr;
 
 use super::sqe::Opcode;
 
@@ -53,19 +52,9 @@ pub(crate) unsafe fn perform_short(op: &Opcode, bytes_max: u32) -> Option<i32> {
             Opcode::SendMsg { fd, header } => {
                 call(|| libc::sendmsg(fd, header, libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL))
             }
-            Opcode::Accept { fd } => {
-                if !is_ready(fd, libc::POLLIN) {
-                    return None;
-                }
-                call(|| libc::accept4(fd, ptr::null_mut(), ptr::null_mut(), libc::SOCK_CLOEXEC) as isize)
-            }
+            Opcode::Accept { fd } => return is_ready(fd, libc::POLLIN).then_some(libc::POLLIN.into()),
             Opcode::Connect { fd, address, len } => return connect(fd, address, len),
-            Opcode::Poll { fd, events } => {
-                if !is_ready(fd, events) {
-                    return None;
-                }
-                0
-            }
+            Opcode::Poll { fd, events } => return is_ready(fd, events).then_some(events.into()),
             Opcode::ReadEvent { fd, to } => {
                 if !is_ready(fd, libc::POLLIN) {
                     return None;

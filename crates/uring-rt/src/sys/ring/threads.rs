@@ -13,6 +13,7 @@ use std::time::Duration;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, epoll, eventfd, poll};
 
 use super::sqe::{Opcode, Sqe};
+use crate::base::affinity::unpinned;
 use crate::base::clock::monotonic;
 use crate::sys::memory::receive_buffers::Arena;
 use crate::sys::ring::syscalls::{is_ready, perform, receive};
@@ -23,6 +24,8 @@ pub(crate) struct ThreadsRing {
     queued: VecDeque<Sqe>,
     /// Operations that wait for a socket, in order.
     waiting: BTreeMap<RawFd, Vec<Sqe>>,
+    /// The socket of each waiting operation, by its user data.
+    sockets: BTreeMap<u64, RawFd>,
     done: Vec<Cqe>,
     /// Index, address and length of the buffers that receives pick from.
     buffers: VecDeque<(u16, usize, u32)>,
@@ -38,6 +41,7 @@ impl ThreadsRing {
         Ok(Self {
             queued: VecDeque::new(),
             waiting: BTreeMap::new(),
+            sockets: BTreeMap::new(),
             done: Vec::new(),
             buffers: VecDeque::new(),
             epoll,
@@ -49,11 +53,17 @@ impl ThreadsRing {
         while let Some(sqe) = self.queued.pop_front() {
             match sqe.op {
                 Opcode::Cancel { user_data } => {
-                    self.cancel(|queued| queued == user_data);
+                    match self.sockets.get(&user_data) {
+                        Some(fd) => self.cancel_waiting(*fd, |other| other == user_data),
+                        None => self.cancel_jobs(|other| other == user_data),
+                    }
                     self.done.push(completion(&sqe, 0));
                 }
                 Opcode::CancelAll => {
-                    self.cancel(|_| true);
+                    while let Some((fd, _)) = self.waiting.first_key_value() {
+                        self.cancel_waiting(*fd, |_| true);
+                    }
+                    self.cancel_jobs(|_| true);
                     self.done.push(completion(&sqe, 0));
                 }
                 _ if waits_for_peer(&sqe.op) => self.try_socket(sqe)?,
@@ -72,73 +82,80 @@ impl ThreadsRing {
     /// Performs a socket operation, or queues it until the socket is ready.
     fn try_socket(&mut self, sqe: Sqe) -> io::Result<()> {
         let fd = sqe.op.fd().expect("an operation that waits for a peer must have a descriptor");
-        if !self.waiting.contains_key(&fd) {
-            if self.attempt(&sqe) {
-                return Ok(());
-            }
-            // SAFETY: the owner of the operation's record keeps the descriptor open until its completion.
-            let socket = unsafe { BorrowedFd::borrow_raw(fd) };
-            epoll::add(&self.epoll, socket, event_data(fd), interest(&[sqe]))?;
-            self.waiting.insert(fd, vec![sqe]);
+        if self.attempt(&sqe) {
             return Ok(());
         }
-        let is_over = self.attempt(&sqe);
-        let list = self.waiting.get_mut(&fd).expect("the socket must have waiting operations");
-        if !is_over {
-            list.push(sqe);
-        }
-        let flags = interest(list);
-        // SAFETY: as above.
+        self.sockets.insert(sqe.user_data, fd);
+        let list = self.waiting.entry(fd).or_default();
+        list.push(sqe);
+        // SAFETY: the owner of the operation's record keeps the descriptor open until its completion.
         let socket = unsafe { BorrowedFd::borrow_raw(fd) };
-        Ok(epoll::modify(&self.epoll, socket, event_data(fd), flags)?)
+        if list.len() == 1 {
+            Ok(epoll::add(&self.epoll, socket, event_data(fd), interest(list))?)
+        } else {
+            Ok(epoll::modify(&self.epoll, socket, event_data(fd), interest(list))?)
+        }
     }
 
     /// Performs as much of an operation as is possible now. Returns whether the operation has ended.
     fn attempt(&mut self, sqe: &Sqe) -> bool {
+        if let Opcode::RecvMulti { fd, bytes_max } = sqe.op {
+            return self.receive_many(sqe, fd, bytes_max);
+        }
+        // SAFETY: promised to `push`.
+        let result = unsafe { perform(&sqe.op) };
+        self.done.extend(result.map(|result| completion(sqe, result)));
+        result.is_some()
+    }
+
+    /// Like [`Self::attempt`], for a multishot receive. It ends if one attempt finds `bytes_left` bytes.
+    fn receive_many(&mut self, sqe: &Sqe, fd: RawFd, mut bytes_left: u32) -> bool {
         loop {
-            let (result, flags) = match sqe.op {
-                Opcode::RecvMulti { fd, .. } => {
-                    let Some((buffer, at, len)) = self.buffers.pop_front() else {
-                        self.done.push(completion(sqe, -libc::ENOBUFS));
-                        return true;
-                    };
-                    // SAFETY: the buffer is the ring's until a completion names it.
-                    let result = unsafe { receive(fd, std::ptr::with_exposed_provenance_mut(at), len) };
-                    let Some(result) = result else {
-                        self.buffers.push_front((buffer, at, len));
-                        return false;
-                    };
-                    if result <= 0 {
-                        self.buffers.push_front((buffer, at, len));
-                        (result, 0)
-                    } else {
-                        (result, FLAG_BUFFER | FLAG_MORE | u32::from(buffer) << 16)
-                    }
-                }
-                op => {
-                    // SAFETY: promised to `push`.
-                    let Some(result) = (unsafe { perform(&op) }) else { return false };
-                    (result, 0)
-                }
-            };
-            self.done.push(Cqe { user_data: sqe.user_data, result, flags });
-            if flags & FLAG_MORE == 0 {
+            let Some(&(buffer, at, len)) = self.buffers.front() else {
+                self.done.push(completion(sqe, -libc::ENOBUFS));
                 return true;
+            };
+            // SAFETY: the buffer is the ring's until a completion names it.
+            let result = unsafe { receive(fd, std::ptr::with_exposed_provenance_mut(at), len) };
+            let Some(result) = result else { return false };
+            let Ok(count @ 1..) = u32::try_from(result) else {
+                self.done.push(completion(sqe, result));
+                return true;
+            };
+            self.buffers.pop_front();
+            bytes_left = bytes_left.saturating_sub(count);
+            let more = if bytes_left > 0 { FLAG_MORE } else { 0 };
+            self.done
+                .push(Cqe { flags: FLAG_BUFFER | more | u32::from(buffer) << 16, ..completion(sqe, result) });
+            // After a short receive the socket is probably empty. If not, epoll reports it again.
+            if bytes_left == 0 || count < len {
+                return bytes_left == 0;
             }
         }
     }
 
-    fn cancel(&mut self, is_meant: impl Fn(u64) -> bool) {
-        // Only these sockets are changed below, because each change takes a system call.
-        let is_concerned = |list: &[Sqe]| list.iter().any(|sqe| is_meant(sqe.user_data));
-        let fds: Vec<RawFd> =
-            self.waiting.iter().filter(|(_, list)| is_concerned(list)).map(|(fd, _)| *fd).collect();
-        for fd in fds {
-            let list = self.waiting.get_mut(&fd).expect("the socket must have waiting operations");
-            let cancelled = list.extract_if(.., |sqe| is_meant(sqe.user_data));
-            self.done.extend(cancelled.map(|sqe| completion(&sqe, -libc::ECANCELED)));
+    fn cancel_waiting(&mut self, fd: RawFd, is_meant: impl Fn(u64) -> bool) {
+        self.end_waiting(fd, |this, sqe| {
+            let is_cancelled = is_meant(sqe.user_data);
+            this.done.extend(is_cancelled.then(|| completion(sqe, -libc::ECANCELED)));
+            is_cancelled
+        });
+    }
+
+    /// Removes the operations of a socket for which `end` returns `true`.
+    fn end_waiting(&mut self, fd: RawFd, mut end: impl FnMut(&mut Self, &Sqe) -> bool) {
+        let Some(mut list) = self.waiting.get_mut(&fd).map(std::mem::take) else { return };
+        let len_before = list.len();
+        list.retain(|sqe| !(end(self, sqe) && self.sockets.remove(&sqe.user_data).is_some()));
+        let has_changed = list.len() < len_before;
+        self.waiting.insert(fd, list);
+        if has_changed {
             self.rearm(fd);
         }
+    }
+
+    /// Cancels operations that no thread has started.
+    fn cancel_jobs(&mut self, is_meant: impl Fn(u64) -> bool) {
         let mut state = self.pool.lock();
         let (cancelled, left) = state
             .jobs
@@ -181,10 +198,7 @@ impl ThreadsRing {
                 self.pool.take_news();
                 continue;
             };
-            let Some(list) = self.waiting.remove(&fd) else { continue };
-            let left: Vec<Sqe> = list.into_iter().filter(|sqe| !self.attempt(sqe)).collect();
-            self.waiting.insert(fd, left);
-            self.rearm(fd);
+            self.end_waiting(fd, Self::attempt);
         }
         Ok(())
     }
@@ -234,7 +248,13 @@ impl Ring for ThreadsRing {
     fn has_events(&self) -> bool {
         // Without this check, a shard whose tasks are always ready would never serve its sockets.
         let has_ready_socket = || !self.waiting.is_empty() && is_ready(self.epoll.as_raw_fd(), libc::POLLIN);
-        !self.done.is_empty() || !self.pool.lock().done.is_empty() || has_ready_socket()
+        let has_pool_work = || {
+            let state = self.pool.lock();
+            // Only an enter creates a thread for stalled jobs.
+            let is_stalled = |since| monotonic().saturating_sub(since) >= STALL;
+            !state.done.is_empty() || !state.jobs.is_empty() && state.stalled_since.is_none_or(is_stalled)
+        };
+        !self.done.is_empty() || has_pool_work() || has_ready_socket()
     }
 
     unsafe fn give_arena(&mut self, arena: &Arena) -> io::Result<()> {
@@ -316,9 +336,11 @@ impl Pool {
         }
         let now = monotonic();
         let since = *state.stalled_since.get_or_insert(now);
-        if now.saturating_sub(since) >= STALL && state.threads < THREADS_MAX {
+        if now.saturating_sub(since) >= STALL {
             state.stalled_since = Some(now);
-            Self::add_thread(this, state);
+            if state.threads < THREADS_MAX {
+                Self::add_thread(this, state);
+            }
         }
         Reinforced::LookAgain
     }
@@ -333,7 +355,7 @@ impl Pool {
             clippy::disallowed_methods,
             reason = "blocking operations need threads outside of any shard"
         )]
-        if thread.spawn(move || pool.work()).is_err() {
+        if unpinned(|| thread.spawn(move || pool.work())).is_err() {
             this.lock().threads -= 1;
         }
     }

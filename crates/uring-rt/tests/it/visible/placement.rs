@@ -57,6 +57,22 @@ fn blocking_jobs_of_a_pinned_shard_run_on_all_processors() {
 }
 
 #[test]
+fn children_of_a_pinned_shard_run_on_all_processors() {
+    for builder in builders() {
+        let placed = run_shards(1, &builder.placement(Placement::Spread), |shard| async move {
+            let mut command = std::process::Command::new("cat");
+            let world = shard.providers(".", 1).unwrap();
+            let mut child = world.process().spawn(command.stdin(std::process::Stdio::piped())).unwrap();
+            let pid = rustix::process::Pid::from_raw(child.id().cast_signed());
+            let count = sched_getaffinity(pid).unwrap().count() as usize;
+            child.wait().await.unwrap();
+            (count, here().len())
+        });
+        assert_eq!(placed.unwrap(), [(here().len(), 1)]);
+    }
+}
+
+#[test]
 fn there_are_as_many_shards_as_may_be_kept_busy() {
     let shards = Machine::here().unwrap().shards();
     assert_eq!(run_on_all(&builder(), |shard| async move { shard.count() }).unwrap(), vec![shards; shards]);

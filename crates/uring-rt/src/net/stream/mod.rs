@@ -1,0 +1,337 @@
+//! TCP connections: their handles, and how they end.
+
+mod receive;
+mod send;
+
+use std::cell::{Cell, Ref, RefCell};
+use std::fmt;
+use std::future::Future;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::task::{Context, Poll, Waker};
+
+use rustix::net::{Shutdown, SocketType, sockopt};
+use samestep_local_sync::WaitList;
+use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpStream};
+
+use self::receive::Receiving;
+use self::send::Sending;
+use super::{cancelled, closed, local_addr, peer_addr, reset_on_close, shut_down, socket};
+use crate::base::slots::Key;
+use crate::operations::OpFuture;
+use crate::shard::ShardCore;
+use crate::sys::{
+    Address, AwaitMode, Completion, CompletionHandler, OnDrop, Sink, Submission, TAG_UNTOLD, Tag,
+};
+
+/// One end of a TCP connection.
+///
+/// After the first [`read`](TcpStream::read), the stream receives bytes in advance, in up to about 8 [receive
+/// buffers](crate::RuntimeBuilder::receive_buffers). Further bytes wait in the kernel, which copies long transfers
+/// straight to the reader. Reads are cancel-safe: if the future of one is dropped, the next one returns the bytes.
+#[derive(Clone)]
+pub struct UringStream {
+    handle: Rc<Handle>,
+}
+
+/// Closes the connection when the last handle is dropped.
+struct Handle(Rc<State>);
+
+struct State {
+    core: Rc<ShardCore>,
+    fd: RefCell<Option<OwnedFd>>,
+    /// The last handle was dropped.
+    is_dropped: Cell<bool>,
+    receiving: Receiving,
+    sending: Sending,
+}
+
+/// The callers that wait for one direction.
+#[derive(Default)]
+struct Waiters {
+    futures: WaitList,
+    /// The waker of the last pending `poll_recv` or `poll_send`.
+    polled: RefCell<Option<Waker>>,
+}
+
+impl UringStream {
+    with_fd!(self, self.fd());
+
+    /// Wraps a TCP socket that has `TCP_NODELAY`. Accepted sockets inherit it from the listener.
+    pub(super) fn new(core: Rc<ShardCore>, fd: OwnedFd) -> Self {
+        let may_zero_copy = core.zero_copy_bytes.is_some();
+        Self { handle: Rc::new(Handle(Rc::new(State::new(core, fd, may_zero_copy)))) }
+    }
+
+    /// Wraps a stream socket of another family, which never uses zero-copy.
+    pub(super) fn of_other_family(core: Rc<ShardCore>, fd: OwnedFd) -> Self {
+        Self { handle: Rc::new(Handle(Rc::new(State::new(core, fd, false)))) }
+    }
+
+    pub(super) async fn connect(core: Rc<ShardCore>, address: SocketAddr) -> io::Result<Self> {
+        let fd = socket(address, SocketType::STREAM)?;
+        sockopt::set_tcp_nodelay(&fd, true)?;
+        let prepared = Submission::connect(&fd, Address::new(address));
+        let stream = Self::new(Rc::clone(&core), fd);
+        let owner = Rc::clone(stream.state()) as Rc<dyn CompletionHandler>;
+        OpFuture::start(&core, core.ring_now(), prepared, Some(owner), TAG_UNTOLD, OnDrop::Cancel)
+            .await
+            .result()?;
+        Ok(stream)
+    }
+
+    /// The descriptor, until a handle closes the socket.
+    pub(super) fn fd(&self) -> io::Result<Ref<'_, OwnedFd>> {
+        Ref::filter_map(self.state().fd.borrow(), Option::as_ref).map_err(|_| closed())
+    }
+
+    fn state(&self) -> &Rc<State> {
+        &self.handle.0
+    }
+}
+
+impl State {
+    #[inline]
+    fn new(core: Rc<ShardCore>, fd: OwnedFd, may_zero_copy: bool) -> Self {
+        Self {
+            core,
+            fd: RefCell::new(Some(fd)),
+            is_dropped: Cell::default(),
+            receiving: Receiving::new(),
+            sending: Sending::new(may_zero_copy),
+        }
+    }
+
+    /// Starts an operation whose completions go to this state.
+    fn start(self: &Rc<Self>, prepared: Submission, tag: Tag) -> io::Result<Key> {
+        let (owner, ring) = (Rc::clone(self) as Rc<dyn CompletionHandler>, self.core.ring_now());
+        let started =
+            self.core.driver.borrow_mut().start(ring, prepared, Some(owner), tag, AwaitMode::Detached);
+        started.map_err(|_| shut_down())
+    }
+
+    /// Whether an operation needs the descriptor. The rings look it up by its number, which must not be reused earlier.
+    fn needs_fd(&self) -> bool {
+        self.receiving.is_in_flight() || self.sending.needs_fd()
+    }
+
+    /// Waits until no operation needs the descriptor, and closes it. Other handles may start operations meanwhile.
+    async fn close_when_quiet(&self) {
+        while self.needs_fd() {
+            self.sending.waiters.futures.until_true(|| !self.sending.needs_fd()).await;
+            self.receiving.waiters.futures.until_true(|| !self.receiving.is_in_flight()).await;
+        }
+        drop(self.fd.take());
+        self.sending.waiters.notify();
+        self.receiving.waiters.notify();
+    }
+
+    /// Closes the socket of a dropped stream if only the buffer of a zero-copy send keeps this state.
+    fn close_if_dropped(&self) {
+        if self.is_dropped.get() && self.sending.is_in_flight() && !self.needs_fd() {
+            self.discard_unread();
+            drop(self.fd.take());
+        }
+    }
+}
+
+impl Waiters {
+    /// Stores the waker of a caller without a future.
+    fn keep(&self, waker: &Waker) {
+        if !self.polled.borrow().as_ref().is_some_and(|kept| kept.will_wake(waker)) {
+            drop(self.polled.replace(Some(waker.clone())));
+        }
+    }
+
+    fn notify(&self) {
+        self.polled.take().into_iter().for_each(Waker::wake);
+        if !self.futures.is_empty() {
+            self.futures.notify();
+        }
+    }
+
+    fn each(&self, mut visit: impl FnMut(&Waker)) {
+        self.polled.borrow().iter().for_each(&mut visit);
+        self.futures.each(visit);
+    }
+}
+
+impl CompletionHandler for State {
+    fn on_completion(self: Rc<Self>, completion: Completion) {
+        match completion.tag {
+            // This is the buffer of a send whose future was dropped after its end.
+            _ if completion.was_told => {}
+            TAG_SEND => self.sent(&completion),
+            TAG_WRITABLE => self.became_writable(completion.result),
+            TAG_RECEIVE | TAG_READABLE => self.received(completion),
+            _ => {}
+        }
+        self.close_if_dropped();
+    }
+
+    fn each_waiter(&self, each: &mut dyn FnMut(&Waker, Option<&'static str>)) {
+        self.receiving.waiters.each(|waker| each(waker, Some("recv")));
+        self.sending.waiters.each(|waker| each(waker, Some("a turn to send")));
+    }
+}
+
+impl TcpStream for UringStream {
+    fn read<B: IoBufMut>(&self, mut buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
+        let stream = self.clone();
+        async move {
+            if buf.bytes_total() == 0 {
+                return (Ok(0), buf);
+            }
+            let state = stream.state();
+            let take = || Sink::over(&mut buf, |sink| state.take(sink));
+            let count = state.receiving.waiters.futures.until(take).await;
+            (count, buf)
+        }
+    }
+
+    fn write<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
+        let stream = self.clone();
+        async move {
+            match stream.state().try_send(buf.as_bytes()) {
+                Some(sent) => (sent, buf),
+                // The box keeps this rare and large future out of every task that writes.
+                None => Box::pin(stream.state().send_by_ring(buf)).await,
+            }
+        }
+    }
+
+    fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
+        let state = self.state();
+        let count =
+            if buf.bytes_total() == 0 { Some(Ok(0)) } else { Sink::over(buf, |sink| state.take(sink)) };
+        if count.is_none() {
+            state.receiving.waiters.keep(cx.waker());
+        }
+        Some(count.map_or(Poll::Pending, Poll::Ready))
+    }
+
+    fn poll_send(&self, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        Some(self.state().poll_send(cx, slices))
+    }
+
+    fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
+        let stream = self.clone();
+        async move {
+            let sending = &stream.state().sending;
+            sending.waiters.futures.until_true(|| !sending.has_bytes_in_flight()).await;
+            sending.is_shut.set(true);
+            shut_socket(&*stream.fd()?, Shutdown::Write)
+        }
+    }
+
+    async fn close(self) -> io::Result<()> {
+        let state = self.state();
+        // This comes first, because it also ends a send to a peer that does not read.
+        let shut = self.fd().map_or(Ok(()), |fd| shut_socket(&fd, Shutdown::Both));
+        state.end_receive();
+        state.close_when_quiet().await;
+        shut
+    }
+
+    async fn reset(self) -> io::Result<()> {
+        let state = self.state();
+        if let Ok(fd) = self.fd() {
+            // This sends the reset now, even if the ring or a child process still has the socket. A sandbox may refuse it.
+            let _ = rustix::net::connect_unspec(&*fd);
+            reset_on_close(&fd);
+        }
+        state.refuse_reads();
+        let cancel = || {
+            state.cancel_receive();
+            state.cancel_sends();
+        };
+        cancel();
+        cancelled(&state.core, state.close_when_quiet(), cancel).await;
+        Ok(())
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        local_addr(&*self.fd()?)
+    }
+
+    fn peer_addr(&self) -> io::Result<SocketAddr> {
+        peer_addr(&*self.fd()?)
+    }
+}
+
+/// Shuts down one direction or both. A connection that the peer has already reset is not an error.
+fn shut_socket(fd: &OwnedFd, how: Shutdown) -> io::Result<()> {
+    match rustix::net::shutdown(fd, how) {
+        Err(rustix::io::Errno::NOTCONN) => Ok(()),
+        shut => Ok(shut?),
+    }
+}
+
+impl Drop for Handle {
+    /// The last handle is gone. The descriptor is closed when the operations in flight have ended.
+    fn drop(&mut self) {
+        let state = &self.0;
+        if Rc::strong_count(state) == 1 {
+            return;
+        }
+        state.is_dropped.set(true);
+        state.end_receive();
+        state.cancel_writable();
+        // After a shutdown the peer already has the end of the stream, so the close can wait for the next turn.
+        if !state.sending.is_shut.get() {
+            state.core.reap_cancelled(|| Rc::strong_count(state) == 1);
+        }
+        state.discard_unread();
+        state.close_if_dropped();
+    }
+}
+
+impl Drop for State {
+    fn drop(&mut self) {
+        self.discard_unread();
+    }
+}
+
+impl fmt::Debug for UringStream {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (local, peer) = (self.local_addr().ok(), self.peer_addr().ok());
+        f.debug_struct("UringStream").field("local", &local).field("peer", &peer).finish_non_exhaustive()
+    }
+}
+
+const TAG_RECEIVE: Tag = 1;
+const TAG_READABLE: Tag = 2;
+const TAG_SEND: Tag = 3;
+const TAG_WRITABLE: Tag = 4;
+
+#[cfg(test)]
+mod tests {
+    use samestep_provider_traits::{NetworkProvider, Providers, TcpListener};
+    use samestep_test_support::{kernel, require};
+
+    use super::sockopt;
+    use crate::{DriverChoice, Runtime};
+
+    /// Neither end delays small writes. An accepted socket inherits this from the listener.
+    #[test]
+    fn both_ends_send_at_once() {
+        check_both_ends(DriverChoice::Threads);
+        require!(kernel::io_uring());
+        check_both_ends(DriverChoice::Ring);
+    }
+
+    fn check_both_ends(driver: DriverChoice) {
+        let runtime = Runtime::builder().driver(driver).build().unwrap();
+        let world = runtime.providers(".", 1).unwrap();
+        runtime.block_on(async {
+            let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+            let connected = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
+            let (accepted, _) = listener.accept().await.unwrap();
+            for stream in [connected, accepted] {
+                assert!(stream.with_fd(|fd| Ok(sockopt::tcp_nodelay(fd)?)).unwrap());
+            }
+        });
+    }
+}

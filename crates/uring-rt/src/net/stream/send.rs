@@ -1,0 +1,191 @@
+//! The sending side of a stream.
+//!
+//! If the socket has room, a send is one plain system call. Otherwise an owned buffer goes to the ring. For borrowed
+//! bytes the ring only waits for room.
+
+use std::cell::{Cell, OnceCell};
+use std::io::{self, IoSlice};
+use std::os::fd::OwnedFd;
+use std::rc::Rc;
+use std::task::{Context, Poll, ready};
+
+use rustix::event::epoll;
+use samestep_provider_traits::{BufResult, IoBuf};
+
+use super::{State, TAG_SEND, TAG_WRITABLE, Waiters};
+use crate::base::budget;
+use crate::base::slots::Key;
+use crate::net::closed;
+use crate::operations::OpFuture;
+use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, OnDrop, Submission, send_at_once};
+
+pub(super) struct Sending {
+    may_zero_copy: bool,
+    /// A send is in flight. A zero-copy send stays so after its result, for as long as the peer does not take the bytes.
+    is_in_flight: Cell<bool>,
+    /// The send in flight, until it has its result.
+    send: Cell<Option<Key>>,
+    /// The operation that waits for room.
+    wait: Cell<Option<Key>>,
+    /// The peer has shut down its sending side. From then on, the kernel's ring ends every wait on the socket at once.
+    is_half_closed: Cell<bool>,
+    /// An epoll instance that is readable when a half-closed socket has room.
+    room: OnceCell<OwnedFd>,
+    pub(super) is_shut: Cell<bool>,
+    pub(super) waiters: Waiters,
+}
+
+impl Sending {
+    #[inline]
+    pub(super) fn new(may_zero_copy: bool) -> Self {
+        Self {
+            may_zero_copy,
+            is_in_flight: Cell::default(),
+            send: Cell::default(),
+            wait: Cell::default(),
+            is_half_closed: Cell::default(),
+            room: OnceCell::new(),
+            is_shut: Cell::default(),
+            waiters: Waiters::default(),
+        }
+    }
+
+    pub(super) fn is_in_flight(&self) -> bool {
+        self.is_in_flight.get()
+    }
+
+    /// Whether a send has not passed its bytes to the socket yet.
+    pub(super) fn has_bytes_in_flight(&self) -> bool {
+        self.send.get().is_some()
+    }
+
+    pub(super) fn needs_fd(&self) -> bool {
+        self.has_bytes_in_flight() || self.wait.get().is_some()
+    }
+}
+
+impl State {
+    /// Sends by a direct call. Returns `None` if the send has to go through the ring.
+    #[inline]
+    pub(super) fn try_send(&self, bytes: &[u8]) -> Option<io::Result<usize>> {
+        let is_short = (1..AT_ONCE_BYTES_MAX).contains(&bytes.len()) && !self.is_zero_copy(bytes.len());
+        if !is_short || self.sending.is_in_flight() || !self.core.may_call_directly() {
+            return None;
+        }
+        let sent = send_at_once(self.fd.borrow().as_ref()?, &[IoSlice::new(bytes)])?;
+        self.core.count_direct_call(bytes.len());
+        Some(sent)
+    }
+
+    pub(super) async fn send_by_ring<B: IoBuf>(self: &Rc<Self>, mut buf: B) -> BufResult<usize, B> {
+        if self.is_zero_copy(buf.bytes_init()) {
+            match self.send(buf, Submission::send_zero_copy).await {
+                // If this user may not lock more memory, the bytes are copied instead.
+                (Err(error), unsent)
+                    if matches!(error.raw_os_error(), Some(libc::ENOMEM | libc::ENOBUFS)) =>
+                {
+                    buf = unsent;
+                }
+                sent => return sent,
+            }
+        }
+        self.send(buf, Submission::send).await
+    }
+
+    fn is_zero_copy(&self, bytes: usize) -> bool {
+        self.sending.may_zero_copy && self.core.zero_copy_bytes.is_some_and(|least| bytes >= least)
+    }
+
+    /// Waits for earlier sends, then sends from the front of `buf`.
+    async fn send<B: IoBuf>(
+        self: &Rc<Self>,
+        buf: B,
+        prepare: fn(&OwnedFd, B) -> Submission,
+    ) -> BufResult<usize, B> {
+        let sending = &self.sending;
+        sending.waiters.futures.until_true(|| !sending.is_in_flight() || self.fd.borrow().is_none()).await;
+        if buf.bytes_init() == 0 {
+            return (Ok(0), buf);
+        }
+        let prepared = match self.fd.borrow().as_ref() {
+            Some(fd) => prepare(fd, buf),
+            None => return (Err(closed()), buf),
+        };
+        let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
+        let op = OpFuture::start(
+            &self.core,
+            self.core.ring_now(),
+            prepared,
+            Some(owner),
+            TAG_SEND,
+            OnDrop::Cancel,
+        );
+        sending.is_in_flight.set(op.is_started());
+        sending.send.set(op.key());
+        op.await.into_sent()
+    }
+
+    pub(super) fn sent(&self, completion: &Completion) {
+        self.sending.send.set(None);
+        self.sending.is_in_flight.set(!completion.is_last);
+        self.sending.waiters.notify();
+    }
+
+    pub(super) fn poll_send(
+        self: &Rc<Self>,
+        cx: &Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let sending = &self.sending;
+        let Some(first) = slices.iter().position(|slice| !slice.is_empty()) else {
+            return Poll::Ready(Ok(0));
+        };
+        // The bytes of a write in flight come first.
+        if !sending.has_bytes_in_flight() {
+            ready!(budget::poll_spend(cx));
+            let fd = self.fd.borrow();
+            let fd = fd.as_ref().ok_or_else(closed)?;
+            if let Some(sent) = send_at_once(fd, &slices[first..]) {
+                return Poll::Ready(sent.inspect(|count| self.core.count_direct_call(*count)));
+            }
+            if sending.wait.get().is_none() {
+                sending.wait.set(Some(self.start(self.wait_for_room(fd)?, TAG_WRITABLE)?));
+            }
+        }
+        sending.waiters.keep(cx.waker());
+        Poll::Pending
+    }
+
+    fn wait_for_room(&self, fd: &OwnedFd) -> io::Result<Submission> {
+        if !self.sending.is_half_closed.get() {
+            return Ok(Submission::poll(fd, libc::POLLOUT));
+        }
+        if let Some(room) = self.sending.room.get() {
+            return Ok(Submission::poll(room, libc::POLLIN));
+        }
+        let room = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        epoll::add(&room, fd, epoll::EventData::new_u64(0), epoll::EventFlags::OUT)?;
+        Ok(Submission::poll(self.sending.room.get_or_init(|| room), libc::POLLIN))
+    }
+
+    pub(super) fn became_writable(&self, events: i32) {
+        if events == i32::from(libc::POLLRDHUP) {
+            self.sending.is_half_closed.set(true);
+        }
+        self.sending.wait.set(None);
+        self.sending.waiters.notify();
+    }
+
+    pub(super) fn cancel_writable(&self) {
+        if let Some(key) = self.sending.wait.get() {
+            self.core.driver.borrow_mut().cancel(key);
+        }
+    }
+
+    pub(super) fn cancel_sends(&self) {
+        self.cancel_writable();
+        if let Some(key) = self.sending.send.get() {
+            self.core.driver.borrow_mut().cancel(key);
+        }
+    }
+}

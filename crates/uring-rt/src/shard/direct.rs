@@ -1,0 +1,57 @@
+//! Work that a task does itself, without waiting for the next turn of the event loop.
+
+use super::{Counters, ShardCore, ring_failure};
+use crate::base::budget;
+use crate::base::preempt_flags::PreemptReason;
+use crate::sys::Wait;
+
+impl ShardCore {
+    /// Whether the running task may try an operation on a socket or pipe by a non-blocking system call. If not, the
+    /// operation goes through the ring, and other tasks run meanwhile.
+    #[inline]
+    pub(crate) fn may_call_directly(&self) -> bool {
+        self.has_direct_calls.get() && !self.needs_preempt() && budget::spend()
+    }
+
+    /// Records an operation that a direct call has completed, and the bytes that it copied.
+    #[inline]
+    pub(crate) fn count_direct_call(&self, bytes: usize) {
+        Counters::count(&self.counters.at_once, 1);
+        budget::spend_bytes(bytes);
+    }
+
+    /// Sends all operations through the ring from now on, so that it can sample, disturb or refuse them.
+    pub(crate) fn forbid_direct_calls(&self) {
+        self.has_direct_calls.set(false);
+    }
+
+    /// Submits cancellations and reaps completions until `is_done`, without waiting.
+    ///
+    /// An operation in flight keeps its descriptor open. A dropped handle calls this, because the next turn of the loop
+    /// may come late or never. If the kernel does not cancel at once, the owner closes at the last completion.
+    pub(crate) fn reap_cancelled(&self, is_done: impl Fn() -> bool) {
+        if is_done() || self.is_closed.get() || self.is_dispatching.get() || self.fork_mark.is_forked() {
+            return;
+        }
+        let mut effects = self.effects.take();
+        for _ in 0..TURNS_MAX {
+            let mut driver = self.driver.borrow_mut();
+            if driver.has_urgent_events() {
+                self.attention.set(PreemptReason::Preempted);
+            }
+            let turned = driver.turn(Wait::No, &mut effects);
+            drop(driver);
+            self.dispatch_reaped(&mut effects);
+            if let Err(error) = turned {
+                assert!(std::thread::panicking(), "{}", ring_failure(&error));
+            }
+            if is_done() || !self.driver.borrow().has_work() {
+                break;
+            }
+        }
+        self.effects.replace(effects);
+    }
+}
+
+/// A cancellation takes one turn of the rings, unless hundreds of completions are ahead of it.
+const TURNS_MAX: usize = 16;
