@@ -14,6 +14,8 @@ mod limits;
 /// Records of the log.
 mod change;
 
+mod window;
+
 /// The replicated state that these records produce.
 mod outbox;
 
@@ -25,6 +27,8 @@ mod receiver;
 
 /// Emissions as lines with a hash over them.
 mod transcript;
+
+pub mod backlog;
 
 mod old_names;
 

@@ -328,6 +328,38 @@ pub enum DecodeError {
     },
 }
 
+/// Decodes at most `bytes_max` bytes from lower-case hexadecimal.
+pub(crate) fn decode_hex(text: &str, bytes_max: usize) -> Result<Vec<u8>, DecodeError> {
+    if text.len() > 2 * bytes_max {
+        return Err(DecodeError::Long { bytes: text.len() as u64, bytes_max: 2 * bytes_max });
+    }
+    let digit = |digit: u8| match digit {
+        b'0'..=b'9' => Ok(digit - b'0'),
+        b'a'..=b'f' => Ok(digit - b'a' + 10),
+        _ => Err(DecodeError::Field { name: "hexadecimal digit" }),
+    };
+    let byte = |pair: &[u8]| match *pair {
+        [high, low] => Ok(digit(high)? << 4 | digit(low)?),
+        _ => Err(DecodeError::Short),
+    };
+    text.as_bytes().chunks(2).map(byte).collect()
+}
+
+impl DecodeError {
+    /// Fails unless the field `name` is valid.
+    pub(crate) fn check(name: &'static str, is_valid: bool) -> Result<(), Self> {
+        if is_valid { Ok(()) } else { Err(Self::Field { name }) }
+    }
+
+    /// Fails unless `reader` has read all bytes.
+    pub(crate) fn check_end(reader: &WireReader<'_>) -> Result<(), Self> {
+        match reader.remaining() {
+            0 => Ok(()),
+            bytes => Err(Self::Trailing { bytes }),
+        }
+    }
+}
+
 impl From<WireError> for DecodeError {
     fn from(error: WireError) -> Self {
         match error {

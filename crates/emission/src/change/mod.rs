@@ -8,7 +8,9 @@ use crate::limits::Limits;
 mod codec;
 
 pub use codec::{DecodeError, EncodeError};
-pub(crate) use codec::{put_limits, read_client, read_fingerprint, read_limits, read_stall, stall_number};
+pub(crate) use codec::{
+    decode_hex, put_limits, read_client, read_fingerprint, read_limits, read_stall, stall_number,
+};
 
 /// A change of the outbox, stored as one entry of the log. [`Outbox::apply`](crate::Outbox::apply) applies it.
 ///

@@ -2,8 +2,8 @@
 
 use samestep_replay_traits::Index;
 
-use super::producer::{Producer, Window};
-use super::producer_v1::{Fate, ProducerV1};
+use super::producer::Producer;
+use super::producer_v1::ProducerV1;
 use super::{Applied, Outbox, Payload};
 use crate::change::{Origin, OverflowPolicy, Target};
 use crate::ids::client::ClientId;
@@ -12,6 +12,7 @@ use crate::ids::number::{Epoch, Seq, SubscriptionId};
 use crate::limits::Limits;
 use crate::outbox::error::{Full, Rejected};
 use crate::outbox::subscription::{Subscription, Waiting, len_of};
+use crate::window::{Fate, Window};
 
 impl Outbox {
     pub(super) fn emit(

@@ -15,7 +15,7 @@ impl History {
     /// The history after one more record: XXH64 of `numbers` in little-endian, seeded with the XXH64 of `bytes`, which
     /// is seeded with this history. A result of 0 becomes 1.
     #[inline]
-    pub(super) fn then<const N: usize>(self, numbers: [u64; N], bytes: &[u8]) -> Self {
+    pub(crate) fn then<const N: usize>(self, numbers: [u64; N], bytes: &[u8]) -> Self {
         Self(xxh64(numbers.map(u64::to_le_bytes).as_flattened(), xxh64(bytes, self.0)).max(1))
     }
 }

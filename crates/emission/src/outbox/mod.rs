@@ -15,9 +15,9 @@ use crate::limits::Limits;
 use crate::outbox::error::{ApplyError, Full, Rejected, TryApplyError};
 use crate::outbox::history::History;
 use crate::outbox::producer::Producer;
-use crate::outbox::producer_v1::Fate;
 use crate::outbox::shared::SharedPayloads;
 use crate::outbox::subscription::Subscription;
+use crate::window::Fate;
 
 mod emit;
 pub(crate) mod history;

@@ -1,12 +1,13 @@
-//! The deduplication window: which numbers of a producer were emitted.
+//! A producer, under the rules before or after the upgrade record.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use samestep_replay_traits::Index;
 
-use super::producer_v1::{Fate, ProducerV1};
+use super::producer_v1::ProducerV1;
 use crate::ids::number::ProducerId;
+use crate::window::{Fate, Window};
 
 /// A producer that an outbox remembers. [`Outbox::producers`](crate::Outbox::producers) lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,19 +29,6 @@ pub(super) enum Producer {
     V1(ProducerV1),
     /// After the upgrade record.
     V2(Window),
-}
-
-/// The emitted numbers of one producer: all above `forgotten` and up to `last`, except those in `gaps`.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Window {
-    /// The highest number that was emitted.
-    pub(super) last: u64,
-    /// Index of the entry of the most recent event; 0 if it precedes the upgrade record.
-    pub(super) commit: Index,
-    /// Up to this number, it is unknown whether a number outside `gaps` was emitted.
-    pub(super) forgotten: u64,
-    /// First and last number of each range below `last` that was not emitted. The ranges do not touch.
-    pub(super) gaps: BTreeMap<u64, u64>,
 }
 
 impl Producer {
@@ -93,50 +81,3 @@ impl Producer {
         *self = Self::V2(Window { last: old.last(), commit: Index::default(), forgotten, gaps });
     }
 }
-
-impl Window {
-    #[inline]
-    fn fate(&self, number: u64) -> Fate {
-        if number > self.last || self.gap_around(number).is_some() {
-            Fate::NotEmitted
-        } else if number > self.forgotten {
-            Fate::Emitted
-        } else {
-            Fate::Forgotten
-        }
-    }
-
-    #[inline]
-    fn handle_emitted(&mut self, number: u64, commit: Index) {
-        self.commit = commit;
-        if number > self.last {
-            if number - 1 > self.last {
-                self.gaps.insert(self.last + 1, number - 1);
-            }
-            self.last = number;
-        } else if let Some((first, last)) = self.gap_around(number) {
-            if first < number {
-                self.gaps.insert(first, number - 1);
-            } else {
-                self.gaps.remove(&first);
-            }
-            if number < last {
-                self.gaps.insert(number + 1, last);
-            }
-        }
-        if self.gaps.len() > GAPS_MAX
-            && let Some((_, last)) = self.gaps.pop_first()
-        {
-            self.forgotten = self.forgotten.max(last);
-        }
-    }
-
-    fn gap_around(&self, number: u64) -> Option<(u64, u64)> {
-        let (&first, &last) = self.gaps.range(..=number).next_back()?;
-        (number <= last).then_some((first, last))
-    }
-}
-
-/// Maximum number of gaps per producer. An event opens at most one gap, so this many events may be in flight in any
-/// order. The value decides which events are emitted: only a new upgrade record may change it.
-pub(super) const GAPS_MAX: usize = 1 << 16;

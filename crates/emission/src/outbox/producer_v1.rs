@@ -4,6 +4,8 @@
 
 use std::ops::RangeInclusive;
 
+use crate::window::Fate;
+
 /// The emitted numbers of one producer: all up to `last`, except those in `missing`.
 ///
 /// Several events of a producer may be in flight. If one is rejected or late, a later one may be emitted first, and the
@@ -37,17 +39,6 @@ pub(super) enum Cause {
     Skipped,
     /// An event was rejected, or may have been rejected before the producer was known.
     Rejected,
-}
-
-/// The fate of the event with a number.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
-    NotEmitted,
-    Emitted,
-    /// The number is below the window, so it is unknown whether its event was emitted.
-    Forgotten,
-    /// The old rules count the event as emitted, but it may never have arrived.
-    PossiblyLost,
 }
 
 impl ProducerV1 {

@@ -6,7 +6,7 @@ use samestep_replay_traits::Index;
 use xxhash_rust::xxh64::xxh64;
 
 use super::history::History;
-use super::producer::{GAPS_MAX, Producer, Window};
+use super::producer::Producer;
 use super::producer_v1::{Cause, Missing, ProducerV1};
 use super::snapshot::{MAGIC, VERSION, VERSION_MISSING, VERSION_UPGRADED};
 use super::{LeaderEpoch, Outbox, Payload};
@@ -15,6 +15,7 @@ use crate::ids::client::{ClientId, Token};
 use crate::ids::number::{Epoch, NodeId, ProducerId, Seq, SubscriptionId, Term};
 use crate::limits::{LimitsError, PAYLOAD_BYTES_LIMIT};
 use crate::outbox::subscription::{Subscription, Waiting, len_of};
+use crate::window::Window;
 use crate::wire::{WireError, WireReader};
 
 impl Outbox {
@@ -105,23 +106,6 @@ fn read_history(reader: &mut WireReader<'_>, version: u8) -> Result<History, Wir
     })
 }
 
-fn read_window(reader: &mut WireReader<'_>, last: u64, applied: Index) -> Result<Window, RestoreError> {
-    let (forgotten, count) = (reader.number()?, reader.number()?);
-    check("window", forgotten <= last && count <= GAPS_MAX as u64)?;
-    let (mut gaps, mut before) = (BTreeMap::new(), 0_u64);
-    for _ in 0..count {
-        let distance = reader.number()?;
-        let first = before.saturating_add(distance);
-        let end = first.saturating_add(reader.number()?);
-        check("gap", distance > u64::from(before > 0) && end < last)?;
-        gaps.insert(first, end);
-        before = end;
-    }
-    let commit = Index::new(reader.number()?);
-    check("window", commit <= applied)?;
-    Ok(Window { last, commit, forgotten, gaps })
-}
-
 fn read_missing(reader: &mut WireReader<'_>) -> Result<Vec<Missing>, RestoreError> {
     let count = reader.number()?;
     let mut missing = Vec::new();
@@ -155,7 +139,7 @@ fn read_producers(
         let producer = match version {
             VERSION => Producer::V1(old(0, Vec::new())?),
             VERSION_MISSING => Producer::V1(old(reader.number()?, read_missing(reader)?)?),
-            _ => Producer::V2(read_window(reader, last, applied)?),
+            _ => Producer::V2(Window::decode(reader, last, applied)?),
         };
         producers.insert(id, producer);
     }

@@ -4,7 +4,7 @@ use samestep_replay_traits::Index;
 use xxhash_rust::xxh64::xxh64;
 
 use super::history::History;
-use super::producer::{Producer, Window};
+use super::producer::Producer;
 use super::producer_v1::{Cause, ProducerV1};
 use super::{Outbox, Payload};
 use crate::change::{put_limits, stall_number};
@@ -70,7 +70,7 @@ impl Outbox {
             match producer {
                 Producer::V1(producer) if version == VERSION_MISSING => put_missing(out, producer),
                 Producer::V1(_) => {}
-                Producer::V2(window) => put_window(out, window),
+                Producer::V2(window) => window.encode(out),
             }
         }
         let events = self.distinct_events();
@@ -207,18 +207,6 @@ fn put_missing(out: &mut Vec<u8>, producer: &ProducerV1) {
         });
         before = range.last;
     }
-}
-
-fn put_window(out: &mut Vec<u8>, window: &Window) {
-    put_number(out, window.forgotten);
-    put_number(out, window.gaps.len() as u64);
-    let mut before = 0;
-    for (&first, &last) in &window.gaps {
-        put_number(out, first - before);
-        put_number(out, last - first);
-        before = last;
-    }
-    put_number(out, window.commit.get());
 }
 
 pub(super) const MAGIC: &[u8; 15] = b"samestep outbox";

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use xxhash_rust::xxh64::xxh64;
 
-use crate::change::{DecodeError, read_fingerprint};
+use crate::change::{DecodeError, decode_hex, read_fingerprint};
 use crate::ids::fingerprint::Fingerprint;
 use crate::ids::number::{Epoch, Seq, SubscriptionId, Term};
 use crate::outbox::history::History;
@@ -95,10 +95,7 @@ impl ResumeToken {
         if u64::from_le_bytes(reader.array()?) != checksum {
             return Err(DecodeError::Field { name: "checksum" });
         }
-        match reader.remaining() {
-            0 => Ok(Self { subscription, fingerprint, term, position, history }),
-            bytes => Err(DecodeError::Trailing { bytes }),
-        }
+        DecodeError::check_end(&reader).map(|()| Self { subscription, fingerprint, term, position, history })
     }
 }
 
@@ -114,19 +111,7 @@ impl FromStr for ResumeToken {
     type Err = DecodeError;
 
     fn from_str(text: &str) -> Result<Self, DecodeError> {
-        if text.len() > 2 * BYTES_MAX {
-            return Err(DecodeError::Long { bytes: text.len() as u64, bytes_max: 2 * BYTES_MAX });
-        }
-        let digit = |digit: u8| match digit {
-            b'0'..=b'9' => Ok(digit - b'0'),
-            b'a'..=b'f' => Ok(digit - b'a' + 10),
-            _ => Err(DecodeError::Field { name: "hexadecimal digit" }),
-        };
-        let byte = |pair: &[u8]| match *pair {
-            [high, low] => Ok(digit(high)? << 4 | digit(low)?),
-            _ => Err(DecodeError::Short),
-        };
-        Self::from_bytes(&text.as_bytes().chunks(2).map(byte).collect::<Result<Vec<u8>, _>>()?)
+        Self::from_bytes(&decode_hex(text, BYTES_MAX)?)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Public behaviour of the outbox, its relay and its receivers.
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
+mod backlog;
 mod bounds;
 mod defects;
 mod load;

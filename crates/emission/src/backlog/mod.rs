@@ -1,0 +1,373 @@
+//! An outbox whose events stay in the log: each subscriber is a cursor into it. `samestep-outbox` is built on it.
+//!
+//! [`Outbox`](crate::Outbox) keeps pending payloads in memory. A [`Backlog`] keeps none, so its size depends only on
+//! the numbers of topics, subscribers and producers. Each call decides first, and returns records only for an accepted
+//! change. So a reader needs no state: every [`Event`] in the log was published.
+//!
+//! Append the records of one call atomically, at the [`Backlog::next_index`] from before the call. If that fails,
+//! restore the backlog from its snapshot and the log. Equal calls give equal records, so replicas have equal logs.
+//!
+//! ```
+//! use samestep_emission::Index;
+//! use samestep_emission::backlog::{Backlog, Event};
+//!
+//! let (mut backlog, mut log) = (Backlog::new(), Vec::new());
+//! backlog.subscribe("orders", "billing", &mut log)?;
+//! backlog.publish([("orders", b"order 1".as_slice())], None, 7, 1 << 20, &mut log)?;
+//! assert_eq!(backlog.needed_from(), Index::new(2));
+//!
+//! let event = Event::decode(Index::new(2), &log[1])?.ok_or("not an event")?;
+//! assert_eq!(event.payload, b"order 1");
+//! backlog.acknowledge("orders", "billing", event.token, &mut log)?;
+//! assert_eq!(backlog.needed_from(), backlog.next_index()); // after a snapshot, the whole log can be pruned
+//! # Ok::<(), Box<dyn std::error::Error>>(())
+//! ```
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use samestep_replay_traits::Index;
+
+use crate::change::{DecodeError, Origin};
+use crate::ids::number::ProducerId;
+use crate::window::{Fate, Window};
+
+mod record;
+mod refusal;
+mod snapshot;
+mod token;
+mod topic;
+
+pub use record::Event;
+use record::Record;
+pub use refusal::{Refusal, check_name};
+pub use token::Token;
+use topic::{Point, Topic};
+
+/// The cursors of all subscribers, and the numbers that producers have used.
+///
+/// A topic keeps each event until all its subscribers have acknowledged it. A topic without subscribers keeps its events
+/// for the first one. There can be 65,536 topics, 65,536 subscriptions and 4,096 producers.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Backlog {
+    /// The end of the log.
+    end: Point,
+    topics: BTreeMap<Arc<str>, Topic>,
+    /// The [`Topic::pin`] of each topic that has pending events.
+    pins: BTreeSet<(Point, Arc<str>)>,
+    subscription_count: usize,
+    producers: BTreeMap<ProducerId, Window>,
+}
+
+/// The state of one subscription.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Cursor {
+    /// Index of the record that created the subscription. A later one of the same name has another.
+    pub created: Index,
+    /// Sequence number of the newest acknowledged event.
+    pub acknowledged: u64,
+    /// Sequence number of the topic's newest event.
+    pub published: u64,
+    /// No unacknowledged event precedes this entry.
+    pub read_from: Index,
+}
+
+/// The outcome of an accepted publish. This enum is exhaustive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Published {
+    /// This call published the events.
+    New,
+    /// An earlier call with the same [`Origin`] published its events. This call changed nothing.
+    Duplicate,
+}
+
+impl Default for Backlog {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
+impl Backlog {
+    /// The backlog of an empty log, whose first entry gets index 1.
+    pub fn new() -> Self {
+        Self {
+            end: Point { index: 1, offset: 0 },
+            topics: BTreeMap::new(),
+            pins: BTreeSet::new(),
+            subscription_count: 0,
+            producers: BTreeMap::new(),
+        }
+    }
+
+    /// Publishes all `events`, which are pairs of topic and payload, or none. Adds one record per event to `out`.
+    ///
+    /// `nonce` enters the tokens. Draw a new one at each start of the process: a log that is restored from a backup then
+    /// never repeats a token. `bytes_max` is the limit of [`Self::bytes`].
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal`] if a name is invalid, a limit is reached, or `origin` is too old to be recognized.
+    pub fn publish<'a>(
+        &mut self,
+        events: impl IntoIterator<Item = (&'a str, &'a [u8]), IntoIter: Clone>,
+        origin: Option<Origin>,
+        nonce: u64,
+        bytes_max: u64,
+        out: &mut Vec<Vec<u8>>,
+    ) -> Result<Published, Refusal> {
+        if let Some(Origin { producer, number }) = origin {
+            match self.producers.get(&producer).unwrap_or(&Window::default()).fate(number) {
+                Fate::NotEmitted => {}
+                Fate::Emitted => return Ok(Published::Duplicate),
+                Fate::Forgotten | Fate::PossiblyLost => return Err(Refusal::Forgotten { producer, number }),
+            }
+            let count = self.producers.len() + usize::from(!self.producers.contains_key(&producer));
+            Refusal::check_count("producers", count, PRODUCERS_MAX)?;
+        }
+        let events = events.into_iter();
+        self.check_room(events.clone(), bytes_max)?;
+        let mut events = events.peekable();
+        while let Some((topic, payload)) = events.next() {
+            let head = self.topics.get(topic).map(|topic| topic.head).unwrap_or_default();
+            let token = head.then(self.end, record::event_bytes(topic, payload), nonce, payload);
+            let origin = origin.filter(|_| events.peek().is_none());
+            self.commit(&Record::Event(Event { topic, payload, token }, origin), out);
+        }
+        Ok(Published::New)
+    }
+
+    /// Creates the subscription of `name` to `topic`, unless it exists. It starts at the oldest event that the topic keeps.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal`] if a name is invalid, or a limit is reached.
+    pub fn subscribe(&mut self, topic: &str, name: &str, out: &mut Vec<Vec<u8>>) -> Result<(), Refusal> {
+        if self.find(topic, name)?.is_none() {
+            let topics = self.topics.len() + usize::from(!self.topics.contains_key(topic));
+            Refusal::check_count("topics", topics, TOPICS_MAX)?;
+            Refusal::check_count("subscriptions", self.subscription_count + 1, SUBSCRIPTIONS_MAX)?;
+            self.commit(&Record::Subscribe { topic, name }, out);
+        }
+        Ok(())
+    }
+
+    /// Acknowledges all events up to that of `token`. Pass a client's token to [`Self::check_token`] first.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal`] if the subscription does not exist, or `token` cannot be one of its events.
+    pub fn acknowledge(
+        &mut self,
+        topic: &str,
+        name: &str,
+        token: Token,
+        out: &mut Vec<Vec<u8>>,
+    ) -> Result<(), Refusal> {
+        let cursor = self.find(topic, name)?.ok_or_else(|| Refusal::not_subscribed(topic, name))?;
+        if token.seq() > cursor.acknowledged {
+            let record = Record::Acknowledge { topic, name, token };
+            if !self.fits(&record) {
+                return Err(Refusal::UnknownToken);
+            }
+            self.commit(&record, out);
+        }
+        Ok(())
+    }
+
+    /// Removes the subscription, if it exists. If it was the topic's last one, also drops the topic's pending events.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal`] if a name is invalid.
+    pub fn unsubscribe(&mut self, topic: &str, name: &str, out: &mut Vec<Vec<u8>>) -> Result<(), Refusal> {
+        if self.find(topic, name)?.is_some() {
+            self.commit(&Record::Unsubscribe { topic, name }, out);
+        }
+        Ok(())
+    }
+
+    /// Forgets the numbers that `producer` has used. A later retry of its events publishes them again.
+    pub fn retire_producer(&mut self, producer: ProducerId, out: &mut Vec<Vec<u8>>) {
+        if self.producers.contains_key(&producer) {
+            self.commit(&Record::Retire(producer), out);
+        }
+    }
+
+    /// Checks that subscriber `name` gets every event of `topic` after `token`, and no other. The subscription need not
+    /// exist yet. `entry` is the log entry at [`Token::index`], if the log has it.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Expired`] if later events are acknowledged, and [`Refusal::UnknownToken`] if the log has no such event.
+    pub fn check_token(
+        &self,
+        topic: &str,
+        name: &str,
+        token: Token,
+        entry: Option<&[u8]>,
+    ) -> Result<(), Refusal> {
+        self.find(topic, name)?;
+        let found = self.topics.get(topic).ok_or(Refusal::UnknownToken)?;
+        let acknowledged = found.position_of(name).acknowledged;
+        if token.seq() < acknowledged.seq() && token.index() < acknowledged.index() {
+            return Err(Refusal::Expired { seq: token.seq(), acknowledged: acknowledged.seq() });
+        }
+        let event = entry.and_then(|entry| Event::decode(token.index(), entry).ok().flatten());
+        let is_logged = event.is_some_and(|event| (event.topic, event.token) == (topic, token));
+        if token == acknowledged || (is_logged && found.is_pending(name, token)) {
+            Ok(())
+        } else {
+            Err(Refusal::UnknownToken)
+        }
+    }
+
+    /// Applies the log entry at [`Self::next_index`], after a restart.
+    ///
+    /// # Errors
+    ///
+    /// [`DecodeError`] if the entry is corrupt, is from a later version, or does not continue this state. The backlog is
+    /// then unchanged.
+    pub fn replay(&mut self, entry: &[u8]) -> Result<(), DecodeError> {
+        let record = Record::decode(self.next_index(), entry)?;
+        DecodeError::check("position", self.fits(&record))?;
+        self.apply(&record);
+        Ok(())
+    }
+
+    /// Index that the next record gets.
+    pub fn next_index(&self) -> Index {
+        Index::new(self.end.index)
+    }
+
+    /// The oldest entry that a subscriber may need. Once a snapshot of this state is durable, earlier ones can be pruned.
+    pub fn needed_from(&self) -> Index {
+        Index::new(self.pins.first().map_or(self.end, |(pin, _)| *pin).index)
+    }
+
+    /// Size of the log from [`Self::needed_from`] on. A record counts with its names, its payload and 96 bytes.
+    pub fn bytes(&self) -> u64 {
+        self.pins.first().map_or(0, |(pin, _)| self.end.offset - pin.offset)
+    }
+
+    /// Like [`Self::bytes`], for all records that the log ever had.
+    pub fn total_bytes(&self) -> u64 {
+        self.end.offset
+    }
+
+    /// Sequence number of the newest event of `topic`. Events count from 1.
+    pub fn published(&self, topic: &str) -> u64 {
+        self.topics.get(topic).map_or(0, |topic| topic.head.seq())
+    }
+
+    /// The subscription of `name` to `topic`, if it exists.
+    pub fn cursor(&self, topic: &str, name: &str) -> Option<Cursor> {
+        self.topics.get(topic)?.cursor(name, self.end)
+    }
+
+    /// Topic, name and cursor of every subscription, in the order of the names.
+    pub fn cursors(&self) -> impl Iterator<Item = (&str, &str, Cursor)> {
+        self.topics.iter().flat_map(move |(topic, found)| {
+            found
+                .subscribers
+                .keys()
+                .filter_map(move |name| Some((&**topic, &**name, found.cursor(name, self.end)?)))
+        })
+    }
+
+    fn find(&self, topic: &str, name: &str) -> Result<Option<Cursor>, Refusal> {
+        check_name(topic)?;
+        check_name(name)?;
+        Ok(self.cursor(topic, name))
+    }
+
+    fn check_room<'a>(
+        &self,
+        events: impl Iterator<Item = (&'a str, &'a [u8])>,
+        bytes_max: u64,
+    ) -> Result<(), Refusal> {
+        let (mut bytes, mut new_topics) = (self.bytes(), BTreeSet::new());
+        for (topic, payload) in events {
+            check_name(topic)?;
+            bytes += record::event_bytes(topic, payload);
+            if !self.topics.contains_key(topic) {
+                new_topics.insert(topic);
+            }
+        }
+        Refusal::check_count("topics", self.topics.len() + new_topics.len(), TOPICS_MAX)?;
+        if bytes <= bytes_max {
+            return Ok(());
+        }
+        let oldest = self.pins.first().map(|(_, topic)| topic);
+        let subscriber =
+            oldest.and_then(|topic| self.topics[topic].slowest()).map(|(name, _)| name.to_string());
+        Err(Refusal::Full { bytes, bytes_max, topic: oldest.map(ToString::to_string), subscriber })
+    }
+
+    fn commit(&mut self, record: &Record<'_>, out: &mut Vec<Vec<u8>>) {
+        out.push(record.encode());
+        self.apply(record);
+    }
+
+    /// Whether `record` can be the next one.
+    fn fits(&self, record: &Record<'_>) -> bool {
+        match *record {
+            Record::Event(Event { topic, token, .. }, _) => {
+                token.seq() == self.published(topic) + 1 && token.end() == self.end.after(record.bytes())
+            }
+            Record::Subscribe { topic, name } => self.cursor(topic, name).is_none(),
+            Record::Acknowledge { topic, name, token } => {
+                self.cursor(topic, name).is_some() && self.topics[topic].is_pending(name, token)
+            }
+            Record::Unsubscribe { topic, name } => self.cursor(topic, name).is_some(),
+            Record::Retire(_) => true,
+        }
+    }
+
+    fn apply(&mut self, record: &Record<'_>) {
+        let start = self.end;
+        self.end = start.after(record.bytes());
+        match *record {
+            Record::Event(Event { topic, token, .. }, origin) => {
+                self.update(topic, |topic| topic.push(token, start));
+                if let Some(Origin { producer, number }) = origin {
+                    self.producers.entry(producer).or_default().handle_emitted(number, token.index());
+                }
+            }
+            Record::Subscribe { topic, name } => {
+                self.subscription_count += 1;
+                self.update(topic, |topic| topic.subscribe(name, start.index));
+            }
+            Record::Acknowledge { topic, name, token } => {
+                self.update(topic, |topic| topic.acknowledge(name, token));
+            }
+            Record::Unsubscribe { topic, name } => {
+                self.subscription_count -= 1;
+                self.update(topic, |topic| topic.unsubscribe(name));
+                if self.topics[topic].subscribers.is_empty() {
+                    self.topics.remove(topic);
+                }
+            }
+            Record::Retire(producer) => drop(self.producers.remove(&producer)),
+        }
+    }
+
+    /// Changes a topic, which is created if necessary, and moves its pin.
+    fn update(&mut self, name: &str, change: impl FnOnce(&mut Topic)) {
+        let name = self.topics.get_key_value(name).map_or_else(|| name.into(), |(name, _)| Arc::clone(name));
+        let topic = self.topics.entry(Arc::clone(&name)).or_default();
+        let old = topic.pin();
+        change(topic);
+        if topic.pin() != old {
+            if let Some(old) = old {
+                self.pins.remove(&(old, Arc::clone(&name)));
+            }
+            self.pins.extend(topic.pin().map(|pin| (pin, name)));
+        }
+    }
+}
+
+// Replicas must agree on these limits.
+const TOPICS_MAX: usize = 1 << 16;
+const SUBSCRIPTIONS_MAX: usize = 1 << 16;
+const PRODUCERS_MAX: usize = 1 << 12;

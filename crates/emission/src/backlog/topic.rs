@@ -1,0 +1,110 @@
+//! The positions of one topic's subscribers.
+
+use std::collections::BTreeMap;
+
+use samestep_replay_traits::Index;
+
+use super::{Cursor, Token};
+
+/// A boundary between two records of the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Point {
+    /// Index of the record after it.
+    pub(super) index: u64,
+    /// Total size of the records before it.
+    pub(super) offset: u64,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Topic {
+    /// The newest event.
+    pub(super) head: Token,
+    /// The position of the slowest subscriber. New subscribers start here.
+    pub(super) floor: Position,
+    /// The index of the record that created each subscription, and its position.
+    pub(super) subscribers: BTreeMap<Box<str>, (u64, Position)>,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Position {
+    pub(super) acknowledged: Token,
+    /// If events are pending, none precedes this point.
+    pub(super) from: Point,
+}
+
+impl Point {
+    /// The point after one more record of `bytes`.
+    pub(super) fn after(self, bytes: u64) -> Self {
+        Self { index: self.index + 1, offset: self.offset + bytes }
+    }
+}
+
+impl Topic {
+    /// The point from which the log must be kept for this topic, if events are pending.
+    pub(super) fn pin(&self) -> Option<Point> {
+        (self.floor.acknowledged != self.head).then_some(self.floor.from)
+    }
+
+    pub(super) fn cursor(&self, name: &str, end: Point) -> Option<Cursor> {
+        let &(created, Position { acknowledged, from }) = self.subscribers.get(name)?;
+        Some(Cursor {
+            created: Index::new(created),
+            acknowledged: acknowledged.seq(),
+            published: self.head.seq(),
+            read_from: Index::new(if acknowledged == self.head { end.index } else { from.index }),
+        })
+    }
+
+    /// The position of `name`, or the one that it would start at.
+    pub(super) fn position_of(&self, name: &str) -> Position {
+        self.subscribers.get(name).map_or(self.floor, |(_, position)| *position)
+    }
+
+    /// Whether `token` lies between the position of `name` and the newest event.
+    pub(super) fn is_pending(&self, name: &str, token: Token) -> bool {
+        let (Position { acknowledged, from }, end, head) =
+            (self.position_of(name), token.end(), self.head.end());
+        let is_inside = (acknowledged.seq() + 1..self.head.seq()).contains(&token.seq())
+            && (from.index + 1..head.index).contains(&end.index)
+            && (from.offset..head.offset).contains(&end.offset);
+        is_inside || (token == self.head && acknowledged != self.head)
+    }
+
+    pub(super) fn slowest(&self) -> Option<(&str, Position)> {
+        let positions = self.subscribers.iter().map(|(name, (_, position))| (&**name, *position));
+        positions.min_by_key(|(_, position)| (position.acknowledged.seq(), position.from))
+    }
+
+    /// Adds the event whose record begins at `start`.
+    pub(super) fn push(&mut self, token: Token, start: Point) {
+        let positions = self.subscribers.values_mut().map(|(_, position)| position);
+        for position in positions.chain([&mut self.floor]) {
+            if position.acknowledged == self.head {
+                position.from = start;
+            }
+        }
+        self.head = token;
+    }
+
+    pub(super) fn subscribe(&mut self, name: &str, created: u64) {
+        self.subscribers.insert(name.into(), (created, self.floor));
+    }
+
+    pub(super) fn acknowledge(&mut self, name: &str, token: Token) {
+        let (_, position) = self.subscribers.get_mut(name).expect("the subscription must exist");
+        let old = std::mem::replace(position, Position { acknowledged: token, from: token.end() });
+        if old == self.floor {
+            self.raise_floor();
+        }
+    }
+
+    pub(super) fn unsubscribe(&mut self, name: &str) {
+        self.subscribers.remove(name);
+        self.raise_floor();
+    }
+
+    fn raise_floor(&mut self) {
+        let drained = Position { acknowledged: self.head, from: self.head.end() };
+        self.floor = self.slowest().map_or(drained, |(_, position)| position);
+    }
+}
