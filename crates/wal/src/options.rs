@@ -61,7 +61,7 @@ pub struct Options {
     /// [`TailModel::Sector`].
     pub tail: TailModel,
     /// Whether a background thread fills the file of the next segment with zeros. Default: `false`, so appends do it:
-    /// one append per MiB of the file takes longer. [`AsyncWal`](crate::AsyncWal) ignores this option.
+    /// some of them also write up to 1 MiB of zeros. [`AsyncWal`](crate::AsyncWal) ignores this option.
     ///
     /// Either way, the work starts when the current segment is half full, and needs disk space for one more segment.
     /// Closing the log removes the file. With the thread, the order of disk operations depends on the scheduler.

@@ -43,6 +43,8 @@ pub(super) struct Filling {
     capacity: u64,
     /// Number of zeros written.
     filled: u64,
+    /// Number of zeros at which the present slice ends.
+    slice_end: u64,
     step: Step,
     is_in_flight: bool,
 }
@@ -133,12 +135,24 @@ impl Log {
     }
 
     fn next_spare_op(&mut self) -> Op {
-        let filling = match self.spare {
+        let mut filling = match self.spare {
             Spare::Filling(filling) => filling,
             _ => Filling::new(self.active.id.next(), self.options.segment_bytes),
         };
+        if filling.is_between_slices() {
+            filling.slice_end = filling.capacity.min(filling.filled + self.slice_bytes());
+        }
         self.spare = Spare::Filling(Filling { is_in_flight: true, ..filling });
         filling.op()
+    }
+
+    /// Number of zeros in the next slice, which delays the open group.
+    ///
+    /// With small groups, fewer than one in 2,000 meets a full slice. Large groups take about as long as a slice. In
+    /// between, full slices would set the 99.9th percentile of the latency.
+    fn slice_bytes(&self) -> u64 {
+        let is_noticed = !self.options.prepares_segments && (512..32 << 10).contains(&self.group.len());
+        if is_noticed { SMALL_SLICE_BYTES } else { SLICE_BYTES }
     }
 }
 
@@ -162,12 +176,16 @@ impl Spare {
 
 impl Filling {
     fn new(id: SegmentId, capacity: u64) -> Self {
-        Self { id, capacity, filled: 0, step: Step::Create, is_in_flight: false }
+        Self { id, capacity, filled: 0, slice_end: 0, step: Step::Create, is_in_flight: false }
+    }
+
+    fn is_between_slices(self) -> bool {
+        self.step == Step::Write && self.filled == self.slice_end
     }
 
     /// Whether a slice has just ended, and more than `due_bytes` are filled.
     fn may_pause(self, due_bytes: u64) -> bool {
-        self.step == Step::Write && self.filled.is_multiple_of(SLICE_BYTES) && self.filled > due_bytes
+        self.is_between_slices() && self.filled > due_bytes
     }
 
     fn op(self) -> Op {
@@ -184,8 +202,7 @@ impl Filling {
 
     /// Size of the next write. [`Op::WriteZeros`] has no offset, so it can fill only the first slice.
     fn write_bytes(self) -> u64 {
-        let bytes = if self.filled == 0 { SLICE_BYTES } else { ZERO_WRITE_BYTES };
-        bytes.min(self.capacity - self.filled)
+        if self.filled == 0 { self.slice_end } else { ZERO_WRITE_BYTES.min(self.slice_end - self.filled) }
     }
 
     fn complete(mut self, outcome: &io::Result<u64>) -> Spare {
@@ -198,8 +215,7 @@ impl Filling {
             (_, Err(_)) => Step::Remove,
             (Step::Write, Ok(_)) => {
                 self.filled += self.write_bytes();
-                let ends_slice = self.filled.is_multiple_of(SLICE_BYTES) || self.filled == capacity;
-                if ends_slice { Step::Sync } else { Step::Write }
+                if self.filled == self.slice_end { Step::Sync } else { Step::Write }
             }
             (Step::Sync, Ok(_)) if self.filled == capacity => Step::Close,
             (Step::Create | Step::Sync, Ok(_)) => Step::Write,
@@ -211,3 +227,4 @@ impl Filling {
 
 /// Number of zeros per sync. Smaller slices delay an append less, but more appends.
 const SLICE_BYTES: u64 = 1 << 20;
+const SMALL_SLICE_BYTES: u64 = 128 << 10;

@@ -187,7 +187,19 @@ fn no_append_fills_a_whole_segment_with_zeros() {
         assert_eq!(wal.segment_count(), 2);
         wal.close().unwrap();
         assert_eq!(disk.disk.image().keys().filter(|name| name.ends_with("wal")).count(), 2);
-        assert_eq!(disk.open(options).last_index(), Some(Index::new(130)));
+        let wal = disk.open(options);
+        assert_eq!(wal.last_index(), Some(Index::new(130)));
+
+        // Records of 4 KiB meet a slice too often for it to be large.
+        while wal.segment_count() < 3 {
+            written.store(0, SeqCst);
+            wal.append(&[7; 4096]).unwrap();
+            assert!(
+                written.load(SeqCst) < 150_000 || wal.next_index() < Index::new(133),
+                "{}",
+                wal.next_index()
+            );
+        }
     });
 }
 
