@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt;
-use std::path::PathBuf;
+use std::path::{Component, PathBuf};
 
 use bytes::Bytes;
 
@@ -87,18 +87,21 @@ impl StdDisk {
         Ok(0)
     }
 
-    /// Makes the names of the created directories durable. The parent of a directory that existed before may not be
-    /// readable for this user. That is accepted, because the call that created the directory has synced it.
+    /// Makes the directory entries of the whole path durable: a killed process may have created any of them. An ancestor
+    /// that existed before may be unreadable for this user, or on a file system that cannot sync. That is accepted.
     fn sync_parent(&mut self) -> io::Result<u64> {
         let created = std::mem::take(&mut self.created);
+        let levels =
+            self.folder.path().components().filter(|part| matches!(part, Component::Normal(_))).count();
         let mut folder = self.folder.get()?.clone();
-        for level in 0..created.max(1) {
+        for level in 0..levels.max(1) {
             let synced = folder.parent().and_then(|parent| {
                 folder = parent;
                 folder.sync()
             });
             match synced {
                 Err(error) if level >= created && error.kind() == io::ErrorKind::PermissionDenied => {}
+                Err(_) if level >= created.max(1) => {}
                 outcome => outcome?,
             }
         }
