@@ -141,6 +141,10 @@ impl Link {
         self.state.borrow().is_open
     }
 
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        Rc::ptr_eq(&self.state, &other.state)
+    }
+
     /// Ends the connection and does not reconnect.
     pub(crate) fn close(&self) {
         let mut state = self.state.borrow_mut();

@@ -196,7 +196,9 @@ impl<S: samestep_provider_traits::StorageProvider> Server<S> {
                 match relay.handle_resume(outbox, &client, token, Leadership::Assumed, now) {
                     Ok((answer, token)) => {
                         link.send(ToClient::Answer { node: id, term: relay.term(), answer, token }.encode());
-                        self.streams.insert(token.subscription(), link.clone());
+                        // A delayed request can replace a newer connection, whose client must then reconnect.
+                        let previous = self.streams.insert(token.subscription(), link.clone());
+                        previous.filter(|previous| !previous.is_same(link)).inspect(Link::close);
                     }
                     Err(_) => link.send(ToClient::NotLeading.encode()),
                 }
@@ -248,6 +250,14 @@ impl<S: samestep_provider_traits::StorageProvider> Server<S> {
     fn hand_out(&mut self) {
         let now = Tick::new(self.tick);
         let Some((relay, outbox)) = self.node.relay() else { return };
+        // The relay of a new term does not know the clients of the last one. They would wait for events forever.
+        self.streams.retain(|subscription, link| {
+            let is_connected = relay.is_connected(*subscription);
+            if !is_connected {
+                link.close();
+            }
+            is_connected
+        });
         while let Some(output) = relay.poll(outbox, now) {
             if let Output::Overtaken { subscription } = output {
                 // The client reconnects, and the answer names the missed events.

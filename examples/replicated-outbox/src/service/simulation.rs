@@ -62,6 +62,17 @@ pub struct Run {
 /// No acknowledged event is lost, and none is processed twice. All logs agree, and so do all states after the same
 /// entry. When the faults are healed, every node gets every entry.
 pub fn define(test: &mut Test, mistake: Mistake, fault_secs: u64, runs: &Runs) {
+    define_members(test, mistake, fault_secs, runs);
+    test.chaos(chaos(fault_secs));
+}
+
+/// The nodes, the checks, and a client that publishes for `open_secs` simulated seconds. Returns the client's progress.
+pub(super) fn define_members(
+    test: &mut Test,
+    mistake: Mistake,
+    open_secs: u64,
+    runs: &Runs,
+) -> Rc<RefCell<Progress>> {
     let (oracle, progress) = (Oracle::default(), Rc::new(RefCell::new(Progress::default())));
     let lines = Rc::new(RefCell::new(TranscriptWriter::new(LineVersion::V2, Numbering::Own)));
 
@@ -88,9 +99,7 @@ pub fn define(test: &mut Test, mistake: Mistake, fault_secs: u64, runs: &Runs) {
     let _servers = servers.restarts(RESTART);
 
     let (seen, told) = (Rc::clone(&progress), Rc::clone(&lines));
-    test.client("shop", move |context| {
-        shop(context, mistake, fault_secs, Rc::clone(&seen), Rc::clone(&told))
-    });
+    test.client("shop", move |context| shop(context, mistake, open_secs, Rc::clone(&seen), Rc::clone(&told)));
 
     let audited = oracle.clone();
     test.finally("every node has everything", move |context| async move {
@@ -104,9 +113,9 @@ pub fn define(test: &mut Test, mistake: Mistake, fault_secs: u64, runs: &Runs) {
         Err(format!("after {CATCH_UP_SECS} s without faults a node still lacks entries").into())
     });
 
-    let runs = Arc::clone(runs);
+    let (runs, at_end) = (Arc::clone(runs), Rc::clone(&progress));
     test.at_end("nothing is lost or doubled", move |_| {
-        let progress = progress.borrow();
+        let progress = at_end.borrow();
         oracle.events_in_order(progress.published)?;
         if !progress.is_done() {
             return Err(format!("not everything was processed: {progress:?}"));
@@ -125,11 +134,11 @@ pub fn define(test: &mut Test, mistake: Mistake, fault_secs: u64, runs: &Runs) {
         runs.lock().unwrap_or_else(PoisonError::into_inner).insert(current_sim_seed(), run);
         Ok(())
     });
-    let mut chaos = Chaos::swarm().with_bad_disks().for_secs(fault_secs);
-    for family in UNUSED {
-        chaos = chaos.without(family);
-    }
-    test.chaos(chaos);
+    progress
+}
+
+pub(super) fn chaos(fault_secs: u64) -> Chaos {
+    UNUSED.into_iter().fold(Chaos::swarm().with_bad_disks().for_secs(fault_secs), Chaos::without)
 }
 
 /// The message of an error, followed by those of its causes.
@@ -146,13 +155,13 @@ fn with_causes(error: &dyn Error) -> String {
 async fn shop(
     context: SimContext,
     mistake: Mistake,
-    fault_secs: u64,
+    open_secs: u64,
     progress: Rc<RefCell<Progress>>,
     lines: Rc<RefCell<TranscriptWriter>>,
 ) -> Result<()> {
     let ending = (Rc::clone(&progress), context.clone());
     drop(context.task().spawn("closing time", async move {
-        ending.1.sleep(Duration::from_secs(fault_secs)).await;
+        ending.1.sleep(Duration::from_secs(open_secs)).await;
         ending.0.borrow_mut().is_ending = true;
     }));
     let conduct = Conduct {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
 use std::sync::PoisonError;
 use std::time::Duration;
 
@@ -11,7 +12,7 @@ use samestep_test_support::size;
 
 use crate::service::script::Script;
 use crate::service::server::{self, Settings};
-use crate::service::simulation::{FAULT_SECS, Mistake, Run, Runs, define};
+use crate::service::simulation::{FAULT_SECS, Mistake, Run, Runs, chaos, define, define_members};
 use crate::service::stage::{perform_simulated, troubled};
 
 /// Nothing is lost or doubled in 16 worlds, or 64 in the long mode. Every fault that the nodes must survive does occur:
@@ -59,6 +60,33 @@ fn nothing_is_lost_or_doubled_in_simulation() {
     assert!(total(|run| run.boots) > seeds * 4, "{runs:?}");
     assert!(total(|run| u64::from(run.nodes == 5)) > seeds / 4, "{runs:?}");
     assert!(total(|run| u64::from(run.nodes == 3)) > seeds / 4, "{runs:?}");
+}
+
+/// Faults may stop the service, so the test above asks for few events. This one asks each run for the full rate of
+/// almost 10 events per second, soon after the faults. `SIM_TIME` turns it into a long search.
+#[test]
+fn the_service_regains_its_full_rate_after_faults() {
+    const RECOVERY_SECS: u64 = 4;
+    const MEASURED_SECS: u64 = 2;
+    Check::new().seeds(size(4, 64)).without_regressions().run(|test| {
+        let open_secs = FAULT_SECS + RECOVERY_SECS + MEASURED_SECS;
+        let progress = define_members(test, Mistake::None, open_secs, &Runs::default());
+        test.chaos(chaos(FAULT_SECS));
+        test.client("meter", move |context| {
+            let progress = Rc::clone(&progress);
+            async move {
+                context.sleep(Duration::from_secs(FAULT_SECS + RECOVERY_SECS)).await;
+                let before = progress.borrow().processed;
+                context.sleep(Duration::from_secs(MEASURED_SECS)).await;
+                let events = progress.borrow().processed - before;
+                assert!(
+                    events >= 7 * MEASURED_SECS,
+                    "only {events} events in {MEASURED_SECS} s without faults"
+                );
+                Ok(())
+            }
+        });
+    });
 }
 
 /// Runs 2 scripts, or 30 in the long mode. Each runs in one world without faults and in four with faults. The lines
