@@ -29,11 +29,20 @@ mod blocking;
 /// `AsyncWal`, over a storage provider.
 mod async_wal;
 
+/// `SendWal`, and the stores for Raft libraries.
+mod adapters;
+
 pub mod verify;
 
 #[cfg(feature = "cli")]
 pub mod cli;
 
+#[cfg(feature = "openraft")]
+pub use adapters::openraft::OpenraftStore;
+#[cfg(feature = "raft-rs")]
+pub use adapters::raft_rs::RaftRsStore;
+pub use adapters::send_follower::SendFollower;
+pub use adapters::send_wal::SendWal;
 pub use async_wal::{AsyncFollower, AsyncReader, AsyncWal};
 pub use blocking::metrics::{Histogram, Metrics};
 pub use blocking::ticket::Ticket;

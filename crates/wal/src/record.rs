@@ -51,6 +51,12 @@ impl<'a> NewRecord<'a> {
     pub fn payload_crc(&self) -> u32 {
         self.payload_crc
     }
+
+    /// The same record, with its checksum, on a copy of its payload. While the copy moves, it can be empty.
+    pub(crate) fn with_payload(self, payload: &[u8]) -> NewRecord<'_> {
+        let Self { payload_crc, aux, slot, index, .. } = self;
+        NewRecord { payload, payload_crc, aux, slot, index }
+    }
 }
 
 impl<'a> From<&'a [u8]> for NewRecord<'a> {

@@ -29,8 +29,8 @@ pub use reads::AsyncFollower;
 /// An open log for async code, on any [`StorageProvider`]. It writes the same files as [`Wal`](crate::Wal).
 ///
 /// Made for single-threaded runtimes: io_uring, a simulator, or tokio's `current_thread`. One task owns the log, and
-/// the records of one [`Self::append_batch`] share a sync. If tasks on several threads append, use [`Wal`](crate::Wal)
-/// with a [`Ticket`](crate::Ticket) per record: concurrent appends then share syncs.
+/// the records of one [`Self::append_batch`] share a sync. If tasks on several threads append, use
+/// [`SendWal`](crate::SendWal): concurrent appends then share syncs.
 ///
 /// ```
 /// use samestep_memory_providers::MemoryWorld;

@@ -1,6 +1,7 @@
 //! The blocking API, for any number of threads.
 
 use std::fmt;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::{Arc, PoisonError};
 
@@ -12,6 +13,7 @@ use crate::blocking::losses::Writer;
 use crate::blocking::metrics::Metrics;
 use crate::blocking::sync::MutexGuard;
 use crate::blocking::ticket::Ticket;
+use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{AppendError, Error, OpenError, SyncError};
@@ -39,7 +41,7 @@ mod reader;
 mod reads;
 pub(crate) mod sync;
 pub(crate) mod ticket;
-mod truncation_chain;
+pub(crate) mod truncation_chain;
 
 pub use reader::Reader;
 pub use reads::Follower;
@@ -317,6 +319,29 @@ impl<D: Disk> Wal<D> {
     /// Counters and histograms of the log since it was opened.
     pub fn metrics(&self) -> Metrics {
         self.inner.shared.lock().metrics.clone()
+    }
+
+    pub(crate) fn indices(&self) -> Range<Index> {
+        let state = self.inner.shared.lock();
+        state.log.live_first()..state.next_index()
+    }
+
+    /// The truncations from now on.
+    pub(crate) fn truncations(&self) -> TruncationChain {
+        self.inner.shared.lock().truncations.clone()
+    }
+
+    /// Returns the index after the durable entries. If entry `index` is appended but not durable, also returns a ticket
+    /// that waits for it.
+    pub(crate) fn durability_of(&self, index: Index) -> Result<(Index, Option<Ticket<D>>), SyncError> {
+        let shared = &self.inner.shared;
+        let mut state = shared.lock();
+        state.check_open()?;
+        state.log.check_poison()?;
+        let durable_next = state.log.durable_next();
+        let group =
+            (durable_next..state.next_index()).contains(&index).then(|| state.newest_group(&shared.clock));
+        Ok((durable_next, group.map(|group| Ticket::without_record(Arc::clone(&self.inner), group))))
     }
 
     /// Runs a call whose error reports a rollback, so that the next call does not repeat it.

@@ -26,38 +26,20 @@ use crate::options::CommitPolicy;
 ///
 /// A ticket keeps the log open, like a `Wal` handle.
 ///
-/// On multi-threaded tokio, let each task append its record and await the ticket. The records of all tasks then share
-/// syncs. An append copies the record, and does not wait for a sync, a rotation or a prune. It blocks only while
+/// An append with a ticket copies the record, and does not wait for a sync, a rotation or a prune. It blocks only while
 /// [`Options::buffer_bytes`](crate::Options#structfield.buffer_bytes) (at most half a segment) are buffered, while
-/// another thread truncates or restarts the log, or after the disk was full. Opening, reading, pruning and closing
-/// always block for I/O: call them on a thread that may block.
+/// another thread truncates or restarts the log, or after the disk was full. No call of a [`SendWal`](crate::SendWal) blocks.
 ///
 /// ```
-/// use samestep_wal::Wal;
-/// use tokio::task::{JoinSet, spawn_blocking};
-///
-/// # type Error = Box<dyn std::error::Error + Send + Sync>;
-/// # fn main() -> Result<(), Error> {
-/// # let folder = tempfile::tempdir()?;
-/// # let dir = folder.path().join("log");
-/// # tokio::runtime::Runtime::new()?.block_on(async {
-/// let (wal, _) = spawn_blocking(|| Wal::open_or_create(dir)).await??;
-/// let mut requests = JoinSet::new();
-/// for number in 0..100_u32 {
-///     let wal = wal.clone();
-///     requests.spawn(async move {
-///         let ticket = wal.append_ticket(&number.to_le_bytes())?;
-///         let index = ticket.await?; // the record is durable: reply to the client
-///         Ok::<_, Error>(index)
-///     });
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// let (wal, _) = samestep_wal::Wal::open_or_create(directory.path().join("log"))?;
+/// let tickets = [wal.append_ticket(b"set a 1")?, wal.append_ticket(b"set b 2")?];
+/// for ticket in tickets {
+///     let index = ticket.wait()?; // one sync serves both
+///     assert!(wal.durable_index() >= Some(index));
 /// }
-/// while let Some(index) = requests.join_next().await {
-///     index??;
-/// }
-/// assert_eq!(wal.durable_index().map(|index| index.get()), Some(100));
-/// spawn_blocking(|| wal.close()).await??;
 /// # Ok(())
-/// # })
 /// # }
 /// ```
 #[must_use = "nothing is known to be durable before the ticket is waited for"]
@@ -80,6 +62,15 @@ impl<D: Disk> Ticket<D> {
         truncations: TruncationChain,
     ) -> Self {
         Self { inner, group, indices, truncations, has_reported_loss: AtomicBool::new(false), place: None }
+    }
+
+    /// A ticket that only waits for `group`. It has no record to lose.
+    pub(crate) fn without_record(inner: Arc<WalInner<D>>, group: Arc<Group>) -> Self {
+        let none = Index::new(0)..Index::new(0);
+        Self {
+            has_reported_loss: AtomicBool::new(true),
+            ..Self::new(inner, group, none, TruncationChain::default())
+        }
     }
 
     /// Index of the record, or of the first record in a batch.

@@ -20,6 +20,8 @@ mod model;
 mod patched;
 mod provider_folders;
 mod public;
+#[cfg(feature = "raft-rs")]
+mod raft_rs;
 mod random;
 mod random_async;
 mod random_full;
@@ -29,6 +31,7 @@ mod recorder;
 mod replay;
 mod rollbacks;
 mod sample;
+mod send_wal;
 mod small_disk;
 mod snapshot;
 mod threads;

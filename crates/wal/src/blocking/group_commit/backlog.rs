@@ -63,8 +63,7 @@ impl Backlog {
 
     fn push(&mut self, records: &[NewRecord<'_>], bytes: u64) {
         for (at, record) in records.iter().enumerate() {
-            let NewRecord { payload, payload_crc, aux, slot, index } = *record;
-            let header = NewRecord { payload: &[], payload_crc, aux, slot, index };
+            let (header, payload) = (record.with_payload(&[]), record.payload);
             let ends_batch = at + 1 == records.len();
             self.records.push(Deferred { header, payload_bytes: payload.len(), ends_batch });
             self.payloads.extend_from_slice(payload);
@@ -79,7 +78,7 @@ impl Backlog {
         let records = self.records.iter().map(|record| {
             let payload;
             (payload, rest) = rest.split_at(record.payload_bytes);
-            (NewRecord { payload, ..record.header }, record.ends_batch)
+            (record.header.with_payload(payload), record.ends_batch)
         });
         log.stage_checked(self.frame_bytes, records).is_ok()
     }

@@ -178,6 +178,14 @@ impl Fields {
         self.groups.join(self.log.group_start(), self.log.end_watermark(), || waits.then(|| clock.now()))
     }
 
+    /// Like [`Self::join`], but includes the backlog.
+    pub(crate) fn newest_group(&mut self, clock: &Clock) -> Arc<Group> {
+        match &self.backlog {
+            Some(backlog) => Arc::clone(&backlog.group),
+            None => self.join(clock),
+        }
+    }
+
     /// The reason for which the last operations failed.
     pub(super) fn last_failure(&self) -> Failure {
         let poison = self.log.poison().cloned().map(Failure::Poisoned);

@@ -1,0 +1,164 @@
+//! Keeps the log and the store's memory in step.
+
+use std::borrow::Cow;
+
+use protobuf::Message;
+use raft::StorageError;
+use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
+use samestep_replay_traits::Index;
+
+use super::backend::{Backend, Change, Source};
+use super::memory::{Memory, limited, position};
+use crate::error::{Error, ReadError};
+use crate::read::segment_index::StateRecord;
+use crate::record::NewRecord;
+
+#[derive(Debug)]
+pub(super) struct Core<L> {
+    pub(super) log: L,
+    pub(super) memory: Memory,
+}
+
+impl<L: Backend> Core<L> {
+    pub(super) async fn open(log: L, snapshot: Snapshot, holds_entries: bool) -> raft::Result<Self> {
+        let stored = log.state_of(HARD_STATE).map(|state| HardState::parse_from_bytes(&state.payload));
+        let (index, term) = position(&snapshot);
+        let memory = Memory::new(stored.transpose()?.unwrap_or_default(), snapshot, holds_entries);
+        let (range, mut core) = (log.range(), Self { log, memory });
+        if range.start.get() > index + 1 {
+            return Err(other(ReadError::Pruned { first: range.start }));
+        }
+        // A crash may have come between the application's snapshot and the call that reports it.
+        if range.start.get() <= index {
+            let is_own = index < range.end.get() && core.term_on_disk(index).await? == term;
+            let change = if is_own {
+                Change::PruneThrough(Index::new(index))
+            } else {
+                Change::RestartAt(Index::new(index + 1))
+            };
+            core.change(change).await?;
+        }
+        let end = core.log.range().end.get();
+        while core.memory.last_index + 1 < end {
+            let next = core.memory.last_index + 1;
+            if holds_entries {
+                read(&mut core.log, next, end, None)
+                    .await?
+                    .into_iter()
+                    .for_each(|entry| core.memory.push(entry));
+            } else {
+                core.skip_term(next, end).await?;
+            }
+        }
+        Ok(core)
+    }
+
+    pub(super) async fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        self.memory.check_range(first.index, first.index)?;
+        if first.index <= self.memory.last_index {
+            self.change(Change::TruncateSuffix(Index::new(first.index))).await?;
+            self.memory.truncate(first.index);
+        }
+        // A batch would be limited by `batch_bytes_max`, and Raft needs no atomicity.
+        for entry in entries {
+            let is_plain = entry.get_entry_type() == EntryType::EntryNormal && entry.context.is_empty();
+            let (slot, bytes) = if is_plain {
+                (PLAIN, Cow::Borrowed(&entry.data[..]))
+            } else {
+                (WHOLE, entry.write_to_bytes()?.into())
+            };
+            let record = NewRecord::new(&bytes)
+                .with_slot(slot)
+                .with_aux(entry.term)
+                .with_index(Index::new(entry.index));
+            self.change(Change::Append(&[record])).await?;
+            self.memory.push(entry.clone());
+        }
+        Ok(())
+    }
+
+    pub(super) async fn set_hard_state(&mut self, hard_state: HardState) -> raft::Result<()> {
+        let payload = hard_state.write_to_bytes()?;
+        let record = StateRecord { index: Index::new(hard_state.commit), aux: hard_state.term, payload };
+        self.change(Change::PutState(HARD_STATE, &record)).await?;
+        self.memory.hard_state = hard_state;
+        Ok(())
+    }
+
+    pub(super) async fn sync(&mut self) -> raft::Result<()> {
+        self.change(Change::Sync).await
+    }
+
+    pub(super) async fn install(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        let first = position(&snapshot).0 + 1;
+        if first < self.memory.first_index() {
+            return Err(StorageError::SnapshotOutOfDate.into());
+        }
+        self.change(Change::RestartAt(Index::new(first))).await?;
+        self.memory.install(snapshot);
+        Ok(())
+    }
+
+    pub(super) async fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        let (index, term) = position(&snapshot);
+        if self.memory.term(index)? != term {
+            return Err(StorageError::SnapshotOutOfDate.into());
+        }
+        self.change(Change::PruneThrough(Index::new(index))).await?;
+        self.memory.compact(snapshot);
+        Ok(())
+    }
+
+    /// Finds the end of the term that begins at `first` by bisection: terms never decrease.
+    async fn skip_term(&mut self, first: u64, mut end: u64) -> raft::Result<()> {
+        let (term, mut last) = (self.term_on_disk(first).await?, first);
+        while last + 1 < end {
+            let middle = last.midpoint(end);
+            *(if self.term_on_disk(middle).await? == term { &mut last } else { &mut end }) = middle;
+        }
+        self.memory.skip(last, term);
+        Ok(())
+    }
+
+    async fn term_on_disk(&mut self, index: u64) -> raft::Result<u64> {
+        Ok(read(&mut self.log, index, index + 1, None).await?[0].term)
+    }
+
+    async fn change(&mut self, change: Change<'_>) -> raft::Result<()> {
+        self.log.change(change).await.map_err(other)
+    }
+}
+
+pub(super) async fn read(
+    log: &mut impl Source,
+    low: u64,
+    high: u64,
+    bytes_max: Option<u64>,
+) -> raft::Result<Vec<Entry>> {
+    let records = log.read_range(Index::new(low)..Index::new(high), bytes_max.unwrap_or(u64::MAX)).await;
+    let mut entries = Vec::new();
+    for record in records.map_err(other)? {
+        entries.push(match record.slot {
+            PLAIN => Entry {
+                index: record.index.get(),
+                term: record.aux,
+                data: record.payload,
+                ..Entry::default()
+            },
+            _ => Entry::parse_from_bytes(&record.payload)?,
+        });
+    }
+    Ok(limited(entries.iter(), bytes_max))
+}
+
+fn other(error: impl Into<Error>) -> raft::Error {
+    StorageError::Other(Box::new(error.into())).into()
+}
+
+/// The state slot of the hard state, which is a protobuf message.
+const HARD_STATE: u16 = 1;
+/// The slot of a record whose payload is the data of a normal entry without a context.
+const PLAIN: u16 = 0;
+/// The slot of a record whose payload is a whole entry, as a protobuf message.
+const WHOLE: u16 = 1;

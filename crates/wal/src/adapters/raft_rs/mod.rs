@@ -1,0 +1,238 @@
+//! The log store of raft-rs, on either kind of log.
+
+use std::cell::RefCell;
+
+use raft::eraftpb::{Entry, HardState, Snapshot};
+use raft::{GetEntriesContext, RaftState, Storage, StorageError};
+use samestep_provider_traits::StorageProvider;
+
+use crate::async_wal::AsyncWal;
+use crate::blocking::Wal;
+use crate::disk::Disk;
+
+mod backend;
+mod durable;
+mod memory;
+
+use self::backend::complete;
+use self::durable::Core;
+
+/// A log store for raft-rs 0.7, with the feature `raft-rs`. `L` is a [`Wal`], or an [`AsyncWal`] with the same methods
+/// as futures.
+///
+/// Open the log with [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync). For each `Ready`, store its snapshot, its
+/// entries and its hard state, in this order, and then call `sync` once. After an error, open the log again.
+///
+/// The application stores its snapshots, and passes the newest to `open`. Its metadata has the membership. Before the
+/// first one, pass a snapshot at index 0 with the initial voters.
+///
+/// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on an
+/// `AsyncWal` all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the hard state.
+///
+/// ```
+/// use raft::{Config, RawNode, eraftpb::Snapshot};
+/// use samestep_wal::{CommitPolicy, LogId, Options, RaftRsStore, Wal};
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let (dir, logger) = (directory.path().join("log"), slog::Logger::root(slog::Discard, slog::o!()));
+/// let options = Options::default().new_log_id(LogId::random()?).commit(CommitPolicy::NoSync);
+/// let mut snapshot = Snapshot::default();
+/// snapshot.mut_metadata().mut_conf_state().voters = vec![1];
+/// let store = RaftRsStore::<Wal>::open(Wal::open(dir, options)?.0, snapshot)?;
+///
+/// let mut node = RawNode::new(&Config::new(1), store, &logger)?;
+/// node.campaign()?;
+/// node.propose(Vec::new(), b"set a 1".to_vec())?;
+/// let ready = node.ready();
+/// let store = node.mut_store();
+/// if !ready.snapshot().is_empty() {
+///     store.install_snapshot(ready.snapshot().clone())?; // after the application has made it durable
+/// }
+/// store.append(ready.entries())?;
+/// if let Some(hard_state) = ready.hs() {
+///     store.set_hard_state(hard_state.clone())?;
+/// }
+/// store.sync()?;
+/// assert_eq!(node.advance(ready).committed_entries()[1].data, b"set a 1".as_slice());
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Debug)]
+pub struct RaftRsStore<L = Wal> {
+    core: Core<L>,
+    /// The ranges that Raft asked for and that are not in memory.
+    wanted: RefCell<Vec<Wanted>>,
+    /// The entries of those ranges, after `fetch`.
+    fetched: Vec<Vec<Entry>>,
+}
+
+#[derive(Debug)]
+struct Wanted {
+    low: u64,
+    high: u64,
+    bytes_max: Option<u64>,
+    context: GetEntriesContext,
+}
+
+impl<D: Disk> RaftRsStore<Wal<D>> {
+    /// Takes over `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries after it are pruned.
+    pub fn open(wal: Wal<D>, snapshot: Snapshot) -> raft::Result<Self> {
+        complete(Core::open(wal, snapshot, false)).map(Self::new)
+    }
+
+    /// Appends `entries`. They replace those with the same or a higher index.
+    pub fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
+        complete(self.core.append(entries))
+    }
+
+    /// Stores the term, the vote and the commit index.
+    pub fn set_hard_state(&mut self, hard_state: HardState) -> raft::Result<()> {
+        complete(self.core.set_hard_state(hard_state))
+    }
+
+    /// Makes all changes durable.
+    pub fn sync(&mut self) -> raft::Result<()> {
+        complete(self.core.sync())
+    }
+
+    /// Replaces all entries with a leader's snapshot, which the application has made durable.
+    pub fn install_snapshot(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        complete(self.core.install(snapshot))
+    }
+
+    /// Prunes the entries that this node's own snapshot covers, which the application has made durable.
+    pub fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        complete(self.core.compact(snapshot))
+    }
+}
+
+impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
+    /// Like the blocking form. Reads all entries after `snapshot`, because Raft cannot wait for those that it applies.
+    pub async fn open(wal: AsyncWal<S>, snapshot: Snapshot) -> raft::Result<Self> {
+        Core::open(wal, snapshot, true).await.map(Self::new)
+    }
+
+    /// Appends `entries`. They replace those with the same or a higher index.
+    pub async fn append(&mut self, entries: &[Entry]) -> raft::Result<()> {
+        self.core.append(entries).await
+    }
+
+    /// Stores the term, the vote and the commit index.
+    pub async fn set_hard_state(&mut self, hard_state: HardState) -> raft::Result<()> {
+        self.core.set_hard_state(hard_state).await
+    }
+
+    /// Makes all changes durable.
+    pub async fn sync(&mut self) -> raft::Result<()> {
+        self.core.sync().await
+    }
+
+    /// Replaces all entries with a leader's snapshot, which the application has made durable.
+    pub async fn install_snapshot(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        self.core.install(snapshot).await
+    }
+
+    /// Prunes the entries that this node's own snapshot covers, which the application has made durable.
+    pub async fn compact(&mut self, snapshot: Snapshot) -> raft::Result<()> {
+        self.core.compact(snapshot).await
+    }
+
+    /// Lets the entries up to `index` leave the memory. Call it after `RawNode::advance_apply_to(index)`.
+    pub fn set_applied(&mut self, index: u64) {
+        self.core.memory.release_through(index);
+    }
+
+    /// Reads the old entries that Raft wants to send to slow followers. Call it before each `RawNode::ready`, and pass
+    /// each returned context to `RawNode::on_entries_fetched`.
+    pub async fn fetch(&mut self) -> raft::Result<Vec<GetEntriesContext>> {
+        self.fetched.clear();
+        let mut contexts = Vec::new();
+        for Wanted { low, high, bytes_max, context } in self.wanted.take() {
+            // The log may have changed since the request.
+            if self.core.memory.check_range(low, high).is_ok()
+                && !self.fetched.iter().any(|all| all[0].index == low)
+            {
+                self.fetched.push(durable::read(&mut self.core.log, low, high, bytes_max).await?);
+            }
+            contexts.push(context);
+        }
+        Ok(contexts)
+    }
+}
+
+impl<L> RaftRsStore<L> {
+    fn new(core: Core<L>) -> Self {
+        Self { core, wanted: RefCell::default(), fetched: Vec::new() }
+    }
+}
+
+/// The methods of [`Storage`] that need no disk.
+macro_rules! from_memory {
+    () => {
+        fn initial_state(&self) -> raft::Result<RaftState> {
+            Ok(self.core.memory.initial_state())
+        }
+
+        fn term(&self, index: u64) -> raft::Result<u64> {
+            self.core.memory.term(index)
+        }
+
+        fn first_index(&self) -> raft::Result<u64> {
+            Ok(self.core.memory.first_index())
+        }
+
+        fn last_index(&self) -> raft::Result<u64> {
+            Ok(self.core.memory.last_index)
+        }
+
+        fn snapshot(&self, index_min: u64, _to: u64) -> raft::Result<Snapshot> {
+            self.core.memory.snapshot(index_min)
+        }
+    };
+}
+
+impl<D: Disk> Storage for RaftRsStore<Wal<D>> {
+    from_memory!();
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        bytes_max: impl Into<Option<u64>>,
+        _: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        let bytes_max = bytes_max.into();
+        match self.core.memory.entries(low, high, bytes_max)? {
+            Some(entries) => Ok(entries),
+            None => complete(durable::read(&mut &self.core.log, low, high, bytes_max)),
+        }
+    }
+}
+
+impl<S: StorageProvider> Storage for RaftRsStore<AsyncWal<S>> {
+    from_memory!();
+
+    fn entries(
+        &self,
+        low: u64,
+        high: u64,
+        bytes_max: impl Into<Option<u64>>,
+        context: GetEntriesContext,
+    ) -> raft::Result<Vec<Entry>> {
+        let bytes_max = bytes_max.into();
+        if let Some(entries) = self.core.memory.entries(low, high, bytes_max)? {
+            return Ok(entries);
+        }
+        if !context.can_async() {
+            return Err(StorageError::Unavailable.into());
+        }
+        // The first entry is applied, so it never changes. Later ones may have been replaced.
+        if let Some(entries) = self.fetched.iter().find(|entries| entries[0].index == low) {
+            let is_current = |entry: &&Entry| entry.index < high && self.term(entry.index) == Ok(entry.term);
+            return Ok(memory::limited(entries.iter().take_while(is_current), bytes_max));
+        }
+        self.wanted.borrow_mut().push(Wanted { low, high, bytes_max, context });
+        Err(StorageError::LogTemporarilyUnavailable.into())
+    }
+}

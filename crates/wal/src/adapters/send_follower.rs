@@ -1,0 +1,127 @@
+//! A follower that waits for new entries without blocking.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::future::poll_fn;
+use std::sync::Mutex;
+use std::task::{Context, Poll, Waker};
+
+use samestep_replay_traits::Index;
+
+use crate::adapters::send_wal::SendWal;
+use crate::adapters::worker::lock;
+use crate::blocking::truncation_chain::TruncationChain;
+use crate::disk::Disk;
+use crate::disk::std_fs::StdDisk;
+use crate::error::{Error, FollowError, ReadError};
+use crate::record::Entry;
+
+/// Returns the durable entries of a log in order, and waits for new ones. Created by [`SendWal::follow`].
+#[derive(Debug)]
+pub struct SendFollower<D: Disk + Send + 'static = StdDisk> {
+    wal: SendWal<D>,
+    /// The key of its waker in [`Changes`].
+    id: u64,
+    start: Index,
+    /// Index of the entry that is returned next.
+    next: Index,
+    /// Entries from `next` on.
+    buffer: VecDeque<Entry>,
+    /// The truncations that were not taken into account yet.
+    truncations: TruncationChain,
+}
+
+/// Counts the calls that may have changed a log, and wakes its followers.
+#[derive(Debug, Default)]
+pub(super) struct Changes(Mutex<Waiters>);
+
+#[derive(Debug, Default)]
+struct Waiters {
+    count: u64,
+    next_id: u64,
+    wakers: BTreeMap<u64, Waker>,
+}
+
+impl<D: Disk + Send + 'static> SendFollower<D> {
+    pub(super) fn new(wal: SendWal<D>, from: Index) -> Self {
+        let (log, changes) = wal.parts();
+        let (truncations, mut waiters) = (log.truncations(), lock(&changes.0));
+        waiters.next_id += 1;
+        let id = waiters.next_id;
+        drop(waiters);
+        Self { wal, id, start: from, next: from, buffer: VecDeque::new(), truncations }
+    }
+
+    /// Returns the next entry, once it is durable. If the future is dropped, no entry is skipped.
+    ///
+    /// # Errors
+    ///
+    /// [`FollowError::Truncated`] once, if entries that were returned are truncated; the follower then continues.
+    /// [`FollowError::Pruned`] if the next entry is pruned. [`Error::Sync`] if a sync fails or the log is closed.
+    pub async fn next_entry(&mut self) -> Result<Entry, Error> {
+        loop {
+            let count = lock(&self.wal.parts().1.0).count;
+            self.check_truncations()?;
+            if let Some(entry) = self.buffer.pop_front() {
+                self.next = Index::new(entry.index.get() + 1);
+                return Ok(entry);
+            }
+            let (log, changes) = self.wal.parts();
+            let next = self.next;
+            let (durable_next, ticket) = log.durability_of(next)?;
+            if let Some(ticket) = ticket {
+                ticket.await?;
+            } else if next >= durable_next {
+                poll_fn(|context| changes.poll_after(count, self.id, context)).await;
+            } else {
+                match self.wal.entries(next..durable_next, READ_BYTES).await {
+                    Ok(entries) => self.buffer = entries.into(),
+                    Err(ReadError::Pruned { first }) => return Err(FollowError::Pruned { first }.into()),
+                    Err(_) if self.truncations.iter().next().is_some() => {}
+                    Err(error) => return Err(FollowError::Read(error).into()),
+                }
+            }
+        }
+    }
+
+    fn check_truncations(&mut self) -> Result<(), FollowError> {
+        if self.truncations.iter().next().is_none() {
+            return Ok(());
+        }
+        let newest = self.wal.parts().0.truncations();
+        let from = self.truncations.iter().min().unwrap_or(self.next).max(self.start);
+        self.truncations = newest;
+        self.buffer.clear();
+        if from >= self.next {
+            return Ok(());
+        }
+        self.next = from;
+        Err(FollowError::Truncated { from })
+    }
+}
+
+impl<D: Disk + Send + 'static> Drop for SendFollower<D> {
+    fn drop(&mut self) {
+        let _waker = lock(&self.wal.parts().1.0).wakers.remove(&self.id);
+    }
+}
+
+impl Changes {
+    pub(super) fn notify(&self) {
+        let mut waiters = lock(&self.0);
+        waiters.count += 1;
+        let wakers = std::mem::take(&mut waiters.wakers);
+        drop(waiters);
+        wakers.into_values().for_each(Waker::wake);
+    }
+
+    fn poll_after(&self, count: u64, id: u64, context: &Context<'_>) -> Poll<()> {
+        let mut waiters = lock(&self.0);
+        if waiters.count != count {
+            return Poll::Ready(());
+        }
+        waiters.wakers.insert(id, context.waker().clone());
+        Poll::Pending
+    }
+}
+
+const READ_BYTES: u64 = 256 << 10;

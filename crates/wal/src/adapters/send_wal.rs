@@ -1,0 +1,214 @@
+//! `Send` futures for the calls of a [`Wal`].
+
+use std::fmt;
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use samestep_replay_traits::Index;
+
+use crate::adapters::send_follower::{Changes, SendFollower};
+use crate::adapters::worker::{Call, Worker};
+use crate::blocking::Wal;
+use crate::disk::Disk;
+use crate::disk::std_fs::StdDisk;
+use crate::error::{Error, OpenError, PruneError, ReadError, SyncError};
+use crate::op::DiskError;
+use crate::options::Options;
+use crate::read::segment_index::StateRecord;
+use crate::record::{Entry, NewRecord};
+use crate::recovery::report::RecoveryReport;
+
+/// A handle to an open log for multi-threaded runtimes, such as tokio's. Its futures are `Send`, and none blocks.
+///
+/// One thread of the log performs the changes, in the order in which their futures are first polled. Another performs
+/// the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy), and concurrent appends
+/// share syncs. If a future is dropped, its change happens wholly or not at all.
+///
+/// Clones are handles to the same log. Dropping the last one waits for the calls in progress.
+///
+/// ```
+/// use samestep_wal::{Index, LogId, Options, SendWal};
+///
+/// # fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// # let dir = directory.path().join("log");
+/// # tokio::runtime::Runtime::new()?.block_on(async {
+/// let (wal, _) = SendWal::open(dir, Options::default().new_log_id(LogId::random()?)).await?;
+/// let mut follower = wal.follow(Index::new(1));
+/// let first = tokio::spawn(async move { follower.next_entry().await });
+///
+/// let index = wal.append(b"set a 1").await?;
+/// assert_eq!(first.await??.payload, b"set a 1".as_slice());
+/// wal.prune_through(index).await?;
+/// wal.close().await?;
+/// # Ok(())
+/// # })
+/// # }
+/// ```
+pub struct SendWal<D: Disk = StdDisk>(Arc<Inner<D>>);
+
+struct Inner<D: Disk> {
+    writes: Worker,
+    reads: Worker,
+    wal: Arc<Wal<D>>,
+    changes: Arc<Changes>,
+}
+
+impl<D: Disk> Clone for SendWal<D> {
+    fn clone(&self) -> Self {
+        Self(Arc::clone(&self.0))
+    }
+}
+
+impl<D: Disk> fmt::Debug for SendWal<D> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("SendWal").field(&self.0.wal).finish()
+    }
+}
+
+impl SendWal {
+    /// Like [`Wal::open`].
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub async fn open(
+        dir: impl Into<PathBuf>,
+        options: Options,
+    ) -> Result<(Self, RecoveryReport), OpenError> {
+        Self::open_on(StdDisk::new(dir), options).await
+    }
+}
+
+impl<D: Disk + Send + 'static> SendWal<D> {
+    /// Like [`Wal::open_on`].
+    ///
+    /// # Errors
+    ///
+    /// See [`OpenError`].
+    pub async fn open_on(disk: D, options: Options) -> Result<(Self, RecoveryReport), OpenError> {
+        let start = |name| {
+            let no_thread = |source| DiskError { op: "start a thread", file: None, source: Arc::new(source) };
+            Worker::start(name).map_err(|source| OpenError::Disk(no_thread(source)))
+        };
+        let (writes, reads) = (start("samestep-wal-write")?, start("samestep-wal-read")?);
+        let (wal, report) = writes.call(|| Wal::open_on(disk, options)).await?;
+        Ok((Self(Arc::new(Inner { writes, reads, wal: Arc::new(wal), changes: Arc::default() })), report))
+    }
+
+    /// Like [`Wal::append`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Append`] or [`Error::Sync`].
+    pub async fn append<'a>(&self, record: impl Into<NewRecord<'a>>) -> Result<Index, Error> {
+        self.append_batch(&[record.into()]).await
+    }
+
+    /// Like [`Wal::append_batch`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Append`] or [`Error::Sync`].
+    pub async fn append_batch(&self, records: &[NewRecord<'_>]) -> Result<Index, Error> {
+        let copy = |record: &NewRecord<'_>| (record.with_payload(&[]), record.payload.to_vec());
+        let copies: Vec<_> = records.iter().map(copy).collect();
+        let ticket = self.run(move |wal| {
+            let records: Vec<_> =
+                copies.iter().map(|(header, payload)| header.with_payload(payload)).collect();
+            wal.append_batch_ticket(&records)
+        });
+        Ok(ticket.await?.await?)
+    }
+
+    /// Like [`Wal::put_state`], for example for a Raft vote.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Append`] or [`Error::Sync`].
+    pub async fn put_state(&self, slot: u16, record: StateRecord) -> Result<(), Error> {
+        self.run_durably(move |wal| Ok(wal.put_state(slot, &record)?)).await
+    }
+
+    /// Like [`Wal::truncate_suffix`].
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Truncate`] or [`Error::Sync`].
+    pub async fn truncate_suffix(&self, from: Index) -> Result<(), Error> {
+        self.run_durably(move |wal| Ok(wal.truncate_suffix(from)?)).await
+    }
+
+    /// Like [`Wal::prune_through`].
+    ///
+    /// # Errors
+    ///
+    /// See [`PruneError`].
+    pub async fn prune_through(&self, index: Index) -> Result<(), PruneError> {
+        self.run(move |wal| wal.prune_through(index)).await
+    }
+
+    /// Like [`Wal::entries`].
+    ///
+    /// # Errors
+    ///
+    /// See [`ReadError`].
+    pub async fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
+        self.read(move |wal| wal.entries(range, bytes_max)).await
+    }
+
+    /// Returns a follower of the durable entries from `from` on.
+    pub fn follow(&self, from: Index) -> SendFollower<D> {
+        SendFollower::new(self.clone(), from)
+    }
+
+    /// Like [`Wal::state`].
+    pub fn state(&self, slot: u16) -> Option<StateRecord> {
+        self.0.wal.state(slot)
+    }
+
+    /// The indices of all entries, including those whose appends are in flight.
+    pub fn indices(&self) -> Range<Index> {
+        self.0.wal.indices()
+    }
+
+    /// Runs any other call of the blocking API, in order with the changes. The commit policy decides about its durability.
+    pub async fn run<T: Send + 'static>(&self, call: impl FnOnce(&Wal<D>) -> T + Send + 'static) -> T {
+        let (wal, changes) = (Arc::clone(&self.0.wal), Arc::clone(&self.0.changes));
+        let call = self.0.writes.call(move || {
+            let output = call(&wal);
+            changes.notify();
+            output
+        });
+        call.await
+    }
+
+    /// Like [`Wal::close`].
+    ///
+    /// # Errors
+    ///
+    /// See [`SyncError`].
+    pub async fn close(self) -> Result<(), SyncError> {
+        self.run(|wal| wal.clone().close()).await
+    }
+
+    async fn run_durably(
+        &self,
+        change: impl FnOnce(&Wal<D>) -> Result<(), Error> + Send + 'static,
+    ) -> Result<(), Error> {
+        self.run(|wal| change(wal).and_then(|()| Ok(wal.sync()?))).await
+    }
+
+    pub(super) fn read<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&Wal<D>) -> T + Send + 'static,
+    ) -> Call<T> {
+        let wal = Arc::clone(&self.0.wal);
+        self.0.reads.call(move || call(&wal))
+    }
+
+    pub(super) fn parts(&self) -> (&Wal<D>, &Changes) {
+        (&self.0.wal, &self.0.changes)
+    }
+}

@@ -1,0 +1,86 @@
+//! A thread that runs blocking calls in order, and completes a future for each.
+
+use std::future::Future;
+use std::panic::{self, AssertUnwindSafe};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak, mpsc};
+use std::task::{Context, Poll, Waker};
+use std::{io, thread};
+
+use crate::blocking::sync::Thread;
+
+/// Dropping it waits for the call in progress.
+#[derive(Debug)]
+pub(super) struct Worker(Option<(mpsc::Sender<Weak<dyn Job>>, Thread)>);
+
+/// The result of a call. If it is dropped before the call starts, the call does not run.
+pub(super) struct Call<T>(Arc<Mutex<Slot<T>>>);
+
+struct Slot<T> {
+    work: Option<Box<dyn FnOnce() -> T + Send>>,
+    outcome: Option<thread::Result<T>>,
+    waker: Waker,
+}
+
+trait Job: Send + Sync {
+    fn run(self: Arc<Self>);
+}
+
+impl Worker {
+    pub(super) fn start(name: &str) -> io::Result<Self> {
+        let (sender, jobs) = mpsc::channel::<Weak<dyn Job>>();
+        let thread =
+            Thread::spawn(name, move || jobs.iter().filter_map(|job| job.upgrade()).for_each(Job::run))?;
+        Ok(Self(Some((sender, thread))))
+    }
+
+    pub(super) fn call<T: Send + 'static>(&self, work: impl FnOnce() -> T + Send + 'static) -> Call<T> {
+        let slot = Slot { work: Some(Box::new(work)), outcome: None, waker: Waker::noop().clone() };
+        let slot = Arc::new(Mutex::new(slot));
+        let (sender, _) = self.0.as_ref().expect("only `drop` takes the sender");
+        let job: Weak<Mutex<Slot<T>>> = Arc::downgrade(&slot);
+        sender.send(job).expect("the thread must run until the sender is dropped");
+        Call(slot)
+    }
+}
+
+impl Drop for Worker {
+    fn drop(&mut self) {
+        let Some((sender, thread)) = self.0.take() else { return };
+        drop(sender);
+        // A call or a waker may own the last handle.
+        if !thread.is_current() {
+            thread.join();
+        }
+    }
+}
+
+impl<T: Send> Job for Mutex<Slot<T>> {
+    fn run(self: Arc<Self>) {
+        let work = lock(&self).work.take().expect("a job must run once");
+        let outcome = panic::catch_unwind(AssertUnwindSafe(work));
+        let mut slot = lock(&self);
+        slot.outcome = Some(outcome);
+        let waker = slot.waker.clone();
+        drop(slot);
+        waker.wake();
+    }
+}
+
+impl<T> Future for Call<T> {
+    type Output = T;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
+        let mut slot = lock(&self.0);
+        let Some(outcome) = slot.outcome.take() else {
+            slot.waker.clone_from(context.waker());
+            return Poll::Pending;
+        };
+        drop(slot);
+        Poll::Ready(outcome.unwrap_or_else(|payload| panic::resume_unwind(payload)))
+    }
+}
+
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,174 @@
+//! The store for raft-rs, against that library's own `MemStorage`.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::SeqCst;
+
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+use raft::eraftpb::{Entry, EntryType, HardState, Snapshot};
+use raft::storage::MemStorage;
+use raft::{GetEntriesContext, Storage, StorageError};
+use samestep_memory_providers::MemoryWorld;
+use samestep_provider_traits::Providers;
+use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, Op, RaftRsStore, Wal};
+
+use crate::hooked::Hooked;
+use crate::public::small;
+
+#[derive(Clone, Copy, Debug)]
+enum Step {
+    /// Replaces this many entries with that many, perhaps of a new term.
+    Append(u64, u64, bool),
+    /// Each of these has a flag for a crash between the application's snapshot and the call.
+    Compact(u64, bool),
+    Install(u64, bool),
+    Reopen,
+}
+
+fn entry(index: u64, term: u64, bytes: usize) -> Entry {
+    let mut entry = Entry { index, term, data: vec![7; bytes].into(), ..Entry::default() };
+    match index % 5 {
+        0 => entry.set_entry_type(EntryType::EntryConfChangeV2),
+        1 => entry.context = b"context".to_vec().into(),
+        _ => {}
+    }
+    entry
+}
+
+fn snapshot(index: u64, term: u64) -> Snapshot {
+    let mut snapshot = Snapshot::default();
+    (snapshot.mut_metadata().index, snapshot.mut_metadata().term) = (index, term);
+    snapshot
+}
+
+fn open(disk: &Hooked, snapshot: &Snapshot) -> RaftRsStore<Wal<Hooked>> {
+    try_open(disk, snapshot).unwrap()
+}
+
+fn try_open(disk: &Hooked, snapshot: &Snapshot) -> raft::Result<RaftRsStore<Wal<Hooked>>> {
+    // This disk does not notice that a log was dropped.
+    let _may_be_new = disk.clone().perform(&mut Op::Close { file: FileName::Lock });
+    RaftRsStore::<Wal<_>>::open(disk.open(small().commit(CommitPolicy::NoSync)), snapshot.clone())
+}
+
+fn entries(store: &impl Storage, low: u64, high: u64, bytes_max: Option<u64>) -> raft::Result<Vec<Entry>> {
+    store.entries(low, high, bytes_max, GetEntriesContext::empty(true))
+}
+
+fn compare(store: &impl Storage, model: &MemStorage) {
+    let (first, last) = (model.first_index().unwrap(), model.last_index().unwrap());
+    assert_eq!((store.first_index(), store.last_index()), (Ok(first), Ok(last)));
+    for index in first.saturating_sub(2)..last + 2 {
+        assert_eq!(store.term(index), model.term(index), "{index}");
+    }
+    for (low, bytes_max) in (first..=last).flat_map(|low| [None, Some(0), Some(60)].map(|max| (low, max))) {
+        assert_eq!(entries(store, low, last + 1, bytes_max), entries(model, low, last + 1, bytes_max));
+    }
+    assert_eq!(entries(store, first - 1, first, None), Err(StorageError::Compacted.into()));
+}
+
+fn step() -> impl Strategy<Value = Step> {
+    prop_oneof![
+        6 => (0..3_u64, 1..5_u64, any::<bool>()).prop_map(|(old, new, is_new_term)| Step::Append(old, new, is_new_term)),
+        2 => (1..5_u64, any::<bool>()).prop_map(|(count, crashes)| Step::Compact(count, crashes)),
+        1 => (1..9_u64, any::<bool>()).prop_map(|(count, crashes)| Step::Install(count, crashes)),
+        2 => Just(Step::Reopen),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: samestep_test_support::size(32, 2000),
+        rng_seed: RngSeed::Fixed(1),
+        failure_persistence: None,
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn the_store_answers_like_mem_storage(steps in prop::collection::vec(step(), 0..25)) {
+        let (disk, model, mut newest, mut term) = (Hooked::new(|_| Ok(())), MemStorage::new(), snapshot(0, 0), 1);
+        let mut store = open(&disk, &newest);
+        for step in steps {
+            let (first, last) = (model.first_index().unwrap(), model.last_index().unwrap());
+            match step {
+                Step::Append(old, new, is_new_term) => {
+                    term += u64::from(is_new_term);
+                    let from = (last + 1).saturating_sub(old).max(first);
+                    let new: Vec<_> = (from..from + new).map(|index| entry(index, term, 9)).collect();
+                    model.wl().append(&new).unwrap();
+                    store.append(&new).unwrap();
+                }
+                Step::Compact(count, _) if first + count > last + 1 => {}
+                Step::Compact(count, crashes) => {
+                    let rest = entries(&model, first + count, last + 1, None).unwrap();
+                    newest = snapshot(first + count - 1, model.term(first + count - 1).unwrap());
+                    model.wl().apply_snapshot(newest.clone()).unwrap();
+                    model.wl().append(&rest).unwrap();
+                    prop_assert!(crashes || store.compact(newest.clone()).is_ok());
+                }
+                Step::Install(count, crashes) => {
+                    term += 1;
+                    newest = snapshot(first + count - 1, term);
+                    model.wl().apply_snapshot(newest.clone()).unwrap();
+                    prop_assert!(crashes || store.install_snapshot(newest.clone()).is_ok());
+                }
+                Step::Reopen => {}
+            }
+            if matches!(step, Step::Reopen | Step::Compact(_, true) | Step::Install(_, true)) {
+                store.sync().unwrap();
+                drop(store);
+                store = open(&disk, &newest);
+            }
+            compare(&store, &model);
+        }
+    }
+}
+
+/// If a node's term is lower than that of its log, a request for its vote makes Raft panic.
+#[test]
+fn the_hard_state_is_never_behind_the_log() {
+    for (stored, expected) in [((0, 0), (4, 0)), ((3, 2), (4, 0)), ((4, 2), (4, 2)), ((5, 1), (5, 1))] {
+        let disk = Hooked::new(|_| Ok(()));
+        let mut store = open(&disk, &snapshot(7, 1));
+        store.set_hard_state(HardState { term: stored.0, vote: stored.1, ..HardState::default() }).unwrap();
+        store.append(&[entry(8, 3, 0), entry(9, 4, 0)]).and_then(|()| store.sync()).unwrap();
+        drop(store);
+        let HardState { term, vote, commit, .. } =
+            open(&disk, &snapshot(7, 1)).initial_state().unwrap().hard_state;
+        assert_eq!(((term, vote), commit), (expected, 7));
+        assert!(try_open(&disk, &snapshot(6, 1)).is_err(), "entry 7 is missing");
+    }
+}
+
+#[test]
+fn old_entries_are_read_from_the_disk() {
+    let (reads, all): (_, Vec<_>) =
+        (Arc::new(AtomicU64::new(0)), (1..=12).map(|index| entry(index, 1, 100_000)).collect());
+    let counted = Arc::clone(&reads);
+    let disk = Hooked::new(move |op| {
+        counted.fetch_add(u64::from(matches!(op, Op::ReadAt { .. })), SeqCst);
+        Ok(())
+    });
+    let mut store = open(&disk, &snapshot(0, 0));
+    store.append(&all).unwrap();
+    for (low, is_on_disk) in [(12, false), (1, true)] {
+        reads.store(0, SeqCst);
+        assert!(entries(&store, low, 13, None).unwrap() == all[usize::try_from(low).unwrap() - 1..]);
+        assert_eq!(reads.load(SeqCst) > 0, is_on_disk);
+    }
+
+    MemoryWorld::new(1).block_on(|providers| async move {
+        let (wal, _) = AsyncWal::open(providers.storage().clone(), "log", small()).await.unwrap();
+        let mut store = RaftRsStore::<AsyncWal<_>>::open(wal, snapshot(0, 0)).await.unwrap();
+        store.append(&all).await.unwrap();
+        assert!(
+            entries(&store, 1, 13, None).unwrap() == all,
+            "entries stay in memory until they are applied"
+        );
+        store.set_applied(12);
+        assert_eq!(entries(&store, 1, 13, Some(0)), Err(StorageError::LogTemporarilyUnavailable.into()));
+        assert_eq!(store.fetch().await.unwrap().len(), 1);
+        assert!(entries(&store, 1, 13, Some(0)).unwrap() == all[..1]);
+    });
+}
