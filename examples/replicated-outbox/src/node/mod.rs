@@ -4,28 +4,26 @@
 //! [`Node::persist`], sends the returned messages, and applies the committed entries.
 
 mod disk;
-mod store;
 #[cfg(test)]
 mod tests;
 
 use std::collections::VecDeque;
 
-use raft::eraftpb::{ConfState, Entry, Message, MessageType};
-use raft::{Config, RawNode, SnapshotStatus, StateRole};
+use raft::eraftpb::{ConfState, Entry, HardState, Message, MessageType, Snapshot};
+use raft::{Config, GetEntriesContext, RawNode, SnapshotStatus, StateRole, Storage};
 use samestep_emission::{
     Applied, Change, EncodeError, Index, NodeId, Outbox, Rejected, Relay, RelayOptions, RestoreError, Term,
 };
 use samestep_provider_traits::StorageProvider;
 use samestep_wal::TailModel;
 
-use disk::Disk;
 pub use disk::DiskError;
-use store::Store;
+use disk::Store;
 
 /// A replica.
 pub struct Node<S: StorageProvider> {
-    raw: RawNode<Store>,
-    disk: Disk<S>,
+    raw: RawNode<Store<S>>,
+    storage: S,
     outbox: Outbox,
     /// Exists while this node leads.
     relay: Option<Relay>,
@@ -107,12 +105,8 @@ impl<S: StorageProvider> Node<S> {
     /// Opens the node in the storage, or creates a new one if the storage is empty.
     pub async fn open(storage: S, options: NodeOptions) -> Result<Self, NodeError> {
         let voters = ConfState { voters: options.voters.clone(), ..ConfState::default() };
-        let (disk, recovered) = Disk::open(storage, options.tail).await?;
-        let outbox = match &recovered.snapshot {
-            Some(snapshot) => Outbox::restore(&snapshot.data)?,
-            None => Outbox::new(),
-        };
-        let store = Store::new(recovered, voters);
+        let (store, snapshot) = Box::pin(disk::open(&storage, options.tail, voters)).await?;
+        let outbox = if snapshot.is_empty() { Outbox::new() } else { Outbox::restore(&snapshot.data)? };
         // Each node has a different election timeout, so that votes do not tie. None is random.
         let election_ticks = match options.elections {
             Elections::ByTime => usize::try_from(10 + 4 * options.id).unwrap_or(usize::MAX - 1),
@@ -124,7 +118,7 @@ impl<S: StorageProvider> Node<S> {
             min_election_tick: election_ticks,
             max_election_tick: election_ticks + 1,
             heartbeat_tick: 2,
-            applied: store.snapshot_index(),
+            applied: snapshot.get_metadata().index,
             max_size_per_msg: 1 << 20,
             max_inflight_msgs: 256,
             check_quorum: options.checks_quorum,
@@ -133,7 +127,7 @@ impl<S: StorageProvider> Node<S> {
         };
         let raw = RawNode::new(&config, store, &slog::Logger::root(slog::Discard, slog::o!()))?;
         let (relay, installed) = (None, None);
-        Ok(Self { raw, disk, outbox, relay, committed: VecDeque::new(), installed, options })
+        Ok(Self { raw, storage, outbox, relay, committed: VecDeque::new(), installed, options })
     }
 
     /// Advances the node's time by one tick.
@@ -174,37 +168,32 @@ impl<S: StorageProvider> Node<S> {
     /// returns `None`.
     pub async fn persist(&mut self) -> Result<Option<Vec<Message>>, NodeError> {
         self.follow_role()?;
+        for context in self.raw.mut_store().fetch().await? {
+            self.raw.on_entries_fetched(context);
+        }
         if !self.raw.has_ready() {
             return Ok(None);
         }
         let mut ready = self.raw.ready();
         let mut messages = ready.take_messages();
-        if *ready.snapshot() != raft::eraftpb::Snapshot::default() {
+        if !ready.snapshot().is_empty() {
             let snapshot = ready.snapshot().clone();
-            let mut hard_state = ready.hs().cloned().unwrap_or_else(|| self.raw.store().hard_state().clone());
-            // Entries after the snapshot may arrive with it as committed, but they are not durable yet.
-            hard_state.commit = snapshot.get_metadata().index;
-            self.disk.install(&snapshot, &hard_state).await?;
+            self.save_snapshot(disk::INSTALLED, &snapshot).await?;
             self.installed = Some(snapshot.data.to_vec());
             self.committed.clear();
-            self.raw.mut_store().install(snapshot);
+            self.raw.mut_store().install_snapshot(snapshot).await?;
         }
-        let entries = ready.take_entries();
-        self.disk.append(&entries).await?;
-        self.raw.mut_store().append(entries);
+        let store = self.raw.mut_store();
+        store.append(ready.entries()).await?;
         if let Some(hard_state) = ready.hs() {
-            self.disk.put_hard_state(hard_state).await?;
-            self.raw.mut_store().set_hard_state(hard_state.clone());
+            store.set_hard_state(hard_state.clone()).await?;
         }
         if ready.must_sync() && self.options.durability == Durability::Synced {
-            self.disk.sync().await?;
+            store.sync().await?;
         }
         messages.extend(ready.take_persisted_messages());
         self.committed.extend(ready.take_committed_entries());
         let mut rest = self.raw.advance_append(ready);
-        if let Some(commit) = rest.commit_index() {
-            self.raw.mut_store().set_commit(commit);
-        }
         messages.extend(rest.take_messages());
         self.committed.extend(rest.take_committed_entries());
         for message in messages.iter().filter(|message| message.get_msg_type() == MessageType::MsgSnapshot) {
@@ -236,19 +225,22 @@ impl<S: StorageProvider> Node<S> {
             Some(self.outbox.apply_entry(index, &entry.data)?)
         };
         self.raw.advance_apply_to(entry.index);
+        self.raw.mut_store().set_applied(entry.index);
         Ok(Some((index, answer)))
     }
 
     /// Makes a snapshot of the outbox if the log has grown enough, and removes the log before it.
     pub async fn compact(&mut self) -> Result<bool, NodeError> {
         let applied = self.outbox.applied().get();
-        if applied < self.raw.store().snapshot_index() + self.options.snapshot_entries {
+        if applied < self.snapshot_index() + self.options.snapshot_entries {
             return Ok(false);
         }
-        let snapshot = self.raw.store().make_snapshot(applied, self.outbox.snapshot());
-        let hard_state = self.raw.store().hard_state().clone();
-        self.disk.save_snapshot(&snapshot, &hard_state).await?;
-        self.raw.mut_store().compact(snapshot);
+        let mut snapshot = Snapshot { data: self.outbox.snapshot().into(), ..Snapshot::default() };
+        let meta = snapshot.mut_metadata();
+        (meta.index, meta.term) = (applied, self.raw.store().term(applied)?);
+        meta.set_conf_state(self.raw.store().initial_state()?.conf_state);
+        self.save_snapshot(disk::MADE, &snapshot).await?;
+        self.raw.mut_store().compact(snapshot).await?;
         Ok(true)
     }
 
@@ -290,7 +282,21 @@ impl<S: StorageProvider> Node<S> {
 
     /// Index of the snapshot before the log; 0 if there is none.
     pub fn snapshot_index(&self) -> u64 {
-        self.raw.store().snapshot_index()
+        self.raw.store().first_index().map_or(0, |first| first - 1)
+    }
+
+    /// Whether the log has never had an entry other than Raft's own.
+    fn is_new(&self) -> bool {
+        let store = self.raw.store();
+        let end = store.last_index().map_or(0, |last| last + 1);
+        let entries = store.entries(1, end, None, GetEntriesContext::empty(false));
+        entries.is_ok_and(|entries| entries.iter().all(|entry| entry.data.is_empty()))
+    }
+
+    /// Makes `snapshot` durable. Entries after it may be committed, but they need not be durable yet.
+    async fn save_snapshot(&self, prefix: &str, snapshot: &Snapshot) -> Result<(), DiskError> {
+        let hard_state = HardState { commit: snapshot.get_metadata().index, ..self.raw.raft.hard_state() };
+        disk::save_snapshot(&self.storage, prefix, snapshot, &hard_state).await
     }
 
     /// Creates a relay and starts an epoch if this node became the leader. Removes the relay if it no longer leads.
@@ -302,7 +308,7 @@ impl<S: StorageProvider> Node<S> {
             self.relay = Some(Relay::new(term, self.options.relay)?);
             let start = Change::StartEpoch { term, node: NodeId::new(self.options.id) };
             // Proposals are rejected only if another leader is about to take over.
-            if self.raw.store().is_new() {
+            if self.is_new() {
                 let _lost = self.upgrade();
             }
             let _lost = self.propose(&start);

@@ -38,7 +38,7 @@ fn a_crash_behind_an_installed_snapshot_leaves_no_commit_without_its_entry() {
     world
         .block_on(|providers| async move {
             let storage = providers.storage().clone();
-            let log = Path::new("node/log-00000000000000000006");
+            let log = Path::new("node/log-00000000000000000001");
             for file in storage.list(log).await? {
                 storage.remove(&log.join(file.name)).await?;
             }
