@@ -54,6 +54,8 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         ("provider-adapters", "tokio-providers") if is_dev => None,
         // `interpose` defines functions of the C library, which a program can do only once.
         ("lane-runner", "replay-traits") | ("sim" | "guest", "interpose") => None,
+        ("outbox", "emission" | "wal") => None,
+        (_, "outbox") => Some("outbox assembles focused crates, so none of them may depend on it"),
         ("lane-runner", _) => Some("lane-runner may depend on replay-traits only"),
         (from, "provider-traits") if is_provider(from) => None,
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),

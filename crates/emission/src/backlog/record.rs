@@ -1,4 +1,4 @@
-//! The entries of a backlog's log. docs/emission-contract.md has their layout.
+//! The entries of a backlog's log. docs/outbox-format.md has their layout.
 
 use samestep_replay_traits::Index;
 

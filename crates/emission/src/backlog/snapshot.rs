@@ -1,4 +1,4 @@
-//! A backlog as canonical bytes. docs/emission-contract.md has their layout.
+//! A backlog as canonical bytes. docs/outbox-format.md has their layout.
 
 use samestep_replay_traits::Index;
 use xxhash_rust::xxh64::xxh64;

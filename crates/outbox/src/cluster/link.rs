@@ -1,0 +1,108 @@
+//! Connections to peers: who may connect, and calls over them.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
+use tokio::sync::{mpsc, oneshot};
+use tokio::time::timeout;
+
+use super::channel::{Channel, Hello, invalid};
+use super::types::{Call, Reply};
+use crate::error::Error;
+use crate::store::thread::StoreHandle;
+
+/// The credentials of this node, and its memory of the others.
+#[derive(Clone)]
+pub(super) struct Gate {
+    pub(super) hello: Hello,
+    pub(super) secret: Arc<[u8]>,
+    pub(super) store: StoreHandle,
+    /// Stops this node.
+    pub(super) stop: mpsc::Sender<Error>,
+}
+
+/// Makes one call at a time on one peer. A task owns the connection, so a caller that gives up does not break it.
+#[derive(Clone, Debug)]
+pub(super) struct Link(mpsc::Sender<(Call, oneshot::Sender<io::Result<Reply>>)>);
+
+impl Gate {
+    /// Authenticates a connection. `expected` is the id of the peer, if this node has connected to it.
+    pub(super) async fn admit(&self, stream: TcpStream, expected: Option<u64>) -> io::Result<Channel> {
+        let (mut channel, peer) = Channel::open(stream, &self.secret, expected.is_some(), self.hello).await?;
+        if expected.is_some_and(|id| id != peer.id) {
+            return Err(invalid(&format!("the address belongs to node {}", peer.id)));
+        }
+        let recognized = self.store.call(move |store| store.recognize(peer.id, peer.log));
+        let is_known = recognized.await.map_err(io::Error::other)?;
+        channel.send(&is_known).await?;
+        if !channel.receive::<bool>().await? {
+            let cause = format!(
+                "node {} knows this id with another directory; replace this node under a new id",
+                peer.id
+            );
+            let _may_be_stopped = self.stop.try_send(Error::Stopped { cause });
+            return Err(invalid("the peer has refused this node"));
+        }
+        if is_known { Ok(channel) } else { Err(invalid(&format!("node {} has lost its directory", peer.id))) }
+    }
+}
+
+impl Link {
+    /// Connects at the first call, and again after a failure.
+    pub(super) fn new(gate: Gate, id: u64, address: String) -> Self {
+        let (sender, mut calls) = mpsc::channel::<(Call, oneshot::Sender<_>)>(1);
+        tokio::spawn(async move {
+            let (mut connection, mut was_refused) = (None, false);
+            loop {
+                let (call, reply) = match timeout(IDLE_TIMEOUT / 2, calls.recv()).await {
+                    Ok(Some((_, reply))) if reply.is_closed() => continue,
+                    Ok(Some(next)) => next,
+                    Ok(None) => return,
+                    Err(_) => {
+                        connection = None;
+                        continue;
+                    }
+                };
+                let exchange = async {
+                    let mut channel = match connection.take() {
+                        Some(channel) => channel,
+                        None => gate.admit(TcpStream::connect(&address).await?, Some(id)).await?,
+                    };
+                    channel.send(&call).await?;
+                    let reply = channel.receive().await?;
+                    connection = Some(channel);
+                    Ok(reply)
+                };
+                let outcome = timeout(timeout_of(&call), exchange)
+                    .await
+                    .unwrap_or_else(|late| Err(io::Error::from(late)));
+                let refusal =
+                    outcome.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData);
+                if let Some(error) = refusal.filter(|_| !was_refused) {
+                    tracing::warn!(peer = id, ?address, %error, "cannot authenticate a peer");
+                }
+                was_refused = refusal.is_some();
+                let _caller_may_be_gone = reply.send(outcome);
+            }
+        });
+        Self(sender)
+    }
+
+    pub(super) async fn call(&self, call: Call) -> io::Result<Reply> {
+        let (reply, outcome) = oneshot::channel();
+        let _reported_by_the_outcome = self.0.send((call, reply)).await;
+        outcome.await.map_err(io::Error::other)?
+    }
+}
+
+fn timeout_of(call: &Call) -> Duration {
+    match call {
+        Call::Append(_) | Call::Vote(_) | Call::Propose(_) => Duration::from_secs(2),
+        Call::Records { .. } | Call::Snapshot { .. } | Call::SetMembers(_) => Duration::from_secs(10),
+    }
+}
+
+/// A server closes a silent connection after this time, and a client after half of it.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

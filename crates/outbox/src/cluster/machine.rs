@@ -1,0 +1,187 @@
+//! openraft's state machine: it applies proposals to the store, and makes and installs snapshots.
+
+use std::collections::BTreeMap;
+use std::io::{self, Cursor};
+
+use bytes::Bytes;
+use openraft::storage::RaftStateMachine;
+use openraft::{
+    AnyError, BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
+    StorageError, StorageIOError, StoredMembership,
+};
+use samestep_emission::backlog::Backlog;
+use serde::{Deserialize, Serialize};
+use tokio::sync::{mpsc, watch};
+
+use super::types::{Proposal, Serial, Types, decode, encode};
+use crate::command::{Issuer, Outcome};
+use crate::error::Error;
+use crate::store::Store;
+use crate::store::thread::StoreHandle;
+
+pub(super) struct Machine {
+    pub(super) store: StoreHandle,
+    pub(super) segment_bytes: u64,
+    /// The issuer of this process.
+    pub(super) issuer: Issuer,
+    pub(super) progress: Progress,
+    /// The durable snapshot.
+    pub(super) image: Option<Image>,
+    /// The index of its last entry, for the gate of the log's purges.
+    pub(super) durable: watch::Sender<Option<u64>>,
+    pub(super) snapshot_wanted: watch::Sender<()>,
+    /// The proposer waits for these.
+    pub(super) applied: mpsc::UnboundedSender<Applied>,
+}
+
+/// The replicated state beside the backlog. It is the metadata of the snapshot file.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Progress {
+    pub(super) applied: Option<LogId<u64>>,
+    membership: StoredMembership<u64, BasicNode>,
+    /// The newest applied proposal of each node.
+    serials: BTreeMap<u64, Serial>,
+}
+
+/// A snapshot without its events.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Image {
+    pub(super) progress: Progress,
+    pub(super) backlog: Bytes,
+}
+
+/// A proposal of this process, at its entry in the log.
+#[derive(Debug)]
+pub(super) struct Applied {
+    pub(super) serial: Serial,
+    pub(super) index: u64,
+    /// `None` if an earlier entry had the same proposal.
+    pub(super) outcomes: Option<Vec<Outcome>>,
+}
+
+/// A snapshot that is already written.
+pub(super) struct Built(Stored<Snapshot<Types>>);
+
+type Stored<T> = Result<T, StorageError<u64>>;
+
+impl RaftStateMachine<Types> for Machine {
+    type SnapshotBuilder = Built;
+
+    async fn applied_state(&mut self) -> Stored<(Option<LogId<u64>>, StoredMembership<u64, BasicNode>)> {
+        Ok((self.progress.applied, self.progress.membership.clone()))
+    }
+
+    async fn apply<I>(&mut self, entries: I) -> Stored<Vec<()>>
+    where
+        I: IntoIterator<Item = Entry<Types>, IntoIter: Send> + Send,
+    {
+        let mut replies = Vec::new();
+        for Entry { log_id, payload } in entries {
+            match payload {
+                EntryPayload::Blank => {}
+                EntryPayload::Normal(proposal) => self.apply_proposal(log_id.index, proposal).await?,
+                EntryPayload::Membership(members) => {
+                    self.progress.membership = StoredMembership::new(Some(log_id), members);
+                }
+            }
+            self.progress.applied = Some(log_id);
+            replies.push(());
+        }
+        Ok(replies)
+    }
+
+    /// Writes the snapshot now, between two entries. It is small, because the events stay in their log.
+    async fn get_snapshot_builder(&mut self) -> Built {
+        let metadata = encode(&self.progress);
+        let written = self.call(move |store| store.checkpoint(&metadata)).await;
+        Built(written.map(|backlog| {
+            self.set_image(Image { progress: self.progress.clone(), backlog: backlog.into() })
+        }))
+    }
+
+    async fn begin_receiving_snapshot(&mut self) -> Stored<Box<Cursor<Vec<u8>>>> {
+        Ok(Box::default())
+    }
+
+    async fn install_snapshot(
+        &mut self,
+        _: &SnapshotMeta<u64, BasicNode>,
+        bytes: Box<Cursor<Vec<u8>>>,
+    ) -> Stored<()> {
+        let (image, backlog) = Image::decode(bytes.get_ref()).map_err(|error| failed(&error))?;
+        let metadata = encode(&image.progress);
+        self.call(move |store| store.install(&metadata, backlog)).await?;
+        self.progress = image.progress.clone();
+        self.set_image(image);
+        Ok(())
+    }
+
+    async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Types>>> {
+        Ok(self.image.as_ref().map(Image::to_snapshot))
+    }
+}
+
+impl Machine {
+    async fn apply_proposal(&mut self, index: u64, proposal: Proposal) -> Stored<()> {
+        let Proposal { node, serial, issuer, commands } = proposal;
+        let newest = self.progress.serials.entry(node).or_default();
+        let mut outcomes = None;
+        if serial > *newest {
+            *newest = serial;
+            let segment_bytes = self.segment_bytes;
+            let execute = move |store: &mut Store| {
+                Ok((store.execute(commands.iter(), issuer)?, store.wants_checkpoint(segment_bytes)))
+            };
+            let (executed, wants_snapshot) = self.call(execute).await?;
+            outcomes = Some(executed);
+            if wants_snapshot {
+                self.snapshot_wanted.send_replace(());
+            }
+        }
+        if issuer.nonce == self.issuer.nonce {
+            let _proposer_may_be_gone = self.applied.send(Applied { serial, index, outcomes });
+        }
+        Ok(())
+    }
+
+    fn set_image(&mut self, image: Image) -> Snapshot<Types> {
+        self.durable.send_replace(image.progress.applied.map(|id| id.index));
+        self.image.insert(image).to_snapshot()
+    }
+
+    /// After an error, the store may be behind `progress`, so it must serve no further call.
+    async fn call<T: Send + 'static>(
+        &self,
+        call: impl FnOnce(&mut Store) -> Result<T, Error> + Send + 'static,
+    ) -> Stored<T> {
+        let outcome = self.store.call(|store| {
+            call(store).inspect_err(|error| store.fail(Error::Stopped { cause: error.chain() }))
+        });
+        outcome.await.map_err(|error| failed(&error))
+    }
+}
+
+impl Image {
+    pub(super) fn decode(bytes: &[u8]) -> io::Result<(Self, Backlog)> {
+        let image: Self = decode(bytes)?;
+        let backlog = Backlog::restore(&image.backlog).map_err(io::Error::other)?;
+        Ok((image, backlog))
+    }
+
+    fn to_snapshot(&self) -> Snapshot<Types> {
+        let Progress { applied, membership, .. } = &self.progress;
+        let snapshot_id = applied.map(|id| id.to_string()).unwrap_or_default();
+        let meta = SnapshotMeta { last_log_id: *applied, last_membership: membership.clone(), snapshot_id };
+        Snapshot { meta, snapshot: Box::new(Cursor::new(encode(self))) }
+    }
+}
+
+impl RaftSnapshotBuilder<Types> for Built {
+    async fn build_snapshot(&mut self) -> Stored<Snapshot<Types>> {
+        self.0.clone()
+    }
+}
+
+fn failed(error: &(impl std::error::Error + 'static)) -> StorageError<u64> {
+    StorageIOError::write_state_machine(AnyError::new(error)).into()
+}

@@ -1,0 +1,271 @@
+//! A node of a replicated outbox. openraft orders the commands, and each node applies them to its own store.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::pin::pin;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+use std::{fmt, io};
+
+use openraft::error::RaftError;
+use openraft::storage::RaftLogStorage;
+use openraft::{BasicNode, Config, SnapshotPolicy};
+use samestep_wal::{OpenraftStore, SendWal, Wal};
+use tokio::net::TcpListener;
+use tokio::runtime;
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep};
+
+use crate::command::{Issuer, Request};
+use crate::error::Error;
+use crate::store::thread::{StoreHandle, StoreThread};
+use crate::store::{self, Store};
+
+mod channel;
+mod link;
+mod machine;
+mod network;
+pub(crate) mod options;
+mod proposer;
+mod server;
+mod types;
+
+use channel::Hello;
+use link::Gate;
+use machine::{Image, Machine, Progress};
+use network::Network;
+use options::Cluster;
+use proposer::Proposer;
+use server::{Forwarder, Server};
+use types::{Call, Raft, Serial, Types};
+
+/// The id and address of each node.
+pub(crate) type Members = BTreeMap<u64, String>;
+
+pub(crate) struct Node {
+    server: Server,
+    raft_log: SendWal,
+    /// The requests hold permits, so the queue is bounded.
+    requests: mpsc::UnboundedSender<Request>,
+    tasks: Mutex<JoinSet<()>>,
+    runtime: runtime::Handle,
+}
+
+impl Node {
+    pub(crate) async fn open(
+        directory: PathBuf,
+        segment_bytes: u64,
+        issuer: Issuer,
+        Cluster { id, address, secret, founders }: Cluster,
+    ) -> Result<(StoreThread, Self), Error> {
+        Error::check_range("the length of the cluster's secret", secret.len() as u64, 16, 4096)?;
+        Error::check_range("the number of founders", founders.len() as u64, 0, MEMBERS_MAX)?;
+        let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer).await?;
+        let store = thread.handle.clone();
+        let listener = TcpListener::bind(address)
+            .await
+            .map_err(|error| Error::io(format!("listen on {address}"), error))?;
+        let (mut log, hello) = open_raft_log(&directory, segment_bytes, id, &store).await?;
+
+        let progress: Progress = if metadata.is_empty() {
+            Progress::default()
+        } else {
+            types::decode(&metadata).map_err(|error| Error::corrupt(&directory, error))?
+        };
+        if log.get_log_state().await.map_err(stopped)?.last_purged_log_id > progress.applied {
+            return Err(Error::Unusable {
+                path: directory,
+                problem: format!("the snapshot is missing or too old; {REPLACE}"),
+            });
+        }
+        let backlog = store.call(|store| Ok(store.state())).await?.into();
+        let image = progress.applied.map(|_| Image { progress: progress.clone(), backlog });
+        let (durable, covered) = watch::channel(progress.applied.map(|id| id.index));
+        let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));
+        let (snapshot_wanted, snapshot_requests) = watch::channel(());
+        let gate = Gate { hello, secret, store: store.clone(), stop };
+        let network = Network { gate: gate.clone(), snapshot_wanted: snapshot_wanted.clone() };
+        let machine = Machine {
+            store: store.clone(),
+            segment_bytes,
+            issuer,
+            progress,
+            image,
+            durable,
+            snapshot_wanted,
+            applied,
+        };
+        let raft_log = log.wal().clone();
+        let log = log.purge_after(move |index| {
+            let mut covered = covered.clone();
+            async move {
+                covered.wait_for(|covered| *covered >= Some(index)).await.map(drop).map_err(io::Error::other)
+            }
+        });
+        let raft =
+            Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
+        if founders.contains_key(&id) && !raft.is_initialized().await.map_err(stopped)? {
+            let founders: BTreeMap<_, _> =
+                founders.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+            if let Err(RaftError::Fatal(error)) = raft.initialize(founders).await {
+                return Err(stopped(error));
+            }
+        }
+
+        let server = Server { raft, gate, leader_heard: watch::Sender::new(Instant::now()) };
+        let forwarder = Forwarder::new(server.clone());
+        let proposer =
+            Proposer { node: id, issuer, serial: Serial::default(), store, forwarder, applied: outcomes };
+        let ((requests, queue), mut tasks) = (mpsc::unbounded_channel(), JoinSet::new());
+        tasks.spawn(server.clone().listen(listener));
+        tasks.spawn(proposer.run(queue));
+        tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
+        Ok((
+            thread,
+            Self {
+                server,
+                raft_log,
+                requests,
+                tasks: Mutex::new(tasks),
+                runtime: runtime::Handle::current(),
+            },
+        ))
+    }
+
+    /// If the node has stopped, drops the request, which its caller notices.
+    pub(crate) fn submit(&self, request: Request) {
+        let _proposer_may_be_gone = self.requests.send(request);
+    }
+
+    pub(crate) fn leader(&self) -> Option<u64> {
+        self.server.raft.metrics().borrow().current_leader
+    }
+
+    pub(crate) async fn set_members(&self, members: Members) -> Result<(), Error> {
+        Error::check_range("the number of members", members.len() as u64, 1, MEMBERS_MAX)?;
+        let mut forwarder = Forwarder::new(self.server.clone());
+        for attempt in 1_u64.. {
+            if forwarder.call(Call::SetMembers(members.clone())).await {
+                break;
+            }
+            self.server.gate.store.call(Store::check_usable).await?;
+            if attempt.is_multiple_of(50) {
+                tracing::info!(?members, "waiting for a leader, or for new members to copy the backlog");
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn stop(&self) {
+        let mut tasks = std::mem::take(&mut *self.tasks.lock().unwrap_or_else(PoisonError::into_inner));
+        tasks.shutdown().await;
+        let _may_have_failed = self.server.raft.shutdown().await;
+        // Every entry is synced already.
+        let _may_have_failed = self.raft_log.clone().close().await;
+    }
+}
+
+impl Drop for Node {
+    fn drop(&mut self) {
+        let raft = self.server.raft.clone();
+        self.runtime.spawn(async move { raft.shutdown().await });
+    }
+}
+
+impl fmt::Debug for Node {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Node").field("id", &self.server.gate.hello.id).finish_non_exhaustive()
+    }
+}
+
+/// Opens the Raft log, which must be the one that this store was first opened with.
+async fn open_raft_log(
+    directory: &Path,
+    segment_bytes: u64,
+    id: u64,
+    store: &StoreHandle,
+) -> Result<(OpenraftStore<Types>, Hello), Error> {
+    let (path, identity) = (directory.join("raft"), store.call(|store| Ok(store.identity())).await?);
+    let mut options = samestep_wal::Options::default().segment_bytes(segment_bytes).prepares_segments(true);
+    match &identity {
+        Some((old, _)) if *old != id => {
+            let problem =
+                format!("it belongs to node {old}, not to node {id}; use that id, or another directory");
+            return Err(Error::Unusable { path: directory.into(), problem });
+        }
+        Some(_) => {}
+        None => options = options.new_log_id(store::random()?),
+    }
+    let lost = || Error::Unusable {
+        path: path.clone(),
+        problem: format!("the log is missing, or that of another node; {REPLACE}"),
+    };
+    let log = OpenraftStore::open(&path, options).await.map_err(|error| match error {
+        samestep_wal::Error::Open(samestep_wal::OpenError::NotFound) => lost(),
+        error => Error::log(error),
+    })?;
+    let log_id = log.wal().run(Wal::log_id).await;
+    match identity {
+        Some((_, old)) if old != log_id.as_bytes() => return Err(lost()),
+        Some(_) => {}
+        None => store.call(move |store| store.set_identity(id, log_id)).await?,
+    }
+    Ok((log, Hello { id, log: *log_id.as_bytes() }))
+}
+
+/// Triggers snapshots, ends the subscriptions of an isolated node, and stops the node after a failure.
+async fn supervise(
+    server: Server,
+    mut snapshot_requests: watch::Receiver<()>,
+    mut stops: mpsc::Receiver<Error>,
+) {
+    let (raft, store, mut metrics) = (&server.raft, &server.gate.store, server.raft.metrics());
+    let mut ticks = tokio::time::interval(Duration::from_millis(500));
+    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut failure = pin!(async {
+        let failed = metrics.wait_for(|metrics| metrics.running_state.is_err()).await;
+        let fatal = failed.ok().and_then(|metrics| metrics.running_state.clone().err());
+        fatal.map_or_else(|| stopped("Raft has panicked"), stopped)
+    });
+    let error = loop {
+        tokio::select! {
+            Some(error) = stops.recv() => break error,
+            error = &mut failure => break error,
+            Ok(()) = snapshot_requests.changed() => {}
+            _ = ticks.tick() => {
+                if !server.has_contact() {
+                    store.run(Store::disconnect_all).await;
+                }
+                continue;
+            }
+        }
+        let _reported_by_the_metrics = raft.trigger().snapshot().await;
+    };
+    tracing::error!(%error, "node stopped");
+    store.run(|store| store.fail(error)).await;
+    let _may_have_failed = raft.shutdown().await;
+}
+
+fn config(segment_bytes: u64) -> Config {
+    Config {
+        // openraft also gives up on an append after this time.
+        heartbeat_interval: 250,
+        election_timeout_min: 750,
+        election_timeout_max: 1250,
+        // The store asks for snapshots by bytes. This bounds the entries that write nothing.
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(segment_bytes / 256),
+        // A follower that is further behind gets the events that it lacks, which costs about the same.
+        max_in_snapshot_log_to_keep: (segment_bytes >> 16).min(256),
+        ..Config::default()
+    }
+}
+
+fn stopped(cause: impl fmt::Display) -> Error {
+    Error::Stopped { cause: cause.to_string() }
+}
+
+pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const MEMBERS_MAX: u64 = 9;
+const REPLACE: &str = "replace this node under a new id";

@@ -1,0 +1,134 @@
+//! openraft's calls to a peer, and the transfer of a snapshot.
+
+use std::io;
+use std::time::Duration;
+
+use openraft::error::{
+    Fatal, InstallSnapshotError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
+use openraft::network::{Backoff, RPCOption};
+use openraft::raft::{
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
+    SnapshotResponse, VoteRequest, VoteResponse,
+};
+use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
+use samestep_wal::{Index, ReadError};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+
+use super::channel::invalid;
+use super::link::{Gate, Link};
+use super::machine::Image;
+use super::types::{Call, Reply, Types};
+
+pub(super) struct Network {
+    pub(super) gate: Gate,
+    /// Asks for a new snapshot.
+    pub(super) snapshot_wanted: watch::Sender<()>,
+}
+
+pub(super) struct Peer {
+    link: Link,
+    network: Network,
+}
+
+type Rpc<T, E = RaftError<u64>> = Result<T, RPCError<u64, BasicNode, E>>;
+
+impl RaftNetworkFactory<Types> for Network {
+    type Network = Peer;
+
+    async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
+        let network = Self { gate: self.gate.clone(), snapshot_wanted: self.snapshot_wanted.clone() };
+        Peer { link: Link::new(self.gate.clone(), id, node.addr.clone()), network }
+    }
+}
+
+impl RaftNetwork<Types> for Peer {
+    async fn append_entries(
+        &mut self,
+        request: AppendEntriesRequest<Types>,
+        _: RPCOption,
+    ) -> Rpc<AppendEntriesResponse<u64>> {
+        match self.link.call(Call::Append(request)).await {
+            Ok(Reply::Append(response)) => Ok(response),
+            other => Err(unreachable(other).into()),
+        }
+    }
+
+    async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Rpc<VoteResponse<u64>> {
+        match self.link.call(Call::Vote(request)).await {
+            Ok(Reply::Vote(response)) => Ok(response),
+            other => Err(unreachable(other).into()),
+        }
+    }
+
+    /// Only openraft's own `full_snapshot` calls it.
+    async fn install_snapshot(
+        &mut self,
+        _: InstallSnapshotRequest<Types>,
+        _: RPCOption,
+    ) -> Rpc<InstallSnapshotResponse<u64>, RaftError<u64, InstallSnapshotError>> {
+        Err(Unreachable::new(&invalid("snapshots are sent whole")).into())
+    }
+
+    async fn full_snapshot(
+        &mut self,
+        vote: Vote<u64>,
+        snapshot: Snapshot<Types>,
+        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
+        _: RPCOption,
+    ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
+        tokio::select! {
+            closed = cancel => Err(closed.into()),
+            reply = self.transfer(vote, snapshot) => match reply {
+                Ok(Reply::Snapshot(response)) => Ok(response),
+                other => {
+                    // openraft would start the next transfer at once.
+                    tokio::time::sleep(BACKOFF).await;
+                    Err(unreachable(other).into())
+                }
+            },
+        }
+    }
+
+    fn backoff(&self) -> Backoff {
+        Backoff::new(std::iter::repeat(BACKOFF))
+    }
+}
+
+impl Peer {
+    /// Sends the pending events that the peer lacks, and then the state. So a retry continues where this attempt ended.
+    async fn transfer(
+        &self,
+        vote: Vote<u64>,
+        Snapshot { meta, snapshot }: Snapshot<Types>,
+    ) -> io::Result<Reply> {
+        let image = snapshot.into_inner();
+        let backlog = Image::decode(&image)?.1;
+        let (needed_from, end) = (backlog.needed_from(), backlog.next_index());
+        let held = self.network.gate.store.call(move |store| Ok((store.hold(needed_from), store.wal())));
+        let (_hold, wal) = held.await.map_err(io::Error::other)?;
+        let (needed_from, mut first, mut records) = (needed_from.get(), needed_from.get(), Vec::new());
+        loop {
+            first = match self.link.call(Call::Records { needed_from, first, records }).await? {
+                Reply::Records(next) if next >= end.get() => break,
+                Reply::Records(next) => next,
+                other => return Ok(other),
+            };
+            let wal = wal.clone();
+            let entries = spawn_blocking(move || wal.entries(Index::new(first)..end, CHUNK_BYTES)).await?;
+            if matches!(entries, Err(ReadError::Pruned { .. })) {
+                self.network.snapshot_wanted.send_replace(());
+            }
+            records = entries.map_err(io::Error::other)?.into_iter().map(|entry| entry.payload).collect();
+        }
+        self.link.call(Call::Snapshot { vote, meta, image: image.into() }).await
+    }
+}
+
+fn unreachable(outcome: io::Result<Reply>) -> Unreachable {
+    Unreachable::new(&outcome.err().unwrap_or_else(|| io::Error::other("the peer is not ready")))
+}
+
+const CHUNK_BYTES: u64 = 1 << 20;
+const BACKOFF: Duration = Duration::from_millis(200);

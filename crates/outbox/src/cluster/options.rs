@@ -1,0 +1,71 @@
+//! The settings of one node of a cluster.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+
+use super::Members;
+
+/// The settings of one node of a replicated outbox, with the feature `openraft`.
+///
+/// Every node serves all calls, and passes changes to the leader. A change is confirmed once a majority has synced it.
+/// Without a majority, calls fail with [`Error::Unavailable`](crate::Error::Unavailable) after 10 seconds, and
+/// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes and a sync must together
+/// stay below 250 ms.
+///
+/// Peers authenticate each message with the secret (HMAC-SHA-256). They do not encrypt it.
+///
+/// Never start a node from an empty or older directory under its old id: it has forgotten its promises. Peers detect the
+/// first case. Replace the node with [`Outbox::set_members`](crate::Outbox::set_members).
+///
+/// ```no_run
+/// use samestep_outbox::{Cluster, Options, Outbox};
+///
+/// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
+/// let cluster = Cluster::new(1, 7000, std::fs::read("/etc/shop/secret")?)
+///     .listen_on([10, 0, 0, 1])
+///     .founders([(1, "10.0.0.1:7000"), (2, "10.0.0.2:7000"), (3, "10.0.0.3:7000")]);
+/// let outbox = Outbox::open_with("outbox", Options::default().cluster(cluster)).await?;
+/// outbox.publish("orders", "order 1").await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone)]
+pub struct Cluster {
+    pub(super) id: u64,
+    pub(super) address: SocketAddr,
+    pub(super) secret: Arc<[u8]>,
+    pub(super) founders: Members,
+}
+
+impl Cluster {
+    /// The node `id`, which listens for peers on `port` of 127.0.0.1. All nodes need the same `secret` of 16 to 4,096 random
+    /// bytes, which no other cluster has.
+    pub fn new(id: u64, port: u16, secret: impl AsRef<[u8]>) -> Self {
+        let address = (Ipv4Addr::LOCALHOST, port).into();
+        Self { id, address, secret: secret.as_ref().into(), founders: Members::new() }
+    }
+
+    /// Listens on `ip` instead of the loopback address.
+    pub fn listen_on(mut self, ip: impl Into<IpAddr>) -> Self {
+        self.address.set_ip(ip.into());
+        self
+    }
+
+    /// Sets the first members of a new cluster, as pairs of id and `host:port`. Pass the same list to each of them. A node
+    /// that has been started before, or that is not in the list, ignores it.
+    pub fn founders(self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
+        Self { founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
+    }
+}
+
+impl fmt::Debug for Cluster {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { id, address, founders, .. } = self;
+        f.debug_struct("Cluster")
+            .field("id", id)
+            .field("address", address)
+            .field("founders", founders)
+            .finish_non_exhaustive()
+    }
+}

@@ -1,0 +1,85 @@
+//! Passes this node's requests to the leader, one group at a time.
+//!
+//! openraft syncs each entry by itself, so the groups are the group commit. The outcomes come from this node's own state
+//! machine. So when a call returns, this node has applied it and everything before it.
+
+use std::time::Duration;
+
+use tokio::sync::mpsc;
+use tokio::time::sleep;
+
+use super::machine::Applied;
+use super::server::Forwarder;
+use super::types::{Call, Proposal, Serial};
+use crate::command::{Command, Issuer, Outcome, Request};
+use crate::error::Error;
+use crate::store::Store;
+use crate::store::thread::StoreHandle;
+
+pub(super) struct Proposer {
+    pub(super) node: u64,
+    pub(super) issuer: Issuer,
+    pub(super) serial: Serial,
+    pub(super) store: StoreHandle,
+    pub(super) forwarder: Forwarder,
+    pub(super) applied: mpsc::UnboundedReceiver<Applied>,
+}
+
+impl Proposer {
+    pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request>) {
+        while let Some(first) = requests.recv().await {
+            let (mut bytes, mut group) = (first.command.bytes(), vec![first]);
+            while bytes < GROUP_BYTES
+                && let Ok(request) = requests.try_recv()
+            {
+                bytes += request.command.bytes();
+                group.push(request);
+            }
+            group.retain(|request| !request.reply.is_closed());
+            let outcomes = self.commit(&group).await;
+            Request::reply_to_all(group, outcomes);
+        }
+    }
+
+    async fn commit(&mut self, group: &[Request]) -> Result<Vec<Outcome>, Error> {
+        if self.serial.session == 0 {
+            self.serial.session = self.propose(Vec::new(), group).await?.index;
+        }
+        self.serial.number += 1;
+        let commands = group.iter().map(|request| request.command.clone()).collect();
+        // There are no outcomes if this node got the first copy inside a snapshot.
+        self.propose(commands, group).await?.outcomes.ok_or(Error::Unavailable)
+    }
+
+    /// Repeats a proposal until it is applied, or until all callers in `group` have given up.
+    async fn propose(&mut self, commands: Vec<Command>, group: &[Request]) -> Result<Applied, Error> {
+        let Self { node, issuer, serial, forwarder, applied, .. } = self;
+        let proposal = Proposal { node: *node, serial: *serial, issuer: *issuer, commands };
+        let repeat = async {
+            while !group.iter().all(|request| request.reply.is_closed()) {
+                let is_accepted = forwarder.call(Call::Propose(proposal.clone())).await;
+                sleep(if is_accepted { COMMIT_WAIT } else { LEADER_WAIT }).await;
+            }
+        };
+        let outcome = async {
+            loop {
+                match applied.recv().await {
+                    Some(applied) if applied.serial != *serial => {}
+                    found => return found,
+                }
+            }
+        };
+        let found = tokio::select! {
+            () = repeat => return Err(Error::Unavailable),
+            found = outcome => found,
+        };
+        match found {
+            Some(applied) => Ok(applied),
+            None => Err(self.store.call(Store::check_usable).await.err().unwrap_or(Error::Unavailable)),
+        }
+    }
+}
+
+const GROUP_BYTES: usize = 512 << 10;
+const COMMIT_WAIT: Duration = Duration::from_secs(1);
+const LEADER_WAIT: Duration = Duration::from_millis(100);

@@ -1,0 +1,153 @@
+//! Answers the calls of peers, and those that this node makes on itself.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{self, Cursor};
+use std::sync::Arc;
+use std::time::Duration;
+
+use openraft::raft::AppendEntriesResponse;
+use openraft::{BasicNode, ChangeMembers, ServerState, Snapshot};
+use samestep_wal::Index;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep, timeout};
+
+use super::Members;
+use super::link::{Gate, IDLE_TIMEOUT, Link};
+use super::machine::Image;
+use super::types::{Call, Raft, Reply};
+
+#[derive(Clone)]
+pub(super) struct Server {
+    pub(super) raft: Raft,
+    pub(super) gate: Gate,
+    /// The time at which a leader was last heard, or at which the node started.
+    pub(super) leader_heard: watch::Sender<Instant>,
+}
+
+/// Makes calls on whichever node leads.
+pub(super) struct Forwarder {
+    server: Server,
+    link: Option<(u64, String, Link)>,
+}
+
+impl Server {
+    pub(super) async fn listen(self, listener: TcpListener) {
+        let (mut connections, strangers) = (JoinSet::new(), Arc::new(Semaphore::new(STRANGERS_MAX)));
+        while let Ok(stranger) = Arc::clone(&strangers).acquire_owned().await {
+            match listener.accept().await {
+                Ok((stream, _)) => drop(connections.spawn(self.clone().serve(stream, stranger))),
+                // The process may be out of descriptors.
+                Err(_) => sleep(Duration::from_millis(100)).await,
+            }
+            while connections.try_join_next().is_some() {}
+        }
+    }
+
+    /// Whether this node has recently heard from a majority, or from the leader.
+    pub(super) fn has_contact(&self) -> bool {
+        let metrics = self.raft.metrics();
+        let since_quorum = metrics.borrow().millis_since_quorum_ack.map(Duration::from_millis);
+        since_quorum.unwrap_or(Duration::MAX).min(self.leader_heard.borrow().elapsed()) < CONTACT_TIMEOUT
+    }
+
+    async fn serve(self, stream: TcpStream, stranger: OwnedSemaphorePermit) -> io::Result<()> {
+        let mut channel = timeout(HANDSHAKE_TIMEOUT, self.gate.admit(stream, None)).await??;
+        drop(stranger);
+        loop {
+            let call = timeout(IDLE_TIMEOUT, channel.receive()).await??;
+            let reply = self.answer(call).await.unwrap_or(Reply::NotYet);
+            timeout(IDLE_TIMEOUT, channel.send(&reply)).await??;
+        }
+    }
+
+    /// Returns `None` if the call failed. A failure of Raft or of the store also stops the node.
+    async fn answer(&self, call: Call) -> Option<Reply> {
+        let (raft, store) = (&self.raft, &self.gate.store);
+        Some(match call {
+            Call::Append(request) => {
+                let response = raft.append_entries(request).await.ok()?;
+                if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    self.leader_heard.send_replace(Instant::now());
+                }
+                Reply::Append(response)
+            }
+            Call::Vote(request) => Reply::Vote(raft.vote(request).await.ok()?),
+            Call::Records { needed_from, first, records } => {
+                let received = store
+                    .call(move |store| store.receive(Index::new(needed_from), Index::new(first), &records));
+                Reply::Records(received.await.ok()?.get())
+            }
+            Call::Snapshot { vote, meta, image } => {
+                // A restart may have lost records that were received but not synced.
+                let end = Image::decode(&image).ok()?.1.next_index();
+                store.call(|store| Ok(store.wal().next_index())).await.ok().filter(|next| *next >= end)?;
+                let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(image.into())) };
+                Reply::Snapshot(raft.install_full_snapshot(vote, snapshot).await.ok()?)
+            }
+            Call::Propose(proposal) => {
+                // Without a majority, retries would only fill the log.
+                (raft.metrics().borrow().state == ServerState::Leader && self.has_contact()).then_some(())?;
+                raft.client_write_ff(proposal).await.ok().map(|_outcome| Reply::Done)?
+            }
+            Call::SetMembers(members) => self.set_members(members).await?,
+        })
+    }
+
+    /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets them vote.
+    async fn set_members(&self, members: Members) -> Option<Reply> {
+        let metrics = self.raft.metrics().borrow().clone();
+        let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);
+        let nodes: BTreeMap<_, _> =
+            members.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+        if nodes.iter().any(|(id, node)| current.get_node(id) != Some(node)) {
+            self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await.ok()?;
+            return None;
+        }
+        // A learner that matches a later entry than its own addition has the backlog.
+        let added = *metrics.membership_config.log_id();
+        let is_ready = |id: &u64| {
+            current.voter_ids().any(|voter| voter == *id)
+                || replication.get(id).is_some_and(|matched| *matched >= added)
+        };
+        nodes.keys().all(is_ready).then_some(())?;
+        let voters: BTreeSet<_> = nodes.into_keys().collect();
+        let learners: BTreeSet<_> = current.learner_ids().filter(|id| !voters.contains(id)).collect();
+        if !learners.is_empty() {
+            self.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.ok()?;
+        }
+        self.raft.change_membership(voters, false).await.ok().map(|_| Reply::Done)
+    }
+}
+
+impl Forwarder {
+    pub(super) fn new(server: Server) -> Self {
+        Self { server, link: None }
+    }
+
+    /// Whether the leader has answered with [`Reply::Done`].
+    pub(super) async fn call(&mut self, call: Call) -> bool {
+        let leader = {
+            let metrics = self.server.raft.metrics();
+            let metrics = metrics.borrow();
+            let node = |id| Some((id, metrics.membership_config.membership().get_node(&id)?.addr.clone()));
+            metrics.current_leader.and_then(node)
+        };
+        let reply = match leader {
+            None => None,
+            Some((id, _)) if id == self.server.gate.hello.id => self.server.answer(call).await,
+            Some((id, address)) => {
+                self.link.take_if(|(old_id, old_address, _)| (*old_id, &*old_address) != (id, &address));
+                let connect = || (id, address.clone(), Link::new(self.server.gate.clone(), id, address));
+                self.link.get_or_insert_with(connect).2.call(call).await.ok()
+            }
+        };
+        matches!(reply, Some(Reply::Done))
+    }
+}
+
+/// Maximum number of connections that are not authenticated yet.
+const STRANGERS_MAX: usize = 128;
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -1,0 +1,100 @@
+//! The errors of an outbox.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use samestep_emission::backlog::Refusal;
+
+/// Why a call failed, or a subscription ended.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum Error {
+    /// The call changed nothing, and the outbox is usable.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// An argument or option is out of range. Nothing changed.
+    #[error("{what} is {value}, but must be from {min} to {max}")]
+    OutOfRange {
+        /// The argument or option.
+        what: &'static str,
+        /// Its value.
+        value: u64,
+        /// The lowest valid value.
+        min: u64,
+        /// The highest valid value.
+        max: u64,
+    },
+    /// The disk is full. The call changed nothing, and can be repeated.
+    #[error(
+        "the outbox's disk is full: free some space and repeat the call; `backlog_bytes_max` may be too high"
+    )]
+    NoSpace(#[source] samestep_wal::Error),
+    /// The log cannot be opened, read or written. After a failed write, the outcome of the call is unknown, and the outbox
+    /// must be opened again.
+    #[error("the outbox's log failed")]
+    Log(#[source] samestep_wal::Error),
+    /// Another call of the operating system failed.
+    #[error("the outbox cannot {action}")]
+    Io {
+        /// The failed step.
+        action: String,
+        /// The operating system's error.
+        source: Arc<io::Error>,
+    },
+    /// The stored data cannot be used.
+    #[error("{path:?} cannot be used: {problem}")]
+    Unusable {
+        /// The file or directory.
+        path: PathBuf,
+        /// The cause, and the next step.
+        problem: String,
+    },
+    /// A newer call of `subscribe` has taken over the subscription.
+    #[error("another consumer has subscribed under the same name: give each consumer a name of its own")]
+    Replaced,
+    /// This node has no contact with a majority of its cluster. A change may or may not have happened. Repeat the call,
+    /// here or on another node; an [`Origin`](crate::Origin) makes that safe for a publish.
+    #[error(
+        "the node cannot reach a majority of its cluster, so the call may or may not take effect: repeat it"
+    )]
+    Unavailable,
+    /// This node of a cluster has stopped. The outcome of the call is unknown.
+    #[error("the node has stopped, and must be opened again: {}", cause.escape_debug())]
+    Stopped {
+        /// The failure that stopped it.
+        cause: String,
+    },
+    /// The outbox is closed.
+    #[error("the outbox is closed: open it again to continue")]
+    Closed,
+}
+
+impl Error {
+    pub(crate) fn log(error: impl Into<samestep_wal::Error>) -> Self {
+        let error = error.into();
+        if error.is_no_space() { Self::NoSpace(error) } else { Self::Log(error) }
+    }
+
+    pub(crate) fn io(action: impl Into<String>, source: io::Error) -> Self {
+        Self::Io { action: action.into(), source: Arc::new(source) }
+    }
+
+    /// `problem` is a corrupt, missing or mismatched file.
+    pub(crate) fn corrupt(path: &Path, problem: impl std::fmt::Display) -> Self {
+        Self::Unusable {
+            path: path.into(),
+            problem: format!("{problem}; restore the whole directory from a backup"),
+        }
+    }
+
+    pub(crate) fn check_range(what: &'static str, value: u64, min: u64, max: u64) -> Result<(), Self> {
+        if (min..=max).contains(&value) { Ok(()) } else { Err(Self::OutOfRange { what, value, min, max }) }
+    }
+
+    /// The message, followed by those of the sources.
+    pub(crate) fn chain(&self) -> String {
+        let errors = std::iter::successors(Some(self as &dyn std::error::Error), |error| error.source());
+        errors.map(ToString::to_string).collect::<Vec<_>>().join(": ")
+    }
+}

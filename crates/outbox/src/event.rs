@@ -1,0 +1,17 @@
+//! A delivered event.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use samestep_emission::backlog::Token;
+
+/// An event of a [`Subscription`](crate::Subscription). Cloning it does not copy the payload.
+#[derive(Clone, Debug)]
+pub struct Event {
+    /// The published bytes.
+    pub payload: Bytes,
+    /// Store it in one atomic step with the event's effects, and pass it to [`Outbox::resume`](crate::Outbox::resume).
+    pub token: Token,
+    /// Its address identifies the subscription that delivered the event.
+    pub(crate) topic: Arc<str>,
+}

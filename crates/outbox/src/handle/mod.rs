@@ -1,0 +1,305 @@
+//! The handle through which programs use an outbox.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use samestep_emission::backlog::{Published, Refusal, Token, check_name};
+use samestep_emission::{Origin, ProducerId};
+use samestep_wal::Wal;
+use tokio::runtime;
+use tokio::sync::{Semaphore, oneshot};
+
+#[cfg(feature = "openraft")]
+use crate::cluster::Node;
+use crate::command::{Command, Issuer, Request};
+use crate::error::Error;
+use crate::metrics::Metrics;
+use crate::options::Options;
+use crate::store::thread::{StoreHandle, StoreThread};
+use crate::store::{self, Store};
+
+pub(crate) mod subscription;
+
+use subscription::Subscription;
+
+/// A handle to an open outbox. Clones are handles to the same one, and any task may use them.
+///
+/// Each change is durable on return, and concurrent calls share syncs. If a future is dropped, its change happens wholly
+/// or not at all. Calls wait while 16 MiB of earlier ones are in flight.
+///
+/// Dropping the last handle and subscription loses nothing, but the next opening recovers as after a crash. A node of a
+/// cluster releases its directory a little later, so [close](Self::close) it to open it again.
+#[derive(Clone, Debug)]
+pub struct Outbox(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    /// Stops before the store.
+    #[cfg(feature = "openraft")]
+    node: Option<Node>,
+    /// For subscriptions, which read on threads of `runtime`.
+    wal: Wal,
+    runtime: runtime::Handle,
+    thread: StoreThread,
+    /// The memory for requests, in bytes.
+    room: Arc<Semaphore>,
+    backlog_bytes_max: u64,
+    publish_bytes_max: usize,
+}
+
+impl Outbox {
+    /// Opens the outbox in `directory` with the default options, or creates it.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::open_with`].
+    pub async fn open(directory: impl Into<PathBuf>) -> Result<Self, Error> {
+        Self::open_with(directory, Options::default()).await
+    }
+
+    /// Opens the outbox in `directory`, or creates it. Must be called on a tokio runtime.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Unusable`] or [`Error::Log`] if files are corrupt or missing, or if the directory is in use.
+    pub async fn open_with(directory: impl Into<PathBuf>, options: Options) -> Result<Self, Error> {
+        options.check()?;
+        let Options { backlog_bytes_max, publish_bytes_max, segment_bytes, .. } = options;
+        let directory =
+            std::path::absolute(directory.into()).map_err(|error| Error::io("find its directory", error))?;
+        let nonce =
+            u64::from_le_bytes(*store::random()?.as_bytes().first_chunk().expect("an id must have 16 bytes"));
+        let issuer = Issuer { nonce, backlog_bytes_max };
+        #[cfg(feature = "openraft")]
+        let (thread, node) = match options.cluster {
+            Some(cluster) => Node::open(directory, segment_bytes, issuer, cluster)
+                .await
+                .map(|(thread, node)| (thread, Some(node)))?,
+            None => (StoreThread::open(directory, segment_bytes, false, issuer).await?.0, None),
+        };
+        #[cfg(not(feature = "openraft"))]
+        let (thread, _) = StoreThread::open(directory, segment_bytes, false, issuer).await?;
+        Ok(Self(Arc::new(Inner {
+            #[cfg(feature = "openraft")]
+            node,
+            wal: thread.handle.call(|store| Ok(store.wal())).await?,
+            runtime: runtime::Handle::current(),
+            thread,
+            room: Arc::new(Semaphore::new(ROOM_BYTES as usize)),
+            backlog_bytes_max,
+            publish_bytes_max,
+        })))
+    }
+
+    /// Publishes one event. A topic's name has 1 to 255 ASCII letters, digits or characters of `._-:`.
+    ///
+    /// # Errors
+    ///
+    /// See [`Self::publish_batch`].
+    pub async fn publish(&self, topic: &str, payload: impl Into<Bytes>) -> Result<(), Error> {
+        self.publish_batch([(topic, payload)], None).await.map(drop)
+    }
+
+    /// Publishes 1 to 4,096 pairs of topic and payload atomically.
+    ///
+    /// `origin` makes the call idempotent: each producer numbers its calls from 1, and repeats a call under its number
+    /// until it succeeds. Numbers may be skipped, and 65,536 calls of a producer may be in flight.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::Full`] while the backlog is full, and [`Error::OutOfRange`] above
+    /// [`Options::publish_bytes_max`]. See [`Error`] for the others.
+    pub async fn publish_batch<T: AsRef<str>, P: Into<Bytes>>(
+        &self,
+        events: impl IntoIterator<Item = (T, P)>,
+        origin: Option<Origin>,
+    ) -> Result<Published, Error> {
+        let own = |(topic, payload): (T, P)| {
+            check_name(topic.as_ref()).map(|()| (topic.as_ref().into(), payload.into()))
+        };
+        let events: Vec<(String, Bytes)> =
+            events.into_iter().take(EVENTS_MAX + 1).map(own).collect::<Result<_, _>>()?;
+        Error::check_range("the number of events", events.len() as u64, 1, EVENTS_MAX as u64)?;
+        let bytes = events.iter().map(|(_, payload)| payload.len() as u64).sum();
+        Error::check_range(
+            "the payload size (`publish_bytes_max`)",
+            bytes,
+            0,
+            self.0.publish_bytes_max as u64,
+        )?;
+        let origin = origin.map(|origin| (origin.producer.get(), origin.number));
+        self.submit(Command::Publish { events, origin }).await
+    }
+
+    /// Returns the events of `topic` that `name` has not acknowledged, and all later ones.
+    ///
+    /// The first call creates the subscription, at the oldest event that the topic keeps. From then on the topic keeps each
+    /// event until `name` acknowledges it. An earlier stream of this subscription on this node ends with [`Error::Replaced`].
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`]. Names follow the rule for topics.
+    pub async fn subscribe(&self, name: &str, topic: &str) -> Result<Subscription, Error> {
+        self.resume(name, topic, None).await
+    }
+
+    /// Like [`Self::subscribe`], but continues after the event of `token`, if there is one. This acknowledges nothing.
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::UnknownToken`] if the outbox has lost that event, and [`Refusal::Expired`] if later ones are acknowledged.
+    pub async fn resume(&self, name: &str, topic: &str, token: Option<Token>) -> Result<Subscription, Error> {
+        let (name, topic) = own_names(name, topic)?;
+        if let Some(token) = token {
+            self.check_token(&name, &topic, token).await?;
+        }
+        self.submit(Command::Subscribe { topic: topic.clone(), name: name.clone() }).await?;
+        let subscriber = name.clone();
+        let (mailbox, seq, from) =
+            self.store().call(move |store| store.connect(&topic, &name, token)).await?;
+        Ok(Subscription::new(self.clone(), subscriber, mailbox, seq, from))
+    }
+
+    /// Acknowledges the event of `token` and all earlier ones, like [`Subscription::ack`].
+    ///
+    /// # Errors
+    ///
+    /// [`Refusal::UnknownToken`] if `topic` has no such event. See [`Error`] for the others.
+    pub async fn ack(&self, name: &str, topic: &str, token: Token) -> Result<(), Error> {
+        let (name, topic) = own_names(name, topic)?;
+        match self.check_token(&name, &topic, token).await {
+            Ok(()) | Err(Error::Refused(Refusal::Expired { .. })) => {}
+            Err(error) => return Err(error),
+        }
+        self.submit(Command::Acknowledge { topic, name, token }).await.map(drop)
+    }
+
+    /// Removes a subscription, if it exists. If it was the topic's last one, also drops the topic's pending events.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`].
+    pub async fn unsubscribe(&self, name: &str, topic: &str) -> Result<(), Error> {
+        let (name, topic) = own_names(name, topic)?;
+        self.submit(Command::Unsubscribe { topic, name }).await.map(drop)
+    }
+
+    /// Forgets the numbers of a producer that will repeat no call. The outbox remembers at most 4,096 producers.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`].
+    pub async fn retire_producer(&self, producer: ProducerId) -> Result<(), Error> {
+        self.submit(Command::RetireProducer(producer.get())).await.map(drop)
+    }
+
+    /// The backlog, and the lag of each subscriber.
+    ///
+    /// # Errors
+    ///
+    /// If the outbox has failed or is closed.
+    pub async fn metrics(&self) -> Result<Metrics, Error> {
+        let (backlog_bytes, subscribers) = self.store().call(Store::metrics).await?;
+        #[cfg(feature = "openraft")]
+        let leader = self.0.node.as_ref().and_then(Node::leader);
+        #[cfg(not(feature = "openraft"))]
+        let leader = None;
+        Ok(Metrics { backlog_bytes, backlog_bytes_max: self.0.backlog_bytes_max, leader, subscribers })
+    }
+
+    /// Makes `members` the nodes of the cluster: pairs of id and `host:port`. Call it on a node that stays.
+    ///
+    /// Start each new node first, with an unused id and no [founders](crate::Cluster::founders). The call returns when they
+    /// have copied the backlog and vote. It retries without a deadline, and can be repeated after a crash.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::OutOfRange`] without 1 to 9 members, or if the outbox is embedded.
+    #[cfg(feature = "openraft")]
+    pub async fn set_members(
+        &self,
+        members: impl IntoIterator<Item = (u64, impl Into<String>)>,
+    ) -> Result<(), Error> {
+        let members: crate::cluster::Members =
+            members.into_iter().map(|(id, address)| (id, address.into())).collect();
+        match &self.0.node {
+            Some(node) => node.set_members(members).await,
+            None => Err(Error::OutOfRange {
+                what: "the number of an embedded outbox's peers",
+                value: members.len() as u64,
+                min: 0,
+                max: 0,
+            }),
+        }
+    }
+
+    /// Completes the calls in flight, ends all subscriptions, and closes the files for all handles.
+    ///
+    /// # Errors
+    ///
+    /// If the outbox had failed, or is closed already.
+    pub async fn close(self) -> Result<(), Error> {
+        let _all = self.0.room.acquire_many(ROOM_BYTES).await.map_err(|_| Error::Closed)?;
+        self.0.room.close();
+        #[cfg(feature = "openraft")]
+        if let Some(node) = &self.0.node {
+            node.stop().await;
+        }
+        self.store().call(Store::close).await
+    }
+
+    #[cfg(feature = "http")]
+    pub(crate) fn publish_bytes_max(&self) -> usize {
+        self.0.publish_bytes_max
+    }
+
+    async fn check_token(&self, name: &str, topic: &str, token: Token) -> Result<(), Error> {
+        let check = || {
+            let (name, topic) = (name.to_owned(), topic.to_owned());
+            self.store().call(move |store| store.check_token(&topic, &name, token))
+        };
+        if check().await.is_ok() {
+            return Ok(());
+        }
+        // The token may come from a node that is ahead of this one.
+        self.submit(Command::Barrier).await?;
+        check().await
+    }
+
+    async fn submit(&self, command: Command) -> Result<Published, Error> {
+        let send = async {
+            let bytes = u32::try_from(command.bytes()).expect("a command must be within its limits");
+            let room = Arc::clone(&self.0.room).acquire_many_owned(bytes).await.map_err(|_| Error::Closed)?;
+            let (reply, outcome) = oneshot::channel();
+            self.send(Request { command, reply, _room: room });
+            outcome.await.unwrap_or(Err(Error::Closed))
+        };
+        #[cfg(feature = "openraft")]
+        if self.0.node.is_some() {
+            return tokio::time::timeout(crate::cluster::CALL_TIMEOUT, send)
+                .await
+                .unwrap_or(Err(Error::Unavailable));
+        }
+        send.await
+    }
+
+    fn send(&self, request: Request) {
+        #[cfg(feature = "openraft")]
+        if let Some(node) = &self.0.node {
+            return node.submit(request);
+        }
+        self.store().submit(request);
+    }
+
+    fn store(&self) -> &StoreHandle {
+        &self.0.thread.handle
+    }
+}
+
+fn own_names(name: &str, topic: &str) -> Result<(String, String), Refusal> {
+    check_name(name).and(check_name(topic)).map(|()| (name.into(), topic.into()))
+}
+
+const ROOM_BYTES: u32 = 16 << 20;
+const EVENTS_MAX: usize = 4096;

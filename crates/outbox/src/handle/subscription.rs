@@ -1,0 +1,147 @@
+//! The stream of one consumer: new events from its mailbox, and older ones from the log.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::ops::Range;
+use std::path::Path;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use bytes::Bytes;
+use futures_core::Stream;
+use samestep_emission::backlog::{self, Refusal};
+use samestep_wal::{Index, ReadError, Wal};
+use tokio::task::JoinHandle;
+
+use super::Outbox;
+use crate::command::Command;
+use crate::error::Error;
+use crate::event::Event;
+use crate::store::feed::{Mailbox, Next};
+
+/// The events of one topic for one subscriber, in order and without gaps. Created by [`Outbox::subscribe`].
+///
+/// The stream waits for new events. It ends when the outbox is closed, or after one error: then subscribe again.
+/// Dropping it keeps the subscription, so unacknowledged events are delivered again.
+#[derive(Debug)]
+pub struct Subscription {
+    outbox: Outbox,
+    name: String,
+    mailbox: Arc<Mailbox>,
+    /// Sequence number of the last returned event.
+    seq: u64,
+    /// The events after that one and after `buffer` are not before this entry.
+    read_from: Index,
+    buffer: VecDeque<Event>,
+    read: Option<JoinHandle<Read>>,
+    has_ended: bool,
+}
+
+/// Events from the log, and the first entry that was not read.
+type Read = Result<(VecDeque<Event>, Index), Error>;
+
+impl Subscription {
+    pub(super) fn new(
+        outbox: Outbox,
+        name: String,
+        mailbox: Arc<Mailbox>,
+        seq: u64,
+        read_from: Index,
+    ) -> Self {
+        Self { outbox, name, mailbox, seq, read_from, buffer: VecDeque::new(), read: None, has_ended: false }
+    }
+
+    /// Waits for the next event. If the future is dropped, no event is skipped.
+    pub async fn next(&mut self) -> Option<Result<Event, Error>> {
+        poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
+    }
+
+    /// Acknowledges `event` and all earlier ones, durably. Each call waits for a sync, so a fast consumer acknowledges only
+    /// now and then.
+    ///
+    /// # Errors
+    ///
+    /// See [`Outbox::ack`].
+    pub async fn ack(&self, event: &Event) -> Result<(), Error> {
+        let (topic, token) = (&self.mailbox.topic, event.token);
+        if !Arc::ptr_eq(&event.topic, topic) || token.seq() > self.seq {
+            return self.outbox.ack(&self.name, topic, token).await;
+        }
+        let command = Command::Acknowledge { topic: topic.to_string(), name: self.name.clone(), token };
+        self.outbox.submit(command).await.map(drop)
+    }
+
+    fn poll_event(&mut self, context: &mut Context<'_>) -> Poll<Result<Event, Error>> {
+        loop {
+            if let Some(read) = &mut self.read {
+                let outcome = ready!(Pin::new(read).poll(context)).unwrap_or(Err(Error::Closed));
+                self.read = None;
+                (self.buffer, self.read_from) = outcome?;
+            }
+            let (published, end) = match self.mailbox.next_after(self.seq, context.waker()) {
+                Next::Event(event) => return Poll::Ready(Ok(event)),
+                Next::Read { published, end } => (published, end),
+                Next::Wait => return Poll::Pending,
+                Next::End(error) => return Poll::Ready(Err(error)),
+            };
+            let seq = self.seq;
+            let buffered =
+                std::iter::from_fn(|| self.buffer.pop_front()).find(|event| event.token.seq() > seq);
+            // Another consumer may have acknowledged events, so that they were pruned.
+            let expired = |acknowledged| Poll::Ready(Err(Refusal::Expired { seq, acknowledged }.into()));
+            match buffered {
+                Some(event) if event.token.seq() == seq + 1 => return Poll::Ready(Ok(event)),
+                Some(event) => return expired(event.token.seq() - 1),
+                None if self.read_from >= end => return expired(published),
+                None => {}
+            }
+            let (inner, topic, range) =
+                (&self.outbox.0, Arc::clone(&self.mailbox.topic), self.read_from..end);
+            let wal = inner.wal.clone();
+            self.read = Some(inner.runtime.spawn_blocking(move || read(&wal, &topic, range)));
+        }
+    }
+}
+
+impl Stream for Subscription {
+    type Item = Result<Event, Error>;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.has_ended {
+            return Poll::Ready(None);
+        }
+        let item = ready!(self.poll_event(context));
+        match &item {
+            Ok(event) => {
+                (self.seq, self.read_from) = (event.token.seq(), self.read_from.max(event.token.index()));
+            }
+            Err(_) => self.has_ended = true,
+        }
+        Poll::Ready(Some(item).filter(|item| !matches!(item, Err(Error::Closed))))
+    }
+}
+
+/// Reads the events of `topic` at the start of `range`.
+fn read(wal: &Wal, topic: &Arc<str>, range: Range<Index>) -> Read {
+    let entries = match wal.entries(range.clone(), READ_BYTES) {
+        Ok(entries) => entries,
+        Err(ReadError::Pruned { first }) => return Ok((VecDeque::new(), first)),
+        Err(ReadError::Closed) => return Err(Error::Closed),
+        Err(error) => return Err(Error::log(error)),
+    };
+    let mut events = VecDeque::new();
+    for entry in &entries {
+        let decoded = backlog::Event::decode(entry.index, &entry.payload);
+        let event = decoded.map_err(|error| Error::corrupt(Path::new("events"), error))?;
+        // A copy does not keep the entries of other topics in memory.
+        events.extend(event.filter(|event| event.topic == &**topic).map(|event| Event {
+            payload: Bytes::copy_from_slice(event.payload),
+            token: event.token,
+            topic: Arc::clone(topic),
+        }));
+    }
+    Ok((events, Index::new(range.start.get() + entries.len() as u64)))
+}
+
+const READ_BYTES: u64 = 256 << 10;

@@ -1,0 +1,210 @@
+//! The outbox over HTTP, for curl and browsers.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::extract::rejection::BytesRejection;
+use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{get, post};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use futures_util::{StreamExt, stream};
+use samestep_emission::backlog::{Published, Refusal, Token};
+use samestep_emission::{Origin, ProducerId};
+use serde_json::json;
+
+use crate::error::Error;
+use crate::event::Event;
+use crate::handle::Outbox;
+use crate::handle::subscription::Subscription;
+
+impl Outbox {
+    /// Returns the HTTP interface, with the feature `http`. It authenticates nobody: mount it behind your own check.
+    ///
+    /// | Request | Effect |
+    /// |---|---|
+    /// | `POST /topics/{topic}` | Publishes the body: 201. With `Idempotency-Key: {producer}:{number}`, a repeat gets 200. |
+    /// | `GET /topics/{topic}/subscribers/{name}` | Subscribes, and sends server-sent events. Resumes after the token in `Last-Event-ID`, or else in `?after=`. |
+    /// | `POST /topics/{topic}/subscribers/{name}/ack` | Acknowledges up to the token in the body: 204. |
+    /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
+    /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
+    ///
+    /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload is
+    /// not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
+    ///
+    /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 404 not subscribed, 409 unknown token
+    /// or forgotten number, 410 expired token, 413 too large, 429 a limit is reached. After a 5xx, repeat the request.
+    ///
+    /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
+    pub fn router<S>(&self) -> Router<S> {
+        Router::new()
+            .route("/topics/{topic}", post(publish).layer(DefaultBodyLimit::max(self.publish_bytes_max())))
+            .route("/topics/{topic}/subscribers/{name}", get(subscribe).head(refuse_head).delete(unsubscribe))
+            .route(
+                "/topics/{topic}/subscribers/{name}/ack",
+                post(ack).layer(DefaultBodyLimit::max(ACK_BYTES_MAX)),
+            )
+            .route("/metrics", get(metrics))
+            .with_state(self.clone())
+    }
+}
+
+struct Failure(StatusCode, String);
+
+async fn publish(
+    State(outbox): State<Outbox>,
+    Path(topic): Path<String>,
+    headers: HeaderMap,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, Failure> {
+    let origin = single_header(&headers, "idempotency-key")?.map(parse_origin).transpose()?;
+    let payload = whole_body(body, outbox.publish_bytes_max())?;
+    Ok(match outbox.publish_batch([(topic, payload)], origin).await? {
+        Published::New => StatusCode::CREATED,
+        Published::Duplicate => StatusCode::OK,
+    })
+}
+
+async fn subscribe(
+    State(outbox): State<Outbox>,
+    Path((topic, name)): Path<(String, String)>,
+    RawQuery(query): RawQuery,
+    headers: HeaderMap,
+) -> Result<Response, Failure> {
+    let after = query.iter().flat_map(|query| query.split('&')).find_map(|pair| pair.strip_prefix("after="));
+    let last_id = single_header(&headers, "last-event-id")?.filter(|id| !id.is_empty());
+    let token = last_id.or(after).filter(|text| !text.is_empty()).map(parse_token).transpose()?;
+    let body = match outbox.resume(&name, &topic, token).await {
+        Ok(subscription) => {
+            let events = stream::unfold(subscription, next_text);
+            Body::from_stream(stream::iter([RETRY.to_owned()]).chain(events).map(Ok::<_, Infallible>))
+        }
+        // A browser never reconnects after a status other than 200.
+        Err(error) if status_of(&error).is_server_error() => {
+            Body::from(RETRY.to_owned() + &failure_text(&error))
+        }
+        Err(error) => return Err(error.into()),
+    };
+    Ok(([(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")], body)
+        .into_response())
+}
+
+/// axum would answer it with `subscribe`, which replaces the consumer.
+async fn refuse_head() -> impl IntoResponse {
+    (StatusCode::METHOD_NOT_ALLOWED, [(header::ALLOW, "GET, DELETE")])
+}
+
+async fn ack(
+    State(outbox): State<Outbox>,
+    Path((topic, name)): Path<(String, String)>,
+    body: Result<Bytes, BytesRejection>,
+) -> Result<StatusCode, Failure> {
+    let token = parse_token(String::from_utf8_lossy(&whole_body(body, ACK_BYTES_MAX)?).trim())?;
+    outbox.ack(&name, &topic, token).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn unsubscribe(
+    State(outbox): State<Outbox>,
+    Path((topic, name)): Path<(String, String)>,
+) -> Result<StatusCode, Failure> {
+    outbox.unsubscribe(&name, &topic).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn metrics(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Failure> {
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], outbox.metrics().await?.to_prometheus()))
+}
+
+async fn next_text(mut subscription: Subscription) -> Option<(String, Subscription)> {
+    let text = match tokio::time::timeout(KEEP_ALIVE, subscription.next()).await {
+        Ok(item) => item?.map_or_else(|error| failure_text(&error), |event| event_text(&event)),
+        Err(_) => ":\n\n".into(),
+    };
+    Some((text, subscription))
+}
+
+/// JSON has no raw line break, so a payload cannot begin a field. All events have one type, so no listener misses one.
+fn event_text(Event { payload, token, .. }: &Event) -> String {
+    let data = match str::from_utf8(payload) {
+        Ok(text) => format!(r#""text":{}"#, json!(text)),
+        Err(_) => format!(r#""base64":"{}""#, BASE64_STANDARD.encode(payload)),
+    };
+    format!("id: {token}\ndata: {{\"seq\":{},{data}}}\n\n", token.seq())
+}
+
+fn failure_text(error: &Error) -> String {
+    format!("event: failure\ndata: {}\n\n", json!({ "error": error.chain() }))
+}
+
+fn single_header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Failure> {
+    let mut values = headers.get_all(name).iter().map(|value| value.to_str());
+    match (values.next().transpose(), values.next()) {
+        (Ok(value), None) => Ok(value),
+        _ => {
+            Err(Failure(StatusCode::BAD_REQUEST, format!("the header {name} must be ASCII, and appear once")))
+        }
+    }
+}
+
+fn whole_body(body: Result<Bytes, BytesRejection>, bytes_max: usize) -> Result<Bytes, Failure> {
+    body.map_err(|rejection| match rejection.status() {
+        status @ StatusCode::PAYLOAD_TOO_LARGE => {
+            Failure(status, format!("the body exceeds the limit of {bytes_max} bytes"))
+        }
+        status => Failure(status, "the body is incomplete: repeat the request".into()),
+    })
+}
+
+fn parse_origin(text: &str) -> Result<Origin, Failure> {
+    let parse = |(producer, number): (&str, &str)| {
+        let number = number.parse().ok().filter(|number| *number > 0)?;
+        Some(Origin { producer: ProducerId::new(producer.parse().ok()?), number })
+    };
+    let advice = "Idempotency-Key must be a producer id and a number from 1, such as 7:1";
+    text.trim_matches('"')
+        .split_once(':')
+        .and_then(parse)
+        .ok_or_else(|| Failure(StatusCode::BAD_REQUEST, advice.into()))
+}
+
+fn parse_token(text: &str) -> Result<Token, Failure> {
+    text.parse().map_err(|_| {
+        Failure(StatusCode::BAD_REQUEST, "the token is malformed: pass the id of an event".into())
+    })
+}
+
+fn status_of(error: &Error) -> StatusCode {
+    match error {
+        Error::Refused(Refusal::Name { .. }) => StatusCode::BAD_REQUEST,
+        Error::Refused(Refusal::NotSubscribed { .. }) => StatusCode::NOT_FOUND,
+        Error::Refused(Refusal::Expired { .. }) => StatusCode::GONE,
+        Error::Refused(Refusal::Full { .. } | Refusal::TooMany { .. }) => StatusCode::TOO_MANY_REQUESTS,
+        Error::Refused(_) => StatusCode::CONFLICT,
+        Error::OutOfRange { .. } => StatusCode::PAYLOAD_TOO_LARGE,
+        Error::NoSpace(_) => StatusCode::INSUFFICIENT_STORAGE,
+        Error::Unavailable | Error::Stopped { .. } | Error::Closed => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self(status_of(&error), error.chain())
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        (self.0, [(header::X_CONTENT_TYPE_OPTIONS, "nosniff")], self.1 + "\n").into_response()
+    }
+}
+
+/// Makes a browser reconnect after a second.
+const RETRY: &str = "retry: 1000\n\n";
+/// A comment after this time keeps proxies from closing the stream, and reveals a client that is gone.
+const KEEP_ALIVE: Duration = Duration::from_secs(15);
+const ACK_BYTES_MAX: usize = 256;

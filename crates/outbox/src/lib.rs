@@ -1,0 +1,34 @@
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+// From the bottom up: each module uses those above it.
+
+mod command;
+mod error;
+mod event;
+mod metrics;
+
+/// The backlog with its files, on a thread of its own.
+mod store;
+
+#[cfg(feature = "openraft")]
+mod cluster;
+
+mod options;
+
+/// `Outbox` and `Subscription`.
+mod handle;
+
+#[cfg(feature = "http")]
+mod http;
+
+#[cfg(feature = "openraft")]
+pub use cluster::options::Cluster;
+pub use error::Error;
+pub use event::Event;
+pub use handle::Outbox;
+pub use handle::subscription::Subscription;
+pub use metrics::{Metrics, SubscriberMetrics};
+pub use options::Options;
+pub use samestep_emission::backlog::{Published, Refusal, Token};
+pub use samestep_emission::{Origin, ProducerId};

@@ -1,0 +1,76 @@
+//! Backlog and lag, for operators.
+
+use std::fmt::Write;
+
+/// The state of an outbox, as this node knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Metrics {
+    /// Size of the log from the oldest unacknowledged event on.
+    pub backlog_bytes: u64,
+    /// The size at which publishing is refused.
+    pub backlog_bytes_max: u64,
+    /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
+    pub leader: Option<u64>,
+    /// All subscriptions, ordered by topic and name.
+    pub subscribers: Vec<SubscriberMetrics>,
+}
+
+/// The state of one subscription.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SubscriberMetrics {
+    /// The topic.
+    pub topic: String,
+    /// The subscriber's name.
+    pub name: String,
+    /// Sequence number of the newest acknowledged event.
+    pub acknowledged: u64,
+    /// Number of events that are published but not acknowledged.
+    pub lag: u64,
+    /// Whether a consumer reads the subscription from this node.
+    pub is_connected: bool,
+}
+
+impl Metrics {
+    /// The metrics in the text format that Prometheus scrapes. All are gauges, whose names begin with `outbox_`.
+    pub fn to_prometheus(&self) -> String {
+        let mut text = String::new();
+        let mut gauge = |name: &str, help: &str, samples: &mut dyn Iterator<Item = (String, u64)>| {
+            let _infallible = writeln!(text, "# HELP outbox_{name} {help}\n# TYPE outbox_{name} gauge");
+            for (labels, value) in samples {
+                let _infallible = writeln!(text, "outbox_{name}{labels} {value}");
+            }
+        };
+        let single = |value: Option<u64>| value.map(|value| (String::new(), value)).into_iter();
+        // Valid names need no escaping.
+        let each = |value: fn(&SubscriberMetrics) -> u64| {
+            let labels =
+                |it: &SubscriberMetrics| format!(r#"{{topic="{}",subscriber="{}"}}"#, it.topic, it.name);
+            self.subscribers.iter().map(move |it| (labels(it), value(it)))
+        };
+        gauge(
+            "backlog_bytes",
+            "Size of the log from the oldest pending event on.",
+            &mut single(Some(self.backlog_bytes)),
+        );
+        gauge(
+            "backlog_bytes_max",
+            "Size at which publishing is refused.",
+            &mut single(Some(self.backlog_bytes_max)),
+        );
+        gauge("leader", "Id of the leader.", &mut single(self.leader));
+        gauge(
+            "acknowledged",
+            "Sequence number of the newest acknowledged event.",
+            &mut each(|it| it.acknowledged),
+        );
+        gauge("lag", "Events that are not acknowledged.", &mut each(|it| it.lag));
+        gauge(
+            "connected",
+            "Whether a consumer reads from this node.",
+            &mut each(|it| it.is_connected.into()),
+        );
+        text
+    }
+}

@@ -1,0 +1,191 @@
+//! Passes new events to connected consumers through memory.
+//!
+//! This is only a cache. If a mailbox or all of them together are full, the event is left out, and the consumer reads it
+//! from the log.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::task::Waker;
+
+use bytes::Bytes;
+use samestep_emission::backlog::{self, Backlog, Cursor, Refusal};
+use samestep_wal::Index;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::error::Error;
+use crate::event::Event;
+
+pub(super) struct Feed {
+    /// By topic and subscriber.
+    mailboxes: BTreeMap<String, BTreeMap<String, Weak<Mailbox>>>,
+    room: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Mailbox {
+    pub(crate) topic: Arc<str>,
+    /// [`Cursor::created`].
+    created: Index,
+    inbox: Mutex<Inbox>,
+}
+
+#[derive(Debug)]
+struct Inbox {
+    /// Sequence number of the topic's newest event.
+    published: u64,
+    /// The log has all events up to that one before this index.
+    end: Index,
+    /// In order, but with gaps.
+    events: VecDeque<(Event, OwnedSemaphorePermit)>,
+    bytes: usize,
+    error: Option<Error>,
+    waker: Option<Waker>,
+}
+
+/// The way to a consumer's next event.
+pub(crate) enum Next {
+    Event(Event),
+    /// The log has the events up to `published` before `end`.
+    Read {
+        published: u64,
+        end: Index,
+    },
+    Wait,
+    End(Error),
+}
+
+impl Default for Feed {
+    fn default() -> Self {
+        Self { mailboxes: BTreeMap::new(), room: Arc::new(Semaphore::new(TOTAL_BYTES_MAX)) }
+    }
+}
+
+impl Feed {
+    pub(super) fn connect(&mut self, topic: &str, name: &str, cursor: Cursor, end: Index) -> Arc<Mailbox> {
+        let Cursor { created, published, .. } = cursor;
+        let inbox = Inbox { published, end, events: VecDeque::new(), bytes: 0, error: None, waker: None };
+        let mailbox = Arc::new(Mailbox { topic: topic.into(), created, inbox: Mutex::new(inbox) });
+        let old =
+            self.mailboxes.entry(topic.into()).or_default().insert(name.into(), Arc::downgrade(&mailbox));
+        old.and_then(|old| old.upgrade()).inspect(|old| old.end(Error::Replaced));
+        mailbox
+    }
+
+    pub(super) fn is_connected(&self, topic: &str, name: &str) -> bool {
+        self.mailboxes
+            .get(topic)
+            .and_then(|all| all.get(name))
+            .is_some_and(|mailbox| mailbox.strong_count() > 0)
+    }
+
+    /// Offers the events among `records`, which are in the log from `first` on.
+    pub(super) fn deliver(&self, first: Index, records: Vec<Vec<u8>>) {
+        if self.mailboxes.is_empty() {
+            return;
+        }
+        for (index, record) in (first.get()..).zip(records) {
+            let record = Bytes::from(record);
+            let Ok(Some(event)) = backlog::Event::decode(Index::new(index), &record) else { continue };
+            let mailboxes = self.mailboxes.get(event.topic).into_iter().flat_map(BTreeMap::values);
+            for mailbox in mailboxes.filter_map(Weak::upgrade) {
+                let (payload, topic) = (record.slice_ref(event.payload), Arc::clone(&mailbox.topic));
+                mailbox.update(|inbox| {
+                    (inbox.published, inbox.end) = (event.token.seq(), Index::new(index + 1));
+                    let bytes =
+                        u32::try_from(record.len() + EVENT_BYTES).expect("a record must be below 4 GiB");
+                    if inbox.bytes < MAILBOX_BYTES_MAX
+                        && let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes)
+                    {
+                        inbox.bytes += room.num_permits();
+                        inbox.events.push_back((Event { payload, token: event.token, topic }, room));
+                    }
+                });
+            }
+        }
+    }
+
+    /// Ends the consumers of `topic` whose subscriptions are gone, and shows the others its newest event.
+    pub(super) fn refresh(&mut self, topic: &str, backlog: &Backlog) {
+        let Some(mailboxes) = self.mailboxes.get_mut(topic) else { return };
+        mailboxes.retain(|name, mailbox| {
+            let Some(mailbox) = mailbox.upgrade() else { return false };
+            let cursor = backlog.cursor(topic, name).filter(|cursor| cursor.created == mailbox.created);
+            match cursor {
+                Some(cursor) => mailbox
+                    .update(|inbox| (inbox.published, inbox.end) = (cursor.published, backlog.next_index())),
+                None => mailbox.end(not_subscribed(topic, name)),
+            }
+            cursor.is_some()
+        });
+        if mailboxes.is_empty() {
+            self.mailboxes.remove(topic);
+        }
+    }
+
+    #[cfg(feature = "openraft")]
+    pub(super) fn refresh_all(&mut self, backlog: &Backlog) {
+        for topic in self.mailboxes.keys().cloned().collect::<Vec<_>>() {
+            self.refresh(&topic, backlog);
+        }
+    }
+
+    pub(super) fn end_all(&mut self, error: &Error) {
+        let mailboxes = std::mem::take(&mut self.mailboxes).into_values().flat_map(BTreeMap::into_values);
+        mailboxes.filter_map(|mailbox| mailbox.upgrade()).for_each(|mailbox| mailbox.end(error.clone()));
+    }
+}
+
+/// Consumers must not wait for ever after a panic of the store's thread.
+impl Drop for Feed {
+    fn drop(&mut self) {
+        self.end_all(&Error::Stopped { cause: "its thread has panicked".into() });
+    }
+}
+
+impl Mailbox {
+    /// Takes the event after `seq`, or says how to get it. After [`Next::Wait`], a change wakes `waker`.
+    pub(crate) fn next_after(&self, seq: u64, waker: &Waker) -> Next {
+        let mut inbox = self.lock();
+        if let Some(error) = &inbox.error {
+            return Next::End(error.clone());
+        }
+        while inbox.events.front().is_some_and(|(event, _)| event.token.seq() <= seq + 1) {
+            let (event, room) = inbox.events.pop_front().expect("checked above");
+            inbox.bytes -= room.num_permits();
+            if event.token.seq() > seq {
+                return Next::Event(event);
+            }
+        }
+        if inbox.published > seq {
+            return Next::Read { published: inbox.published, end: inbox.end };
+        }
+        inbox.events.shrink_to(16);
+        inbox.waker = Some(waker.clone());
+        Next::Wait
+    }
+
+    fn end(&self, error: Error) {
+        self.update(|inbox| (inbox.error, inbox.events) = (Some(error), VecDeque::new()));
+    }
+
+    fn update(&self, change: impl FnOnce(&mut Inbox)) {
+        let mut inbox = self.lock();
+        change(&mut inbox);
+        let waker = inbox.waker.take();
+        drop(inbox);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Inbox> {
+        self.inbox.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn not_subscribed(topic: &str, name: &str) -> Error {
+    Refusal::NotSubscribed { topic: topic.into(), name: name.into() }.into()
+}
+
+const TOTAL_BYTES_MAX: usize = 32 << 20;
+const MAILBOX_BYTES_MAX: usize = 1 << 20;
+/// About the memory that a queued event takes beside its record.
+const EVENT_BYTES: usize = 192;

@@ -1,0 +1,305 @@
+//! A [`Backlog`] with its log and its snapshot.
+//!
+//! An embedded outbox syncs each group of records, and replays them after a crash. On a node of a cluster, the Raft log
+//! has the truth: a restart goes back to the snapshot, and Raft applies the later commands again. All replicas derive the
+//! same records, so those that the log already has are skipped.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+
+use samestep_emission::backlog::{Backlog, Refusal, Token};
+use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, ReadError, Wal};
+
+use crate::command::{Command, Issuer, Outcome};
+use crate::error::Error;
+use crate::metrics::SubscriberMetrics;
+
+pub(crate) mod feed;
+#[cfg(feature = "openraft")]
+mod replica;
+mod snapshot_file;
+pub(crate) mod thread;
+
+use feed::{Feed, Mailbox};
+
+pub(crate) struct Store {
+    directory: PathBuf,
+    wal: Wal,
+    backlog: Backlog,
+    feed: Feed,
+    is_replica: bool,
+    /// A write has failed, so `backlog` is ahead of the log.
+    is_stale: bool,
+    /// The error of all further calls.
+    failure: Option<Error>,
+    /// Whether the last publish found the backlog full.
+    is_full: bool,
+    checkpoint: Checkpoint,
+    /// Entries from which on the log must not be pruned, for as long as their owners live.
+    holds: Vec<Weak<Index>>,
+}
+
+/// The state at the last snapshot.
+#[derive(Clone, Copy, Default)]
+struct Checkpoint {
+    next_index: Index,
+    total_bytes: u64,
+    /// Size of the log before the backlog.
+    freed_bytes: u64,
+    snapshot_bytes: u64,
+}
+
+impl Store {
+    /// Opens the store, and returns it with the metadata of its snapshot.
+    pub(crate) fn open(
+        directory: PathBuf,
+        segment_bytes: u64,
+        is_replica: bool,
+    ) -> Result<(Self, Vec<u8>), Error> {
+        let wal = open_log(&directory, segment_bytes, is_replica)?;
+        let mut store = Self {
+            directory,
+            wal,
+            backlog: Backlog::new(),
+            feed: Feed::default(),
+            is_replica,
+            is_stale: false,
+            failure: None,
+            is_full: false,
+            checkpoint: Checkpoint::default(),
+            holds: Vec::new(),
+        };
+        let is_of_cluster = store.wal.state(NODE_SLOT).is_some();
+        if is_of_cluster != is_replica && (is_of_cluster || store.wal.next_index() > Index::new(1)) {
+            let role = if is_of_cluster { "a node of a cluster" } else { "an embedded outbox" };
+            let problem = format!("it belongs to {role}; open it as one, or use another directory");
+            return Err(Error::Unusable { path: store.directory, problem });
+        }
+        let metadata = store.load()?;
+        tracing::info!(directory = ?store.directory, backlog_bytes = store.backlog.bytes(), "outbox opened");
+        Ok((store, metadata))
+    }
+
+    /// Applies `commands`, and appends their records as one batch. After an error, none has had an effect.
+    pub(crate) fn execute<'a>(
+        &mut self,
+        commands: impl Iterator<Item = &'a Command> + Clone,
+        issuer: Issuer,
+    ) -> Result<Vec<Outcome>, Error> {
+        self.check_usable()?;
+        let (first, mut records) = (self.backlog.next_index(), Vec::new());
+        let apply = |command: &Command| command.apply(&mut self.backlog, issuer, &mut records);
+        let outcomes: Vec<_> = commands.clone().map(apply).collect();
+        if let Err(error) = self.append(first, &records) {
+            self.is_stale = true;
+            tracing::warn!(error = error.chain(), "outbox cannot write");
+            if matches!(&error, Error::Log(cause) if cause.is_poisoned()) {
+                self.fail(error.clone());
+            }
+            return Err(error);
+        }
+        for (command, outcome) in commands.zip(&outcomes) {
+            match (command, outcome) {
+                (Command::Unsubscribe { topic, .. }, _) => self.feed.refresh(topic, &self.backlog),
+                (Command::Publish { .. }, _) => self.note_fullness(outcome),
+                _ => {}
+            }
+        }
+        self.feed.deliver(first, records);
+        Ok(outcomes)
+    }
+
+    pub(crate) fn check_token(&mut self, topic: &str, name: &str, token: Token) -> Result<(), Error> {
+        self.check_usable()?;
+        let entry = match self.wal.read(token.index()) {
+            Ok(entry) => Some(entry.payload),
+            Err(ReadError::Pruned { .. } | ReadError::NotWritten { .. }) => None,
+            Err(error) => return Err(Error::log(error)),
+        };
+        Ok(self.backlog.check_token(topic, name, token, entry.as_deref())?)
+    }
+
+    /// Replaces the consumer of a subscription. Returns its mailbox, the sequence number after which it starts, and the
+    /// entry from which it reads.
+    pub(crate) fn connect(
+        &mut self,
+        topic: &str,
+        name: &str,
+        after: Option<Token>,
+    ) -> Result<(Arc<Mailbox>, u64, Index), Error> {
+        self.check_usable()?;
+        after.map(|token| self.check_token(topic, name, token)).transpose()?;
+        let cursor = self.backlog.cursor(topic, name).ok_or_else(|| feed::not_subscribed(topic, name))?;
+        let (seq, from) =
+            after.map_or((cursor.acknowledged, cursor.read_from), |token| (token.seq(), token.index()));
+        tracing::info!(topic, subscriber = name, lag = cursor.published - seq, "subscriber connected");
+        let mailbox = self.feed.connect(topic, name, cursor, self.backlog.next_index());
+        Ok((mailbox, seq, from.max(cursor.read_from)))
+    }
+
+    /// The size of the backlog, and the state of each subscription.
+    pub(crate) fn metrics(&mut self) -> Result<(u64, Vec<SubscriberMetrics>), Error> {
+        self.check_usable()?;
+        let subscribers = self.backlog.cursors().map(|(topic, name, cursor)| SubscriberMetrics {
+            topic: topic.into(),
+            name: name.into(),
+            acknowledged: cursor.acknowledged,
+            lag: cursor.published - cursor.acknowledged,
+            is_connected: self.feed.is_connected(topic, name),
+        });
+        Ok((self.backlog.bytes(), subscribers.collect()))
+    }
+
+    /// Whether enough log was written or acknowledged to repay a snapshot.
+    pub(crate) fn wants_checkpoint(&self, segment_bytes: u64) -> bool {
+        let (old, new) = (self.checkpoint, Checkpoint::of(&self.backlog, 0));
+        let progress =
+            (new.total_bytes - old.total_bytes).max(new.freed_bytes.saturating_sub(old.freed_bytes));
+        !self.is_stale && progress >= segment_bytes.max(4 * old.snapshot_bytes)
+    }
+
+    /// Writes a snapshot with `metadata`, prunes the log, and returns the snapshot of the backlog.
+    pub(crate) fn checkpoint(&mut self, metadata: &[u8]) -> Result<Vec<u8>, Error> {
+        self.check_usable()?;
+        let state = self.backlog.snapshot();
+        let new = Checkpoint::of(&self.backlog, state.len());
+        // If the snapshot fails, the next attempt waits for more progress.
+        self.checkpoint = Checkpoint { next_index: self.checkpoint.next_index, ..new };
+        if !self.is_replica {
+            // The log has the acknowledgements since the old snapshot. This makes room on a full disk.
+            self.prune()?;
+        }
+        self.wal.sync().map_err(Error::log)?;
+        snapshot_file::write(&self.directory, self.wal.log_id(), metadata, &state)?;
+        self.checkpoint = new;
+        self.prune()?;
+        tracing::debug!(backlog_bytes = self.backlog.bytes(), "snapshot written");
+        for (topic, subscriber, cursor) in self.backlog.cursors() {
+            tracing::debug!(
+                topic,
+                subscriber,
+                lag = cursor.published - cursor.acknowledged,
+                "subscriber lag"
+            );
+        }
+        Ok(state)
+    }
+
+    /// A handle for readers.
+    pub(crate) fn wal(&self) -> Wal {
+        self.wal.clone()
+    }
+
+    /// Ends all subscriptions with `error`, and makes it the result of all further calls.
+    pub(crate) fn fail(&mut self, error: Error) {
+        let error = self.failure.get_or_insert(error);
+        self.feed.end_all(error);
+    }
+
+    pub(crate) fn close(&mut self) -> Result<(), Error> {
+        let failure = self.failure.clone();
+        self.fail(Error::Closed);
+        let closed = self.wal.clone().close().map_err(Error::log);
+        failure.map_or(closed, Err)
+    }
+
+    /// Appends the records from `first` on, except those that the log has or had.
+    fn append(&self, first: Index, records: &[impl AsRef<[u8]>]) -> Result<(), Error> {
+        let next = self.wal.next_index();
+        let indexed = (first.get()..).map(Index::new).zip(records);
+        let missing = indexed.filter(|(index, _)| !self.is_replica || *index >= next);
+        let batch: Vec<_> =
+            missing.map(|(index, record)| NewRecord::new(record.as_ref()).with_index(index)).collect();
+        if !batch.is_empty() {
+            self.wal.append_batch(&batch).map_err(Error::log)?;
+        }
+        Ok(())
+    }
+
+    fn prune(&mut self) -> Result<(), Error> {
+        self.holds.retain(|hold| hold.strong_count() > 0);
+        let holds = self.holds.iter().filter_map(|hold| Some(*hold.upgrade()?));
+        let first = holds.fold(self.backlog.needed_from().min(self.checkpoint.next_index), Index::min);
+        first.previous().map_or(Ok(()), |last| self.wal.prune_through(last).map_err(Error::log))
+    }
+
+    /// Fails if the store has failed. After a failed write, first takes the backlog back to the state of the log.
+    pub(crate) fn check_usable(&mut self) -> Result<(), Error> {
+        self.failure.clone().map_or(Ok(()), Err)?;
+        if self.is_stale {
+            self.load()?;
+            self.is_stale = false;
+        }
+        Ok(())
+    }
+
+    /// Rebuilds the backlog from the files, and returns the metadata of the snapshot.
+    fn load(&mut self) -> Result<Vec<u8>, Error> {
+        let snapshot = snapshot_file::read(&self.directory, self.wal.log_id())?;
+        let (metadata, mut backlog, snapshot_bytes) = snapshot.unwrap_or_default();
+        let checkpoint = Checkpoint::of(&backlog, snapshot_bytes);
+        let mismatch = |problem| Error::corrupt(&self.directory, problem);
+        if backlog.next_index() > self.wal.next_index() {
+            return Err(mismatch("the snapshot is newer than the log".into()));
+        }
+        if !self.is_replica {
+            let too_old = || mismatch("the snapshot is missing, or older than the log".into());
+            let mut reader = self.wal.reader_exact(backlog.next_index()).map_err(|error| match error {
+                ReadError::Pruned { .. } => too_old(),
+                error => Error::log(error),
+            })?;
+            while let Some(entry) = reader.next_entry().map_err(Error::log)? {
+                let replayed = backlog.replay(entry.payload);
+                replayed
+                    .map_err(|error| mismatch(format!("entry {} does not replay: {error}", entry.index)))?;
+            }
+            if backlog.needed_from() < self.wal.first_index().unwrap_or(backlog.next_index()) {
+                return Err(mismatch("the log lacks pending events".into()));
+            }
+        }
+        (self.backlog, self.checkpoint) = (backlog, checkpoint);
+        Ok(metadata)
+    }
+
+    fn note_fullness(&mut self, outcome: &Outcome) {
+        let was_full = std::mem::replace(&mut self.is_full, matches!(outcome, Err(Refusal::Full { .. })));
+        if let (Err(refusal), false, true) = (outcome, was_full, self.is_full) {
+            tracing::warn!(%refusal, "backlog is full");
+        }
+    }
+}
+
+impl Checkpoint {
+    fn of(backlog: &Backlog, snapshot_bytes: usize) -> Self {
+        let (next_index, total_bytes) = (backlog.next_index(), backlog.total_bytes());
+        Self {
+            next_index,
+            total_bytes,
+            freed_bytes: total_bytes - backlog.bytes(),
+            snapshot_bytes: snapshot_bytes as u64,
+        }
+    }
+}
+
+fn open_log(directory: &Path, segment_bytes: u64, is_replica: bool) -> Result<Wal, Error> {
+    let commit = if is_replica { CommitPolicy::NoSync } else { CommitPolicy::StrictSync };
+    let options =
+        samestep_wal::Options::default().commit(commit).segment_bytes(segment_bytes).prepares_segments(true);
+    let path = directory.join("events");
+    let opened = match Wal::open(&path, options.clone()) {
+        Err(samestep_wal::OpenError::NotFound) if snapshot_file::exists(directory) => {
+            return Err(Error::corrupt(&path, "the log is missing"));
+        }
+        Err(samestep_wal::OpenError::NotFound) => Wal::open(&path, options.new_log_id(random()?)),
+        opened => opened,
+    };
+    Ok(opened.map_err(Error::log)?.0)
+}
+
+/// 16 random bytes.
+pub(crate) fn random() -> Result<LogId, Error> {
+    LogId::random().map_err(|error| Error::io("read /dev/urandom", error))
+}
+
+/// The state slot in which a node of a cluster stores its identity.
+const NODE_SLOT: u16 = 1;

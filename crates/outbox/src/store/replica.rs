@@ -1,0 +1,86 @@
+//! The calls that only a node of a cluster makes on its store.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use samestep_emission::backlog::Backlog;
+use samestep_wal::{Index, LogId, StateRecord};
+
+use super::{NODE_SLOT, Store};
+use crate::error::Error;
+
+impl Store {
+    /// The id of this node and the identity of its Raft log, unless this is its first start.
+    pub(crate) fn identity(&self) -> Option<(u64, Vec<u8>)> {
+        self.wal.state(NODE_SLOT).map(|state| (state.aux, state.payload))
+    }
+
+    pub(crate) fn set_identity(&self, id: u64, raft_log: LogId) -> Result<(), Error> {
+        self.put_state(NODE_SLOT, id, raft_log.as_bytes().to_vec())
+    }
+
+    /// Whether peer `id` has the Raft log that it had at the first contact. A node that lost its log has forgotten its
+    /// votes and acknowledgements, so it must not take part under its old id.
+    pub(crate) fn recognize(&self, id: u64, raft_log: [u8; 16]) -> Result<bool, Error> {
+        let mut known = self.wal.state(PEERS_SLOT).map(|state| state.payload).unwrap_or_default();
+        if let Some(peer) = known.chunks(PEER_BYTES).find(|peer| peer.starts_with(&id.to_le_bytes())) {
+            return Ok(peer.ends_with(&raft_log));
+        }
+        known.extend(id.to_le_bytes().into_iter().chain(raft_log));
+        known.drain(..known.len().saturating_sub(PEERS_MAX * PEER_BYTES));
+        self.put_state(PEERS_SLOT, 0, known).map(|()| true)
+    }
+
+    /// The snapshot of the backlog.
+    pub(crate) fn state(&self) -> Vec<u8> {
+        self.backlog.snapshot()
+    }
+
+    /// Keeps the entries from `first` on, until the result is dropped.
+    pub(crate) fn hold(&mut self, first: Index) -> Arc<Index> {
+        let hold = Arc::new(first);
+        self.holds.push(Arc::downgrade(&hold));
+        hold
+    }
+
+    /// Adds `records` from `first` on, of a snapshot that needs the entries from `needed_from` on. Returns the index of
+    /// the next record that the log lacks.
+    pub(crate) fn receive(
+        &self,
+        needed_from: Index,
+        first: Index,
+        records: &[Bytes],
+    ) -> Result<Index, Error> {
+        if self.wal.next_index() < needed_from {
+            self.wal.restart_at(needed_from).map_err(Error::log)?;
+        }
+        if first <= self.wal.next_index() {
+            self.append(first, records)?;
+        }
+        Ok(self.wal.next_index())
+    }
+
+    /// Continues from a leader's backlog, whose records were received.
+    pub(crate) fn install(&mut self, metadata: &[u8], backlog: Backlog) -> Result<(), Error> {
+        assert!(backlog.next_index() <= self.wal.next_index(), "the records must precede their snapshot");
+        self.backlog = backlog;
+        self.checkpoint(metadata)?;
+        self.feed.refresh_all(&self.backlog);
+        Ok(())
+    }
+
+    /// Ends all subscriptions, so that their consumers try another node.
+    pub(crate) fn disconnect_all(&mut self) {
+        self.feed.end_all(&Error::Unavailable);
+    }
+
+    fn put_state(&self, slot: u16, aux: u64, payload: Vec<u8>) -> Result<(), Error> {
+        self.wal.put_state(slot, &StateRecord { index: Index::new(0), aux, payload }).map_err(Error::log)?;
+        self.wal.sync().map_err(Error::log)
+    }
+}
+
+/// The state slot with the id and the Raft log's identity of each peer, oldest first.
+const PEERS_SLOT: u16 = 2;
+const PEER_BYTES: usize = 24;
+const PEERS_MAX: usize = 128;

@@ -1,0 +1,133 @@
+//! Pruning, and directories that are corrupt, restored or full.
+
+use std::fs;
+use std::path::Path;
+
+use samestep_outbox::{Error, Origin, Outbox, ProducerId, Published, Refusal};
+use samestep_test_support::{Mount, require};
+use tempfile::tempdir;
+
+use crate::{expect, open, publish, small};
+
+fn copy(from: &Path, to: &Path) {
+    let _may_be_missing = fs::remove_dir_all(to);
+    if from.is_dir() {
+        fs::create_dir(to).unwrap();
+        for entry in fs::read_dir(from).unwrap().map(Result::unwrap) {
+            copy(&entry.path(), &to.join(entry.file_name()));
+        }
+    } else {
+        fs::copy(from, to).unwrap();
+    }
+}
+
+/// Publishes, processes and acknowledges `numbers`, and closes the outbox.
+async fn process(directory: &Path, numbers: std::ops::RangeInclusive<u64>) -> samestep_outbox::Token {
+    let outbox = open(directory).await;
+    publish(&outbox, "orders", numbers.clone()).await;
+    let mut orders = outbox.subscribe("billing", "orders").await.unwrap();
+    let last = expect(&mut orders, numbers).await;
+    orders.ack(&last).await.unwrap();
+    outbox.close().await.unwrap();
+    last.token
+}
+
+#[tokio::test]
+async fn acknowledged_events_leave_the_disk() {
+    let directory = tempdir().unwrap();
+    process(directory.path(), 1..=1000).await;
+    let files = fs::read_dir(directory.path().join("events")).unwrap();
+    assert!(files.map(|file| file.unwrap().metadata().unwrap().len()).sum::<u64>() < 100_000);
+    process(directory.path(), 1001..=1010).await;
+}
+
+#[tokio::test]
+async fn a_restored_backup_refuses_the_token_of_a_lost_event() {
+    let root = tempdir().unwrap();
+    let (directory, backup) = (root.path().join("outbox"), root.path().join("backup"));
+    process(&directory, 1..=10).await;
+    copy(&directory, &backup);
+    let token = process(&directory, 11..=40).await;
+    copy(&backup, &directory);
+    let outbox = open(&directory).await;
+    for numbers in [11..=20, 21..=60] {
+        publish(&outbox, "orders", numbers).await;
+        let resumed = outbox.resume("billing", "orders", Some(token)).await.map(drop);
+        for outcome in [resumed, outbox.ack("billing", "orders", token).await] {
+            assert!(matches!(outcome, Err(Error::Refused(Refusal::UnknownToken))), "{outcome:?}");
+        }
+    }
+    expect(&mut outbox.subscribe("billing", "orders").await.unwrap(), 11..=60).await;
+}
+
+#[tokio::test]
+async fn files_that_do_not_fit_together_are_refused() {
+    let root = tempdir().unwrap();
+    let [old, new, other, broken] = ["old", "new", "other", "broken"].map(|name| root.path().join(name));
+    process(&old, 1..=100).await;
+    copy(&old, &new);
+    process(&new, 101..=300).await;
+    process(&other, 1..=100).await;
+    let snapshot = broken.join("snapshot");
+    let cases: [(&str, &dyn Fn()); 7] = [
+        ("is corrupt", &|| fs::write(&snapshot, "").unwrap()),
+        ("is corrupt", &|| {
+            let mut bytes = fs::read(&snapshot).unwrap();
+            bytes[60] ^= 1;
+            fs::write(&snapshot, bytes).unwrap();
+        }),
+        ("snapshot is missing", &|| fs::remove_file(&snapshot).unwrap()),
+        ("older than the log", &|| copy(&old.join("snapshot"), &snapshot)),
+        ("belongs to another log", &|| copy(&other.join("snapshot"), &snapshot)),
+        ("newer than the log", &|| copy(&old.join("events"), &broken.join("events"))),
+        ("log is missing", &|| fs::remove_dir_all(broken.join("events")).unwrap()),
+    ];
+    for (expected, corrupt) in cases {
+        copy(&new, &broken);
+        corrupt();
+        let error = Outbox::open_with(&broken, small()).await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{expected}: {error}");
+    }
+    let _first = open(&new).await;
+    assert!(matches!(Outbox::open(&new).await, Err(Error::Log(_))), "the directory is in use");
+}
+
+#[tokio::test]
+async fn a_directory_of_format_1_opens_whole() {
+    let (root, golden) = (tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden"));
+    copy(&golden.join("embedded-v1"), root.path());
+    let outbox = open(root.path()).await;
+    let token = fs::read_to_string(golden.join("token-v1.txt")).unwrap().trim().parse().unwrap();
+    expect(&mut outbox.resume("billing", "orders", Some(token)).await.unwrap(), 13..=20).await;
+    expect(&mut outbox.subscribe("billing", "orders").await.unwrap(), 11..=20).await;
+    assert_eq!(outbox.metrics().await.unwrap().subscribers.len(), 1);
+    let repeat =
+        outbox.publish_batch([("orders", "")], Some(Origin { producer: ProducerId::new(1), number: 4 }));
+    assert_eq!(repeat.await.unwrap(), Published::Duplicate);
+}
+
+#[tokio::test]
+async fn a_full_disk_refuses_an_event_and_leaves_no_gap() {
+    let root = tempdir().unwrap();
+    let _mount = require!(Mount::new(&["-t", "tmpfs", "-o", "size=1m", "none"], root.path()));
+    fs::write(root.path().join("ballast"), vec![1; 800 << 10]).unwrap();
+    let outbox = open(&root.path().join("outbox")).await;
+    let mut orders = outbox.subscribe("billing", "orders").await.unwrap();
+    let publish = |number| {
+        let origin = Origin { producer: ProducerId::new(1), number };
+        outbox.publish_batch([("orders", format!("{number:500}"))], Some(origin))
+    };
+    let mut number = 1;
+    while publish(number).await.is_ok() {
+        number += 1;
+    }
+    assert!(matches!(publish(number).await, Err(Error::NoSpace(_))));
+    assert_eq!(publish(number - 1).await.unwrap(), Published::Duplicate);
+    expect(&mut orders, 1..=number - 1).await;
+    fs::remove_file(root.path().join("ballast")).unwrap();
+    assert_eq!(publish(number).await.unwrap(), Published::New);
+    expect(&mut orders, number..=number).await;
+    drop((orders, outbox));
+    let outbox = open(&root.path().join("outbox")).await;
+    expect(&mut outbox.subscribe("billing", "orders").await.unwrap(), 1..=number).await;
+}
