@@ -1,0 +1,9 @@
+//! The outbox with all its features: as real processes, in a browser, and on simulated nodes.
+
+mod client;
+mod cluster;
+mod http;
+mod kills;
+mod log_store;
+mod server;
+mod simulation;
