@@ -8,10 +8,11 @@ mod tests;
 use std::io;
 use std::sync::Arc;
 
-use programs_common::{Fallible, Journal};
+use programs_common::{Fallible, IDLE_TIMEOUT, Journal};
 use smol::io::{AsyncReadExt, AsyncWriteExt};
 use smol::lock::Mutex;
 use smol::net::{TcpListener, TcpStream};
+use smol::{Timer, future};
 
 struct Auction {
     journal: Journal,
@@ -32,7 +33,11 @@ fn main() -> Fallible {
 
 async fn take_bid(mut stream: TcpStream, auction: Arc<Mutex<Auction>>) -> io::Result<()> {
     let mut bid = [0; 2];
-    stream.read_exact(&mut bid).await?;
+    let expire = async {
+        Timer::after(IDLE_TIMEOUT).await;
+        Err(io::ErrorKind::TimedOut.into())
+    };
+    future::or(stream.read_exact(&mut bid), expire).await?;
     let mut auction = auction.lock_arc().await;
     let leading = smol::unblock(move || {
         if bid[0] > auction.leading[0] {

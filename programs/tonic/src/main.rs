@@ -16,7 +16,7 @@ mod proto {
 
 use std::time::{Duration, Instant};
 
-use programs_common::{Fallible, Journal};
+use programs_common::{Fallible, IDLE_TIMEOUT, Journal};
 use tokio::sync::Mutex;
 use tokio::task::block_in_place;
 use tonic::transport::Server;
@@ -78,5 +78,5 @@ async fn main() -> Fallible {
     let expiry = Instant::now() + TERM;
     let lease = Lease { journal, token: token.parse()?, holder: holder.parse().ok(), expiry };
     let service = LeasesServer::new(Grantor(Mutex::new(lease)));
-    Ok(Server::builder().serve("0.0.0.0:80".parse()?, service).await?)
+    Ok(Server::builder().tcp_keepalive(Some(IDLE_TIMEOUT)).serve("0.0.0.0:80".parse()?, service).await?)
 }

@@ -10,9 +10,10 @@ use std::thread;
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::{SinkExt, StreamExt};
-use programs_common::{Fallible, Journal};
+use programs_common::{Fallible, IDLE_TIMEOUT, Journal};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
+use tokio::time::timeout;
 use tokio_tungstenite::tungstenite::Message;
 
 const INTERVAL: Duration = Duration::from_millis(350);
@@ -43,8 +44,9 @@ async fn send_feed(
     stream: TcpStream,
     mut feed: watch::Receiver<Vec<String>>,
 ) -> Result<(), Box<dyn Error + Send + Sync>> {
-    let mut socket = tokio_tungstenite::accept_async(stream).await?;
-    let mut index: usize = socket.next().await.ok_or("no subscription")??.to_text()?.parse()?;
+    let mut socket = timeout(IDLE_TIMEOUT, tokio_tungstenite::accept_async(stream)).await??;
+    let mut index: usize =
+        timeout(IDLE_TIMEOUT, socket.next()).await?.ok_or("no subscription")??.to_text()?.parse()?;
     loop {
         let reading = feed.wait_for(|readings| index < readings.len()).await?[index].clone();
         socket.send(Message::text(reading)).await?;
