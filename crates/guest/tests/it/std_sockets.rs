@@ -145,3 +145,39 @@ fn datagrams_keep_their_bounds() {
     let lines = lines(1, send_datagrams);
     assert_eq!(lines, ["all datagrams"]);
 }
+
+/// Each target is on the same node, but no socket has its address. One socket sends to its own port, and two swap theirs.
+fn send_and_close() {
+    for pairs in [&[(81, 81)][..], &[(82, 83), (83, 82)]] {
+        let bind = || pairs.iter().map(|(port, _)| UdpSocket::bind(("127.0.0.1", *port)).unwrap());
+        for (socket, (_, target)) in bind().collect::<Vec<_>>().into_iter().zip(pairs) {
+            socket.connect(("127.0.0.2", *target)).and_then(|()| socket.send(b"pears")).unwrap();
+        }
+        thread::sleep(Duration::from_secs(1));
+        println!("{} free", bind().count());
+    }
+}
+
+#[test]
+fn a_socket_that_sends_and_closes_frees_its_port() {
+    require!(support());
+    assert_eq!(lines(1, send_and_close), ["1 free", "2 free"]);
+}
+
+fn close_and_bind_again() {
+    for _ in 0..3 {
+        let sockets = ["127.0.0.1:81", "127.0.0.2:81"].map(|address| UdpSocket::bind(address).unwrap());
+        let _listener = TcpListener::bind("127.0.0.1:81").unwrap();
+        for _ in 0..20 {
+            sockets[0].send_to(b"pears", "127.0.0.1:82").unwrap();
+        }
+    }
+}
+
+#[test]
+fn a_bind_waits_for_all_closed_sockets_of_its_port() {
+    require!(support());
+    for seed in 0..size(3, 8) {
+        lines(seed, close_and_bind_again);
+    }
+}

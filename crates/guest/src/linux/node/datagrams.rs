@@ -17,7 +17,7 @@ impl<P: Providers> World<P> {
         let world = self.clone();
         self.add(socket, |incoming, outgoing| {
             let task = async move {
-                world.free_port(address.port()).await;
+                world.closing.wait_until_free(address.port()).await;
                 let first = match binding.await {
                     Ok(bound) => bound,
                     Err(error) => return world.report_bound(socket, Err(error)),
@@ -43,6 +43,8 @@ impl<P: Providers> World<P> {
                 };
                 let receiver = Task::spawn(&world.providers, "receive datagrams", receive);
                 while let Operation::SendDatagram { target, detects_refusal, bytes } = outgoing.next().await {
+                    // A closed socket cannot see a refusal, and must not wait for a port that it holds itself.
+                    let detects_refusal = detects_refusal && world.sockets.borrow().contains_key(&socket);
                     let sent = world.send_datagram(&bound, target, detects_refusal, bytes).await;
                     world.report(socket, Outcome::Sent(sent.map_err(|error| number(&error))));
                 }
@@ -62,7 +64,7 @@ impl<P: Providers> World<P> {
     ) -> io::Result<usize> {
         // Providers report no ICMP errors. But an address that can be bound has no socket.
         if detects_refusal {
-            self.free_port(target.port()).await;
+            self.closing.wait_until_free(target.port()).await;
             if self.providers.network().bind_udp(target).await.is_ok() {
                 return Err(ErrorKind::ConnectionRefused.into());
             }

@@ -3,6 +3,7 @@
 //! Each socket and each open file has tasks of its own, which take [operations](Operation) in order and report their
 //! outcomes. They run while the program waits.
 
+mod closing;
 mod datagrams;
 mod date;
 mod disk;
@@ -27,6 +28,7 @@ use std::time::Duration;
 use samestep_provider_traits::{NetworkProvider, Providers, TcpStream, TimeProvider};
 
 use crate::linux::wire::{Answer, Clocks, Event, Handle, Operation, Outcome, WriteBack};
+use closing::Closing;
 pub(crate) use date::Date;
 use file::OpenFiles;
 use queue::Queue;
@@ -44,8 +46,7 @@ struct World<P: Providers> {
     providers: P,
     reports: Rc<Reports>,
     sockets: Rc<RefCell<BTreeMap<Handle, Socket<P>>>>,
-    /// Tasks that may still hold a port, whose sockets were closed. The next socket with the port waits for them.
-    closing: Rc<RefCell<BTreeMap<u16, Task<P>>>>,
+    closing: Rc<Closing<P>>,
     files: Rc<OpenFiles<P>>,
     date: Date,
 }
@@ -70,7 +71,7 @@ impl<P: Providers> Node<P> {
                 providers,
                 reports: Rc::default(),
                 sockets: Rc::default(),
-                closing: Rc::default(),
+                closing: Rc::new(Closing::new()),
                 files: Rc::new(OpenFiles::new()),
                 date,
             },
@@ -144,9 +145,7 @@ impl<P: Providers> Node<P> {
         for socket in left {
             self.close(socket, Operation::Close);
         }
-        for (_, task) in std::mem::take(&mut *self.world.closing.borrow_mut()) {
-            task.detach();
-        }
+        self.world.closing.take_all().for_each(Task::detach);
     }
 
     /// Closes a socket by this operation, after its earlier ones.
@@ -157,10 +156,10 @@ impl<P: Providers> Node<P> {
         outgoing.push(last);
         match (port, sender, receiver) {
             (None, Some(sender), _) => sender.detach(),
-            (Some(port), Some(sender), _) => self.world.add_closing(port, sender),
+            (Some(port), Some(sender), _) => self.world.closing.add(port, sender),
             (Some(port), None, Some(listener)) => {
                 listener.abort();
-                self.world.add_closing(port, listener);
+                self.world.closing.add(port, listener);
             }
             _ => {}
         }
@@ -171,8 +170,7 @@ impl<P: Providers> Drop for Node<P> {
     fn drop(&mut self) {
         // The tasks hold the map, so it does not go by itself.
         let sockets = std::mem::take(&mut *self.world.sockets.borrow_mut());
-        let closing = std::mem::take(&mut *self.world.closing.borrow_mut());
-        drop((sockets, closing));
+        drop((sockets, self.world.closing.take_all()));
         self.world.files.clear();
     }
 }
@@ -188,22 +186,6 @@ impl<P: Providers> World<P> {
             socket.port = Some(local.port());
         }
         self.report(socket, Outcome::Bound(local.map_err(|error| errors::number(&error))));
-    }
-
-    /// Waits until no closed socket has the port.
-    async fn free_port(&self, port: u16) {
-        let closing = self.closing.borrow_mut().remove(&port);
-        if let Some(closing) = closing {
-            closing.join().await;
-        }
-    }
-
-    fn add_closing(&self, port: u16, task: Task<P>) {
-        let earlier = self.closing.borrow_mut().insert(port, task);
-        // A socket for datagrams and a listener may have had the same port.
-        if let Some(earlier) = earlier {
-            earlier.detach();
-        }
     }
 
     fn with(&self, socket: Handle, f: impl FnOnce(&Socket<P>)) {

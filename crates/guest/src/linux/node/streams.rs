@@ -17,7 +17,7 @@ impl<P: Providers> World<P> {
         let world = self.clone();
         self.add(socket, |incoming, _| {
             let task = async move {
-                world.free_port(address.port()).await;
+                world.closing.wait_until_free(address.port()).await;
                 let listener = match binding.await {
                     Ok(listener) => listener,
                     Err(error) => return world.report_bound(socket, Err(error)),

@@ -1,5 +1,9 @@
 //! Tasks that end with their socket.
 
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+
 use samestep_provider_traits::{JoinHandle, Providers, TaskProvider};
 
 /// A task that is aborted when this is dropped.
@@ -12,18 +16,23 @@ impl<P: Providers> Task<P> {
         Self { handle: Some(providers.task().spawn(name, future)) }
     }
 
-    /// Waits until the task has ended.
-    pub(super) async fn join(mut self) {
-        if let Some(handle) = self.handle.take() {
-            // Its results went to the program, and a panic to its join handle.
-            let _result = handle.await;
-        }
+    /// Ends the task, and waits until it holds nothing more.
+    pub(super) async fn end(mut self) {
+        self.abort();
+        poll_fn(|cx| self.poll_join(cx)).await;
     }
 
-    /// Ends the task, and waits until it holds nothing more.
-    pub(super) async fn end(self) {
-        self.abort();
-        self.join().await;
+    /// Is ready when the task has ended. Its results went to the program, and a panic to its join handle.
+    pub(super) fn poll_join(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if let Some(handle) = &mut self.handle {
+            let _result = ready!(Pin::new(handle).poll(cx));
+            self.handle = None;
+        }
+        Poll::Ready(())
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.handle.as_ref().is_none_or(JoinHandle::is_finished)
     }
 
     pub(super) fn abort(&self) {
