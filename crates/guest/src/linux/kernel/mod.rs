@@ -32,7 +32,7 @@ pub(crate) use files::{
 };
 use idle::IdleCalls;
 pub(crate) use ids::{PROCESS_ID, ThreadId};
-pub(crate) use process::{Effect, Mapping, Process, STACK_BYTES, SignalAction, USER_ID};
+pub(crate) use process::{Effect, Mapping, Process, SIGPIPE, STACK_BYTES, SignalAction, USER_ID};
 pub(crate) use procfs::{MEMORY_BYTES, RELEASE, UPTIME_AT_START};
 use rng::Rng;
 use schedule::Schedule;
@@ -165,6 +165,11 @@ impl Kernel {
 
     fn next_deadline(&self) -> Option<Duration> {
         self.threads.next_deadline().into_iter().chain(self.node.files.next_deadline()).min()
+    }
+
+    /// Whether `RLIMIT_NPROC` allows another thread. The program is the only process of its user.
+    pub(crate) fn may_add_thread(&self) -> bool {
+        (self.threads.count() as u64) < self.process.limit(libc::RLIMIT_NPROC)[0]
     }
 
     /// Adds a thread that can run.

@@ -36,9 +36,7 @@ impl Kernel {
                      cpu cores\t: {PROCESSORS}\n\n"
                 )
             })),
-            ["proc", "loadavg"] => {
-                Entry::text(format!("0.00 0.00 0.00 1/{} {own}\n", self.threads.ids().count()))
-            }
+            ["proc", "loadavg"] => Entry::text(format!("0.00 0.00 0.00 1/{} {own}\n", self.threads.count())),
             ["proc", "meminfo"] => Entry::text(format!(
                 "MemTotal: {total} kB\nMemFree: {free} kB\nMemAvailable: {free} kB\nBuffers: 0 kB\nCached: 0 kB\n\
                  SwapTotal: 0 kB\nSwapFree: 0 kB\n"
@@ -66,7 +64,7 @@ impl Kernel {
             .map(|thread| self.thread_name(thread))
             .filter(|name| !name.is_empty())
             .unwrap_or("program");
-        let (threads, pages) = (self.threads.ids().count(), RESIDENT_KIB / 4);
+        let (threads, pages) = (self.threads.count(), RESIDENT_KIB / 4);
         let joined = |texts: &[Vec<u8>]| {
             Entry::File(texts.iter().flat_map(|text| [text, &b"\0"[..]].concat()).collect())
         };

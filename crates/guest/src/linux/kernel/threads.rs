@@ -176,6 +176,10 @@ impl Threads {
         self.all.values().all(|thread| matches!(thread.state, State::Waiting { .. }))
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
     pub(super) fn are_several(&self) -> bool {
         self.all.len() > 1
     }

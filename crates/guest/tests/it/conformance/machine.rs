@@ -1,13 +1,17 @@
 //! The process, its threads, its limits and its clocks.
 
 use std::fs::{self, File};
-use std::io::Read;
+use std::io::{self, Read, Write};
+use std::os::unix::net::UnixStream;
 use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 
 use super::{Report, conformance};
 use crate::raw::{call, fd, owned};
 
-conformance!(identity, threads, signals, clocks, limits);
+conformance!(identity, threads, signals, clocks, limits, thread_limit, broken_pipes);
 
 fn identity(report: &mut Report, _: &Path) {
     let status = fs::read_to_string("/proc/self/status").unwrap();
@@ -113,4 +117,30 @@ fn limits(report: &mut Report, _: &Path) {
     report.add("raise", call!(SYS_prlimit64, 0, libc::RLIMIT_NOFILE, &before, &mut now).map(|_| now[0]));
     report.add("no file was left", fs::exists("not created"));
     report.add("no resource", call!(SYS_getrlimit, 99, &mut now));
+}
+
+fn thread_limit(report: &mut Report, _: &Path) {
+    const NOBODY: i32 = 65_534;
+    let (spawn, mut before) = (|| thread::Builder::new().spawn(|| ()).map(drop), [0_u64; 2]);
+    // Linux exempts root. In some containers, root cannot become another user.
+    let is_exempt = call!(SYS_getuid).unwrap() == 0 && call!(SYS_setresuid, NOBODY, NOBODY, 0).is_err();
+    call!(SYS_getrlimit, libc::RLIMIT_NPROC, &mut before).unwrap();
+    report.add("lower", call!(SYS_setrlimit, libc::RLIMIT_NPROC, &[1, before[1]]));
+    report
+        .fact("refused", is_exempt || spawn().is_err_and(|error| error.raw_os_error() == Some(libc::EAGAIN)));
+    report.add("raise", call!(SYS_setrlimit, libc::RLIMIT_NPROC, &before));
+    report.add("another thread", spawn());
+}
+
+fn broken_pipes(report: &mut Report, _: &Path) {
+    let (mut action, is_raised) = ([0_u64; 4], Arc::new(AtomicBool::new(false)));
+    report.add("at first", call!(SYS_rt_sigaction, libc::SIGPIPE, 0, &mut action, 8).map(|_| action[0]));
+    signal_hook::flag::register(libc::SIGPIPE, Arc::clone(&is_raised)).unwrap();
+    let (mut pipe, socket) = (io::pipe().unwrap().1, UnixStream::pair().unwrap().0);
+    report.add("pipe", pipe.write(b"x"));
+    report.fact("its signal", is_raised.swap(false, Ordering::Relaxed));
+    for flags in [libc::MSG_NOSIGNAL, 0] {
+        report.add("socket", call!(SYS_sendto, fd(&socket), b"x", 1, flags));
+        report.fact("its signal", is_raised.swap(false, Ordering::Relaxed));
+    }
 }

@@ -124,5 +124,14 @@ fn unix_streams(report: &mut Report, directory: &Path) {
     report.add("removal", fs::remove_file(&path));
     report.add("second removal", fs::remove_file(&path));
     report.add("connection to nothing", UnixStream::connect(&path).map(drop));
-    report.add("the free path", UnixListener::bind(&path).map(drop));
+    let listener = UnixListener::bind(&path).unwrap();
+    let mut client = UnixStream::connect(&path).unwrap();
+    let epoll = epoll::create(CreateFlags::CLOEXEC).unwrap();
+    epoll::add(&epoll, &client, EventData::new_u64(7), EventFlags::empty()).unwrap();
+    drop(listener);
+    let mut events = Vec::with_capacity(1);
+    epoll::wait(&epoll, rustix::buffer::spare_capacity(&mut events), Some(&Timespec::default())).unwrap();
+    report.fact("events that nobody asked for", events.first().map(|event| event.flags));
+    report.add("never accepted", client.read(&mut [0]));
+    report.add("after the reset", client.read(&mut [0]));
 }

@@ -21,6 +21,7 @@ pub(super) struct Epoll {
 /// The conditions that a program waits for, and the value that it gets back with them.
 #[derive(Clone, Copy, Debug)]
 struct Interest {
+    /// A one-shot interest that was reported has none until it is changed.
     conditions: u32,
     data: u64,
 }
@@ -54,7 +55,7 @@ impl Files {
             (libc::EPOLL_CTL_MOD | libc::EPOLL_CTL_DEL, false) => return Err(libc::ENOENT),
             (libc::EPOLL_CTL_DEL, true) => epoll.forget(key),
             (libc::EPOLL_CTL_ADD | libc::EPOLL_CTL_MOD, _) => {
-                epoll.interests.insert(key, Interest { conditions, data });
+                epoll.interests.insert(key, Interest { conditions: conditions | ready::ALWAYS, data });
                 epoll.candidates.insert(key);
                 self.file(file).watchers.insert(id);
             }
@@ -74,7 +75,7 @@ impl Files {
             }
             let Some((key, interest)) = epoll.next_candidate() else { break };
             epoll.last = Some(key);
-            let conditions = self.readiness(key.0) & interest.reported();
+            let conditions = self.readiness(key.0) & interest.conditions;
             let epoll = self.epoll(id)?;
             if conditions == 0 || interest.conditions & (EDGE_TRIGGERED | ONE_SHOT) != 0 {
                 epoll.candidates.remove(&key);
@@ -90,7 +91,7 @@ impl Files {
     }
 
     pub(super) fn has_epoll_events(&self, epoll: &Epoll) -> bool {
-        let is_ready = |key: &Key| self.readiness(key.0) & epoll.interests[key].reported() != 0;
+        let is_ready = |key: &Key| self.readiness(key.0) & epoll.interests[key].conditions != 0;
         epoll.candidates.iter().any(is_ready)
     }
 
@@ -138,13 +139,6 @@ impl Epoll {
     fn forget(&mut self, key: Key) {
         self.interests.remove(&key);
         self.candidates.remove(&key);
-    }
-}
-
-impl Interest {
-    /// The conditions to report. A one-shot interest that was reported has none until it is changed.
-    fn reported(self) -> u32 {
-        if self.conditions == 0 { 0 } else { self.conditions | ready::ALWAYS }
     }
 }
 

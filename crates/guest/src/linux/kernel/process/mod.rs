@@ -31,7 +31,11 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn new(arguments: Vec<Vec<u8>>, environment: Vec<Vec<u8>>, directory: Vec<u8>) -> Self {
-        Self { arguments, environment, directory, umask: 0o022, ..Self::default() }
+        let mut signals = Signals::default();
+        // Rust's runtime does this before it calls `main`.
+        signals
+            .set_action(SIGPIPE, SignalAction { handler: SignalAction::IGNORE, ..SignalAction::default() });
+        Self { arguments, environment, directory, umask: 0o022, signals, ..Self::default() }
     }
 
     /// The soft and the hard limit of a resource.
@@ -132,3 +136,4 @@ impl Kernel {
 pub(crate) const USER_ID: u32 = 1000;
 /// The usual stack size of a program's first thread.
 pub(crate) const STACK_BYTES: usize = 8 << 20;
+pub(crate) const SIGPIPE: u8 = 13;

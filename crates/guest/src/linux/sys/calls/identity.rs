@@ -72,10 +72,8 @@ pub(super) fn prlimit64(
     let before = with_kernel(|kernel| kernel.process.limit(resource));
     if let Some(limits) = new.read_optional() {
         // The kernel would not enforce these.
-        let is_quota = matches!(
-            resource,
-            libc::RLIMIT_CPU | libc::RLIMIT_FSIZE | libc::RLIMIT_DATA | libc::RLIMIT_AS | libc::RLIMIT_NPROC
-        );
+        let is_quota =
+            matches!(resource, libc::RLIMIT_CPU | libc::RLIMIT_FSIZE | libc::RLIMIT_DATA | libc::RLIMIT_AS);
         if is_quota && limits != before {
             return Err(libc::EPERM);
         }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::arguments::Flags;
-use crate::linux::kernel::{FileId, Files, Kernel, Wait, Wakeup, ready};
+use crate::linux::kernel::{FileId, Files, Kernel, SIGPIPE, Wait, Wakeup, ready};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::wire::{Errno, Handle, Operation, Outcome};
 
@@ -117,7 +117,14 @@ pub(super) fn send(
                 |kernel| attempt(&mut kernel.node.files, rest),
             ) {
                 Ok(count) => sent += count,
-                Err(errno) if sent == 0 => return Err(errno),
+                Err(errno) if sent == 0 => {
+                    let is_datagram =
+                        || matches!(with_files(|files| files.socket_kind(file)), Ok((_, false)));
+                    if errno == libc::EPIPE && !flags.has(libc::MSG_NOSIGNAL) && !is_datagram() {
+                        process::send_signal(SIGPIPE, Some(process::current()));
+                    }
+                    return Err(errno);
+                }
                 Err(_) => return Ok(sent),
             }
             if deadline == Some(Duration::ZERO) || sent >= bytes.len() {

@@ -43,6 +43,9 @@ fn create_thread(new: &NewThread) -> Option<i32> {
     if !dispatch::is_in_program() {
         return None;
     }
+    if !dispatch::in_kernel_without_call(|| process::with_kernel(|kernel| kernel.may_add_thread())) {
+        return Some(libc::EAGAIN);
+    }
     let is_second = !threads::are_several();
     if is_second {
         threads::allow_second();

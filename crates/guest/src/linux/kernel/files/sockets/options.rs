@@ -22,6 +22,8 @@ pub(super) struct Options {
     timeouts: [Option<Duration>; 2],
     /// `SO_LINGER`: whether it is on, and its seconds.
     linger: [i32; 2],
+    /// Whether its listener was closed before it accepted this socket.
+    is_orphan: bool,
 }
 
 /// The values that an option of type `int` can have.
@@ -35,7 +37,14 @@ enum Range {
 
 impl Options {
     pub(super) fn new(family: Family, is_stream: bool) -> Self {
-        Self { family, is_stream, numbers: BTreeMap::new(), timeouts: [None; 2], linger: [0; 2] }
+        Self {
+            family,
+            is_stream,
+            numbers: BTreeMap::new(),
+            timeouts: [None; 2],
+            linger: [0; 2],
+            is_orphan: false,
+        }
     }
 
     /// The range and the default of an option of type `int`. `None` if nodes do not have it.
@@ -139,11 +148,11 @@ impl Options {
     }
 
     pub(super) fn resets_at_close(&self) -> bool {
-        self.linger == [1, 0] && self.family != Family::Unix
+        self.is_orphan || (self.linger == [1, 0] && self.family != Family::Unix)
     }
 
     pub(super) fn reset_at_close(&mut self) {
-        self.linger = [1, 0];
+        self.is_orphan = true;
     }
 
     fn user_timeout(&self) -> Option<Duration> {

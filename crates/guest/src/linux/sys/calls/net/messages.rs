@@ -146,7 +146,7 @@ fn send(
     to: (Ptr<u8>, u32),
     control: Control,
 ) -> Result<usize, Errno> {
-    // `MSG_CONFIRM` is a hint, and so is `MSG_MORE` on a stream. No call here sends a signal.
+    // `MSG_CONFIRM` is a hint, and so is `MSG_MORE` on a stream.
     const FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | libc::MSG_CONFIRM;
     with_socket(fd, |file, family, is_stream| {
         check_flags("send", flags, FLAGS | if is_stream { libc::MSG_MORE } else { 0 });
