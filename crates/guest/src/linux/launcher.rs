@@ -2,13 +2,14 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::mem::MaybeUninit;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::error::Unsupported;
 use crate::linux::affinity::SharedProcessor;
@@ -16,7 +17,7 @@ use crate::linux::patch;
 use crate::linux::sys::{
     CANNOT_MAP_CODE, REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, SUPPORTED, layout,
 };
-use crate::linux::wire::{Link, Reply, Start, Turn};
+use crate::linux::wire::{Link, PipeEnds, Reply, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -38,7 +39,7 @@ pub(crate) struct Process {
 
 impl Process {
     pub(crate) fn start(start: &Start) -> io::Result<Self> {
-        let (ours, theirs) = UnixStream::pair()?;
+        let (link, theirs) = Link::pair()?;
         let server =
             server().map_err(|unsupported| io::Error::new(io::ErrorKind::Unsupported, unsupported))?;
         let id = request(server, Request::Start, Some(&theirs))?;
@@ -46,7 +47,7 @@ impl Process {
             return Err(io::Error::from_raw_os_error(-id));
         }
         drop(theirs);
-        let mut process = Self { link: Link::new(ours), id, processor: SharedProcessor::new() };
+        let mut process = Self { link, id, processor: SharedProcessor::new() };
         process.processor.take(id);
         process.link.send(start)?;
         Ok(process)
@@ -93,11 +94,15 @@ fn server() -> Result<&'static Mutex<UnixStream>, Unsupported> {
 }
 
 fn start_server() -> io::Result<(UnixStream, u8)> {
+    // Each running program takes two descriptors, and the usual soft limit is only 1,024.
+    let limit = getrlimit(Resource::Nofile);
+    let doubled = limit.current.map(|soft| soft.saturating_mul(2).min(limit.maximum.unwrap_or(soft)));
+    let _raised = setrlimit(Resource::Nofile, Rlimit { current: doubled, ..limit });
     let (mut ours, theirs) = UnixStream::pair()?;
     let server = Command::new("/proc/self/exe")
         .arg(SERVER_ARGUMENT)
         .env(SERVER_VARIABLE, "1")
-        .stdin(Stdio::from(std::os::fd::OwnedFd::from(theirs)))
+        .stdin(Stdio::from(OwnedFd::from(theirs)))
         .stdout(patch::table(layout())?.try_clone()?)
         .spawn()?;
     // Not waited for: it ends after this process, when its socket closes.
@@ -107,12 +112,12 @@ fn start_server() -> io::Result<(UnixStream, u8)> {
     Ok((ours, answer[0]))
 }
 
-fn request(server: &Mutex<UnixStream>, request: Request, socket: Option<&UnixStream>) -> io::Result<i32> {
+fn request(server: &Mutex<UnixStream>, request: Request, ends: Option<&PipeEnds>) -> io::Result<i32> {
     let mut server = server.lock().unwrap_or_else(PoisonError::into_inner);
     let message = request.encode();
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
-    let descriptors = socket.map(|socket| [socket.as_fd()]);
+    let descriptors = ends.map(|ends| ends.each_ref().map(AsFd::as_fd));
     if let Some(descriptors) = &descriptors {
         ancillary.push(SendAncillaryMessage::ScmRights(descriptors));
     }

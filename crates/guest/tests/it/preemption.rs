@@ -131,3 +131,36 @@ fn a_thread_that_spins_for_ever_is_stuck() {
         "{ended:?}"
     );
 }
+
+/// Runs `then` after the calling thread has long been the only one that runs. `helper` starts after one second.
+fn after_solitude(helper: fn(), then: fn()) {
+    let helper = thread::spawn(move || {
+        thread::sleep(Duration::from_secs(1));
+        helper();
+    });
+    (0..500).for_each(|_| thread::sleep(Duration::from_millis(1)));
+    then();
+    helper.join().unwrap();
+}
+
+#[test]
+fn a_thread_that_ran_alone_may_spin() {
+    require!(support());
+    lines(1, || after_solitude(|| FLAG.store(true, SeqCst), || while !FLAG.load(SeqCst) {}));
+}
+
+#[test]
+fn a_thread_that_ran_alone_is_preempted_again() {
+    fn increment() {
+        COUNT.store(COUNT.load(SeqCst) + 1, SeqCst);
+    }
+    require!(support());
+    let main = || {
+        after_solitude(increment, || {
+            thread::sleep(Duration::from_millis(500));
+            increment();
+        });
+        println!("{}", COUNT.load(SeqCst));
+    };
+    assert_eq!(outcomes(main), ["1", "2"]);
+}

@@ -51,11 +51,11 @@ impl Clock {
         }
     }
 
-    /// Counts a unit of work. Returns a time if the node must have a turn until then.
-    pub(super) fn work(&mut self) -> Option<Duration> {
-        self.charge(1);
-        self.busy_units += 1;
-        if self.busy_units >= BRIEF_UNITS && self.busy_units.is_multiple_of(SLICE_UNITS) {
+    /// Counts units of work. Returns a time if the node must have a turn until then.
+    pub(super) fn work(&mut self, units: u32) -> Option<Duration> {
+        self.charge(units);
+        self.busy_units += u64::from(units);
+        if self.busy_units >= BRIEF_UNITS && self.busy_units % SLICE_UNITS < units.into() {
             let doublings = (self.busy_units / DOUBLING_UNITS).min(DOUBLINGS_MAX);
             return Some(self.now().monotonic + SLICE * (1 << doublings));
         }

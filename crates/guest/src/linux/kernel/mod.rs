@@ -151,9 +151,13 @@ impl Kernel {
         }
     }
 
-    /// Counts a unit of work. Returns a time if the node must have a turn until then, although a thread can run.
-    pub(crate) fn work(&mut self) -> Option<Duration> {
-        let until = self.node.clock.work()?;
+    /// Counts a unit of work, and the `skipped` allocations before it. Returns a time if the node must have a turn
+    /// until then, although a thread can run.
+    pub(crate) fn work(&mut self, skipped: u32) -> Option<Duration> {
+        if self.threads.has_ready() {
+            self.schedule.count_skipped(skipped);
+        }
+        let until = self.node.clock.work(skipped + 1)?;
         Some(self.next_deadline().map_or(until, |deadline| deadline.min(until)))
     }
 
@@ -232,6 +236,11 @@ impl Kernel {
     /// Whether another thread takes over at this system call, if another can run.
     pub(crate) fn is_preempted(&mut self) -> bool {
         self.threads.has_ready() && self.schedule.interrupts()
+    }
+
+    /// Number of next allocations at which the running thread cannot be preempted.
+    pub(crate) fn skipped_allocations_max(&self) -> u32 {
+        self.schedule.skipped_allocations_max(self.threads.has_ready())
     }
 
     /// The kind of decision that the node must make before the next call of [`Self::is_preempted`], [`Self::choose`] or

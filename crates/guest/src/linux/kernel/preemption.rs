@@ -25,9 +25,14 @@ impl Kernel {
         self.schedule.rank(thread);
     }
 
+    /// Whether a ready thread has a higher priority than the running one.
+    pub(crate) fn is_outranked(&self, thread: ThreadId) -> bool {
+        self.schedule.is_outranked(thread, self.threads.ready())
+    }
+
     /// Makes the running thread ready if a thread of higher priority is. Returns whether it did.
     pub(crate) fn give_way(&mut self, thread: ThreadId) -> bool {
-        let is_outranked = self.schedule.is_outranked(thread, self.threads.ready());
+        let is_outranked = self.is_outranked(thread);
         if is_outranked {
             self.threads.preempt(thread);
         }
@@ -37,6 +42,12 @@ impl Kernel {
     pub(crate) fn visit_site(&mut self, thread: ThreadId, visit: Visit) -> Plan {
         let plan = self.strategies.visit(thread, visit, self.threads.has_ready(), self.clocks().monotonic);
         Plan { is_candidate: plan.is_candidate && self.threads.are_several(), ..plan }
+    }
+
+    /// Number of atomic operations after a call that need no visit. Many programs do all their work in one thread, beside
+    /// idle helpers. The number is finite, so that a spin loop is still seen.
+    pub(crate) fn free_visits(&self) -> u16 {
+        if self.threads.is_solitary() { 4096 } else { 0 }
     }
 
     /// Counts a trap of the site with this index, and returns the count.

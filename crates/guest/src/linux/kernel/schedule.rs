@@ -17,6 +17,8 @@ pub(super) struct Schedule {
     interruptions: VecDeque<u64>,
     /// Number of calls in the current stretch at which an interruption was possible.
     calls: u64,
+    /// Number of such calls since the start.
+    all_calls: u64,
     /// The interrupted call of the current stretch, from 1. 0 if none is interrupted.
     interrupted: u64,
     /// Number of consecutive calls of one thread while another could run.
@@ -95,12 +97,27 @@ impl Schedule {
         usize::try_from(decision % count as u64).expect("a remainder of `count` must fit a usize")
     }
 
+    /// Number of allocations that may pass without a decision. `can_switch` says whether another thread is ready.
+    ///
+    /// A switch costs as much as hundreds of allocations, so a long stress test is preempted at ever fewer of them.
+    pub(super) fn skipped_allocations_max(&self, can_switch: bool) -> u32 {
+        let doublings =
+            if can_switch { (self.all_calls / DOUBLING_CALLS).min(DOUBLINGS_MAX) } else { DOUBLINGS_MAX };
+        (1 << doublings) - 1
+    }
+
+    /// Counts skipped allocations towards the thread's time slice.
+    pub(super) fn count_skipped(&mut self, allocations: u32) {
+        self.calls_in_a_row += allocations;
+    }
+
     /// Whether the thread is interrupted at this call.
     pub(super) fn interrupts(&mut self) -> bool {
         if self.calls == 0 {
             self.interrupted = self.interruptions.pop_front().unwrap_or(0);
         }
         self.calls += 1;
+        self.all_calls += 1;
         self.calls_in_a_row += 1;
         let is_interrupted = self.calls == self.interrupted || self.calls_in_a_row >= CALLS_IN_A_ROW_MAX;
         if self.calls == Decision::INTERRUPTION_CALLS {
@@ -112,3 +129,6 @@ impl Schedule {
 
 /// Number of calls after which a thread that never waits is preempted in any case.
 const CALLS_IN_A_ROW_MAX: u32 = 10_000;
+/// Number of calls with a decision after which the share of allocations with a decision halves.
+const DOUBLING_CALLS: u64 = 1 << 16;
+const DOUBLINGS_MAX: u64 = 8;

@@ -252,9 +252,9 @@ fn brief_work_takes_no_time_and_long_work_gives_the_node_turns() {
     kernel.add_thread(None);
     assert_eq!(kernel.choose(), Next::Run(sleeper));
     kernel.wait(sleeper, Wait::Time, Some(Duration::from_micros(300)));
-    assert_eq!((1..100_000).find_map(|_| kernel.work()), None);
+    assert_eq!((1..100_000).find_map(|_| kernel.work(0)), None);
     assert_eq!(kernel.clocks(), Clocks::default());
-    assert_eq!(kernel.work(), Some(Duration::from_micros(300)), "the turn ends at the sleeper's deadline");
+    assert_eq!(kernel.work(0), Some(Duration::from_micros(300)), "the turn ends at the sleeper's deadline");
 }
 
 #[test]
@@ -266,4 +266,20 @@ fn a_clock_that_ran_ahead_never_goes_back() {
         kernel.handle_answer(at(node));
         assert_eq!(kernel.clocks().monotonic, Duration::from_secs(shown));
     }
+}
+
+#[test]
+fn a_long_contest_needs_decisions_for_few_of_its_allocations() {
+    let mut kernel = kernel(1);
+    let first = kernel.add_thread(None);
+    kernel.add_thread(None);
+    assert_eq!(kernel.choose(), Next::Run(first));
+    let (mut allocations, mut decided) = (0, 0);
+    while allocations < 10_000_000 {
+        let skipped = kernel.skipped_allocations_max();
+        assert!(skipped == 0 || allocations > 50_000, "a short test must be preempted anywhere");
+        kernel.is_preempted();
+        (allocations, decided) = (allocations + skipped + 1, decided + 1);
+    }
+    assert!(decided < 500_000, "{decided}");
 }

@@ -56,6 +56,8 @@ pub(super) struct Threads {
     /// Whether the last of `ready` was interrupted, so that another one runs.
     is_interrupted: bool,
     added: u32,
+    /// The thread that ran last, and the number of times in a row that it was chosen.
+    streak: Option<(ThreadId, u32)>,
 }
 
 impl Threads {
@@ -158,7 +160,7 @@ impl Threads {
     }
 
     pub(super) fn has_waiters_for_files(&self) -> bool {
-        !self.waiters(|wait| matches!(wait, Wait::Files(_))).is_empty()
+        self.all.values().any(|thread| matches!(thread.state, State::Waiting { wait: Wait::Files(_), .. }))
     }
 
     pub(super) fn ids(&self) -> impl Iterator<Item = ThreadId> {
@@ -174,6 +176,11 @@ impl Threads {
 
     pub(super) fn are_all_waiting(&self) -> bool {
         self.all.values().all(|thread| matches!(thread.state, State::Waiting { .. }))
+    }
+
+    /// Whether no other thread is ready, and none has run for long.
+    pub(super) fn is_solitary(&self) -> bool {
+        self.ready.is_empty() && self.streak.is_some_and(|(_, times)| times >= SOLITARY_STREAK)
     }
 
     pub(super) fn count(&self) -> usize {
@@ -193,6 +200,8 @@ impl Threads {
         let others = self.ready.len() - interrupted;
         let id = self.ready.remove(schedule.pick_ready(&self.ready[..others.max(1)]));
         self.thread(id).state = State::Running;
+        let before = self.streak.filter(|(last, _)| *last == id).map_or(0, |(_, times)| times);
+        self.streak = Some((id, before.saturating_add(1)));
         Some(id)
     }
 
@@ -236,3 +245,5 @@ impl Threads {
 
 /// Processors of a node. Fixed, so that programs start as many threads on every machine.
 pub(crate) const PROCESSORS: u32 = 2;
+/// Number of waits of one thread after which the others count as idle.
+const SOLITARY_STREAK: u32 = 128;

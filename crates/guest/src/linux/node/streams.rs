@@ -70,12 +70,17 @@ impl<P: Providers> World<P> {
     ) -> [Option<Task<P>>; 2] {
         let (world, reader) = (self.clone(), stream.clone());
         let receive = async move {
+            let mut buffer = Vec::with_capacity(READ_BYTES);
             loop {
                 incoming.next().await;
-                let (result, bytes) = reader.read(Vec::with_capacity(READ_BYTES)).await;
+                buffer.clear();
+                let result;
+                (result, buffer) = reader.read(buffer).await;
                 let outcome = match result {
                     Err(_) if reader.has_keep_alive_expired() => Outcome::KeepAliveExpired,
-                    result => Outcome::Received(result.map(|_| bytes.into()).map_err(|error| number(&error))),
+                    result => Outcome::Received(
+                        result.map(|_| buffer.clone().into()).map_err(|error| number(&error)),
+                    ),
                 };
                 world.report(socket, outcome);
             }

@@ -54,6 +54,7 @@ impl<'a> Function<'a> {
             if (jump.is_jcc_short() || jump.is_jmp_short())
                 && let Ok(start) =
                     self.instructions[..end].binary_search_by_key(&jump.near_branch_target(), Instruction::ip)
+                && !leaves_at_once(&self.instructions[start..end])
             {
                 let body = &mut kinds[start..end];
                 body.iter_mut()
@@ -139,6 +140,13 @@ pub(super) fn kind_of(instruction: &Instruction) -> Option<Kind> {
         Mnemonic::Xchg if instruction.op0_kind() == OpKind::Memory => Some(Kind::Atomic),
         _ => instruction.has_lock_prefix().then_some(Kind::Atomic),
     }
+}
+
+/// Whether this code returns before it branches. A jump back to it is no loop: compilers share their epilogues.
+fn leaves_at_once(code: &[Instruction]) -> bool {
+    use FlowControl::{Call, IndirectCall, Next, Return};
+    let mut flows = code.iter().map(Instruction::flow_control);
+    flows.find(|flow| !matches!(flow, Next | Call | IndirectCall)) == Some(Return)
 }
 
 /// All addresses that a jump in the function may lead to, and perhaps more. `None` if some cannot be known.

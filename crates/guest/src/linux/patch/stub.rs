@@ -6,9 +6,10 @@
 //!
 //! | Offset | Code |
 //! |---|---|
-//! | 0 | If the thread is in the program, count down. |
-//! | [`TRAP_BEFORE`] | Trap, if the countdown was at 0. |
+//! | 0 | If the thread is in the program, count [`FREE_VISITS`] down. |
 //! | [`MOVED`] | Run the instructions of the site, and jump back. |
+//! | [`BY_CONTEXT`] | If that was at 0, count the context down instead. |
+//! | [`TRAP_BEFORE`] | Trap, if both were at 0. |
 //! | [`STEP`] | Run the first instruction alone, and trap. The kernel resumes here to preempt after the operation. |
 
 use iced_x86::{ConditionCode, Decoder, DecoderOptions, Instruction};
@@ -38,26 +39,33 @@ pub(super) fn distance(from: u64, to: u64) -> i32 {
 
 /// The stub of the site with this index, for the address `start`. `selector` counts from the thread pointer.
 pub(super) fn assemble(site: &Found<'_>, index: usize, start: u64, selector: i32) -> Vec<u8> {
-    // pop rcx; pop rax; popfq; lea rsp, [rsp + 128]
-    const RESTORE: &[u8] = &[0x59, 0x58, 0x9D, 0x48, 0x8D, 0xA4, 0x24, 0x80, 0, 0, 0];
-    let countdowns = COUNTDOWNS + context(index, 0) * size_of::<u16>();
-    let parts: [&[u8]; 14] = [
+    // pop rax; pop rcx; lea rsp, [rsp + 128]
+    const RESTORE: &[u8] = &[0x58, 0x59, 0x48, 0x8D, 0xA4, 0x24, 0x80, 0, 0, 0];
+    // No instruction changes the flags, because saving them would cost more than all the rest.
+    let head: [&[u8]; 10] = [
         &[0x48, 0x8D, 0x64, 0x24, 0x80], // lea rsp, [rsp - 128], to skip the red zone
-        &[0x9C, 0x50, 0x51],             // pushfq; push rax; push rcx
-        &[0x64, 0x80, 0x3C, 0x25],       // cmp byte fs:[selector], 0
+        &[0x51, 0x50],                   // push rcx; push rax
+        &[0x64, 0x0F, 0xB6, 0x0C, 0x25], // movzx ecx, byte fs:[selector]
         &selector.to_le_bytes(),
-        &[0, 0x74, 42],                        // je past the trap
-        &[0x8D, 0x84, 0x24, 0x98, 0, 0, 0],    // lea eax, [rsp + 152]
-        &[0xC1, 0xE8, 0x04, 0x0F, 0xB6, 0xC0], // shr eax, 4; movzx eax, al
-        &[0x48, 0xB9],                         // mov rcx, countdowns
-        &countdowns.to_le_bytes(),
-        &[0x66, 0x83, 0x2C, 0x41, 0x01], // sub word [rcx + 2 * rax], 1
-        &[0x73, 12],                     // jae past the trap
-        RESTORE,
-        &[TRAP],
+        &[0xE3, 21],   // jrcxz to RESTORE
+        &[0x48, 0xB8], // mov rax, FREE_VISITS
+        &FREE_VISITS.to_le_bytes(),
+        &[0x0F, 0xB7, 0x08, 0xE3, 63], // movzx ecx, word [rax]; jrcxz BY_CONTEXT
+        &[0x8D, 0x49, 0xFF, 0x66, 0x89, 0x08], // lea ecx, [rcx - 1]; mov [rax], cx
         RESTORE,
     ];
-    let mut stub = parts.concat();
+    let countdowns = COUNTDOWNS + context(index, 0) * size_of::<u16>();
+    let by_context: [&[u8]; 8] = [
+        &[0x89, 0xE1],                         // mov ecx, esp
+        &[0x8D, 0x0C, 0xCD, 0x80, 4, 0, 0],    // lea ecx, [8 * rcx + 8 * 144]
+        &[0x8D, 0x0C, 0x09, 0x0F, 0xB6, 0xCD], // lea ecx, [rcx + rcx]; movzx ecx, ch
+        &[0x48, 0x8D, 0x84, 0x48],             // lea rax, [rax + 2 * rcx + distance to the countdowns]
+        &distance(FREE_VISITS as u64, countdowns as u64).to_le_bytes(),
+        &[0x0F, 0xB7, 0x08, 0xE3, 2],  // movzx ecx, word [rax]; jrcxz to RESTORE
+        &[0xEB, 93_u8.wrapping_neg()], // jmp to the decrement in the head
+        RESTORE,
+    ];
+    let mut stub = head.concat();
     assert_eq!(stub.len(), MOVED, "the offsets must fit the code");
     let mut code = site.code;
     for instruction in &site.instructions {
@@ -65,7 +73,10 @@ pub(super) fn assemble(site: &Found<'_>, index: usize, start: u64, selector: i32
         code = &code[instruction.len()..];
     }
     stub.extend(jump(start + stub.len() as u64, site.instructions[0].ip() + site.code.len() as u64));
-    assert!(stub.len() <= STEP, "the instructions must fit their stub: {site:?}");
+    assert!(stub.len() <= BY_CONTEXT, "the instructions must fit their stub: {site:?}");
+    stub.resize(BY_CONTEXT, TRAP);
+    stub.extend(by_context.concat());
+    assert_eq!(stub.len(), TRAP_BEFORE, "the offsets must fit the code");
     stub.resize(STEP, TRAP);
     relocate(&site.instructions[0], site.code, start, &mut stub);
     stub.resize(BYTES, TRAP);
@@ -98,9 +109,13 @@ pub(crate) const TRAP: u8 = 0x06;
 pub(crate) const JUMP: u8 = 0xE9;
 pub(crate) const JUMP_BYTES: usize = 5;
 pub(crate) const CONTEXTS: usize = 256;
-pub(crate) const TRAP_BEFORE: usize = 60;
-pub(crate) const MOVED: usize = 72;
-pub(crate) const STEP: usize = 112;
-pub(crate) const BYTES: usize = 128;
-/// The address of the countdowns, below the heap of the program.
-pub(crate) const COUNTDOWNS: usize = 0x1FFF_0000_0000;
+pub(crate) const MOVED: usize = 49;
+const BY_CONTEXT: usize = 96;
+pub(crate) const TRAP_BEFORE: usize = 136;
+pub(crate) const STEP: usize = 160;
+pub(crate) const BYTES: usize = 192;
+
+/// The address of a countdown for all sites, below the heap of the program. Until it is 0, no other one counts.
+pub(crate) const FREE_VISITS: usize = 0x1FFF_0000_0000;
+/// The address of the countdowns of the contexts.
+pub(crate) const COUNTDOWNS: usize = FREE_VISITS + 4096;

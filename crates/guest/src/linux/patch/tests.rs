@@ -59,6 +59,15 @@ fn only_a_loop_that_loads_one_address_polls() {
 }
 
 #[test]
+fn a_jump_back_to_a_return_is_no_loop() {
+    // cmp byte [rdi], 0; je back
+    let back = |distance: u8| [0x80, 0x3F, 0, 0x74, distance.wrapping_neg()];
+    assert_eq!(sites(&[MOVE, &back(8), RETURN], &[]), [(0, Kind::Poll, 6)]);
+    assert_eq!(sites(&[MOVE, RETURN, &back(9), RETURN], &[]), []);
+    assert_eq!(sites(&[RETURN, LOCK_INC, &back(10), RETURN], &[]), [(1, Kind::Atomic, 7)]);
+}
+
+#[test]
 fn both_mangling_schemes_are_known() {
     for (name, expected) in [
         ("_ZN4core4sync6atomic11atomic_load17h0E", Some(Role::Atomic)),

@@ -1,4 +1,6 @@
 //! The right to run, which one thread of a process has at a time.
+//!
+//! The state of the process travels with the baton, so the running thread needs no lock for it.
 
 use std::sync::{Condvar, Mutex, PoisonError};
 
@@ -13,26 +15,29 @@ pub(super) enum Order {
     Describe { reporter: ThreadId, lock: u64 },
 }
 
-/// One thread's place to wait for its next order.
-#[derive(Debug, Default)]
-pub(super) struct Baton {
-    order: Mutex<Option<Order>>,
-    given: Condvar,
+/// One thread's place to wait for its next order, and for the state `T`.
+pub(super) struct Baton<T> {
+    given: Mutex<Option<(Order, T)>>,
+    is_given: Condvar,
 }
 
-impl Baton {
-    pub(super) fn give(&self, order: Order) {
-        *self.order.lock().unwrap_or_else(PoisonError::into_inner) = Some(order);
-        self.given.notify_one();
+impl<T> Baton<T> {
+    pub(super) fn new() -> Self {
+        Self { given: Mutex::new(None), is_given: Condvar::new() }
     }
 
-    pub(super) fn take(&self) -> Order {
-        let mut order = self.order.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn give(&self, order: Order, state: T) {
+        *self.given.lock().unwrap_or_else(PoisonError::into_inner) = Some((order, state));
+        self.is_given.notify_one();
+    }
+
+    pub(super) fn take(&self) -> (Order, T) {
+        let mut given = self.given.lock().unwrap_or_else(PoisonError::into_inner);
         loop {
-            if let Some(order) = order.take() {
-                return order;
+            if let Some(given) = given.take() {
+                return given;
             }
-            order = self.given.wait(order).unwrap_or_else(PoisonError::into_inner);
+            given = self.is_given.wait(given).unwrap_or_else(PoisonError::into_inner);
         }
     }
 }

@@ -8,9 +8,10 @@ mod preemption;
 mod scheduler;
 mod signals;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::mem::take;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use crate::linux::kernel::{self, Effect, Files, Kernel, SignalAction, ThreadId};
 use crate::linux::wire::{
@@ -22,8 +23,8 @@ pub(crate) use preemption::{
     choose_strategy, decide_preemption, end_round, preempt_at_site, rank, visit_site,
 };
 pub(crate) use scheduler::{
-    add_thread, current, enter, leave, maybe_preempt, note_allocation, note_idle_call, preempt,
-    remove_thread, wait, wake_futex, work,
+    NewThread, add_first_thread, add_thread, current, end_call, enter, leave, maybe_preempt, note_allocation,
+    note_idle_call, preempt, remove_thread, skip_allocation, wait, wake_futex,
 };
 pub(crate) use signals::{handle_signals, send_signal, set_signal_mask, signal_mask};
 
@@ -32,7 +33,7 @@ struct Process {
     page_caches: PageCaches,
     link: Link,
     machine: Machine,
-    batons: BTreeMap<ThreadId, Arc<Baton>>,
+    batons: BTreeMap<ThreadId, Arc<Baton<Held>>>,
     /// The machine's id of a thread that is about to leave the machine.
     leaving: Option<u32>,
     reports: Vec<Report>,
@@ -53,13 +54,20 @@ pub(crate) struct Machine {
     pub(crate) handle_signal: fn(u8, SignalAction),
     /// The stack of the calling thread.
     pub(crate) stack: fn() -> Stack,
+    /// Lets this many atomic operations pass without a count.
+    pub(crate) set_free_visits: fn(u16),
 }
 
-/// No thread holds the lock for longer than one call, except while the node has its turn.
-static PROCESS: Mutex<Option<Process>> = Mutex::new(None);
+/// The process, in the hands of one thread. It lives until the node kills it.
+type Held = &'static mut Process;
 
-/// Begins the process, with one thread: the program's first.
-pub(crate) fn start(link: Link, start: &Start, machine: Machine) -> ThreadId {
+thread_local! {
+    /// Set in the thread that has the baton.
+    static PROCESS: Cell<Option<Held>> = const { Cell::new(None) };
+}
+
+/// Begins the process. The calling thread has the baton until it calls [`add_first_thread`].
+pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
     let environment =
         start.environment.iter().map(|(name, value)| [&name[..], b"=", value].concat()).collect();
     let process = kernel::Process::new(start.arguments.clone(), environment, start.directory.clone());
@@ -80,13 +88,19 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) -> ThreadId {
         stacks_left: if start.records_stacks { STACKS_MAX } else { 0 },
         blocked: Vec::new(),
     };
-    *PROCESS.lock().unwrap_or_else(PoisonError::into_inner) = Some(process);
-    scheduler::add_first_thread()
+    PROCESS.set(Some(Box::leak(Box::new(process))));
 }
 
 fn with<R>(f: impl FnOnce(&mut Process) -> R) -> R {
-    let mut process = PROCESS.lock().unwrap_or_else(PoisonError::into_inner);
-    f(process.as_mut().expect("the process must start before its threads"))
+    scheduler::SKIPS_LEFT.set(0);
+    let process = take_process();
+    let result = f(process);
+    PROCESS.set(Some(process));
+    result
+}
+
+fn take_process() -> Held {
+    PROCESS.take().expect("the calling thread must have the baton")
 }
 
 /// Calls `f` with the simulated kernel, and wakes the threads whose files became ready.
@@ -157,7 +171,7 @@ pub(crate) fn end_stuck() -> ! {
 /// Waits to be killed. The node does that after the last turn, or when it drops the program.
 fn halt() -> ! {
     // Not `thread::park`, which needs thread-locals that an ending thread no longer has.
-    Baton::default().take();
+    Baton::<()>::new().take();
     unreachable!("nobody has this baton")
 }
 

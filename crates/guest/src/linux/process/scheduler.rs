@@ -9,12 +9,16 @@ use std::thread;
 use std::time::Duration;
 
 use super::baton::{Baton, Order};
-use super::{Process, end, report, stack, with, with_kernel};
+use super::{Held, PROCESS, Process, end, handle_signals, report, stack, take_process, with, with_kernel};
 use crate::linux::kernel::{Next, ThreadId, Wait, Wakeup};
 use crate::linux::wire::{BlockedThread, Ending, Report, Step};
 
 thread_local! {
     static CURRENT: Cell<Option<ThreadId>> = const { Cell::new(None) };
+    /// Number of next allocations that the kernel need not see. Any other entry into the kernel ends them.
+    pub(super) static SKIPS_LEFT: Cell<u32> = const { Cell::new(0) };
+    /// Skipped allocations that the clock has not counted yet.
+    static SKIPPED: Cell<u32> = const { Cell::new(0) };
 }
 
 /// Allocations of a single thread that the clock has not counted yet.
@@ -25,23 +29,30 @@ pub(crate) fn current() -> ThreadId {
     CURRENT.get().expect("the calling thread must belong to the program")
 }
 
-pub(super) fn add_first_thread() -> ThreadId {
+/// A thread of the process that no thread of the machine has [entered](enter) yet.
+pub(crate) struct NewThread {
+    pub(crate) id: ThreadId,
+    baton: Arc<Baton<Held>>,
+}
+
+/// Adds the program's first thread, and gives it the baton.
+pub(crate) fn add_first_thread() -> NewThread {
     let first = add_thread();
-    with(|process| {
-        "main".clone_into(&mut process.kernel.thread(first).name);
-        assert_eq!(process.kernel.choose(), Next::Run(first), "the only thread must run first");
-        process.baton(first).give(Order::Run);
+    with_kernel(|kernel| {
+        "main".clone_into(&mut kernel.thread(first.id).name);
+        assert_eq!(kernel.choose(), Next::Run(first.id), "the only thread must run first");
     });
+    give_baton(first.id, Order::Run);
     first
 }
 
-/// Adds a thread that can run. It calls [`enter`] first.
-pub(crate) fn add_thread() -> ThreadId {
-    let creator = CURRENT.get();
+/// Adds a thread that can run.
+pub(crate) fn add_thread() -> NewThread {
+    let (creator, baton) = (CURRENT.get(), Arc::new(Baton::new()));
     with(|process| {
-        let thread = process.kernel.add_thread(creator);
-        process.batons.insert(thread, Arc::default());
-        thread
+        let id = process.kernel.add_thread(creator);
+        process.batons.insert(id, Arc::clone(&baton));
+        NewThread { id, baton }
     })
 }
 
@@ -54,9 +65,9 @@ pub(crate) fn remove_thread(thread: ThreadId) {
 }
 
 /// Makes the calling thread of the machine the thread of the process, and blocks until the kernel chooses it.
-pub(crate) fn enter(thread: ThreadId) {
-    CURRENT.set(Some(thread));
-    await_baton(thread, &with(|process| process.baton(thread)));
+pub(crate) fn enter(NewThread { id, baton }: NewThread) {
+    CURRENT.set(Some(id));
+    await_baton(id, &baton);
 }
 
 /// Ends the calling thread, whose `descriptor` is the C library's. The caller must leave the machine right after it;
@@ -68,11 +79,8 @@ pub(crate) fn leave(machine_id: u32, descriptor: &Range<u64>) {
         process.leaving = Some(machine_id);
     });
     let next = choose(me);
-    let baton = with(|process| {
-        process.batons.remove(&me);
-        process.baton(next)
-    });
-    baton.give(Order::Run);
+    with(|process| process.batons.remove(&me));
+    give_baton(next, Order::Run);
 }
 
 /// Blocks the calling thread, and lets others run.
@@ -89,17 +97,24 @@ pub(crate) fn note_allocation() {
     ALLOCATIONS.store(ALLOCATIONS.load(Ordering::Relaxed).saturating_add(1), Ordering::Relaxed);
 }
 
-/// Counts a unit of work, and lets time pass if the kernel says so.
-pub(crate) fn work() {
-    if let Some(until) = with(Process::work) {
+/// Counts a system call as a unit of work, lets time pass if the kernel says so, and handles signals.
+pub(crate) fn end_call() {
+    let (until, signal) = with(|process| (process.work(), process.kernel.thread(current()).signals.next()));
+    if let Some(until) = until {
         pass_time(until);
+    }
+    if until.is_some() || signal.is_some() {
+        handle_signals();
     }
 }
 
 /// Counts a unit of work, and lets another thread run if the seed preempts the calling one here.
 pub(crate) fn maybe_preempt() {
-    let (until, is_preempted, has_priorities) = with(|process| {
-        (process.work(), process.decided_kernel().is_preempted(), process.kernel.has_priorities())
+    let (until, is_preempted, may_give_way) = with(|process| {
+        let until = process.work();
+        let kernel = process.decided_kernel();
+        SKIPS_LEFT.set(kernel.skipped_allocations_max());
+        (until, kernel.is_preempted(), until.is_some() || kernel.is_outranked(current()))
     });
     if let Some(until) = until {
         pass_time(until);
@@ -107,10 +122,19 @@ pub(crate) fn maybe_preempt() {
     if is_preempted {
         report_preemption();
         preempt();
-    } else if has_priorities && with(|process| process.kernel.give_way(current())) {
+    } else if may_give_way && with(|process| process.kernel.give_way(current())) {
         report_preemption();
         switch(current());
     }
+}
+
+/// Counts an allocation of a program with several threads, if it needs no [`maybe_preempt`]. Returns whether it did.
+#[inline]
+pub(crate) fn skip_allocation() -> bool {
+    let Some(left) = SKIPS_LEFT.get().checked_sub(1) else { return false };
+    SKIPS_LEFT.set(left);
+    SKIPPED.set(SKIPPED.get() + 1);
+    true
 }
 
 /// Wakes up to `count` threads that wait for the futex at `word` with a common bit in `bits`.
@@ -127,7 +151,7 @@ pub(crate) fn preempt() {
 
 /// Counts a call that makes no progress by itself, and sleeps after many.
 pub(crate) fn note_idle_call() {
-    let pause = with_kernel(|kernel| Some(kernel.clocks().monotonic + kernel.note_idle_call()?));
+    let pause = with_kernel(|kernel| Some(kernel.note_idle_call()? + kernel.clocks().monotonic));
     if let Some(deadline) = pause {
         let me = current();
         with_kernel(|kernel| kernel.pause(me, deadline));
@@ -171,8 +195,8 @@ pub(super) fn report_preemption() {
 pub(super) fn switch(me: ThreadId) {
     let next = choose(me);
     if next != me {
-        let (mine, theirs) = with(|process| (process.baton(me), process.baton(next)));
-        theirs.give(Order::Run);
+        let mine = with(|process| process.baton(me));
+        give_baton(next, Order::Run);
         await_baton(me, &mine);
     }
 }
@@ -188,12 +212,26 @@ fn choose(me: ThreadId) -> ThreadId {
     }
 }
 
-fn await_baton(me: ThreadId, baton: &Baton) {
-    while let Order::Describe { reporter, lock } = baton.take() {
+fn give_baton(thread: ThreadId, order: Order) {
+    let process = take_process();
+    process.baton(thread).give(order, process);
+}
+
+fn take_baton(baton: &Baton<Held>) -> Order {
+    let (order, process) = baton.take();
+    PROCESS.set(Some(process));
+    order
+}
+
+fn await_baton(me: ThreadId, baton: &Baton<Held>) {
+    while let Order::Describe { reporter, lock } = take_baton(baton) {
         describe(me, lock, true);
-        with(|process| process.baton(reporter)).give(Order::Run);
+        give_baton(reporter, Order::Run);
     }
-    let leaving = with(|process| process.leaving.take().map(|id| (id, process.machine.thread_exists)));
+    let leaving = with(|process| {
+        (process.machine.set_free_visits)(0);
+        process.leaving.take().map(|id| (id, process.machine.thread_exists))
+    });
     if let Some((id, thread_exists)) = leaving {
         while thread_exists(id) {
             thread::yield_now();
@@ -217,16 +255,16 @@ fn describe_all(me: ThreadId) -> Vec<BlockedThread> {
         if thread == me || !records_stacks {
             describe(thread, lock, records_stacks);
         } else {
-            let (mine, theirs) = with(|process| (process.baton(me), process.baton(thread)));
-            theirs.give(Order::Describe { reporter: me, lock });
-            mine.take();
+            let mine = with(|process| process.baton(me));
+            give_baton(thread, Order::Describe { reporter: me, lock });
+            take_baton(&mine);
         }
     }
     with(|process| take(&mut process.blocked))
 }
 
 impl Process {
-    fn baton(&self, thread: ThreadId) -> Arc<Baton> {
+    fn baton(&self, thread: ThreadId) -> Arc<Baton<Held>> {
         Arc::clone(self.batons.get(&thread).expect("a thread must have its baton until it ends"))
     }
 
@@ -236,6 +274,8 @@ impl Process {
             ALLOCATIONS.store(0, Ordering::Relaxed);
             self.kernel.node.clock.charge(allocations);
         }
-        self.kernel.work()
+        let until = self.kernel.work(SKIPPED.take());
+        (self.machine.set_free_visits)(if until.is_none() { self.kernel.free_visits() } else { 0 });
+        until
     }
 }

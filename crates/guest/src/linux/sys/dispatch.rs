@@ -62,6 +62,7 @@ pub(super) fn calls() -> u64 {
     CALLS.load(Ordering::Relaxed)
 }
 
+#[inline]
 fn select(value: u8) {
     compiler_fence(Ordering::SeqCst);
     // SAFETY: the selector belongs to this thread.
@@ -69,6 +70,7 @@ fn select(value: u8) {
     compiler_fence(Ordering::SeqCst);
 }
 
+#[inline]
 fn count_call() {
     // One thread is in the program.
     CALLS.store(calls() + 1, Ordering::Relaxed);
@@ -83,6 +85,16 @@ pub(super) fn in_kernel<R>(f: impl FnOnce() -> R) -> R {
         count_call();
         result
     })
+}
+
+/// Like [`in_kernel`], for a short function in which no system call fails.
+#[inline]
+pub(super) fn in_kernel_briefly<R>(f: impl FnOnce() -> R) -> R {
+    select(IN_KERNEL);
+    count_call();
+    let result = f();
+    select(IN_PROGRAM);
+    result
 }
 
 /// Like [`in_kernel`], for an entry that is no sign of progress.

@@ -42,7 +42,8 @@ pub(super) fn map_table(table: BorrowedFd<'_>) -> io::Result<()> {
     let (code, data) = (libc::PROT_READ | libc::PROT_EXEC, libc::PROT_READ | libc::PROT_WRITE);
     map(table_address(), TABLE_BYTES, code, libc::MAP_SHARED | libc::MAP_FIXED, table.as_raw_fd())?;
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
-    map(stub::COUNTDOWNS, SITES_MAX * stub::CONTEXTS * size_of::<u16>(), data, flags, -1)
+    let end = stub::COUNTDOWNS + SITES_MAX * stub::CONTEXTS * size_of::<u16>();
+    map(stub::FREE_VISITS, end - stub::FREE_VISITS, data, flags, -1)
 }
 
 pub(super) fn table_address() -> usize {

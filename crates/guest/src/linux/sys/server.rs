@@ -16,11 +16,12 @@ use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg}
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
 
 use super::{auxv, dispatch, image, startup};
+use crate::linux::wire::PipeEnds;
 
 /// A message to the server. The reply is an `i32`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Make a process for the socket that comes along. The reply is its id, or an error number below zero.
+    /// Make a process for the pipes that come along. The reply is its id, or an error number below zero.
     Start,
     /// Kill the process with this id. The reply is its wait status.
     Kill(i32),
@@ -119,14 +120,14 @@ fn serve() {
     if control.write_all(&[answer]).is_err() {
         return;
     }
-    while let Some((request, socket)) = receive(&control) {
-        let reply = match (request, socket) {
-            (Request::Start, Some(socket)) => {
+    while let Some((request, ends)) = receive(&control) {
+        let reply = match (request, ends) {
+            (Request::Start, Some(ends)) => {
                 // SAFETY: the process has one thread.
                 match unsafe { libc::fork() } {
                     0 => {
                         drop(control);
-                        startup::run(UnixStream::from(socket), later_constructors());
+                        startup::run(ends, later_constructors());
                     }
                     -1 => -io::Error::last_os_error().raw_os_error().unwrap_or(libc::EAGAIN),
                     id => id,
@@ -154,10 +155,10 @@ fn take_table() -> io::Result<()> {
     Ok(rustix::stdio::dup2_stdout(fs::File::create("/dev/null")?)?)
 }
 
-/// The next request, with its socket if it has one. `None` when the test process is gone.
-fn receive(control: &UnixStream) -> Option<(Request, Option<OwnedFd>)> {
+/// The next request, with its pipes if it has any. `None` when the test process is gone.
+fn receive(control: &UnixStream) -> Option<(Request, Option<PipeEnds>)> {
     let mut message = [0; REQUEST_BYTES];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let received =
         recvmsg(control, &mut [IoSliceMut::new(&mut message)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)
@@ -165,11 +166,11 @@ fn receive(control: &UnixStream) -> Option<(Request, Option<OwnedFd>)> {
     if received.bytes != REQUEST_BYTES {
         return None;
     }
-    let socket = ancillary.drain().find_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(mut descriptors) => descriptors.next(),
+    let ends = ancillary.drain().find_map(|message| match message {
+        RecvAncillaryMessage::ScmRights(mut descriptors) => Some([descriptors.next()?, descriptors.next()?]),
         _ => None,
     });
-    Some((Request::decode(message), socket))
+    Some((Request::decode(message), ends))
 }
 
 /// Kills a process, if it still runs, and returns its wait status.

@@ -2,7 +2,6 @@
 
 use std::ffi::{CString, OsStr, c_char, c_int};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::net::UnixStream;
 use std::sync::atomic::Ordering;
 use std::{env, ptr, thread};
 
@@ -12,14 +11,14 @@ use super::{auxv, calls, dispatch, functions, heap, reports, sites, stack, threa
 use crate::linux::kernel::STACK_BYTES;
 use crate::linux::patch::Group;
 use crate::linux::process::{self, Machine};
-use crate::linux::wire::{Link, Start};
+use crate::linux::wire::{Link, PipeEnds, Start};
 
 unsafe extern "C" {
     static environ: *mut *mut c_char;
 }
 
 /// Runs a program in this process. The node kills the process when the program has ended.
-pub(super) fn run(socket: UnixStream, constructors: &'static [Constructor]) -> ! {
+pub(super) fn run(ends: PipeEnds, constructors: &'static [Constructor]) -> ! {
     // SAFETY: asks Linux for a signal when the server ends.
     unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
     // Otherwise the process would block the signals that the test process blocks.
@@ -27,7 +26,7 @@ pub(super) fn run(socket: UnixStream, constructors: &'static [Constructor]) -> !
     let none = unsafe { std::mem::zeroed::<libc::sigset_t>() };
     // SAFETY: the mask is initialised.
     unsafe { libc::sigprocmask(libc::SIG_SETMASK, &raw const none, ptr::null_mut()) };
-    let mut link = Link::new(socket);
+    let mut link = Link::new(ends);
     let Ok(start) = link.receive::<Start>() else { std::process::exit(1) };
     replace_environment(&start.environment);
     heap::reserve();
@@ -46,9 +45,11 @@ pub(super) fn run(socket: UnixStream, constructors: &'static [Constructor]) -> !
         thread_exists: calls::thread_exists,
         handle_signal: dispatch::handle_signal,
         stack: stack::capture,
+        set_free_visits: threads::set_free_visits,
     };
-    let first = process::start(link, &start, machine);
+    process::start(link, &start, machine);
     auxv::set_random(process::with_kernel(|kernel| kernel.node.start_bytes()));
+    let first = process::add_first_thread();
     let main = thread::Builder::new().name("main".to_owned()).stack_size(STACK_BYTES);
     #[expect(clippy::disallowed_methods, reason = "the simulated kernel decides when this thread runs")]
     let _detached = main.spawn(move || {

@@ -4,9 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{ptr, thread};
 
 use super::{dispatch, heap, sites, stack};
-use crate::linux::kernel::ThreadId;
-use crate::linux::patch::Group;
-use crate::linux::process;
+use crate::linux::patch::{Group, stub};
+use crate::linux::process::{self, NewThread};
 
 /// Whether the thread that starts the program has nothing more to do.
 static IS_PARKED: AtomicBool = AtomicBool::new(false);
@@ -42,9 +41,18 @@ pub(super) fn allow_second() {
     });
 }
 
+/// Lets this many atomic operations pass without a count.
+pub(super) fn set_free_visits(visits: u16) {
+    if are_several() {
+        // SAFETY: the server has mapped this address, and only one thread runs.
+        unsafe { ptr::with_exposed_provenance_mut::<u16>(stub::FREE_VISITS).write_volatile(visits) };
+    }
+}
+
 /// Makes the calling thread of the machine a thread of the program. It is in the program when this returns.
-pub(super) fn enter(id: ThreadId) {
-    process::enter(id);
+pub(super) fn enter(thread: NewThread) {
+    let id = thread.id;
+    process::enter(thread);
     stack::guard();
     replace_thread_id(id.number());
     dispatch::enter_program();

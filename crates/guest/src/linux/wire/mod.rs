@@ -12,7 +12,7 @@ mod storage;
 mod strategy;
 
 pub(crate) use decision::Decision;
-pub(crate) use link::Link;
+pub(crate) use link::{Link, PipeEnds};
 pub(crate) use message::{
     Answer, BlockedThread, Clocks, Ending, Event, NodeConfig, Reply, Report, Stack, Start, Step, Stream, Turn,
 };

@@ -300,9 +300,11 @@ impl Files {
     fn touch(&mut self, id: FileId) {
         let Some(file) = self.open.get(&id) else { return };
         self.has_changed = true;
-        for epoll in file.watchers.clone() {
+        let mut next = file.watchers.first().copied();
+        while let Some(epoll) = next {
             self.add_candidates(epoll, id);
             self.touch(epoll);
+            next = self.open[&id].watchers.range(FileId(epoll.0 + 1)..).next().copied();
         }
     }
 }

@@ -58,8 +58,7 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
             process::report(Report::Warning { message: message.to_owned(), stack: process::stack() });
         }
     }
-    process::work();
-    process::handle_signals();
+    process::end_call();
     answer.unwrap_or_else(|errno| -i64::from(errno))
 }
 

@@ -59,6 +59,11 @@ pub(super) fn holding<R>(file: FileId, f: impl FnOnce() -> R) -> R {
     result
 }
 
+/// Like [`holding`]. A call that must not wait is done with its file before another thread runs.
+fn holding_until<R>(file: FileId, deadline: Option<Duration>, f: impl FnOnce() -> R) -> R {
+    if deadline == Some(Duration::ZERO) { f() } else { holding(file, f) }
+}
+
 /// Sends an operation to the node, and waits for its outcome. See [`Files::request`].
 ///
 /// Signals do not interrupt the wait: the node performs the request in any case. A program that repeated an
@@ -93,7 +98,7 @@ pub(super) fn receive<R>(
     receive: impl FnMut(&mut Kernel) -> Result<R, Errno>,
 ) -> Result<R, Errno> {
     let deadline = deadline(file, flags, true);
-    holding(file, || {
+    holding_until(file, deadline, || {
         until_ready(&[(file, ready::IN | ready::ALWAYS)], deadline, OnSignal::MayRestart, receive)
     })
 }
@@ -107,7 +112,7 @@ pub(super) fn send(
 ) -> Result<usize, Errno> {
     let deadline = deadline(file, flags, false);
     let mut sent = 0;
-    holding(file, || {
+    holding_until(file, deadline, || {
         loop {
             let rest = &bytes[sent..];
             match until_ready(

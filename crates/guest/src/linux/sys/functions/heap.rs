@@ -74,7 +74,7 @@ unsafe extern "C" fn realloc(block: *mut c_void, bytes: usize) -> *mut c_void {
         // SAFETY: both blocks have at least this size, and they are two.
         unsafe { new.copy_from_nonoverlapping(block.cast(), old.min(bytes)) };
         // SAFETY: the caller gives the old block away.
-        with_libc_heap(|| unsafe { heap::free(block.cast()) });
+        unsafe { free_own(block) };
     }
     new.cast()
 }
@@ -86,7 +86,7 @@ unsafe extern "C" fn realloc(block: *mut c_void, bytes: usize) -> *mut c_void {
 unsafe extern "C" fn free(block: *mut c_void) {
     if heap::has(block.cast()) {
         // SAFETY: the caller gives the block away.
-        with_libc_heap(|| unsafe { heap::free(block.cast()) });
+        unsafe { free_own(block) };
     } else {
         // SAFETY: the caller keeps the conditions of free(3), and the block is the C library's, or null.
         with_libc_heap(|| unsafe { __libc_free(block) });
@@ -153,15 +153,27 @@ unsafe extern "C" fn malloc_usable_size(block: *mut c_void) -> usize {
 /// system calls.
 fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
     if threads::are_several() {
-        dispatch::in_kernel(|| {
+        let is_skipped = dispatch::in_kernel_briefly(|| {
             reports::notice_panic();
-            process::maybe_preempt();
+            process::skip_allocation()
         });
+        if !is_skipped {
+            dispatch::in_kernel(process::maybe_preempt);
+        }
     } else {
         reports::notice_panic();
         process::note_allocation();
     }
     heap::allocate(bytes, alignment)
+}
+
+/// # Safety
+///
+/// The block is of the program's heap, and unused.
+unsafe fn free_own(block: *mut c_void) {
+    // SAFETY: the caller's promise.
+    let free = || unsafe { heap::free(block.cast()) };
+    if dispatch::is_in_program() { dispatch::in_kernel_briefly(free) } else { free() }
 }
 
 /// Calls `f` with the machine's system calls, wherever the thread is.

@@ -6,7 +6,6 @@ use std::ffi::c_void;
 
 use samestep_interpose::{Hooks, NewThread, StartRoutine};
 
-use crate::linux::kernel::ThreadId;
 use crate::linux::process;
 use crate::linux::sys::{calls, dispatch, threads};
 
@@ -34,7 +33,7 @@ fn fill_random(bytes: &mut [u8]) -> bool {
 
 /// A thread between its creation and its first step.
 struct Pending {
-    id: ThreadId,
+    thread: process::NewThread,
     start: StartRoutine,
     argument: *mut c_void,
 }
@@ -51,9 +50,11 @@ fn create_thread(new: &NewThread) -> Option<i32> {
         threads::allow_second();
     }
     let create = || {
-        let id = process::add_thread();
+        let thread = process::add_thread();
+        let id = thread.id;
         process::rank(id, is_second);
-        let pending = Box::into_raw(Box::new(Pending { id, start: new.start(), argument: new.argument() }));
+        let pending =
+            Box::into_raw(Box::new(Pending { thread, start: new.start(), argument: new.argument() }));
         // SAFETY: `start_thread` takes this argument, once.
         let error = unsafe { new.create(start_thread, pending.cast()) };
         if error == 0 {
@@ -70,8 +71,8 @@ fn create_thread(new: &NewThread) -> Option<i32> {
 
 unsafe extern "C-unwind" fn start_thread(pending: *mut c_void) -> *mut c_void {
     // SAFETY: `create_thread` made it for this thread.
-    let Pending { id, start, argument } = *unsafe { Box::from_raw(pending.cast::<Pending>()) };
-    threads::enter(id);
+    let Pending { thread, start, argument } = *unsafe { Box::from_raw(pending.cast::<Pending>()) };
+    threads::enter(thread);
     // SAFETY: the caller of pthread_create promised that they fit.
     unsafe { start(argument) }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::addresses;
 use crate::linux::kernel::{Address, Family, FileId, PROCESS_ID, Target, USER_ID, ready};
-use crate::linux::process::{self, with_files};
+use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr};
 use crate::linux::sys::calls::descriptors::{COMMON_FLAGS, install, install_pair};
 use crate::linux::sys::calls::fs::entries;
@@ -164,8 +164,9 @@ pub(super) fn with_socket<R>(
     fd: Fd,
     f: impl FnOnce(FileId, Family, bool) -> Result<R, Errno>,
 ) -> Result<R, Errno> {
-    let file = fd.file()?;
-    let (family, is_stream) = with_files(|files| files.socket_kind(file))?;
+    let (file, (family, is_stream)) = with_kernel(|kernel| {
+        kernel.file(fd.0).and_then(|file| Ok((file, kernel.node.files.socket_kind(file)?)))
+    })?;
     holding(file, || f(file, family, is_stream))
 }
 
