@@ -164,3 +164,23 @@ fn a_thread_that_ran_alone_is_preempted_again() {
     };
     assert_eq!(outcomes(main), ["1", "2"]);
 }
+
+#[test]
+fn a_spinning_thread_costs_little_for_each_step_of_another() {
+    require!(support());
+    let main = || {
+        let spinner = thread::spawn(|| {
+            while !FLAG.load(SeqCst) {
+                crate::raw::increment(&COUNT);
+            }
+        });
+        (0..1000).for_each(|_| thread::sleep(Duration::from_micros(5)));
+        FLAG.store(true, SeqCst);
+        spinner.join().unwrap();
+        println!("{}", COUNT.load(SeqCst));
+    };
+    for seed in 0..4 {
+        let iterations: u64 = lines(seed, main)[0].parse().unwrap();
+        assert!(iterations < 5_000_000, "{iterations} iterations for 1,000 steps");
+    }
+}

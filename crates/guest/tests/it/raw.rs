@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::ptr;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 
 /// Makes a system call, such as `call!(SYS_mkdir, c"shelf", 0o755)`. Missing arguments are 0.
 macro_rules! call {
@@ -100,3 +100,9 @@ static CONSTRUCTOR: extern "C" fn() = {
     }
     construct
 };
+
+/// Adds 1 without leaving the count in a register or on the stack. No other thread may use it meanwhile.
+pub(crate) fn increment(count: &AtomicU64) {
+    // SAFETY: the address is that of a mutable `u64`.
+    unsafe { std::arch::asm!("inc qword ptr [{}]", in(reg) count.as_ptr(), options(nostack)) };
+}

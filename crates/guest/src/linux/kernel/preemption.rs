@@ -105,9 +105,9 @@ impl Kernel {
         true
     }
 
-    /// The thread runs again after [`Self::end_round`].
-    pub(crate) fn resume_spinning(&mut self, thread: ThreadId) {
-        self.strategies.spins.waiting.retain(|spinner| *spinner != thread);
+    /// The thread runs again after [`Self::end_round`]. Returns whether the kernel wants to see the same site again soon.
+    pub(crate) fn resume_spinning(&mut self, thread: ThreadId, calls: u64) -> bool {
+        self.strategies.spins.resume(thread, calls)
     }
 
     /// The running thread stops. It may have stored a value that others spin on.

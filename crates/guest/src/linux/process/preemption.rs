@@ -44,12 +44,15 @@ pub(crate) fn preempt_at_site(preemption: Preemption) {
 }
 
 /// Lets other threads run and time pass if the calling thread spins. `state` is a hash of its registers and stack.
-pub(crate) fn end_round(state: u64) {
+/// `calls` returns [`Visit::calls`]. Returns whether the kernel wants to see the same site again soon.
+pub(crate) fn end_round(state: u64, calls: fn() -> u64) -> bool {
     let me = current();
-    if with_kernel(|kernel| kernel.end_round(me, state)) {
-        switch(me);
-        with_kernel(|kernel| kernel.resume_spinning(me));
-        // The thread may spin for a flag that a signal handler sets.
-        handle_signals();
+    if !with_kernel(|kernel| kernel.end_round(me, state)) {
+        return false;
     }
+    switch(me);
+    let is_checked_soon = with_kernel(|kernel| kernel.resume_spinning(me, calls()));
+    // The thread may spin for a flag that a signal handler sets.
+    handle_signals();
+    is_checked_soon
 }

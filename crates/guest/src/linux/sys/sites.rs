@@ -98,9 +98,10 @@ fn before_operation(index: usize, site: Site, registers: &mut Registers) {
         };
         let plan = process::visit_site(visit);
         // SAFETY: the server has mapped a countdown for each context.
-        unsafe { countdown(context).write(plan.skipped) };
-        if plan.ends_round {
-            process::end_round(registers.fingerprint());
+        let skip = |visits| unsafe { countdown(context).write(visits) };
+        skip(plan.skipped);
+        if plan.ends_round && process::end_round(registers.fingerprint(), dispatch::calls) {
+            skip(RECHECK_VISITS);
         }
         let preemption = plan.is_candidate.then(process::decide_preemption).flatten()?;
         let is_operation = matches!(site.kind, Kind::Atomic | Kind::Retry | Kind::Function);
@@ -205,3 +206,5 @@ fn countdown(context: usize) -> *mut u16 {
 }
 
 const TRAPS_MAX: u32 = 256;
+/// Iterations in which a spin loop that has been woken can see a new value, and leave.
+const RECHECK_VISITS: u16 = 16;

@@ -86,6 +86,20 @@ impl Spins {
         }
     }
 
+    /// The thread runs again after a round. Returns whether its next visit ends another one.
+    ///
+    /// That is so if other threads made calls during its wait. It most likely still waits, and each of their steps would
+    /// otherwise cost two whole rounds.
+    pub(in crate::linux::kernel) fn resume(&mut self, thread: ThreadId, calls: u64) -> bool {
+        self.waiting.retain(|spinner| *spinner != thread);
+        let spin = self.threads.entry(thread).or_default();
+        let is_checked_soon = spin.waits > 0 && spin.calls != calls;
+        if is_checked_soon {
+            *spin = Spin { calls, visits: ROUND_VISITS, states: spin.states, ..Spin::default() };
+        }
+        is_checked_soon
+    }
+
     pub(super) fn remove(&mut self, thread: ThreadId) {
         self.threads.remove(&thread);
     }
