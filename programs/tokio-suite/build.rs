@@ -24,6 +24,8 @@ fn main() -> Result<(), Box<dyn Error>> {
     let manifest =
         tokio.and_then(|tokio| tokio["manifest_path"].as_str()).ok_or("tokio is not a dependency")?;
 
+    println!("cargo::rustc-env=TOKIO_MANIFEST={manifest}");
+
     let files = fs::read_dir(Path::new(manifest).with_file_name("tests"))?;
     let mut files = files.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     files.sort();
