@@ -15,6 +15,8 @@ pub struct Host {
     pub epoch: SystemTime,
     /// Whether a simulator injects random faults.
     pub has_chaos: bool,
+    /// Whether the program is restarted if it fails, so that its error is not seen.
+    pub restarts: bool,
     /// A function for the program's process to call once, before `main`. Each later check of a simulator, such as
     /// `assert_always!`, then calls its argument with bytes for [`apply_check`](crate::Providers::apply_check).
     #[expect(clippy::type_complexity, reason = "an alias would be another public name")]
@@ -22,8 +24,15 @@ pub struct Host {
 }
 
 impl Host {
-    /// A host with this `epoch` and the name `node`, without address, chaos and checks.
+    /// A host with this `epoch` and the name `node`, without address, chaos, restarts and checks.
     pub fn new(epoch: SystemTime) -> Self {
-        Self { name: "node".to_owned(), address: None, epoch, has_chaos: false, forward_checks: None }
+        Self {
+            name: "node".to_owned(),
+            address: None,
+            epoch,
+            has_chaos: false,
+            restarts: false,
+            forward_checks: None,
+        }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::io::{self, Read};
 use std::net::{TcpListener, TcpStream};
-use std::thread;
+use std::sync::Mutex;
 use std::time::Duration;
+use std::{process, thread};
 
 use rustix::net::sockopt;
 use samestep_guest::Program;
@@ -115,4 +116,38 @@ fn a_port_on_loopback_is_named_until_it_is_published() {
     assert_report(&hidden, false, &["shop:80 refused", "shop listens on 127.0.0.1 only"]);
     assert_report(&report(|_| Program::new(|| never_answer("127.0.0.1:80")).publish(80)), true, &[]);
     assert_report(&report(|_| Program::new(|| never_answer("[::]:80"))), true, &[]);
+}
+
+#[test]
+fn a_restart_hides_no_panic_crash_or_deadlock() {
+    fn lock_twice() {
+        let lock = Mutex::new(());
+        let _guards = (lock.lock(), lock.lock());
+    }
+    require!(support());
+    assert_report(
+        &restarted(|| Program::new::<()>(|| panic!("no pears"))),
+        true,
+        &["no pears", "verdicts.rs:"],
+    );
+    assert_report(&restarted(|| Program::new::<()>(|| process::abort())), true, &["a restart hid"]);
+    assert_report(&restarted(|| Program::new(lock_twice)), false, &["lock_twice"]);
+}
+
+#[test]
+fn a_server_that_never_answers_is_named() {
+    fn ask_again_and_again() {
+        loop {
+            let mut stream = connect();
+            stream.set_read_timeout(Some(Duration::from_secs(1))).unwrap();
+            stream.read(&mut [0]).unwrap_err();
+        }
+    }
+    require!(support());
+    let report = search(1).report(|test| {
+        shop(test, |_| Program::new(|| never_answer("0.0.0.0:80")));
+        customer(test, ask_again_and_again);
+        test.liveness_limit(Duration::from_secs(10));
+    });
+    assert_report(&report, false, &[":80 had not answered"]);
 }

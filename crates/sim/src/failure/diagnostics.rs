@@ -1,7 +1,7 @@
 //! Facts that code on a node reports about a run. They are not events, so they may depend on whether the run is being
 //! explained.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kernel::NodeId;
 
@@ -13,6 +13,8 @@ pub(crate) struct Diagnostics {
     pub(crate) cause: Option<String>,
     /// The last error that each node handled itself.
     pub(crate) last_errors: BTreeMap<NodeId, String>,
+    /// The nodes that restart after an error. Their programs report a crash themselves.
+    pub(crate) restarting: BTreeSet<NodeId>,
 }
 
 impl Diagnostics {

@@ -134,6 +134,7 @@ impl Providers for SimProviders {
             if let Some(node) = self.boot_id.node {
                 let state = core.nodes.get(node);
                 (host.name, host.address) = (state.name.clone(), Some(state.ip));
+                host.restarts = core.diagnostics.restarting.contains(&node);
                 core.network.program_started(node);
                 core.kernel.trace.leave_waits_to_program(node);
             }

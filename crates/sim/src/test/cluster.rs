@@ -23,7 +23,7 @@ use crate::kernel::NodeId;
 use crate::providers::SimTimeProvider;
 use crate::test::context::{Inner, LocalityInfo, Peer, SimContext};
 use crate::test::race::{Either, race};
-use crate::world::{SimJoinHandle, SimWorld, WeakSimWorld};
+use crate::world::{SimJoinHandle, SimWorld, WeakSimWorld, enter};
 
 /// The work of a member during one boot.
 pub(crate) type Body = Rc<dyn Fn(SimContext) -> ProcessFuture>;
@@ -132,6 +132,9 @@ impl Cluster {
         if member.has_ended.replace(false) {
             // A plan of faults booted the client again, so the test waits for it again.
             self.shared.clients_left.set(self.shared.clients_left.get() + 1);
+        }
+        if let (Role::Server, OnError::Restart(_)) = (member.plan.peer.role, member.plan.on_error) {
+            enter(world.shared.id, |core| core.diagnostics.restarting.insert(member.node));
         }
         let shutdown = Shutdown::new();
         let context = self.context(&world, place, shutdown.clone());

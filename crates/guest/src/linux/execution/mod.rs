@@ -27,8 +27,9 @@ pub(crate) async fn execute<P: Providers>(
     stop: Option<Stop>,
     providers: P,
 ) -> Result<(), RunError> {
-    let mut reporter = Reporter::new(providers.clone(), on_line, settings);
-    let (node, start) = start::prepare(entry, settings, stop.is_some(), &providers)
+    let host = providers.start_program();
+    let mut reporter = Reporter::new(providers.clone(), on_line, settings, host.restarts);
+    let (node, start) = start::prepare(entry, settings, stop.is_some(), &providers, host)
         .await
         .map_err(|error| reporter.fail(error))?;
     let mut stopping = Stopping::new(stop, settings.grace);

@@ -21,6 +21,8 @@ pub(super) struct Reporter<P> {
     /// The waits in the last description.
     waits: Vec<String>,
     fails_on_panic: bool,
+    /// Whether a restart hides the error of the program.
+    restarts: bool,
     compute_limit: Duration,
 }
 
@@ -38,7 +40,7 @@ struct Panic {
 }
 
 impl<P: Providers> Reporter<P> {
-    pub(super) fn new(providers: P, on_line: OnLine, settings: &Settings) -> Self {
+    pub(super) fn new(providers: P, on_line: OnLine, settings: &Settings, restarts: bool) -> Self {
         Self {
             providers,
             on_line,
@@ -47,6 +49,7 @@ impl<P: Providers> Reporter<P> {
             failed_open: None,
             waits: Vec::new(),
             fails_on_panic: settings.fails_on_panic,
+            restarts,
             compute_limit: settings.compute_limit,
         }
     }
@@ -89,7 +92,7 @@ impl<P: Providers> Reporter<P> {
         let is_survived = matches!(step, Step::Wait { .. } | Step::End(Ending::Exited(0)));
         panics
             .into_iter()
-            .filter(|_| is_survived || self.fails_on_panic)
+            .filter(|_| is_survived || self.restarts || self.fails_on_panic)
             .try_for_each(|panic| self.judge(panic))
     }
 
@@ -109,8 +112,18 @@ impl<P: Providers> Reporter<P> {
         Err(match ending {
             Ending::Exited(0) => return Ok(()),
             Ending::Exited(code) => RunError::Exited { code, errors },
-            Ending::Signal(signal) => RunError::Signal { signal: signal.into(), errors },
-            Ending::Deadlock(threads) => RunError::Deadlock { threads: waiting_threads(threads) },
+            Ending::Signal(signal) => {
+                let error = RunError::Signal { signal: signal.into(), errors };
+                if self.restarts {
+                    self.providers
+                        .warn(&format!("signal {signal}"), &format!("a restart hid an error: {error}"));
+                }
+                error
+            }
+            // On Linux the process would hang, and no supervisor would restart it.
+            Ending::Deadlock(threads) => {
+                self.fail_if_hidden(RunError::Deadlock { threads: waiting_threads(threads) })
+            }
             Ending::NotImplemented { call, stack } => self.fail(match call_site(&stack) {
                 // The standard library prepares a child process, such as by a socket to it.
                 CallSite { operation, caller } if operation.starts_with("process::") => {
@@ -127,16 +140,18 @@ impl<P: Providers> Reporter<P> {
         })
     }
 
-    /// The error of a process that ended without a last turn.
+    /// The error of a process that ended without a last turn, which may have had a failed check.
     pub(super) fn lost(mut self, signal: Option<i32>, has_overflowed: bool) -> RunError {
         let errors = self.errors();
-        if has_overflowed {
-            return RunError::Signal {
-                signal: libc::SIGSEGV,
-                errors: errors + "a thread has overflowed its stack\n",
-            };
-        }
-        RunError::Signal { signal: signal.unwrap_or(0), errors }
+        self.fail_if_hidden(if has_overflowed {
+            RunError::Signal { signal: libc::SIGSEGV, errors: errors + "a thread has overflowed its stack\n" }
+        } else {
+            RunError::Signal { signal: signal.unwrap_or(0), errors }
+        })
+    }
+
+    fn fail_if_hidden(&self, error: RunError) -> RunError {
+        if self.restarts { self.fail(error) } else { error }
     }
 
     /// Fails the whole run with an error that a restart of the program must not hide.
@@ -147,6 +162,8 @@ impl<P: Providers> Reporter<P> {
             RunError::NotImplemented { call, .. } | RunError::ChildProcess { call, .. } => call.clone(),
             RunError::Panicked { location, .. } => format!("panicked at {location}"),
             RunError::Stuck { .. } => "stuck".to_owned(),
+            RunError::Deadlock { .. } => "deadlock".to_owned(),
+            RunError::Signal { signal, .. } => format!("signal {signal}"),
             _ => error.to_string(),
         };
         let source =
@@ -173,8 +190,9 @@ impl<P: Providers> Reporter<P> {
         if self.fails_on_panic {
             return Err(self.fail(RunError::Panicked { thread, location, message }));
         }
+        let outcome = if self.restarts { "went on, or was restarted" } else { "went on" };
         let text = format!(
-            "thread {thread:?} panicked at {location}: {message}. The program went on; `Program::fail_on_panic` \
+            "thread {thread:?} panicked at {location}: {message}. The program {outcome}; `Program::fail_on_panic` \
              makes this a failure"
         );
         self.providers.warn(&location, &text);

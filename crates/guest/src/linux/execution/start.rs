@@ -5,7 +5,7 @@ use std::io;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::time::Duration;
 
-use samestep_provider_traits::{Providers, RandomProvider};
+use samestep_provider_traits::{Host, Providers, RandomProvider};
 
 use crate::error::RunError;
 use crate::linux::launcher::check_support;
@@ -21,6 +21,7 @@ pub(super) async fn prepare<P: Providers>(
     settings: &Settings,
     may_be_stopped: bool,
     providers: &P,
+    host: Host,
 ) -> Result<(Node<P>, Start), RunError> {
     check_support()?;
     let count = settings.arguments.len() - 1;
@@ -29,7 +30,6 @@ pub(super) async fn prepare<P: Providers>(
     }
     check_texts(settings)
         .map_err(|message| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, message)))?;
-    let host = providers.start_program();
     let directory = prepare_disk(providers.storage(), &settings.directory, &settings.copies).await?;
     let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
     let node = Node::new(providers.clone(), date);

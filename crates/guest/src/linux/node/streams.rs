@@ -1,7 +1,9 @@
 //! TCP listeners and connections.
 
+use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::rc::Rc;
 
 use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TcpStream};
 
@@ -32,7 +34,7 @@ impl<P: Providers> World<P> {
                 loop {
                     let accepted = incoming.next().await;
                     let connection = first_ready(listeners.iter().map(TcpListener::accept)).await;
-                    world.report_connection(accepted, connection.map(|(stream, _)| stream));
+                    world.report_connection(accepted, connection.map(|(stream, _)| stream), None);
                 }
             };
             [Some(Task::spawn(&self.providers, "accept connections", task)), None]
@@ -42,19 +44,23 @@ impl<P: Providers> World<P> {
     pub(super) fn connect(&self, socket: Handle, address: SocketAddr) {
         let connecting = self.providers.network().connect(address);
         let world = self.clone();
-        let task = async move { world.report_connection(socket, connecting.await) };
+        let task = async move { world.report_connection(socket, connecting.await, Some(address)) };
         self.add(socket, |_, _| [Some(Task::spawn(&self.providers, "connect", task)), None]);
     }
 
+    /// `server` is set if the program opened the connection.
     fn report_connection(
         &self,
         socket: Handle,
         connection: io::Result<<P::Network as NetworkProvider>::TcpStream>,
+        server: Option<SocketAddr>,
     ) {
         let ends = connection.and_then(|stream| {
             let ends = Ends { local: stream.local_addr()?, peer: stream.peer_addr()? };
             let world = self.clone();
-            self.add(socket, |incoming, outgoing| world.start_stream(socket, &stream, incoming, outgoing));
+            self.add(socket, |incoming, outgoing| {
+                world.start_stream(socket, &stream, server, incoming, outgoing)
+            });
             self.sockets.borrow_mut().entry(socket).and_modify(|socket| socket.stream = Some(stream));
             Ok(ends)
         });
@@ -65,10 +71,13 @@ impl<P: Providers> World<P> {
         &self,
         socket: Handle,
         stream: &<P::Network as NetworkProvider>::TcpStream,
+        server: Option<SocketAddr>,
         incoming: Queue<Handle>,
         outgoing: Queue<Operation>,
     ) -> [Option<Task<P>>; 2] {
-        let (world, reader) = (self.clone(), stream.clone());
+        // Whether nothing has arrived since the connection was opened, or since the last send.
+        let is_unanswered = Rc::new(Cell::new(true));
+        let (world, reader, is_silent) = (self.clone(), stream.clone(), Rc::clone(&is_unanswered));
         let receive = async move {
             let mut buffer = Vec::with_capacity(READ_BYTES);
             loop {
@@ -76,6 +85,7 @@ impl<P: Providers> World<P> {
                 buffer.clear();
                 let result;
                 (result, buffer) = reader.read(buffer).await;
+                is_silent.set(false);
                 let outcome = match result {
                     Err(_) if reader.has_keep_alive_expired() => Outcome::KeepAliveExpired,
                     result => Outcome::Received(
@@ -90,6 +100,7 @@ impl<P: Providers> World<P> {
             loop {
                 match outgoing.next().await {
                     Operation::Send { bytes } => {
+                        is_unanswered.set(true);
                         let count = bytes.len();
                         let (result, _) = writer.write_all(bytes).await;
                         let sent = result.map(|()| count).map_err(|error| number(&error));
@@ -106,6 +117,11 @@ impl<P: Providers> World<P> {
                     }
                     _ => break,
                 }
+            }
+            if let Some(server) = server.filter(|_| is_unanswered.get()) {
+                world
+                    .providers
+                    .note_error(&format!("{server} had not answered when its connection was closed"));
             }
             // As above.
             let _result = writer.close().await;
