@@ -11,7 +11,7 @@ use libc::{AT_FDCWD, O_NONBLOCK, O_RDONLY, O_WRONLY};
 use super::{Report, conformance, settle};
 use crate::raw::{call, fd, file_with, owned};
 
-conformance!(hard_links, symbolic_links, fifos, renames, working_directory, inotify);
+conformance!(removed_directory, hard_links, symbolic_links, fifos, renames, working_directory, inotify);
 
 fn hard_links(report: &mut Report, _: &Path) {
     let mut file = file_with("table", b"rows");
@@ -176,4 +176,9 @@ fn inotify(report: &mut Report, _: &Path) {
     events(report, "removal", fs::remove_file("old").and_then(|()| fs::remove_dir("shelf")));
     events(report, "end of a watch", call!(SYS_inotify_rm_watch, fd(&instance), 1).map(drop));
     report.add("again", call!(SYS_inotify_rm_watch, fd(&instance), 1));
+}
+
+fn removed_directory(report: &mut Report, _: &Path) {
+    let directory = fs::create_dir("gone").and_then(|()| File::open("gone")).unwrap();
+    report.add("fsync", fs::remove_dir("gone").and_then(|()| directory.sync_all()));
 }

@@ -51,6 +51,7 @@ fn streams(report: &mut Report, _: &Path) {
     report.add("closed with unread bytes", client.read(&mut buffer));
     report.add("after the reset", client.read(&mut buffer));
     report.add("write after the reset", client.write(b"x"));
+    report.add("peer after the reset", client.peer_addr().map(drop));
 
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let accepting = listener.try_clone().unwrap();

@@ -53,7 +53,9 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
         let (thread, name) = (process::current().number(), names::of_call(number));
         process::report(Report::Call(format!("[{thread}] {name}({arguments}) = {result}")));
     }
-    if answer.is_err() || matches!(number, libc::SYS_connect | libc::SYS_sendto | libc::SYS_sendmsg) {
+    if answer.is_err()
+        || matches!(number, libc::SYS_connect | libc::SYS_sendto | libc::SYS_sendmsg | libc::SYS_setsockopt)
+    {
         for message in process::with_files(Files::take_warnings) {
             process::report(Report::Warning { message: message.to_owned(), stack: process::stack() });
         }

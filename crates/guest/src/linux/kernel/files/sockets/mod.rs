@@ -178,6 +178,13 @@ impl Files {
         }
     }
 
+    /// Whether TCP has closed the connection of a socket, which then has no peer.
+    pub(crate) fn is_disconnected(&self, id: FileId) -> bool {
+        self.find_socket(id).is_some_and(|socket| {
+            socket.family != Family::Unix && matches!(&socket.state, State::Connected(it) if it.is_closed())
+        })
+    }
+
     /// Gives a Unix socket its name.
     pub(crate) fn bind_unix(&mut self, id: FileId, name: Vec<u8>, key: UnixKey) -> Result<(), Errno> {
         if self.socket(id)?.local.is_some() {

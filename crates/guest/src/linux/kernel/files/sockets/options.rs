@@ -237,6 +237,9 @@ impl Files {
                 options.numbers.insert(name, number);
             }
         }
+        if name == (IPPROTO_TCP, libc::TCP_DEFER_ACCEPT) && self.int_option(id, name) > 0 {
+            self.network.warnings.push(DEFER_ACCEPT_WARNING);
+        }
         if name == (SOL_SOCKET, libc::SO_KEEPALIVE) || (name.0 == IPPROTO_TCP && name.1 != libc::TCP_NODELAY)
         {
             self.apply_timeouts(id);
@@ -283,3 +286,5 @@ const TCP_BUFFER_BYTES: i32 = 128 * 1024;
 const BUFFER_BYTES: i32 = 212_992;
 /// The default of `samestep-sim`.
 const SIMULATOR_KEEP_ALIVE: Duration = Duration::from_secs(60);
+const DEFER_ACCEPT_WARNING: &str =
+    "TCP_DEFER_ACCEPT has no effect: on Linux, accept waits for the client's first bytes";

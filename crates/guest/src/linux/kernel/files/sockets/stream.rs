@@ -69,8 +69,13 @@ impl Connection {
         matches!(&self.peer, Peer::Remote(remote) if remote.is_receiving || remote.unsent > 0)
     }
 
-    fn is_reset(&self) -> bool {
-        matches!(self.end, Some(End::Reset | End::KeepAlive))
+    /// Whether TCP has closed the connection: after a reset, or on loopback after the end of both streams.
+    pub(super) fn is_closed(&self) -> bool {
+        match self.end {
+            Some(End::Reset | End::KeepAlive) => true,
+            Some(End::Finished) => !self.can_write && self.handle().is_none(),
+            None => false,
+        }
     }
 }
 
@@ -152,7 +157,7 @@ impl Files {
     pub(super) fn shut_down_stream(&mut self, id: FileId, reading: bool, writing: bool) -> Result<(), Errno> {
         let is_unix = self.existing_socket(id).family == Family::Unix;
         let connection = self.connection(id);
-        if connection.is_reset() && !is_unix {
+        if connection.is_closed() && !is_unix {
             return Err(libc::ENOTCONN);
         }
         let ends = writing && connection.can_write;

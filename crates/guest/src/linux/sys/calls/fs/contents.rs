@@ -117,7 +117,11 @@ pub(crate) fn sync(file: FileId) -> Result<(), Errno> {
     match named.contents {
         Contents::Disk(handle) => ask_file(handle, FileRequest::Sync).map(drop),
         Contents::Directory(_) if !named.path.starts_with(b"/") => {
-            ask(DiskRequest::SyncDirectory { path: named.path }).map(drop)
+            match ask(DiskRequest::SyncDirectory { path: named.path }) {
+                // A directory that was removed has no entries to sync.
+                Ok(_) | Err(libc::ENOENT) => Ok(()),
+                Err(errno) => Err(errno),
+            }
         }
         Contents::Directory(_) => Ok(()),
         Contents::None => Err(libc::EBADF),

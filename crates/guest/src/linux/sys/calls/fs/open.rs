@@ -237,6 +237,9 @@ fn enter(stat: Stat, path: Vec<u8>) -> Result<(), Errno> {
     if stat.file_type != FileType::Directory {
         return Err(libc::ENOTDIR);
     }
+    if stat.mode & libc::S_IXUSR == 0 {
+        return Err(libc::EACCES);
+    }
     with_kernel(|kernel| kernel.process.directory = path);
     Ok(())
 }

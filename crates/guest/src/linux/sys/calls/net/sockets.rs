@@ -121,6 +121,9 @@ pub(crate) fn getsockname(fd: Fd, address: Ptr<u8>, length: Ptr<u32>) -> Result<
 
 pub(crate) fn getpeername(fd: Fd, address: Ptr<u8>, length: Ptr<u32>) -> Result<(), Errno> {
     with_socket(fd, |file, family, _| {
+        if with_files(|files| files.is_disconnected(file)) {
+            return Err(libc::ENOTCONN);
+        }
         addresses::write_with_length(
             address,
             length,
