@@ -146,7 +146,7 @@ fn after_solitude(helper: fn(), then: fn()) {
 #[test]
 fn a_thread_that_ran_alone_may_spin() {
     require!(support());
-    lines(1, || after_solitude(|| FLAG.store(true, SeqCst), || while !FLAG.load(SeqCst) {}));
+    lines(1, || after_solitude(|| FLAG.store(true, SeqCst), || while !FLAG.fetch_or(false, SeqCst) {}));
 }
 
 #[test]
