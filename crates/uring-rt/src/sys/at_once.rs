@@ -37,6 +37,14 @@ pub(crate) fn send_at_once(fd: &impl AsFd, slices: &[IoSlice<'_>]) -> Option<io:
     if let [bytes] = slices {
         return unless_to_wait(rustix::net::send(fd, bytes, flags));
     }
+    // For a few bytes, such as an HTTP head and its body, a copy costs less than the kernel's import of the vector.
+    let mut memory = [MaybeUninit::uninit(); GATHERED_BYTES_MAX];
+    let mut sink = Sink { memory: &mut memory, filled: 0 };
+    if slices.iter().all(|slice| slice.len() <= sink.room() && sink.put(slice) == slice.len()) {
+        // SAFETY: the sink has written that many bytes.
+        let bytes = unsafe { std::slice::from_raw_parts(sink.memory.as_ptr().cast(), sink.filled) };
+        return unless_to_wait(rustix::net::send(fd, bytes, flags));
+    }
     let slices = &slices[..slices.len().min(libc::UIO_MAXIOV as usize)];
     unless_to_wait(rustix::net::sendmsg(fd, slices, &mut SendAncillaryBuffer::default(), flags))
 }
@@ -108,3 +116,4 @@ impl Sink<'_> {
 
 /// The largest transfer that is done at once. Copying more would block the shard for too long, so the ring does it.
 pub(crate) const AT_ONCE_BYTES_MAX: usize = 64 * 1024;
+const GATHERED_BYTES_MAX: usize = 2048;

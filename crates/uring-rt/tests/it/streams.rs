@@ -60,3 +60,40 @@ fn a_full_socket_is_awaited_without_spinning() {
         }
     }
 }
+
+/// One stream holds the only receive buffer. Readers of any size still get the bytes of another one.
+#[test]
+fn bytes_arrive_while_no_receive_buffer_is_free() {
+    for machine in machines() {
+        let runtime = machine.build(|builder| builder.receive_buffers(1, 64));
+        let world = runtime.providers(".", 1).unwrap();
+        runtime.block_on(async {
+            let ((holder, mut first), (stream, mut second)) =
+                (connection(&world).await, connection(&world).await);
+            first.write_all(b"unread").unwrap();
+            holder.read_exact(vec![0; 1]).await.0.unwrap();
+            assert_eq!(runtime.stats().receive_buffers_out, 1);
+            for room in [1, 1 << 16, 1, 1] {
+                world.time().timeout(Duration::from_millis(1), stream.read(vec![0; room])).await.unwrap_err();
+                second.write_all(b"x").unwrap();
+                assert_eq!(stream.read(vec![0; room]).await.0.unwrap(), 1, "{machine:?}");
+            }
+        });
+    }
+}
+
+/// A receive that the ring does not have yet costs no submission when its stream is dropped.
+#[test]
+fn a_read_that_is_dropped_within_its_poll_is_never_submitted() {
+    for machine in machines() {
+        machine.with_runtime(async |world, runtime| {
+            let (stream, mut peer) = connection(&world).await;
+            let before = runtime.stats().rings;
+            let mut cx = std::task::Context::from_waker(std::task::Waker::noop());
+            assert!(stream.poll_recv(&mut cx, &mut vec![0; 1]).unwrap().is_pending());
+            drop(stream);
+            assert_eq!(runtime.stats().rings, before, "{machine:?}");
+            assert_eq!(peer.read(&mut [0]).unwrap(), 0);
+        });
+    }
+}

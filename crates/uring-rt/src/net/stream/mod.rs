@@ -22,9 +22,7 @@ use super::{cancelled, closed, local_addr, peer_addr, reset_on_close, shut_down,
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
-use crate::sys::{
-    Address, AwaitMode, Completion, CompletionHandler, OnDrop, Sink, Submission, TAG_UNTOLD, Tag,
-};
+use crate::sys::{Address, Completion, CompletionHandler, OnDrop, Sink, Submission, TAG_UNTOLD, Tag};
 
 /// One end of a TCP connection.
 ///
@@ -107,8 +105,7 @@ impl State {
     /// Starts an operation whose completions go to this state.
     fn start(self: &Rc<Self>, prepared: Submission, tag: Tag) -> io::Result<Key> {
         let (owner, ring) = (Rc::clone(self) as Rc<dyn CompletionHandler>, self.core.ring_now());
-        let started =
-            self.core.driver.borrow_mut().start(ring, prepared, Some(owner), tag, AwaitMode::Detached);
+        let started = self.core.driver.borrow_mut().start_deferred(ring, prepared, owner, tag);
         started.map_err(|_| shut_down())
     }
 
@@ -273,6 +270,7 @@ impl Drop for Handle {
     /// The last handle is gone. The descriptor is closed when the operations in flight have ended.
     fn drop(&mut self) {
         let state = &self.0;
+        state.retract_receive();
         if Rc::strong_count(state) == 1 {
             return;
         }

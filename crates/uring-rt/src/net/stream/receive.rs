@@ -56,11 +56,13 @@ enum End {
 /// The kind of the next operation.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Next {
+    /// The first receive ends with its first bytes. Many connections have no more, and then need no cancellation.
+    Single,
     Multishot,
     /// The last receive was long, so the next one is a direct call.
     Wait,
-    /// The ring had no free buffer.
-    OwnBuffer,
+    /// The ring had no free buffer. If no direct call is allowed, the receive brings its own.
+    Starved,
 }
 
 impl Receiving {
@@ -73,7 +75,7 @@ impl Receiving {
             is_ending: Cell::default(),
             // A request often arrives before its connection is accepted.
             has_bytes: Cell::new(true),
-            next: Cell::new(Next::Multishot),
+            next: Cell::new(Next::Single),
             waiters: Waiters::default(),
         }
     }
@@ -137,7 +139,8 @@ impl State {
         let (receiving, room) = (&self.receiving, sink.room());
         let fd = self.fd.borrow();
         let Some(fd) = fd.as_ref() else { return Some(Err(closed())) };
-        let is_direct = room >= DIRECT_ROOM_MIN && self.core.may_call_directly();
+        let is_direct = (room >= DIRECT_ROOM_MIN || receiving.next.get() == Next::Starved)
+            && self.core.may_call_directly();
         if receiving.has_bytes.replace(false) && is_direct {
             match sink.receive(fd) {
                 None => {}
@@ -155,8 +158,9 @@ impl State {
             }
         }
         let (prepared, tag) = match receiving.next.get() {
-            Next::Wait if is_direct => (Submission::poll(fd, libc::POLLIN), TAG_READABLE),
-            Next::OwnBuffer => (Submission::recv(fd, Vec::with_capacity(OWN_BYTES)), TAG_RECEIVE),
+            Next::Wait | Next::Starved if is_direct => (Submission::poll(fd, libc::POLLIN), TAG_READABLE),
+            Next::Single => (Submission::recv_multi(fd, 1), TAG_RECEIVE),
+            Next::Starved => (Submission::recv(fd, Vec::with_capacity(OWN_BYTES)), TAG_RECEIVE),
             _ => {
                 let bytes_max = self.core.driver.borrow().receive_buffer_bytes().saturating_mul(INBOX_MAX);
                 (Submission::recv_multi(fd, bytes_max), TAG_RECEIVE)
@@ -184,7 +188,10 @@ impl State {
                     (None, Some(owned)) => Bytes::Own(owned.into_filled()),
                     (None, None) => unreachable!("a receive that returned bytes must have a buffer"),
                 };
-                receiving.inbox.borrow_mut().push_back(Chunk { bytes, unread: 0..count });
+                let mut inbox = receiving.inbox.borrow_mut();
+                // Most connections never need a second entry.
+                inbox.reserve_exact(1);
+                inbox.push_back(Chunk { bytes, unread: 0..count });
                 receiving.has_bytes.set(count >= LONG_BYTES);
                 receiving.note_length(count);
             }
@@ -192,7 +199,7 @@ impl State {
                 error if is_passing(error) => {}
                 libc::ENOBUFS => {
                     receiving.has_bytes.set(true);
-                    receiving.next.set(Next::OwnBuffer);
+                    receiving.next.set(Next::Starved);
                 }
                 error => receiving.note_end(End::Failed(error)),
             },
@@ -206,6 +213,16 @@ impl State {
             self.end_receive();
         }
         receiving.waiters.notify();
+    }
+
+    /// Ends the operation in flight, if the ring does not have it yet.
+    #[inline]
+    pub(super) fn retract_receive(&self) {
+        let Some(key) = self.receiving.operation.get() else { return };
+        let outcome = self.core.driver.borrow_mut().retract(key);
+        if outcome.is_some() {
+            self.receiving.operation.set(None);
+        }
     }
 
     /// Cancels the operation in flight, unless that was requested already.

@@ -25,6 +25,7 @@ impl Driver {
             Phase::Drained => return Ok(()),
             Phase::Leaked => return Err(self.in_flight()),
         }
+        self.push_deferred();
         let (mut moved_at, mut asked_at) = (monotonic(), None::<Duration>);
         while self.in_flight() > 0 {
             let now = monotonic();

@@ -48,6 +48,8 @@ impl Driver {
             return;
         }
         self.counters.cancels += 1;
+        // A cancellation must not overtake its operation.
+        self.push_deferred();
         self.push(ring, &[unrecorded(Opcode::Cancel { user_data: key.to_bits() })]);
     }
 }

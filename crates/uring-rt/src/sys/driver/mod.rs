@@ -5,6 +5,7 @@
 //! operations must have ended before the driver is freed; otherwise it leaks their buffers: see [`Driver::drain`].
 
 mod counters;
+mod deferred;
 mod drain;
 mod dropped_futures;
 mod outcome;
@@ -117,6 +118,8 @@ pub(crate) struct Driver {
     /// Flags whether operations may be in flight on the latency ring.
     attention: Rc<PreemptFlags>,
     cqes: Vec<Cqe>,
+    /// Submissions for the main ring, see [`Self::start_deferred`].
+    deferred: Vec<Sqe>,
     /// Memory that is registered with all rings, including those created later.
     arena: Option<Rc<DmaArena>>,
     counters: DriverCounters,
@@ -223,6 +226,7 @@ impl Driver {
             records: ManuallyDrop::new(Slots::new()),
             attention: Rc::default(),
             cqes: Vec::new(),
+            deferred: Vec::new(),
             arena: None,
             counters: DriverCounters::default(),
             counters_before: Vec::new(),
@@ -348,6 +352,9 @@ impl Driver {
     /// If the kernel rejects the call: an invariant of this crate is broken, or the ring is closed.
     pub(crate) fn turn(&mut self, wait: Wait, effects: &mut Vec<Effect>) -> io::Result<()> {
         self.has_woken = false;
+        if !self.deferred.is_empty() {
+            self.push_deferred();
+        }
         for lane in (0..self.lanes.len()).rev() {
             if self.lanes[lane].is_quiet() && lane > 0 {
                 continue;
@@ -368,15 +375,24 @@ impl Driver {
             // If a ring shows no events, only an enter can produce completions.
             if wait != Wait::No || has_events || is_asked || ring.pending() > 0 {
                 self.enter(lane, wait)?;
-                let mut reaped = self.reap(lane, effects);
-                // The kernel posts few completions per call. A busy shard would fall behind with one call per turn.
-                for _ in 1..ENTERS_MAX {
-                    if reaped < POSTED_PER_ENTER || !self.lanes[lane].ring.has_events() {
-                        break;
-                    }
-                    self.enter(lane, Wait::No)?;
-                    reaped = self.reap(lane, effects);
+                if self.reap(lane, effects) >= POSTED_PER_ENTER {
+                    self.reap_backlog(lane, effects)?;
                 }
+            }
+        }
+        Ok(())
+    }
+
+    /// The kernel posts few completions per enter. A busy shard would fall behind with one enter per turn.
+    #[inline(never)]
+    fn reap_backlog(&mut self, lane: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
+        for _ in 1..ENTERS_MAX {
+            if !self.lanes[lane].ring.has_events() {
+                break;
+            }
+            self.enter(lane, Wait::No)?;
+            if self.reap(lane, effects) < POSTED_PER_ENTER {
+                break;
             }
         }
         Ok(())
@@ -406,12 +422,12 @@ impl Driver {
         let has_work = |(number, lane): (usize, &RingState)| {
             (number == 0 || !lane.is_quiet()) && (lane.ring.has_events() || lane.has_submissions())
         };
-        self.lanes.iter().enumerate().any(has_work) || self.is_polling()
+        !self.deferred.is_empty() || self.lanes.iter().enumerate().any(has_work) || self.is_polling()
     }
 
     /// Whether a ring has submissions that the kernel has not taken yet.
     pub(crate) fn has_submissions(&self) -> bool {
-        self.lanes.iter().any(|lane| lane.ring.pending() > 0)
+        !self.deferred.is_empty() || self.lanes.iter().any(|lane| lane.ring.pending() > 0)
     }
 
     /// Sets whether events on the latency ring wake a thread that waits on the main one. Without operations in flight

@@ -151,43 +151,6 @@ impl KernelRing {
         self.enter(Wait::No).is_ok() && self.next_completion().is_some_and(|cqe| cqe.result == -libc::EBADF)
     }
 
-    /// Waits in short steps, and sleeps between them. valgrind runs one thread at a time, and does not switch to
-    /// another one during `io_uring_enter`.
-    #[cold]
-    fn pause_for_valgrind(&mut self, patience: Option<Duration>) -> io::Result<()> {
-        let step = patience.map_or(VALGRIND_STEP, |patience| patience.min(VALGRIND_STEP));
-        let entered = self.enter_now(Wait::AtMost(Some(step)));
-        if patience != Some(step) && !self.has_events() {
-            #[expect(clippy::disallowed_methods, reason = "the shard is idle")]
-            std::thread::sleep(VALGRIND_STEP / 4);
-        }
-        entered
-    }
-
-    fn enter_now(&mut self, wait: Wait) -> io::Result<()> {
-        let to_submit = u32::try_from(self.pending).expect("the number of submissions must fit 32 bits");
-        // The kernel keeps completions that did not fit. This enter moves them to the queue as far as there is room.
-        self.overflows += u64::from(self.uring.submission().cq_overflow());
-        // With a wait, the kernel would poll the device in a loop, and no task of this thread could run.
-        let wait = if self.is_polled { Wait::No } else { wait };
-        let entered = match wait {
-            Wait::No => self.call(to_submit, 0, ENTER_GETEVENTS, None),
-            Wait::AtMost(None) => self.call(to_submit, 1, ENTER_GETEVENTS, None),
-            Wait::AtMost(Some(patience)) => {
-                let timespec = types::Timespec::from(patience.min(PATIENCE_MAX));
-                let argument = WaitArgument {
-                    sigmask: 0,
-                    sigmask_bytes: 0,
-                    min_wait_us: 0,
-                    timespec: ptr::from_ref(&timespec),
-                };
-                self.call(to_submit, 1, ENTER_GETEVENTS, Some(&argument))
-            }
-        };
-        self.pending = self.uring.submission().len();
-        entered.map(|_| ())
-    }
-
     /// Registers `event` to be signalled on completions, initially switched off.
     pub(crate) fn register_event(&mut self, event: &impl AsRawFd) -> io::Result<()> {
         self.uring.submitter().register_eventfd(event.as_raw_fd())?;
@@ -249,6 +212,27 @@ impl KernelRing {
         // SAFETY: the call reads and writes one `struct io_uring_rsrc_update`, which `update` is.
         let result = unsafe { libc::syscall(libc::SYS_io_uring_register, fd, REGISTER_RING_FDS, at, 1) };
         if result == 1 { Ok(update.offset) } else { Err(io::Error::last_os_error()) }
+    }
+
+    /// Submits, and waits for a completion for at most `patience`.
+    fn wait(&self, to_submit: u32, patience: Duration) -> io::Result<u32> {
+        let timespec = types::Timespec::from(patience.min(PATIENCE_MAX));
+        let argument =
+            WaitArgument { sigmask: 0, sigmask_bytes: 0, min_wait_us: 0, timespec: ptr::from_ref(&timespec) };
+        self.call(to_submit, 1, ENTER_GETEVENTS, Some(&argument))
+    }
+
+    /// Waits for one short step, and then sleeps. valgrind runs one thread at a time, and does not switch to another
+    /// one during `io_uring_enter`.
+    #[cold]
+    fn wait_briefly(&self, to_submit: u32, patience: Option<Duration>) -> io::Result<u32> {
+        let step = patience.map_or(VALGRIND_STEP, |patience| patience.min(VALGRIND_STEP));
+        let entered = self.wait(to_submit, step);
+        if patience != Some(step) && !self.has_events() {
+            #[expect(clippy::disallowed_methods, reason = "the shard is idle")]
+            std::thread::sleep(VALGRIND_STEP / 4);
+        }
+        entered
     }
 
     /// Calls `io_uring_enter`. Returns the number of submissions that were taken.
@@ -319,10 +303,19 @@ impl Ring for KernelRing {
     }
 
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
-        match wait {
-            Wait::AtMost(patience) if self.is_under_valgrind => self.pause_for_valgrind(patience),
-            _ => self.enter_now(wait),
-        }
+        let to_submit = u32::try_from(self.pending).expect("the number of submissions must fit 32 bits");
+        // The kernel keeps completions that did not fit. This enter moves them to the queue as far as there is room.
+        self.overflows += u64::from(self.uring.submission().cq_overflow());
+        // With a wait, the kernel would poll the device in a loop, and no task of this thread could run.
+        let wait = if self.is_polled { Wait::No } else { wait };
+        let entered = match wait {
+            Wait::No => self.call(to_submit, 0, ENTER_GETEVENTS, None),
+            Wait::AtMost(patience) if self.is_under_valgrind => self.wait_briefly(to_submit, patience),
+            Wait::AtMost(None) => self.call(to_submit, 1, ENTER_GETEVENTS, None),
+            Wait::AtMost(Some(patience)) => self.wait(to_submit, patience),
+        };
+        self.pending = self.uring.submission().len();
+        entered.map(|_| ())
     }
 
     fn reap(&mut self, into: &mut Vec<Cqe>) {
