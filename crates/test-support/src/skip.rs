@@ -51,6 +51,8 @@ capabilities! {
     Piers = "piers",
     /// A file system that accepts `O_TMPFILE`.
     UnnamedFiles = "unnamed-files",
+    /// The program `valgrind`.
+    Valgrind = "valgrind",
 }
 
 impl Capability {

@@ -169,3 +169,26 @@ fn a_provider_stays_in_its_folder() {
     assert_eq!(std::fs::read(old.join("a/b/g")).unwrap(), b"bytes");
     assert_eq!(std::fs::read_dir(&data).unwrap().count(), 0);
 }
+
+/// Linux refuses to execute a file that is open for writing.
+#[cfg(target_os = "linux")]
+#[test]
+fn a_dropped_file_is_closed() {
+    let root = tempfile::tempdir().unwrap();
+    let path = root.path().canonicalize().unwrap().join("job");
+    let is_open = || {
+        let mut targets =
+            std::fs::read_dir("/proc/self/fd").unwrap().flat_map(|fd| std::fs::read_link(fd?.path()));
+        targets.any(|target| target == path)
+    };
+    let world = TokioProviders::new(root.path(), 7);
+    TokioRuntime::new().unwrap().block_on(async {
+        for _ in 0..20 {
+            let file =
+                world.storage().open(Path::new("job"), OpenOptions::read_write().create()).await.unwrap();
+            assert!(is_open());
+            drop(file);
+            assert!(!is_open());
+        }
+    });
+}
