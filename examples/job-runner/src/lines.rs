@@ -27,7 +27,7 @@ impl Lines {
                 let rest = self.bytes.split_off(end + 1);
                 let mut line = std::mem::replace(&mut self.bytes, rest);
                 line.pop();
-                return Ok(Some(line));
+                return Ok(Some(trimmed(&line)));
             }
             if self.bytes.len() > LINE_BYTES_MAX {
                 let message = format!(
@@ -38,11 +38,17 @@ impl Lines {
             let (count, part) = self.pipe.read(Vec::with_capacity(LINE_BYTES_MAX)).await;
             if count? == 0 {
                 let last = std::mem::take(&mut self.bytes);
-                return Ok(Some(last).filter(|last| !last.is_empty()));
+                return Ok(Some(trimmed(&last)).filter(|last| !last.is_empty()));
             }
             self.bytes.extend(part);
         }
     }
+}
+
+/// Removes the byte-order mark and the carriage return that some editors add.
+fn trimmed(line: &[u8]) -> Vec<u8> {
+    let line = line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line);
+    line.strip_suffix(b"\r").unwrap_or(line).to_vec()
 }
 
 /// `PATH_MAX` of Linux.

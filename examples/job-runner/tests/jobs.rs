@@ -23,7 +23,8 @@ fn start(arguments: &[&str]) -> Child {
 
 fn name(child: &mut Child, files: &[&Path]) {
     for file in files {
-        writeln!(child.stdin.as_mut().unwrap(), "{}", file.display()).unwrap();
+        // Some editors end lines like this.
+        write!(child.stdin.as_mut().unwrap(), "{}\r\n", file.display()).unwrap();
     }
 }
 

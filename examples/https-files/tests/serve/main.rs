@@ -32,7 +32,8 @@ impl Server {
         fs::create_dir(&root).unwrap();
         let (certificate, key) = (folder.path().join("certificate.pem"), folder.path().join("key.pem"));
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
-        fs::write(&certificate, own.cert.pem()).unwrap();
+        // Some editors save files in this form.
+        fs::write(&certificate, format!("\u{feff}{}", own.cert.pem().replace('\n', "\r\n"))).unwrap();
         fs::write(&key, own.signing_key.serialize_pem()).unwrap();
         let mut trusted = RootCertStore::empty();
         trusted.add(own.cert.der().clone()).unwrap();
