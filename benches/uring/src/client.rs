@@ -10,6 +10,7 @@ use clap::ValueEnum;
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll;
 
+use crate::http::{self, Load};
 use crate::peers::ECHO_BYTES;
 use crate::{Result, machine};
 
@@ -20,20 +21,44 @@ pub(crate) enum Kind {
     Echo,
     /// Connect, wait until the server closes the connection, and connect again.
     Connect,
+    /// Send short HTTP requests.
+    HttpSmall,
+    /// Send each HTTP request over a new connection.
+    HttpConnect,
+    /// Ask for long HTTP replies.
+    HttpReply,
+    /// Send long HTTP bodies.
+    HttpUpload,
+    /// Send long HTTP bodies for a child process.
+    HttpChild,
 }
 
-/// Loads the server. `echo` connects first. Both kinds wait for the line "go" on the standard input before they start.
+/// Loads the server. `echo` connects first. All kinds wait for the line "go" on the standard input before they start.
 /// `echo` prints its latencies at the end.
 pub(crate) fn run(kind: Kind, port: u16, connections: u64, requests: u64) -> Result<()> {
     machine::pin(1);
     machine::raise_descriptors();
+    let http = |load| http::client::run(load, port, connections, requests);
     match kind {
         Kind::Echo => echo(port, connections, requests),
         Kind::Connect => connect(port, connections, requests),
+        Kind::HttpSmall => http(Load::Small),
+        Kind::HttpConnect => http(Load::Connect),
+        Kind::HttpReply => http(Load::Reply),
+        Kind::HttpUpload => http(Load::Upload),
+        Kind::HttpChild => http(Load::UploadToChild),
     }
 }
 
-fn wait_for_go() -> Result<()> {
+/// Pauses now and then, to let the server accept. Its backlog is short, and a connection that finds it full is retried
+/// only after a second.
+pub(crate) fn pace(connections: u64) {
+    if connections % PACE == PACE - 1 {
+        std::thread::sleep(Duration::from_millis(5));
+    }
+}
+
+pub(crate) fn wait_for_go() -> Result<()> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     if line == "go\n" { Ok(()) } else { Err("the server has ended".into()) }
@@ -77,11 +102,7 @@ fn echo(port: u16, connections: u64, requests: u64) -> Result<()> {
     let events = epoll::create(epoll::CreateFlags::CLOEXEC)?;
     let mut open = Vec::new();
     for number in 0..connections {
-        if number % PACE == PACE - 1 {
-            // Pauses to let the server accept. Its backlog is short, and a connection that finds it full is retried
-            // only after a second.
-            std::thread::sleep(Duration::from_millis(5));
-        }
+        pace(number);
         let stream = TcpStream::connect(("127.0.0.1", port))?;
         stream.set_nodelay(true)?;
         stream.set_nonblocking(true)?;
@@ -110,15 +131,16 @@ fn echo(port: u16, connections: u64, requests: u64) -> Result<()> {
             }
         }
     }
+    print_latencies(latencies);
+    Ok(())
+}
+
+pub(crate) fn print_latencies(mut latencies: Vec<Duration>) {
     latencies.sort_unstable();
-    let part = |share: f64| -> f64 {
-        let index = (latencies.len() as f64 * share) as usize;
-        latencies.get(index).map_or(0.0, |latency| latency.as_secs_f64() * 1e6)
-    };
-    if requests > 0 {
+    let part = |share: f64| latencies[(latencies.len() as f64 * share) as usize].as_secs_f64() * 1e6;
+    if !latencies.is_empty() {
         println!("{P50}={} {P99}={}", part(0.5), part(0.99));
     }
-    Ok(())
 }
 
 fn connect(port: u16, threads: u64, connections: u64) -> Result<()> {

@@ -15,6 +15,7 @@ mod cross;
 mod draws;
 mod figures;
 mod files;
+mod http;
 mod idle;
 mod machine;
 mod net;

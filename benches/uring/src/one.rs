@@ -11,7 +11,7 @@ use crate::peers::{self, Ours, Peer, Setup, fio};
 #[cfg(feature = "peers")]
 use crate::peers::{Compio, Glommio, Monoio, Tokio, TokioUring};
 use crate::rows::{Row, Who, Work};
-use crate::{cross, machine, net, raw, tasks};
+use crate::{cross, http, machine, net, raw, tasks};
 
 /// Does a row's work and returns the figures. Written files are checked afterwards, except fio's.
 pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<Figures> {
@@ -19,7 +19,7 @@ pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<F
     if let Work::Append { .. } = row.work {
         files::prepare_zeros(&zeros, size)?;
     }
-    if matches!(row.work, Work::Echo { .. } | Work::Accept) {
+    if row.work.has_client() {
         machine::pin(0);
     }
     let data = folder.join(DATA);
@@ -30,6 +30,14 @@ pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<F
             Ours::run(Setup::Plain, |ours| peers::ours::stream(ours, data, direction, chunk_kib * 1024))
         }
         (Who::Ours, Work::Call(waiting)) => cross::calls_of_ours(waiting, size),
+        (Who::Ours, Work::Http(load)) => Ours::run(Setup::Timers, |peer| http::serve(peer, load, size)),
+        #[cfg(feature = "peers")]
+        (Who::Tokio, Work::Http(load)) => Tokio::run(Setup::Timers, |peer| http::serve(peer, load, size)),
+        #[cfg(feature = "peers")]
+        (Who::Monoio, Work::Http(load)) => Monoio::run(Setup::Timers, |peer| http::serve(peer, load, size)),
+        (Who::OursOtherwise, Work::TimersFire) => {
+            Ours::run(Setup::CoarseTimers, |peer| tasks::timers_fired(peer, size))
+        }
         (Who::Ours, work) => run::<Ours>(work, size, folder, Syncing::Linked),
         (Who::OursOtherwise, work) => run::<Ours>(work, size, folder, Syncing::Shared),
         #[cfg(feature = "peers")]
@@ -84,6 +92,7 @@ fn run<P: Peer>(work: Work, size: u64, folder: &Path, syncing: Syncing) -> Figur
         Work::Accept => P::run(Setup::Plain, |peer| net::accepts(peer, size)),
         Work::PingPong(waiting) => cross::ping_pong::<P>(waiting, Answering::AtOnce, size),
         Work::Call(waiting) => cross::ping_pong::<P>(waiting, Answering::ByTask, size),
+        Work::Http(_) => unreachable!("only some runtimes run hyper"),
         Work::Idle => P::run(Setup::Timers, |peer| tasks::idle(peer, size)),
         Work::MemoryConnections => P::run(Setup::Timers, |peer| net::idle_connections(peer, size)),
         Work::MemoryTasks => P::run(Setup::Plain, |peer| tasks::idle_tasks(peer, size)),

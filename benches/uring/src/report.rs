@@ -70,7 +70,8 @@ pub(crate) fn print_row(row: &Row, measured: &[Measured], elapsed: Duration) {
     );
     let unit = row.work.unit();
     let limit = measured.iter().find(|measured| measured.who == Who::Limit);
-    let columns: [(String, Cell<'_>); 12] = [
+    let tokio = measured.iter().find(|measured| measured.who.to_string() == "tokio");
+    let columns: [(String, Cell<'_>); 13] = [
         (format!("{unit}s/s"), &|of| median(of.rates()).map(count)),
         ("MB/s".to_owned(), &|of| Some(count(median(of.rates())? * row.work.bytes()? as f64 / 1e6))),
         ("min to max".to_owned(), &|of| {
@@ -83,6 +84,10 @@ pub(crate) fn print_row(row: &Row, measured: &[Measured], elapsed: Duration) {
             median(rates.iter().zip(limit?.rates()).map(|(own, limit)| own / limit).collect()).map(digits)
         }),
         (format!("CPU us/{unit}"), &|of| median(of.processor_us()).map(digits)),
+        ("CPU, of tokio".to_owned(), &|of| {
+            let ratios = of.processor_us().into_iter().zip(tokio?.processor_us());
+            median(ratios.map(|(own, tokio)| own / tokio).collect()).map(digits)
+        }),
         (format!("instructions/{unit}"), &|of| counted(of.instructions.as_ref(), count)),
         (format!("system calls/{unit}"), &|of| counted(of.calls.as_ref(), digits)),
         (format!("enters/{unit}"), &|of| of.more(ENTERS).map(digits)),

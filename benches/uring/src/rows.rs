@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::cross::Waiting;
 use crate::files::Direction;
+use crate::http::Load;
 
 /// All rows, in the order of the report.
 pub(crate) const ROWS: &[Row] = &[
@@ -129,6 +130,20 @@ pub(crate) const ROWS: &[Row] = &[
         ..row("accept", Work::Accept, (10_000, 100), "connections are accepted and closed, 16 at a time")
     },
     Row {
+        counted: Some((1000, 6000)),
+        ..row("http-small", Work::Http(Load::Small), (50_000, 640), "hyper: short requests, 64 connections")
+    },
+    row(
+        "http-connect",
+        Work::Http(Load::Connect),
+        (8000, 100),
+        "hyper: a connection per request, 16 at a time",
+    ),
+    row("http-reply", Work::Http(Load::Reply), (1000, 8), "hyper: replies of 1 MiB, 4 connections"),
+    row("http-upload", Work::Http(Load::Upload), (128, 4), "hyper: bodies of 8 MiB, 4 connections"),
+    row("http-child", Work::Http(Load::UploadToChild), (48, 4), "the same, each into a new `cat`"),
+    row("http-idle", Work::Http(Load::Idle), (5000, 20), "hyper: connections that wait after one request"),
+    Row {
         counted: Some((500, 2500)),
         ..row(
             "ping-pong-asleep",
@@ -193,6 +208,7 @@ pub(crate) enum Work {
     Stream { direction: Direction, chunk_kib: usize },
     Echo { connections: u64 },
     Accept,
+    Http(Load),
     PingPong(Waiting),
     Call(Waiting),
     Idle,
@@ -205,7 +221,7 @@ pub(crate) enum Work {
 pub(crate) enum Who {
     Limit,
     Ours,
-    /// Our runtime, by another call.
+    /// Our runtime, by another call or setting.
     OursOtherwise,
     Fio,
     #[cfg(feature = "peers")]
@@ -247,10 +263,15 @@ impl Row {
 impl Work {
     /// Whether `who` can be measured with this work.
     pub(crate) fn is_done_by(self, who: Who) -> bool {
+        if let Self::Http(load) = self {
+            // monoio has no child processes.
+            let name = who.to_string();
+            return name == "ours" || name == "tokio" || name == "monoio" && load != Load::UploadToChild;
+        }
         match who {
             Who::Limit => !matches!(self, Self::MemoryTasks | Self::MemoryConnections),
             Who::Ours => true,
-            Who::OursOtherwise => matches!(self, Self::Append { .. }),
+            Who::OursOtherwise => matches!(self, Self::Append { .. } | Self::TimersFire),
             Who::Fio => {
                 matches!(self, Self::Reads { .. } | Self::Append { writers: 1 } | Self::Stream { .. })
             }
@@ -271,8 +292,9 @@ impl Work {
             Self::TimersFire | Self::TimersCancel => "timer",
             Self::Append { .. } => "write",
             Self::Stream { .. } => "chunk",
-            Self::Echo { .. } => "request",
-            Self::Accept | Self::MemoryConnections => "connection",
+            Self::Accept | Self::MemoryConnections | Self::Http(Load::Idle) => "connection",
+            Self::Http(Load::Upload | Load::UploadToChild) => "MiB",
+            Self::Echo { .. } | Self::Http(_) => "request",
             Self::PingPong(_) => "round trip",
             Self::Call(_) => "call",
             Self::Idle => "millisecond",
@@ -281,7 +303,7 @@ impl Work {
 
     /// Whether a client process takes part. Its system calls must not be counted.
     pub(crate) const fn has_client(self) -> bool {
-        matches!(self, Self::Echo { .. } | Self::Accept)
+        matches!(self, Self::Echo { .. } | Self::Accept | Self::Http(_))
     }
 
     /// Number of operations per unit of size.
@@ -312,7 +334,7 @@ impl Work {
             Self::Append { .. } => "a bare ring: one write of a block for each writer, and one sync",
             Self::Stream { .. } => "a bare ring with registered file and buffers, 8 chunks at a time",
             Self::Idle => "a thread that sleeps",
-            Self::MemoryTasks | Self::MemoryConnections => "none",
+            Self::MemoryTasks | Self::MemoryConnections | Self::Http(_) => "none",
             Self::Echo { .. } => "a bare loop on epoll",
             Self::Accept => "a bare loop of blocking calls",
             Self::PingPong(Waiting::Asleep) | Self::Call(Waiting::Asleep) => {
@@ -349,6 +371,7 @@ impl Who {
             Self::Ours if matches!(work, Work::Append { .. }) => "ours, write_all_and_sync",
             Self::Ours if matches!(work, Work::Call(_)) => "ours, submit_to",
             Self::Ours => "ours",
+            Self::OursOtherwise if matches!(work, Work::TimersFire) => "ours, timer_slack 2 ms",
             Self::OursOtherwise => "ours, write_at and sync_data",
             Self::Fio => "fio",
             #[cfg(feature = "peers")]

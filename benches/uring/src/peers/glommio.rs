@@ -58,7 +58,9 @@ impl Peer for Glommio {
             Setup::Spinning(processor) => {
                 LocalExecutorBuilder::new(Placement::Fixed(processor)).spin_before_park(SPIN)
             }
-            Setup::Plain | Setup::Timers => LocalExecutorBuilder::new(Placement::Unbound),
+            Setup::Plain | Setup::Timers | Setup::CoarseTimers => {
+                LocalExecutorBuilder::new(Placement::Unbound)
+            }
         };
         builder.make().expect("a runtime can be had").run(work(Self))
     }

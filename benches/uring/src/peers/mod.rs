@@ -167,6 +167,8 @@ pub(crate) enum Setup {
     Plain,
     /// Default settings, with timers.
     Timers,
+    /// Our runtime, with timers as late as those of tokio and monoio.
+    CoarseTimers,
     /// Pinned to this processor. Spins for a millisecond before it sleeps, if the runtime can.
     Spinning(usize),
 }

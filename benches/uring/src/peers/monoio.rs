@@ -3,16 +3,20 @@
 use std::future::Future;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
 use monoio::fs::{File, OpenOptions};
-use monoio::io::{AsyncReadRent, AsyncWriteRentExt};
+use monoio::io::{AsyncReadRent, AsyncWriteRentExt, IntoPollIo};
 use monoio::net::{TcpListener, TcpStream};
 use monoio::{IoUringDriver, RuntimeBuilder};
 use tokio::sync::mpsc;
 
 use super::{Access, CHANNEL_VALUES, DIRECT, ECHO_BYTES, Peer, Setup};
+use crate::http::HttpPeer;
 use crate::pages::Pages;
 
 /// monoio on one thread.
@@ -98,4 +102,15 @@ impl Peer for Monoio {
     }
 
     channels!(mpsc::Sender<u64>, mpsc::Receiver<u64>, mpsc::channel(CHANNEL_VALUES));
+}
+
+impl HttpPeer for Monoio {
+    fn io(stream: TcpStream) -> impl hyper::rt::Read + hyper::rt::Write + Unpin + 'static {
+        stream.set_nodelay(true).expect("it is a TCP socket");
+        TokioIo::new(stream.into_poll_io().expect("epoll takes the socket"))
+    }
+
+    async fn pipe(&self, _: Command, _: Incoming) -> usize {
+        unreachable!("monoio has no child processes")
+    }
 }

@@ -4,9 +4,12 @@ use std::cell::Cell;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::path::Path;
+use std::process::Command;
 use std::rc::Rc;
 use std::time::Duration;
 
+use hyper::body::Incoming;
+use samestep_provider_adapters::PollStream;
 use samestep_provider_traits::{
     File as _, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener,
     TcpStream, TimeProvider,
@@ -19,6 +22,7 @@ use samestep_uring_rt::{
 use super::{Access, CHANNEL_VALUES, ECHO_BYTES, Join, Peer, SPIN, Setup};
 use crate::figures::{Clock, Figures};
 use crate::files::{self, Direction, STREAM_CHUNKS};
+use crate::http::{HttpPeer, next_chunk};
 use crate::machine;
 
 /// samestep-uring-rt, through the same interface that its users have.
@@ -51,6 +55,9 @@ impl Peer for Ours {
         if let Setup::Spinning(processor) = setup {
             machine::pin(processor);
             builder = builder.spin_before_park(SPIN);
+        }
+        if setup == Setup::CoarseTimers {
+            builder = builder.timer_slack(Duration::from_millis(2));
         }
         let runtime = builder.build().expect("a runtime can be had, if of threads");
         let ours = Self::on(&runtime).expect("the root is a folder");
@@ -148,6 +155,24 @@ impl Peer for Ours {
 
     fn enters(&self) -> Option<u64> {
         Some(self.stats.read().enters)
+    }
+}
+
+impl HttpPeer for Ours {
+    fn io(stream: UringStream) -> impl hyper::rt::Read + hyper::rt::Write + Unpin + 'static {
+        PollStream::new(stream)
+    }
+
+    async fn pipe(&self, mut command: Command, mut body: Incoming) -> usize {
+        let mut child = self.world.process().spawn(&mut command).expect("the program is installed");
+        let (stdin, mut bytes) = (child.stdin.take().expect("it is piped"), 0);
+        while let Some(chunk) = next_chunk(&mut body).await {
+            bytes += chunk.len();
+            stdin.write_all(chunk).await.0.expect("the child reads it");
+        }
+        drop(stdin);
+        assert!(child.wait().await.expect("it is our child").success());
+        bytes
     }
 }
 

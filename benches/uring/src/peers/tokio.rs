@@ -4,15 +4,19 @@ use std::fs::{File, OpenOptions};
 use std::future::Future;
 use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::Path;
+use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use hyper::body::Incoming;
+use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, LocalSet, spawn_blocking, spawn_local};
 
 use super::{Access, CHANNEL_VALUES, DIRECT, ECHO_BYTES, Join, Peer, Setup};
+use crate::http::{HttpPeer, next_chunk};
 use crate::pages::Pages;
 
 /// tokio on one thread.
@@ -106,4 +110,23 @@ impl Peer for Tokio {
     }
 
     channels!(mpsc::Sender<u64>, mpsc::Receiver<u64>, mpsc::channel(CHANNEL_VALUES));
+}
+
+impl HttpPeer for Tokio {
+    fn io(stream: TcpStream) -> impl hyper::rt::Read + hyper::rt::Write + Unpin + 'static {
+        stream.set_nodelay(true).expect("it is a TCP socket");
+        TokioIo::new(stream)
+    }
+
+    async fn pipe(&self, command: Command, mut body: Incoming) -> usize {
+        let mut child = tokio::process::Command::from(command).spawn().expect("the program is installed");
+        let (mut stdin, mut bytes) = (child.stdin.take().expect("it is piped"), 0);
+        while let Some(chunk) = next_chunk(&mut body).await {
+            bytes += chunk.len();
+            stdin.write_all(&chunk).await.expect("the child reads it");
+        }
+        drop(stdin);
+        assert!(child.wait().await.expect("it is our child").success());
+        bytes
+    }
 }

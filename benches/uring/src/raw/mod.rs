@@ -32,7 +32,9 @@ pub(crate) fn run(work: Work, size: u64, folder: &Path) -> Result<Figures> {
         Work::Accept => net::accepts(size)?,
         Work::PingPong(waiting) | Work::Call(waiting) => cross::ping_pong(waiting, size),
         Work::Idle => tasks::idle(size),
-        Work::MemoryTasks | Work::MemoryConnections => return Err("tasks are a runtime's".into()),
+        Work::MemoryTasks | Work::MemoryConnections | Work::Http(_) => {
+            return Err("tasks are a runtime's".into());
+        }
     })
 }
 
