@@ -54,6 +54,54 @@ impl<S> Write for PollStream<S> {
     }
 }
 
+impl<S: 'static> PollStream<S> {
+    /// Makes the stream `Send`, which hyper's `with_upgrades` requires. Keep the upgraded connection on this thread: the
+    /// stream panics if another one uses or drops it.
+    pub fn into_send(self) -> impl Read + Write + Send + Unpin + 'static {
+        OnThread(SendWrapper::new(self))
+    }
+}
+
+struct OnThread<S>(SendWrapper<PollStream<S>>);
+
+impl<S> Read for OnThread<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut *self.0).poll_read(cx, buf)
+    }
+}
+
+impl<S> Write for OnThread<S> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        (*self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        (*self.0).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        (*self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        (*self.0).poll_shutdown(cx)
+    }
+}
+
+impl<S> Unpin for OnThread<S> {}
+
 /// Runs hyper's tasks on a [`TaskProvider`]. Each task has the name `hyper`.
 #[derive(Clone, Debug)]
 pub struct HyperExecutor<T> {

@@ -7,8 +7,8 @@
 //!
 //! # Limits of this crate
 //!
-//! It has no runtime and no protocol, and spawns only the tasks that hyper asks for. It cannot turn a stream of tokio,
-//! futures or hyper into a [`TcpStream`](samestep_provider_traits::TcpStream).
+//! It cannot turn a stream of tokio, futures or hyper into
+//! a [`TcpStream`](samestep_provider_traits::TcpStream).
 
 #![deny(unsafe_code)]
 
@@ -21,6 +21,8 @@ mod hyper;
 mod lent;
 #[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]
 mod operation;
+#[cfg(feature = "serve")]
+mod serve;
 #[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]
 mod stream;
 #[cfg(feature = "tokio-io")]
@@ -28,5 +30,7 @@ mod tokio_io;
 
 #[cfg(feature = "hyper")]
 pub use hyper::{HyperExecutor, HyperTimer};
+#[cfg(feature = "serve")]
+pub use serve::serve;
 #[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]
 pub use stream::PollStream;

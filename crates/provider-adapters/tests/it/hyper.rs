@@ -61,6 +61,31 @@ async fn collect(response: Response<Incoming>) -> Bytes {
 }
 
 #[test]
+fn an_upgraded_connection_carries_bytes() {
+    run(|world| async move {
+        let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
+        let client = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
+        client.write_all("GET / HTTP/1.1\r\nupgrade: bytes\r\n\r\n").await.0.unwrap();
+        let upgrade = std::cell::Cell::new(None);
+        let service = service_fn(|request| {
+            upgrade.set(Some(hyper::upgrade::on(request)));
+            std::future::ready(Response::builder().status(101).body(Empty::<Bytes>::new()))
+        });
+        let io = PollStream::new(listener.accept().await.unwrap().0).into_send();
+        http1::Builder::new().serve_connection(io, service).with_upgrades().await.unwrap();
+        let mut upgraded = upgrade.take().unwrap().await.unwrap();
+        let write = |cx: &mut Context<'_>| hyper::rt::Write::poll_write(Pin::new(&mut upgraded), cx, b"!");
+        assert_eq!(std::future::poll_fn(write).await.unwrap(), 1);
+        drop(upgraded);
+        let mut reply = Vec::new();
+        while let (Ok(1..), bytes) = client.read(Vec::with_capacity(100)).await {
+            reply.extend(bytes);
+        }
+        assert!(reply.starts_with(b"HTTP/1.1 101 ") && reply.ends_with(b"\r\n\r\n!"), "{reply:?}");
+    });
+}
+
+#[test]
 fn one_connection_serves_several_requests() {
     run(|world| async move {
         let (mut client, server) = connect(&world).await;

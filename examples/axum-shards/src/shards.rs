@@ -1,0 +1,59 @@
+//! Starts the shards. Each has its own listener on the same port, and the kernel distributes the connections.
+
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use samestep_provider_adapters::serve;
+use samestep_provider_traits::{Providers, TcpListener};
+use samestep_uring_rt::{DriverChoice, ListenOptions, Machine, Runtime, Shard, Signal, run_shards};
+use tokio::sync::{Mutex, watch};
+
+use crate::app::router;
+
+/// Serves HTTP/1, HTTP/2 and WebSockets until Ctrl-C or SIGTERM.
+#[derive(Debug, clap::Parser)]
+pub(crate) struct Options {
+    /// Address to listen on; port 0 picks a free port
+    #[arg(long, default_value = "127.0.0.1:3000")]
+    listen: SocketAddr,
+    /// Number of shards [default: one per core]
+    #[arg(long)]
+    shards: Option<usize>,
+}
+
+pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
+    let count = match options.shards {
+        Some(count) => count,
+        None => Machine::here()?.shards(),
+    };
+    let address = Arc::new(Mutex::new(options.listen));
+    // Without io_uring, as in many containers, all shards use threads.
+    let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+    let ended = run_shards(count, &builder, move |shard| run_shard(shard, Arc::clone(&address)))?;
+    Ok(ended.into_iter().collect::<io::Result<()>>()?)
+}
+
+async fn run_shard(shard: Shard, address: Arc<Mutex<SocketAddr>>) -> io::Result<()> {
+    let world = shard.providers(".", 1)?;
+    let mut signals = world.process().signals(&[Signal::INTERRUPT, Signal::TERMINATE])?;
+
+    // If the port is 0, the first shard picks it for all.
+    let mut address = address.lock_owned().await;
+    let listener = world.network().listen(*address, ListenOptions::new().reuse_port(true)).await?;
+    *address = listener.local_addr()?;
+    println!("shard {} listens on http://{address}", shard.number());
+    drop(address);
+
+    let (stop, stopped) = watch::channel(());
+    let shutdown = async {
+        tokio::select! {
+            _ = signals.recv() => {}
+            // If another shard has failed, its error ends the process.
+            _ = shard.ended_shard() => {}
+        }
+        stop.send_replace(());
+    };
+    serve(&world, listener, router(shard.number(), stopped), shutdown).await
+}
