@@ -144,28 +144,21 @@ fn a_busy_shard_notices_each_kind_of_event() {
 }
 
 #[test]
-fn a_busy_shard_notices_many_sockets_in_one_turn() {
+fn a_busy_shard_takes_sixty_events_per_turn() {
     for machine in drivers() {
-        machine.world(|world| async move {
-            let (mut reads, mut peers) = (Vec::new(), Vec::new());
-            for _ in 0..120 {
-                let (near, far) = UnixStream::pair().unwrap();
-                reads.push(
-                    world
-                        .task()
-                        .spawn("read", world.network().unix_stream_from(near).unwrap().read(vec![0; 1])),
-                );
-                peers.push(far);
+        machine.with_runtime(async |world, runtime| {
+            let pairs: Vec<_> = (0..60).map(|_| world.network().unix_pair().unwrap()).collect();
+            for (near, _) in &pairs {
+                world.time().timeout(Duration::ZERO, near.read(vec![0; 1])).await.unwrap_err();
             }
-            let all = async move {
-                // The last one comes first, so that this task runs only once.
-                for read in reads.into_iter().rev() {
-                    read.await.unwrap().0.unwrap();
-                }
-            };
-            let send = || peers.iter().for_each(|mut peer| peer.write_all(b"x").unwrap());
-            world.time().sleep(Duration::from_millis(1)).await;
-            Busy::start(&world).check_event(&world, "120 sockets", all, send).await;
+            for (_, far) in &pairs {
+                far.with_fd(|fd| Ok(rustix::io::write(fd, b"x")?)).unwrap();
+            }
+            let turns = runtime.stats().turns;
+            while runtime.stats().turns == turns {
+                world.task().yield_now().await;
+            }
+            assert_eq!(runtime.stats().receive_buffers_out, 60, "{machine:?}");
         });
     }
 }

@@ -352,6 +352,7 @@ impl Driver {
     /// If the kernel rejects the call: an invariant of this crate is broken, or the ring is closed.
     pub(crate) fn turn(&mut self, wait: Wait, effects: &mut Vec<Effect>) -> io::Result<()> {
         self.has_woken = false;
+        let is_busy = wait == Wait::No;
         if !self.deferred.is_empty() {
             self.push_deferred();
         }
@@ -375,7 +376,7 @@ impl Driver {
             // If a ring shows no events, only an enter can produce completions.
             if wait != Wait::No || has_events || is_asked || ring.pending() > 0 {
                 self.enter(lane, wait)?;
-                if self.reap(lane, effects) >= POSTED_PER_ENTER {
+                if self.reap(lane, effects) >= POSTED_PER_ENTER && is_busy {
                     self.reap_backlog(lane, effects)?;
                 }
             }
@@ -772,8 +773,9 @@ pub(crate) const TAG_UNTOLD: Tag = 0;
 const USER_DATA_RESERVED: u64 = USER_DATA_SILENT;
 /// The maximum number of completions that one turn handles per ring.
 const REAPED_MAX: usize = 1 << 14;
-/// Linux 6.13 and later complete this many deferred operations per enter. One turn repeats it for about 256.
+/// Linux 6.13 and later complete this many deferred operations per enter.
 const POSTED_PER_ENTER: u64 = 20;
-const ENTERS_MAX: usize = 13;
+/// A turn takes about as many completions as it polls tasks. More would only wait in the receive buffers.
+const ENTERS_MAX: usize = 3;
 /// How long dropping a driver waits for its operations to end.
 const DRAIN_PATIENCE: Duration = Duration::from_secs(30);

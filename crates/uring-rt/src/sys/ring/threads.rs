@@ -468,4 +468,5 @@ const THREADS_MAX: usize = 256;
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// How long jobs wait before another thread is made for them.
 const STALL: Duration = Duration::from_millis(10);
-const EVENTS_MAX: usize = 256;
+/// As many as a turn polls tasks. epoll reports further sockets first in the next call.
+const EVENTS_MAX: usize = 64;
