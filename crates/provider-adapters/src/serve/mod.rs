@@ -44,7 +44,7 @@ type BoxError = Box<dyn Error + Send + Sync>;
 ///
 /// # Errors
 ///
-/// If the extra thread cannot be started, or the listener has failed for good. After a lack of descriptors or memory,
+/// If the extra thread cannot be started, or the listener has failed permanently. After a lack of descriptors or memory,
 /// the server accepts again 100 ms later. An error of one connection ends only that connection.
 pub async fn serve<P, S, B>(
     world: &P,
