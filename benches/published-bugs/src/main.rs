@@ -2,10 +2,14 @@
 
 mod cpu;
 mod search;
+#[cfg(feature = "storage")]
+mod storage;
 #[cfg(feature = "textbook")]
 mod textbook;
+#[cfg(feature = "threads")]
 mod threads;
 
+use std::hash::{BuildHasher, RandomState};
 use std::process::ExitCode;
 
 use clap::Parser;
@@ -20,7 +24,14 @@ struct Bug {
 }
 
 /// All published bugs, by subject.
-const BUGS: &[&[Bug]] = &[threads::BUGS, threads::held_out::BUGS];
+const BUGS: &[&[Bug]] = &[
+    #[cfg(feature = "threads")]
+    threads::BUGS,
+    #[cfg(feature = "threads")]
+    threads::held_out::BUGS,
+    #[cfg(feature = "storage")]
+    storage::BUGS,
+];
 
 #[derive(Parser)]
 enum Command {
@@ -75,4 +86,9 @@ fn main() -> ExitCode {
         Command::Textbook { filter, seeds, corrected } => textbook::compare(&filter, seeds, corrected),
     };
     if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+/// A number below `bound` from the program's seed.
+fn random(bound: u64) -> u64 {
+    RandomState::new().hash_one(()) % bound
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use event_listener::Event;
 use parking_lot::RwLock;
 
-use super::random;
+use crate::random;
 
 /// Threads share a lock that is a flag and an event. Some of their waits have a timeout.
 pub(super) fn lock_from_an_event() {

@@ -5,7 +5,6 @@ pub(crate) mod held_out;
 mod locks;
 mod queues;
 
-use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::task::{Wake, Waker};
 use std::thread::{self, Thread};
@@ -58,11 +57,6 @@ const DEADLOCK: &[&str] = &["wait"];
 pub(crate) fn alone(test: &mut Test, main: fn()) {
     test.client("program", move |node| samestep_guest::run(node.providers(), main));
     test.chaos(Chaos::swarm());
-}
-
-/// A number below `bound` from the program's seed.
-fn random(bound: u64) -> u64 {
-    RandomState::new().hash_one(()) % bound
 }
 
 /// A waker that unparks the calling thread.

@@ -1,0 +1,126 @@
+//! Published bugs of storage engines. Each workload prints the number of records that it has confirmed.
+
+use std::fs::{self, File};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::thread::sleep;
+use std::time::Duration;
+
+use okaywal::{Configuration, Entry, EntryId, LogManager, SegmentReader, WriteAheadLog};
+use samestep_guest::Program;
+use samestep_sim::{Chaos, Test};
+
+use crate::{Bug, random};
+
+pub(crate) const BUGS: &[Bug] = &[
+    Bug {
+        name: "okaywal: entries are lost after a rollback",
+        symptoms: &["confirmed records are lost"],
+        define: |test| with_crashes(test, append_or_roll_back),
+    },
+    Bug {
+        name: "redb 1: panic in the repair",
+        symptoms: &["/redb-1"],
+        define: |test| with_crashes(test, insert_with_redb_1),
+    },
+    Bug {
+        name: "redb 4: a crash leaves a file that does not open",
+        symptoms: &["/redb-4", "the database must open"],
+        define: |test| with_crashes(test, insert_with_redb_4),
+    },
+];
+
+/// A test of one server under the default faults. Each boot learns how many records the earlier ones have confirmed.
+fn with_crashes(test: &mut Test, main: fn()) {
+    let _store = test.node("store", 1, move |node| async move {
+        let state = node.state().clone();
+        let program = Program::new(main).arg(state.get::<u64>("confirmed").unwrap_or(0).to_string());
+        let program = program.on_line(move |line| {
+            line.parse::<u64>().into_iter().for_each(|count| state.publish("confirmed", count))
+        });
+        Ok(program.run(node.providers()).await?)
+    });
+    test.client("user", |node| async move {
+        node.sleep(Duration::from_secs(11)).await;
+        Ok(())
+    });
+    test.chaos(Chaos::swarm().for_secs(10));
+}
+
+fn confirmed() -> u64 {
+    std::env::args().nth(1).unwrap().parse().unwrap()
+}
+
+/// Removes a store without confirmed records. A crash during its creation is not what these bugs are about.
+fn prepare_directory() {
+    if confirmed() == 0 {
+        let _maybe_missing = fs::remove_dir_all("store");
+    }
+    fs::create_dir_all("store").unwrap();
+}
+
+/// Checks the number of recovered records, and then adds one every half second. `add` returns whether it did.
+fn serve(mut count: u64, mut add: impl FnMut(u64) -> bool) {
+    assert!(count >= confirmed(), "confirmed records are lost");
+    for directory in ["store", "."] {
+        File::open(directory).unwrap().sync_all().unwrap();
+    }
+    loop {
+        if add(count) {
+            count += 1;
+            println!("{count}");
+        }
+        sleep(Duration::from_millis(500));
+    }
+}
+
+fn append_or_roll_back() {
+    #[derive(Debug)]
+    struct Counter(Arc<AtomicU64>);
+    impl LogManager for Counter {
+        fn recover(&mut self, entry: &mut Entry<'_>) -> io::Result<()> {
+            self.0.fetch_add(matches!(entry.read_all_chunks(), Ok(Some(_))).into(), SeqCst);
+            Ok(())
+        }
+
+        fn checkpoint_to(&mut self, _: EntryId, _: &mut SegmentReader, _: &WriteAheadLog) -> io::Result<()> {
+            unreachable!("the log must stay below the size for a checkpoint")
+        }
+    }
+    prepare_directory();
+    let recovered = Arc::default();
+    let log = Configuration::default_for("store")
+        .preallocate_bytes(16_384)
+        .open(Counter(Arc::clone(&recovered)))
+        .unwrap();
+    serve(recovered.load(SeqCst), |_| {
+        let mut entry = log.begin_entry().unwrap();
+        entry.write_chunk(&[1; 100]).unwrap();
+        let commits = random(5) > 0;
+        if commits { entry.commit().map(drop) } else { entry.rollback() }.unwrap();
+        commits
+    });
+}
+
+macro_rules! insert_with {
+    ($name:ident, $redb:ident, $value_bytes:literal) => {
+        fn $name() {
+            use $redb::*;
+            const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
+            prepare_directory();
+            let database = Database::create("store/data").expect("the database must open");
+            let count = database.begin_write().unwrap().open_table(TABLE).unwrap().len().unwrap();
+            serve(count, |key| {
+                let transaction = database.begin_write().unwrap();
+                transaction.open_table(TABLE).unwrap().insert(key, &vec![1; $value_bytes][..]).unwrap();
+                transaction.commit().unwrap();
+                true
+            });
+        }
+    };
+}
+
+insert_with!(insert_with_redb_1, redb_1, 6_000);
+// Large values make the file grow.
+insert_with!(insert_with_redb_4, redb_4, 66_000);
