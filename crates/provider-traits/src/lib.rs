@@ -90,7 +90,7 @@ pub trait Providers: Clone + 'static {
     }
 
     /// Reports where a program waits. `describe` returns one sentence per place. samestep-guest calls this method when
-    /// a program that it runs waits or is interrupted. A simulator calls `describe` only when it explains a failure.
+    /// a program that it runs waits or is preempted. A simulator calls `describe` only when it explains a failure.
     /// By default the method does nothing.
     fn print_waits(&self, describe: &mut dyn FnMut() -> Vec<String>) {
         let _ = describe;

@@ -57,7 +57,7 @@ const SEATS: u8 = 8;
 
 #[test]
 fn overlapping_requests_are_found_with_the_line_of_the_preemption() {
-    is_found("is interrupted in sell", define::<false>);
+    is_found("is preempted in sell", define::<false>);
 }
 
 #[test]

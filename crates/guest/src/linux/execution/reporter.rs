@@ -65,7 +65,7 @@ impl<P: Providers> Reporter<P> {
                 Report::Call(line) => self.emit(Stream::Stdout, &line),
                 Report::Check(bytes) => self.providers.apply_check(&bytes),
                 Report::Preempted { thread, stack } => self.providers.print_waits(&mut || {
-                    vec![format!("thread {:?} is interrupted in {}", name(&thread), call_site(&stack).caller)]
+                    vec![format!("thread {:?} is preempted in {}", name(&thread), call_site(&stack).caller)]
                 }),
                 Report::Unwinding { id, thread, stack } => unwinding.push((id, thread, stack)),
                 Report::Panicked { id, thread, location, message } => {

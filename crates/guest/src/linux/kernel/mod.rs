@@ -235,7 +235,7 @@ impl Kernel {
 
     /// Whether another thread takes over at this system call, if another can run.
     pub(crate) fn is_preempted(&mut self) -> bool {
-        self.threads.has_ready() && self.schedule.interrupts()
+        self.threads.has_ready() && self.schedule.preempts()
     }
 
     /// Number of next allocations at which the running thread cannot be preempted.

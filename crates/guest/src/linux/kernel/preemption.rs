@@ -65,7 +65,7 @@ impl Kernel {
     pub(crate) fn add_decisions(&mut self, kind: Decision, decisions: Vec<u64>) {
         match kind {
             Decision::Next => self.schedule.add_picks(decisions),
-            Decision::Interruption => self.schedule.add_interruptions(decisions),
+            Decision::Call => self.schedule.add_preemptions(decisions),
             Decision::Preemption => self.strategies.decisions.extend(decisions),
             Decision::Strategy => self.set_strategy(Strategy::from_decisions(&decisions)),
         }

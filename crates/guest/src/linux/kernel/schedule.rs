@@ -1,4 +1,4 @@
-//! Decisions about threads: which one runs next, and when one is interrupted.
+//! Decisions about threads: which one runs next, and when one is preempted.
 //!
 //! The node makes each decision as a number, whose ordinary value is 0. With zeros alone, a thread runs until it
 //! waits, and then the thread that was ready first runs. So a simulator can search for the fewest other values that
@@ -14,13 +14,13 @@ use crate::linux::wire::Decision;
 #[derive(Debug, Default)]
 pub(super) struct Schedule {
     next: VecDeque<u64>,
-    interruptions: VecDeque<u64>,
-    /// Number of calls in the current stretch at which an interruption was possible.
+    preemptions: VecDeque<u64>,
+    /// Number of calls in the current stretch at which a preemption was possible.
     calls: u64,
     /// Number of such calls since the start.
     all_calls: u64,
-    /// The interrupted call of the current stretch, from 1. 0 if none is interrupted.
-    interrupted: u64,
+    /// The preempted call of the current stretch, from 1. 0 if none is preempted.
+    preempted: u64,
     /// Number of consecutive calls of one thread while another could run.
     calls_in_a_row: u32,
     /// If set, they pick the next thread, and the decisions of `next` are first priorities.
@@ -32,8 +32,8 @@ impl Schedule {
     pub(super) fn missing(&self) -> Option<Decision> {
         if self.next.is_empty() {
             Some(Decision::Next)
-        } else if self.calls == 0 && self.interruptions.is_empty() {
-            Some(Decision::Interruption)
+        } else if self.calls == 0 && self.preemptions.is_empty() {
+            Some(Decision::Call)
         } else {
             None
         }
@@ -43,8 +43,8 @@ impl Schedule {
         self.next.extend(decisions);
     }
 
-    pub(super) fn add_interruptions(&mut self, decisions: Vec<u64>) {
-        self.interruptions.extend(decisions);
+    pub(super) fn add_preemptions(&mut self, decisions: Vec<u64>) {
+        self.preemptions.extend(decisions);
     }
 
     pub(super) fn use_priorities(&mut self) {
@@ -111,19 +111,19 @@ impl Schedule {
         self.calls_in_a_row += allocations;
     }
 
-    /// Whether the thread is interrupted at this call.
-    pub(super) fn interrupts(&mut self) -> bool {
+    /// Whether the thread is preempted at this call.
+    pub(super) fn preempts(&mut self) -> bool {
         if self.calls == 0 {
-            self.interrupted = self.interruptions.pop_front().unwrap_or(0);
+            self.preempted = self.preemptions.pop_front().unwrap_or(0);
         }
         self.calls += 1;
         self.all_calls += 1;
         self.calls_in_a_row += 1;
-        let is_interrupted = self.calls == self.interrupted || self.calls_in_a_row >= CALLS_IN_A_ROW_MAX;
-        if self.calls == Decision::INTERRUPTION_CALLS {
+        let is_preempted = self.calls == self.preempted || self.calls_in_a_row >= CALLS_IN_A_ROW_MAX;
+        if self.calls == Decision::CALLS_PER_DECISION {
             self.calls = 0;
         }
-        is_interrupted
+        is_preempted
     }
 }
 

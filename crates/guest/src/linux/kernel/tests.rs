@@ -37,23 +37,23 @@ fn threads_run_in_order_unless_it_is_decided_otherwise() {
 }
 
 #[test]
-fn a_thread_is_interrupted_at_the_call_that_is_decided() {
+fn a_thread_is_preempted_at_the_call_that_is_decided() {
     let mut kernel = kernel(1);
-    let calls = usize::try_from(Decision::INTERRUPTION_CALLS).unwrap();
-    let interrupted = |kernel: &mut Kernel| -> Vec<usize> {
+    let calls = usize::try_from(Decision::CALLS_PER_DECISION).unwrap();
+    let preempted = |kernel: &mut Kernel| -> Vec<usize> {
         (1..=calls).filter(|_| kernel.is_preempted()).collect::<Vec<_>>()
     };
     let thread = kernel.add_thread(None);
     assert_eq!(kernel.missing_decision(), None, "there is one thread");
     assert_eq!(kernel.choose(), Next::Run(thread));
-    assert_eq!(interrupted(&mut kernel), [0_usize; 0], "no other thread can run");
+    assert_eq!(preempted(&mut kernel), [0_usize; 0], "no other thread can run");
     kernel.add_thread(None);
     assert_eq!(kernel.missing_decision(), Some(Decision::Next));
     kernel.add_decisions(Decision::Next, vec![0]);
-    assert_eq!(kernel.missing_decision(), Some(Decision::Interruption));
-    kernel.add_decisions(Decision::Interruption, vec![3, 0]);
-    assert_eq!(interrupted(&mut kernel), [3]);
-    assert_eq!(interrupted(&mut kernel), [0_usize; 0]);
+    assert_eq!(kernel.missing_decision(), Some(Decision::Call));
+    kernel.add_decisions(Decision::Call, vec![3, 0]);
+    assert_eq!(preempted(&mut kernel), [3]);
+    assert_eq!(preempted(&mut kernel), [0_usize; 0]);
 }
 
 #[test]

@@ -53,8 +53,8 @@ pub(super) struct Threads {
     all: BTreeMap<ThreadId, Thread>,
     ready: Vec<ThreadId>,
     deadlines: BTreeSet<(Duration, ThreadId)>,
-    /// Whether the last of `ready` was interrupted, so that another one runs.
-    is_interrupted: bool,
+    /// Whether the last of `ready` was preempted, so that another one runs.
+    is_preempted: bool,
     added: u32,
     /// The thread that ran last, and the number of times in a row that it was chosen.
     streak: Option<(ThreadId, u32)>,
@@ -103,7 +103,7 @@ impl Threads {
     pub(super) fn preempt(&mut self, id: ThreadId) {
         self.thread(id).state = State::Ready;
         self.ready.push(id);
-        self.is_interrupted = true;
+        self.is_preempted = true;
     }
 
     /// The threads that can run, in the order in which they became ready.
@@ -196,8 +196,8 @@ impl Threads {
         if self.ready.is_empty() {
             return None;
         }
-        let interrupted = usize::from(std::mem::take(&mut self.is_interrupted));
-        let others = self.ready.len() - interrupted;
+        let preempted = usize::from(std::mem::take(&mut self.is_preempted));
+        let others = self.ready.len() - preempted;
         let id = self.ready.remove(schedule.pick_ready(&self.ready[..others.max(1)]));
         self.thread(id).state = State::Running;
         let before = self.streak.filter(|(last, _)| *last == id).map_or(0, |(_, times)| times);

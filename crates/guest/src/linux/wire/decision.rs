@@ -12,9 +12,9 @@ use super::Strategy;
 pub(crate) enum Decision {
     /// The next thread, of those that can run.
     Next,
-    /// The number of the call at which a thread is preempted, from 1, among the next [`Self::INTERRUPTION_CALLS`]
+    /// The number of the call at which a thread is preempted, from 1, among the next [`Self::CALLS_PER_DECISION`]
     /// calls. 0 or a larger number preempts at none of them.
-    Interruption,
+    Call,
     /// The [`Strategy`] of the process.
     Strategy,
     /// Whether a thread is preempted at a candidate among its atomic operations, and for how long.
@@ -23,7 +23,7 @@ pub(crate) enum Decision {
 
 impl Decision {
     /// Number of calls that one decision covers.
-    pub(crate) const INTERRUPTION_CALLS: u64 = 4;
+    pub(crate) const CALLS_PER_DECISION: u64 = 4;
 
     /// Makes some decisions of this kind. `rarity` is drawn once for each run.
     ///
@@ -32,10 +32,10 @@ impl Decision {
     pub(crate) fn make(self, providers: &impl Providers, rarity: &mut Option<u32>) -> Vec<u64> {
         let (kind, bound) = match self {
             Self::Next => (NEXT, 64),
-            Self::Interruption => {
+            Self::Call => {
                 let drawn = || u32::try_from(providers.decide(RARITY, 4)).unwrap_or(0);
                 // One call in 5, 17, 65 or 257.
-                (INTERRUPTION, Self::INTERRUPTION_CALLS * 4_u64.pow(*rarity.get_or_insert_with(drawn)) + 1)
+                (CALL, Self::CALLS_PER_DECISION * 4_u64.pow(*rarity.get_or_insert_with(drawn)) + 1)
             }
             Self::Strategy => return Strategy::decide(providers),
             // None, or before or after the operation with one of 16 stalls.
@@ -56,7 +56,7 @@ impl Decision {
 
 // The kinds for `Providers::decide`. Saved replay lines contain them.
 const NEXT: u32 = 0;
-const INTERRUPTION: u32 = 1;
+const CALL: u32 = 1;
 const RARITY: u32 = 2;
 pub(super) const STRATEGY: u32 = 5;
 const PREEMPTION: u32 = 6;
