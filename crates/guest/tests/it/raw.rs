@@ -106,3 +106,20 @@ pub(crate) fn increment(count: &AtomicU64) {
     // SAFETY: the address is that of a mutable `u64`.
     unsafe { std::arch::asm!("inc qword ptr [{}]", in(reg) count.as_ptr(), options(nostack)) };
 }
+
+/// Whether the C library's own heap returns memory to the system when its last blocks are freed.
+pub(crate) fn libc_heap_shrinks() -> bool {
+    unsafe extern "C" {
+        safe fn __libc_malloc(bytes: usize) -> *mut libc::c_void;
+    }
+    // SAFETY: mallinfo(3) has no conditions.
+    let heap_bytes = || unsafe { libc::mallinfo() }.arena;
+    // SAFETY: each block comes from malloc(3). It grows in the kernel, where the heap may make system calls.
+    let blocks = [(); 8].map(|()| __libc_malloc(1)).map(|block| unsafe { libc::realloc(block, 100_000) });
+    let before = heap_bytes();
+    for block in blocks {
+        // SAFETY: the block is not used again.
+        unsafe { libc::free(block) };
+    }
+    heap_bytes() < before
+}

@@ -8,6 +8,7 @@ use std::time::Duration;
 use samestep_test_support::require;
 
 use crate::node::{lines, support};
+use crate::raw::libc_heap_shrinks;
 
 /// Threads that wake at the same time and race for a lock.
 fn race() {
@@ -130,4 +131,11 @@ fn the_heap_keeps_its_contents() {
     require!(support());
     let lines = lines(1, use_the_heap);
     assert_eq!(lines.len(), 1);
+}
+
+/// The kernel's buffers are on that heap. If it shrank when a thread ends, the process would deadlock.
+#[test]
+fn the_heap_of_the_c_library_never_shrinks() {
+    require!(support());
+    assert_eq!(lines(1, || println!("{}", libc_heap_shrinks())), ["false"]);
 }

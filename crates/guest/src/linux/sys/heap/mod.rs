@@ -30,6 +30,14 @@ static mut HEAP: Heap = Heap { ranges: [Range { free: 0, used: 0 }; RANGES] };
 
 /// Reserves the addresses, before the program starts.
 pub(super) fn reserve() {
+    // The kernel uses the C library's heap. A thread that ends returns its cached blocks there while it is still in the
+    // program. A system call to shrink that heap would trap under the heap's lock, and the kernel would deadlock.
+    for (option, bytes) in
+        [(libc::M_TRIM_THRESHOLD, i32::MAX), (libc::M_MMAP_THRESHOLD, LIBC_MAPPED_BYTES_MIN)]
+    {
+        // SAFETY: mallopt(3) has no conditions.
+        unsafe { libc::mallopt(option, bytes) };
+    }
     let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
     let protection = libc::PROT_READ | libc::PROT_WRITE;
     // SAFETY: the flags refuse a range that is in use.
@@ -113,5 +121,7 @@ const RANGE_BYTES: usize = 1 << 35;
 const RANGES: usize = 36;
 /// The alignment that the C library promises.
 const BLOCK_BYTES_MIN: usize = 16;
+/// The C library maps blocks from this size on. Without a setting, it would no longer raise its threshold by itself.
+const LIBC_MAPPED_BYTES_MIN: i32 = 1 << 22;
 /// Free blocks from this size on hold no memory.
 const RETURNED_BYTES_MIN: usize = 1 << 18;
