@@ -10,7 +10,7 @@ use heed::byteorder::NativeEndian;
 use heed::types::{Bytes, Str, U64};
 use heed::{Database, Env, IntegerComparator, MdbError, PutFlags, RwTxn};
 
-use crate::durable::sync_dir;
+use crate::durable::{sync_ancestors, sync_dir};
 use crate::lmdb::data_file::DataFile;
 use crate::lmdb::error::{OpenError, ReadError};
 use crate::lmdb::other_logs::may_be_numbered;
@@ -66,8 +66,8 @@ type EventsTable = Database<U64<NativeEndian>, Bytes, IntegerComparator>;
 impl<'g> EpochWriter<'g> {
     /// Creates the data file of epoch `number` in the folder `dir`, which must exist and must not have a data file.
     ///
-    /// The file has no table yet, and is durable on return. If a power failure interrupts the call, it can leave an
-    /// empty file: [`Self::open`] refuses such a file, and this function accepts it.
+    /// The file has no table yet. On return it is durable, and so are the directories in the path `dir`. A crash during
+    /// the call can leave an empty file: [`Self::open`] refuses such a file, and this function accepts it.
     ///
     /// # Errors
     ///
@@ -83,6 +83,8 @@ impl<'g> EpochWriter<'g> {
     ) -> Result<Self, WriteError> {
         let path = data_path(dir, layout)?;
         let io = |source| WriteError::Io { path: path.clone(), source };
+        // Another thread must not replace the file between this check and the rename.
+        let turn = held::turn();
         if fs::metadata(&path).is_ok_and(|metadata| metadata.len() > 0) {
             return Err(WriteError::Exists { path });
         }
@@ -91,12 +93,10 @@ impl<'g> EpochWriter<'g> {
             fs::symlink_metadata(file).is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
         });
         let create = || {
-            create_empty(&path).map_err(io)?;
-            let writer = Self::open_checked(dir, number, layout, options, guard)?;
-            // LMDB writes the first meta pages without a sync.
-            writer.env().force_sync().map_err(|error| WriteError::lmdb(dir, error))?;
-            sync_dir(dir).map_err(io)?;
-            Ok(writer)
+            sync_ancestors(dir).map_err(io)?;
+            create_data_file(&path).map_err(|error| WriteError::lmdb(dir, error))?;
+            drop(turn);
+            Self::open_checked(dir, number, layout, options, guard)
         };
         create().inspect_err(|error| {
             // If another writer was faster, the files are its own.
@@ -173,7 +173,10 @@ impl<'g> EpochWriter<'g> {
             }
             error => WriteError::lmdb(dir, error),
         })?;
-        Ok(Self { layout, env: Some(env), last, _guard: guard, _lock: lock })
+        let writer = Self { layout, env: Some(env), last, _guard: guard, _lock: lock };
+        // The process that created the file may have been killed before this fsync.
+        sync_dir(dir).map_err(|source| WriteError::Io { path: dir.to_owned(), source })?;
+        Ok(writer)
     }
 
     /// The number of the last event. If the epoch has no event yet, this is the number of the epoch.
@@ -284,6 +287,23 @@ fn data_path(dir: &Path, layout: Layout) -> Result<PathBuf, WriteError> {
         _ => "LMDB writes only to files with the name data.mdb",
     };
     Err(WriteError::Unsupported { path, problem })
+}
+
+/// Replaces a missing or empty data file with one that has its meta pages. A power failure can tear LMDB's first write,
+/// and such a file never opens, so it is written under another name.
+fn create_data_file(path: &Path) -> Result<(), heed::Error> {
+    create_empty(path)?;
+    // The data file may be a symbolic link.
+    let target = fs::canonicalize(path)?;
+    let draft = target.with_extension("mdb.tmp");
+    let create = || {
+        // The copy truncates an earlier draft, and keeps the mode.
+        fs::copy(&target, &draft)?;
+        crate::lmdb::env::initialize(&draft)?;
+        fs::rename(&draft, &target)?;
+        Ok(target.parent().map_or(Ok(()), sync_dir)?)
+    };
+    create().inspect_err(|_| drop(fs::remove_file(&draft)))
 }
 
 /// Creates a file for LMDB with the same mode as LMDB's own tools. heed would create it with a more restrictive one.

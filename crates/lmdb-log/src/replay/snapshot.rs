@@ -113,7 +113,11 @@ impl SnapshotStore {
         let new_dirs = durable::missing_dirs(&self.dir);
         let mut save = || {
             reach(SaveStep::CreateDir)?;
-            durable::create_dir(&self.dir)?;
+            // Any snapshot proves that an earlier save has made the directory durable.
+            if !SLOTS.iter().any(|slot| self.dir.join(slot).exists()) {
+                fs::create_dir_all(&self.dir)?;
+                durable::sync_ancestors(&self.dir)?;
+            }
             reach(SaveStep::Create)?;
             let mut file = File::create(&temporary)?;
             let (front, back) = bytes.split_at(bytes.len() / 2);

@@ -155,8 +155,8 @@ fn a_log_with_another_name_is_not_started_again() {
     assert_eq!(open("EVENTS").unwrap().last(), 3);
 }
 
-/// A created data file is synced with its meta pages, and then its name. So a power failure leaves a file that opens.
-/// The names of all folders that a snapshot needs are synced, too.
+/// A created data file is synced under a temporary name, and then its directory. So a power failure leaves a file that
+/// opens. The entries of all directories that the file or a snapshot needs are synced, too.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_created_file_is_durable() {
@@ -189,9 +189,10 @@ fn a_created_file_is_durable() {
     let syncs = fs::read_to_string(path.join("syncs-of-create")).unwrap();
     let data = fs::metadata(path.join("data.mdb")).unwrap().len();
     let position = |line: String| syncs.lines().position(|sync| sync.ends_with(&line));
-    let file = position(format!("{data} {}", path.join("data.mdb").display()));
+    let file = position(format!("{data} {}", path.join("data.mdb.tmp").display()));
     let name = position(format!(" {}", path.display()));
     assert!(data > 0 && file.is_some() && file < name, "{data} bytes, synced:\n{syncs}");
+    assert!(position(format!(" {}", path.parent().unwrap().display())).is_some(), "{syncs}");
     let later = fs::read_to_string(&log).unwrap().split_off(syncs.len());
     for folder in [path.clone(), path.join("deep"), path.join("deep/states")] {
         let name = format!(" {}", folder.display());
