@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::PoisonError;
 use std::time::Duration;
 
+use samestep_emission::{ClientId, Position, ResumeToken, SubscriptionId};
 use samestep_provider_traits::{NetworkProvider, TcpStream, TimeProvider};
 use samestep_sim::{Check, FaultFamily, SimWorld, WorldConfig};
 use samestep_test_support::size;
@@ -14,6 +15,7 @@ use crate::service::script::Script;
 use crate::service::server::{self, Settings};
 use crate::service::simulation::{FAULT_SECS, Mistake, Run, Runs, chaos, define, define_members};
 use crate::service::stage::{perform_simulated, troubled};
+use crate::service::wire::ToNode;
 
 /// Nothing is lost or doubled in 16 worlds, or 64 in the long mode. Every fault that the nodes must survive does occur:
 /// each kind of fault, duplicates, new leaders, snapshots from leaders.
@@ -148,6 +150,33 @@ fn a_node_survives_a_frame_that_it_does_not_know() {
     });
     let answered = world.block_on(&mut asking);
     answered.expect("the simulated world is deadlocked").expect("the client has its answer");
+}
+
+/// The request of a connection that the client has given up arrives after that of its current one.
+#[test]
+fn a_delayed_request_does_not_stop_the_deliveries() {
+    let check = Check::new().seeds(1).without_regressions().ignore_environment();
+    check.run(|test| {
+        let progress = define_members(test, Mistake::None, 4, &Runs::default());
+        test.client("old connection", move |context| {
+            let progress = Rc::clone(&progress);
+            async move {
+                context.sleep(Duration::from_secs(2)).await;
+                let (leader, _) = progress.borrow().leader.expect("the client is connected");
+                let stream = context.connect(&format!("node-{}:7", leader - 1)).await?;
+                let token = ResumeToken::new(SubscriptionId::new(1), server::fingerprint(), Position::START);
+                stream
+                    .write_all(ToNode::Resume { client: ClientId::new("shop")?, token }.encode()?)
+                    .await
+                    .0?;
+                context.sleep(Duration::from_millis(500)).await;
+                let before = progress.borrow().processed;
+                context.sleep(Duration::from_secs(1)).await;
+                assert!(progress.borrow().processed > before, "the deliveries have stopped");
+                Ok(())
+            }
+        });
+    });
 }
 
 /// A node that sends messages before the data that they refer to is durable.
