@@ -33,6 +33,12 @@ const BUGS: &[&[Bug]] = &[
     storage::BUGS,
 ];
 
+/// Bugs that have no control, because no release fixes them.
+const UNFIXED: &[&[Bug]] = &[
+    #[cfg(feature = "threads")]
+    threads::UNFIXED,
+];
+
 #[derive(Parser)]
 enum Command {
     /// Search for each published bug until the first failure. Fails if a bug is missed.
@@ -76,16 +82,21 @@ fn main() -> ExitCode {
         eprintln!("{unsupported}");
         return ExitCode::FAILURE;
     }
-    let select = |filter: &str| -> Vec<&Bug> {
-        BUGS.iter().copied().flatten().filter(|bug| bug.name.contains(filter)).collect()
-    };
     let is_ok = match command {
-        Command::Find { filter, seconds, searches } => search::find_all(&select(&filter), seconds, searches),
-        Command::Pass { filter, seeds } => search::pass_all(&select(&filter), seeds),
+        Command::Find { filter, seconds, searches } => {
+            search::find_all(&select(&[BUGS, UNFIXED].concat(), &filter), seconds, searches)
+        }
+        Command::Pass { filter, seeds } => search::pass_all(&select(BUGS, &filter), seeds),
         #[cfg(feature = "textbook")]
         Command::Textbook { filter, seeds, corrected } => textbook::compare(&filter, seeds, corrected),
     };
     if is_ok { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn select(subjects: &[&'static [Bug]], filter: &str) -> Vec<&'static Bug> {
+    let bugs: Vec<_> = subjects.iter().copied().flatten().filter(|bug| bug.name.contains(filter)).collect();
+    assert!(!bugs.is_empty(), "no bug has {filter:?} in its name");
+    bugs
 }
 
 /// A number below `bound` from the program's seed.

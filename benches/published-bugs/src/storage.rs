@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use okaywal::{Configuration, Entry, EntryId, LogManager, SegmentReader, WriteAheadLog};
 use samestep_guest::Program;
-use samestep_sim::{Chaos, Test};
+use samestep_sim::{Chaos, StorageConfiguration, Test};
 
 use crate::{Bug, random};
 
@@ -25,9 +25,18 @@ pub(crate) const BUGS: &[Bug] = &[
         define: |test| with_crashes(test, insert_with_redb_1),
     },
     Bug {
-        name: "redb 4: a crash leaves a file that does not open",
+        name: "redb 4: a crash while the file grows",
         symptoms: &["/redb-4", "the database must open"],
-        define: |test| with_crashes(test, insert_with_redb_4),
+        define: |test| with_crashes(test, grow_with_redb_4),
+    },
+    Bug {
+        name: "redb 4: the repair validates a torn commit slot",
+        symptoms: &["confirmed records are lost"],
+        define: |test| {
+            with_crashes(test, insert_with_redb_4);
+            // Both slots are in one sector, which the default disk never tears. redb promises to survive such tears.
+            test.chaos(Chaos::swarm().for_secs(10).storage(StorageConfiguration::default().atomic_bytes(1)));
+        },
     },
 ];
 
@@ -122,5 +131,5 @@ macro_rules! insert_with {
 }
 
 insert_with!(insert_with_redb_1, redb_1, 6_000);
-// Large values make the file grow.
-insert_with!(insert_with_redb_4, redb_4, 66_000);
+insert_with!(insert_with_redb_4, redb_4, 8);
+insert_with!(grow_with_redb_4, redb_4, 66_000);

@@ -46,16 +46,26 @@ pub(super) fn await_replies() {
     }
 }
 
-/// A task polls for a reply once, and is then cancelled.
-pub(super) fn cancel_requests() {
+/// A task polls for a reply once, and is then cancelled. `work` answers the request.
+pub(super) fn cancel_requests(work: fn(oneshot::Sender<u64>)) {
     let waker = unparker();
-    for request in 0..ROUNDS {
+    for _ in 0..ROUNDS {
         let (reply, mut receiver) = oneshot::channel();
-        let worker = thread::spawn(move || reply.send(request).is_ok());
+        let worker = thread::spawn(move || work(reply));
         let _maybe_ready = Pin::new(&mut receiver).poll(&mut Context::from_waker(&waker));
         drop(receiver);
         worker.join().unwrap();
     }
+}
+
+pub(super) fn work_until_cancelled(reply: oneshot::Sender<u64>) {
+    while !reply.is_closed() {
+        thread::yield_now();
+    }
+}
+
+pub(super) fn reply_at_once(reply: oneshot::Sender<u64>) {
+    let _maybe_cancelled = reply.send(1);
 }
 
 const ROUNDS: u64 = 3;

@@ -37,7 +37,7 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "oneshot: use after free when the receiver leaves",
         symptoms: &["signal", "unreachable"],
-        define: |test| alone(test, channels::cancel_requests),
+        define: |test| alone(test, || channels::cancel_requests(channels::work_until_cancelled)),
     },
     Bug {
         name: "parking_lot: an upgradable reader is not woken",
@@ -50,6 +50,13 @@ pub(crate) const BUGS: &[Bug] = &[
         define: |test| alone(test, || locks::share_a_table(false)),
     },
 ];
+
+/// Bugs that the releases in `fixed/` still have.
+pub(crate) const UNFIXED: &[Bug] = &[Bug {
+    name: "oneshot, unfixed: the receiver leaves during a wake-up",
+    symptoms: &["signal", "unreachable"],
+    define: |test| alone(test, || channels::cancel_requests(channels::reply_at_once)),
+}];
 
 const DEADLOCK: &[&str] = &["wait"];
 
