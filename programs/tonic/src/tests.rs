@@ -13,7 +13,10 @@ use crate::proto::leases_client::LeasesClient;
 
 #[tokio::main]
 async fn workers() {
-    let client = LeasesClient::new(Endpoint::from_static("http://server:80").connect_lazy());
+    // The time-out of a call leaves its connection open. Only pings notice that the server's end is gone.
+    let server = Endpoint::from_static("http://server:80").keep_alive_while_idle(true);
+    let server = server.http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT);
+    let client = LeasesClient::new(server.connect_lazy());
     let granted = RefCell::default();
     tokio::join!(work(1, client.clone(), &granted), work(2, client, &granted));
     assert_eq!(granted.borrow().len(), ROUNDS as usize, "a token was granted twice: {granted:?}");
