@@ -21,7 +21,7 @@ pub(crate) const BUGS: &[Bug] = &[
     },
     Bug {
         name: "redb 1: panic in the repair",
-        symptoms: &["/redb-1"],
+        symptoms: &["/tree_store/btree.rs"],
         define: |test| with_crashes(test, insert_with_redb_1),
     },
     Bug {
