@@ -52,14 +52,13 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         (from, to) if is_trait(from) && is_trait(to) => Some("trait crates must not depend on each other"),
         // The adapters are tested on real sockets with the libraries that use them.
         ("provider-adapters", "tokio-providers") if is_dev => None,
+        (_, "outbox") => Some("outbox assembles focused crates, so none of them may depend on it"),
         // `interpose` defines functions of the C library, which a program can do only once.
         ("lane-runner", "replay-traits") | ("sim" | "guest", "interpose") => None,
-        ("outbox", "emission" | "wal") => None,
-        (_, "outbox") => Some("outbox assembles focused crates, so none of them may depend on it"),
         ("lane-runner", _) => Some("lane-runner may depend on replay-traits only"),
         (from, "provider-traits") if is_provider(from) => None,
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),
-        (from, to) if LOWER_LAYERS.contains(&(from, to)) => None,
+        (from, to) if LOWER_LAYERS.contains(&(from, to)) || ASSEMBLED.contains(&(from, to)) => None,
         (_, to) if LOWER_LAYERS.iter().any(|(_, lower)| *lower == to) => {
             Some("that crate is the lower layer of another one; use a trait, or move the test to lanes")
         }
@@ -92,6 +91,9 @@ impl<'a> Place<'a> {
         }
     }
 }
+
+/// The only edges to focused crates.
+const ASSEMBLED: &[(&str, &str)] = &[("outbox", "emission"), ("outbox", "wal")];
 
 /// Crates that are a part of one focused crate, but useful alone. No other focused crate may depend on them.
 const LOWER_LAYERS: &[(&str, &str)] =
