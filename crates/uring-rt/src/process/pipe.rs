@@ -18,7 +18,9 @@ use crate::sys::{
 ///
 /// If the future of a [`read`](Self::read) or [`write`](Self::write) is dropped, it has transferred no bytes.
 #[derive(Clone)]
-pub struct UringPipe(Rc<End>);
+pub struct UringPipe {
+    end: Rc<End>,
+}
 
 struct End {
     core: Rc<ShardCore>,
@@ -57,20 +59,20 @@ impl UringPipe {
         let kind = rustix::fs::FileType::from_raw_mode(rustix::fs::fstat(&fd)?.st_mode);
         let write_bytes_max = if kind.is_file() { usize::MAX } else { PIPE_BYTES_ATOMIC };
         let (core, fd) = (Rc::clone(core), Rc::new(Watched(fd)));
-        Ok(Self(Rc::new(End { core, fd, is_blocking: true, write_bytes_max })))
+        Ok(Self { end: Rc::new(End { core, fd, is_blocking: true, write_bytes_max }) })
     }
 
     /// Wraps an end of a pipe that only this process has.
     pub(super) fn exclusive(core: &Rc<ShardCore>, fd: OwnedFd) -> io::Result<Self> {
         rustix::io::ioctl_fionbio(&fd, true)?;
         let (core, fd) = (Rc::clone(core), Rc::new(Watched(fd)));
-        Ok(Self(Rc::new(End { core, fd, is_blocking: false, write_bytes_max: usize::MAX })))
+        Ok(Self { end: Rc::new(End { core, fd, is_blocking: false, write_bytes_max: usize::MAX }) })
     }
 
     /// Waits for bytes, and reads as many as are available into the front of `buf`. Returns their number. 0 means that
     /// the stream has ended, or that `buf` has no room.
     pub async fn read<B: IoBufMut>(&self, mut buf: B) -> BufResult<usize, B> {
-        let count = self.0.transfer(libc::POLLIN, |fd| Sink::over(&mut buf, |sink| sink.read(fd))).await;
+        let count = self.end.transfer(libc::POLLIN, |fd| Sink::over(&mut buf, |sink| sink.read(fd))).await;
         (count, buf)
     }
 
@@ -80,8 +82,8 @@ impl UringPipe {
     ///
     /// [`BrokenPipe`](ErrorKind::BrokenPipe) if the reading end is closed.
     pub async fn write<B: IoBuf>(&self, buf: B) -> BufResult<usize, B> {
-        let bytes = &buf.as_bytes()[..buf.bytes_init().min(self.0.write_bytes_max)];
-        let count = self.0.transfer(libc::POLLOUT, |fd| unless_to_wait(rustix::io::write(fd, bytes))).await;
+        let bytes = &buf.as_bytes()[..buf.bytes_init().min(self.end.write_bytes_max)];
+        let count = self.end.transfer(libc::POLLOUT, |fd| unless_to_wait(rustix::io::write(fd, bytes))).await;
         (count, buf)
     }
 
@@ -136,7 +138,7 @@ impl Drop for End {
 
 impl fmt::Debug for UringPipe {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UringPipe").field("fd", &self.0.fd.as_raw_fd()).finish_non_exhaustive()
+        f.debug_struct("UringPipe").field("fd", &self.end.fd.as_raw_fd()).finish_non_exhaustive()
     }
 }
 
