@@ -22,7 +22,7 @@ use crate::handle::Outbox;
 use crate::handle::subscription::Subscription;
 
 impl Outbox {
-    /// Returns the HTTP interface, with the feature `http`. It authenticates nobody: mount it behind your own check.
+    /// Returns the HTTP interface, with the feature `http`. It has no authentication: add your own as a layer.
     ///
     /// | Request | Effect |
     /// |---|---|

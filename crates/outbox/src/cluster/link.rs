@@ -1,4 +1,4 @@
-//! Connections to peers: who may connect, and calls over them.
+//! The admission of peers, and calls over connections to them.
 
 use std::io;
 use std::sync::Arc;

@@ -135,7 +135,7 @@ impl Feed {
     }
 }
 
-/// Consumers must not wait for ever after a panic of the store's thread.
+/// Consumers must not hang after a panic of the store's thread.
 impl Drop for Feed {
     fn drop(&mut self) {
         self.end_all(&Error::Stopped { cause: "its thread has panicked".into() });

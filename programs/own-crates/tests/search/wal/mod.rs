@@ -73,7 +73,7 @@ fn write(wal: &Wal, writer: u64) {
     let mut unsynced = Vec::new();
     for _ in 0..=random(4) {
         let batch: Vec<u64> = ids.by_ref().take([1, 1, 3][usize::try_from(random(3)).unwrap()]).collect();
-        // An error may stand for the loss of all unsynced records of this thread.
+        // An error may mean the loss of all unsynced records of this thread.
         if tolerate(append(wal, &batch, &mut unsynced)).is_none() {
             unsynced.clear();
         }
