@@ -1,10 +1,16 @@
 //! The numbers are the keys of a sled tree, which writes from a thread pool.
 
+use std::fs::File;
+
 use programs_common::{Fallible, sync_directory};
 use sled::{Config, Db};
 
 pub(crate) fn main() -> Fallible {
-    serve(|register| register.flush().map(drop))
+    serve(|register| {
+        // On Linux, `flush` calls only `sync_file_range`, which makes nothing durable.
+        register.flush()?;
+        Ok(File::open("register/db")?.sync_all()?)
+    })
 }
 
 pub(crate) fn serve(commit: fn(&Db) -> sled::Result<()>) -> Fallible {
