@@ -13,7 +13,7 @@ use samestep_guest::{Program, RunError};
 use samestep_memory_providers::MemoryWorld;
 use samestep_test_support::require;
 
-use crate::node::{lines, run, run_in, support};
+use crate::node::{failure, lines, run, run_in, support};
 use crate::raw::{CONSTRUCTED_IN, call, fd, file_with, poke};
 
 fn use_copies() -> io::Result<()> {
@@ -113,6 +113,16 @@ fn the_owners_permissions_are_enforced() {
     });
 }
 
+#[test]
+fn an_unlinked_file_is_not_reopened_with_more_access() {
+    require!(support());
+    let error = failure(|| {
+        let file = fs::write("log", "").and_then(|()| File::open("log"))?;
+        fs::remove_file("log").and_then(|()| fs::write(format!("/proc/self/fd/{}", fd(&file)), "pears"))
+    });
+    assert!(error.to_string().contains("the descriptor of an unlinked file"), "{error}");
+}
+
 /// Machines may lack IPv6.
 #[test]
 fn a_socket_on_both_families_takes_ipv4() {
@@ -149,6 +159,8 @@ fn write_without_a_sync() {
     fs::write("figs", "7").unwrap();
     rustix::fs::syncfs(File::open(".").unwrap()).unwrap();
     fs::write("plums", "9").unwrap();
+    rustix::fs::syncfs(File::open("/dev/null").unwrap()).unwrap();
+    rustix::fs::syncfs(File::open("/proc").unwrap()).unwrap();
 }
 
 #[test]

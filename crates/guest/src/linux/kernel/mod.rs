@@ -114,7 +114,8 @@ impl Kernel {
         let strategies = Strategies::new(!config.seed, config.has_chaos);
         let mut kernel = Self { node, process, threads, schedule, strategies, idle, expects_signals: false };
         for device in [Device::Null, Device::Output(Stream::Stdout), Device::Output(Stream::Stderr)] {
-            let file = kernel.node.files.open_device(device);
+            let access = if device == Device::Null { libc::O_RDWR } else { libc::O_WRONLY };
+            let file = kernel.node.files.open_device(device, access);
             kernel.install(file, 0).expect("a new process must have room for three descriptors");
         }
         kernel

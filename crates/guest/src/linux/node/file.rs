@@ -83,7 +83,7 @@ impl<P: Providers> World<P> {
             let task = async move {
                 let mut position = 0;
                 while let Operation::File { call, request } = requests.next().await {
-                    let reply = world.handle_file(&file, inode, &mut position, request).await;
+                    let reply = world.handle_file(call, &file, inode, &mut position, request).await;
                     world.report(call, Outcome::Disk(reply.map_err(|error| number(&error))));
                 }
             };
@@ -93,6 +93,7 @@ impl<P: Providers> World<P> {
 
     async fn handle_file(
         &self,
+        call: Handle,
         file: &FileOf<P>,
         inode: u64,
         position: &mut u64,
@@ -134,6 +135,12 @@ impl<P: Providers> World<P> {
             FileRequest::Allocate { length } => file.allocate(length).await?,
             FileRequest::SetAttributes(new) => {
                 unless_unsupported(file.set_attributes(attributes(new, self.date)).await)?;
+            }
+            FileRequest::Reopen { truncates } => {
+                if truncates {
+                    file.set_len(0).await?;
+                }
+                self.serve_file(call, file.clone(), inode);
             }
         }
         Ok(DiskReply::Done)

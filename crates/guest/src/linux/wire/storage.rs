@@ -93,6 +93,10 @@ pub(crate) enum FileRequest {
     /// The reply is [`DiskReply::Stat`].
     Stat,
     SetAttributes(Attributes),
+    /// Open the file again with the same access, and with the handle of this request.
+    Reopen {
+        truncates: bool,
+    },
 }
 
 /// Bytes that a program changed in a shared mapping.

@@ -3,20 +3,21 @@
 use std::fs::{self, File, FileTimes};
 use std::io::Write;
 use std::os::unix::fs::MetadataExt;
+use std::os::unix::net::{UnixDatagram, UnixListener, UnixStream};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use libc::AT_FDCWD;
+use libc::{AT_FDCWD, O_CREAT, O_NONBLOCK, O_RDONLY, O_RDWR, O_TRUNC, O_WRONLY};
 
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with, owned};
 
-conformance!(modes, times, space);
+conformance!(modes, permissions, times, space);
 
 fn modes(report: &mut Report, _: &Path) {
     let mode = |name: &str| fs::metadata(name).map(|found| format!("{:o}", found.mode()));
     call!(SYS_umask, 0o027).unwrap();
-    let key: File = owned(call!(SYS_open, c"key", libc::O_CREAT | libc::O_WRONLY, 0o666));
+    let key: File = owned(call!(SYS_open, c"key", O_CREAT | O_WRONLY, 0o666));
     report.add("masked", mode("key"));
     report.add("directory", call!(SYS_mkdir, c"keys", 0o707).and_then(|_| mode("keys")));
     report.add("the mask", call!(SYS_umask, 0o022));
@@ -43,6 +44,39 @@ fn modes(report: &mut Report, _: &Path) {
     report.add("lchown", call!(SYS_lchown, c"link", user, -1));
     report.add("fchown", call!(SYS_fchown, fd(&key), -1, -1));
     report.add("owner of nothing", call!(SYS_fchownat, AT_FDCWD, c"missing", -1, -1));
+}
+
+fn permissions(report: &mut Report, _: &Path) {
+    // Without capabilities, root has only the owner's permissions. This is version 3 of capset(2).
+    if call!(SYS_geteuid).unwrap() == 0 {
+        call!(SYS_capset, &mut [0x2008_0522_u32, 0], &[0_u32; 6]).unwrap();
+    }
+    let _sockets = (UnixListener::bind("stream").unwrap(), UnixDatagram::bind("datagrams").unwrap());
+    call!(SYS_mknod, c"fifo", libc::S_IFIFO).and_then(|_| call!(SYS_mkdir, c"shelf")).unwrap();
+    let (mut file, start) = (file_with("file", b""), File::open(".").unwrap());
+    for mode in [0o000, 0o200, 0o400, 0o600, 0o700] {
+        for name in [c"file", c"fifo", c"stream", c"datagrams", c"shelf"] {
+            call!(SYS_chmod, name, mode).unwrap();
+            for flags in
+                [O_RDONLY, O_WRONLY, O_RDWR, O_RDWR | O_CREAT, O_RDWR | O_CREAT | O_TRUNC, libc::O_PATH]
+            {
+                file.write_all(b"+").unwrap();
+                let opened =
+                    call!(SYS_open, name, flags | O_NONBLOCK, 0o644).and_then(|it| call!(SYS_close, it));
+                report.add(&format!("{name:?} with mode {mode:o} and flags {flags:o}"), opened);
+                report.add("truncated", file.metadata().map(|found| found.len() == 0));
+            }
+        }
+        report.add("connect", UnixStream::connect("stream").map(drop));
+        report.add("send", UnixDatagram::unbound().unwrap().send_to(b"+", "datagrams"));
+        report.add("chdir", call!(SYS_chdir, c"shelf").and_then(|_| call!(SYS_fchdir, fd(&start))));
+    }
+    for what in ["new without permissions", "no longer new"] {
+        report.add(what, call!(SYS_open, c"new", O_RDWR | O_CREAT, 0).and_then(|it| call!(SYS_close, it)));
+    }
+    call!(SYS_umask, 0o777).unwrap();
+    report.add("bind without permissions", UnixListener::bind("closed").map(drop));
+    call!(SYS_umask, 0o022).unwrap();
 }
 
 fn times(report: &mut Report, _: &Path) {

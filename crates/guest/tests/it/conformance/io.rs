@@ -9,7 +9,7 @@ use libc::{O_CLOEXEC, O_NONBLOCK, O_RDONLY, O_RDWR};
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with, input, output, owned};
 
-conformance!(vectors, lengths_and_syncs, descriptors, waits, devices);
+conformance!(vectors, lengths_and_syncs, descriptors, waits, devices, unlinked_files, file_systems);
 
 fn vectors(report: &mut Report, _: &Path) {
     let file = file_with("log", b"0123456789");
@@ -126,6 +126,13 @@ fn devices(report: &mut Report, _: &Path) {
             "type",
             device.metadata().map(|found| std::os::unix::fs::FileTypeExt::is_char_device(&found.file_type())),
         );
+        for writes in [false, true] {
+            let device = File::options().read(!writes).write(writes).open(Path::new("/dev").join(name));
+            let mut device = device.unwrap();
+            report.add("access mode", call!(SYS_fcntl, fd(&device), libc::F_GETFL).map(|flags| flags & 3));
+            report.add("one-way read", device.read(&mut bytes));
+            report.add("one-way write", device.write(b"pears"));
+        }
     }
     let file = file_with("log", b"pears");
     let link = format!("/proc/self/fd/{}", fd(&file));
@@ -133,4 +140,27 @@ fn devices(report: &mut Report, _: &Path) {
     report.add("its file", fs::read_to_string(&link));
     report.add("its length", fs::metadata(&link).map(|found| found.len()));
     report.add("missing device", File::open("/dev/pears").map(drop));
+}
+
+fn unlinked_files(report: &mut Report, _: &Path) {
+    let mut file = file_with("log", b"pears");
+    let link = format!("/proc/self/fd/{}", fd(&file));
+    fs::remove_file("log").unwrap();
+    report.add("name", fs::read_link(&link).map(|path| path.ends_with("log (deleted)")));
+    report.add("read", fs::read_to_string(&link));
+    report.add("rewrite", fs::write(&link, "figs").and_then(|()| fs::exists("log")));
+    fs::write("log", "another file").unwrap();
+    let mut again = File::options().read(true).append(true).open(&link).unwrap();
+    report.add("append", again.write_all(b" and plums").and_then(|()| fs::read_to_string("log")));
+    report.add("own position", file.read(&mut [0; 32]));
+    drop(file);
+    report.add("after the first is closed", fs::read_to_string(format!("/proc/self/fd/{}", fd(&again))));
+}
+
+fn file_systems(report: &mut Report, _: &Path) {
+    report.add("sync", call!(SYS_sync));
+    report.add("syncfs", call!(SYS_syncfs, fd(&file_with("log", b"pears"))));
+    report.add("of a device", call!(SYS_syncfs, fd(&File::open("/dev/null").unwrap())));
+    report.add("of a path", call!(SYS_syncfs, call!(SYS_open, c"log", libc::O_PATH).unwrap()));
+    report.add("of nothing", call!(SYS_syncfs, -1));
 }

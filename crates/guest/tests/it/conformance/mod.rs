@@ -102,20 +102,9 @@ const MARK: &str = "= ";
 
 #[test]
 fn each_call_of_the_table_is_compared_with_linux() {
-    /// These do not return, or would sync the whole machine. Other tests of this crate have them.
-    const ELSEWHERE: [&str; 11] = [
-        "clone",
-        "clone3",
-        "fork",
-        "vfork",
-        "exit",
-        "exit_group",
-        "pause",
-        "rt_sigsuspend",
-        "kill",
-        "sync",
-        "syncfs",
-    ];
+    /// These start, end, signal or suspend a process. Other tests of this crate have them.
+    const ELSEWHERE: [&str; 9] =
+        ["clone", "clone3", "fork", "vfork", "exit", "exit_group", "pause", "rt_sigsuspend", "kill"];
     const MODULES: [&[Part]; 8] = [
         attributes::PARTS,
         entries::PARTS,

@@ -39,7 +39,7 @@ impl Files {
         (file, descriptor): (FileId, i32),
         (conditions, data): (u32, u64),
     ) -> Result<(), Errno> {
-        if matches!(self.file(file).kind, Kind::Device(_) | Kind::Named(_)) {
+        if matches!(self.file(file).kind, Kind::Device(..) | Kind::Named(_)) {
             return Err(libc::EPERM);
         }
         if id == file {

@@ -97,7 +97,8 @@ struct OpenFile {
 
 #[derive(Debug)]
 enum Kind {
-    Device(Device),
+    /// With the access mode of open(2).
+    Device(Device, i32),
     Named(NamedFile),
     Pipe(PipeEnd),
     Socket(Box<Socket>),
@@ -126,12 +127,12 @@ impl Files {
         }
     }
 
-    pub(crate) fn open_device(&mut self, device: Device) -> FileId {
-        self.add(Kind::Device(device))
+    pub(crate) fn open_device(&mut self, device: Device, flags: i32) -> FileId {
+        self.add(Kind::Device(device, flags & libc::O_ACCMODE))
     }
 
     pub(crate) fn device(&self, id: FileId) -> Option<Device> {
-        if let Kind::Device(device) = self.open.get(&id)?.kind { Some(device) } else { None }
+        if let Kind::Device(device, _) = self.open.get(&id)?.kind { Some(device) } else { None }
     }
 
     /// Reads from a file that is neither a device nor [named](Self::named).
@@ -171,8 +172,8 @@ impl Files {
         let (file_type, mode, inode) = match &self.open[&id].kind {
             Kind::Named(file) => return file.stat,
             Kind::Pipe(end) => (FileType::Fifo, 0o600, end.inode),
-            Kind::Device(Device::Output(_)) => (FileType::Fifo, 0o600, id.inode()),
-            Kind::Device(_) => (FileType::Device, 0o666, id.inode()),
+            Kind::Device(Device::Output(_), _) => (FileType::Fifo, 0o600, id.inode()),
+            Kind::Device(..) => (FileType::Device, 0o666, id.inode()),
             Kind::Socket(_) => (FileType::Socket, 0o777, id.inode()),
             _ => (FileType::Anonymous, 0o600, id.inode()),
         };
@@ -185,7 +186,7 @@ impl Files {
         let flags = match &file.kind {
             Kind::Named(file) => file.flags,
             Kind::Pipe(end) => end.access,
-            Kind::Device(Device::Output(_)) => libc::O_WRONLY,
+            Kind::Device(_, access) => *access,
             Kind::Inotify(_) => libc::O_RDONLY,
             _ => libc::O_RDWR,
         };
@@ -222,7 +223,7 @@ impl Files {
             Kind::Socket(socket) => self.close_socket(id, *socket),
             Kind::Timer(timer) => self.forget_timer(id, timer),
             Kind::Inotify(_) => drop(self.inotify_instances.remove(&id)),
-            Kind::Device(_) | Kind::Event(_) | Kind::Epoll(_) | Kind::Pending(_) => {}
+            Kind::Device(..) | Kind::Event(_) | Kind::Epoll(_) | Kind::Pending(_) => {}
         }
     }
 
@@ -230,8 +231,8 @@ impl Files {
     pub(crate) fn readiness(&self, id: FileId) -> u32 {
         let Some(file) = self.open.get(&id) else { return 0 };
         match &file.kind {
-            Kind::Device(Device::Output(_)) => ready::OUT,
-            Kind::Device(_) | Kind::Named(_) => ready::IN | ready::OUT,
+            Kind::Device(Device::Output(_), _) => ready::OUT,
+            Kind::Device(..) | Kind::Named(_) => ready::IN | ready::OUT,
             Kind::Pipe(end) => self.pipes[&end.inode].readiness(end),
             Kind::Socket(socket) => self.socket_readiness(socket),
             Kind::Event(counter) => counter.readiness(),

@@ -164,6 +164,17 @@ fn a_reset_is_reported_once_and_only_the_simulators_keep_alive_warns() {
 }
 
 #[test]
+fn a_deferred_accept_warns() {
+    let mut files = files();
+    let socket = files.open_socket(Family::V4, true);
+    for (seconds, warnings) in [(0_i32, 0), (30, 1)] {
+        let set =
+            files.set_option(socket, (libc::IPPROTO_TCP, libc::TCP_DEFER_ACCEPT), &seconds.to_ne_bytes());
+        assert_eq!((set, files.take_warnings().len()), (Ok(true), warnings));
+    }
+}
+
+#[test]
 fn a_full_socket_takes_no_more_until_the_node_has_sent() {
     let mut files = files();
     let (socket, handle) = connection(&mut files);

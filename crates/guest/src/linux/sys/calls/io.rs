@@ -4,7 +4,7 @@ use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
 use super::fs::contents;
 use super::waiting::{receive, send};
 use crate::linux::kernel::{Device, FileId};
-use crate::linux::process::{self, with_kernel};
+use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::wire::Errno;
 
 pub(super) fn read(fd: Fd, buffer: Ptr<u8>, length: usize) -> Result<usize, Errno> {
@@ -98,6 +98,7 @@ fn classify(fd: Fd, offset: Option<i64>) -> Result<(FileId, Class), Errno> {
 fn read_into(fd: Fd, buffers: &[IoVec], offset: Option<i64>) -> Result<usize, Errno> {
     match classify(fd, offset)? {
         (file, Class::Named) => contents::read(file, buffers, offset.map(i64::cast_unsigned)),
+        (file, Class::Device(_)) if access_mode(file) == libc::O_WRONLY => Err(libc::EBADF),
         (_, Class::Device(Device::Null)) => Ok(0),
         (_, Class::Device(Device::Output(_))) => Err(libc::EBADF),
         (_, Class::Device(device)) => buffers.fill(|buffer| {
@@ -117,6 +118,7 @@ fn read_into(fd: Fd, buffers: &[IoVec], offset: Option<i64>) -> Result<usize, Er
 fn write_from(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Result<usize, Errno> {
     match classify(fd, offset)? {
         (file, Class::Named) => contents::write(file, buffers, offset.map(i64::cast_unsigned), status),
+        (file, Class::Device(_)) if access_mode(file) == libc::O_RDONLY => Err(libc::EBADF),
         (_, Class::Device(Device::Full)) => Err(libc::ENOSPC),
         (_, Class::Device(Device::Output(stream))) => buffers.gather(|bytes| {
             process::write(stream, bytes);
@@ -127,4 +129,8 @@ fn write_from(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Re
             buffers.gather(|bytes| send(file, Flags::default(), bytes, |files, rest| files.write(file, rest)))
         }
     }
+}
+
+fn access_mode(file: FileId) -> i32 {
+    with_files(|files| files.status_flags(file)) & libc::O_ACCMODE
 }

@@ -5,14 +5,17 @@ use std::sync::Arc;
 use std::thread;
 
 use super::path::{Follow, Path, Resolved, names_of_entry, stat_of_entry};
-use super::{ask, ask_with_handle, into_stat};
+use super::{ask, ask_with_handle, contents, into_stat};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, Entries, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
-use crate::linux::sys::calls::errno;
-use crate::linux::sys::calls::waiting::{holding, until_released};
-use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileType, OpenFlags, Report, Stat, inode_by_name};
+use crate::linux::sys::calls::waiting::{ask_node, holding, until_released};
+use crate::linux::sys::calls::{errno, refuse};
+use crate::linux::wire::{
+    DiskReply, DiskRequest, Errno, FileRequest, FileType, Handle, OpenFlags, Operation, Outcome, Report,
+    Stat, inode_by_name,
+};
 
 pub(crate) fn open(path: Text, flags: Flags, mode: Mode) -> Result<i32, Errno> {
     openat(Fd::CWD, path, flags, mode)
@@ -109,7 +112,14 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
         appends: flags.has(libc::O_APPEND),
         mode: mode.0 & !umask & 0o7777,
     };
-    let is_new = is_watching && request.creates && path.lstat().is_err();
+    // The disk checks only the permission to write, and it truncates a file at once.
+    if request.truncates && flags.0 & libc::O_ACCMODE != libc::O_WRONLY && !request.is_exclusive {
+        let found = path.lstat().ok().filter(|(stat, _)| stat.file_type == FileType::Regular);
+        found.map_or(Ok(()), |(stat, _)| check_permission(stat, flags))?;
+    }
+    // The mode of a new file applies only to later opens.
+    let must_know = is_watching || request.mode & READ_WRITE != READ_WRITE;
+    let is_new = request.creates && (request.is_exclusive || (must_know && path.lstat().is_err()));
     let (reply, handle) = ask_with_handle(DiskRequest::Open { path: path.on_disk()?, flags: request })?;
     let stat = into_stat(reply)?;
     match stat.file_type {
@@ -117,12 +127,23 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
         FileType::Directory => return add(path, stat, flags, Contents::Directory(None)),
         FileType::Symlink => return Err(libc::ELOOP),
         _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
-        FileType::Fifo => return open_fifo(stat.inode, flags),
-        _ => return Err(libc::ENXIO),
+        FileType::Fifo => return check_permission(stat, flags).and_then(|()| open_fifo(stat.inode, flags)),
+        _ => return check_permission(stat, flags).and(Err(libc::ENXIO)),
     }
+    add_regular(path, stat, flags, handle, is_new)
+}
+
+/// Adds a file that the disk has opened, and truncated if the flags ask for it.
+fn add_regular(
+    path: &Resolved,
+    stat: Stat,
+    flags: Flags,
+    handle: Handle,
+    is_new: bool,
+) -> Result<FileId, Errno> {
     with_files(|files| is_new.then(|| files.notify(&path.path, stat, libc::IN_CREATE, 0)));
-    let file = add(path, stat, flags, Contents::Disk(handle))?;
-    if request.truncates {
+    let file = add_checked(path, stat, flags, Contents::Disk(handle), is_new)?;
+    if flags.has(libc::O_TRUNC) {
         let resized = with_page_caches(|caches, _| caches.get(stat.inode).map(|cache| cache.resized(0)));
         resized.transpose().map_err(errno)?;
         with_files(|files| (!is_new).then(|| files.notify(&path.path, stat, libc::IN_MODIFY, 0)));
@@ -139,7 +160,7 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
         Entry::Symlink(_) => return Err(libc::ELOOP),
         Entry::Descriptor(number) => return reopen(Fd(number), flags),
         _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
-        Entry::Device(device) => return Ok(with_files(|files| files.open_device(device))),
+        Entry::Device(device) => return Ok(with_files(|files| files.open_device(device, flags.0))),
         _ if flags.has(libc::O_ACCMODE) => return Err(libc::EACCES),
         Entry::File(bytes) => Contents::Invented(bytes.into()),
         Entry::Machine(path) => Contents::Machine(Arc::new(File::open(path).map_err(errno)?)),
@@ -155,17 +176,38 @@ fn reopen(fd: Fd, flags: Flags) -> Result<FileId, Errno> {
         (files.stat(file), files.device(file), files.named(file).map(|file| file.path.clone()))
     });
     match (device, path) {
-        (Some(device), _) => Ok(with_files(|files| files.open_device(device))),
+        (Some(device), _) => Ok(with_files(|files| files.open_device(device, flags.0))),
         (_, Ok(path)) => {
             let path = Resolved::of_open_file(path);
             if path.is_in_image() {
                 open_in_image(&path, flags)
-            } else {
+            } else if path.lstat().is_ok_and(|(found, _)| found.inode == stat.inode) {
                 open_on_disk(&path, flags, Mode(stat.mode))
+            } else {
+                holding(file, || reopen_unlinked(file, &path, flags))
             }
         }
         _ if stat.file_type == FileType::Fifo => open_fifo(stat.inode, flags),
         _ => Err(libc::ENXIO),
+    }
+}
+
+/// Opens a file again that is no longer at its path. The disk cannot give it more access than it has.
+fn reopen_unlinked(original: FileId, path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
+    let (named, stat) = (contents::snapshot(original)?, contents::stat(original)?);
+    let Contents::Disk(disk) = named.contents else { return Err(libc::ENOENT) };
+    if flags.has(libc::O_DIRECTORY) {
+        return Err(libc::ENOTDIR);
+    }
+    check_permission(stat, flags)?;
+    let must_append = named.flags & libc::O_APPEND != 0 && !flags.has(libc::O_APPEND);
+    if flags.has(libc::O_ACCMODE | libc::O_TRUNC) && (!named.can_write() || must_append) {
+        refuse("open", "more write access than the descriptor of an unlinked file has");
+    }
+    let request = FileRequest::Reopen { truncates: flags.has(libc::O_TRUNC) };
+    match ask_node(|call| (disk, Operation::File { call, request }))? {
+        (Outcome::Disk(reply), handle) => reply.and_then(|_| add_regular(path, stat, flags, handle, false)),
+        _ => Err(libc::EIO),
     }
 }
 
@@ -183,6 +225,17 @@ fn open_fifo(inode: u64, flags: Flags) -> Result<FileId, Errno> {
 
 /// Adds an open file, if its type and its mode allow the flags.
 fn add(path: &Resolved, stat: Stat, flags: Flags, contents: Contents) -> Result<FileId, Errno> {
+    add_checked(path, stat, flags, contents, flags.has(libc::O_PATH))
+}
+
+/// The same as [`add`]. If `is_permitted`, the mode does not matter.
+fn add_checked(
+    path: &Resolved,
+    stat: Stat,
+    flags: Flags,
+    contents: Contents,
+    is_permitted: bool,
+) -> Result<FileId, Errno> {
     const OF_OPENING: i32 =
         libc::O_CREAT | libc::O_EXCL | libc::O_NOCTTY | libc::O_TRUNC | libc::O_CLOEXEC | libc::O_NONBLOCK;
     let status = flags.0 & !OF_OPENING | LARGE_FILE;
@@ -190,10 +243,8 @@ fn add(path: &Resolved, stat: Stat, flags: Flags, contents: Contents) -> Result<
     let refusal = match stat.file_type {
         FileType::Directory if flags.has(libc::O_ACCMODE | libc::O_CREAT) => Some(libc::EISDIR),
         FileType::Regular if flags.has(libc::O_DIRECTORY) => Some(libc::ENOTDIR),
-        _ if file.can_read() && stat.mode & libc::S_IRUSR == 0 && !flags.has(libc::O_CREAT) => {
-            Some(libc::EACCES)
-        }
-        _ => None,
+        _ if is_permitted => None,
+        _ => check_permission(stat, flags).err(),
     };
     with_files(|files| {
         let file = files.open_named(file);
@@ -204,6 +255,16 @@ fn add(path: &Resolved, stat: Stat, flags: Flags, contents: Contents) -> Result<
         files.notify(&path.path, stat, libc::IN_OPEN, 0);
         Ok(file)
     })
+}
+
+/// The program's user owns all files, so the owner's bits decide.
+fn check_permission(stat: Stat, flags: Flags) -> Result<(), Errno> {
+    let needed = match flags.0 & libc::O_ACCMODE {
+        libc::O_RDONLY => libc::S_IRUSR,
+        libc::O_WRONLY => libc::S_IWUSR,
+        _ => READ_WRITE,
+    };
+    if stat.mode & needed == needed { Ok(()) } else { Err(libc::EACCES) }
 }
 
 /// The entries of an open directory, as they were at its first read.
@@ -255,4 +316,5 @@ fn report_failure(path: &Path, errno: Errno) {
 
 /// `O_LARGEFILE` of the kernel, which Linux shows on 64 bits too. The C library has it as 0.
 const LARGE_FILE: i32 = 0o100_000;
+const READ_WRITE: u32 = libc::S_IRUSR | libc::S_IWUSR;
 const RECORD_HEAD_BYTES: usize = 19;

@@ -284,9 +284,10 @@ pub(super) fn names_of_entry(entry: Entry) -> Result<Vec<Vec<u8>>, Errno> {
 
 /// The target of a link in `/proc/self/fd`.
 fn describe(fd: Fd) -> Result<Vec<u8>, Errno> {
+    let suffix: &[u8] = if super::contents::stat(fd.file()?)?.links == 0 { b" (deleted)" } else { b"" };
     let file = fd.file()?;
     Ok(with_files(|files| match (files.stat(file), files.named(file)) {
-        (_, Ok(named)) => Resolved::of_open_file(named.path.clone()).absolute(),
+        (_, Ok(named)) => [&Resolved::of_open_file(named.path.clone()).absolute(), suffix].concat(),
         (Stat { file_type: FileType::Socket, inode, .. }, _) => format!("socket:[{inode}]").into(),
         (Stat { file_type: FileType::Fifo, inode, .. }, _) => format!("pipe:[{inode}]").into(),
         _ => b"anon_inode:[file]".into(),

@@ -18,8 +18,13 @@ pub(crate) fn sync() -> Result<(), Errno> {
     Ok(())
 }
 
+/// Pipes, sockets, devices and the files of the image are on other file systems than the disk's.
 pub(crate) fn syncfs(fd: Fd) -> Result<(), Errno> {
-    fd.file().and_then(|_| ask(DiskRequest::SyncAll)).map(drop)
+    match contents::snapshot(fd.file()?) {
+        Ok(named) if named.flags & libc::O_PATH != 0 => Err(libc::EBADF),
+        Ok(named) if !named.path.starts_with(b"/") => ask(DiskRequest::SyncAll).map(drop),
+        _ => Ok(()),
+    }
 }
 
 /// As on Linux, this makes nothing durable: it syncs neither the metadata nor the device's cache.

@@ -46,15 +46,24 @@ pub(super) fn write_with_length(
     address.optional().map_or(Ok(()), |address| length.write(write(address, length.read()?, value, family)?))
 }
 
-/// The socket that an address names. The name of a file is looked up.
+/// The socket that an address names. A socket file must be writable.
 pub(super) fn target(address: Address) -> Result<Target, Errno> {
     Ok(match address {
         Address::Internet(address) => Target::Internet(address),
-        Address::Unix(name) if name.first() == Some(&0) => Target::Unix(UnixKey::Abstract(name)),
-        Address::Unix(name) => {
-            Target::Unix(UnixKey::File(Path::new(Fd::CWD, name)?.stat(Follow::Yes)?.0.inode))
-        }
+        Address::Unix(name) => match unix_key(name)? {
+            (key, true) => Target::Unix(key),
+            (_, false) => return Err(libc::EACCES),
+        },
     })
+}
+
+/// The key of a Unix socket's name, and whether the program may write to it. The name of a file is looked up.
+pub(super) fn unix_key(name: Vec<u8>) -> Result<(UnixKey, bool), Errno> {
+    if name.first() == Some(&0) {
+        return Ok((UnixKey::Abstract(name), true));
+    }
+    let (stat, _) = Path::new(Fd::CWD, name)?.stat(Follow::Yes)?;
+    Ok((UnixKey::File(stat.inode), stat.mode & libc::S_IWUSR != 0))
 }
 
 /// An address as a socket of both families shows it.

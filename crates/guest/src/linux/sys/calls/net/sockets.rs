@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use super::addresses;
-use crate::linux::kernel::{Address, Family, FileId, PROCESS_ID, Target, USER_ID, ready};
+use crate::linux::kernel::{Address, Family, FileId, PROCESS_ID, USER_ID, ready};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr};
 use crate::linux::sys::calls::descriptors::{COMMON_FLAGS, install, install_pair};
@@ -43,9 +43,7 @@ pub(crate) fn bind(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
                     created.map_err(|errno| if errno == libc::EEXIST { libc::EADDRINUSE } else { errno })?;
                 }
             }
-            let Target::Unix(key) = addresses::target(Address::Unix(name.clone()))? else {
-                return Err(libc::EINVAL);
-            };
+            let (key, _) = addresses::unix_key(name.clone())?;
             with_files(|files| files.bind_unix(file, name, key))
         }
     })
