@@ -95,5 +95,5 @@ pub use sim::{
 #[cfg(all(feature = "intercept", target_os = "linux"))]
 pub use sim::{Intercepted, InterceptedCalls};
 pub use storage::{
-    CrashConfiguration, DamageExtent, DiskFault, DiskFaultRates, FaultBudget, StorageConfiguration,
+    CrashConfiguration, DamageExtent, DiskFault, DiskFaultRates, DiskImage, FaultBudget, StorageConfiguration,
 };

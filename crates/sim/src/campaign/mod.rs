@@ -9,6 +9,7 @@ mod explain;
 pub(crate) mod failure_text;
 pub(crate) mod fresh_process;
 pub(crate) mod parallel;
+mod prepare;
 pub(crate) mod progress;
 pub(crate) mod regressions;
 pub(crate) mod replay_line;

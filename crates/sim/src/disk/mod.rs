@@ -18,6 +18,7 @@ mod crash;
 mod device;
 pub(crate) mod fault_budget;
 mod faults;
+mod image;
 mod journal;
 pub(crate) mod medium;
 mod operation;
@@ -31,6 +32,7 @@ mod write;
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
+use std::sync::Arc;
 use std::task::{Poll, Waker};
 use std::time::SystemTime;
 
@@ -52,6 +54,7 @@ pub use config::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 pub(crate) use crash::CrashKind;
 pub use fault_budget::{DamageExtent, FaultBudget};
 pub use faults::DiskFault;
+pub use image::DiskImage;
 pub(crate) use operation::{Answer, Answered, OperationId, Request};
 use operation::{Operation, Operations, State};
 
@@ -104,11 +107,15 @@ struct Disk {
     names_busy_until: SimTime,
     sector_bytes: usize,
     capacity_bytes: u64,
+    /// A lower bound of the free space. The exact number needs a look at each file.
+    free_bytes_min: u64,
     spare: Spare,
     /// Buffer for the sectors that a sync removes from the cache.
     flushed: Vec<Flushed>,
     next_crash: Option<CrashKind>,
     journal: Option<Journal>,
+    /// The files that a new or wiped disk has.
+    image: Option<Arc<Tree>>,
 }
 
 /// An open file.
@@ -155,10 +162,12 @@ impl Disks {
             names_busy_until: SimTime::ZERO,
             sector_bytes,
             capacity_bytes: configuration.capacity_bytes,
+            free_bytes_min: 0,
             spare: Spare::default(),
             flushed: Vec::new(),
             next_crash: None,
             journal: self.are_ext4.then(Journal::default),
+            image: None,
         });
     }
 
@@ -172,7 +181,7 @@ impl Disks {
         let disk = &mut self.nodes[node.0 as usize];
         disk.device = Device::new(configuration, kernel, node);
         disk.faults = Faults::new(configuration, kernel, node);
-        disk.capacity_bytes = configuration.capacity_bytes;
+        (disk.capacity_bytes, disk.free_bytes_min) = (configuration.capacity_bytes, 0);
     }
 
     /// Records that the node is up again, with boot number `boot`.
@@ -204,10 +213,10 @@ impl Disks {
         disk.device.forget_queue(kernel.now);
         disk.names_busy_until = kernel.now;
         match down {
-            Down::Graceful => disk.tree.release_all(),
+            Down::Graceful => disk.close_all(kernel, &mut self.atlas),
             Down::Crash => disk.crash(kernel, &mut self.atlas),
             Down::CrashAndWipe => {
-                disk.tree.wipe();
+                disk.wipe();
                 self.atlas.wiped(node);
             }
         }
@@ -284,7 +293,7 @@ impl Disks {
             return;
         }
         let operation = self.operations.remove(id);
-        self.settle_abandoned(operation);
+        self.settle_abandoned(kernel, operation);
     }
 
     /// Completes an operation, and wakes the task that waits for it.
@@ -300,7 +309,7 @@ impl Disks {
         kernel.wake(operation.waker.take());
         if operation.is_abandoned {
             self.operations.forget(due.0);
-            self.settle_abandoned(operation);
+            self.settle_abandoned(kernel, operation);
         } else {
             self.operations.put_back(due.0, operation);
         }
@@ -319,7 +328,7 @@ impl Disks {
         if !disk.is_up || disk.boot != boot {
             return Err(is_gone());
         }
-        disk.tree.now = now;
+        (disk.tree.now, disk.free_bytes_min) = (now, 0);
         disk.tree.preload(path, contents, mode)
     }
 
@@ -329,10 +338,10 @@ impl Disks {
     }
 
     /// Records that the program dropped its last handle to the file. Operations in flight still complete.
-    pub(crate) fn drop_file(&mut self, file: FileId) {
+    pub(crate) fn drop_file<E>(&mut self, kernel: &mut Kernel<E>, file: FileId) {
         let disk = &mut self.nodes[file.node.0 as usize];
         if disk.is_up && disk.boot == file.boot {
-            disk.release(file.handle);
+            disk.release(kernel, &mut self.atlas, file.handle);
         }
     }
 
@@ -353,11 +362,11 @@ impl Disks {
 
     /// Cleans up after an abandoned operation. Closes a file or lock that it opened, and keeps the error of a write for
     /// the next sync.
-    fn settle_abandoned(&mut self, operation: Operation) {
+    fn settle_abandoned<E>(&mut self, kernel: &mut Kernel<E>, operation: Operation) {
         let disk = &mut self.nodes[operation.node.0 as usize];
         let State::Over(outcome) = operation.state else { unreachable!("it is over") };
         match (outcome, operation.request) {
-            (Ok(Answer::File(file)), _) => disk.release(file.handle),
+            (Ok(Answer::File(file)), _) => disk.release(kernel, &mut self.atlas, file.handle),
             (Ok(Answer::Lock(lock)), _) => self.unlock(lock),
             (Err(error), Request::Write { file, .. }) => {
                 if let Some(handle) = disk.handle_mut(file) {
@@ -466,15 +475,34 @@ impl Disk {
     }
 
     /// Removes one user of an open file, and closes it after the last one.
-    fn release(&mut self, handle: u32) {
+    fn release<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, handle: u32) {
         let place = &mut self.handles[handle as usize];
         let Some(open) = place else { unreachable!("a file must stay open while it is in use") };
         open.user_count -= 1;
         if open.user_count == 0 {
             let inode = open.inode;
             *place = None;
+            self.journal_close(kernel, atlas, inode);
             self.tree.unuse_file(inode);
         }
+    }
+
+    /// Closes the files and releases the locks of a process that has ended.
+    fn close_all<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas) {
+        for inode in self.journal.iter().flat_map(Journal::emptied).collect::<Vec<_>>() {
+            self.journal_close(kernel, atlas, inode);
+        }
+        self.tree.release_all();
+    }
+
+    /// Removes all files, and restores those of the image.
+    fn wipe(&mut self) {
+        self.tree.wipe();
+        if let Some(image) = &self.image {
+            self.tree = image.durable_copy(&self.tree);
+        }
+        self.journal = self.journal.take().map(|_| Journal::default());
+        self.free_bytes_min = 0;
     }
 
     fn handle_mut(&mut self, file: FileId) -> Option<&mut Handle> {

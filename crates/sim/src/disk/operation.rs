@@ -31,7 +31,7 @@ pub(crate) enum Request {
     Space,
     Read { file: FileId, offset: u64, bytes: usize },
     Write { file: FileId, offset: u64 },
-    Sync { file: FileId },
+    Sync { file: FileId, is_data_only: bool },
     Allocate { file: FileId, length: u64 },
     SetLen { file: FileId, length: u64 },
     FileMetadata { file: FileId },
@@ -112,7 +112,7 @@ impl Request {
         match self {
             Self::Read { file, .. }
             | Self::Write { file, .. }
-            | Self::Sync { file }
+            | Self::Sync { file, .. }
             | Self::Allocate { file, .. }
             | Self::SetLen { file, .. }
             | Self::FileMetadata { file }

@@ -8,7 +8,6 @@ use samestep_provider_traits::{Access, Creation, OpenOptions, Space};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::faults::DiskFault;
-use super::journal::Duty;
 use super::operation::{Answer, Operation, Request};
 use super::tree::InodeId;
 use super::write::Write;
@@ -30,10 +29,10 @@ impl Disk {
     ) -> io::Result<Answer> {
         let duty = self.journal_before(kernel.now, &operation.request);
         let outcome = self.operate(kernel, atlas, operation);
-        self.journal_after(kernel, atlas, if outcome.is_ok() { duty } else { Duty::None });
+        self.journal_after(kernel, atlas, &operation.request, duty, outcome.is_ok());
         record(kernel, operation, &outcome);
         if let Some(file) = operation.request.file() {
-            self.release(file.handle);
+            self.release(kernel, atlas, file.handle);
         }
         outcome
     }
@@ -117,7 +116,7 @@ impl Disk {
                 let write = Write { file: *file, offset: *offset, number: operation.write_number };
                 return self.write(kernel, &write, &operation.buffer).map(Answer::Count);
             }
-            Request::Sync { file } => self.sync(kernel, atlas, *file, operation.write_number)?,
+            Request::Sync { file, .. } => self.sync(kernel, atlas, *file, operation.write_number)?,
             Request::Allocate { file, length } => {
                 self.allocate(kernel, *file, *length, operation.write_number)?;
             }

@@ -65,7 +65,7 @@ impl Disk {
             self.told(kernel, FaultFamily::SyncFailure, inode, &(0..0));
         }
         if kernel.choices.pick(ChoiceFamily::Disk, ChoiceSite::SyncFailure.of(self.node), 2) == 1 {
-            self.tree.file_mut(inode).contents.forget_lost(&mut self.spare);
+            self.tree.file_mut(inode).contents.forget_lost();
         }
     }
 

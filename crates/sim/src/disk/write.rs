@@ -100,8 +100,11 @@ impl Disk {
     ) -> io::Result<u64> {
         let room = self.tree.file(inode).contents.room();
         let is_full = self.faults.is_full(kernel);
-        let available = self.capacity_bytes.saturating_sub(self.tree.used_bytes());
-        let reach = if is_full { room } else { room.saturating_add(available).min(end) };
+        if self.free_bytes_min < end - room {
+            self.free_bytes_min = self.capacity_bytes.saturating_sub(self.tree.used_bytes());
+        }
+        let reach = if is_full { room } else { room.saturating_add(self.free_bytes_min).min(end) };
+        self.free_bytes_min -= reach - room;
         if reach < end {
             self.told(kernel, FaultFamily::NoSpace, inode, &(reach..end));
         }

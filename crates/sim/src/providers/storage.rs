@@ -13,7 +13,7 @@ use samestep_provider_traits::{
     Space, StorageProvider, relative_path,
 };
 
-use crate::disk::{Answer, Answered, FileId, LockId, OperationId, Request};
+use crate::disk::{Answer, Answered, DiskImage, FileId, LockId, OperationId, Request};
 use crate::world::registry::{BootId, enter, try_enter};
 
 /// Access to the files on a node's simulated disk, from one boot until the node goes down. [`StorageConfiguration`]
@@ -51,6 +51,12 @@ struct OpenFile {
 impl SimStorageProvider {
     pub(crate) const fn of(boot_id: BootId) -> Self {
         Self { boot_id }
+    }
+
+    /// The files of this node, synced or not.
+    pub(crate) fn image(&self) -> io::Result<DiskImage> {
+        let node = self.boot_id.node.ok_or_else(no_disk)?;
+        Ok(enter(self.boot_id.world, |core| core.disks.image(node)))
     }
 
     /// Checks `path`, and makes a call with a request for it.
@@ -231,13 +237,13 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Sync { file })))
+        done(Ok(self.call(|file| Request::Sync { file, is_data_only: true })))
     }
 
-    /// Same as [`sync_data`](File::sync_data), which already syncs a file's length. A power cut does not roll
-    /// back permissions and times.
+    /// Differs from [`sync_data`](File::sync_data) only with [`Test::ext4_disks`](crate::Test::ext4_disks). The default
+    /// disk does not roll back permissions and times in a power cut.
     fn sync_all(&self) -> impl Future<Output = io::Result<()>> + use<> {
-        done(Ok(self.call(|file| Request::Sync { file })))
+        done(Ok(self.call(|file| Request::Sync { file, is_data_only: false })))
     }
 
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
@@ -277,7 +283,7 @@ impl File for SimFile {
 impl Drop for OpenFile {
     fn drop(&mut self) {
         let file = self.file;
-        try_enter(self.boot_id.world, |core| core.disks.drop_file(file));
+        try_enter(self.boot_id.world, |core| core.disks.drop_file(&mut core.kernel, file));
     }
 }
 

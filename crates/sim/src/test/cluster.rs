@@ -15,6 +15,7 @@ use samestep_provider_traits::workload::{Role, Shutdown};
 use samestep_provider_traits::{JoinHandle, TimeProvider};
 
 use crate::assertions::StateRegistry;
+use crate::disk::DiskImage;
 use crate::failure::Failure;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::take_location;
@@ -45,6 +46,8 @@ pub(crate) struct MemberPlan {
     pub(crate) is_panic_an_error: bool,
     /// Whether the member is the auditor, which runs only the final checks.
     pub(crate) is_auditor: bool,
+    /// The files that the disk has before the first boot.
+    pub(crate) image: Option<DiskImage>,
 }
 
 /// What happens when a server ends with an error.
@@ -99,6 +102,9 @@ impl Cluster {
         let clients = plans.iter().filter(|plan| plan.peer.role == Role::Client && !plan.is_auditor).count();
         let member = |plan: MemberPlan| {
             let node = world.add_node(&plan.peer.name, plan.peer.ip);
+            if let Some(image) = &plan.image {
+                enter(world.shared.id, |core| core.disks.load(node, image));
+            }
             Member { plan, node, running: RefCell::new(None), has_ended: Cell::new(false) }
         };
         let members: Vec<Member> = plans.into_iter().map(member).collect();

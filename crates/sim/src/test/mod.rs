@@ -25,6 +25,7 @@ use std::time::Duration;
 use samestep_provider_traits::workload::Role;
 
 use crate::assertions::{Invariant, InvariantView, StateRegistry};
+use crate::disk::DiskImage;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::test::cluster::{MemberPlan, OnError, ProcessFuture};
 use crate::test::context::{Peer, SimContext};
@@ -174,12 +175,16 @@ impl Test {
         self.chaos = Some(chaos);
     }
 
-    /// Makes all disks keep directory entries as ext4 does with its default options. By default, a crash can lose each
-    /// change of an entry that POSIX allows it to lose.
+    /// Makes all disks keep metadata as ext4 does with its default options. By default, a crash can lose each change
+    /// that POSIX allows it to lose.
     ///
-    /// With ext4, changes become durable in order, and at the latest after 5 s. The sync of any directory, of a new file
-    /// or of a resized file makes all earlier changes durable. A file that replaces another one by a rename has its
-    /// data. Other unsynced data is lost or torn as by default.
+    /// - Changes of directory entries, modes and lengths become durable in order, and at the latest after 5 s.
+    /// - An append survives only with all earlier metadata. Later metadata can survive without it.
+    /// - The sync of any directory makes all earlier metadata durable. So does `sync_all` of a file that has changed,
+    ///   and `sync_data` of a file that is new, has a new length, or has new blocks.
+    /// - A file that replaces another one by a rename has its data. A file that is truncated to zero, written and
+    ///   closed has its data as soon as later metadata is durable.
+    /// - Other unsynced data is lost or torn as by default.
     pub fn ext4_disks(&mut self) {
         self.describe("ext4");
         self.has_ext4 = true;
@@ -346,6 +351,7 @@ impl Test {
                 on_error: OnError::default(),
                 is_panic_an_error: false,
                 is_auditor: false,
+                image: None,
             });
         }
     }
@@ -403,6 +409,16 @@ impl Node<'_> {
             member.is_panic_an_error = true;
         }
         node
+    }
+
+    /// Starts each server with the files of `image`, all durable. By default, a disk is empty. A wiped disk has the
+    /// image again.
+    pub fn disk(self, image: &DiskImage) -> Self {
+        self.test.describe(image);
+        for member in &mut self.test.members[self.first..] {
+            member.image = Some(image.clone());
+        }
+        self
     }
 
     /// Gives each server a tag with this `key`. The servers take the `values` in turn.

@@ -8,6 +8,7 @@ mod disk_bytes;
 mod disk_entries;
 mod disk_families;
 mod disk_faults;
+mod disk_images;
 mod disk_names;
 mod environment;
 mod explanations;

@@ -75,7 +75,7 @@ impl Tree {
 
     /// Makes all changes durable.
     pub(in crate::disk) fn commit(&mut self) {
-        if !self.has_changes() {
+        if self.changes.is_empty() {
             return;
         }
         self.changes.clear();
@@ -88,8 +88,14 @@ impl Tree {
         self.forget_unused();
     }
 
-    pub(in crate::disk) fn has_changes(&self) -> bool {
-        !self.changes.is_empty()
+    /// Number of changes that are not durable.
+    pub(in crate::disk) fn change_count(&self) -> usize {
+        self.changes.len()
+    }
+
+    /// Whether an entry of `inode` was added, moved or removed, and that is not durable.
+    pub(in crate::disk) fn has_changed_entry(&self, inode: InodeId) -> bool {
+        self.changes.iter().any(|change| self.resolve(change.inode) == inode)
     }
 
     /// Whether the creation of `inode` is not durable.
@@ -179,7 +185,8 @@ impl Tree {
     /// Removes the file if nothing uses it, and it has no name now and cannot get one back in a power cut.
     pub(super) fn forget_if_unused(&mut self, inode: Option<InodeId>) {
         let Some(inode) = inode else { return };
-        if !matches!(self.inodes.get(&inode), Some(Inode::File(file)) if file.user_count == 0) {
+        let is_unused = matches!(self.inodes.get(&inode), Some(Inode::File(file)) if file.user_count == 0);
+        if !is_unused || self.inodes[&inode].stat().links > 0 {
             return;
         }
         let is_named = |entries: &Entries| entries.values().any(|named| *named == inode);

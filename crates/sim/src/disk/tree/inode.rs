@@ -35,7 +35,7 @@ pub(in crate::disk) struct FileInode {
     stat: Stat,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Kind {
     Regular,
     Symlink(PathBuf),
@@ -45,10 +45,11 @@ pub(super) enum Kind {
     Alias(InodeId),
 }
 
-/// Permissions, times and link count. A power cut does not roll back permissions and times.
+/// Permissions, times and link count. Only the ext4 model rolls back permissions in a power cut, and none rolls back
+/// times.
 #[derive(Debug)]
 pub(super) struct Stat {
-    mode: u32,
+    pub(super) mode: u32,
     created: SystemTime,
     pub(super) modified: SystemTime,
     accessed: SystemTime,
@@ -72,6 +73,23 @@ impl Inode {
             kind,
             stat: Stat::new(mode, now),
         })
+    }
+
+    /// A copy in which everything is durable, as if it was created at `now`.
+    pub(super) fn durable_copy(&self, sector_bytes: usize, now: SystemTime) -> Self {
+        let &Stat { mode, links, .. } = self.stat();
+        let mut copy = match self {
+            Self::Folder { entries, .. } => Self::Folder {
+                entries: entries.clone(),
+                durable: entries.clone(),
+                stat: Stat::new(mode, now),
+            },
+            Self::File(file) => {
+                Self::file(file.kind.clone(), file.contents.durable_copy(sector_bytes), mode, now)
+            }
+        };
+        copy.stat_mut().links = links;
+        copy
     }
 
     pub(super) const fn is_directory(&self) -> bool {

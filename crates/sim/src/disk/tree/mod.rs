@@ -1,6 +1,7 @@
 //! The directory tree of a disk. Each directory has its current and its durable entries. A list has the changes between
 //! them.
 
+mod copy;
 mod durability;
 mod entries;
 mod inode;
@@ -80,6 +81,12 @@ impl Tree {
         self.stat_mut(inode).set(attributes);
     }
 
+    /// Sets the mode of an inode, if it still exists. Returns whether this changed the mode.
+    pub(super) fn restore_mode(&mut self, inode: InodeId, mode: u32) -> bool {
+        let stat = self.inodes.get_mut(&inode).map(Inode::stat_mut);
+        stat.is_some_and(|stat| std::mem::replace(&mut stat.mode, mode) != mode)
+    }
+
     /// Updates the modification time.
     pub(super) fn touch(&mut self, inode: InodeId) {
         self.stat_mut(inode).modified = self.now;
@@ -113,6 +120,11 @@ impl Tree {
     pub(super) fn unuse_file(&mut self, inode: InodeId) {
         self.file_mut(inode).user_count -= 1;
         self.forget_if_unused(Some(inode));
+    }
+
+    /// Whether `inode` exists, and is not a directory.
+    pub(super) fn has_file(&self, inode: InodeId) -> bool {
+        matches!(self.inodes.get(&inode), Some(Inode::File(_)))
     }
 
     pub(super) fn file(&self, inode: InodeId) -> &FileInode {
@@ -202,7 +214,7 @@ impl Tree {
         }
     }
 
-    pub(super) fn is_directory(&self, inode: InodeId) -> bool {
+    fn is_directory(&self, inode: InodeId) -> bool {
         self.inodes[&inode].is_directory()
     }
 

@@ -1,8 +1,13 @@
 //! The bytes of one file: the medium, and a cache of sectors that were written but not synced.
 
+mod undo;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::disk::medium::Media;
+use crate::disk::medium::{Media, PIECE_BYTES};
+
+pub(super) use undo::Undo;
 
 /// The contents of a file, as the program sees them and as they are on the medium.
 #[derive(Debug)]
@@ -20,13 +25,15 @@ pub(super) struct Contents {
     /// sector size.
     cut_from: u64,
     /// Cached sectors, by number.
-    cached: Vec<Cached>,
+    cached: BTreeMap<u64, Cached>,
     /// Numbers of the unreadable sectors on the medium, in order.
     bad: Vec<u64>,
     /// Length up to which space is allocated on the device.
     room: u64,
     /// The largest `room` before a truncation since the last sync.
     room_before_cut: u64,
+    /// The end of the written bytes. Beyond it, the file is a hole or preallocated.
+    written_end: u64,
 }
 
 /// A sector that was written, but is not on the medium yet, or never will be.
@@ -73,30 +80,37 @@ impl Contents {
     pub(super) fn new(sector_bytes: usize) -> Self {
         Self {
             sector_bytes,
-            media: Media::new(sector_bytes),
+            media: Media::default(),
             durable_len: 0,
             len: 0,
             len_least: 0,
             jumps: Vec::new(),
             cut_from: u64::MAX,
-            cached: Vec::new(),
+            cached: BTreeMap::new(),
             bad: Vec::new(),
             room: 0,
             room_before_cut: 0,
+            written_end: 0,
         }
     }
 
     /// A file whose `bytes` are on the medium.
     pub(super) fn durable(sector_bytes: usize, bytes: &[u8]) -> Self {
-        let len = bytes.len() as u64;
-        let mut contents =
-            Self { durable_len: len, len, len_least: len, room: len, ..Self::new(sector_bytes) };
-        for (chunk, sector) in bytes.chunks(sector_bytes).zip(0..) {
-            let mut whole = chunk.to_vec();
-            whole.resize(sector_bytes, 0);
-            contents.land(sector, &whole);
+        let (len, mut media) = (bytes.len() as u64, Media::default());
+        media.write(0, bytes);
+        let empty = Self::new(sector_bytes);
+        Self { media, durable_len: len, len, len_least: len, room: len, written_end: len, ..empty }
+    }
+
+    /// A file that has the bytes of this one on the medium. The two share them until one is written.
+    pub(super) fn durable_copy(&self, sector_bytes: usize) -> Self {
+        let mut media = self.media.clone();
+        media.truncate(self.cut_from);
+        for cached in self.cached.values() {
+            media.write(cached.sector * self.sector_bytes as u64, &cached.bytes);
         }
-        contents
+        let &Self { len, room, written_end, .. } = self;
+        Self { media, durable_len: len, len, len_least: len, room, written_end, ..Self::new(sector_bytes) }
     }
 
     /// Writes `bytes` at `offset` into the cache, and extends the file if needed. `write` is the number of the write.
@@ -107,6 +121,7 @@ impl Contents {
         self.len = self.len.max(end);
         // The file may be longer, with a hole at its end that takes no space.
         self.room = self.room.max(end);
+        self.written_end = self.written_end.max(end);
     }
 
     /// Truncates the file, or extends it with zeros. Moves the buffers of truncated sectors to `spare`.
@@ -119,8 +134,11 @@ impl Contents {
                 let zeros = vec![0; to_index(end_of_sector.min(self.len) - len)];
                 self.put(len, &zeros, write, Fate::Lands, spare);
             }
-            let kept = self.cached.partition_point(|cached| cached.sector * size < end_of_sector);
-            self.cached.drain(kept..).for_each(|cached| spare.give(cached.bytes));
+            let removed = self.cached.split_off(&(end_of_sector / size));
+            for cached in removed.into_values() {
+                spare.give(cached.bytes);
+            }
+            self.written_end = self.written_end.min(len);
             self.cut_from = self.cut_from.min(end_of_sector);
             self.room_before_cut = self.room_before_cut.max(self.room);
             self.room = self.room.min(len);
@@ -143,17 +161,20 @@ impl Contents {
     /// them on the medium with [`Self::land`]. Makes the length durable.
     pub(super) fn flush(&mut self, write: u64, flushed: &mut Vec<Flushed>) {
         self.make_length_durable();
-        let is_flushed = |cached: &Cached| cached.first_write <= write && cached.fate != Fate::Lost;
-        for cached in self.cached.extract_if(.., |cached| is_flushed(cached)) {
-            let Cached { sector, bytes, fate, written, .. } = cached;
-            flushed.push(Flushed { sector, bytes, fate, written });
-        }
+        self.cached.retain(|&sector, cached| {
+            let is_flushed = cached.first_write <= write && cached.fate != Fate::Lost;
+            if is_flushed {
+                let (bytes, written) = (std::mem::take(&mut cached.bytes), cached.written.clone());
+                flushed.push(Flushed { sector, bytes, fate: cached.fate, written });
+            }
+            !is_flushed
+        });
     }
 
     /// Marks the sectors that [`Self::flush`] would remove as lost, and returns their byte ranges.
     pub(super) fn lose(&mut self, write: u64) -> Vec<Range<u64>> {
         let mut lost = Ranges::default();
-        for cached in &mut self.cached {
+        for cached in self.cached.values_mut() {
             if cached.first_write <= write && cached.fate != Fate::Lost {
                 cached.fate = Fate::Lost;
                 lost.add(sector_range(cached.sector, self.sector_bytes));
@@ -163,10 +184,8 @@ impl Contents {
     }
 
     /// Removes lost sectors from the cache, so that reads return the bytes on the medium again.
-    pub(super) fn forget_lost(&mut self, spare: &mut Spare) {
-        for cached in self.cached.extract_if(.., |cached| cached.fate == Fate::Lost) {
-            spare.give(cached.bytes);
-        }
+    pub(super) fn forget_lost(&mut self) {
+        self.cached.retain(|_, cached| cached.fate != Fate::Lost);
     }
 
     /// Writes a sector to the medium, and makes it readable again. Returns whether the bytes changed.
@@ -180,7 +199,7 @@ impl Contents {
     /// Flips one bit on the medium if the program reads that sector from the medium. Returns whether it did.
     pub(super) fn flip_durable(&mut self, bit: u64) -> bool {
         let sector = bit / 8 / self.sector_bytes as u64;
-        if self.find(sector).is_ok() || bit / 8 >= self.cut_from.min(self.durable_len) {
+        if self.cached.contains_key(&sector) || bit / 8 >= self.cut_from.min(self.durable_len) {
             return false;
         }
         self.media.flip(bit)
@@ -200,8 +219,7 @@ impl Contents {
         self.read_medium(offset, out);
         let size = self.sector_bytes as u64;
         let end = offset + count as u64;
-        let first = self.cached.partition_point(|cached| (cached.sector + 1) * size <= offset);
-        for cached in self.cached[first..].iter().take_while(|cached| cached.sector * size < end) {
+        for cached in self.cached_in(&(offset..end)) {
             let start = cached.sector * size;
             let (from, to) = (start.max(offset), (start + size).min(end));
             out[to_index(from - offset)..to_index(to - offset)]
@@ -210,11 +228,19 @@ impl Contents {
         count
     }
 
-    /// The bytes of a range, up to the end of the file.
-    pub(super) fn bytes(&self, range: &Range<u64>) -> Vec<u8> {
-        let mut bytes = vec![0; to_index(range.end.min(self.len).saturating_sub(range.start))];
-        self.read(range.start, &mut bytes);
-        bytes
+    /// The parts of `range` that are not all zeros, with their offsets. Equal bytes give equal parts, and holes cost no
+    /// time.
+    pub(super) fn data(&self, range: &Range<u64>) -> impl Iterator<Item = (u64, Vec<u8>)> {
+        let Range { start, end } = *range;
+        let cached =
+            self.cached_in(range).map(|cached| cached.sector * self.sector_bytes as u64 / PIECE_BYTES);
+        let pieces: BTreeSet<u64> = self.media.pieces_in(range).chain(cached).collect();
+        pieces.into_iter().filter_map(move |piece| {
+            let offset = start.max(piece * PIECE_BYTES);
+            let mut bytes = vec![0; to_index(end.min((piece + 1) * PIECE_BYTES).saturating_sub(offset))];
+            self.read(offset, &mut bytes);
+            bytes.iter().any(|byte| *byte != 0).then_some((offset, bytes))
+        })
     }
 
     /// Whether a read of the range would need an unreadable sector.
@@ -224,7 +250,7 @@ impl Contents {
         self.bad[first..]
             .iter()
             .take_while(|sector| *sector * size < range.end)
-            .any(|sector| self.find(*sector).is_err() && *sector * size < self.cut_from)
+            .any(|sector| !self.cached.contains_key(sector) && *sector * size < self.cut_from)
     }
 
     pub(super) fn len(&self) -> u64 {
@@ -281,6 +307,7 @@ impl Contents {
             self.land(sector, &bytes);
         }
         self.media.truncate(len);
+        self.written_end = self.written_end.min(len);
         (self.len, self.durable_len, self.len_least, self.room) = (len, len, len, self.room.min(len));
     }
 
@@ -317,46 +344,26 @@ impl Contents {
 
     /// Returns the sector in the cache. If it is not there, reads it from the medium first.
     fn cache(&mut self, sector: u64, write: u64, spare: &mut Spare) -> &mut Cached {
-        let place = match self.find(sector) {
-            Ok(place) => {
-                let cached = &mut self.cached[place];
-                // A lost sector must be written again as a whole, so it counts from this write on. Otherwise the
-                // earliest write counts, because writes can complete out of order.
-                let is_lost = cached.fate == Fate::Lost;
-                cached.first_write = if is_lost { write } else { cached.first_write.min(write) };
-                place
-            }
-            Err(place) => {
-                let mut bytes = spare.take(self.sector_bytes);
-                self.read_medium(sector * self.sector_bytes as u64, &mut bytes);
-                let cached = Cached {
-                    sector,
-                    bytes,
-                    first_write: write,
-                    last_write: write,
-                    fate: Fate::Lands,
-                    written: 0..0,
-                };
-                self.cached.insert(place, cached);
-                place
-            }
-        };
-        &mut self.cached[place]
+        let cached = self.cached.entry(sector).or_insert_with(|| {
+            let mut bytes = spare.take(self.sector_bytes);
+            self.media.read_below(self.cut_from, sector * self.sector_bytes as u64, &mut bytes);
+            Cached { sector, bytes, first_write: write, last_write: write, fate: Fate::Lands, written: 0..0 }
+        });
+        // A lost sector must be written again as a whole, so it counts from this write on. Otherwise the earliest write
+        // counts, because writes can complete out of order.
+        cached.first_write = if cached.fate == Fate::Lost { write } else { cached.first_write.min(write) };
+        cached
     }
 
-    fn find(&self, sector: u64) -> Result<usize, usize> {
-        // Appends change the last sector, so it is checked first.
-        match self.cached.last() {
-            Some(last) if last.sector < sector => Err(self.cached.len()),
-            Some(last) if last.sector == sector => Ok(self.cached.len() - 1),
-            _ => self.cached.binary_search_by_key(&sector, |cached| cached.sector),
-        }
+    /// The cached sectors that overlap `range`.
+    fn cached_in(&self, range: &Range<u64>) -> impl Iterator<Item = &Cached> + use<'_> {
+        let size = self.sector_bytes as u64;
+        let sectors = if range.is_empty() { 0..0 } else { range.start / size..range.end.div_ceil(size) };
+        self.cached.range(sectors).map(|(_, cached)| cached)
     }
 
     fn read_medium(&self, offset: u64, out: &mut [u8]) {
-        let seen = to_index(self.cut_from.saturating_sub(offset)).min(out.len());
-        self.media.read(offset, &mut out[..seen]);
-        out[seen..].fill(0);
+        self.media.read_below(self.cut_from, offset, out);
     }
 
     fn jump_to(&mut self, len: u64) {
@@ -387,7 +394,7 @@ pub(super) struct CrashParts<'a> {
     pub(super) len: u64,
     /// The smallest length since the last sync. It is below the durable length if the file was truncated.
     pub(super) len_least: u64,
-    pub(super) cached: &'a [Cached],
+    pub(super) cached: &'a BTreeMap<u64, Cached>,
 }
 
 /// Buffers of sectors, for reuse.

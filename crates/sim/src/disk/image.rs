@@ -1,0 +1,40 @@
+//! Disks that are filled once, and from which many runs start.
+
+use std::fmt;
+use std::sync::Arc;
+
+use super::Disks;
+use super::tree::Tree;
+use crate::kernel::NodeId;
+
+/// The files of a disk, from which the servers of many runs start: see [`Node::disk`](crate::Node::disk).
+///
+/// An image has directories, files, links and modes, but no times. All runs share its bytes, and a run copies only the
+/// parts that it writes. Clones are cheap.
+#[derive(Clone)]
+pub struct DiskImage {
+    tree: Arc<Tree>,
+    /// Shows in a replay line whether the image has changed.
+    digest: u64,
+}
+
+impl Disks {
+    /// The files of a node as its programs see them, synced or not.
+    pub(crate) fn image(&self, node: NodeId) -> DiskImage {
+        let tree = &self.nodes[node.0 as usize].tree;
+        DiskImage { tree: Arc::new(tree.durable_copy(tree)), digest: tree.digest() }
+    }
+
+    /// Fills the disk of a node that has not run yet.
+    pub(crate) fn load(&mut self, node: NodeId, image: &DiskImage) {
+        let disk = &mut self.nodes[node.0 as usize];
+        disk.image = Some(Arc::clone(&image.tree));
+        disk.wipe();
+    }
+}
+
+impl fmt::Debug for DiskImage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "DiskImage({:016x})", self.digest)
+    }
+}

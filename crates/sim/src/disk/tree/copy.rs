@@ -1,0 +1,50 @@
+//! Copies of whole trees.
+
+use std::collections::BTreeMap;
+
+use xxhash_rust::xxh3::Xxh3;
+
+use super::inode::{Inode, Kind};
+use super::{ROOT, Tree};
+
+impl Tree {
+    /// A copy of all that has a name, in which everything is durable. It has the sector size and the time of `like`.
+    pub(in crate::disk) fn durable_copy(&self, like: &Self) -> Self {
+        let mut inodes = BTreeMap::new();
+        let mut to_visit = vec![ROOT];
+        while let Some(id) = to_visit.pop() {
+            inodes.entry(id).or_insert_with(|| {
+                let inode = &self.inodes[&id];
+                match inode {
+                    Inode::Folder { entries, .. } => to_visit.extend(entries.values()),
+                    Inode::File(file) => to_visit.extend(file.original()),
+                }
+                inode.durable_copy(like.sector_bytes, like.now)
+            });
+        }
+        let next_inode = self.next_inode.max(like.next_inode);
+        Self { inodes, next_inode, ..Self::new(like.sector_bytes, like.now) }
+    }
+
+    /// A hash of all paths with their inode numbers, modes and contents.
+    pub(in crate::disk) fn digest(&self) -> u64 {
+        let mut hash = Xxh3::new();
+        let mut add = |number: u64, bytes: &[u8]| {
+            hash.update(&number.to_le_bytes());
+            hash.update(&(bytes.len() as u64).to_le_bytes());
+            hash.update(bytes);
+        };
+        for (path, inode) in self.paths() {
+            let inode = self.resolve(inode);
+            let metadata = self.metadata(inode);
+            add(inode.into(), path.as_os_str().as_encoded_bytes());
+            add(metadata.len, &metadata.mode.unwrap_or(0).to_le_bytes());
+            let Inode::File(file) = &self.inodes[&inode] else { continue };
+            if let Kind::Symlink(target) = &file.kind {
+                add(0, target.as_os_str().as_encoded_bytes());
+            }
+            file.contents.data(&(0..metadata.len)).for_each(|(offset, bytes)| add(offset, &bytes));
+        }
+        hash.digest()
+    }
+}
