@@ -127,8 +127,8 @@ impl<P: Providers> World<P> {
                 return Ok(DiskReply::Position(*position));
             }
             FileRequest::Stat => return Ok(DiskReply::Stat(stat(&file.metadata().await?, inode, self.date))),
-            FileRequest::Sync => {
-                file.sync_all().await?;
+            FileRequest::Sync { is_data_only } => {
+                if is_data_only { file.sync_data().await } else { file.sync_all().await }?;
                 self.files.errors.borrow_mut().remove(&inode).map_or(Ok(()), Err)?;
             }
             FileRequest::SetLength { length } => file.set_len(length).await?,

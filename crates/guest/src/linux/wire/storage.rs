@@ -82,7 +82,9 @@ pub(crate) enum FileRequest {
         from: SeekFrom,
         distance: i64,
     },
-    Sync,
+    Sync {
+        is_data_only: bool,
+    },
     SetLength {
         length: u64,
     },

@@ -120,7 +120,7 @@ pub(super) fn msync(address: Ptr<u8>, length: u64, flags: Flags) -> Result<(), E
     let files: Vec<FileId> = mappings(address, length).into_iter().filter(synced).map(|it| it.file).collect();
     // Another thread may unmap the files meanwhile.
     with_files(|all| files.iter().for_each(|file| all.retain(*file)));
-    let result = files.iter().try_for_each(|file| contents::sync(*file));
+    let result = files.iter().try_for_each(|file| contents::sync(*file, true));
     with_files(|all| files.iter().for_each(|file| all.release(*file)));
     result
 }

@@ -112,10 +112,10 @@ pub(crate) fn stat(file: FileId) -> Result<Stat, Errno> {
     }
 }
 
-pub(crate) fn sync(file: FileId) -> Result<(), Errno> {
+pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
     let named = snapshot(file)?;
     match named.contents {
-        Contents::Disk(handle) => ask_file(handle, FileRequest::Sync).map(drop),
+        Contents::Disk(handle) => ask_file(handle, FileRequest::Sync { is_data_only }).map(drop),
         Contents::Directory(_) if !named.path.starts_with(b"/") => {
             match ask(DiskRequest::SyncDirectory { path: named.path }) {
                 // A directory that was removed has no entries to sync.

@@ -7,10 +7,12 @@ use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Text};
 use crate::linux::wire::{DiskRequest, Errno};
 
 pub(crate) fn fsync(fd: Fd) -> Result<(), Errno> {
-    contents::sync(fd.file()?)
+    contents::sync(fd.file()?, false)
 }
 
-pub(crate) use fsync as fdatasync;
+pub(crate) fn fdatasync(fd: Fd) -> Result<(), Errno> {
+    contents::sync(fd.file()?, true)
+}
 
 pub(crate) fn sync() -> Result<(), Errno> {
     // This call has no way to report an error.
