@@ -1,7 +1,9 @@
 //! A broken program never passes in silence.
 
-use std::io::{self, Read};
+use std::fs::File;
+use std::io::{self, Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::FileExt;
 use std::sync::Mutex;
 use std::time::Duration;
 use std::{process, thread};
@@ -54,6 +56,55 @@ fn a_survived_panic_is_a_warning_or_on_request_a_failure() {
     let parts = ["no pears", "verdicts.rs:"];
     assert_report(&restarted(|| Program::new(lose_a_thread)), true, &parts);
     assert_report(&restarted(|| Program::new(lose_a_thread).fail_on_panic()), false, &parts);
+}
+
+#[test]
+fn a_panic_of_main_is_a_warning_only_if_the_program_does_not_exit_with_it() {
+    fn panic_in_scope() {
+        thread::scope(|scope| {
+            scope.spawn(|| sleep_secs(1));
+            panic!("no pears");
+        });
+    }
+    fn catch_and_serve() {
+        std::panic::catch_unwind(|| panic!("no pears")).unwrap_err();
+        sleep_secs(60);
+    }
+    require!(support());
+    let report = |program: fn(u32) -> Program| {
+        search(1).report(|test| {
+            shop(test, program);
+            customer(test, || sleep_secs(2));
+        })
+    };
+    let failed = report(|_| Program::new(panic_in_scope));
+    assert_report(&failed, false, &["no pears"]);
+    assert!(!failed.text().contains("warning:"), "{}", failed.text());
+    assert_report(&report(|_| Program::new(catch_and_serve)), true, &["warning:", "no pears"]);
+}
+
+#[test]
+fn on_ext4_only_fsync_of_an_overwrite_commits_earlier_entries() {
+    fn overwrite(sync: fn(&File) -> io::Result<()>) -> io::Result<()> {
+        let mut log = File::create("log")?;
+        log.write_all(b"old").and_then(|()| log.sync_all())?;
+        File::create("marker")?;
+        log.write_all_at(b"new", 0).and_then(|()| sync(&log))
+    }
+    fn after_first_boot(boot: u32, first: fn() -> io::Result<()>) -> Program {
+        if boot == 0 { Program::new(first) } else { Program::new(|| File::open("marker").map(drop)) }
+    }
+    require!(support());
+    let report = |program: fn(u32) -> Program| {
+        search(16).stop_at_first_failure().report(|test| {
+            shop(test, program);
+            customer(test, || sleep_secs(4));
+            cut_power(test);
+            test.ext4_disks();
+        })
+    };
+    assert_report(&report(|boot| after_first_boot(boot, || overwrite(File::sync_all))), true, &[]);
+    assert_report(&report(|boot| after_first_boot(boot, || overwrite(File::sync_data))), false, &["marker"]);
 }
 
 fn never_answer(address: &str) {

@@ -15,6 +15,7 @@ use crate::kernel::NodeId;
 use crate::kernel::time::SimTime;
 use crate::random::choice::ChoiceFamily;
 use crate::wall_clock::correct_time;
+use crate::world::registry::try_enter;
 use crate::world::registry::{self, BootId};
 use crate::world::{SimWorld, enter};
 
@@ -144,7 +145,7 @@ impl Providers for SimProviders {
 
     /// Adds a warning to the run. A search prints one message per `cause`, from a run that names source locations.
     fn warn(&self, cause: &str, message: &str) {
-        enter(self.boot_id.world, |core| core.diagnostics.warn(cause, message));
+        try_enter(self.boot_id.world, |core| core.diagnostics.warn(cause, message));
     }
 
     fn fail(&self, cause: &str, message: &str) {

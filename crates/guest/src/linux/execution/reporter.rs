@@ -11,7 +11,7 @@ use crate::error::{RunError, WaitingThread};
 use crate::linux::wire::{BlockedThread, Ending, Errno, Report, Stack, Step, Stream};
 use crate::settings::{OnLine, Settings};
 
-pub(super) struct Reporter<P> {
+pub(super) struct Reporter<P: Providers> {
     providers: P,
     on_line: OnLine,
     lines: Lines,
@@ -20,6 +20,8 @@ pub(super) struct Reporter<P> {
     failed_open: Option<FailedOpen>,
     /// The waits in the last description.
     waits: Vec<String>,
+    /// Panics of `main` after which the program has waited. It may still end with them, as in `thread::scope`.
+    main_panics: Vec<Panic>,
     fails_on_panic: bool,
     /// Whether a restart hides the error of the program.
     restarts: bool,
@@ -48,6 +50,7 @@ impl<P: Providers> Reporter<P> {
             errors: String::new(),
             failed_open: None,
             waits: Vec::new(),
+            main_panics: Vec::new(),
             fails_on_panic: settings.fails_on_panic,
             restarts,
             compute_limit: settings.compute_limit,
@@ -90,10 +93,10 @@ impl<P: Providers> Reporter<P> {
         }));
         // The error of a program that fails has the text of its panics.
         let is_survived = matches!(step, Step::Wait { .. } | Step::End(Ending::Exited(0)));
-        panics
-            .into_iter()
-            .filter(|_| is_survived || self.restarts || self.fails_on_panic)
-            .try_for_each(|panic| self.judge(panic))
+        if is_survived || self.restarts || self.fails_on_panic {
+            panics.into_iter().try_for_each(|panic| self.judge(panic))?;
+        }
+        Ok(())
     }
 
     /// Reports the waits that are new since the last time, if the providers want them.
@@ -109,6 +112,9 @@ impl<P: Providers> Reporter<P> {
 
     pub(super) fn verdict(mut self, ending: Ending) -> Result<(), RunError> {
         let errors = self.errors();
+        if matches!(ending, Ending::Exited(1..) | Ending::Signal(_)) {
+            self.main_panics.clear();
+        }
         Err(match ending {
             Ending::Exited(0) => return Ok(()),
             Ending::Exited(code) => RunError::Exited { code, errors },
@@ -185,18 +191,32 @@ impl<P: Providers> Reporter<P> {
         errors
     }
 
-    fn judge(&self, Panic { thread, location, message }: Panic) -> Result<(), RunError> {
-        let thread = name(&thread).to_owned();
+    fn judge(&mut self, panic: Panic) -> Result<(), RunError> {
         if self.fails_on_panic {
-            return Err(self.fail(RunError::Panicked { thread, location, message }));
+            let Panic { thread, location, message } = panic;
+            return Err(self.fail(RunError::Panicked {
+                thread: name(&thread).to_owned(),
+                location,
+                message,
+            }));
         }
-        let outcome = if self.restarts { "went on, or was restarted" } else { "went on" };
-        let text = format!(
-            "thread {thread:?} panicked at {location}: {message}. The program {outcome}; `Program::fail_on_panic` \
-             makes this a failure"
-        );
-        self.providers.warn(&location, &text);
+        if self.restarts {
+            self.warn_of_panic(&panic, "went on, or was restarted");
+        } else if panic.thread != "main" {
+            self.warn_of_panic(&panic, "went on");
+        } else if self.main_panics.iter().all(|earlier| earlier.location != panic.location) {
+            self.main_panics.push(panic);
+        }
         Ok(())
+    }
+
+    fn warn_of_panic(&self, Panic { thread, location, message }: &Panic, outcome: &str) {
+        let text = format!(
+            "thread {:?} panicked at {location}: {message}. The program {outcome}; `Program::fail_on_panic` makes this \
+             a failure",
+            name(thread)
+        );
+        self.providers.warn(location, &text);
     }
 
     fn warn(&self, message: &str, stack: &Stack) {
@@ -223,6 +243,12 @@ impl<P: Providers> Reporter<P> {
             let start = (excess..self.errors.len()).find(|index| self.errors.is_char_boundary(*index));
             self.errors.drain(..start.unwrap_or(0));
         }
+    }
+}
+
+impl<P: Providers> Drop for Reporter<P> {
+    fn drop(&mut self) {
+        self.main_panics.iter().for_each(|panic| self.warn_of_panic(panic, "did not exit with this panic"));
     }
 }
 
