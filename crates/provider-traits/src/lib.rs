@@ -135,6 +135,19 @@ pub trait Providers: Clone + 'static {
         let _ = message;
     }
 
+    /// Notes that the run depends on a file of the machine, such as an executable. `name` has no directory, and `digest`
+    /// is a hash of the contents. A simulator's replay names each such file that has changed. By default the method
+    /// does nothing.
+    fn note_input(&self, name: &str, digest: u64) {
+        let _ = (name, digest);
+    }
+
+    /// Notes something that the seed does not decide, such as an instruction that reads random bits. If two runs of a
+    /// seed differ, a simulator lists each `cause` as a suspect. By default the method does nothing.
+    fn note_uncontrolled(&self, cause: &str) {
+        let _ = cause;
+    }
+
     /// Records a check that a program made, see [`Host::forward_checks`]. Other bytes fail a simulated run. By default
     /// the method does nothing.
     fn apply_check(&self, bytes: &[u8]) {

@@ -12,7 +12,7 @@ use crate::campaign::failure_text::{failure_text, notes, reach_text, steps_text,
 use crate::campaign::fresh_process::{FreshProcess, Part, take_part};
 use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::say;
-use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::{Replay, parse_line};
 use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl, run_again};
 use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
@@ -58,8 +58,11 @@ pub fn check(define: impl Fn(&mut Test) + Send + Sync) {
 ///
 /// If `line` is not a replay line, or if the run fails.
 pub fn replay(line: &str, define: impl Fn(&mut Test) + Send + Sync) {
-    let replay: Replay = line.parse().unwrap_or_else(|error| panic!("cannot repeat run {line:?}: {error}"));
-    one_run(&test_scenario(&define), &replay, &Environment::default(), None);
+    let mut environment = Environment::default();
+    let replay;
+    (replay, environment.inputs) =
+        parse_line(line).unwrap_or_else(|error| panic!("cannot repeat run {line:?}: {error}"));
+    one_run(&test_scenario(&define), &replay, &environment, None);
 }
 
 /// Repeats a run of the test that `define` defines, and returns the run's events. `line` is a replay line: the text
@@ -337,7 +340,7 @@ impl CheckReport {
     pub fn replays(&self) -> impl Iterator<Item = (String, Option<usize>)> {
         self.report.failed.iter().map(|run| {
             let choices = run.shrunk.as_ref().map(|shrunk| shrunk.tape.len());
-            (run.replay.to_string(), choices)
+            (run.line(), choices)
         })
     }
 
@@ -403,6 +406,10 @@ pub(crate) fn show_run(
         );
     }
     let report = &outcome.report;
+    let changes = environment.inputs.changes(&report.diagnostics);
+    for change in &changes {
+        let _ = writeln!(said, "{change}");
+    }
     let (seed, ended_at, events, hash) = (report.seed, report.ended_at, report.events, report.hash);
     match (environment.until_event, &outcome.dump) {
         (Some(until), Some(dump)) => {
@@ -434,7 +441,7 @@ pub(crate) fn show_run(
         let timeline = Timeline::of_outcome(&format!("seed {seed}"), &outcome);
         let _ = writeln!(said, "{}", write_timeline(path, &timeline));
     }
-    if environment.one_run().is_some() || is_other || !warnings.is_empty() {
+    if environment.one_run().is_some() || is_other || !changes.is_empty() || !warnings.is_empty() {
         // The user asked for this text, or must see it. A test harness would hide printed text if the test passes.
         say(said.trim_end());
     } else {

@@ -14,7 +14,8 @@ use std::time::Duration;
 
 use crate::campaign::IterationControl;
 use crate::campaign::progress::say;
-use crate::campaign::replay_line::{Replay, parse_seed};
+use crate::campaign::replay_line::inputs::Inputs;
+use crate::campaign::replay_line::{Replay, parse_line, parse_seed};
 use crate::random::stream::combine;
 
 /// The environment variables of a campaign. A variable that is not set is `None`.
@@ -38,6 +39,8 @@ pub(crate) struct Environment {
     pub(crate) shrink_time_max: Option<Duration>,
     /// `SIM_REPLAY`: runs only this replay line.
     pub(crate) replay: Option<Replay>,
+    /// The files that the replay line records.
+    pub(super) inputs: Inputs,
     /// `SIM_UNTIL_EVENT`: ends a single run after this event, and prints what each task waits for.
     pub(crate) until_event: Option<u64>,
     /// `SIM_TIMELINE`: writes a single run to this file, for Perfetto if the name ends in `.json`, otherwise as a page.
@@ -91,8 +94,10 @@ impl Environment {
                 text.split_once('/').and_then(|(number, of)| parse_seed(number).zip(parse_seed(of)));
             numbers.filter(|(number, of)| (1..=*of).contains(number)).ok_or("expected one of 1/N to N/N")
         };
+        let one_seed = variable(&value_of, "SIM_SEED", seed)?;
+        let (replay, inputs) = variable(&value_of, "SIM_REPLAY", parse_line)?.unzip();
         let read = Self {
-            seed: variable(&value_of, "SIM_SEED", seed)?,
+            seed: one_seed,
             seeds: variable(&value_of, "SIM_SEEDS", count)?,
             time_limit: variable(&value_of, "SIM_TIME", count)?.map(Duration::from_secs),
             master_seed: variable(&value_of, "SIM_MASTER_SEED", seed)?,
@@ -100,7 +105,8 @@ impl Environment {
             jobs: variable(&value_of, "SIM_JOBS", jobs)?,
             check_every: variable(&value_of, "SIM_CHECK", number)?,
             shrink_time_max: variable(&value_of, "SIM_SHRINK", number)?.map(Duration::from_secs),
-            replay: variable(&value_of, "SIM_REPLAY", str::parse)?,
+            replay,
+            inputs: inputs.unwrap_or_default(),
             until_event: variable(&value_of, "SIM_UNTIL_EVENT", number)?,
             timeline: variable(&value_of, "SIM_TIMELINE", path)?,
         };

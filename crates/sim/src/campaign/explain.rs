@@ -3,8 +3,9 @@
 use std::path::Path;
 
 use crate::campaign::progress::{Progress, say};
-use crate::campaign::regressions::{self, RegressionsError};
 use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::inputs::Inputs;
+use crate::campaign::replay_line::regressions::{self, RegressionsError};
 use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
@@ -17,6 +18,7 @@ impl Campaign<'_> {
     pub(super) fn take_failure(
         &mut self,
         replay: Replay,
+        inputs: Inputs,
         is_saved: bool,
         cause: String,
         failures: Vec<Failure>,
@@ -24,7 +26,8 @@ impl Campaign<'_> {
         let count = self.report.causes.entry(cause.clone()).or_default();
         *count += 1;
         let is_first = *count == 1;
-        let mut run = FailedRun { seed: replay.seed, failures, shrunk: None, replay, cause, is_first };
+        let mut run =
+            FailedRun { seed: replay.seed, failures, shrunk: None, replay, inputs, cause, is_first };
         if is_first && self.report.causes.len() <= CAUSES_SHOWN_MAX {
             self.explain(&mut run, is_saved);
         }
@@ -38,12 +41,12 @@ impl Campaign<'_> {
         let (first, what_failed) = (run.replay.clone(), run.failures[0].to_string());
         if let Some(command) = &self.plan.tells {
             let (name, seed) = (&self.plan.name, run.seed);
-            let repeat = format!("SIM_REPLAY='{first}' {command}");
+            let repeat = format!("SIM_REPLAY='{}' {command}", run.line());
             say(format_args!("{name}: seed {seed} failed: {what_failed}\n  repeat it as it is:  {repeat}"));
         }
         let file = self.plan.regressions.as_deref().filter(|_| !is_saved);
         let added = file.filter(|path| {
-            let added = regressions::add(path, &first, &what_failed);
+            let added = regressions::add(path, &first, &run.inputs, &what_failed);
             added.inspect_err(|error| self.note_of_file(path, error)).unwrap_or(false)
         });
         run.shrunk = self.shrink(&first, &run.cause);
@@ -54,7 +57,8 @@ impl Campaign<'_> {
         (run.replay.seed, run.replay.tape) = (shrunk.seed, Some(shrunk.tape.clone()));
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
             && run.replay != first
-            && let Err(error) = regressions::replace(path, &first, &run.replay, &failure.to_string())
+            && let Err(error) =
+                regressions::replace(path, &first, &run.replay, &run.inputs, &failure.to_string())
         {
             self.note_of_file(path, &error);
         }

@@ -37,7 +37,7 @@ pub(crate) fn failure_text(
     for run in &listed {
         let first = run.failures.first().map(ToString::to_string).unwrap_or_default();
         let line = escaped(first.lines().next().unwrap_or_default());
-        let _ = writeln!(said, "\nSIM_REPLAY='{}' {}\n  {line}", run.replay, test.command());
+        let _ = writeln!(said, "\nSIM_REPLAY='{}' {}\n  {line}", run.line(), test.command());
     }
     if failed > shown.len() + listed.len() {
         let _ = writeln!(said, "\nand {} more", failed - shown.len() - listed.len());
@@ -124,8 +124,8 @@ fn run_text(test: &TestName, scenario: &dyn Scenario, run: &FailedRun) -> String
     let command = test.command();
     let _ = writeln!(said, "  ended at {}, event {}", again.report.ended_at, again.report.events);
     said.push_str(&ext4_text(scenario, &again));
-    let _ = writeln!(said, "  repeat it:   SIM_REPLAY='{}' {command}", run.replay);
-    let _ = writeln!(said, "  look at it:  SIM_TIMELINE=run.html SIM_REPLAY='{}' {command}", run.replay);
+    let _ = writeln!(said, "  repeat it:   SIM_REPLAY='{}' {command}", run.line());
+    let _ = writeln!(said, "  look at it:  SIM_TIMELINE=run.html SIM_REPLAY='{}' {command}", run.line());
     said
 }
 

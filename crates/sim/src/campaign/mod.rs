@@ -11,7 +11,6 @@ pub(crate) mod fresh_process;
 pub(crate) mod parallel;
 mod prepare;
 pub(crate) mod progress;
-pub(crate) mod regressions;
 pub(crate) mod replay_line;
 pub(crate) mod run_twice;
 mod search;
@@ -26,6 +25,7 @@ use crate::assertions::{AssertionStats, Checks, ContractViolation, contract_viol
 use crate::campaign::branches::Reach;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::run_twice::run_twice;
 use crate::campaign::shrink::Shrunk;
 use crate::failure::Failure;
@@ -130,6 +130,8 @@ pub(crate) struct FailedRun {
     pub(crate) shrunk: Option<Shrunk>,
     /// The line that repeats the failure: the shrunk run if there is one, otherwise the whole run.
     pub(crate) replay: Replay,
+    /// The files of the machine that the whole run has read.
+    inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
     /// Whether this is the first failure with its cause.
@@ -154,6 +156,13 @@ pub(crate) fn run_again(
         ..replay.request()
     };
     run_twice(scenario, &request, attempts, process)
+}
+
+impl FailedRun {
+    /// The replay line.
+    pub(crate) fn line(&self) -> String {
+        format!("{}{}", self.replay, self.inputs)
+    }
 }
 
 impl CampaignReport {

@@ -1,8 +1,10 @@
 //! Makes a run, and repeats it to check that it is deterministic.
 
+use std::fmt::Write as _;
+
 use crate::campaign::determinism::{compare, compare_with_process};
 use crate::campaign::fresh_process::FreshProcess;
-use crate::failure::Failure;
+use crate::failure::{Failure, escaped};
 use crate::run::scenario::{Outcome, Request, Scenario};
 use crate::test::cluster::with_causes;
 
@@ -28,7 +30,10 @@ pub(crate) fn run_twice(
             Err(error) => outcome.notes.push(with_causes(&error)),
         }
     }
-    if let Some(divergence) = divergence {
+    if let Some(mut divergence) = divergence {
+        for cause in &outcome.report.diagnostics.uncontrolled {
+            let _ = write!(divergence.note, "\n  suspect: {}", escaped(cause));
+        }
         outcome.report.failures.insert(0, Failure::Divergence(divergence));
     }
     outcome

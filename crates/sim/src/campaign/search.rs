@@ -9,10 +9,11 @@ use crate::campaign::branches::Corpus;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
-use crate::campaign::replay_line::Replay;
+use crate::campaign::replay_line::inputs::Inputs;
+use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_twice::run_twice;
 use crate::campaign::stopwatch::WallTimer;
-use crate::campaign::{CampaignPlan, CampaignReport, IterationControl, SeedReport, regressions};
+use crate::campaign::{CampaignPlan, CampaignReport, IterationControl, SeedReport};
 use crate::failure::diagnostics::WARNINGS_MAX;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
@@ -65,9 +66,9 @@ impl Campaign<'_> {
     fn replay_regressions(&mut self) -> ControlFlow<()> {
         let Some(path) = &self.plan.regressions else { return ControlFlow::Continue(()) };
         // Without its saved runs, a test would pass although a known bug is back.
-        let replays = regressions::read(path)
+        let replays = regressions::read_lines(path)
             .unwrap_or_else(|error| panic!("{}: {}", path.display(), with_causes(&error)));
-        for replay in replays {
+        for (replay, inputs) in replays {
             let (outcome, wall) = timed(self.scenario, &replay, true, None);
             if !outcome.fits(replay.config) {
                 self.report.notes.push(format!(
@@ -75,6 +76,9 @@ impl Campaign<'_> {
                     path.display(),
                     replay.seed
                 ));
+            }
+            for change in inputs.changes(&outcome.report.diagnostics) {
+                self.report.notes.push(format!("{}, seed {}: {change}", path.display(), replay.seed));
             }
             self.take(outcome, wall, &replay, true)?;
         }
@@ -176,6 +180,7 @@ impl Campaign<'_> {
     /// Adds a run to the report. Returns `Break` if no more runs may follow.
     fn take(&mut self, outcome: Outcome, wall: Duration, replay: &Replay, is_saved: bool) -> ControlFlow<()> {
         let (simulated, cause) = (outcome.simulated_time(), outcome.cause());
+        let inputs = Inputs::of_run(&outcome.report.diagnostics);
         let Outcome { report, checks, config, families_on, notes, .. } = outcome;
         self.take_warnings(report.diagnostics.warnings, replay);
         self.report.runs += 1;
@@ -197,7 +202,7 @@ impl Campaign<'_> {
         let Some(cause) = cause else { return ControlFlow::Continue(()) };
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
-        self.take_failure(replay, is_saved, cause, report.failures);
+        self.take_failure(replay, inputs, is_saved, cause, report.failures);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 

@@ -5,7 +5,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::assertions::{AssertionStats, BuggifySite, ContractViolation, buggify_listing};
-use crate::campaign::CampaignReport;
+use crate::campaign::{CampaignReport, FailedRun};
 use crate::kernel::fault_log::FaultFamily;
 
 /// The time and the number of events that one run took.
@@ -83,7 +83,7 @@ impl SimulationReport {
             individual_metrics,
             seeds_used: report.seeds.iter().map(|seed| seed.seed).collect(),
             seeds_failing: report.failed.iter().map(|run| run.seed).collect(),
-            replays: report.failed.iter().map(|run| run.replay.to_string()).collect(),
+            replays: report.failed.iter().map(FailedRun::line).collect(),
             assertion_results: report.assertions(),
             assertion_violations: violations.iter().map(ToString::to_string).collect(),
             coverage_violations: coverage.iter().map(ToString::to_string).collect(),

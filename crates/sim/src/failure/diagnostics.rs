@@ -15,12 +15,26 @@ pub(crate) struct Diagnostics {
     pub(crate) last_errors: BTreeMap<NodeId, String>,
     /// The nodes that restart after an error. Their programs report a crash themselves.
     pub(crate) restarting: BTreeSet<NodeId>,
+    /// The digests of the machine's files that the run has read, by name.
+    pub(crate) inputs: BTreeMap<String, BTreeSet<u64>>,
+    /// Things that the seed does not decide.
+    pub(crate) uncontrolled: BTreeSet<String>,
 }
 
 impl Diagnostics {
     pub(crate) fn warn(&mut self, cause: &str, message: &str) {
         if self.warnings.len() < WARNINGS_MAX && !self.warnings.contains_key(cause) {
             self.warnings.insert(cause.to_owned(), message.to_owned());
+        }
+    }
+
+    pub(crate) fn note_input(&mut self, name: &str, digest: u64) {
+        self.inputs.entry(name.to_owned()).or_default().insert(digest);
+    }
+
+    pub(crate) fn note_uncontrolled(&mut self, cause: &str) {
+        if self.uncontrolled.len() < WARNINGS_MAX {
+            self.uncontrolled.insert(cause.to_owned());
         }
     }
 }

@@ -165,6 +165,14 @@ impl Providers for SimProviders {
         }
     }
 
+    fn note_input(&self, name: &str, digest: u64) {
+        enter(self.boot_id.world, |core| core.diagnostics.note_input(name, digest));
+    }
+
+    fn note_uncontrolled(&self, cause: &str) {
+        enter(self.boot_id.world, |core| core.diagnostics.note_uncontrolled(cause));
+    }
+
     fn apply_check(&self, bytes: &[u8]) {
         if !apply_check(bytes) {
             self.fail("corrupt check", "the program sent a check that is corrupt, or from another binary");

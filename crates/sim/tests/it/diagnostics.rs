@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use samestep_provider_traits::Providers;
@@ -76,6 +77,48 @@ fn a_liveness_failure_names_the_last_error_of_a_client() {
     });
     let failure = report.failures().next().unwrap().to_string();
     assert!(failure.contains("last error: connection refused") && !failure.contains("earlier"), "{failure}");
+}
+
+#[test]
+fn a_saved_line_names_the_files_that_have_changed() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("saved.txt");
+    let report = |seeds, files: &'static [(&str, u64)], is_fixed: bool| {
+        search(seeds).regressions(&path).report(|test| {
+            test.client("user", move |node| async move {
+                for (name, digest) in files {
+                    node.providers().note_input(name, *digest);
+                }
+                if is_fixed { Ok(()) } else { Err("broken".into()) }
+            });
+        })
+    };
+    let (line, _) =
+        report(1, &[("shop", 1), ("libssl.so.3", 2), ("shop", 1)], false).replays().next().unwrap();
+    assert_eq!(line.split_once('~').unwrap().1.len(), 12, "{line}");
+    assert!(std::fs::read_to_string(&path).unwrap().contains(&line));
+    let same = report(0, &[("shop", 1), ("libnew.so", 3)], true);
+    assert!(same.runs() == 1 && !same.text().contains("has changed"), "{}", same.text());
+    let changed = report(0, &[("shop", 1), ("libssl.so.3", 4)], true);
+    assert!(changed.is_ok() && changed.text().contains("libssl.so.3 has changed"), "{}", changed.text());
+    assert_eq!(changed.text().matches("has changed").count(), 1);
+}
+
+#[test]
+fn a_divergence_lists_what_the_seed_does_not_decide() {
+    static RUNS: AtomicU64 = AtomicU64::new(0);
+    let report = search(1).check_every(1).report(|test| {
+        test.client("user", |node| async move {
+            node.providers().note_uncontrolled("libm.so\u{1b} has the instruction rdrand");
+            node.note("run", RUNS.fetch_add(1, Ordering::Relaxed));
+            Ok(())
+        });
+    });
+    assert!(
+        report.text().contains("suspect: libm.so\\u{1b} has the instruction rdrand"),
+        "{}",
+        report.text()
+    );
 }
 
 #[test]

@@ -1,9 +1,13 @@
 //! The replay line, which selects one run: its seed, its configuration, and the decisions without their default
 //! outcome.
 
+pub(super) mod inputs;
+pub(super) mod regressions;
+
 use std::fmt;
 use std::str::FromStr;
 
+use crate::campaign::replay_line::inputs::{Inputs, SEPARATOR};
 use crate::random::choice::{ChoiceFamily, ChoiceKey, FAMILIES, Tape};
 use crate::run::scenario::Request;
 
@@ -14,6 +18,9 @@ use crate::run::scenario::Request;
 /// - `7@00000000000000ab:node.0.1=1,disk.2.0=3`: the run of seed 7 with only the decisions after the colon. All other
 ///   decisions have their default outcome, such as no fault.
 /// - `7@00000000000000ab:branch.0.120=99`: the run of seed 7 for 120 decisions, and other random decisions after them.
+///
+/// If the run has read files of the machine, such as executables, the line ends with `~` and short hashes of them. A
+/// replay of that line names each file that has changed. This type accepts the hashes, but does not keep them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Replay {
     /// The seed of the run.
@@ -52,6 +59,14 @@ pub enum ReplayParseError {
     )]
     Choice {
         /// The text that should be the decision.
+        text: String,
+    },
+    /// The hashes of files have an invalid format.
+    #[error(
+        "the replay line ends with {text:?} instead of six characters per file: copy the whole line again"
+    )]
+    Inputs {
+        /// The text after the `~`.
         text: String,
     },
     /// The text is longer than the longest replay line that is ever printed.
@@ -99,24 +114,30 @@ impl FromStr for Replay {
     type Err = ReplayParseError;
 
     fn from_str(text: &str) -> Result<Self, ReplayParseError> {
-        if text.len() > TEXT_BYTES_MAX {
-            return Err(ReplayParseError::TooLong { bytes: text.len(), bytes_max: TEXT_BYTES_MAX });
-        }
-        let text = text.trim();
-        let (head, tape) = match text.split_once(':') {
-            Some((head, tape)) => (head, Some(parse_tape(tape)?)),
-            None => (text, None),
-        };
-        let (seed, config) = match head.split_once('@') {
-            Some((seed, config)) => {
-                let number = u64::from_str_radix(config, 16);
-                (seed, Some(number.map_err(|_| ReplayParseError::Config { text: config.to_owned() })?))
-            }
-            None => (head, None),
-        };
-        let seed = parse_seed(seed).ok_or_else(|| ReplayParseError::Seed { text: seed.to_owned() })?;
-        Ok(Self { seed, config, tape })
+        parse_line(text).map(|(replay, _)| replay)
     }
+}
+
+/// Parses a whole replay line.
+pub(super) fn parse_line(text: &str) -> Result<(Replay, Inputs), ReplayParseError> {
+    if text.len() > TEXT_BYTES_MAX {
+        return Err(ReplayParseError::TooLong { bytes: text.len(), bytes_max: TEXT_BYTES_MAX });
+    }
+    let (text, inputs) = text.trim().split_once(SEPARATOR).unwrap_or((text.trim(), ""));
+    let inputs = Inputs::parse(inputs).ok_or_else(|| ReplayParseError::Inputs { text: inputs.to_owned() })?;
+    let (head, tape) = match text.split_once(':') {
+        Some((head, tape)) => (head, Some(parse_tape(tape)?)),
+        None => (text, None),
+    };
+    let (seed, config) = match head.split_once('@') {
+        Some((seed, config)) => {
+            let number = u64::from_str_radix(config, 16);
+            (seed, Some(number.map_err(|_| ReplayParseError::Config { text: config.to_owned() })?))
+        }
+        None => (head, None),
+    };
+    let seed = parse_seed(seed).ok_or_else(|| ReplayParseError::Seed { text: seed.to_owned() })?;
+    Ok((Replay { seed, config, tape }, inputs))
 }
 
 /// Parses a decimal number, or a hexadecimal one after `0x`.
@@ -190,6 +211,9 @@ mod tests {
         let parse = |text: &str| text.parse::<Replay>().unwrap_err();
         assert_eq!(parse("x@1"), ReplayParseError::Seed { text: "x".into() });
         assert_eq!(parse("1@"), ReplayParseError::Config { text: String::new() });
+        for inputs in ["abcde", "abcde!", "abcd\u{e9}"] {
+            assert_eq!(parse(&format!("1:~{inputs}")), ReplayParseError::Inputs { text: inputs.into() });
+        }
         for choice in
             ["node.1=2", "node.1.2", "node.1.2.3=4", "other.1.2=3", "node.-1.2=3", "node.1.4294967296=3"]
         {

@@ -7,7 +7,8 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 
-use crate::campaign::replay_line::{Replay, ReplayParseError};
+use crate::campaign::replay_line::inputs::Inputs;
+use crate::campaign::replay_line::{Replay, ReplayParseError, parse_line};
 use crate::failure::escaped;
 
 /// A regression file could not be used.
@@ -28,18 +29,27 @@ pub(crate) enum RegressionsError {
 }
 
 /// Reads the runs in the file. Returns an empty list if the file does not exist.
-pub(crate) fn read(path: &Path) -> Result<Vec<Replay>, RegressionsError> {
+pub(in crate::campaign) fn read_lines(path: &Path) -> Result<Vec<(Replay, Inputs)>, RegressionsError> {
     let text = read_text(path)?.unwrap_or_default();
     let runs = (1..).zip(text.lines()).filter_map(|(line, text)| {
         let replay = without_comment(text);
-        let parsed = || replay.parse().map_err(|source| RegressionsError::Line { line, source });
+        let parsed = || parse_line(replay).map_err(|source| RegressionsError::Line { line, source });
         (!replay.is_empty()).then(parsed)
     });
     runs.collect()
 }
 
+fn read(path: &Path) -> Result<Vec<Replay>, RegressionsError> {
+    Ok(read_lines(path)?.into_iter().map(|(replay, _)| replay).collect())
+}
+
 /// Adds a run if the file does not contain it. Returns whether it was added.
-pub(crate) fn add(path: &Path, replay: &Replay, what_failed: &str) -> Result<bool, RegressionsError> {
+pub(in crate::campaign) fn add(
+    path: &Path,
+    replay: &Replay,
+    inputs: &Inputs,
+    what_failed: &str,
+) -> Result<bool, RegressionsError> {
     let _alone = CHANGES.lock().unwrap_or_else(PoisonError::into_inner);
     if read(path)?.contains(replay) {
         return Ok(false);
@@ -51,16 +61,17 @@ pub(crate) fn add(path: &Path, replay: &Replay, what_failed: &str) -> Result<boo
     if !text.ends_with('\n') {
         text.push('\n');
     }
-    text.push_str(&line_of(replay, what_failed, &text));
+    text.push_str(&line_of(replay, inputs, what_failed, &text));
     write(path, &text)?;
     Ok(true)
 }
 
 /// Replaces the run that was added with the shrunk run.
-pub(crate) fn replace(
+pub(in crate::campaign) fn replace(
     path: &Path,
     before: &Replay,
     replay: &Replay,
+    inputs: &Inputs,
     what_failed: &str,
 ) -> Result<(), RegressionsError> {
     let _alone = CHANGES.lock().unwrap_or_else(PoisonError::into_inner);
@@ -70,7 +81,7 @@ pub(crate) fn replace(
     for line in text.split_inclusive('\n') {
         if without_comment(line).parse().is_ok_and(|run: Replay| run == *before) {
             if !is_known {
-                replaced.push_str(&line_of(replay, what_failed, &text));
+                replaced.push_str(&line_of(replay, inputs, what_failed, &text));
             }
         } else {
             replaced.push_str(line);
@@ -114,10 +125,10 @@ fn without_comment(line: &str) -> &str {
 }
 
 /// A new line for the file with `text`.
-fn line_of(replay: &Replay, what_failed: &str, text: &str) -> String {
+fn line_of(replay: &Replay, inputs: &Inputs, what_failed: &str, text: &str) -> String {
     let comment = what_failed.lines().next().unwrap_or_default();
     let comment = escaped(comment).replace(['\u{2028}', '\u{2029}'], " ");
-    format!("{replay} # {comment}{}", if text.contains("\r\n") { "\r\n" } else { "\n" })
+    format!("{replay}{inputs} # {comment}{}", if text.contains("\r\n") { "\r\n" } else { "\n" })
 }
 
 /// Replaces the file atomically. If this fails, such as on a full disk, leaves no other file.
@@ -139,7 +150,7 @@ const HEAD: &str = "# Runs that failed once, and are run before all others. Comm
 
 #[cfg(test)]
 mod tests {
-    use super::{RegressionsError, add, read, replace, write};
+    use super::{Inputs, RegressionsError, add, read, replace, write};
     use crate::campaign::replay_line::Replay;
 
     #[test]
@@ -149,7 +160,7 @@ mod tests {
         assert_eq!(read(&path).unwrap(), []);
         let runs: [Replay; 2] = ["7@00000000000000ab:node.1.0=2".parse().unwrap(), Replay::of_seed(8)];
         for run in runs.iter().chain(&runs) {
-            add(&path, run, "acked stays: key 7 # is gone\nand more").unwrap();
+            add(&path, run, &Inputs::default(), "acked stays: key 7 # is gone\nand more").unwrap();
         }
         assert_eq!(read(&path).unwrap(), runs);
         let text = std::fs::read_to_string(&path).unwrap();
@@ -181,7 +192,7 @@ mod tests {
         let path = directory.path().join("edited.txt");
         for form in forms {
             std::fs::write(&path, &form).unwrap();
-            add(&path, &Replay::of_seed(9), "a\rb\u{2028}c").unwrap();
+            add(&path, &Replay::of_seed(9), &Inputs::default(), "a\rb\u{2028}c").unwrap();
             assert_eq!(read(&path).unwrap(), [7, 8, 9].map(Replay::of_seed), "{form:?}");
         }
     }
@@ -195,7 +206,10 @@ mod tests {
                 let path = &path;
                 scope.spawn(move || {
                     for seed in 0..20 {
-                        assert!(add(path, &Replay::of_seed(100 * test + seed), "lost").unwrap());
+                        assert!(
+                            add(path, &Replay::of_seed(100 * test + seed), &Inputs::default(), "lost")
+                                .unwrap()
+                        );
                     }
                 });
             }
@@ -219,13 +233,13 @@ mod tests {
         let path = folder.path().join("echo.txt");
         std::fs::write(&path, "3 # mine\n# a remark").unwrap();
         let (first, least) = (Replay::of_seed(8), "9:node.1.0=2".parse().unwrap());
-        assert!(add(&path, &first, "5 are lost").unwrap());
-        replace(&path, &first, &least, "1 is lost").unwrap();
+        assert!(add(&path, &first, &Inputs::default(), "5 are lost").unwrap());
+        replace(&path, &first, &least, &Inputs::default(), "1 is lost").unwrap();
         let text = std::fs::read_to_string(&path).unwrap();
         assert_eq!(text, format!("3 # mine\n# a remark\n{least} # 1 is lost\n"));
         // If the file already has the shrunk run, the other run is removed.
-        assert!(add(&path, &first, "5 are lost").unwrap());
-        replace(&path, &first, &least, "1 is lost").unwrap();
+        assert!(add(&path, &first, &Inputs::default(), "5 are lost").unwrap());
+        replace(&path, &first, &least, &Inputs::default(), "1 is lost").unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
     }
