@@ -5,7 +5,7 @@ use std::process::Termination;
 use samestep_provider_traits::Providers;
 
 use crate::error::{RunError, Unsupported};
-use crate::settings::{OnLine, Settings, Stop};
+use crate::settings::{Main, OnLine, Settings, Stop};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -28,7 +28,7 @@ impl Entry {
 }
 
 pub(crate) async fn execute<P: Providers>(
-    _entry: Entry,
+    _main: &Main<Entry>,
     _settings: &Settings,
     _on_line: OnLine,
     _stop: Option<Stop>,

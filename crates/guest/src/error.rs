@@ -57,11 +57,11 @@ pub enum RunError {
         /// Function, file and line in the program that made the call.
         caller: String,
     },
-    /// The program started a child process, for example with `Command::spawn`. A simulated node runs a single
-    /// process.
+    /// A function started a child process, for example with `Command::spawn`. Only
+    /// [executables](crate::Program::executable) can.
     #[error(
-        "the program starts a child process with {call}, in {caller}; simulated nodes run one process each, so give \
-         the other program a node of its own"
+        "the program starts a child process with {call}, in {caller}; a function cannot do that on a simulated \
+         node, so build the program as a binary, and start it with `Program::executable`"
     )]
     ChildProcess {
         /// Name of the system call.
@@ -103,13 +103,22 @@ pub enum RunError {
         /// The message of the panic.
         message: String,
     },
-    /// A file could not be [copied](crate::Program::copy) onto the node, or the working directory not be created.
+    /// A file could not be [copied](crate::Program::copy) or [shared](crate::Program::share), or the working directory
+    /// not be created.
     #[error("the program's node could not be set up with {path:?}")]
     Setup {
         /// The path that failed, on this machine or on the node.
         path: PathBuf,
         /// The reason.
         source: io::Error,
+    },
+    /// The file of [`Program::executable`](crate::Program::executable) is missing, or cannot be run.
+    #[error("{path:?} cannot be run on a simulated node: {reason}")]
+    Executable {
+        /// The path or name that the test gave.
+        path: PathBuf,
+        /// The cause, in one line.
+        reason: String,
     },
     /// The program's process could not be started or reached.
     #[error("the program's process could not be started, or the connection to it was lost")]

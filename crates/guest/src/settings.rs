@@ -5,11 +5,19 @@ use std::path::PathBuf;
 use std::pin::Pin;
 use std::time::{Duration, SystemTime};
 
+/// The code of a program. `F` describes a function of the test binary.
+#[derive(Debug)]
+pub(crate) enum Main<F> {
+    Function(F),
+    Executable(PathBuf),
+}
+
 #[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) arguments: Vec<OsString>,
     pub(crate) environment: Vec<(OsString, OsString)>,
     pub(crate) copies: Vec<(PathBuf, PathBuf)>,
+    pub(crate) shares: Vec<PathBuf>,
     pub(crate) directory: PathBuf,
     pub(crate) start_date: Option<SystemTime>,
     pub(crate) host_name: Option<String>,

@@ -65,6 +65,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/guest/src", &["sys"]),
     // Makes system calls by their numbers, to compare each one with Linux.
     ("crates/guest/tests/it", &["raw"]),
+    // A global allocator, which is an unsafe trait.
+    ("crates/guest/tests", &["allocator"]),
     // Wakers from integers, intercepted calls of the C library, and a list that the linker creates.
     ("crates/sim/src", &["task_waker", "intercept", "site"]),
     // Maps sealed segments.

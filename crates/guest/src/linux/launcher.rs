@@ -2,7 +2,7 @@
 
 use std::io::{self, IoSlice, Read, Write};
 use std::mem::MaybeUninit;
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
@@ -13,11 +13,11 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::error::Unsupported;
 use crate::linux::affinity::SharedProcessor;
-use crate::linux::patch;
+use crate::linux::patch::Table;
 use crate::linux::sys::{
     CANNOT_MAP_CODE, REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, SUPPORTED, layout,
 };
-use crate::linux::wire::{Link, PipeEnds, Reply, Start, Turn};
+use crate::linux::wire::{Link, Reply, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -38,11 +38,13 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start(start: &Start) -> io::Result<Self> {
+    pub(crate) fn start(start: &Start, table: Option<&Table>) -> io::Result<Self> {
         let (link, theirs) = Link::pair()?;
         let server =
             server().map_err(|unsupported| io::Error::new(io::ErrorKind::Unsupported, unsupported))?;
-        let id = request(server, Request::Start, Some(&theirs))?;
+        let descriptors: Vec<_> =
+            theirs.iter().map(AsFd::as_fd).chain(table.map(|it| it.file.as_fd())).collect();
+        let id = request(server, Request::Start, &descriptors)?;
         if id <= 0 {
             return Err(io::Error::from_raw_os_error(-id));
         }
@@ -64,7 +66,7 @@ impl Process {
 
     /// Kills the process, and returns how it ended if it did so before.
     pub(crate) fn kill(mut self) -> io::Result<ExitStatus> {
-        let status = request(server().map_err(io::Error::other)?, Request::Kill(self.id), None)?;
+        let status = request(server().map_err(io::Error::other)?, Request::Kill(self.id), &[])?;
         self.id = 0;
         Ok(ExitStatus::from_raw(status))
     }
@@ -76,7 +78,7 @@ impl Drop for Process {
             && let Ok(server) = server()
         {
             // If the server is gone, so are its processes.
-            let _gone = request(server, Request::Kill(self.id), None);
+            let _gone = request(server, Request::Kill(self.id), &[]);
         }
     }
 }
@@ -103,7 +105,7 @@ fn start_server() -> io::Result<(UnixStream, u8)> {
         .arg(SERVER_ARGUMENT)
         .env(SERVER_VARIABLE, "1")
         .stdin(Stdio::from(OwnedFd::from(theirs)))
-        .stdout(patch::table(layout())?.try_clone()?)
+        .stdout(Table::own(layout())?.file.try_clone()?)
         .spawn()?;
     // Not waited for: it ends after this process, when its socket closes.
     drop(server);
@@ -112,13 +114,12 @@ fn start_server() -> io::Result<(UnixStream, u8)> {
     Ok((ours, answer[0]))
 }
 
-fn request(server: &Mutex<UnixStream>, request: Request, ends: Option<&PipeEnds>) -> io::Result<i32> {
+fn request(server: &Mutex<UnixStream>, request: Request, descriptors: &[BorrowedFd<'_>]) -> io::Result<i32> {
     let mut server = server.lock().unwrap_or_else(PoisonError::into_inner);
     let message = request.encode();
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
     let mut ancillary = SendAncillaryBuffer::new(&mut space);
-    let descriptors = ends.map(|ends| ends.each_ref().map(AsFd::as_fd));
-    if let Some(descriptors) = &descriptors {
+    if !descriptors.is_empty() {
         ancillary.push(SendAncillaryMessage::ScmRights(descriptors));
     }
     let sent = sendmsg(&*server, &[IoSlice::new(&message)], &mut ancillary, SendFlags::NOSIGNAL)?;

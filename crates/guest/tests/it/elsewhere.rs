@@ -16,7 +16,9 @@ use seccompiler::{
 use crate::node::support;
 
 /// One test for each thing that `guest` needs from the host: fixed addresses, threads, signals, timers and symbols.
-const SAMPLE: [&str; 6] = [
+const SAMPLE: [&str; 8] = [
+    "executables::a_pipeline_runs_in_the_time_of_its_node",
+    "executables::a_seed_decides_addresses_clocks_and_random_bytes",
     "endings::a_crash_of_the_process_is_a_signal",
     "endings::a_loop_without_system_calls_is_named",
     "files::a_power_cut_leaves_what_was_synced",

@@ -33,18 +33,21 @@ fn serve() {
     }
 }
 
-/// Runs two programs. If `panics`, the test panics in the middle of them.
+/// The same as an executable, with a child process and shared memory.
+const SCRIPT: &str = "echo pears >orders; echo figs >/dev/shm/orders; sleep 1000000 & echo serving; while :; do : <orders; done";
+
+/// Runs a function and an executable. If `panics`, the test panics in the middle of them.
 fn run_until_ended(panics: bool) {
-    let run = move || {
-        let program = Program::new(serve).on_line(move |line| {
+    let run = move |program: Program| {
+        let program = program.on_line(move |line| {
             eprintln!("{line}");
             assert!(!panics, "the test fails");
         });
         MemoryWorld::new(1).block_on(|providers| program.run(providers)).unwrap();
     };
     thread::scope(|scope| {
-        scope.spawn(run);
-        run();
+        scope.spawn(move || run(Program::executable("/bin/sh").args(["-c", SCRIPT])));
+        run(Program::new(serve));
     });
 }
 
@@ -110,8 +113,8 @@ fn no_process_no_file_and_no_port_is_left() {
         assert!(started == 2 || way == "panic", "{started} programs started");
         if way != "panic" {
             let processes = processes_of(&binary);
-            // The test, the server, and two programs.
-            assert_eq!(processes.len(), 4, "{processes:?}");
+            // The test, the server, the function, and the executable's two processes with their supervisor.
+            assert_eq!(processes.len(), 6, "{processes:?}");
             assert_eq!(ports_of(&processes), [] as [String; 0]);
             end(&child, if way == "kill" { Signal::KILL } else { Signal::INT });
         }
@@ -124,5 +127,6 @@ fn no_process_no_file_and_no_port_is_left() {
         assert_eq!(status.signal(), signal, "{way}: {status}");
         wait_until(&format!("no process is left after the {way}"), || processes_of(&binary).is_empty());
         assert_eq!(fs::read_dir(&work).unwrap().count(), 0, "{way}: files are left");
+        assert!(!Path::new("/dev/shm/orders").exists());
     }
 }

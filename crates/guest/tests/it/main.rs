@@ -7,6 +7,7 @@ mod conformance;
 mod container;
 mod elsewhere;
 mod endings;
+mod executables;
 mod files;
 mod http;
 mod leftovers;

@@ -6,11 +6,18 @@ use std::rc::Rc;
 
 use samestep_guest::{Program, RunError, check_support};
 use samestep_memory_providers::MemoryWorld;
-use samestep_test_support::{Capability, Missing};
+use samestep_test_support::{Capability, Missing, child};
 
 /// Checks that this machine can run programs.
 pub(crate) fn support() -> Result<(), Missing> {
     check_support().map_err(|unsupported| Capability::Guest.missing(unsupported))
+}
+
+/// The current test as an executable, up to its call of [`child::enter`].
+pub(crate) fn itself() -> Program {
+    let command = child::command();
+    let program = Program::executable(std::env::current_exe().unwrap()).args(command.get_args());
+    command.get_envs().fold(program, |program, (name, value)| program.env(name, value.unwrap_or_default()))
 }
 
 /// Runs a program on a new node, and returns its lines.

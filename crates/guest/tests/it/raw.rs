@@ -123,3 +123,36 @@ pub(crate) fn libc_heap_shrinks() -> bool {
     }
     heap_bytes() < before
 }
+
+/// Reads at a bad address. A handler of the fault skips the instruction, and makes the address plus 1 its result.
+pub(crate) fn read_with_recovery(address: u64) -> u64 {
+    extern "C" fn recover(_: i32, info: &libc::siginfo_t, context: &mut libc::ucontext_t) {
+        let [result, next] = [libc::REG_RAX, libc::REG_RIP].map(|name| usize::try_from(name).unwrap());
+        // SAFETY: a fault has an address.
+        context.uc_mcontext.gregs[result] = unsafe { info.si_addr() }.addr().value() + 1;
+        context.uc_mcontext.gregs[next] += 3;
+    }
+    // SAFETY: in this structure, zeros are an empty mask.
+    let mut action = unsafe { std::mem::zeroed::<libc::sigaction>() };
+    (action.sa_sigaction, action.sa_flags) =
+        (recover as *const () as usize, libc::SA_SIGINFO | libc::SA_ONSTACK);
+    // SAFETY: the handler fits the flags.
+    assert_eq!(unsafe { libc::sigaction(libc::SIGSEGV, &raw const action, ptr::null_mut()) }, 0);
+    let mut result = address;
+    // SAFETY: the instruction has three bytes, which the handler skips.
+    unsafe { std::arch::asm!("mov rax, [rax]", inout("rax") result, options(nostack)) };
+    result
+}
+
+/// Waits for a flag in a loop that writes to memory, and that no scan takes for a spin loop.
+pub(crate) fn spin_until(flag: &AtomicU32) {
+    // SAFETY: the address is that of a `u32`, and the stack is restored.
+    unsafe {
+        std::arch::asm!("2: push {0}", "pop {0}", "bt dword ptr [{0}], 0", "jnc 2b", in(reg) flag.as_ptr());
+    };
+}
+
+pub(crate) fn time_stamp() -> u64 {
+    // SAFETY: each x86-64 has the instruction.
+    unsafe { std::arch::x86_64::_rdtsc() }
+}

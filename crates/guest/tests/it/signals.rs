@@ -140,6 +140,6 @@ fn child_processes_are_refused_with_their_place() {
         let error = failure(program);
         let RunError::ChildProcess { caller, .. } = &error else { panic!("{error:?}") };
         assert!(caller.contains("start_a_child"), "{caller}");
-        assert!(error.to_string().contains("a node of its own"), "{error}");
+        assert!(error.to_string().contains("`Program::executable`"), "{error}");
     }
 }

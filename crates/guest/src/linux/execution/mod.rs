@@ -1,10 +1,13 @@
 //! Runs of programs: a process does the work, and the node answers it.
 
+mod executable;
+mod inputs;
 mod lines;
 mod reporter;
 mod start;
 mod stopping;
 mod symbols;
+mod unwind;
 
 use std::os::unix::process::ExitStatusExt;
 
@@ -12,33 +15,43 @@ use samestep_provider_traits::Providers;
 
 use crate::error::RunError;
 use crate::linux::launcher::Process;
-use crate::linux::sys::{Entry, OVERFLOW_EXIT_CODE};
-use crate::linux::wire::{Answer, Decision, Ending, Reply, Step, Turn};
-use crate::linux::{patch, sys};
-use crate::settings::{OnLine, Settings, Stop};
+use crate::linux::patch::Table;
+use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
+use crate::linux::wire::{Answer, Code, Decision, Ending, Reply, Step, Turn};
+use crate::settings::{Main, OnLine, Settings, Stop};
 use reporter::Reporter;
 use stopping::{Raced, Stopping};
 
 /// Runs a program on the node of `providers`, until it ends.
 pub(crate) async fn execute<P: Providers>(
-    entry: Entry,
+    main: &Main<Entry>,
     settings: &Settings,
     on_line: OnLine,
     stop: Option<Stop>,
     providers: P,
 ) -> Result<(), RunError> {
     let host = providers.start_program();
-    let mut reporter = Reporter::new(providers.clone(), on_line, settings, host.restarts);
-    let (node, start) = start::prepare(entry, settings, stop.is_some(), &providers, host)
+    let mut reporter = Reporter::new(providers.clone(), main, on_line, settings, host.restarts);
+    let (node, start) = start::prepare(main, settings, stop.is_some(), &providers, host)
         .await
         .map_err(|error| reporter.fail(error))?;
     let mut stopping = Stopping::new(stop, settings.grace);
-    let mut process = Process::start(&start).map_err(|error| reporter.fail(RunError::Process(error)))?;
+    let inspected = match &start.code {
+        Code::Executable { path } => Some(inputs::inspect(path)),
+        Code::Function { .. } => None,
+    };
+    let table = inspected.as_ref().and_then(|file| file.table());
+    let mut process =
+        Process::start(&start, table).map_err(|error| reporter.fail(RunError::Process(error)))?;
     let mut rarity = None;
     let ending = loop {
         let Ok(turn) = process.receive() else {
             let status = process.kill().map_err(RunError::Process)?;
-            return Err(reporter.lost(status.signal(), status.code() == Some(OVERFLOW_EXIT_CODE)));
+            let signal = status.signal().or(status
+                .code()
+                .filter(|code| *code > SIGNAL_EXIT_CODES)
+                .map(|code| code - SIGNAL_EXIT_CODES));
+            return Err(reporter.lost(signal, status.code() == Some(OVERFLOW_EXIT_CODE)));
         };
         reporter.take(turn.reports, &turn.step)?;
         if !turn.write_back.is_empty() {
@@ -67,9 +80,14 @@ pub(crate) async fn execute<P: Providers>(
             }
             Step::Decide(decision) => {
                 if decision == Decision::Strategy {
-                    patch::add_thread_sites(sys::layout());
+                    let table = if inspected.is_some() { table } else { Table::own(sys::layout()).ok() };
+                    table.inspect(|table| table.add_thread_sites());
                 }
-                Reply::Decisions(decision.make(&providers, &mut rarity))
+                Reply::Decisions(decision.make(
+                    &providers,
+                    &mut rarity,
+                    DECISIONS_AHEAD[usize::from(inspected.is_some())],
+                ))
             }
             Step::Describe(_) => continue,
             Step::End(ending) => break ending,
@@ -83,3 +101,5 @@ pub(crate) async fn execute<P: Providers>(
 }
 
 const SIGTERM: u8 = 15;
+/// Decisions for each request, of a function and of an executable. Saved replay lines depend on the first number.
+const DECISIONS_AHEAD: [usize; 2] = [16, 64];

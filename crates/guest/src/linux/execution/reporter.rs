@@ -1,15 +1,18 @@
 //! The output, the warnings and the verdict of a run.
 
+use std::collections::BTreeSet;
 use std::io;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use samestep_provider_traits::Providers;
 
+use super::inputs;
 use super::lines::{Lines, without_colours};
-use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, is_resumed_panic};
+use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic};
 use crate::error::{RunError, WaitingThread};
 use crate::linux::wire::{BlockedThread, Ending, Errno, Report, Stack, Step, Stream};
-use crate::settings::{OnLine, Settings};
+use crate::settings::{Main, OnLine, Settings};
 
 pub(super) struct Reporter<P: Providers> {
     providers: P,
@@ -26,6 +29,11 @@ pub(super) struct Reporter<P: Providers> {
     /// Whether a restart hides the error of the program.
     restarts: bool,
     compute_limit: Duration,
+    executable: Option<PathBuf>,
+    /// The executables and libraries that were loaded.
+    loaded: BTreeSet<Vec<u8>>,
+    /// The panics that an executable has printed in this turn. The last one may still lack its message.
+    printed_panics: Vec<Panic>,
 }
 
 struct FailedOpen {
@@ -42,7 +50,13 @@ struct Panic {
 }
 
 impl<P: Providers> Reporter<P> {
-    pub(super) fn new(providers: P, on_line: OnLine, settings: &Settings, restarts: bool) -> Self {
+    pub(super) fn new<F>(
+        providers: P,
+        main: &Main<F>,
+        on_line: OnLine,
+        settings: &Settings,
+        restarts: bool,
+    ) -> Self {
         Self {
             providers,
             on_line,
@@ -54,6 +68,9 @@ impl<P: Providers> Reporter<P> {
             fails_on_panic: settings.fails_on_panic,
             restarts,
             compute_limit: settings.compute_limit,
+            executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
+            loaded: BTreeSet::new(),
+            printed_panics: Vec::new(),
         }
     }
 
@@ -76,6 +93,16 @@ impl<P: Providers> Reporter<P> {
                     panics.push(Panic { thread, location, message });
                 }
                 Report::Warning { message, stack } => self.warn(&message, &stack),
+                Report::Loaded(path) => self.note_input(path),
+                Report::Crashed { process, is_first, signal, stack } => {
+                    let caller = call_site(&stack).caller;
+                    let text = format!("process {process:?} crashed with signal {signal} in {caller}");
+                    if is_first {
+                        self.emit(Stream::Stderr, &text);
+                    } else {
+                        self.providers.warn(&text, &format!("{text}. The program went on"));
+                    }
+                }
                 Report::OpenFailed { path, errno } => {
                     let failed = self.failed_open.insert(FailedOpen { path, errno, is_last_step: true });
                     self.providers.note_error(&failed.describe());
@@ -85,6 +112,7 @@ impl<P: Providers> Reporter<P> {
         if let (Step::Wait { .. }, Some(failed)) = (step, &mut self.failed_open) {
             failed.is_last_step = false;
         }
+        panics.append(&mut self.printed_panics);
         let unhooked = unwinding.into_iter().filter(|(.., stack)| !is_resumed_panic(stack));
         panics.extend(unhooked.map(|(_, thread, stack)| Panic {
             thread,
@@ -132,13 +160,18 @@ impl<P: Providers> Reporter<P> {
             }
             Ending::NotImplemented { call, stack } => self.fail(match call_site(&stack) {
                 // The standard library prepares a child process, such as by a socket to it.
-                CallSite { operation, caller } if operation.starts_with("process::") => {
+                CallSite { operation, caller }
+                    if operation.starts_with("process::") && self.executable.is_none() =>
+                {
                     RunError::ChildProcess { call: operation, caller }
                 }
                 CallSite { caller, .. } => RunError::NotImplemented { call, caller },
             }),
             Ending::ChildProcess { call, stack } => {
                 self.fail(RunError::ChildProcess { call, caller: call_site(&stack).caller })
+            }
+            Ending::NotExecutable(reason) => {
+                self.fail(RunError::Executable { path: self.executable.clone().unwrap_or_default(), reason })
             }
             Ending::Stuck { stack } => {
                 self.fail(RunError::Stuck { caller: call_site(&stack).caller, limit: self.compute_limit })
@@ -188,7 +221,22 @@ impl<P: Providers> Reporter<P> {
         {
             errors = format!("{errors}note: {}\n", failed.describe());
         }
+        if self.executable.is_some() && errors.contains("error while loading shared libraries") {
+            errors.push_str("note: the node sees a library outside of the system's directories only with `Program::share`\n");
+        }
         errors
+    }
+
+    fn note_input(&mut self, path: Vec<u8>) {
+        let file = inputs::inspect(&path);
+        if self.loaded.insert(path) {
+            let (name, contents) = (file.name(), file.contents());
+            self.providers.note_input(&name, contents.digest);
+            // With a table, the kernel emulates the instruction.
+            if contents.reads_random && !file.has_table() {
+                self.providers.note_uncontrolled(&format!("{name} has the instruction rdrand or rdseed"));
+            }
+        }
     }
 
     fn judge(&mut self, panic: Panic) -> Result<(), RunError> {
@@ -223,7 +271,7 @@ impl<P: Providers> Reporter<P> {
         let caller = self.providers.wants_places().then(|| call_site(stack).caller);
         let caller = caller.filter(|caller| caller != UNKNOWN_CALLER);
         // The frames of the kernel are the same in each such report, so the whole stack identifies the call site.
-        let cause = format!("{message} {stack:?}");
+        let cause = format!("{message} {}", identity(stack));
         self.providers.warn(
             &cause,
             &caller.map_or_else(|| message.to_owned(), |caller| format!("in {caller}: {message}")),
@@ -235,6 +283,13 @@ impl<P: Providers> Reporter<P> {
         let line = &without_colours(line);
         if !line.is_empty() {
             self.providers.print_line(line);
+        }
+        if stream == Stream::Stderr && self.executable.is_some() {
+            match (Panic::parse(line), self.printed_panics.last_mut()) {
+                (Some(panic), _) => self.printed_panics.push(panic),
+                (None, Some(last)) if last.message.is_empty() => last.message.clone_from(line),
+                (None, _) => {}
+            }
         }
         if stream == Stream::Stderr {
             self.errors.push_str(line);
@@ -249,6 +304,19 @@ impl<P: Providers> Reporter<P> {
 impl<P: Providers> Drop for Reporter<P> {
     fn drop(&mut self) {
         self.main_panics.iter().for_each(|panic| self.warn_of_panic(panic, "did not exit with this panic"));
+    }
+}
+
+impl Panic {
+    /// Reads the first line that Rust's standard library prints: `thread 'main' (7) panicked at src/main.rs:2:5:`.
+    fn parse(line: &str) -> Option<Self> {
+        let (thread, location) =
+            line.strip_prefix("thread '")?.strip_suffix(':')?.split_once(" panicked at ")?;
+        Some(Self {
+            thread: thread.rsplit_once('\'')?.0.to_owned(),
+            location: location.to_owned(),
+            message: String::new(),
+        })
     }
 }
 
@@ -274,7 +342,7 @@ fn waiting_threads(blocked: Vec<BlockedThread>) -> Vec<WaitingThread> {
             locks.len() - 1
         });
         let CallSite { operation, caller } =
-            if stack.is_empty() { CallSite::default() } else { call_site(&stack) };
+            if matches!(stack, Stack::Unknown) { CallSite::default() } else { call_site(&stack) };
         WaitingThread { thread, operation, caller, lock }
     };
     blocked.into_iter().map(waiting).collect()

@@ -7,17 +7,18 @@ use std::time::Duration;
 
 use samestep_provider_traits::{Host, Providers, RandomProvider};
 
+use super::executable::Executable;
 use crate::error::RunError;
 use crate::linux::launcher::check_support;
 use crate::linux::node::{Date, Node, prepare_disk};
 use crate::linux::sys::Entry;
 use crate::linux::sys::offset_of;
-use crate::linux::wire::{Decision, NodeConfig, Start};
-use crate::settings::Settings;
+use crate::linux::wire::{Code, Decision, NodeConfig, Start};
+use crate::settings::{Main, Settings};
 
 /// Sets up the node, and returns it with the first message to the process.
 pub(super) async fn prepare<P: Providers>(
-    entry: Entry,
+    main: &Main<Entry>,
     settings: &Settings,
     may_be_stopped: bool,
     providers: &P,
@@ -30,15 +31,32 @@ pub(super) async fn prepare<P: Providers>(
     }
     check_texts(settings)
         .map_err(|message| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, message)))?;
-    let directory = prepare_disk(providers.storage(), &settings.directory, &settings.copies).await?;
+    let bytes = |text: &OsString| text.as_bytes().to_vec();
+    let mut environment: Vec<_> =
+        settings.environment.iter().map(|(name, value)| (bytes(name), bytes(value))).collect();
+    let (code, shares) = match main {
+        Main::Function(_) if !settings.shares.is_empty() => {
+            let source = io::Error::other("only executables see the machine's files: use `Program::copy`");
+            return Err(RunError::Setup { path: settings.shares[0].clone(), source });
+        }
+        Main::Function(entry) => {
+            let forward_checks = host.forward_checks.map(|function| offset_of(function as usize));
+            (Code::Function { entry: entry.offsets(), forward_checks }, Vec::new())
+        }
+        Main::Executable(name) => {
+            let executable = Executable::find(name)?;
+            environment = executable.complete(environment);
+            let shares = executable.shares(&settings.shares)?;
+            (Code::Executable { path: executable.path.into_os_string().into_vec() }, shares)
+        }
+    };
+    let directory = prepare_disk(providers.storage(), &settings.directory, &settings.copies, &shares).await?;
     let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
     let node = Node::new(providers.clone(), date);
-    let bytes = |text: &OsString| text.as_bytes().to_vec();
     let start = Start {
-        entry: entry.offsets(),
-        forward_checks: host.forward_checks.map(|function| offset_of(function as usize)),
+        code,
         arguments: settings.arguments.iter().map(bytes).collect(),
-        environment: settings.environment.iter().map(|(name, value)| (bytes(name), bytes(value))).collect(),
+        environment,
         directory: directory.into_os_string().into_vec(),
         node: NodeConfig {
             seed: providers.random().next_u64(),
@@ -49,6 +67,7 @@ pub(super) async fn prepare<P: Providers>(
             work_unit: if host.has_chaos { Decision::work_unit(providers) } else { Duration::ZERO },
             published: settings.published.clone(),
             has_linux_keep_alive: settings.has_linux_keep_alive,
+            shares: shares.into_iter().map(|share| share.into_os_string().into_vec()).collect(),
         },
         compute_limit: settings.compute_limit,
         may_be_stopped,

@@ -1,10 +1,11 @@
 //! The source line of a program that made a call, from the return addresses of its stack.
 //!
-//! The test's process runs the same binary, so it has the same debug information, and reads it only once.
+//! A function is part of the test binary, whose debug information the test's process reads only once.
 
 use std::path::Path;
 use std::{env, ptr};
 
+use super::unwind;
 use crate::linux::sys::address_of;
 use crate::linux::wire::Stack;
 
@@ -21,7 +22,31 @@ pub(super) struct CallSite {
 }
 
 pub(super) fn call_site(stack: &Stack) -> CallSite {
-    call_site_in(&resolve(stack))
+    let frames = resolve(stack);
+    if !matches!(stack, Stack::Copy(_)) {
+        return call_site_in(&frames);
+    }
+    if frames.iter().any(|frame| frame.is_of_library() || frame.is_of_program()) {
+        // A test binary that runs as an executable has its own `syscall`, above that of the C library.
+        let below = frames.iter().rposition(|frame| frame.function == "syscall").map_or(0, |index| index + 1);
+        return call_site_of_rust(&frames[below..]);
+    }
+    // In other languages, the program begins below the C library.
+    let index = frames
+        .iter()
+        .position(|frame| !["libc.so", "ld-linux"].iter().any(|it| frame.module.starts_with(it)));
+    let operation = index.and_then(|index| frames[..index].last()).map(|frame| frame.function.clone());
+    let caller = index.map_or_else(|| UNKNOWN_CALLER.to_owned(), |index| frames[index].to_string());
+    CallSite { operation: operation.unwrap_or_default(), caller }
+}
+
+/// A text that differs between call sites.
+pub(super) fn identity(stack: &Stack) -> String {
+    match stack {
+        Stack::Copy(stack) => format!("{:?}", unwind::addresses(stack)),
+        Stack::Offsets(offsets) => format!("{offsets:?}"),
+        Stack::Unknown => String::new(),
+    }
 }
 
 /// Whether a thread with this stack only continues an earlier panic, or unwinds on purpose.
@@ -31,19 +56,29 @@ pub(super) fn is_resumed_panic(stack: &Stack) -> bool {
 
 /// One function on a stack, with its file and line if the binary has them.
 #[derive(Clone, Debug, Default)]
-struct Frame {
+pub(super) struct Frame {
     function: String,
     file: String,
+    /// For an executable: the name of the ELF file, and the address in it.
+    module: String,
 }
 
 /// The functions of a stack, inlined ones included. An address without a symbol gets an empty frame.
 fn resolve(stack: &Stack) -> Vec<Frame> {
     let (directory, mut frames) = (env::current_dir().unwrap_or_default(), Vec::new());
-    for offset in stack {
+    let offsets = match stack {
+        Stack::Offsets(offsets) => offsets,
+        Stack::Copy(stack) => return unwind::frames(stack, &directory),
+        Stack::Unknown => return frames,
+    };
+    for offset in offsets {
         let known = frames.len();
         if let Some(offset) = offset {
             backtrace::resolve(ptr::without_provenance_mut(address_of(*offset)), |symbol| {
-                frames.push(Frame::of(symbol, &directory));
+                let function = symbol.name().map(|name| format!("{name:#}")).unwrap_or_default();
+                let line =
+                    symbol.filename().zip(symbol.lineno()).map(|(path, line)| (path, line, symbol.colno()));
+                frames.push(Frame::new(function, line, &directory));
             });
         }
         frames.resize(frames.len().max(known + 1), Frame::default());
@@ -52,7 +87,10 @@ fn resolve(stack: &Stack) -> Vec<Frame> {
 }
 
 fn call_site_in(frames: &[Frame]) -> CallSite {
-    let frames = &frames[first_below_kernel(frames).min(frames.len())..];
+    call_site_of_rust(&frames[first_below_kernel(frames).min(frames.len())..])
+}
+
+fn call_site_of_rust(frames: &[Frame]) -> CallSite {
     let start = frames.iter().position(Frame::is_start);
     let frames = &frames[..start.unwrap_or(frames.len())];
     // The compiler leaves no file for some instructions. A thread's first function is known by its index.
@@ -86,17 +124,20 @@ fn first_below_kernel(frames: &[Frame]) -> usize {
 }
 
 impl Frame {
-    /// Files below `directory` are relative to it.
-    fn of(symbol: &backtrace::Symbol, directory: &Path) -> Self {
-        let function = symbol.name().map(|name| format!("{name:#}")).unwrap_or_default();
-        let file = symbol.filename().zip(symbol.lineno()).map(|(path, line)| {
+    /// `line` has a file, a line and a column. Files below `directory` are relative to it.
+    pub(super) fn new(function: String, line: Option<(&Path, u32, Option<u32>)>, directory: &Path) -> Self {
+        let file = line.map(|(path, line, column)| {
             let path = path
                 .strip_prefix(directory)
                 .map_or_else(|_| path.to_owned(), |rest| Path::new(".").join(rest));
-            let column = symbol.colno().map(|column| format!(":{column}")).unwrap_or_default();
+            let column = column.map(|column| format!(":{column}")).unwrap_or_default();
             format!("{}:{line}{column}", path.display())
         });
-        Self { function, file: file.unwrap_or_default() }
+        Self { function, file: file.unwrap_or_default(), module: String::new() }
+    }
+
+    pub(super) fn within(self, module: &str, address: u64) -> Self {
+        Self { module: format!("{module}+{address:#x}"), ..self }
     }
 
     /// Whether it calls the program: its main function, or that of a thread.
@@ -154,7 +195,7 @@ impl Frame {
 
 impl std::fmt::Display for Frame {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str(&self.function)?;
+        f.write_str(if self.function.is_empty() { &self.module } else { &self.function })?;
         if self.file.is_empty() { Ok(()) } else { write!(f, " at {}", self.file) }
     }
 }
@@ -197,7 +238,11 @@ mod tests {
             ("a::b", ""),
             ("", ""),
         ];
-        let frame = |&(function, file): &(&str, &str)| Frame { function: function.into(), file: file.into() };
+        let frame = |&(function, file): &(&str, &str)| Frame {
+            function: function.into(),
+            file: file.into(),
+            module: String::new(),
+        };
         let CallSite { operation, caller } =
             call_site_in(&kernel.iter().chain(frames).map(frame).collect::<Vec<_>>());
         (operation, caller)

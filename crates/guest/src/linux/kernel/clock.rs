@@ -51,6 +51,16 @@ impl Clock {
         }
     }
 
+    /// Lets time pass until a near `deadline`, which saves the node a turn. Returns whether it did.
+    pub(super) fn skip_to(&mut self, deadline: Duration) -> bool {
+        let ahead = deadline.saturating_sub(self.node.monotonic);
+        let is_near = ahead <= 2 * SHORT_SLEEP && ahead <= self.ahead + SHORT_SLEEP;
+        if is_near {
+            self.ahead = self.ahead.max(ahead);
+        }
+        is_near
+    }
+
     /// Counts units of work. Returns a time if the node must have a turn until then.
     pub(super) fn work(&mut self, units: u32) -> Option<Duration> {
         self.charge(units);
@@ -63,6 +73,8 @@ impl Clock {
     }
 }
 
+/// The timer slack of Linux. No program can rely on the length of a shorter sleep.
+pub(super) const SHORT_SLEEP: Duration = Duration::from_micros(50);
 const CPU_UNIT_NANOS: u64 = 100;
 /// Work that takes no time without chaos.
 const BRIEF_UNITS: u64 = 100_000;

@@ -1,14 +1,17 @@
 //! The files that a container has before its program writes any: `/dev`, `/etc`, time zones, the program's binary,
-//! and those of [`procfs`](super::procfs).
+//! those of [`procfs`](super::procfs), and the machine's files that executables see.
 //!
-//! Their paths begin with a slash, unlike those of the disk. All are read-only.
+//! Their paths begin with a slash, unlike those of the disk. Only `/dev/shm` can be changed.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use super::{Device, Kernel, USER_ID};
-use crate::linux::wire::inode_by_name;
+use super::files::NAME_SERVER;
+use super::process::BINARY;
+use super::{Device, Kernel, MemoryFile, Node, USER_ID};
+use crate::linux::wire::{Stat, inode_by_name};
 
 #[derive(Debug)]
 pub(crate) enum Entry {
@@ -20,12 +23,14 @@ pub(crate) enum Entry {
     Descriptor(i32),
     /// A file or directory of the machine.
     Machine(PathBuf),
+    /// The same, after a look at the machine for an executable, which sees links and times as they are.
+    Shared(PathBuf, Stat),
+    Memory(Arc<MemoryFile>),
 }
 
 /// The directories that are never on the disk.
-pub(crate) const MOUNTS: [&str; 3] = ["dev", "proc", "sys"];
-/// The path of the program's binary.
-pub(super) const BINARY: &str = "/usr/bin/program";
+const MOUNTS: [&str; 3] = ["dev", "proc", "sys"];
+pub(crate) const SHARED_MEMORY: &[u8] = b"/dev/shm/";
 const TIME_ZONES: &str = "/usr/share/zoneinfo";
 
 impl Entry {
@@ -38,17 +43,54 @@ impl Entry {
     }
 }
 
+impl Node {
+    pub(crate) fn runs_executables(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
+    /// Whether the image begins at this path of the disk.
+    pub(crate) fn is_mount(&self, path: &[u8]) -> bool {
+        MOUNTS.iter().any(|mount| mount.as_bytes() == path) || self.shares.iter().any(|it| it[1..] == *path)
+    }
+
+    /// The next components of the shares below an absolute path.
+    pub(crate) fn shares_below(&self, path: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let rests = self.shares.iter().filter_map(move |share| share.strip_prefix(path)?.strip_prefix(b"/"));
+        rests.filter_map(|rest| rest.split(|byte| *byte == b'/').next())
+    }
+}
+
 impl Kernel {
     /// The entry at a path that has neither `.`, `..` nor a symbolic link inside.
     pub(crate) fn image_entry(&mut self, path: &[u8]) -> Option<Entry> {
-        if path.strip_prefix(TIME_ZONES.as_bytes()).is_some_and(|rest| rest.is_empty() || rest[0] == b'/') {
+        let is_in = |top: &[u8]| path.strip_prefix(top).is_some_and(|rest| matches!(rest, [] | [b'/', ..]));
+        if is_in(TIME_ZONES.as_bytes()) || self.node.shares.iter().any(|share| is_in(share)) {
             return Some(Entry::Machine(OsStr::from_bytes(path).into()));
         }
+        if path.starts_with(SHARED_MEMORY) {
+            return self.node.shared_memory.files.get(path).cloned().map(Entry::Memory);
+        }
+        let below: Vec<_> =
+            self.node.shares_below(path).map(String::from_utf8_lossy).map(String::from).collect();
+        let mut names = match self.invented_entry(path) {
+            Some(Entry::Directory(names)) => names,
+            None if !below.is_empty() => Vec::new(),
+            other => return other,
+        };
+        names.extend(below);
+        Some(Entry::Directory(names))
+    }
+
+    fn invented_entry(&mut self, path: &[u8]) -> Option<Entry> {
         let name = &self.node.name;
         Some(match str::from_utf8(path).ok()? {
             "/dev" => Entry::directory([
-                "fd", "full", "null", "random", "stderr", "stdin", "stdout", "urandom", "zero",
+                "fd", "full", "null", "random", "shm", "stderr", "stdin", "stdout", "urandom", "zero",
             ]),
+            "/dev/shm" => {
+                let paths = self.node.shared_memory.files.keys();
+                Entry::directory(paths.map(|path| String::from_utf8_lossy(&path[SHARED_MEMORY.len()..])))
+            }
             "/dev/null" => Entry::Device(Device::Null),
             "/dev/zero" => Entry::Device(Device::Zero),
             "/dev/full" => Entry::Device(Device::Full),
@@ -79,11 +121,11 @@ impl Kernel {
                 Entry::text(format!("127.0.0.1\tlocalhost\n::1\tlocalhost\n{own}"))
             }
             "/etc/machine-id" => Entry::text(format!("{:032x}\n", inode_by_name(name.as_bytes()))),
-            "/etc/nsswitch.conf" => Entry::text("passwd: files\ngroup: files\nhosts: files\n"),
+            "/etc/nsswitch.conf" => Entry::text("passwd: files\ngroup: files\nhosts: files dns\n"),
             "/etc/os-release" => {
                 Entry::text("NAME=\"Linux\"\nID=linux\nVERSION_ID=\"1\"\nPRETTY_NAME=\"Linux\"\n")
             }
-            "/etc/resolv.conf" => Entry::text("nameserver 127.0.0.1\n"),
+            "/etc/resolv.conf" => Entry::text(format!("nameserver {}\n", NAME_SERVER.ip())),
             "/etc/timezone" => Entry::text("UTC\n"),
             "/etc/localtime" => Entry::File(utc()),
             "/usr" => Entry::directory(["bin", "share"]),

@@ -1,6 +1,6 @@
 //! The simulated kernel, as a state machine: calls enter, and it decides which thread runs next.
 //!
-//! Its state has three owners: the [`Node`], the [`Process`] and each [`Thread`]. One thread runs at a time. When it
+//! Its state has three owners: the [`Node`], each [`Process`] and each [`Thread`]. One thread runs at a time. When it
 //! waits, ends, or is preempted, [`Kernel::choose`] picks the next one by the decisions of the node.
 
 mod clock;
@@ -13,6 +13,7 @@ mod process;
 mod procfs;
 mod rng;
 mod schedule;
+mod shared_memory;
 mod strategy;
 mod threads;
 mod time_stamp;
@@ -20,6 +21,7 @@ mod time_stamp;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -32,14 +34,19 @@ pub(crate) use files::{
 };
 use idle::IdleCalls;
 pub(crate) use ids::{PROCESS_ID, ThreadId};
-pub(crate) use process::{Effect, Mapping, Process, SIGPIPE, STACK_BYTES, SignalAction, USER_ID};
+pub(crate) use process::{
+    AddressSpace, Alarm, Effect, Exit, Mapping, Memory, Origin, Process, Region, SIGPIPE, STACK_BYTES,
+    Selector, SignalAction, Source, USER_ID, bit,
+};
 pub(crate) use procfs::{MEMORY_BYTES, RELEASE, UPTIME_AT_START};
 use rng::Rng;
 use schedule::Schedule;
+use shared_memory::SharedMemory;
+pub(crate) use shared_memory::{MemoryFile, Segment};
 use strategy::Strategies;
 pub(crate) use strategy::{Plan, Preemption, Visit};
 use threads::Threads;
-pub(crate) use threads::{PROCESSORS, Thread, Wait, Wakeup};
+pub(crate) use threads::{FutexWord, PROCESSORS, Thread, Wait, Wakeup};
 use time_stamp::TimeStamp;
 
 /// The next step of a process.
@@ -57,7 +64,11 @@ pub(crate) enum Next {
 #[derive(Debug)]
 pub(crate) struct Kernel {
     pub(crate) node: Node,
+    /// The process of the running thread.
     pub(crate) process: Process,
+    others: BTreeMap<u32, Process>,
+    /// By process.
+    alarms: BTreeMap<u32, Alarm>,
     threads: Threads,
     schedule: Schedule,
     strategies: Strategies,
@@ -66,12 +77,15 @@ pub(crate) struct Kernel {
     expects_signals: bool,
 }
 
-/// The state that all processes of a machine would share.
+/// The state that all processes share.
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) name: String,
     pub(crate) clock: Clock,
     pub(crate) files: Files,
+    pub(crate) shared_memory: SharedMemory,
+    /// The paths of the machine that executables see. Empty for a function.
+    pub(crate) shares: Vec<Vec<u8>>,
     address: Option<IpAddr>,
     seed: u64,
     entropy: Rng,
@@ -105,6 +119,8 @@ impl Kernel {
             name: config.name.clone(),
             clock: Clock::new(config.clocks, config.work_unit),
             files: Files::new(config),
+            shared_memory: SharedMemory::default(),
+            shares: config.shares.clone(),
             address: config.address,
             seed: config.seed,
             entropy: Rng::new(config.seed),
@@ -112,7 +128,18 @@ impl Kernel {
         };
         let (threads, schedule, idle) = (Threads::default(), Schedule::default(), IdleCalls::default());
         let strategies = Strategies::new(!config.seed, config.has_chaos);
-        let mut kernel = Self { node, process, threads, schedule, strategies, idle, expects_signals: false };
+        let (others, alarms) = (BTreeMap::new(), BTreeMap::new());
+        let mut kernel = Self {
+            node,
+            process,
+            others,
+            alarms,
+            threads,
+            schedule,
+            strategies,
+            idle,
+            expects_signals: false,
+        };
         for device in [Device::Null, Device::Output(Stream::Stdout), Device::Output(Stream::Stderr)] {
             let access = if device == Device::Null { libc::O_RDWR } else { libc::O_WRONLY };
             let file = kernel.node.files.open_device(device, access);
@@ -148,6 +175,9 @@ impl Kernel {
     /// Wakes the threads whose files have become ready.
     pub(crate) fn wake_for_files(&mut self) {
         if self.node.files.take_changes() {
+            for owner in self.node.files.take_notified() {
+                self.signal_process(owner, process::SIGIO, None, Some(Origin::KERNEL));
+            }
             self.threads.wake_for_files(&self.node.files);
         }
     }
@@ -166,15 +196,19 @@ impl Kernel {
         let now = self.clocks().monotonic;
         self.threads.wake_due(now);
         self.node.files.expire_timers(now);
+        self.expire_alarms(now);
     }
 
     fn next_deadline(&self) -> Option<Duration> {
-        self.threads.next_deadline().into_iter().chain(self.node.files.next_deadline()).min()
+        let alarms = self.alarms.values().map(|alarm| alarm.deadline);
+        alarms.chain(self.threads.next_deadline()).chain(self.node.files.next_deadline()).min()
     }
 
-    /// Whether `RLIMIT_NPROC` allows another thread. The program is the only process of its user.
-    pub(crate) fn may_add_thread(&self) -> bool {
-        (self.threads.count() as u64) < self.process.limit(libc::RLIMIT_NPROC)[0]
+    /// The number that the next thread gets. `None` if `RLIMIT_NPROC` allows no other.
+    pub(crate) fn next_thread_number(&self) -> Option<u32> {
+        let limit = self.process.limit(libc::RLIMIT_NPROC)[0];
+        let limit = if self.node.runs_executables() { limit.min(EXECUTABLE_THREADS_MAX) } else { limit };
+        ((self.threads.count() as u64) < limit).then(|| self.threads.next_id().number())
     }
 
     /// Adds a thread that can run.
@@ -202,12 +236,18 @@ impl Kernel {
         self.strategies.remove(thread);
         self.wake_spinners();
         self.threads.wake_joiners(descriptor);
+        self.wake_family_waiters();
+    }
+
+    fn wake_family_waiters(&mut self) {
+        self.threads.wake_all(|wait| *wait == Wait::Family);
     }
 
     /// The running thread waits. It runs again after a wake-up, or when the monotonic clock shows `deadline`. A signal
     /// that it has not handled yet interrupts the wait at once.
     pub(crate) fn wait(&mut self, thread: ThreadId, wait: Wait, deadline: Option<Duration>) {
         self.idle.reset();
+        self.thread(thread).has_slept = wait == Wait::Time;
         self.threads.wait(thread, wait, deadline);
         self.strategies.stalls.note_wait(thread);
         self.wake_spinners();
@@ -216,6 +256,15 @@ impl Kernel {
         }
         self.expire();
         self.threads.wake_for_files(&self.node.files);
+    }
+
+    /// The length of a sleep for which a thread asks.
+    ///
+    /// A thread that sleeps very briefly again and again polls, as the monitor of Go's runtime does. Each of its sleeps
+    /// would cost the node a turn, so in an executable they last a millisecond.
+    pub(crate) fn sleep_time(&mut self, thread: ThreadId, time: Duration) -> Duration {
+        let polls = time < clock::SHORT_SLEEP && !time.is_zero() && self.thread(thread).has_slept;
+        if polls && self.node.runs_executables() { Duration::from_millis(1) } else { time }
     }
 
     /// The running thread sleeps, although it has not asked for that.
@@ -258,23 +307,38 @@ impl Kernel {
 
     /// Wakes up to `count` threads that wait for the futex at `word` with a common bit in `bits`. The node decides
     /// which is first.
-    pub(crate) fn wake_futex(&mut self, word: u64, bits: u32, count: u32) -> u32 {
+    pub(crate) fn wake_futex(&mut self, word: FutexWord, bits: u32, count: u32) -> u32 {
         self.idle.reset();
         self.threads.wake_futex(word, bits, count, &mut self.schedule)
     }
 
     /// The thread that runs next, or the time to wait for.
     pub(crate) fn choose(&mut self) -> Next {
+        while self.node.runs_executables()
+            && !self.threads.has_ready()
+            && self.next_deadline().is_some_and(|deadline| self.node.clock.skip_to(deadline))
+        {
+            self.expire();
+            self.wake_for_files();
+        }
         if let Some(thread) = self.threads.choose(&mut self.schedule) {
+            self.enter_process_of(thread);
             return Next::Run(thread);
         }
         let deadline = self.next_deadline();
-        let awaits_signal = || self.expects_signals && self.process.signals.handles_end();
+        let awaits_signal = || self.expects_signals && self.handles_end();
         let awaits_node = || self.threads.has_waiters_for_files() && self.node.files.awaits_node();
         if deadline.is_none() && !awaits_signal() && !awaits_node() {
             return Next::Deadlock;
         }
         Next::Sleep { deadline }
+    }
+
+    /// Whether the first process would go on after a signal that asks it to end.
+    fn handles_end(&self) -> bool {
+        self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_end())
+            || self.node.files.has_signal_files(PROCESS_ID)
+            || self.threads.await_signals()
     }
 
     /// How the last wait of a thread ended.
@@ -287,3 +351,6 @@ impl Kernel {
         self.threads.waiting()
     }
 }
+
+/// Like the `pids.max` of a container, this keeps a fork bomb from exhausting the machine.
+const EXECUTABLE_THREADS_MAX: u64 = 4096;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::image::{BINARY, Entry};
+use super::image::Entry;
 use super::rng::Rng;
-use super::{Kernel, PROCESS_ID, PROCESSORS, ThreadId, USER_ID};
+use super::{Kernel, PROCESSORS, Process, ThreadId, USER_ID};
 
 /// Memory of every node, as programs see it. Nothing limits them to it.
 pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
@@ -20,12 +20,12 @@ impl Kernel {
         let parts: Vec<&str> = path.split('/').skip(1).collect();
         let (uptime, total) = (self.clocks().monotonic + UPTIME_AT_START, MEMORY_BYTES >> 10);
         let free = total - RESIDENT_KIB;
-        let own = PROCESS_ID.to_string();
+        let own = self.process.id.to_string();
         Some(match parts[..] {
             ["proc"] => {
                 let names =
                     ["cpuinfo", "loadavg", "meminfo", "mounts", "self", "stat", "sys", "uptime", "version"];
-                Entry::directory([own.as_str()].into_iter().chain(names))
+                Entry::directory(self.processes().map(|it| it.id.to_string()).chain(names.map(String::from)))
             }
             ["proc", "self"] => Entry::Symlink(own.into()),
             ["proc", "mounts"] => Entry::Symlink(b"self/mounts".into()),
@@ -52,19 +52,20 @@ impl Kernel {
             }
             ["proc", "uptime"] => Entry::text(format!("{0:.2} {0:.2}\n", uptime.as_secs_f64())),
             ["proc", "version"] => Entry::text(format!("Linux version {RELEASE} #1\n")),
-            ["proc", process, ref rest @ ..] if process == own => return self.process_entry(rest, None),
+            ["proc", id, ref rest @ ..] if id.starts_with(|letter: char| letter.is_ascii_digit()) => {
+                return self.process_entry(self.processes().find(|it| it.id.to_string() == id)?, rest, None);
+            }
             _ => return self.setting(path),
         })
     }
 
-    /// An entry below the directory of the process, or of one of its threads.
-    fn process_entry(&self, parts: &[&str], thread: Option<ThreadId>) -> Option<Entry> {
-        let number = thread.map_or(PROCESS_ID, ThreadId::number);
-        let name = thread
-            .map(|thread| self.thread_name(thread))
-            .filter(|name| !name.is_empty())
-            .unwrap_or("program");
-        let (threads, pages) = (self.threads.count(), RESIDENT_KIB / 4);
+    /// An entry below the directory of a process, or of one of its threads.
+    fn process_entry(&self, process: &Process, parts: &[&str], thread: Option<ThreadId>) -> Option<Entry> {
+        let Process { id, parent, group, session, .. } = *process;
+        let number = thread.map_or(id, ThreadId::number);
+        let name = thread.map(|thread| self.thread_name(thread)).filter(|name| !name.is_empty());
+        let name = name.map_or_else(|| process.name(), str::to_owned);
+        let (threads, pages) = (self.threads.of_process(id).count(), RESIDENT_KIB / 4);
         let joined = |texts: &[Vec<u8>]| {
             Entry::File(texts.iter().flat_map(|text| [text, &b"\0"[..]].concat()).collect())
         };
@@ -98,21 +99,22 @@ impl Kernel {
                 Entry::File(pairs.into_iter().flatten().flat_map(u64::to_ne_bytes).collect())
             }
             ["cgroup"] => Entry::text("0::/\n"),
-            ["cmdline"] => joined(&self.process.arguments),
-            ["environ"] => joined(&self.process.environment),
+            ["cmdline"] => joined(&process.arguments),
+            ["environ"] => joined(&process.environment),
             ["comm"] => Entry::text(format!("{name}\n")),
             ["cwd"] => {
-                let directory = &self.process.directory;
+                let directory = &process.directory;
                 Entry::Symlink([b"/", directory.strip_prefix(b"/").unwrap_or(directory)].concat())
             }
-            ["exe"] => Entry::Symlink(BINARY.into()),
+            ["exe"] => Entry::Symlink(process.executable.clone()),
+            ["maps"] => Entry::text(process.memory.as_ref()?.lock().describe()),
             ["root"] => Entry::Symlink(b"/".into()),
-            ["fd"] => Entry::directory(self.process.descriptors.numbers()),
-            ["fd", descriptor] => {
+            ["fd"] => Entry::directory(process.descriptors.numbers()),
+            ["fd", descriptor] if id == self.process.id => {
                 Entry::Descriptor(descriptor.parse().ok().filter(|it| self.file(*it).is_ok())?)
             }
             ["limits"] => {
-                let [soft, hard] = self.process.limit(libc::RLIMIT_NOFILE);
+                let [soft, hard] = process.limit(libc::RLIMIT_NOFILE);
                 Entry::text(format!(
                     "Limit Soft Limit Hard Limit Units\nMax open files {soft} {hard} files\n"
                 ))
@@ -122,7 +124,7 @@ impl Kernel {
                 Entry::text("1 0 254:0 / / rw - ext4 /dev/vda rw\n2 1 0:1 / /proc rw - proc proc rw\n")
             }
             ["stat"] => Entry::text(format!(
-                "{number} ({name}) R 1 {PROCESS_ID} {PROCESS_ID} 0 -1 0 0 0 0 0 {} 0 0 0 20 0 {threads} 0 {} {} {pages}{}\n",
+                "{number} ({name}) R {parent} {group} {session} 0 -1 0 0 0 0 0 {} 0 0 0 20 0 {threads} 0 {} {} {pages}{}\n",
                 ticks(self.node.clock.cpu_time()),
                 ticks(UPTIME_AT_START),
                 RESIDENT_KIB << 10,
@@ -132,15 +134,16 @@ impl Kernel {
             ["status"] => {
                 let user = format!("\t{USER_ID}").repeat(4);
                 Entry::text(format!(
-                    "Name:\t{name}\nUmask:\t{:04o}\nState:\tR (running)\nTgid:\t{PROCESS_ID}\nPid:\t{number}\nPPid:\t1\n\
+                    "Name:\t{name}\nUmask:\t{:04o}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{number}\nPPid:\t{parent}\n\
                      TracerPid:\t0\nUid:{user}\nGid:{user}\nVmSize:\t{RESIDENT_KIB} kB\nVmHWM:\t{RESIDENT_KIB} kB\n\
                      VmRSS:\t{RESIDENT_KIB} kB\nThreads:\t{threads}\n",
-                    self.process.umask
+                    process.umask
                 ))
             }
-            ["task"] => Entry::directory(self.threads.ids().map(ThreadId::number)),
+            ["task"] => Entry::directory(self.threads.of_process(id).map(ThreadId::number)),
             ["task", number, rest @ ..] if thread.is_none() => {
-                return self.process_entry(rest, Some(self.thread_with_number(number.parse().ok()?)?));
+                let thread = self.threads.of_process(id).find(|it| it.number().to_string() == *number)?;
+                return self.process_entry(process, rest, Some(thread));
             }
             _ => return None,
         })

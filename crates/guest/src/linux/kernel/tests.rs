@@ -4,7 +4,10 @@ use super::{Effect, Kernel, Next, Process, SignalAction, ThreadId, Wait, Wakeup}
 use crate::linux::wire::{Answer, Clocks, Decision, NodeConfig};
 
 fn kernel(seed: u64) -> Kernel {
-    Kernel::new(&NodeConfig { seed, ..NodeConfig::default() }, Process::default())
+    Kernel::new(
+        &NodeConfig { seed, ..NodeConfig::default() },
+        Process::new(Vec::new(), Vec::new(), Vec::new()),
+    )
 }
 
 fn at(seconds: u64) -> Answer {
@@ -13,7 +16,7 @@ fn at(seconds: u64) -> Answer {
 }
 
 fn futex(word: u64) -> Wait {
-    Wait::Futex { word, bits: u32::MAX, is_shared: false }
+    Wait::Futex { word: word.into(), bits: u32::MAX, is_shared: false }
 }
 
 /// Runs all threads that can, and lets each wait for the futex at 8.
@@ -31,7 +34,7 @@ fn threads_run_in_order_unless_it_is_decided_otherwise() {
     let mut kernel = kernel(1);
     let [one, two, three] = [(); 3].map(|()| kernel.add_thread(None));
     assert_eq!(park_all(&mut kernel), [one, two, three]);
-    kernel.wake_futex(8, u32::MAX, 3);
+    kernel.wake_futex(8.into(), u32::MAX, 3);
     kernel.add_decisions(Decision::Next, vec![2, 1]);
     assert_eq!(park_all(&mut kernel), [three, two, one]);
 }
@@ -63,11 +66,11 @@ fn a_wake_up_reaches_as_many_waiters_as_it_says() {
         kernel.add_thread(None);
     }
     park_all(&mut kernel);
-    assert_eq!(kernel.wake_futex(16, u32::MAX, 9), 0, "another futex");
-    assert_eq!(kernel.wake_futex(8, 0, 9), 0, "no common bit");
-    assert_eq!(kernel.wake_futex(8, u32::MAX, 3), 3);
+    assert_eq!(kernel.wake_futex(16.into(), u32::MAX, 9), 0, "another futex");
+    assert_eq!(kernel.wake_futex(8.into(), 0, 9), 0, "no common bit");
+    assert_eq!(kernel.wake_futex(8.into(), u32::MAX, 3), 3);
     assert_eq!(park_all(&mut kernel).len(), 3);
-    assert_eq!(kernel.wake_futex(8, u32::MAX, 9), 4);
+    assert_eq!(kernel.wake_futex(8.into(), u32::MAX, 9), 4);
 }
 
 #[test]
@@ -82,7 +85,7 @@ fn a_wait_ends_at_its_deadline_or_before() {
     kernel.handle_answer(at(5));
     assert_eq!(kernel.choose(), Next::Run(one));
     assert_eq!(kernel.wakeup(one), Wakeup::TimedOut);
-    assert_eq!(kernel.wake_futex(8, u32::MAX, 1), 1);
+    assert_eq!(kernel.wake_futex(8.into(), u32::MAX, 1), 1);
     assert_eq!(kernel.choose(), Next::Run(two));
     assert_eq!(kernel.wakeup(two), Wakeup::Notified);
     kernel.wait(two, futex(8), None);
@@ -114,7 +117,7 @@ fn the_end_of_a_thread_wakes_its_joiner() {
     let (joiner, worker) = (kernel.add_thread(None), kernel.add_thread(None));
     while let Next::Run(thread) = kernel.choose() {
         if thread == joiner {
-            let wait = Wait::Futex { word: 8, bits: u32::MAX, is_shared: true };
+            let wait = Wait::Futex { word: 8.into(), bits: u32::MAX, is_shared: true };
             kernel.wait(joiner, wait, None);
         } else {
             kernel.wait(worker, Wait::Time, Some(Duration::from_secs(1)));
@@ -132,7 +135,7 @@ fn a_loop_that_waits_by_looking_sleeps_longer_and_longer() {
     let pauses: Vec<Duration> = (0..64 * 12).filter_map(|_| kernel.note_idle_call()).collect();
     let doubled = (0..12).map(|place| Duration::from_micros(1 << u32::min(place, 10)));
     assert_eq!(pauses, doubled.collect::<Vec<_>>());
-    kernel.wake_futex(8, u32::MAX, 1);
+    kernel.wake_futex(8.into(), u32::MAX, 1);
     assert_eq!(
         (0..63).find_map(|_| kernel.note_idle_call()),
         None,
@@ -162,7 +165,6 @@ fn a_signal_goes_to_the_first_thread_that_does_not_block_it() {
     let mut kernel = kernel(1);
     let [one, two] = [(); 2].map(|()| kernel.add_thread(None));
     park_all(&mut kernel);
-    assert_eq!(kernel.send_signal(TERM, None), Effect::Ends, "no handler");
     kernel.process.signals.set_action(TERM, handler(0));
     assert_eq!(kernel.set_signal_mask(one, 1 << (TERM - 1)), [0_u8; 0]);
     assert_eq!(kernel.send_signal(TERM, None), Effect::Handled(two));

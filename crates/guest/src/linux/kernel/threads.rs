@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::files::{FileId, Files};
-use super::ids::ThreadId;
+use super::ids::{PROCESS_ID, ThreadId};
 use super::process::ThreadSignals;
 use super::schedule::Schedule;
 
@@ -15,9 +15,25 @@ pub(crate) enum Wait {
     /// Only the deadline.
     Time,
     /// A wake-up of the futex at `word`.
-    Futex { word: u64, bits: u32, is_shared: bool },
+    Futex { word: FutexWord, bits: u32, is_shared: bool },
     /// One of these files has one of its conditions.
     Files(Vec<(FileId, u32)>),
+    /// A process or a thread ends, or a child of vfork(2) returns its parent's memory.
+    Family,
+}
+
+/// The identity of a futex.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FutexWord {
+    /// The id of a process, or the inode number of shared memory. 0 in a function.
+    pub(crate) owner: u64,
+    pub(crate) offset: u64,
+}
+
+impl From<u64> for FutexWord {
+    fn from(address: u64) -> Self {
+        Self { owner: 0, offset: address }
+    }
 }
 
 /// The reason why a thread runs again.
@@ -32,11 +48,17 @@ pub(crate) enum Wakeup {
 /// The state that belongs to one thread.
 #[derive(Debug)]
 pub(crate) struct Thread {
+    pub(crate) process: u32,
     pub(crate) name: String,
     pub(crate) signals: ThreadSignals,
     /// The processors that it may use, a bit for each. Only one thread runs at a time in any case.
     pub(crate) affinity: u64,
     pub(crate) nice: i32,
+    /// The addresses of set_tid_address(2) and set_robust_list(2), or 0.
+    pub(crate) cleared_word: u64,
+    pub(crate) robust_list: u64,
+    /// Whether its last wait was a sleep.
+    pub(super) has_slept: bool,
     state: State,
     wakeup: Wakeup,
 }
@@ -63,23 +85,31 @@ pub(super) struct Threads {
 impl Threads {
     /// Adds a thread that inherits from `creator`.
     pub(super) fn add(&mut self, creator: Option<ThreadId>) -> ThreadId {
-        let id = ThreadId(self.added);
+        let id = self.next_id();
         self.added += 1;
         let creator = creator.and_then(|creator| self.all.get(&creator));
         let (mask, affinity, nice) = creator
             .map_or((0, (1 << PROCESSORS) - 1, 0), |from| (from.signals.mask, from.affinity, from.nice));
-        let signals = ThreadSignals { mask, pending: 0 };
+        let signals = ThreadSignals { mask, ..ThreadSignals::default() };
         let thread = Thread {
+            process: creator.map_or(PROCESS_ID, |from| from.process),
             name: String::new(),
             signals,
             affinity,
             nice,
+            cleared_word: 0,
+            robust_list: 0,
+            has_slept: false,
             state: State::Ready,
             wakeup: Wakeup::Notified,
         };
         self.all.insert(id, thread);
         self.ready.push(id);
         id
+    }
+
+    pub(super) fn next_id(&self) -> ThreadId {
+        ThreadId(self.added)
     }
 
     pub(super) fn name(&self, id: ThreadId) -> &str {
@@ -124,15 +154,24 @@ impl Threads {
     }
 
     pub(super) fn wake_joiners(&mut self, descriptor: &Range<u64>) {
-        let joiners = self.waiters(
-            |wait| matches!(wait, Wait::Futex { word, is_shared: true, .. } if descriptor.contains(word)),
+        self.wake_all(
+            |wait| matches!(wait, Wait::Futex { word, is_shared: true, .. } if descriptor.contains(&word.offset)),
         );
-        for joiner in joiners {
-            self.wake(joiner, Wakeup::Notified);
+    }
+
+    pub(super) fn wake_all(&mut self, is_meant: impl Fn(&Wait) -> bool) {
+        for waiter in self.waiters(is_meant) {
+            self.wake(waiter, Wakeup::Notified);
         }
     }
 
-    pub(super) fn wake_futex(&mut self, word: u64, bits: u32, count: u32, schedule: &mut Schedule) -> u32 {
+    pub(super) fn wake_futex(
+        &mut self,
+        word: FutexWord,
+        bits: u32,
+        count: u32,
+        schedule: &mut Schedule,
+    ) -> u32 {
         let mut waiters = self.waiters(
             |wait| matches!(wait, Wait::Futex { word: at, bits: of, .. } if *at == word && of & bits != 0),
         );
@@ -153,10 +192,7 @@ impl Threads {
 
     /// Wakes the threads that wait for files, if those are ready.
     pub(super) fn wake_for_files(&mut self, files: &Files) {
-        let waiters = self.waiters(|wait| matches!(wait, Wait::Files(awaited) if files.is_ready(awaited)));
-        for waiter in waiters {
-            self.wake(waiter, Wakeup::Notified);
-        }
+        self.wake_all(|wait| matches!(wait, Wait::Files(awaited) if files.is_ready(awaited)));
     }
 
     pub(super) fn has_waiters_for_files(&self) -> bool {
@@ -165,6 +201,20 @@ impl Threads {
 
     pub(super) fn ids(&self) -> impl Iterator<Item = ThreadId> {
         self.all.keys().copied()
+    }
+
+    pub(super) fn of_process(&self, process: u32) -> impl Iterator<Item = ThreadId> {
+        self.all.iter().filter(move |(_, thread)| thread.process == process).map(|(id, _)| *id)
+    }
+
+    /// The signals that wait for any thread of a process.
+    pub(super) fn pending_signals(&self, process: u32) -> u64 {
+        self.of_process(process).fold(0, |signals, id| signals | self.all[&id].signals.pending)
+    }
+
+    /// Whether a thread waits in sigtimedwait(2).
+    pub(super) fn await_signals(&self) -> bool {
+        self.all.values().any(|thread| thread.signals.awaited != 0)
     }
 
     /// Ends the wait of a thread, if it waits.
@@ -213,7 +263,7 @@ impl Threads {
     pub(super) fn waiting(&self) -> Vec<(ThreadId, u64)> {
         let lock = |thread: &Thread| match &thread.state {
             // One that is shared with the machine is the end of a thread.
-            State::Waiting { wait: Wait::Futex { word, is_shared: false, .. }, .. } => Some(*word),
+            State::Waiting { wait: Wait::Futex { word, is_shared: false, .. }, .. } => Some(word.offset),
             State::Waiting { .. } => Some(0),
             State::Running | State::Ready => None,
         };

@@ -10,28 +10,37 @@ use samestep_provider_traits::StorageProvider;
 use crate::error::RunError;
 
 /// Creates the working directory, and copies files of the machine: each from a path to one on the node. Returns the
-/// working directory as a path of the disk.
+/// working directory as a path of the disk, or as an absolute one if it is in one of the `shares`.
 pub(crate) async fn prepare_disk(
     storage: &impl StorageProvider,
     directory: &Path,
     copies: &[(PathBuf, PathBuf)],
+    shares: &[PathBuf],
 ) -> Result<PathBuf, RunError> {
     let failed = |path: &Path| {
         let path = path.to_owned();
         move |source| RunError::Setup { path, source }
     };
     let directory = on_disk(directory);
-    if !directory.as_os_str().is_empty() {
+    let on_machine = |path: &Path| {
+        Some(Path::new("/").join(path)).filter(|path| shares.iter().any(|it| path.starts_with(it)))
+    };
+    if !directory.as_os_str().is_empty() && on_machine(&directory).is_none() {
         storage.preload(&directory, None, DIRECTORY_MODE).await.map_err(failed(&directory))?;
     }
     let mut left: Vec<_> =
         copies.iter().map(|(from, to)| (from.clone(), on_disk(&directory.join(to)))).collect();
     // A later copy to the same path wins, because the first to be preloaded stays.
     while let Some((from, to)) = left.pop() {
+        if let Some(hidden) = on_machine(&to) {
+            return Err(failed(&hidden)(io::Error::other(
+                "the machine's own files are there: copy to another directory",
+            )));
+        }
         let (contents, mode) = read(&from, &to, &mut left).map_err(failed(&from))?;
         storage.preload(&to, contents, mode).await.map_err(failed(&to))?;
     }
-    Ok(directory)
+    Ok(on_machine(&directory).unwrap_or(directory))
 }
 
 /// The contents and the mode for a copy. The entries of a directory go to `left`, in an order that depends on their

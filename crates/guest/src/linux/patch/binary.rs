@@ -17,7 +17,7 @@ pub(super) struct Binary<'a> {
     /// The address from which `functions` counts.
     functions_base: u64,
     unwind_entries: Section<'a>,
-    file: ElfFile64<'a, LittleEndian>,
+    pub(super) file: ElfFile64<'a, LittleEndian>,
 }
 
 #[derive(Clone, Copy, Default)]

@@ -1,4 +1,4 @@
-//! Finds the instructions of the test binary that a program must not run unobserved. Such an instruction is a *site*.
+//! Finds the instructions of the test binary or an executable that a program must not run unobserved. Such an instruction is a *site*.
 //!
 //! - A [`Group::Machine`] site reads the CPU's time stamp counter or random generator. The kernel emulates it.
 //! - A [`Group::Threads`] site is an atomic operation, or part of a spin loop. The kernel can preempt a thread there.
@@ -22,12 +22,16 @@ use std::fs::File;
 use std::io;
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 use std::sync::{Once, OnceLock};
 
+use memmap2::Mmap;
+use object::{Object, ObjectSection, ObjectSymbol};
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use binary::Binary;
 use symbols::Role;
+pub(crate) use sys::map_file;
 
 /// A patched instruction, as the table stores it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,41 +77,88 @@ pub(crate) enum Group {
     Threads,
 }
 
-/// Distances that are the same in each process of the binary.
+/// The place of a table. Its distances are the same in each process of the file.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Layout {
-    /// From the entry point to the table.
-    pub(crate) table_from_entry: i64,
-    /// From the thread pointer to the byte that is 0 while the thread is in the kernel.
-    pub(crate) selector_from_thread: i32,
+pub(crate) enum Layout {
+    /// The test binary, whose code the kernel runs too.
+    Function {
+        /// From the entry point to the table.
+        table_from_entry: i64,
+        /// From the thread pointer to the byte that is 0 while the thread is in the kernel.
+        selector_from_thread: i32,
+    },
+    /// The table is at [`EXECUTABLE_TABLE`].
+    Executable,
 }
 
-/// Creates the table at the first call, with the sites of [`Group::Machine`].
-pub(crate) fn table(layout: Layout) -> io::Result<&'static File> {
-    static TABLE: OnceLock<io::Result<File>> = OnceLock::new();
-    let create = || {
-        let table = File::from(memfd_create("samestep-guest-sites", MemfdFlags::CLOEXEC)?);
-        table.set_len(TABLE_BYTES as u64)?;
-        add(&table, Group::Machine, layout)?;
-        Ok(table)
+/// The sites of one file.
+#[derive(Debug)]
+pub(crate) struct Table {
+    pub(crate) file: File,
+    binary: Mmap,
+    layout: Layout,
+    has_thread_sites: Once,
+}
+
+impl Table {
+    /// Creates a table with the sites of [`Group::Machine`].
+    fn new(binary: Mmap, layout: Layout) -> io::Result<Self> {
+        let file = File::from(memfd_create("samestep-guest-sites", MemfdFlags::CLOEXEC)?);
+        file.set_len(TABLE_BYTES as u64)?;
+        add(&file, &binary, Group::Machine, layout)?;
+        Ok(Self { file, binary, layout, has_thread_sites: Once::new() })
+    }
+
+    /// The table of the test binary.
+    pub(crate) fn own(layout: Layout) -> io::Result<&'static Self> {
+        static TABLE: OnceLock<io::Result<Table>> = OnceLock::new();
+        let table = TABLE.get_or_init(|| Self::new(map_file(Path::new(OWN_PATH))?, layout));
+        table.as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))
+    }
+
+    /// The table of an executable that rustc has built. Other compilers put data between their instructions.
+    pub(crate) fn of_executable(path: &Path) -> Option<Self> {
+        let binary = map_file(path).ok()?;
+        let comment = Binary::parse(&binary).ok()?.file.section_by_name(".comment")?.data().ok()?;
+        comment.split(|byte| *byte == 0).any(|tool| tool.starts_with(b"rustc")).then_some(())?;
+        Self::new(binary, Layout::Executable).ok()
+    }
+
+    /// Adds the sites of [`Group::Threads`] at the first call.
+    pub(crate) fn add_thread_sites(&self) {
+        self.has_thread_sites.call_once(|| {
+            add(&self.file, &self.binary, Group::Threads, self.layout)
+                .unwrap_or_else(|error| panic!("cannot find the atomic operations of the program: {error}"));
+        });
+    }
+}
+
+/// Whether a file has the instruction `rdrand` or `rdseed`, in a function with an unwind entry.
+pub(crate) fn reads_random(file: &[u8]) -> bool {
+    Binary::parse(file).is_ok_and(|binary| scan::reads_random(&binary))
+}
+
+/// The distances from the test binary's entry point to the functions whose symbols end with these names.
+pub(crate) fn distances_from_entry<const N: usize>(names: [&str; N]) -> io::Result<[u64; N]> {
+    let file = map_file(Path::new(OWN_PATH))?;
+    let (binary, mut distances) = (Binary::parse(&file).map_err(io::Error::other)?, [0; N]);
+    for symbol in binary.file.symbols() {
+        let name = symbol.name_bytes().unwrap_or_default();
+        if let Some(index) = names.iter().position(|wanted| name.ends_with(wanted.as_bytes())) {
+            distances[index] = symbol.address().wrapping_sub(binary.entry);
+        }
+    }
+    if distances.contains(&0) { Err(io::Error::other("it has no symbols")) } else { Ok(distances) }
+}
+
+fn add(table: &File, file: &[u8], group: Group, layout: Layout) -> io::Result<()> {
+    let binary = Binary::parse(file).map_err(io::Error::other)?;
+    let (start, selector) = match layout {
+        Layout::Function { table_from_entry, selector_from_thread } => {
+            (binary.entry.wrapping_add_signed(table_from_entry), Some(selector_from_thread))
+        }
+        Layout::Executable => (EXECUTABLE_TABLE, None),
     };
-    TABLE.get_or_init(create).as_ref().map_err(|error| io::Error::new(error.kind(), error.to_string()))
-}
-
-/// Adds the sites of [`Group::Threads`] to the table at the first call.
-pub(crate) fn add_thread_sites(layout: Layout) {
-    static ADDED: Once = Once::new();
-    ADDED.call_once(|| {
-        table(layout)
-            .and_then(|table| add(table, Group::Threads, layout))
-            .unwrap_or_else(|error| panic!("cannot find the atomic operations of the test binary: {error}"));
-    });
-}
-
-fn add(table: &File, group: Group, layout: Layout) -> io::Result<()> {
-    let file = sys::map_executable()?;
-    let binary = Binary::parse(&file).map_err(io::Error::other)?;
-    let start = binary.entry.wrapping_add_signed(layout.table_from_entry);
     let roles = if group == Group::Threads { binary.roles() } else { Vec::new() };
     let with = |wanted| roles.iter().filter(move |(_, role)| *role == wanted).map(|(range, _)| range.clone());
     let found = scan::scan(&binary, group, &with(Role::Atomic).collect::<Vec<_>>());
@@ -115,9 +166,8 @@ fn add(table: &File, group: Group, layout: Layout) -> io::Result<()> {
         return Err(io::Error::other(format!("it has {} sites, and the limit is {SITES_MAX}", found.len())));
     }
     if group == Group::Threads {
-        let assemble = |(index, site)| {
-            stub::assemble(site, index, start + stub::offset(index) as u64, layout.selector_from_thread)
-        };
+        let assemble =
+            |(index, site)| stub::assemble(site, index, start + stub::offset(index) as u64, selector);
         let stubs: Vec<_> = found.iter().enumerate().map(assemble).collect();
         table.write_all_at(&stubs.concat(), stub::offset(0) as u64)?;
         let bounds =
@@ -177,6 +227,9 @@ impl Site {
     }
 }
 
+/// The address of an executable's table, among the addresses that its file states.
+pub(crate) const EXECUTABLE_TABLE: u64 = 0x7000_0000;
+const OWN_PATH: &str = "/proc/self/exe";
 /// Sites per group. With their count, their records fill whole pages.
 pub(crate) const SITES_MAX: usize = (1 << 18) - 1;
 /// The list after those of the groups.

@@ -14,20 +14,8 @@ use super::{Group, polling};
 
 /// The sites of `group`, in the order of their addresses. Each of the sorted `atomic_functions` is one site.
 pub(super) fn scan<'a>(binary: &Binary<'a>, group: Group, atomic_functions: &[Range<u64>]) -> Vec<Found<'a>> {
-    let mut candidates = Vec::new();
-    for (pair, is_possible) in if group == Group::Machine { MACHINE } else { THREADS } {
-        let (text, mut offset) = (binary.text.bytes, 0);
-        while let Some(found) = find_pair(text, offset, *pair) {
-            offset = found + 1;
-            if is_possible(text, found) {
-                candidates.push(binary.text.address + found as u64);
-            }
-        }
-    }
-    candidates.sort_unstable();
-
     let (mut sites, mut decoded_until) = (Vec::new(), 0);
-    for candidate in candidates {
+    for candidate in candidates(binary, if group == Group::Machine { MACHINE } else { THREADS }) {
         // A missed machine site would make runs differ, so no guess rules out their candidates.
         if candidate >= decoded_until
             && let Some(range) = binary.function_at(candidate)
@@ -44,6 +32,29 @@ pub(super) fn scan<'a>(binary: &Binary<'a>, group: Group, atomic_functions: &[Ra
     sites.extend(decoded.map(|function| function.entry()));
     sites.sort_by_key(|site| site.instructions[0].ip());
     sites
+}
+
+/// Whether a function has the instruction `rdrand` or `rdseed`.
+pub(super) fn reads_random(binary: &Binary<'_>) -> bool {
+    let is_instruction =
+        |candidate| binary.function_at(candidate).is_some_and(|range| is_likely(binary, &range, candidate));
+    candidates(binary, &[RANDOM]).into_iter().any(is_instruction)
+}
+
+/// The sorted addresses at which one of the patterns matches.
+fn candidates(binary: &Binary<'_>, patterns: &[Pattern]) -> Vec<u64> {
+    let mut candidates = Vec::new();
+    for (pair, is_possible) in patterns {
+        let (text, mut offset) = (binary.text.bytes, 0);
+        while let Some(found) = find_pair(text, offset, *pair) {
+            offset = found + 1;
+            if is_possible(text, found) {
+                candidates.push(binary.text.address + found as u64);
+            }
+        }
+    }
+    candidates.sort_unstable();
+    candidates
 }
 
 /// Whether the instruction around `candidate` is a site or ends a polling loop.
@@ -71,11 +82,12 @@ const MACHINE: &[Pattern] = &[
     (Pair { bytes: [0x0F, 0x31], masks: [0xFF, 0xFF] }, |_, _| true),
     // rdtscp
     (Pair { bytes: [0x0F, 0x01], masks: [0xFF, 0xFF] }, |text, at| matches!(text[at..], [_, _, 0xF9, ..])),
-    // rdrand and rdseed
-    (Pair { bytes: [0x0F, 0xC7], masks: [0xFF, 0xFF] }, |text, at| {
-        matches!(text[at..], [_, _, 0xF0..=0xFF, ..])
-    }),
+    RANDOM,
 ];
+/// rdrand and rdseed.
+const RANDOM: Pattern = (Pair { bytes: [0x0F, 0xC7], masks: [0xFF, 0xFF] }, |text, at| {
+    matches!(text[at..], [_, _, 0xF0..=0xFF, ..])
+});
 
 const THREADS: &[Pattern] = &[
     (Pair { bytes: [0xF0, 0], masks: [0xFF, 0] }, |text, at| is_lockable(&text[at + 1..])),

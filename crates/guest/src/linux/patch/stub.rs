@@ -28,25 +28,29 @@ pub(crate) fn context(index: usize, stack_pointer: usize) -> usize {
 }
 
 /// A jump at the address `from`.
-fn jump(from: u64, to: u64) -> [u8; JUMP_BYTES] {
+pub(crate) fn jump(from: u64, to: u64) -> [u8; JUMP_BYTES] {
     let [a, b, c, d] = distance(from + JUMP_BYTES as u64, to).to_le_bytes();
     [JUMP, a, b, c, d]
 }
 
 pub(super) fn distance(from: u64, to: u64) -> i32 {
-    i32::try_from(to.wrapping_sub(from).cast_signed()).expect("the test binary must be smaller than 2 GiB")
+    i32::try_from(to.wrapping_sub(from).cast_signed()).expect("the binary must be smaller than 2 GiB")
 }
 
 /// The stub of the site with this index, for the address `start`. `selector` counts from the thread pointer.
-pub(super) fn assemble(site: &Found<'_>, index: usize, start: u64, selector: i32) -> Vec<u8> {
+/// An executable has none, because the kernel never runs its code.
+pub(super) fn assemble(site: &Found<'_>, index: usize, start: u64, selector: Option<i32>) -> Vec<u8> {
     // pop rax; pop rcx; lea rsp, [rsp + 128]
     const RESTORE: &[u8] = &[0x58, 0x59, 0x48, 0x8D, 0xA4, 0x24, 0x80, 0, 0, 0];
+    let load_selector = match selector {
+        Some(selector) => [&[0x64, 0x0F, 0xB6, 0x0C, 0x25][..], &selector.to_le_bytes()].concat(), // movzx ecx, byte fs:[selector]
+        None => vec![0xB9, 1, 0, 0, 0, 0x0F, 0x1F, 0x40, 0], // mov ecx, 1; nop
+    };
     // No instruction changes the flags, because saving them would cost more than all the rest.
-    let head: [&[u8]; 10] = [
+    let head: [&[u8]; 9] = [
         &[0x48, 0x8D, 0x64, 0x24, 0x80], // lea rsp, [rsp - 128], to skip the red zone
         &[0x51, 0x50],                   // push rcx; push rax
-        &[0x64, 0x0F, 0xB6, 0x0C, 0x25], // movzx ecx, byte fs:[selector]
-        &selector.to_le_bytes(),
+        &load_selector,
         &[0xE3, 21],   // jrcxz to RESTORE
         &[0x48, 0xB8], // mov rax, FREE_VISITS
         &FREE_VISITS.to_le_bytes(),

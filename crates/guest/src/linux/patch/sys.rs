@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io;
+use std::path::Path;
 
 use memmap2::Mmap;
 
@@ -12,9 +13,11 @@ pub(super) struct Pair {
     pub(super) masks: [u8; 2],
 }
 
-pub(super) fn map_executable() -> io::Result<Mmap> {
-    // SAFETY: Linux refuses writes to the file of a running program.
-    unsafe { Mmap::map(&File::open("/proc/self/exe")?) }
+/// Maps an executable or a library.
+pub(crate) fn map_file(path: &Path) -> io::Result<Mmap> {
+    // SAFETY: linkers and package managers replace such files, and do not change them. Each program that uses one
+    // relies on the same.
+    unsafe { Mmap::map(&File::open(path)?) }
 }
 
 /// The offset of the first match of `pair` in `bytes`, from `start` on.

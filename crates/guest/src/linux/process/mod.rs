@@ -1,4 +1,4 @@
-//! A running process: its kernel, its link to the node, and the baton that its threads hand on.
+//! A running program: its kernel, its link to the node, and the baton that its threads hand on.
 //!
 //! All functions here are called by the thread that has the baton, while its own system calls are the machine's.
 
@@ -13,20 +13,21 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use crate::linux::kernel::{self, Effect, Files, Kernel, SignalAction, ThreadId};
+use crate::linux::kernel::{self, Effect, Files, Kernel, PROCESS_ID, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::wire::{
     BlockedThread, Decision, Ending, Link, Reply, Report, Stack, Start, Step, Stream, Turn,
 };
-use baton::Baton;
+use baton::{Baton, Order};
 pub(crate) use page_cache::{PAGE_BYTES, PageCache, PageCaches};
 pub(crate) use preemption::{
-    choose_strategy, decide_preemption, end_round, preempt_at_site, rank, visit_site,
+    choose_strategy, decide_preemption, end_round, preempt_at_site, rank, stall, visit_site,
 };
 pub(crate) use scheduler::{
-    NewThread, add_first_thread, add_thread, current, end_call, enter, leave, maybe_preempt, note_allocation,
-    note_idle_call, preempt, remove_thread, skip_allocation, wait, wake_futex,
+    NewThread, add_first_thread, add_thread, current, end_call, enter, enter_fiber, leave, leave_fiber,
+    maybe_preempt, note_allocation, note_idle_call, preempt, remove_thread, skip_allocation, wait,
+    wake_futex,
 };
-pub(crate) use signals::{handle_signals, send_signal, set_signal_mask, signal_mask};
+pub(crate) use signals::{Resumption, handle_signals, send_signal, set_signal_mask, signal_mask};
 
 struct Process {
     kernel: Kernel,
@@ -34,6 +35,8 @@ struct Process {
     link: Link,
     machine: Machine,
     batons: BTreeMap<ThreadId, Arc<Baton<Held>>>,
+    /// The order for the fiber that runs next.
+    order: Order,
     /// The machine's id of a thread that is about to leave the machine.
     leaving: Option<u32>,
     reports: Vec<Report>,
@@ -48,14 +51,28 @@ struct Process {
 /// Functions of `sys` that a process needs.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Machine {
-    /// Whether the machine still has a thread.
-    pub(crate) thread_exists: fn(u32) -> bool,
-    /// Runs a handler of the program for this signal.
-    pub(crate) handle_signal: fn(u8, SignalAction),
+    pub(crate) threads: Threads,
     /// The stack of the calling thread.
     pub(crate) stack: fn() -> Stack,
     /// Lets this many atomic operations pass without a count.
     pub(crate) set_free_visits: fn(u16),
+}
+
+/// The way in which the machine runs the program's threads.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Threads {
+    /// Each thread of a function is a thread of the machine.
+    Native {
+        /// Whether the machine still has a thread.
+        exists: fn(u32) -> bool,
+        /// Runs a handler of the program for this signal.
+        handle_signal: fn(u8, SignalAction),
+    },
+    /// Each thread of an executable is a fiber. Its signal handlers run after its call has returned.
+    Fibers {
+        /// Runs a thread, and returns when the calling one runs again.
+        switch: fn(ThreadId),
+    },
 }
 
 /// The process, in the hands of one thread. It lives until the node kills it.
@@ -70,7 +87,12 @@ thread_local! {
 pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
     let environment =
         start.environment.iter().map(|(name, value)| [&name[..], b"=", value].concat()).collect();
-    let process = kernel::Process::new(start.arguments.clone(), environment, start.directory.clone());
+    let mut process = kernel::Process::new(start.arguments.clone(), environment, start.directory.clone());
+    if let Threads::Native { .. } = machine.threads {
+        // Rust's runtime does this before it calls `main`.
+        let ignore = SignalAction { handler: SignalAction::IGNORE, ..SignalAction::default() };
+        process.signals.set_action(SIGPIPE, ignore);
+    }
     let mut kernel = Kernel::new(&start.node, process);
     if start.may_be_stopped {
         kernel.expect_signals();
@@ -81,6 +103,7 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         link,
         machine,
         batons: BTreeMap::new(),
+        order: Order::Run,
         leaving: None,
         reports: Vec::new(),
         output_bytes: 0,
@@ -148,22 +171,22 @@ pub(crate) fn write(stream: Stream, more: &[u8]) {
     maybe_preempt();
 }
 
-/// Ends the process.
+/// Ends the program.
 pub(crate) fn end(ending: Ending) -> ! {
     with(|process| process.end(ending))
 }
 
-/// Ends the process because the kernel lacks a call.
+/// Ends the program because the kernel lacks a call.
 pub(crate) fn end_not_implemented(call: String) -> ! {
     end(Ending::NotImplemented { call, stack: stack() })
 }
 
-/// Ends the process because it would begin another one.
+/// Ends a function because it would begin another process.
 pub(crate) fn end_child_process(call: String) -> ! {
     end(Ending::ChildProcess { call, stack: stack() })
 }
 
-/// Ends the process because it computed beyond its limit without a system call.
+/// Ends the program because it computed beyond its limit without a system call.
 pub(crate) fn end_stuck() -> ! {
     end(Ending::Stuck { stack: stack() })
 }
@@ -182,7 +205,7 @@ impl Process {
             Reply::Answer(answer) => self.kernel.handle_answer(answer),
             Reply::Signal(signal, answer) => {
                 self.kernel.handle_answer(answer);
-                if self.kernel.send_signal(signal, None) == Effect::Ends {
+                if self.kernel.signal_process(PROCESS_ID, signal, None, None) == Effect::Ends {
                     self.end(Ending::Signal(signal));
                 }
             }

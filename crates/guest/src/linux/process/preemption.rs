@@ -1,5 +1,7 @@
 //! Preemption at atomic operations.
 
+use std::time::Duration;
+
 use super::scheduler::{report_preemption, switch};
 use super::{current, handle_signals, with, with_kernel};
 use crate::linux::kernel::{Plan, Preemption, ThreadId, Visit};
@@ -8,6 +10,13 @@ use crate::linux::wire::Decision;
 /// Asks the node for the strategy of this process. When this returns, the table has the sites of threads.
 pub(crate) fn choose_strategy() {
     with(|process| process.ask(Decision::Strategy));
+}
+
+/// Lets other threads run and time pass, because the calling one spins without an atomic operation.
+pub(crate) fn stall(time: Duration) {
+    let me = current();
+    with_kernel(|kernel| kernel.preempt_for(me, Some(time)));
+    switch(me);
 }
 
 /// Gives a new thread its priority, if the strategy has priorities. The first thread gets one along with the second.

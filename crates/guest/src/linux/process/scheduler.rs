@@ -9,9 +9,11 @@ use std::thread;
 use std::time::Duration;
 
 use super::baton::{Baton, Order};
-use super::{Held, PROCESS, Process, end, handle_signals, report, stack, take_process, with, with_kernel};
-use crate::linux::kernel::{Next, ThreadId, Wait, Wakeup};
-use crate::linux::wire::{BlockedThread, Ending, Report, Step};
+use super::{
+    Held, PROCESS, Process, Threads, end, handle_signals, report, stack, take_process, with, with_kernel,
+};
+use crate::linux::kernel::{FutexWord, Next, ThreadId, Wait, Wakeup};
+use crate::linux::wire::{BlockedThread, Ending, Report, Stack, Step};
 
 thread_local! {
     static CURRENT: Cell<Option<ThreadId>> = const { Cell::new(None) };
@@ -67,7 +69,7 @@ pub(crate) fn remove_thread(thread: ThreadId) {
 /// Makes the calling thread of the machine the thread of the process, and blocks until the kernel chooses it.
 pub(crate) fn enter(NewThread { id, baton }: NewThread) {
     CURRENT.set(Some(id));
-    await_baton(id, &baton);
+    await_run(id, take_baton(&baton));
 }
 
 /// Ends the calling thread, whose `descriptor` is the C library's. The caller must leave the machine right after it;
@@ -81,6 +83,21 @@ pub(crate) fn leave(machine_id: u32, descriptor: &Range<u64>) {
     let next = choose(me);
     with(|process| process.batons.remove(&me));
     give_baton(next, Order::Run);
+}
+
+/// Makes the calling fiber, which the kernel has chosen for the first time, this thread.
+pub(crate) fn enter_fiber(id: ThreadId) {
+    CURRENT.set(Some(id));
+    resume();
+}
+
+/// Ends the calling thread of an executable, and returns the thread to switch to.
+pub(crate) fn leave_fiber() -> ThreadId {
+    let me = current();
+    with_kernel(|kernel| kernel.end_thread(me, &(0..0)));
+    let next = choose(me);
+    with(|process| process.order = Order::Run);
+    next
 }
 
 /// Blocks the calling thread, and lets others run.
@@ -138,7 +155,7 @@ pub(crate) fn skip_allocation() -> bool {
 }
 
 /// Wakes up to `count` threads that wait for the futex at `word` with a common bit in `bits`.
-pub(crate) fn wake_futex(word: u64, bits: u32, count: u32) -> u32 {
+pub(crate) fn wake_futex(word: FutexWord, bits: u32, count: u32) -> u32 {
     with(|process| process.decided_kernel().wake_futex(word, bits, count))
 }
 
@@ -195,9 +212,7 @@ pub(super) fn report_preemption() {
 pub(super) fn switch(me: ThreadId) {
     let next = choose(me);
     if next != me {
-        let mine = with(|process| process.baton(me));
-        give_baton(next, Order::Run);
-        await_baton(me, &mine);
+        await_run(me, hand_over(me, next, Order::Run));
     }
 }
 
@@ -223,17 +238,35 @@ fn take_baton(baton: &Baton<Held>) -> Order {
     order
 }
 
-fn await_baton(me: ThreadId, baton: &Baton<Held>) {
-    while let Order::Describe { reporter, lock } = take_baton(baton) {
-        describe(me, lock, true);
-        give_baton(reporter, Order::Run);
+/// Gives another thread an order, and blocks until the calling one gets its next.
+fn hand_over(me: ThreadId, thread: ThreadId, order: Order) -> Order {
+    if let Threads::Fibers { switch } = with(|process| process.machine.threads) {
+        with(|process| process.order = order);
+        switch(thread);
+        CURRENT.set(Some(me));
+        return with(|process| process.order);
     }
+    let mine = with(|process| process.baton(me));
+    give_baton(thread, order);
+    take_baton(&mine)
+}
+
+/// Follows orders until the calling thread may run.
+fn await_run(me: ThreadId, mut order: Order) {
+    while let Order::Describe { reporter, lock } = order {
+        describe(me, lock, true);
+        order = hand_over(me, reporter, Order::Run);
+    }
+    resume();
+}
+
+fn resume() {
     let leaving = with(|process| {
         (process.machine.set_free_visits)(0);
-        process.leaving.take().map(|id| (id, process.machine.thread_exists))
+        (process.leaving.take(), process.machine.threads)
     });
-    if let Some((id, thread_exists)) = leaving {
-        while thread_exists(id) {
+    if let (Some(id), Threads::Native { exists, .. }) = leaving {
+        while exists(id) {
             thread::yield_now();
         }
     }
@@ -241,7 +274,7 @@ fn await_baton(me: ThreadId, baton: &Baton<Held>) {
 
 /// Adds a thread to the description of those that wait. Only the calling thread can have its stack in it.
 fn describe(thread: ThreadId, lock: u64, with_stack: bool) {
-    let stack = if with_stack { stack() } else { Vec::new() };
+    let stack = if with_stack { stack() } else { Stack::Unknown };
     with(|process| {
         let thread = process.kernel.thread_name(thread).to_owned();
         process.blocked.push(BlockedThread { thread, stack, lock });
@@ -255,9 +288,7 @@ fn describe_all(me: ThreadId) -> Vec<BlockedThread> {
         if thread == me || !records_stacks {
             describe(thread, lock, records_stacks);
         } else {
-            let mine = with(|process| process.baton(me));
-            give_baton(thread, Order::Describe { reporter: me, lock });
-            take_baton(&mine);
+            hand_over(me, thread, Order::Describe { reporter: me, lock });
         }
     }
     with(|process| take(&mut process.blocked))

@@ -1,24 +1,45 @@
 //! The delivery of signals to the program's handlers.
 
-use super::{current, end, with, with_kernel};
-use crate::linux::kernel::{Effect, SignalAction, ThreadId};
+use super::{Threads, current, end, with, with_kernel};
+use crate::linux::kernel::{Effect, ThreadId};
 use crate::linux::wire::Ending;
 
-/// Runs the handlers of the signals that the calling thread received. Returns whether an interrupted call is
-/// restarted.
-pub(crate) fn handle_signals() -> bool {
+/// The next step of a call that a signal has interrupted, if the call can be restarted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resumption {
+    /// The handlers have run, and the call goes on.
+    Continue,
+    /// The call returns, and the program makes it again after the handler.
+    Restart,
+    /// The call fails with `EINTR`.
+    Fail,
+}
+
+/// Runs the handlers of the signals that the calling thread received, unless those must wait for the call's return.
+pub(crate) fn handle_signals() -> Resumption {
     let me = current();
-    let mut restarts = true;
+    let Threads::Native { handle_signal, .. } = with(|process| process.machine.threads) else {
+        return with_kernel(|kernel| match kernel.thread(me).signals.next() {
+            None => Resumption::Continue,
+            Some(signal) if kernel.process.signals.action(signal).has(libc::SA_RESTART) => {
+                Resumption::Restart
+            }
+            Some(_) => Resumption::Fail,
+        });
+    };
+    let mut resumption = Resumption::Continue;
     while let Some((signal, action)) = with_kernel(|kernel| kernel.take_signal(me)) {
-        if matches!(action.handler, SignalAction::DEFAULT | SignalAction::IGNORE) {
+        if !action.has_handler() {
             // The program has removed its handler since the signal came.
             send_signal(signal, Some(me));
             continue;
         }
-        restarts &= action.flags & u64::from(libc::SA_RESTART.cast_unsigned()) != 0;
-        with(|process| process.machine.handle_signal)(signal, action);
+        if !action.has(libc::SA_RESTART) {
+            resumption = Resumption::Fail;
+        }
+        handle_signal(signal, action);
     }
-    restarts
+    with_kernel(|kernel| kernel.first_exit()).map_or(resumption, |exit| end(exit.into()))
 }
 
 /// The signals that the calling thread blocks, a bit for each.

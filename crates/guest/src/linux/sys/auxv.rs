@@ -6,7 +6,7 @@ use std::ffi::{c_char, c_int, c_void};
 use std::mem::MaybeUninit;
 use std::{ptr, slice};
 
-use super::image::PAGE_BYTES;
+use super::registers::PAGE_BYTES;
 
 /// Makes the C library and all readers of the vector use system calls instead of the vDSO.
 ///

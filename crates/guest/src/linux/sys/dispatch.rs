@@ -7,9 +7,10 @@ use std::cell::Cell;
 use std::io;
 use std::sync::atomic::{AtomicU64, Ordering, compiler_fence};
 
+use super::calls::SignalInfo;
 use super::registers::Registers;
 use super::{calls, sites, stack};
-use crate::linux::kernel::{PROCESS_ID, SignalAction, USER_ID};
+use crate::linux::kernel::SignalAction;
 use crate::linux::process;
 use crate::linux::wire::{Ending, Report, Stream};
 
@@ -29,7 +30,8 @@ std::arch::global_asm!(
 );
 
 unsafe extern "C" {
-    fn samestep_guest_return();
+    /// Returns from a signal handler to the context at the stack pointer.
+    pub(super) fn samestep_guest_return();
     fn samestep_guest_return_end();
 }
 
@@ -136,10 +138,8 @@ pub(super) unsafe fn answer_direct_call(number: i64, given: &[u64]) -> i64 {
 /// Runs a handler of the program as Linux would, but as a call from the kernel: the thread is at the end of a system call.
 pub(super) fn handle_signal(signal: u8, action: SignalAction) {
     let before = process::signal_mask();
-    let itself = if action.flags & SA_NODEFER == 0 { 1 << (signal - 1) } else { 0 };
-    process::set_signal_mask(before | action.mask | itself);
-    let mut info =
-        SignalInfo { signal: signal.into(), process: PROCESS_ID, user: USER_ID, ..SignalInfo::default() };
+    process::set_signal_mask(before | action.blocked(signal));
+    let mut info = SignalInfo::take(signal);
     // SAFETY: the program gave this address to sigaction(2), which takes a function with up to these arguments.
     let handler = unsafe { std::mem::transmute::<usize, ProgramHandler>(action.handler as usize) };
     let mut context = std::mem::MaybeUninit::<libc::ucontext_t>::zeroed();
@@ -153,20 +153,6 @@ pub(super) fn handle_signal(signal: u8, action: SignalAction) {
 
 type ProgramHandler = unsafe extern "C" fn(i32, *mut SignalInfo, *mut libc::ucontext_t);
 
-/// `siginfo_t` of a signal that a process sent.
-#[derive(Default)]
-#[repr(C)]
-struct SignalInfo {
-    signal: i32,
-    error: i32,
-    /// 0 is that of kill(2).
-    code: i32,
-    padding: i32,
-    process: u32,
-    user: u32,
-    rest: [u64; 13],
-}
-
 /// Whether this machine has the mechanism.
 pub(super) fn is_supported() -> bool {
     // SAFETY: switching it off, where it is off, changes nothing.
@@ -175,6 +161,17 @@ pub(super) fn is_supported() -> bool {
 
 /// Traps the system calls of the calling thread from now on: it is in the program when this returns.
 pub(super) fn enter_program() {
+    turn_on();
+    leave_kernel();
+}
+
+/// The calling thread is in the program from now on.
+pub(super) fn leave_kernel() {
+    select(IN_PROGRAM);
+}
+
+/// Traps the system calls that the calling thread makes in the program. A child process does not inherit this.
+pub(super) fn turn_on() {
     let start = samestep_guest_return as *const () as usize;
     let length = samestep_guest_return_end as *const () as usize - start;
     let selector = selector();
@@ -182,32 +179,31 @@ pub(super) fn enter_program() {
     let result =
         unsafe { libc::prctl(PR_SET_SYSCALL_USER_DISPATCH, PR_SYS_DISPATCH_ON, start, length, selector) };
     assert_eq!(result, 0, "cannot turn on syscall user dispatch: {}", io::Error::last_os_error());
-    select(IN_PROGRAM);
 }
 
 /// Answers the system calls of all threads that enter the program, and reports a crash.
 pub(super) fn install() {
     install_handler(libc::SIGSYS, on_trapped_call);
     // Not on the signal stack, which all threads share.
-    install_handler(libc::SIGILL, on_illegal_instruction);
+    // The handler of sites begins in the program, where the watchdog would blame its code.
+    install_with(libc::SIGILL, on_illegal_instruction, 0, WATCHDOG_MASK);
     for signal in [libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGTRAP] {
-        install_with_flags(signal, on_crash, libc::SA_ONSTACK);
+        install_with(signal, on_crash, libc::SA_ONSTACK, 0);
     }
 }
 
 /// Installs a handler for a signal that arrives in the program.
 pub(super) fn install_handler(signal: i32, handler: Handler) {
-    install_with_flags(signal, handler, 0);
+    install_with(signal, handler, 0, 0);
 }
 
-fn install_with_flags(signal: i32, handler: Handler, flags: i32) {
+pub(super) fn install_with(signal: i32, handler: Handler, flags: i32, mask: u64) {
     let flags = flags | libc::SA_SIGINFO | libc::SA_NODEFER | libc::SA_RESTART;
     let action = KernelSigaction {
         handler,
         flags: SA_RESTORER | u64::from(flags.cast_unsigned()),
         restorer: samestep_guest_return,
-        // The handler of sites begins in the program, where the watchdog would blame its code.
-        mask: if signal == libc::SIGILL { 1 << (libc::SIGPROF - 1) } else { 0 },
+        mask,
     };
     // The C library's sigaction would put its own restorer in, which lies outside of the exempt code.
     // SAFETY: `action` has the layout that Linux reads, and the handler fits SA_SIGINFO.
@@ -230,14 +226,12 @@ struct KernelSigaction {
 
 extern "C" fn on_trapped_call(_: i32, _: *mut libc::siginfo_t, context: *mut libc::ucontext_t) {
     in_kernel(|| {
-        // SAFETY: Linux passes the context of the interrupted code, which nobody else uses until the handler returns.
-        let registers = unsafe { &mut (*context).uc_mcontext.gregs };
-        let index = |name: i32| name.cast_unsigned() as usize;
-        let names = [libc::REG_RDI, libc::REG_RSI, libc::REG_RDX, libc::REG_R10, libc::REG_R8, libc::REG_R9];
-        let arguments = names.map(|name| registers[index(name)].cast_unsigned());
-        let result = &mut registers[index(libc::REG_RAX)];
+        // SAFETY: Linux passes the context to this handler.
+        let registers = unsafe { Registers::of(context) };
         // SAFETY: these are the registers of the call.
-        *result = unsafe { calls::answer(*result, &arguments) };
+        let result =
+            unsafe { calls::answer(registers.get(libc::REG_RAX).cast_signed(), &registers.arguments()) };
+        registers.set(libc::REG_RAX, result.cast_unsigned());
     });
 }
 
@@ -295,7 +289,7 @@ extern "C" fn on_crash(signal: i32, _: *mut libc::siginfo_t, context: *mut libc:
 const PR_SET_SYSCALL_USER_DISPATCH: i32 = 59;
 const PR_SYS_DISPATCH_OFF: usize = 0;
 const PR_SYS_DISPATCH_ON: usize = 1;
-const SA_NODEFER: u64 = 0x4000_0000;
+pub(super) const WATCHDOG_MASK: u64 = 1 << (libc::SIGPROF - 1);
 const SA_RESTORER: u64 = 0x0400_0000;
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Emulates the instructions that read the CPU's time stamp counter and random generator.
 
-use super::registers::Registers;
+use super::registers::{NUMBERED, Registers};
 use super::{calls, dispatch};
 use crate::linux::patch::{Kind, Site};
 use crate::linux::process;
@@ -9,7 +9,7 @@ pub(super) fn emulate(site: Site, registers: &mut Registers) {
     if site.kind == Kind::Random {
         let mut bytes = [0; 8];
         in_kernel(|| process::with_kernel(|kernel| kernel.node.fill_random(&mut bytes)));
-        let (register, value) = (REGISTERS[usize::from(site.register % 16)], u64::from_le_bytes(bytes));
+        let (register, value) = (NUMBERED[usize::from(site.register % 16)], u64::from_le_bytes(bytes));
         let value = match site.register / 16 {
             2 => registers.get(register) & !0xFFFF | value & 0xFFFF,
             4 => value & 0xFFFF_FFFF,
@@ -36,15 +36,6 @@ fn in_kernel<R: Default>(f: impl FnOnce() -> R) -> R {
     if dispatch::is_in_program() { dispatch::in_kernel(f) } else { R::default() }
 }
 
-/// By their number in an instruction.
-const REGISTERS: [i32; 16] = {
-    use libc::{REG_R8, REG_R9, REG_R10, REG_R11, REG_R12, REG_R13, REG_R14, REG_R15};
-    use libc::{REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RSI, REG_RSP};
-    [
-        REG_RAX, REG_RCX, REG_RDX, REG_RBX, REG_RSP, REG_RBP, REG_RSI, REG_RDI, REG_R8, REG_R9, REG_R10,
-        REG_R11, REG_R12, REG_R13, REG_R14, REG_R15,
-    ]
-};
 const STATUS_FLAGS: u64 = 0x8D5;
 /// Set if the generator had a value.
 const CARRY_FLAG: u64 = 1;

@@ -4,6 +4,7 @@
 //! - [`dispatch`] turns each system call of the program into a call of [`calls`].
 //! - [`sites`] does the same for atomic operations, and for instructions that read the machine.
 //! - [`functions`] has the functions of the C library that the test binary defines itself, on top of [`heap`].
+//! - [`executable`] starts executables, which run on the fibers and processes of [`machine`].
 //!
 //! A thread of the program is either *in the program* or *in the kernel*. In the program its system calls are trapped
 //! and its heap is the fixed one. In the kernel both are the machine's. Only the thread that has the baton of
@@ -16,6 +17,10 @@ mod calls;
 mod dispatch;
 mod watchdog;
 
+// Executables: their start and their traps, and their threads, processes and memory on the machine.
+mod executable;
+mod machine;
+
 // The functions of the C library that are ours.
 mod functions;
 mod heap;
@@ -27,19 +32,18 @@ mod instructions;
 mod registers;
 mod sites;
 
-// The start of a process, and its reports.
+// The start of a process.
 mod entry;
-mod reports;
 mod server;
 mod stack;
 mod startup;
-mod threads;
 
 #[cfg(test)]
 mod tests;
 
 pub(crate) use dispatch::OVERFLOW_EXIT_CODE;
 pub(crate) use entry::{Entry, address_of, offset_of};
+pub(crate) use executable::SIGNAL_EXIT_CODES;
 pub(crate) use image::layout;
 pub(crate) use server::{
     CANNOT_MAP_CODE, REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, SUPPORTED,

@@ -3,10 +3,10 @@
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::{ptr, slice};
 
-use super::image::PAGE_BYTES;
 use super::stack;
 
 /// The values with which the thread continues after the handler.
+#[derive(Clone, Copy, Default)]
 #[repr(transparent)]
 pub(super) struct Registers([i64; 23]);
 
@@ -28,6 +28,17 @@ impl Registers {
 
     pub(super) fn set(&mut self, register: i32, value: u64) {
         self.0[register.cast_unsigned() as usize] = value.cast_signed();
+    }
+
+    /// The arguments of a system call.
+    pub(super) fn arguments(&self) -> [u64; 6] {
+        [libc::REG_RDI, libc::REG_RSI, libc::REG_RDX, libc::REG_R10, libc::REG_R8, libc::REG_R9]
+            .map(|register| self.get(register))
+    }
+
+    /// The general registers and the instruction pointer.
+    pub(super) fn general(&self) -> &[i64] {
+        &self.0[..=libc::REG_RIP.cast_unsigned() as usize]
     }
 
     pub(super) fn instruction_pointer(&self) -> usize {
@@ -52,7 +63,18 @@ impl Registers {
             slice::from_raw_parts(ptr::with_exposed_provenance::<u8>(top), (end - top).min(PAGE_BYTES))
         };
         let mut hasher = DefaultHasher::new();
-        (&self.0[..=libc::REG_RIP.cast_unsigned() as usize], frames).hash(&mut hasher);
+        (self.general(), frames).hash(&mut hasher);
         hasher.finish()
     }
 }
+
+/// The registers by their number in an instruction.
+pub(super) const NUMBERED: [i32; 16] = {
+    use libc::{REG_R8, REG_R9, REG_R10, REG_R11, REG_R12, REG_R13, REG_R14, REG_R15};
+    use libc::{REG_RAX, REG_RBP, REG_RBX, REG_RCX, REG_RDI, REG_RDX, REG_RSI, REG_RSP};
+    [
+        REG_RAX, REG_RCX, REG_RDX, REG_RBX, REG_RSP, REG_RBP, REG_RSI, REG_RDI, REG_R8, REG_R9, REG_R10,
+        REG_R11, REG_R12, REG_R13, REG_R14, REG_R15,
+    ]
+};
+pub(super) const PAGE_BYTES: usize = 4096;

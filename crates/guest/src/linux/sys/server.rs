@@ -13,7 +13,10 @@ use std::process::Command;
 use std::{env, fs, io, slice};
 
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg};
-use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, kill_process, kill_process_group, set_child_subreaper, waitpgid,
+    waitpid,
+};
 
 use super::{auxv, dispatch, image, startup};
 use crate::linux::wire::PipeEnds;
@@ -21,9 +24,9 @@ use crate::linux::wire::PipeEnds;
 /// A message to the server. The reply is an `i32`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Make a process for the pipes that come along. The reply is its id, or an error number below zero.
+    /// Make a process for the pipes that come along, and perhaps a table of sites. The reply is its id, or an error number below zero.
     Start,
-    /// Kill the process with this id. The reply is its wait status.
+    /// Kill the process with this id, and its group. The reply is its wait status.
     Kill(i32),
 }
 
@@ -110,6 +113,8 @@ fn serve() {
     // Closes descriptors that the test process did not mean to share.
     // SAFETY: nothing in this process uses them.
     unsafe { libc::syscall(libc::SYS_close_range, 3, u32::MAX, 0) };
+    // The processes of an executable must be gone when a kill returns, also those whose parent it kills.
+    let _unless_forbidden = set_child_subreaper(Some(getpid()));
     let control = take_standard_input().expect("the launcher must pass the control socket as standard input");
     let mut control = UnixStream::from(control);
     let answer = match (dispatch::is_supported(), take_table()) {
@@ -122,12 +127,12 @@ fn serve() {
     }
     while let Some((request, ends)) = receive(&control) {
         let reply = match (request, ends) {
-            (Request::Start, Some(ends)) => {
+            (Request::Start, Some((ends, table))) => {
                 // SAFETY: the process has one thread.
                 match unsafe { libc::fork() } {
                     0 => {
                         drop(control);
-                        startup::run(ends, later_constructors());
+                        startup::run(ends, table, later_constructors());
                     }
                     -1 => -io::Error::last_os_error().raw_os_error().unwrap_or(libc::EAGAIN),
                     id => id,
@@ -155,10 +160,13 @@ fn take_table() -> io::Result<()> {
     Ok(rustix::stdio::dup2_stdout(fs::File::create("/dev/null")?)?)
 }
 
-/// The next request, with its pipes if it has any. `None` when the test process is gone.
-fn receive(control: &UnixStream) -> Option<(Request, Option<PipeEnds>)> {
+/// The pipes of a process, and the table of its executable.
+type Descriptors = (PipeEnds, Option<OwnedFd>);
+
+/// The next request, with its descriptors if it has any. `None` when the test process is gone.
+fn receive(control: &UnixStream) -> Option<(Request, Option<Descriptors>)> {
     let mut message = [0; REQUEST_BYTES];
-    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(2))];
+    let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(3))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let received =
         recvmsg(control, &mut [IoSliceMut::new(&mut message)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)
@@ -167,7 +175,9 @@ fn receive(control: &UnixStream) -> Option<(Request, Option<PipeEnds>)> {
         return None;
     }
     let ends = ancillary.drain().find_map(|message| match message {
-        RecvAncillaryMessage::ScmRights(mut descriptors) => Some([descriptors.next()?, descriptors.next()?]),
+        RecvAncillaryMessage::ScmRights(mut descriptors) => {
+            Some(([descriptors.next()?, descriptors.next()?], descriptors.next()))
+        }
         _ => None,
     });
     Some((Request::decode(message), ends))
@@ -178,8 +188,8 @@ fn kill(id: i32) -> i32 {
     let Some(id) = Pid::from_raw(id) else { return 0 };
     // The process is not yet reaped, so its id cannot belong to another one.
     let _gone = kill_process(id, Signal::KILL);
-    match waitpid(Some(id), WaitOptions::empty()) {
-        Ok(Some((_, status))) => status.as_raw(),
-        Ok(None) | Err(_) => 0,
-    }
+    let has_group = kill_process_group(id, Signal::KILL).is_ok();
+    let status = waitpid(Some(id), WaitOptions::empty()).ok().flatten();
+    while has_group && waitpgid(id, WaitOptions::empty()).is_ok() {}
+    status.map_or(0, |(_, status)| status.as_raw())
 }

@@ -6,8 +6,7 @@
 use std::cell::Cell;
 use std::{fs, io, ptr};
 
-use super::image::PAGE_BYTES;
-use super::registers::Registers;
+use super::registers::{PAGE_BYTES, Registers};
 use super::{dispatch, image, instructions, watchdog};
 use crate::linux::kernel::{Preemption, Visit};
 use crate::linux::patch::{self, Group, Kind, Record, Site, stub};
@@ -15,7 +14,7 @@ use crate::linux::process;
 
 thread_local! {
     /// The preemption that follows the current operation. For [`Kind::Function`], also the true return address.
-    static PENDING: Cell<Option<(Preemption, usize)>> = const { Cell::new(None) };
+    pub(super) static PENDING: Cell<Option<(Preemption, usize)>> = const { Cell::new(None) };
 }
 
 /// Patches the sites of a group. No other thread may run meanwhile.
@@ -77,6 +76,12 @@ pub(super) fn handle_trap(registers: &mut Registers) -> bool {
         return false;
     }
     true
+}
+
+/// Lets this many atomic operations pass without a count.
+pub(super) fn set_free_visits(visits: u16) {
+    // SAFETY: the server has mapped this address, and only one thread runs.
+    unsafe { ptr::with_exposed_provenance_mut::<u16>(stub::FREE_VISITS).write_volatile(visits) };
 }
 
 /// Whether `address` is in a stub. No debugger or unwinder knows that code.
@@ -185,7 +190,10 @@ fn find_site(group: Group, at: usize) -> Option<(usize, Site)> {
 }
 
 fn records(group: Group) -> &'static [Record] {
-    // SAFETY: only programs call this module. The test process writes the count of a group last.
+    if image::table_address() == 0 {
+        return &[];
+    }
+    // SAFETY: the process has a table. The test process writes the count of a group last.
     patch::records(unsafe { image::table() }, group)
 }
 

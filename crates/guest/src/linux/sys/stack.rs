@@ -23,7 +23,7 @@ thread_local! {
 /// The return addresses of the calling thread. The node finds their source lines: here that would need locks and
 /// caches that a preempted thread of the program may be using.
 pub(super) fn capture() -> Stack {
-    let (binary, mut stack) = ((&raw const __ehdr_start).addr()..(&raw const etext).addr(), Stack::new());
+    let (binary, mut stack) = ((&raw const __ehdr_start).addr()..(&raw const etext).addr(), Vec::new());
     let visit = |frame: &backtrace::Frame| {
         let address = frame.ip().addr();
         stack.push(binary.contains(&address).then(|| offset_of(address)));
@@ -31,7 +31,7 @@ pub(super) fn capture() -> Stack {
     };
     // SAFETY: the unwinder of Linux needs no lock of the crate, and only one thread runs.
     unsafe { backtrace::trace_unsynchronized(visit) };
-    stack
+    Stack::Offsets(stack)
 }
 
 /// Lets the calling thread handle a crash even if its stack is used up. One signal stack serves all threads, as only

@@ -1,24 +1,26 @@
 //! The start of a program in a new process.
 
 use std::ffi::{CString, OsStr, c_char, c_int};
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering;
 use std::{env, ptr, thread};
 
 use super::entry::{Entry, address_of};
+use super::functions::{reports, threads};
 use super::server::Constructor;
-use super::{auxv, calls, dispatch, functions, heap, reports, sites, stack, threads, watchdog};
+use super::{auxv, calls, dispatch, executable, functions, heap, sites, stack, watchdog};
 use crate::linux::kernel::STACK_BYTES;
 use crate::linux::patch::Group;
-use crate::linux::process::{self, Machine};
-use crate::linux::wire::{Link, PipeEnds, Start};
+use crate::linux::process::{self, Machine, Threads};
+use crate::linux::wire::{Code, Link, PipeEnds, Start};
 
 unsafe extern "C" {
     static environ: *mut *mut c_char;
 }
 
 /// Runs a program in this process. The node kills the process when the program has ended.
-pub(super) fn run(ends: PipeEnds, constructors: &'static [Constructor]) -> ! {
+pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static [Constructor]) -> ! {
     // SAFETY: asks Linux for a signal when the server ends.
     unsafe { libc::prctl(libc::PR_SET_PDEATHSIG, libc::SIGKILL) };
     // Otherwise the process would block the signals that the test process blocks.
@@ -28,22 +30,22 @@ pub(super) fn run(ends: PipeEnds, constructors: &'static [Constructor]) -> ! {
     unsafe { libc::sigprocmask(libc::SIG_SETMASK, &raw const none, ptr::null_mut()) };
     let mut link = Link::new(ends);
     let Ok(start) = link.receive::<Start>() else { std::process::exit(1) };
+    calls::TRACES.store(start.traces_calls, Ordering::Relaxed);
+    let Code::Function { entry, forward_checks } = start.code else { executable::run(link, &start, table) };
     replace_environment(&start.environment);
-    heap::reserve();
+    heap::reserve(libc::MAP_PRIVATE);
     functions::install();
     dispatch::install();
     sites::patch(Group::Machine);
     watchdog::start(start.compute_limit);
     reports::install_panic_hook();
-    calls::TRACES.store(start.traces_calls, Ordering::Relaxed);
-    if let Some(offset) = start.forward_checks {
+    if let Some(offset) = forward_checks {
         // SAFETY: the test process runs the same binary, and took the offset from a function of this type.
         let forward = unsafe { std::mem::transmute::<usize, fn(fn(&[u8]))>(address_of(offset)) };
         forward(reports::forward_check);
     }
     let machine = Machine {
-        thread_exists: calls::thread_exists,
-        handle_signal: dispatch::handle_signal,
+        threads: Threads::Native { exists: calls::thread_exists, handle_signal: dispatch::handle_signal },
         stack: stack::capture,
         set_free_visits: threads::set_free_visits,
     };
@@ -60,7 +62,7 @@ pub(super) fn run(ends: PipeEnds, constructors: &'static [Constructor]) -> ! {
             unsafe { constructor(count, arguments, current_environment()) };
         }
         // SAFETY: the test process runs the same binary, and made the offsets with `Entry::new`.
-        let code = unsafe { Entry::run(start.entry) };
+        let code = unsafe { Entry::run(entry) };
         std::process::exit(code.into())
     });
     threads::note_parked();

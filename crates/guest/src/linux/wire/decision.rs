@@ -25,11 +25,11 @@ impl Decision {
     /// Number of calls that one decision covers.
     pub(crate) const CALLS_PER_DECISION: u64 = 4;
 
-    /// Makes some decisions of this kind. `rarity` is drawn once for each run.
+    /// Makes `count` decisions of this kind. `rarity` is drawn once for each run.
     ///
     /// A run with few preemptions finds other bugs than one with many (Burckhardt and others, "A randomized scheduler
     /// with probabilistic guarantees of finding bugs", 2010).
-    pub(crate) fn make(self, providers: &impl Providers, rarity: &mut Option<u32>) -> Vec<u64> {
+    pub(crate) fn make(self, providers: &impl Providers, rarity: &mut Option<u32>, count: usize) -> Vec<u64> {
         let (kind, bound) = match self {
             Self::Next => (NEXT, 64),
             Self::Call => {
@@ -41,7 +41,7 @@ impl Decision {
             // None, or before or after the operation with one of 16 stalls.
             Self::Preemption => (PREEMPTION, 1 + 2 * 16),
         };
-        (0..DECISIONS_AHEAD).map(|_| providers.decide(kind, bound)).collect()
+        (0..count).map(|_| providers.decide(kind, bound)).collect()
     }
 
     /// Decides how long a unit of work takes under chaos: 20 to 275 ns. The ordinary outcome is no time, and a draw
@@ -61,5 +61,3 @@ const RARITY: u32 = 2;
 pub(super) const STRATEGY: u32 = 5;
 const PREEMPTION: u32 = 6;
 const SPEED: u32 = 7;
-/// Decisions for each request: a process switches more often than it asks.
-const DECISIONS_AHEAD: usize = 16;

@@ -32,6 +32,11 @@ impl Link {
         Self { ends, frame: Vec::new() }
     }
 
+    /// Frees the memory of the last frame.
+    pub(crate) fn shrink(&mut self) {
+        self.frame = Vec::new();
+    }
+
     pub(crate) fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         self.frame.clear();
         self.frame.extend_from_slice(&[0; LENGTH_BYTES]);

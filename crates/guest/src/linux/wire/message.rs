@@ -1,19 +1,18 @@
 //! The start of a process, its turns, and the node's replies.
 
 use std::net::IpAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
 
 use super::{Decision, Errno, Handle, Operation, Outcome, WriteBack};
 
 /// The first message to a process.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Start {
-    /// The program's two functions, as offsets in the binary.
-    pub(crate) entry: [u64; 2],
-    /// The function that sends the simulator's checks to a sink, as an offset in the binary.
-    pub(crate) forward_checks: Option<u64>,
+    pub(crate) code: Code,
     pub(crate) arguments: Vec<Vec<u8>>,
     pub(crate) environment: Vec<(Vec<u8>, Vec<u8>)>,
     /// The working directory, as a path of the disk.
@@ -27,6 +26,20 @@ pub(crate) struct Start {
     pub(crate) records_stacks: bool,
     /// Whether the process reports each system call.
     pub(crate) traces_calls: bool,
+}
+
+/// The code that a program runs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum Code {
+    Function {
+        /// The program's two functions, as offsets in the binary.
+        entry: [u64; 2],
+        /// The function that sends the simulator's checks to a sink, as an offset in the binary.
+        forward_checks: Option<u64>,
+    },
+    Executable {
+        path: Vec<u8>,
+    },
 }
 
 /// The node as its kernel sees it.
@@ -43,6 +56,8 @@ pub(crate) struct NodeConfig {
     pub(crate) published: Vec<u16>,
     /// Whether only sockets with `SO_KEEPALIVE` notice that an idle peer is gone.
     pub(crate) has_linux_keep_alive: bool,
+    /// The absolute paths of the machine that executables see. None is below another.
+    pub(crate) shares: Vec<Vec<u8>>,
 }
 
 /// The clocks of the node.
@@ -99,20 +114,49 @@ pub(crate) enum Ending {
         call: String,
         stack: Stack,
     },
+    /// The program's executable could not be started, for this reason.
+    NotExecutable(String),
     /// The program exceeded [`Start::compute_limit`].
     Stuck {
         stack: Stack,
     },
 }
 
-/// Return addresses from the innermost frame on, as offsets in the binary. Frames of shared libraries are `None`.
-pub(crate) type Stack = Vec<Option<u64>>;
+/// The stack of a thread. The node finds its source lines.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) enum Stack {
+    #[default]
+    Unknown,
+    /// Return addresses from the innermost frame on, as offsets in the binary. Frames of shared libraries are `None`.
+    Offsets(Vec<Option<u64>>),
+    Copy(StackCopy),
+}
+
+/// The state of an executable's thread, from which the node can unwind it.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct StackCopy {
+    pub(crate) instruction_pointer: u64,
+    pub(crate) stack_pointer: u64,
+    pub(crate) frame_pointer: u64,
+    /// The memory from the stack pointer on.
+    pub(crate) bytes: ByteBuf,
+    pub(crate) code: Vec<MappedCode>,
+}
+
+/// Executable memory that shows a file of the machine.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MappedCode {
+    pub(crate) memory: Range<u64>,
+    /// The address that offset 0 of the file would have.
+    pub(crate) base: u64,
+    pub(crate) path: Vec<u8>,
+}
 
 /// A thread that waits.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct BlockedThread {
     pub(crate) thread: String,
-    /// Empty without [`Start::records_stacks`].
+    /// Unknown without [`Start::records_stacks`].
     pub(crate) stack: Stack,
     /// The address of the lock that the thread waits for. 0 if it waits for something else.
     pub(crate) lock: u64,
@@ -149,6 +193,15 @@ pub(crate) enum Report {
     /// The node differs from Linux in a way that this call can notice.
     Warning {
         message: String,
+        stack: Stack,
+    },
+    /// A process has mapped this file of the machine as code.
+    Loaded(Vec<u8>),
+    /// A process has crashed. Unless it is the first one, the program goes on.
+    Crashed {
+        process: String,
+        is_first: bool,
+        signal: u8,
         stack: Stack,
     },
     OpenFailed {

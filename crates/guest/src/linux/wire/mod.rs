@@ -14,7 +14,8 @@ mod strategy;
 pub(crate) use decision::Decision;
 pub(crate) use link::{Link, PipeEnds};
 pub(crate) use message::{
-    Answer, BlockedThread, Clocks, Ending, Event, NodeConfig, Reply, Report, Stack, Start, Step, Stream, Turn,
+    Answer, BlockedThread, Clocks, Code, Ending, Event, MappedCode, NodeConfig, Reply, Report, Stack,
+    StackCopy, Start, Step, Stream, Turn,
 };
 pub(crate) use network::{Ends, Handle, Operation, Outcome};
 pub(crate) use storage::{

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::{Report, conformance};
-use crate::raw::{call, fd, owned};
+use crate::raw::{Register, call, fd, owned, syscall};
 
-conformance!(identity, threads, signals, clocks, limits, thread_limit, broken_pipes);
+conformance!(identity, threads, signals, clocks, limits, thread_limit, broken_pipes, credentials, scheduling);
 
 fn identity(report: &mut Report, _: &Path) {
     let status = fs::read_to_string("/proc/self/status").unwrap();
@@ -51,6 +51,32 @@ fn identity(report: &mut Report, _: &Path) {
         }),
     );
     report.add("children", call!(SYS_wait4, -1));
+}
+
+fn credentials(report: &mut Report, _: &Path) {
+    let (user, group, mut ids) = (call!(SYS_getuid).unwrap(), call!(SYS_getgid).unwrap(), [0_u32; 3]);
+    for (calls, own) in [
+        ([libc::SYS_getresuid, libc::SYS_setuid, libc::SYS_setreuid, libc::SYS_setresuid], user),
+        ([libc::SYS_getresgid, libc::SYS_setgid, libc::SYS_setregid, libc::SYS_setresgid], group),
+    ] {
+        let result = syscall(calls[0], &ids.each_mut().map(Register::value));
+        report.add("own ids", result.map(|_| ids.map(|id| i64::from(id) == own)));
+        report.fact("set again", calls[1..].iter().all(|call| syscall(*call, &[own; 3]).is_ok()));
+    }
+    let mut header = [0_u32; 2];
+    report.add("version of capabilities", call!(SYS_capget, &mut header).map(|_| header[0]));
+}
+
+fn scheduling(report: &mut Report, _: &Path) {
+    let mut priority = 7;
+    report.add("policy", call!(SYS_sched_getscheduler, 0).map(|policy| policy != libc::SCHED_FIFO.into()));
+    report.add("priority", call!(SYS_sched_getparam, 0, &mut priority).map(|_| priority));
+    for policy in [libc::SCHED_OTHER, libc::SCHED_FIFO, 99] {
+        report.add("least", call!(SYS_sched_get_priority_min, policy));
+        report.add("most", call!(SYS_sched_get_priority_max, policy));
+    }
+    report.add("requeue", call!(SYS_futex, &1_u32, libc::FUTEX_CMP_REQUEUE, 1, 1, &0_u32, 1));
+    report.add("changed before", call!(SYS_futex, &1_u32, libc::FUTEX_CMP_REQUEUE, 1, 1, &0_u32, 2));
 }
 
 fn threads(report: &mut Report, _: &Path) {

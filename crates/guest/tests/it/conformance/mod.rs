@@ -1,4 +1,4 @@
-//! The same programs on this machine and on a node, which must see the same.
+//! The same programs on this machine and on a node, as a function and as an executable. All must see the same.
 //!
 //! A program records only facts that hold on each Linux, for root and for other users.
 
@@ -9,6 +9,8 @@ mod io;
 mod machine;
 mod mappings;
 mod ports;
+mod processes;
+mod signals;
 mod sockets;
 
 use std::collections::BTreeSet;
@@ -20,6 +22,8 @@ use std::time::Duration;
 use std::{env, fs, thread};
 
 use samestep_test_support::{child, require};
+
+use crate::node::{itself, run};
 
 /// Results as text: a value, or the number of an error.
 #[derive(Default)]
@@ -43,13 +47,20 @@ type Part = fn(&mut Report, &Path);
 /// Makes a test of each [`Part`].
 macro_rules! conformance {
     ($($name:ident),* $(,)?) => {
+        conformance!(@ true, $($name),*);
+    };
+    (executables only: $($name:ident),* $(,)?) => {
+        conformance!(@ false, $($name),*);
+    };
+    (@ $is_function_too:literal, $($name:ident),*) => {
         pub(super) const PARTS: &[super::Part] = &[$($name),*];
 
         mod same_as_linux {
             $(
                 #[test]
                 fn $name() {
-                    crate::conformance::assert_same(super::$name, || crate::conformance::run_on_node(super::$name));
+                    let function: fn() = || crate::conformance::run_on_node(super::$name);
+                    crate::conformance::assert_same(super::$name, $is_function_too.then_some(function));
                 }
             )*
         }
@@ -84,28 +95,35 @@ fn run_on_node(part: Part) {
 }
 
 /// On Linux, each part has a process of its own, because it may change limits, descriptors and the umask.
-fn assert_same(part: Part, on_node: fn()) {
-    child::enter(|| print_report(part));
+fn assert_same(part: Part, function: Option<fn()>) {
+    child::enter(|| if env::var_os(ON_NODE).is_some() { run_on_node(part) } else { print_report(part) });
     require!(crate::node::support());
     let directory = tempfile::tempdir().unwrap();
     let output = child::command().current_dir(&directory).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let texts = [String::from_utf8(output.stdout).unwrap(), crate::node::lines(1, on_node).join("\n")];
-    let [linux, node] =
-        texts.each_ref().map(|text| text.lines().filter(|line| line.starts_with(MARK)).collect::<Vec<_>>());
-    let differing: Vec<_> = linux.iter().zip(&node).filter(|(linux, node)| linux != node).collect();
-    assert!(differing.is_empty(), "Linux, and the node: {differing:#?}");
-    assert!(linux.len() == node.len() && !linux.is_empty(), "Linux: {linux:#?}, the node: {node:#?}");
+    let linux = String::from_utf8(output.stdout).unwrap();
+    let linux: Vec<_> = linux.lines().filter(|line| line.starts_with(MARK)).collect();
+    for program in function.map(samestep_guest::Program::new).into_iter().chain([itself().env(ON_NODE, "1")])
+    {
+        let kind = format!("{program:?}");
+        let (result, mut node) = run(1, program);
+        result.unwrap_or_else(|error| panic!("{kind}: {error}"));
+        node.retain(|line| line.starts_with(MARK));
+        let differing: Vec<_> = linux.iter().zip(&node).filter(|(linux, node)| linux != node).collect();
+        assert!(differing.is_empty(), "Linux, and {kind}: {differing:#?}");
+        assert!(linux.len() == node.len() && !linux.is_empty(), "Linux: {linux:#?}, {kind}: {node:#?}");
+    }
 }
 
+/// Set in the executable.
+const ON_NODE: &str = "SAMESTEP_GUEST_TEST_NODE";
 const MARK: &str = "= ";
 
 #[test]
 fn each_call_of_the_table_is_compared_with_linux() {
-    /// These start, end, signal or suspend a process. Other tests of this crate have them.
-    const ELSEWHERE: [&str; 9] =
-        ["clone", "clone3", "fork", "vfork", "exit", "exit_group", "pause", "rt_sigsuspend", "kill"];
-    const MODULES: [&[Part]; 8] = [
+    /// These do not return, so they have no line. Each test ends its threads and processes by them.
+    const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
+    const MODULES: [&[Part]; 10] = [
         attributes::PARTS,
         entries::PARTS,
         files::PARTS,
@@ -113,11 +131,13 @@ fn each_call_of_the_table_is_compared_with_linux() {
         mappings::PARTS,
         ports::PARTS,
         sockets::PARTS,
+        processes::PARTS,
+        signals::PARTS,
         machine::PARTS,
     ];
+    child::enter(|| MODULES.concat().into_iter().for_each(run_on_node));
     require!(crate::node::support());
-    let program = samestep_guest::Program::new(|| MODULES.concat().into_iter().for_each(run_on_node));
-    let (result, lines) = crate::node::run(1, program.strace());
+    let (result, lines) = run(1, itself().strace());
     result.unwrap();
     let made: BTreeSet<&str> =
         lines.iter().filter_map(|line| Some(line.split_once("] ")?.1.split_once('(')?.0)).collect();
@@ -129,6 +149,6 @@ fn each_call_of_the_table_is_compared_with_linux() {
         "{calls:?}"
     );
     let missing: Vec<_> =
-        calls.iter().filter(|(call, _)| !made.contains(call) && !ELSEWHERE.contains(call)).collect();
+        calls.iter().filter(|(call, _)| !made.contains(call) && !WITHOUT_LINE.contains(call)).collect();
     assert!(missing.is_empty(), "no conformance test makes these calls: {missing:?}");
 }

@@ -10,8 +10,8 @@ use crate::linux::wire::Errno;
 /// The holder of a lock on a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LockOwner {
-    /// The process, for `F_SETLK`. It never waits for itself.
-    Process,
+    /// A process, for `F_SETLK`.
+    Process(u32),
     /// An open file, for `F_OFD_SETLK` and flock(2).
     File(FileId),
 }
@@ -75,9 +75,9 @@ impl Files {
         self.wake_sleepers();
     }
 
-    /// Releases the process's locks on a file. Linux does so when the process closes any of its descriptors.
-    pub(crate) fn release_locks_of_process(&mut self, id: FileId) {
-        self.release_range(id, LockOwner::Process, &ALL_BYTES);
+    /// Releases a process's locks on a file. Linux does so when the process closes any of its descriptors.
+    pub(crate) fn release_locks_of_process(&mut self, id: FileId, process: u32) {
+        self.release_range(id, LockOwner::Process(process), &ALL_BYTES);
     }
 
     pub(super) fn wake_sleepers(&mut self) {

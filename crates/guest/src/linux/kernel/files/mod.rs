@@ -11,6 +11,7 @@ mod named;
 mod pending;
 mod pipe;
 mod requests;
+mod signal;
 mod sockets;
 mod timer;
 
@@ -30,7 +31,8 @@ pub(crate) use named::{Contents, Entries, NamedFile};
 use pending::Pending;
 use pipe::{Pipe, PipeEnd};
 use requests::{Owner, Requests};
-pub(crate) use sockets::{Address, Family, Received, Target, UnixKey};
+use signal::{Notification, SignalFile};
+pub(crate) use sockets::{Address, Family, NAME_SERVER, Received, Target, UnixKey};
 use sockets::{Network, Socket};
 pub(crate) use timer::Timer;
 
@@ -75,6 +77,10 @@ pub(crate) struct Files {
     /// Pipes and FIFOs by inode number.
     pipes: BTreeMap<u64, Pipe>,
     inotify_instances: BTreeSet<FileId>,
+    /// The signalfds, with their processes.
+    signalfds: BTreeSet<(u32, FileId)>,
+    /// The files with `O_ASYNC` that may have become ready.
+    notifying: BTreeSet<FileId>,
     /// Locks of flock(2).
     whole_locks: LockTable,
     /// Locks of fcntl(2).
@@ -91,6 +97,7 @@ struct OpenFile {
     /// Descriptors, mappings and calls that use the file. At none it is closed.
     references: u32,
     is_nonblocking: bool,
+    notification: Notification,
     /// Epoll instances with an interest in this file.
     watchers: BTreeSet<FileId>,
 }
@@ -106,6 +113,7 @@ enum Kind {
     Timer(Timer),
     Epoll(Epoll),
     Inotify(Inotify),
+    Signals(SignalFile),
     /// Has no descriptor.
     Pending(Pending),
 }
@@ -120,6 +128,8 @@ impl Files {
             timers: BTreeSet::new(),
             pipes: BTreeMap::new(),
             inotify_instances: BTreeSet::new(),
+            signalfds: BTreeSet::new(),
+            notifying: BTreeSet::new(),
             whole_locks: LockTable::default(),
             range_locks: LockTable::default(),
             sleepers: Vec::new(),
@@ -138,7 +148,13 @@ impl Files {
     /// Reads from a file that is neither a device nor [named](Self::named).
     pub(crate) fn read(&mut self, id: FileId, buffer: &mut [u8]) -> Result<usize, Errno> {
         match &mut self.file(id).kind {
-            Kind::Socket(_) => Ok(self.receive(id, buffer, false)?.count),
+            Kind::Socket(_) => {
+                let Received { count, files, .. } = self.receive(id, buffer, false)?;
+                for file in files {
+                    self.release(file);
+                }
+                Ok(count)
+            }
             Kind::Pipe(_) => self.read_pipe(id, buffer),
             Kind::Event(counter) => counter.read(buffer).inspect(|_| self.touch(id)),
             Kind::Timer(timer) => timer.read(buffer),
@@ -190,7 +206,9 @@ impl Files {
             Kind::Inotify(_) => libc::O_RDONLY,
             _ => libc::O_RDWR,
         };
-        flags | if file.is_nonblocking { libc::O_NONBLOCK } else { 0 }
+        flags
+            | if file.is_nonblocking { libc::O_NONBLOCK } else { 0 }
+            | if file.notification.is_on { libc::O_ASYNC } else { 0 }
     }
 
     pub(crate) fn is_nonblocking(&self, id: FileId) -> bool {
@@ -223,6 +241,7 @@ impl Files {
             Kind::Socket(socket) => self.close_socket(id, *socket),
             Kind::Timer(timer) => self.forget_timer(id, timer),
             Kind::Inotify(_) => drop(self.inotify_instances.remove(&id)),
+            Kind::Signals(file) => self.close_signal_file(id, file),
             Kind::Device(..) | Kind::Event(_) | Kind::Epoll(_) | Kind::Pending(_) => {}
         }
     }
@@ -239,6 +258,7 @@ impl Files {
             Kind::Timer(timer) => timer.readiness(),
             Kind::Epoll(epoll) => ready::when(self.has_epoll_events(epoll), ready::IN),
             Kind::Inotify(inotify) => ready::when(inotify.has_events(), ready::IN),
+            Kind::Signals(file) => file.readiness(),
             Kind::Pending(pending) => ready::when(pending.outcome.is_some(), ready::IN),
         }
     }
@@ -268,6 +288,11 @@ impl Files {
                 self.touch(id);
             }
             Some(Owner::Port(port)) => self.handle_port_outcome(port, handle, outcome),
+            Some(Owner::NameServer) => {
+                if let Outcome::Addresses(addresses) = outcome {
+                    self.answer_query(handle, addresses);
+                }
+            }
             // A connection whose socket was closed in the meantime.
             None if matches!(outcome, Outcome::Connected(Ok(_))) => self.requests.close(handle),
             None => {}
@@ -288,8 +313,8 @@ impl Files {
     fn add(&mut self, kind: Kind) -> FileId {
         let id = FileId(self.opened);
         self.opened += 1;
-        self.open
-            .insert(id, OpenFile { kind, references: 1, is_nonblocking: false, watchers: BTreeSet::new() });
+        let (notification, watchers) = (Notification::default(), BTreeSet::new());
+        self.open.insert(id, OpenFile { kind, references: 1, is_nonblocking: false, notification, watchers });
         id
     }
 
@@ -301,6 +326,9 @@ impl Files {
     fn touch(&mut self, id: FileId) {
         let Some(file) = self.open.get(&id) else { return };
         self.has_changed = true;
+        if file.notification.is_on {
+            self.notifying.insert(id);
+        }
         let mut next = file.watchers.first().copied();
         while let Some(epoll) = next {
             self.add_candidates(epoll, id);

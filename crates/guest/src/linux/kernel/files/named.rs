@@ -4,6 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 
 use super::{FileId, Files, Kind};
+use crate::linux::kernel::MemoryFile;
 use crate::linux::wire::{Errno, FileType, Handle, Stat};
 
 #[derive(Clone, Debug)]
@@ -27,6 +28,8 @@ pub(crate) enum Contents {
     Invented(Arc<[u8]>),
     /// A file of the machine, for reading.
     Machine(Arc<File>),
+    /// A file of `/dev/shm` or memfd_create(2).
+    Memory(Arc<MemoryFile>),
     /// The entries of a directory, from its first read on.
     Directory(Option<Entries>),
     /// Opened with `O_PATH`.

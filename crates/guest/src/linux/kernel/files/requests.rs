@@ -18,6 +18,7 @@ pub(super) enum Owner {
     File(FileId),
     /// A bound port. It also owns the connection that it accepts next.
     Port(Handle),
+    NameServer,
 }
 
 impl Requests {

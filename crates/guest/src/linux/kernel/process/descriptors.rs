@@ -11,7 +11,7 @@ pub(crate) struct Descriptor {
     pub(crate) closes_on_exec: bool,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Descriptors {
     used: BTreeMap<i32, Descriptor>,
     /// Free numbers below `end`. From there on all are free.
@@ -30,6 +30,14 @@ impl Default for Descriptors {
 impl Descriptors {
     pub(crate) fn numbers(&self) -> impl Iterator<Item = i32> {
         self.used.keys().copied()
+    }
+
+    pub(super) fn files(&self) -> impl Iterator<Item = FileId> {
+        self.used.values().map(|descriptor| descriptor.file)
+    }
+
+    pub(super) fn closing_on_exec(&self) -> Vec<i32> {
+        self.used.iter().filter(|(_, it)| it.closes_on_exec).map(|(number, _)| *number).collect()
     }
 
     pub(crate) fn get(&self, number: i32) -> Result<Descriptor, Errno> {

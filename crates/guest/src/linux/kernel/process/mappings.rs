@@ -1,5 +1,6 @@
 //! The memory in which a process sees files.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use crate::linux::kernel::FileId;
@@ -9,12 +10,12 @@ use crate::linux::kernel::FileId;
 pub(crate) struct Mapping {
     /// Whole pages.
     pub(crate) memory: Range<u64>,
-    /// The open file. All its mappings together hold one reference.
+    /// The open file. All its mappings in a process together hold one reference.
     pub(crate) file: FileId,
     pub(crate) is_shared: bool,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Mappings {
     all: Vec<Mapping>,
 }
@@ -44,6 +45,10 @@ impl Mappings {
         files.dedup();
         files.retain(|file| !self.has(*file));
         files
+    }
+
+    pub(super) fn files(&self) -> BTreeSet<FileId> {
+        self.all.iter().map(|mapping| mapping.file).collect()
     }
 
     pub(crate) fn has(&self, file: FileId) -> bool {

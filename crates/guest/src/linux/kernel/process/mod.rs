@@ -1,21 +1,41 @@
 //! The state that the threads of one process share.
 
+mod address_space;
 mod descriptors;
+mod family;
 mod mappings;
 mod signals;
 
 use std::collections::BTreeMap;
 
-use super::{FileId, Kernel};
+use super::{FileId, Kernel, PROCESS_ID, ThreadId};
 use crate::linux::wire::Errno;
+pub(crate) use address_space::{AddressSpace, Memory, Region, Source};
 use descriptors::{DESCRIPTORS_MAX, Descriptor, Descriptors};
+pub(crate) use family::{Exit, Selector};
 pub(crate) use mappings::Mapping;
 use mappings::Mappings;
+pub(super) use signals::SIGIO;
 use signals::Signals;
-pub(crate) use signals::{Effect, SignalAction, ThreadSignals};
+pub(crate) use signals::{Alarm, Effect, Origin, SIGPIPE, SignalAction, ThreadSignals, bit};
 
 #[derive(Debug, Default)]
 pub(crate) struct Process {
+    pub(crate) id: u32,
+    pub(crate) parent: u32,
+    pub(crate) group: u32,
+    pub(crate) session: u32,
+    /// The signal for the end of the parent. 0 is none.
+    pub(crate) death_signal: u8,
+    /// Set when the threads begin to end.
+    pub(crate) exit: Option<Exit>,
+    is_zombie: bool,
+    /// `None` for a function, which uses the machine's addresses.
+    pub(crate) memory: Option<Memory>,
+    /// The thread that waits in vfork(2) while this process uses its memory.
+    pub(crate) lender: Option<ThreadId>,
+    /// The path of the executable.
+    pub(crate) executable: Vec<u8>,
     pub(crate) arguments: Vec<Vec<u8>>,
     /// Each is `NAME=value`, as at the start.
     pub(crate) environment: Vec<Vec<u8>>,
@@ -30,12 +50,26 @@ pub(crate) struct Process {
 }
 
 impl Process {
+    /// The first process of a node.
     pub(crate) fn new(arguments: Vec<Vec<u8>>, environment: Vec<Vec<u8>>, directory: Vec<u8>) -> Self {
-        let mut signals = Signals::default();
-        // Rust's runtime does this before it calls `main`.
-        signals
-            .set_action(SIGPIPE, SignalAction { handler: SignalAction::IGNORE, ..SignalAction::default() });
-        Self { arguments, environment, directory, umask: 0o022, signals, ..Self::default() }
+        Self {
+            id: PROCESS_ID,
+            parent: family::OUTSIDE,
+            group: PROCESS_ID,
+            session: PROCESS_ID,
+            executable: BINARY.into(),
+            arguments,
+            environment,
+            directory,
+            umask: 0o022,
+            ..Self::default()
+        }
+    }
+
+    /// The file name of the executable.
+    pub(crate) fn name(&self) -> String {
+        String::from_utf8_lossy(self.executable.rsplit(|byte| *byte == b'/').next().unwrap_or_default())
+            .into()
     }
 
     /// The soft and the hard limit of a resource.
@@ -73,14 +107,18 @@ impl Kernel {
     /// values the flags of sockets, eventfds and the like share.
     pub(crate) fn install(&mut self, file: FileId, flags: i32) -> Result<i32, Errno> {
         self.node.files.set_nonblocking(file, flags & libc::O_NONBLOCK != 0);
-        let descriptor = Descriptor { file, closes_on_exec: flags & libc::O_CLOEXEC != 0 };
-        let added = self.process.descriptors.add(descriptor, 0);
+        self.add_descriptor(file, flags & libc::O_CLOEXEC != 0)
+    }
+
+    /// Passes a reference to a file on to the lowest free descriptor, or releases it.
+    pub(crate) fn add_descriptor(&mut self, file: FileId, closes_on_exec: bool) -> Result<i32, Errno> {
+        let added = self.process.descriptors.add(Descriptor { file, closes_on_exec }, 0);
         added.map_err(|_| libc::EMFILE).inspect_err(|_| self.node.files.release(file))
     }
 
     pub(crate) fn close(&mut self, descriptor: i32) -> Result<(), Errno> {
         let file = self.process.descriptors.remove(descriptor)?.file;
-        self.node.files.release_locks_of_process(file);
+        self.node.files.release_locks_of_process(file, self.process.id);
         self.node.files.release(file);
         Ok(())
     }
@@ -128,12 +166,14 @@ impl Kernel {
             }
         };
         update(&mut self.process.directory);
+        self.others.values_mut().for_each(|process| update(&mut process.directory));
         self.node.files.change_paths(update);
     }
 }
 
+/// The path at which a function finds its binary.
+pub(super) const BINARY: &str = "/usr/bin/program";
 /// The user and the group of every program and file.
 pub(crate) const USER_ID: u32 = 1000;
 /// The usual stack size of a program's first thread.
 pub(crate) const STACK_BYTES: usize = 8 << 20;
-pub(crate) const SIGPIPE: u8 = 13;

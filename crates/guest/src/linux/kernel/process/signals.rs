@@ -1,8 +1,11 @@
-//! Signals of one process: its actions, and the threads that will handle them.
+//! Signals: the actions of a process, and the threads that will handle them. See signal(7).
 
 use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
 
-use crate::linux::kernel::{Kernel, ThreadId};
+use super::Exit;
+use crate::linux::kernel::{Kernel, PROCESS_ID, ThreadId};
 
 /// `struct sigaction` as programs on x86-64 give it to Linux.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -19,16 +22,40 @@ pub(crate) struct SignalAction {
 impl SignalAction {
     pub(crate) const DEFAULT: u64 = 0;
     pub(crate) const IGNORE: u64 = 1;
+
+    pub(crate) fn has_handler(self) -> bool {
+        self.handler > Self::IGNORE
+    }
+
+    /// Whether it has one of the `SA_` flags.
+    pub(crate) fn has(self, flag: i32) -> bool {
+        self.flags & u64::from(flag.cast_unsigned()) != 0
+    }
+
+    /// The signals that are blocked in addition while the handler of `signal` runs.
+    pub(crate) fn blocked(self, signal: u8) -> u64 {
+        self.mask | if self.has(libc::SA_NODEFER) { 0 } else { bit(signal) }
+    }
+}
+
+/// The fields of `siginfo_t` that say where a signal came from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Origin {
+    /// `si_code`. 0 is that of kill(2).
+    pub(crate) code: i32,
+    pub(crate) sender: u32,
+    /// For SIGCHLD, the exit code or the signal of the child.
+    pub(crate) status: u8,
 }
 
 /// The effect of a signal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// No effect, or none yet because all threads block the signal.
+    /// No effect, or none yet because the signal is blocked.
     None,
-    /// This thread handles the signal.
+    /// This thread handles the signal, or ends with its process.
     Handled(ThreadId),
-    /// The signal ends the process.
+    /// The signal ends the first process, and with it the program.
     Ends,
 }
 
@@ -38,19 +65,39 @@ pub(crate) struct Signals {
     actions: BTreeMap<u8, SignalAction>,
     /// Signals that were sent while all threads blocked them, a bit for each.
     deferred: u64,
+    origins: BTreeMap<u8, Origin>,
 }
 
-/// The signal state of a thread, a bit for each signal.
-#[derive(Debug)]
+/// The signal state of a thread. Sets have a bit for each signal.
+#[derive(Debug, Default)]
 pub(crate) struct ThreadSignals {
     pub(crate) mask: u64,
     pub(crate) pending: u64,
+    /// The signals that the thread waits for in sigtimedwait(2).
+    pub(crate) awaited: u64,
+    /// The mask to restore after the handler that interrupted a call such as ppoll(2).
+    pub(crate) saved_mask: Option<u64>,
+    /// The stack of sigaltstack(2).
+    pub(crate) stack: Range<u64>,
+    /// Whether the thread is in a wait that no signal interrupts.
+    pub(crate) is_held: bool,
+    /// Whether the thread ends instead of returning from its call.
+    pub(crate) is_killed: bool,
+}
+
+/// The timer of setitimer(2) that sends SIGALRM.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Alarm {
+    pub(crate) deadline: Duration,
+    /// Zero for a timer that expires once.
+    pub(crate) interval: Duration,
 }
 
 impl ThreadSignals {
     /// The lowest signal that the thread has to handle.
     pub(crate) fn next(&self) -> Option<u8> {
-        lowest(self.pending & !self.mask)
+        let signals = if self.is_killed { bit(SIGKILL) } else { self.pending & !self.mask };
+        lowest(signals).filter(|_| !self.is_held)
     }
 }
 
@@ -63,67 +110,168 @@ impl Signals {
         self.actions.insert(signal, action);
     }
 
+    pub(crate) fn take_origin(&mut self, signal: u8) -> Origin {
+        self.origins.remove(&signal).unwrap_or_default()
+    }
+
     /// Whether a handler waits for a signal that asks programs to end.
     pub(crate) fn handles_end(&self) -> bool {
         [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT]
             .into_iter()
-            .any(|signal| self.action(signal.to_le_bytes()[0]).handler > SignalAction::IGNORE)
+            .any(|signal| self.action(signal.to_le_bytes()[0]).has_handler())
+    }
+
+    /// The state of a child.
+    pub(super) fn inherited(&self) -> Self {
+        Self { actions: self.actions.clone(), ..Self::default() }
+    }
+
+    /// execve(2) keeps only the ignored signals.
+    pub(super) fn remove_handlers(&mut self) {
+        self.actions.retain(|_, action| action.handler == SignalAction::IGNORE);
     }
 }
 
 impl Kernel {
     /// Sets the blocked signals of a thread. Returns those that waited for this, which are to be sent again.
     pub(crate) fn set_signal_mask(&mut self, thread: ThreadId, mask: u64) -> Vec<u8> {
-        let mask = mask & !(1 << (libc::SIGKILL - 1) | 1 << (libc::SIGSTOP - 1));
+        let mask = mask & !(bit(SIGKILL) | bit(SIGSTOP));
         self.thread(thread).signals.mask = mask;
         let free = self.process.signals.deferred & !mask;
+        if free == 0 {
+            return Vec::new();
+        }
         self.process.signals.deferred &= mask;
+        self.show_signals(self.process.id);
         (1..=64).filter(|signal| free & bit(*signal) != 0).collect()
     }
 
-    /// Sends a signal to a thread, or to the first one that does not block it. That thread no longer waits.
+    /// Sends a signal to a thread of the running process, or to the first one that does not block it.
     pub(crate) fn send_signal(&mut self, signal: u8, thread: Option<ThreadId>) -> Effect {
-        if matches!(i32::from(signal), libc::SIGKILL | libc::SIGSTOP) {
-            return Effect::Ends;
-        }
-        let handler = self.process.signals.action(signal).handler;
-        if handler == SignalAction::IGNORE {
-            return Effect::None;
-        }
-        let threads = thread.map_or_else(|| self.threads.ids().collect(), |thread| vec![thread]);
-        let Some(thread) =
-            threads.into_iter().find(|thread| self.thread(*thread).signals.mask & bit(signal) == 0)
-        else {
-            self.process.signals.deferred |= bit(signal);
+        self.signal_process(self.process.id, signal, thread, None)
+    }
+
+    /// Like [`Self::send_signal`], for any process. The thread that gets the signal no longer waits.
+    pub(crate) fn signal_process(
+        &mut self,
+        id: u32,
+        signal: u8,
+        thread: Option<ThreadId>,
+        origin: Option<Origin>,
+    ) -> Effect {
+        let threads: Vec<_> = thread.map_or_else(|| self.threads.of_process(id).collect(), |one| vec![one]);
+        let Some(process) = self.find_process(id).filter(|_| !threads.is_empty()) else {
             return Effect::None;
         };
-        if handler == SignalAction::DEFAULT {
-            let is_harmless =
-                matches!(i32::from(signal), libc::SIGCHLD | libc::SIGURG | libc::SIGWINCH | libc::SIGCONT);
-            return if is_harmless { Effect::None } else { Effect::Ends };
+        process.signals.origins.extend(origin.map(|origin| (signal, origin)));
+        let is_fatal = matches!(signal, SIGKILL | SIGSTOP);
+        let handler = if is_fatal { SignalAction::DEFAULT } else { process.signals.action(signal).handler };
+        let Some(&receiver) = threads.iter().find(|one| self.thread(**one).signals.mask & bit(signal) == 0)
+        else {
+            match thread {
+                Some(thread) => self.thread(thread).signals.pending |= bit(signal),
+                None => self.existing_process(id).signals.deferred |= bit(signal),
+            }
+            for waiter in threads {
+                if self.thread(waiter).signals.awaited & bit(signal) != 0 {
+                    self.threads.interrupt(waiter);
+                }
+            }
+            self.show_signals(id);
+            return Effect::None;
+        };
+        let is_harmless =
+            matches!(i32::from(signal), libc::SIGCHLD | libc::SIGURG | libc::SIGWINCH | libc::SIGCONT);
+        match handler {
+            SignalAction::IGNORE => return Effect::None,
+            SignalAction::DEFAULT if is_harmless => return Effect::None,
+            SignalAction::DEFAULT => {
+                self.kill_process(id, Exit::Signal(signal));
+                if id == PROCESS_ID {
+                    return Effect::Ends;
+                }
+            }
+            _ => {
+                self.thread(receiver).signals.pending |= bit(signal);
+                self.threads.interrupt(receiver);
+            }
         }
-        self.thread(thread).signals.pending |= bit(signal);
-        self.threads.interrupt(thread);
-        Effect::Handled(thread)
+        Effect::Handled(receiver)
     }
 
     /// The next signal that a thread is to handle, and its action.
     pub(crate) fn take_signal(&mut self, thread: ThreadId) -> Option<(u8, SignalAction)> {
         let signals = &mut self.thread(thread).signals;
-        let signal = signals.next()?;
+        let signal = signals.next().filter(|_| !signals.is_killed)?;
         signals.pending &= !bit(signal);
+        self.show_signals(self.process.id);
         let action = self.process.signals.action(signal);
-        if action.flags & u64::from(libc::SA_RESETHAND.cast_unsigned()) != 0 {
+        if action.has(libc::SA_RESETHAND) {
             self.process.signals.actions.remove(&signal);
         }
         Some((signal, action))
     }
+
+    /// The signals that wait for a thread, also those that it blocks.
+    pub(crate) fn pending_signals(&mut self, thread: ThreadId) -> u64 {
+        self.thread(thread).signals.pending | self.process.signals.deferred
+    }
+
+    /// Removes the lowest pending signal of a set, for sigtimedwait(2) and signalfd(2).
+    pub(crate) fn accept_signal(&mut self, thread: ThreadId, set: u64) -> Option<(u8, Origin)> {
+        let signal = lowest(self.pending_signals(thread) & set)?;
+        self.thread(thread).signals.pending &= !bit(signal);
+        self.process.signals.deferred &= !bit(signal);
+        self.show_signals(self.process.id);
+        Some((signal, self.process.signals.take_origin(signal)))
+    }
+
+    /// Updates the readiness of a process's signalfds.
+    pub(crate) fn show_signals(&mut self, id: u32) {
+        if self.node.files.has_signal_files(id) {
+            let deferred = self.existing_process(id).signals.deferred;
+            self.node.files.set_pending_signals(id, deferred | self.threads.pending_signals(id));
+        }
+    }
+
+    /// Sets or removes the alarm of the running process, and returns the old one.
+    pub(crate) fn set_alarm(&mut self, alarm: Option<Alarm>) -> Option<Alarm> {
+        let before = self.alarms.remove(&self.process.id);
+        self.alarms.extend(alarm.map(|alarm| (self.process.id, alarm)));
+        before
+    }
+
+    pub(crate) fn alarm(&self) -> Option<Alarm> {
+        self.alarms.get(&self.process.id).copied()
+    }
+
+    pub(in crate::linux::kernel) fn expire_alarms(&mut self, now: Duration) {
+        while let Some((&id, &Alarm { interval, .. })) = self.alarms.iter().find(|(_, it)| it.deadline <= now)
+        {
+            self.alarms.remove(&id);
+            if !interval.is_zero() {
+                self.alarms.insert(id, Alarm { deadline: now.saturating_add(interval), interval });
+            }
+            self.signal_process(id, SIGALRM, None, Some(Origin::KERNEL));
+        }
+    }
 }
 
-fn bit(signal: u8) -> u64 {
+impl Origin {
+    pub(in crate::linux::kernel) const KERNEL: Self = Self { code: libc::SI_KERNEL, sender: 0, status: 0 };
+}
+
+pub(crate) fn bit(signal: u8) -> u64 {
     1 << (signal - 1)
 }
 
 fn lowest(signals: u64) -> Option<u8> {
     (signals != 0).then(|| signals.trailing_zeros().to_le_bytes()[0] + 1)
 }
+
+const SIGKILL: u8 = 9;
+pub(crate) const SIGPIPE: u8 = 13;
+const SIGALRM: u8 = 14;
+pub(super) const SIGCHLD: u8 = 17;
+const SIGSTOP: u8 = 19;
+pub(in crate::linux::kernel) const SIGIO: u8 = 29;

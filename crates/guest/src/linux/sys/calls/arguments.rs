@@ -1,16 +1,16 @@
 //! The types of the arguments of system calls, and the program's memory that they point to.
 //!
 //! A pointer comes only from a register of a call, or from a structure that such a pointer leads to. The program has
-//! promised that it is valid for that call, and no other thread runs while the kernel uses it. A null pointer gets
-//! `EFAULT`. Another bad one ends the program with SIGSEGV.
+//! promised that it is valid for that call, and no other thread runs while the kernel uses it. A bad pointer of an
+//! executable gets `EFAULT`. So does a null pointer of a function, and another bad one ends it with SIGSEGV.
 
-use std::ffi::CStr;
 use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use crate::linux::kernel::FileId;
 use crate::linux::process;
+use crate::linux::sys::machine::{memory, runs_executable};
 use crate::linux::wire::Errno;
 
 /// A type that a register holds. Its `Debug` form is that of an strace line.
@@ -84,7 +84,16 @@ macro_rules! plain {
     )*};
 }
 plain!(u8, i32, u32, i64, u64, libc::timespec, libc::timeval, libc::flock, libc::pollfd, libc::epoll_event);
-plain!(libc::stat, libc::statx, libc::rusage, libc::sysinfo, crate::linux::kernel::SignalAction, IoVec);
+plain!(
+    Text,
+    libc::shmid_ds,
+    libc::stat,
+    libc::statx,
+    libc::rusage,
+    libc::sysinfo,
+    crate::linux::kernel::SignalAction,
+    IoVec
+);
 // SAFETY: the elements are plain.
 unsafe impl<T: Plain, const N: usize> Plain for [T; N] {}
 
@@ -106,6 +115,12 @@ unsafe impl<T> Plain for Ptr<T> {}
 impl<T: Plain> Ptr<T> {
     pub(crate) const NULL: Self = Self(0, PhantomData);
 
+    /// A pointer of an executable, each use of which is checked.
+    pub(crate) fn checked(address: u64) -> Self {
+        assert!(runs_executable(), "the pointers of a function cannot be checked");
+        Self(address, PhantomData)
+    }
+
     pub(crate) fn address(self) -> u64 {
         self.0
     }
@@ -117,21 +132,21 @@ impl<T: Plain> Ptr<T> {
 
     pub(crate) fn read(self) -> Result<T, Errno> {
         // SAFETY: see the module's documentation. A program may pass an address without alignment.
-        Ok(unsafe { self.raw()?.read_unaligned() })
+        Ok(unsafe { self.raw(1, libc::PROT_READ)?.read_unaligned() })
     }
 
-    pub(crate) fn read_optional(self) -> Option<T> {
-        self.read().ok()
+    pub(crate) fn read_optional(self) -> Result<Option<T>, Errno> {
+        self.optional().map(Self::read).transpose()
     }
 
     pub(crate) fn write(self, value: T) -> Result<(), Errno> {
         // SAFETY: as in `read`.
-        unsafe { self.raw()?.write_unaligned(value) };
+        unsafe { self.raw(1, libc::PROT_WRITE)?.write_unaligned(value) };
         Ok(())
     }
 
-    pub(crate) fn write_optional(self, value: T) {
-        let _may_be_null = self.write(value);
+    pub(crate) fn write_optional(self, value: T) -> Result<(), Errno> {
+        self.optional().map_or(Ok(()), |pointer| pointer.write(value))
     }
 
     /// The element of an array with this index.
@@ -148,8 +163,10 @@ impl<T: Plain> Ptr<T> {
         Ptr(self.0, PhantomData)
     }
 
-    fn raw(self) -> Result<*mut T, Errno> {
-        if self.0 == 0 {
+    /// The address of `count` elements that allow this access.
+    fn raw(self, count: usize, protection: i32) -> Result<*mut T, Errno> {
+        let bytes = count * size_of::<T>();
+        if memory::accessible(self.0, bytes, protection) < bytes {
             Err(libc::EFAULT)
         } else {
             Ok(std::ptr::with_exposed_provenance_mut(self.0 as usize))
@@ -167,8 +184,9 @@ impl Ptr<u8> {
         if length == 0 {
             return f(&[]);
         }
+        let length = length.min(TRANSFER_BYTES_MAX);
         // SAFETY: see the module's documentation. A thread that changes the bytes while `f` waits has a race of its own.
-        f(unsafe { std::slice::from_raw_parts(self.raw()?, length.min(TRANSFER_BYTES_MAX)) })
+        f(unsafe { std::slice::from_raw_parts(self.raw(length, libc::PROT_READ)?, length) })
     }
 
     /// Calls `f` with a buffer that the call fills.
@@ -180,8 +198,9 @@ impl Ptr<u8> {
         if length == 0 {
             return f(&mut []);
         }
+        let length = length.min(TRANSFER_BYTES_MAX);
         // SAFETY: as in `with_bytes`. Bytes that the program did not initialise are only written.
-        f(unsafe { std::slice::from_raw_parts_mut(self.raw()?, length.min(TRANSFER_BYTES_MAX)) })
+        f(unsafe { std::slice::from_raw_parts_mut(self.raw(length, libc::PROT_WRITE)?, length) })
     }
 
     /// Copies the front of `bytes` to a buffer of `room` bytes, and returns their number.
@@ -208,6 +227,19 @@ impl Ptr<libc::timespec> {
 
 pub(crate) fn timespec(time: Duration) -> libc::timespec {
     libc::timespec { tv_sec: time.as_secs().cast_signed(), tv_nsec: time.subsec_nanos().into() }
+}
+
+impl Ptr<libc::timeval> {
+    /// `EINVAL` if the structure is no duration.
+    pub(crate) fn micros(self) -> Result<Duration, Errno> {
+        let time = self.read()?;
+        match (u64::try_from(time.tv_sec), u64::try_from(time.tv_usec)) {
+            (Ok(seconds), Ok(micros)) => {
+                Ok(Duration::from_secs(seconds).saturating_add(Duration::from_micros(micros)))
+            }
+            _ => Err(libc::EINVAL),
+        }
+    }
 }
 
 pub(crate) fn timeval(time: Duration) -> libc::timeval {
@@ -278,12 +310,19 @@ impl Buffers for [IoVec] {
 
 /// A text that ends at a zero byte, such as a path.
 #[derive(Clone, Copy)]
+#[repr(transparent)]
 pub(crate) struct Text(pub(crate) Ptr<u8>);
 
 impl Text {
     pub(crate) fn read(self) -> Result<Vec<u8>, Errno> {
+        let start = self.0.raw(1, libc::PROT_READ)?;
+        let readable = memory::accessible(self.0.0, TEXT_BYTES_MAX, libc::PROT_READ);
         // SAFETY: see the module's documentation.
-        Ok(unsafe { CStr::from_ptr(self.0.raw()?.cast()) }.to_bytes().to_vec())
+        match unsafe { libc::strnlen(start.cast(), readable) } {
+            TEXT_BYTES_MAX => Err(libc::ENAMETOOLONG),
+            length if length == readable => Err(libc::EFAULT),
+            length => self.0.with_bytes(length, |bytes| Ok(bytes.to_vec())),
+        }
     }
 }
 
@@ -316,3 +355,5 @@ wrappers! {
 
 /// Linux transfers at most this many bytes in one call.
 const TRANSFER_BYTES_MAX: usize = 0x7fff_f000;
+/// `MAX_ARG_STRLEN` of Linux.
+const TEXT_BYTES_MAX: usize = 128 << 10;

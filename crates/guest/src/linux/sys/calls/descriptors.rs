@@ -2,14 +2,11 @@
 
 use super::arguments::{Fd, Flags, Ptr};
 use super::fs::{contents, locks};
-use super::refuse;
 use super::waiting::{OnSignal, holding, until_ready};
+use super::{COMMON_FLAGS, install, refuse};
 use crate::linux::kernel::{Contents, FileId, Files, ready};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::wire::Errno;
-
-/// The flags that calls which make a descriptor have in common.
-pub(super) const COMMON_FLAGS: i32 = libc::O_NONBLOCK | libc::O_CLOEXEC;
 
 pub(super) fn close(fd: Fd) -> Result<(), Errno> {
     let file = fd.file()?;
@@ -79,6 +76,16 @@ pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<
             with_kernel(|kernel| kernel.duplicate(fd.0, number, command == libc::F_DUPFD_CLOEXEC))
         }
         libc::F_GETPIPE_SZ => with_files(|files| files.pipe_capacity(file)).map(int),
+        // The capacity is also the limit for a user without privileges.
+        libc::F_SETPIPE_SZ => match with_files(|files| files.pipe_capacity(file)).map(int)? {
+            capacity if number <= capacity => Ok(capacity),
+            _ => Err(libc::EPERM),
+        },
+        libc::F_GETOWN => Ok(with_files(|files| files.notification(file).process).cast_signed()),
+        libc::F_SETOWN if number >= 0 => {
+            with_files(|files| files.notification(file).process = number.cast_unsigned());
+            Ok(0)
+        }
         libc::F_GETLK
         | libc::F_SETLK
         | libc::F_SETLKW
@@ -94,6 +101,9 @@ pub(super) fn ioctl(fd: Fd, request: Flags, value: Ptr<i32>) -> Result<(), Errno
     match request.0.cast_unsigned().into() {
         libc::FIONBIO => {
             value.read().map(|value| with_files(|files| files.set_nonblocking(file, value != 0)))
+        }
+        libc::FIOASYNC => {
+            value.read().map(|value| with_files(|files| files.notification(file).is_on = value != 0))
         }
         libc::FIONREAD if with_files(|files| files.named(file).is_ok()) => {
             let position = contents::seek(file, 0, libc::SEEK_CUR)?;
@@ -125,14 +135,6 @@ pub(super) fn eventfd2(value: u32, flags: Flags) -> Result<i32, Errno> {
     install(flags, |files| files.open_event(value.into(), is_semaphore))
 }
 
-/// Gives the file that `open` makes a descriptor.
-pub(super) fn install(flags: Flags, open: impl FnOnce(&mut Files) -> FileId) -> Result<i32, Errno> {
-    with_kernel(|kernel| {
-        let file = open(&mut kernel.node.files);
-        kernel.install(file, flags.0)
-    })
-}
-
 pub(super) fn install_pair(
     ends: Ptr<[i32; 2]>,
     flags: Flags,
@@ -148,11 +150,9 @@ pub(super) fn install_pair(
 
 fn set_status_flags(file: FileId, flags: Flags) -> i32 {
     const OF_FILES: i32 = libc::O_APPEND | libc::O_DIRECT | libc::O_NOATIME;
-    if flags.has(libc::O_ASYNC) {
-        refuse("fcntl", "O_ASYNC");
-    }
     let stops_appending = with_files(|files| {
         files.set_nonblocking(file, flags.has(libc::O_NONBLOCK));
+        files.notification(file).is_on = flags.has(libc::O_ASYNC);
         files.named(file).is_ok_and(|file| {
             let before = file.flags;
             file.flags = before & !OF_FILES | flags.0 & OF_FILES;

@@ -1,24 +1,49 @@
-//! Calls about the process, its user, its limits and its machine.
+//! Calls about the user of a process, its limits and its machine.
 
 use super::arguments::{Flags, Plain, Ptr};
 use super::time::read_clock;
-use crate::linux::kernel::{MEMORY_BYTES, PROCESS_ID, RELEASE, USER_ID};
+use crate::linux::kernel::{MEMORY_BYTES, RELEASE, USER_ID};
 use crate::linux::process::with_kernel;
 use crate::linux::wire::Errno;
-
-pub(super) fn getpid() -> Result<u32, Errno> {
-    Ok(PROCESS_ID)
-}
-
-pub(super) fn getppid() -> Result<u32, Errno> {
-    Ok(1)
-}
 
 pub(super) fn getuid() -> Result<u32, Errno> {
     Ok(USER_ID)
 }
 
 pub(super) use {getuid as geteuid, getuid as getgid, getuid as getegid};
+
+pub(super) fn getresuid(real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<(), Errno> {
+    [real, effective, saved].into_iter().try_for_each(|id| id.write(USER_ID))
+}
+
+pub(super) fn setuid(id: u32) -> Result<(), Errno> {
+    setresuid(id, id, id)
+}
+
+pub(super) fn setreuid(real: u32, effective: u32) -> Result<(), Errno> {
+    setresuid(real, effective, effective)
+}
+
+/// Only root may become another user.
+pub(super) fn setresuid(real: u32, effective: u32, saved: u32) -> Result<(), Errno> {
+    if [real, effective, saved].iter().all(|id| matches!(*id, USER_ID | u32::MAX)) {
+        Ok(())
+    } else {
+        Err(libc::EPERM)
+    }
+}
+
+pub(super) use {getresuid as getresgid, setresuid as setresgid, setreuid as setregid, setuid as setgid};
+
+/// The user has no capability. `header` begins with the version of the call.
+pub(super) fn capget(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno> {
+    const VERSION: u32 = 0x2008_0522;
+    if header.read()? == VERSION {
+        return sets.write_optional([0; 6]);
+    }
+    header.write(VERSION)?;
+    sets.optional().map_or(Ok(()), |_| Err(libc::EINVAL))
+}
 
 /// The user has no supplementary group.
 pub(super) fn getgroups(room: i32, _groups: Ptr<u32>) -> Result<u32, Errno> {
@@ -63,14 +88,14 @@ pub(super) fn prlimit64(
     new: Ptr<[u64; 2]>,
     old: Ptr<[u64; 2]>,
 ) -> Result<(), Errno> {
-    if process != 0 && process != PROCESS_ID {
+    if process != 0 && process != with_kernel(|kernel| kernel.process.id) {
         return Err(libc::ESRCH);
     }
     if resource > libc::RLIMIT_RTTIME {
         return Err(libc::EINVAL);
     }
     let before = with_kernel(|kernel| kernel.process.limit(resource));
-    if let Some(limits) = new.read_optional() {
+    if let Some(limits) = new.read_optional()? {
         // The kernel would not enforce these.
         let is_quota =
             matches!(resource, libc::RLIMIT_CPU | libc::RLIMIT_FSIZE | libc::RLIMIT_DATA | libc::RLIMIT_AS);
@@ -79,6 +104,5 @@ pub(super) fn prlimit64(
         }
         with_kernel(|kernel| kernel.process.set_limit(resource, limits))?;
     }
-    old.write_optional(before);
-    Ok(())
+    old.write_optional(before)
 }

@@ -2,6 +2,7 @@
 
 use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
 use super::fs::contents;
+use super::signals::read_signals;
 use super::waiting::{receive, send};
 use crate::linux::kernel::{Device, FileId};
 use crate::linux::process::{self, with_files, with_kernel};
@@ -70,13 +71,15 @@ pub(super) fn lseek(fd: Fd, distance: i64, whence: i32) -> Result<u64, Errno> {
     match classify(fd, None)? {
         (file, Class::Named) => contents::seek(file, distance, whence),
         (_, Class::Stream | Class::Device(Device::Output(_))) => Err(libc::ESPIPE),
-        (_, Class::Device(_)) => Ok(0),
+        (_, Class::Device(_) | Class::Signals(_)) => Ok(0),
     }
 }
 
 enum Class {
     Named,
     Device(Device),
+    /// A signalfd, with its set of signals.
+    Signals(u64),
     /// A file for which a call may have to wait.
     Stream,
 }
@@ -85,7 +88,8 @@ enum Class {
 fn classify(fd: Fd, offset: Option<i64>) -> Result<(FileId, Class), Errno> {
     let (file, class) = with_kernel(|kernel| {
         let (file, files) = (kernel.file(fd.0)?, &mut kernel.node.files);
-        let other = if files.named(file).is_ok() { Class::Named } else { Class::Stream };
+        let other = files.signal_set(file).map_or(Class::Stream, |set| Class::Signals(*set));
+        let other = if files.named(file).is_ok() { Class::Named } else { other };
         Ok::<_, Errno>((file, files.device(file).map_or(other, Class::Device)))
     })?;
     match (offset, &class) {
@@ -108,6 +112,7 @@ fn read_into(fd: Fd, buffers: &[IoVec], offset: Option<i64>) -> Result<usize, Er
             }
             Ok(buffer.len())
         }),
+        (file, Class::Signals(set)) => read_signals(file, set, buffers),
         (file, Class::Stream) => receive(file, Flags::default(), |kernel| {
             buffers.fill(|buffer| kernel.node.files.read(file, buffer))
         }),
@@ -119,6 +124,7 @@ fn write_from(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Re
     match classify(fd, offset)? {
         (file, Class::Named) => contents::write(file, buffers, offset.map(i64::cast_unsigned), status),
         (file, Class::Device(_)) if access_mode(file) == libc::O_RDONLY => Err(libc::EBADF),
+        (_, Class::Signals(_)) => Err(libc::EINVAL),
         (_, Class::Device(Device::Full)) => Err(libc::ENOSPC),
         (_, Class::Device(Device::Output(stream))) => buffers.gather(|bytes| {
             process::write(stream, bytes);

@@ -1,20 +1,22 @@
 //! Calls about memory. The machine performs them; files are mapped through their [page cache](PageCaches).
 
-use std::io::Error;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 
 use super::arguments::{Fd, Flags, Ptr};
 use super::fs::contents;
+use super::fs::path::Resolved;
+use super::refuse;
 use super::waiting::holding;
-use super::{errno, refuse};
-use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping};
-use crate::linux::process::{PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
-use crate::linux::wire::{Errno, Handle};
+use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
+use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
+use crate::linux::sys::machine::memory::{self as machine, Request, pages, pass_on};
+use crate::linux::sys::machine::runs_executable;
+use crate::linux::wire::{Errno, Handle, Report};
 
 pub(super) fn brk(end: Ptr<u8>) -> Result<u64, Errno> {
     // SAFETY: the program made this call for itself.
-    unsafe { pass_on(libc::SYS_brk, &[end.address()]) }
+    unsafe { machine::set_break(end.address()) }
 }
 
 pub(super) fn mmap(
@@ -25,37 +27,45 @@ pub(super) fn mmap(
     fd: Fd,
     offset: u64,
 ) -> Result<u64, Errno> {
-    let map = |flags: i32, descriptor: i32, file: Option<FileId>| {
-        let numbers = [protection.0, flags, descriptor].map(|number| number.cast_unsigned().into());
-        let arguments = [address.address(), length, numbers[0], numbers[1], numbers[2], offset];
-        // SAFETY: the program made this call for itself.
-        let start = unsafe { pass_on(libc::SYS_mmap, &arguments) }?;
-        let (memory, is_shared) = (pages(start, length), flags & libc::MAP_TYPE != libc::MAP_PRIVATE);
-        replace(&memory.clone(), file.map(|file| Mapping { memory, file, is_shared }));
-        Ok(start)
+    let is_shared = flags.0 & libc::MAP_TYPE != libc::MAP_PRIVATE;
+    let request = Request {
+        address: address.address(),
+        length,
+        protection: protection.0,
+        flags: flags.0,
+        descriptor: -1,
+        offset,
     };
-    if flags.has(libc::MAP_ANONYMOUS) {
-        return map(flags.0, -1, None);
-    }
-    let file = fd.file()?;
-    if with_files(|files| files.device(file)) == Some(Device::Zero) {
-        return map(flags.0 | libc::MAP_ANONYMOUS, -1, None);
-    }
-    let named = with_files(|files| files.named(file).map(|file| (file.contents.clone(), file.can_read())));
-    match named.map_err(|_| libc::ENODEV)? {
-        (Contents::Machine(machine), _) => map(flags.0, machine.as_raw_fd(), None),
-        (Contents::Disk(_), _) if length == 0 || !offset.is_multiple_of(PAGE_BYTES) => Err(libc::EINVAL),
-        (Contents::Disk(_), false) => Err(libc::EACCES),
-        (Contents::Disk(handle), true) => holding(file, || {
-            let changes_file =
-                flags.0 & libc::MAP_TYPE != libc::MAP_PRIVATE && protection.has(libc::PROT_WRITE);
+    let file = (!flags.has(libc::MAP_ANONYMOUS)).then(|| fd.file()).transpose()?;
+    let Some(file) = file.filter(|file| with_files(|files| files.device(*file)) != Some(Device::Zero)) else {
+        let shared = is_shared.then(|| with_kernel(|kernel| kernel.node.shared_memory.new_inode()));
+        let source = shared.map(|_| Source { shared, ..Source::default() });
+        return map(Request { flags: flags.0 | libc::MAP_ANONYMOUS, ..request }, source, None);
+    };
+    let named = contents::snapshot(file).map_err(|_| libc::ENODEV)?;
+    let map_file = |descriptor, is_on_machine, file| {
+        let name = Resolved::of_open_file(named.path.clone()).absolute().into();
+        let source = Source {
+            name,
+            is_on_machine,
+            shared: is_shared.then_some(named.stat.inode),
+            ..Source::default()
+        };
+        map(Request { descriptor, ..request }, Some(source), file)
+    };
+    let changes_file = is_shared && protection.has(libc::PROT_WRITE);
+    match named.contents {
+        Contents::Machine(ref machine) => map_file(machine.as_raw_fd(), true, None),
+        Contents::Disk(_) if length == 0 || !offset.is_multiple_of(PAGE_BYTES) => Err(libc::EINVAL),
+        Contents::Disk(_) | Contents::Memory(_) if !named.can_read() => Err(libc::EACCES),
+        Contents::Memory(_) if changes_file && !named.can_write() => Err(libc::EACCES),
+        Contents::Memory(ref memory) => map_file(memory.file.as_raw_fd(), false, None),
+        Contents::Disk(handle) => holding(file, || {
             let writer = changes_file.then(|| writer(file, "mmap")).transpose()?;
-            let mapped = contents::load(file, handle).and_then(|cache| map(flags.0, cache, Some(file)));
+            let mapped = contents::load(file, handle).and_then(|cache| map_file(cache, false, Some(file)));
             with_page_caches(|caches, kernel| match (mapped, writer) {
                 (Ok(_), Some(handle)) => make_writable(caches, kernel, file, handle),
-                (Err(_), _) if !kernel.process.mappings.has(file) => {
-                    caches.close(file, &mut kernel.node.files);
-                }
+                (Err(_), _) if !kernel.is_mapped(file) => caches.close(file, &mut kernel.node.files),
                 _ => {}
             });
             mapped
@@ -66,7 +76,7 @@ pub(super) fn mmap(
 
 pub(super) fn munmap(address: Ptr<u8>, length: u64) -> Result<(), Errno> {
     // SAFETY: the program made this call for itself.
-    unsafe { pass_on(libc::SYS_munmap, &[address.address(), length]) }?;
+    unsafe { machine::unmap(address.address(), length) }?;
     replace(&pages(address.address(), length), None);
     Ok(())
 }
@@ -78,11 +88,10 @@ pub(super) fn mremap(
     flags: Flags,
     target: Ptr<u8>,
 ) -> Result<u64, Errno> {
-    let mapping = mappings(address, 1).pop();
-    let arguments = [address.address(), length, new_length, flags.0.cast_unsigned().into(), target.address()];
+    let (mapping, old) = (mappings(address, 1).pop(), pages(address.address(), length));
     // SAFETY: the program made this call for itself.
-    let start = unsafe { pass_on(libc::SYS_mremap, &arguments) }?;
-    let (old, new) = (pages(address.address(), length), pages(start, new_length));
+    let start = unsafe { machine::remap(old.clone(), new_length, flags.0, target.address()) }?;
+    let new = pages(start, new_length);
     replace(&new, mapping.map(|mapping| Mapping { memory: new.clone(), ..mapping }));
     if !flags.has(libc::MREMAP_DONTUNMAP) {
         replace(&(if start == old.start { new.end.min(old.end)..old.end } else { old }), None);
@@ -99,8 +108,7 @@ pub(super) fn mprotect(address: Ptr<u8>, length: u64, protection: Flags) -> Resu
         }
     }
     // SAFETY: the program made this call for itself.
-    unsafe { pass_on(libc::SYS_mprotect, &[address.address(), length, protection.0.cast_unsigned().into()]) }
-        .map(drop)
+    unsafe { machine::protect(address.address(), length, protection.0) }
 }
 
 pub(super) fn madvise(address: Ptr<u8>, length: u64, advice: i32) -> Result<(), Errno> {
@@ -108,12 +116,12 @@ pub(super) fn madvise(address: Ptr<u8>, length: u64, advice: i32) -> Result<(), 
         return Err(libc::EOPNOTSUPP);
     }
     // SAFETY: the program made this call for itself.
-    unsafe { pass_on(libc::SYS_madvise, &[address.address(), length, advice.cast_unsigned().into()]) }
-        .map(drop)
+    unsafe { machine::advise(address.address(), length, advice) }
 }
 
 /// Changed pages go to the disk before any request, so only the sync is left. It covers the whole file.
 pub(super) fn msync(address: Ptr<u8>, length: u64, flags: Flags) -> Result<(), Errno> {
+    machine::check_mapped(address.address(), length)?;
     // SAFETY: this only checks the arguments, as the memory has no file of the machine to write to.
     unsafe { pass_on(libc::SYS_msync, &[address.address(), length, flags.0.cast_unsigned().into()]) }?;
     let synced = |mapping: &Mapping| mapping.is_shared && flags.has(libc::MS_SYNC);
@@ -140,36 +148,40 @@ pub(super) fn membarrier(command: i32) -> Result<i32, Errno> {
     Ok(if command == libc::MEMBARRIER_CMD_QUERY { COMMANDS } else { 0 })
 }
 
-/// Makes a call on the machine.
-///
-/// # Safety
-///
-/// It concerns the memory or the signal handlers of this process alone, and the program asked for it.
-pub(super) unsafe fn pass_on(number: i64, given: &[u64]) -> Result<u64, Errno> {
-    let mut all = [0; 6];
-    all[..given.len()].copy_from_slice(given);
-    // SAFETY: the caller's promise.
-    match unsafe { libc::syscall(number, all[0], all[1], all[2], all[3], all[4], all[5]) } {
-        -1 => Err(errno(Error::last_os_error())),
-        result => Ok(result.cast_unsigned()),
+/// Maps memory for the program. `file` is set if the memory is the page cache of that file.
+pub(super) fn map(request: Request, source: Option<Source>, file: Option<FileId>) -> Result<u64, Errno> {
+    let code = source.as_ref().filter(|it| it.is_on_machine && request.protection & libc::PROT_EXEC != 0);
+    if let Some(code) = code.filter(|_| runs_executable()) {
+        process::report(Report::Loaded(code.name.to_vec()));
     }
+    // SAFETY: the program asked for this mapping, or is being loaded.
+    let start = unsafe { machine::map(request, source) }?;
+    let (memory, is_shared) =
+        (pages(start, request.length), request.flags & libc::MAP_TYPE != libc::MAP_PRIVATE);
+    replace(&memory.clone(), file.map(|file| Mapping { memory, file, is_shared }));
+    Ok(start)
+}
+
+/// Closes the mapped files of a process that ends, or starts another executable.
+pub(super) fn forget_mappings() {
+    replace(&(0..u64::MAX), None);
 }
 
 /// Records that `memory` now shows `mapping`, or no file. Closes the files that are no longer mapped.
 fn replace(memory: &Range<u64>, mapping: Option<Mapping>) {
     with_page_caches(|caches, kernel| {
-        let Kernel { node, process, .. } = kernel;
         let file = mapping.as_ref().map(|mapping| mapping.file);
-        if let Some(new) = file.filter(|file| !process.mappings.has(*file)) {
-            node.files.retain(new);
+        if let Some(new) = file.filter(|file| !kernel.process.mappings.has(*file)) {
+            kernel.node.files.retain(new);
         }
-        for unmapped in process.mappings.remove(memory).into_iter().filter(|unmapped| Some(*unmapped) != file)
-        {
-            caches.close(unmapped, &mut node.files);
-            node.files.release(unmapped);
+        for unmapped in kernel.process.mappings.remove(memory).into_iter().filter(|it| Some(*it) != file) {
+            if !kernel.is_mapped(unmapped) {
+                caches.close(unmapped, &mut kernel.node.files);
+            }
+            kernel.node.files.release(unmapped);
         }
         if let Some(mapping) = mapping {
-            process.mappings.add(mapping);
+            kernel.process.mappings.add(mapping);
         }
     });
 }
@@ -195,8 +207,4 @@ fn make_writable(caches: &mut PageCaches, kernel: &mut Kernel, file: FileId, han
 
 fn mappings(address: Ptr<u8>, length: u64) -> Vec<Mapping> {
     with_kernel(|kernel| kernel.process.mappings.overlapping(&pages(address.address(), length)))
-}
-
-fn pages(start: u64, length: u64) -> Range<u64> {
-    start..start.saturating_add(length.checked_next_multiple_of(PAGE_BYTES).unwrap_or(u64::MAX))
 }

@@ -15,20 +15,26 @@ mod io;
 mod memory;
 mod net;
 mod poll;
+mod processes;
 mod signals;
 mod threads;
 mod time;
-mod watch;
 
 use std::io::Error;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::linux::kernel::Files;
+use crate::linux::kernel::{FileId, Files};
 use crate::linux::process;
 use crate::linux::wire::{Errno, Report};
+use arguments::Flags;
 pub(super) use net::{encode_address, look_up};
+pub(super) use processes::{adopt_memory, execute_first};
+pub(super) use signals::{SignalInfo, deliver_fault};
 pub(super) use threads::exists as thread_exists;
 pub(super) use time::read_clock;
+
+/// The error of a call that the program must make again after its signal handler. Linux calls it `ERESTARTSYS`.
+pub(super) const RESTART: Errno = 512;
 
 /// Whether each call is reported as a line.
 pub(super) static TRACES: AtomicBool = AtomicBool::new(false);
@@ -48,6 +54,7 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
             // Addresses differ between processes of some machines.
             Ok(ADDRESS_MIN..) => "&_".to_owned(),
             Ok(value) => value.to_string(),
+            Err(RESTART) => "? (to be restarted)".to_owned(),
             Err(errno) => format!("-1 {}", Error::from_raw_os_error(errno)),
         };
         let (thread, name) = (process::current().number(), names::of_call(number));
@@ -64,9 +71,31 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
     answer.unwrap_or_else(|errno| -i64::from(errno))
 }
 
+/// Prepares the running thread of an executable for its return to the program. Ends the thread if it was killed.
+pub(super) fn finish() {
+    if !signals::deliver_signals() {
+        processes::end_thread(0);
+    }
+}
+
+/// Gives the file that `open` makes a descriptor.
+fn install(flags: Flags, open: impl FnOnce(&mut Files) -> FileId) -> Result<i32, Errno> {
+    process::with_kernel(|kernel| {
+        let file = open(&mut kernel.node.files);
+        kernel.install(file, flags.0)
+    })
+}
+
 /// Ends the program, because nodes have this call, but not with these arguments.
 fn refuse(call: &str, arguments: impl std::fmt::Display) -> ! {
     process::end_not_implemented(format!("{call} with {arguments}"))
+}
+
+/// Ends a function that makes a call which only the C library of an executable needs.
+fn require_executable(call: &str) {
+    if !super::machine::runs_executable() {
+        process::end_not_implemented(call.to_owned());
+    }
 }
 
 /// The error number of a call that the kernel made on the machine.
@@ -75,4 +104,6 @@ fn errno(error: Error) -> Errno {
     error.raw_os_error().unwrap_or(libc::EIO)
 }
 
-const ADDRESS_MIN: i64 = 1 << 44;
+/// The flags that calls which make a descriptor have in common.
+const COMMON_FLAGS: i32 = libc::O_NONBLOCK | libc::O_CLOEXEC;
+const ADDRESS_MIN: i64 = 1 << 45;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::arguments::{Fd, Flags, Ptr, timespec, timeval};
-use super::descriptors::install;
+use super::install;
 use super::signals::with_mask;
 use super::time::{after, after_millis, now};
 use super::waiting::{OnSignal, holding, until_ready};
@@ -32,15 +32,9 @@ pub(super) fn select(
     exceptional: Ptr<u64>,
     timeout: Ptr<libc::timeval>,
 ) -> Result<usize, Errno> {
-    let duration = |time: libc::timeval| match (u64::try_from(time.tv_sec), u64::try_from(time.tv_usec)) {
-        (Ok(seconds), Ok(micros)) => {
-            Ok(Duration::from_secs(seconds).saturating_add(Duration::from_micros(micros)))
-        }
-        _ => Err(libc::EINVAL),
-    };
-    let deadline = timeout.read_optional().map(duration).transpose()?.map(after);
+    let deadline = timeout.optional().map(Ptr::micros).transpose()?.map(after);
     let result = select_until(count, [readable, writable, exceptional], deadline);
-    timeout.write_optional(timeval(deadline.unwrap_or_default().saturating_sub(now())));
+    timeout.write_optional(timeval(deadline.unwrap_or_default().saturating_sub(now())))?;
     result
 }
 
@@ -54,9 +48,9 @@ pub(super) fn pselect6(
     mask: Ptr<Ptr<u64>>,
 ) -> Result<usize, Errno> {
     let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(after);
-    let mask = mask.read_optional().unwrap_or(Ptr::NULL);
+    let mask = mask.read_optional()?.unwrap_or(Ptr::NULL);
     let result = with_mask(mask, || select_until(count, [readable, writable, exceptional], deadline));
-    timeout.write_optional(timespec(deadline.unwrap_or_default().saturating_sub(now())));
+    timeout.write_optional(timespec(deadline.unwrap_or_default().saturating_sub(now())))?;
     result
 }
 
@@ -142,7 +136,7 @@ fn select_until(count: i32, sets: [Ptr<u64>; 3], deadline: Option<Duration>) -> 
         return Err(libc::EBADF);
     }
     for set in sets {
-        (0..words).for_each(|word| set.at(word).write_optional(0));
+        (0..words).try_for_each(|word| set.at(word).write_optional(0))?;
     }
     for (&(set, word, bit, _), _) in members.iter().zip(&found).filter(|(_, found)| **found != 0) {
         sets[set].at(word).write(sets[set].at(word).read()? | bit)?;

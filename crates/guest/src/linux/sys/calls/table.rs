@@ -2,13 +2,15 @@
 //!
 //! A call that is not here ends the run. So a new call needs a handler, a line here, and a conformance test.
 
-use super::fs::{attributes, entries, locks, open, sync};
+use super::fs::{attributes, entries, locks, open, shared, sync, watch};
 use super::handler::{Answer, Handler};
 use super::net::{messages, sockets};
-use super::{descriptors, identity, io, memory, poll, signals, threads, time, watch};
+use super::processes::{clone, exec, exit, groups, segments};
+use super::{descriptors, identity, io, memory, poll, signals, threads, time};
+use crate::linux::sys::machine::runs_executable;
 
 macro_rules! table {
-    ($(mod $module:ident { $($number:ident => $handler:ident,)* })* $(const $errno:ident { $($absent:ident,)* })*) => {
+    ($(mod $module:ident { $($number:ident => $handler:ident,)* })* $(const $errno:ident $(if $condition:ident)? { $($absent:ident,)* })*) => {
         /// Answers a call, if nodes have it. If there is a `line`, it gets the arguments as text.
         ///
         /// # Safety
@@ -18,7 +20,7 @@ macro_rules! table {
             Some(match number {
                 // SAFETY: the caller's promise, and each line names the handler of its call.
                 $($(libc::$number => unsafe { Handler::call($module::$handler, registers, line) },)*)*
-                $($(libc::$absent)|* => Err(libc::$errno),)*
+                $($(libc::$absent)|* $(if $condition())? => Err(libc::$errno),)*
                 _ => return None,
             })
         }
@@ -126,6 +128,9 @@ table! {
     mod locks {
         SYS_flock => flock,
     }
+    mod shared {
+        SYS_memfd_create => memfd_create,
+    }
     mod watch {
         SYS_inotify_init => inotify_init,
         SYS_inotify_init1 => inotify_init1,
@@ -168,8 +173,6 @@ table! {
     }
     mod threads {
         SYS_futex => futex,
-        SYS_exit => exit,
-        SYS_exit_group => exit_group,
         SYS_gettid => gettid,
         SYS_prctl => prctl,
         SYS_getcpu => getcpu,
@@ -178,16 +181,52 @@ table! {
         SYS_sched_setaffinity => sched_setaffinity,
         SYS_getpriority => getpriority,
         SYS_setpriority => setpriority,
+        SYS_sched_getscheduler => sched_getscheduler,
+        SYS_sched_getparam => sched_getparam,
+        SYS_sched_get_priority_max => sched_get_priority_max,
+        SYS_sched_get_priority_min => sched_get_priority_min,
+    }
+    mod clone {
         SYS_clone => clone,
         SYS_clone3 => clone3,
         SYS_fork => fork,
         SYS_vfork => vfork,
+        SYS_set_tid_address => set_tid_address,
+        SYS_set_robust_list => set_robust_list,
+        SYS_arch_prctl => arch_prctl,
+    }
+    mod exec {
+        SYS_execve => execve,
+    }
+    mod exit {
+        SYS_exit => exit,
+        SYS_exit_group => exit_group,
         SYS_wait4 => wait4,
+        SYS_waitid => waitid,
+    }
+    mod groups {
+        SYS_getpid => getpid,
+        SYS_getppid => getppid,
+        SYS_getpgrp => getpgrp,
+        SYS_getpgid => getpgid,
+        SYS_getsid => getsid,
+        SYS_setpgid => setpgid,
+        SYS_setsid => setsid,
+    }
+    mod segments {
+        SYS_shmget => shmget,
+        SYS_shmat => shmat,
+        SYS_shmdt => shmdt,
+        SYS_shmctl => shmctl,
     }
     mod signals {
         SYS_rt_sigaction => rt_sigaction,
         SYS_rt_sigprocmask => rt_sigprocmask,
+        SYS_rt_sigpending => rt_sigpending,
         SYS_rt_sigsuspend => rt_sigsuspend,
+        SYS_rt_sigtimedwait => rt_sigtimedwait,
+        SYS_rt_sigreturn => rt_sigreturn,
+        SYS_signalfd4 => signalfd4,
         SYS_sigaltstack => sigaltstack,
         SYS_pause => pause,
         SYS_kill => kill,
@@ -204,16 +243,26 @@ table! {
         SYS_timerfd_create => timerfd_create,
         SYS_timerfd_settime => timerfd_settime,
         SYS_timerfd_gettime => timerfd_gettime,
+        SYS_alarm => alarm,
+        SYS_setitimer => setitimer,
+        SYS_getitimer => getitimer,
         SYS_getrusage => getrusage,
         SYS_times => times,
     }
     mod identity {
-        SYS_getpid => getpid,
-        SYS_getppid => getppid,
         SYS_getuid => getuid,
         SYS_geteuid => geteuid,
         SYS_getgid => getgid,
         SYS_getegid => getegid,
+        SYS_getresuid => getresuid,
+        SYS_getresgid => getresgid,
+        SYS_setuid => setuid,
+        SYS_setgid => setgid,
+        SYS_setreuid => setreuid,
+        SYS_setregid => setregid,
+        SYS_setresuid => setresuid,
+        SYS_setresgid => setresgid,
+        SYS_capget => capget,
         SYS_getgroups => getgroups,
         SYS_uname => uname,
         SYS_sysinfo => sysinfo,
@@ -225,10 +274,18 @@ table! {
     // Programs probe these calls, and do without them on a kernel that lacks them.
     const ENOSYS {
         SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register, SYS_io_setup, SYS_copy_file_range,
-        SYS_sendfile, SYS_splice, SYS_openat2, SYS_epoll_pwait2, SYS_memfd_create, SYS_pidfd_open,
+        SYS_sendfile, SYS_splice, SYS_openat2, SYS_epoll_pwait2, SYS_pidfd_open,
         SYS_futex_waitv, SYS_rseq, SYS_get_mempolicy, SYS_set_mempolicy, SYS_mbind, SYS_pkey_alloc,
         SYS_userfaultfd, SYS_perf_event_open, SYS_bpf, SYS_fanotify_init, SYS_name_to_handle_at,
         SYS_landlock_create_ruleset, SYS_keyctl,
+    }
+    // A function that makes one of the next calls is refused, so that its author hears of it. A server has a fallback.
+    const ENOSYS if runs_executable {
+        SYS_timer_create, SYS_mincore, SYS_fchmodat2,
+    }
+    const EPERM if runs_executable {
+        SYS_setgroups, SYS_capset, SYS_chroot, SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
+        SYS_clock_settime, SYS_sched_setscheduler, SYS_mlockall, SYS_ptrace,
     }
     // The file system has no extended attributes.
     const EOPNOTSUPP {

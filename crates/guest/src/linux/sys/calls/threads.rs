@@ -1,11 +1,12 @@
-//! Calls about threads, and about child processes, which do not exist.
+//! Calls about threads: futexes, names and scheduling.
 
 use super::arguments::{Flags, Ptr, Text};
 use super::refuse;
 use super::time::{after, when_shown};
-use crate::linux::kernel::{PROCESSORS, Thread, Wait, Wakeup};
+use crate::linux::kernel::{FutexWord, PROCESSORS, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
-use crate::linux::wire::{Ending, Errno};
+use crate::linux::sys::machine::{memory, runs_executable};
+use crate::linux::wire::Errno;
 
 pub(super) fn futex(
     word: Ptr<u32>,
@@ -16,13 +17,20 @@ pub(super) fn futex(
     bits: Flags,
 ) -> Result<u32, Errno> {
     let command = operation.0 & libc::FUTEX_CMD_MASK;
+    if matches!(command, libc::FUTEX_REQUEUE | libc::FUTEX_CMP_REQUEUE) {
+        if command == libc::FUTEX_CMP_REQUEUE && word.read()? != bits.0.cast_unsigned() {
+            return Err(libc::EAGAIN);
+        }
+        // A wake-up may be spurious, so the threads that would move to the other futex wake instead.
+        return Ok(wake(word, u32::MAX, value.saturating_add(timeout.address() as u32)));
+    }
     let bits = match command {
         libc::FUTEX_WAIT | libc::FUTEX_WAKE => u32::MAX,
         libc::FUTEX_WAIT_BITSET | libc::FUTEX_WAKE_BITSET => bits.0.cast_unsigned(),
         _ => refuse("futex", format_args!("operation {command}")),
     };
     if matches!(command, libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET) {
-        let woken = process::wake_futex(word.address(), bits, value);
+        let woken = wake(word, bits, value);
         process::maybe_preempt();
         return Ok(woken);
     }
@@ -35,15 +43,35 @@ pub(super) fn futex(
     let deadline = |time| if command == libc::FUTEX_WAIT { after(time) } else { when_shown(clock, time) };
     let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(deadline);
     let is_shared = !operation.has(libc::FUTEX_PRIVATE_FLAG);
-    match process::wait(Wait::Futex { word: word.address(), bits, is_shared }, deadline) {
+    match process::wait(Wait::Futex { word: identify(word), bits, is_shared }, deadline) {
         Wakeup::Notified => Ok(0),
         Wakeup::TimedOut => Err(libc::ETIMEDOUT),
         Wakeup::Interrupted => Err(libc::EINTR),
     }
 }
 
-/// Ends the calling thread: here, and on the machine.
-pub(super) fn exit(_code: i32) -> Result<(), Errno> {
+/// Wakes up to `count` threads that wait for a futex with a common bit in `bits`.
+pub(super) fn wake(word: Ptr<u32>, bits: u32, count: u32) -> u32 {
+    process::wake_futex(identify(word), bits, count)
+}
+
+/// A futex in shared memory is the same in all processes, whatever its address is in each.
+fn identify(word: Ptr<u32>) -> FutexWord {
+    const PRIVATE: u64 = 1 << 63;
+    let address = word.address();
+    if !runs_executable() {
+        return address.into();
+    }
+    let shared = memory::with(|space| {
+        let source = space.at(address)?.source.as_ref()?;
+        Some(FutexWord { owner: source.shared?, offset: address.wrapping_sub(source.base) })
+    });
+    let process = || u64::from(with_kernel(|kernel| kernel.process.id));
+    shared.unwrap_or_else(|| FutexWord { owner: PRIVATE | process(), offset: address })
+}
+
+/// Ends the calling thread of a function: here, and on the machine.
+pub(super) fn end_native_thread() -> ! {
     // SAFETY: gettid(2) has no conditions.
     let id = unsafe { libc::gettid() };
     // SAFETY: pthread_self(3) has no conditions.
@@ -52,10 +80,6 @@ pub(super) fn exit(_code: i32) -> Result<(), Errno> {
     // SAFETY: the C library has done its part of the end before it made this call.
     unsafe { libc::syscall(libc::SYS_exit, 0) };
     unreachable!("a thread must not run on after its exit")
-}
-
-pub(super) fn exit_group(code: i32) -> Result<(), Errno> {
-    process::end(Ending::Exited(code.to_le_bytes()[0]))
 }
 
 pub(super) fn gettid() -> Result<u32, Errno> {
@@ -74,16 +98,30 @@ pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
             text.resize(15, 0);
             name.write_bytes(&[&text[..], b"\0"].concat(), 16).map(drop)
         }
-        // The error of a kernel without these options.
+        libc::PR_SET_PDEATHSIG => {
+            let signal =
+                u8::try_from(name.address()).ok().filter(|signal| *signal <= 64).ok_or(libc::EINVAL)?;
+            with_kernel(|kernel| kernel.process.death_signal = signal);
+            Ok(())
+        }
+        libc::PR_GET_PDEATHSIG => {
+            name.cast().write(i32::from(with_kernel(|kernel| kernel.process.death_signal)))
+        }
+        // Nodes have no core dumps, huge pages, or executables that change the user. Sleeps may be exact.
+        libc::PR_SET_DUMPABLE
+        | libc::PR_SET_THP_DISABLE
+        | libc::PR_SET_NO_NEW_PRIVS
+        | libc::PR_SET_TIMERSLACK => Ok(()),
+        // The error of a kernel without the option. Common libraries of executables probe many.
         libc::PR_SET_VMA | PR_GET_AUXV => Err(libc::EINVAL),
+        _ if runs_executable() => Err(libc::EINVAL),
         _ => refuse("prctl", format_args!("option {option}")),
     }
 }
 
 pub(super) fn getcpu(processor: Ptr<u32>, numa_node: Ptr<u32>) -> Result<(), Errno> {
-    processor.write_optional(with_thread(0, |thread| thread.affinity.trailing_zeros())?);
-    numa_node.write_optional(0);
-    Ok(())
+    processor.write_optional(with_thread(0, |thread| thread.affinity.trailing_zeros())?)?;
+    numa_node.write_optional(0)
 }
 
 pub(super) fn sched_yield() -> Result<(), Errno> {
@@ -107,6 +145,26 @@ pub(super) fn sched_setaffinity(thread: u32, length: usize, mask: Ptr<u8>) -> Re
     with_thread(thread, |thread| thread.affinity = affinity)
 }
 
+pub(super) fn sched_getscheduler(thread: u32) -> Result<i32, Errno> {
+    with_thread(thread, |_| libc::SCHED_OTHER)
+}
+
+pub(super) fn sched_getparam(thread: u32, priority: Ptr<i32>) -> Result<(), Errno> {
+    priority.write(with_thread(thread, |_| 0)?)
+}
+
+pub(super) fn sched_get_priority_max(policy: i32) -> Result<i32, Errno> {
+    sched_get_priority_min(policy).map(|least| least * 99)
+}
+
+pub(super) fn sched_get_priority_min(policy: i32) -> Result<i32, Errno> {
+    match policy {
+        libc::SCHED_FIFO | libc::SCHED_RR => Ok(1),
+        libc::SCHED_OTHER | libc::SCHED_BATCH | libc::SCHED_IDLE => Ok(0),
+        _ => Err(libc::EINVAL),
+    }
+}
+
 /// The result is 20 minus the nice value.
 pub(super) fn getpriority(_which: i32, thread: u32) -> Result<i32, Errno> {
     with_thread(thread, |thread| 20 - thread.nice)
@@ -117,27 +175,6 @@ pub(super) fn setpriority(_which: i32, thread: u32, nice: i32) -> Result<(), Err
     let nice = nice.clamp(-20, 19);
     with_thread(thread, |thread| if nice < thread.nice { Err(libc::EACCES) } else { Ok(()) })??;
     with_thread(thread, |thread| thread.nice = nice)
-}
-
-/// The C library's functions create threads without this call.
-pub(super) fn clone() -> Result<(), Errno> {
-    process::end_child_process("clone".to_owned())
-}
-
-pub(super) fn clone3() -> Result<(), Errno> {
-    process::end_child_process("clone3".to_owned())
-}
-
-pub(super) fn fork() -> Result<(), Errno> {
-    process::end_child_process("fork".to_owned())
-}
-
-pub(super) fn vfork() -> Result<(), Errno> {
-    process::end_child_process("vfork".to_owned())
-}
-
-pub(super) fn wait4() -> Result<(), Errno> {
-    Err(libc::ECHILD)
 }
 
 /// Whether the machine still has this thread of the process.

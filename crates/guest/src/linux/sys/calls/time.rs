@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::arguments::{Fd, Flags, Plain, Ptr, timespec, timeval};
-use super::descriptors::{COMMON_FLAGS, install};
-use crate::linux::kernel::{Timer, UPTIME_AT_START, Wait, Wakeup};
+use super::{COMMON_FLAGS, install, refuse};
+use crate::linux::kernel::{Alarm, Timer, UPTIME_AT_START, Wait, Wakeup};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::wire::Errno;
 
@@ -13,17 +13,17 @@ pub(super) fn clock_gettime(clock: i32, time: Ptr<libc::timespec>) -> Result<(),
 }
 
 pub(super) fn clock_getres(clock: i32, resolution: Ptr<libc::timespec>) -> Result<(), Errno> {
-    known(clock).map(|_| resolution.write_optional(timespec(Duration::from_nanos(1))))
+    known(clock).and_then(|_| resolution.write_optional(timespec(Duration::from_nanos(1))))
 }
 
-pub(super) fn gettimeofday(time: Ptr<libc::timeval>) -> Result<(), Errno> {
-    time.write_optional(timeval(read_clock(libc::CLOCK_REALTIME)));
-    Ok(())
+pub(super) fn gettimeofday(time: Ptr<libc::timeval>, zone: Ptr<[i32; 2]>) -> Result<(), Errno> {
+    time.write_optional(timeval(read_clock(libc::CLOCK_REALTIME)))?;
+    zone.write_optional([0; 2])
 }
 
 pub(super) fn time(time: Ptr<u64>) -> Result<u64, Errno> {
     let seconds = read_clock(libc::CLOCK_REALTIME).as_secs();
-    time.write_optional(seconds);
+    time.write_optional(seconds)?;
     Ok(seconds)
 }
 
@@ -38,12 +38,13 @@ pub(super) fn clock_nanosleep(
     left: Ptr<libc::timespec>,
 ) -> Result<(), Errno> {
     let (time, is_absolute) = (time.duration()?, flags.has(libc::TIMER_ABSTIME));
-    let deadline = if is_absolute { when_shown(known(clock)?, time) } else { after(time) };
+    let relative = || after(with_kernel(|kernel| kernel.sleep_time(process::current(), time)));
+    let deadline = if is_absolute { when_shown(known(clock)?, time) } else { relative() };
     if process::wait(Wait::Time, Some(deadline)) != Wakeup::Interrupted {
         return Ok(());
     }
     if !is_absolute {
-        left.write_optional(timespec(deadline.saturating_sub(now())));
+        left.write_optional(timespec(deadline.saturating_sub(now())))?;
     }
     Err(libc::EINTR)
 }
@@ -64,13 +65,43 @@ pub(super) fn timerfd_settime(
     let clock = with_files(|files| files.timer(file))?.clock;
     let deadline = if flags.has(libc::TFD_TIMER_ABSTIME) { when_shown(clock, first) } else { after(first) };
     let before = with_files(|files| files.set_timer(file, (!first.is_zero()).then_some(deadline), interval))?;
-    old.write_optional(itimerspec(before));
-    Ok(())
+    old.write_optional(itimerspec(before))
 }
 
 pub(super) fn timerfd_gettime(fd: Fd, current: Ptr<[libc::timespec; 2]>) -> Result<(), Errno> {
     let file = fd.file()?;
     current.write(itimerspec(with_files(|files| files.timer(file))?))
+}
+
+pub(super) fn alarm(seconds: u32) -> Result<u64, Errno> {
+    let [_, left] = set_alarm(Duration::from_secs(seconds.into()), Duration::ZERO);
+    // As on Linux, the rest is rounded to the nearest second, but not to zero.
+    Ok((left + Duration::from_millis(500)).as_secs().max((!left.is_zero()).into()))
+}
+
+/// Each `struct itimerval` is the interval, and then the time until the next signal.
+pub(super) fn setitimer(
+    which: i32,
+    new: Ptr<libc::timeval>,
+    old: Ptr<[libc::timeval; 2]>,
+) -> Result<(), Errno> {
+    let (interval, first) = (new.micros()?, new.at(1).micros()?);
+    match which {
+        libc::ITIMER_REAL => old.write_optional(set_alarm(first, interval).map(timeval)),
+        libc::ITIMER_VIRTUAL | libc::ITIMER_PROF if !first.is_zero() => {
+            refuse("setitimer", "a timer of CPU time")
+        }
+        _ => old.optional().map_or(Ok(()), |old| getitimer(which, old)),
+    }
+}
+
+pub(super) fn getitimer(which: i32, current: Ptr<[libc::timeval; 2]>) -> Result<(), Errno> {
+    let alarm = match which {
+        libc::ITIMER_REAL => with_kernel(|kernel| kernel.alarm()),
+        libc::ITIMER_VIRTUAL | libc::ITIMER_PROF => None,
+        _ => return Err(libc::EINVAL),
+    };
+    current.write(itimerval(alarm).map(timeval))
 }
 
 pub(super) fn getrusage(who: i32, usage: Ptr<libc::rusage>) -> Result<(), Errno> {
@@ -87,7 +118,7 @@ pub(super) fn getrusage(who: i32, usage: Ptr<libc::rusage>) -> Result<(), Errno>
 /// `struct tms` begins with the CPU time in user mode.
 pub(super) fn times(times: Ptr<[u64; 4]>) -> Result<u64, Errno> {
     let ticks = |clock| (read_clock(clock).as_millis() / 10) as u64;
-    times.write_optional([ticks(libc::CLOCK_PROCESS_CPUTIME_ID), 0, 0, 0]);
+    times.write_optional([ticks(libc::CLOCK_PROCESS_CPUTIME_ID), 0, 0, 0])?;
     Ok(ticks(libc::CLOCK_MONOTONIC))
 }
 
@@ -129,6 +160,16 @@ fn shown(clock: i32) -> Duration {
 
 fn known(clock: i32) -> Result<i32, Errno> {
     if clock <= libc::CLOCK_TAI { Ok(clock) } else { Err(libc::EINVAL) }
+}
+
+/// Returns the earlier alarm, as [`itimerval`] has it.
+fn set_alarm(first: Duration, interval: Duration) -> [Duration; 2] {
+    let alarm = (!first.is_zero()).then(|| Alarm { deadline: after(first), interval });
+    itimerval(with_kernel(|kernel| kernel.set_alarm(alarm)))
+}
+
+fn itimerval(alarm: Option<Alarm>) -> [Duration; 2] {
+    alarm.map_or([Duration::ZERO; 2], |alarm| [alarm.interval, alarm.deadline.saturating_sub(now())])
 }
 
 fn itimerspec(timer: Timer) -> [libc::timespec; 2] {

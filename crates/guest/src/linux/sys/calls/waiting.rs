@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use super::RESTART;
 use super::arguments::Flags;
 use crate::linux::kernel::{FileId, Files, Kernel, SIGPIPE, Wait, Wakeup, ready};
-use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::process::{self, Resumption, with_files, with_kernel};
+use crate::linux::sys::machine::runs_executable;
 use crate::linux::wire::{Errno, Handle, Operation, Outcome};
 
 /// The effect of a signal handler on a wait.
@@ -16,6 +18,27 @@ pub(super) enum OnSignal {
     MayRestart,
     /// The wait goes on.
     Continues,
+}
+
+/// Blocks the calling thread. Fails if a signal ends its call.
+pub(super) fn wait(wait: Wait, deadline: Option<Duration>, on_signal: OnSignal) -> Result<Wakeup, Errno> {
+    // The handlers of an executable cannot run within a call, so they are held back until its end.
+    let hold = |is_held| {
+        if on_signal == OnSignal::Continues && runs_executable() {
+            with_kernel(|kernel| kernel.thread(process::current()).signals.is_held = is_held);
+        }
+    };
+    hold(true);
+    let wakeup = process::wait(wait, deadline);
+    hold(false);
+    if wakeup != Wakeup::Interrupted {
+        return Ok(wakeup);
+    }
+    match (on_signal, process::handle_signals()) {
+        (OnSignal::Continues, _) | (OnSignal::MayRestart, Resumption::Continue) => Ok(wakeup),
+        (OnSignal::MayRestart, Resumption::Restart) => Err(RESTART),
+        _ => Err(libc::EINTR),
+    }
 }
 
 /// Makes a call, and repeats it while it fails with `EAGAIN`, each time that one of the files has one of its
@@ -31,15 +54,10 @@ pub(super) fn until_ready<R>(
         if !matches!(result, Err(libc::EAGAIN)) || deadline.is_some_and(|deadline| deadline <= now) {
             break result;
         }
-        match process::wait(Wait::Files(awaited.to_vec()), deadline) {
-            Wakeup::Notified => {}
-            Wakeup::TimedOut => break result,
-            Wakeup::Interrupted => {
-                let restarts = process::handle_signals();
-                if on_signal == OnSignal::Fails || (on_signal == OnSignal::MayRestart && !restarts) {
-                    break Err(libc::EINTR);
-                }
-            }
+        match wait(Wait::Files(awaited.to_vec()), deadline, on_signal) {
+            Ok(Wakeup::TimedOut) => break result,
+            Ok(_) => {}
+            Err(errno) => break Err(errno),
         }
     };
     if matches!(result, Err(libc::EAGAIN)) {

@@ -5,9 +5,9 @@ use std::mem::transmute;
 use std::ptr;
 use std::sync::atomic::AtomicPtr;
 
-use super::find_real;
+use super::{find_real, reports, threads};
 use crate::linux::process;
-use crate::linux::sys::{dispatch, heap, reports, threads};
+use crate::linux::sys::{dispatch, heap};
 
 pub(super) fn needed() -> usize {
     malloc as *const () as usize
@@ -26,7 +26,7 @@ unsafe extern "C" {
 /// The rules of malloc(3) apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn malloc(bytes: usize) -> *mut c_void {
-    if dispatch::is_in_program() {
+    if is_own() {
         return allocate(bytes, 1).0.cast();
     }
     // SAFETY: the caller keeps the conditions of malloc(3).
@@ -38,7 +38,7 @@ unsafe extern "C" fn malloc(bytes: usize) -> *mut c_void {
 /// The rules of calloc(3) apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn calloc(count: usize, bytes: usize) -> *mut c_void {
-    if !dispatch::is_in_program() {
+    if !is_own() {
         // SAFETY: the caller keeps the conditions of calloc(3).
         return unsafe { __libc_calloc(count, bytes) };
     }
@@ -116,7 +116,7 @@ unsafe extern "C" fn posix_memalign(block: *mut *mut c_void, alignment: usize, b
 /// The rules of aligned_alloc(3) apply.
 #[unsafe(no_mangle)]
 unsafe extern "C" fn aligned_alloc(alignment: usize, bytes: usize) -> *mut c_void {
-    if dispatch::is_in_program() {
+    if is_own() {
         return allocate(bytes, alignment).0.cast();
     }
     // SAFETY: the caller keeps the conditions of aligned_alloc(3), and memalign(3) asks for less.
@@ -149,9 +149,18 @@ unsafe extern "C" fn malloc_usable_size(block: *mut c_void) -> usize {
     unsafe { real(block) }
 }
 
+/// Whether a new block comes from [`heap`].
+#[inline]
+fn is_own() -> bool {
+    dispatch::is_in_program() || heap::is_shared()
+}
+
 /// Allocates a block for the program. Another thread may take over here, so programs are also preempted between
 /// system calls.
 fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
+    if heap::is_shared() {
+        return heap::allocate(bytes, alignment);
+    }
     if threads::are_several() {
         let is_skipped = dispatch::in_kernel_briefly(|| {
             reports::notice_panic();

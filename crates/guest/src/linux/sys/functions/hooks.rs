@@ -6,8 +6,9 @@ use std::ffi::c_void;
 
 use samestep_interpose::{Hooks, NewThread, StartRoutine};
 
+use super::threads;
 use crate::linux::process;
-use crate::linux::sys::{calls, dispatch, threads};
+use crate::linux::sys::{calls, dispatch};
 
 pub(super) static HOOKS: Hooks = Hooks::new().clock(read_clock).random(fill_random).thread(create_thread);
 
@@ -42,7 +43,9 @@ fn create_thread(new: &NewThread) -> Option<i32> {
     if !dispatch::is_in_program() {
         return None;
     }
-    if !dispatch::in_kernel_without_call(|| process::with_kernel(|kernel| kernel.may_add_thread())) {
+    if dispatch::in_kernel_without_call(|| process::with_kernel(|kernel| kernel.next_thread_number()))
+        .is_none()
+    {
         return Some(libc::EAGAIN);
     }
     let is_second = !threads::are_several();

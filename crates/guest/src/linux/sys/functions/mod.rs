@@ -9,6 +9,8 @@ mod direct;
 mod heap;
 mod hooks;
 mod processes;
+pub(super) mod reports;
+pub(super) mod threads;
 
 use std::ffi::{CStr, c_char, c_void};
 use std::sync::atomic::{AtomicPtr, Ordering};

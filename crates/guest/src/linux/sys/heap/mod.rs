@@ -2,14 +2,18 @@
 //!
 //! Some libraries decide by addresses, for example hash tables of locks. The C library's heap differs between machines
 //! and between runs, so the program gets this one.
+//!
+//! An executable brings its own heap. Then this one is the kernel's, and all processes of the node share it.
 
 mod poison;
+mod redirect;
 
 use std::ptr;
 
 use super::dispatch;
 use crate::linux::process;
 use crate::linux::wire::{Ending, Report, Stream};
+pub(super) use redirect::take_over_global_allocator;
 
 /// The process's own memory from [`BASE`]. Each power of two has its own range, so a block's address determines its
 /// size. A block is aligned to its size.
@@ -17,7 +21,6 @@ struct Heap {
     ranges: [Range; RANGES],
 }
 
-#[derive(Clone, Copy)]
 struct Range {
     /// The block that was freed last, which holds the address of the one before it. 0 if there is none.
     free: usize,
@@ -25,11 +28,14 @@ struct Range {
     used: usize,
 }
 
-/// Only the thread with the baton uses it. It has no lock, because a thread can be preempted at a lock.
-static mut HEAP: Heap = Heap { ranges: [Range { free: 0, used: 0 }; RANGES] };
+/// In the range that no block is small enough for. Only the thread with the baton uses it. It has no lock, because a thread can be preempted at a lock.
+const HEAP: *mut Heap = BASE as *mut Heap;
 
-/// Reserves the addresses, before the program starts.
-pub(super) fn reserve() {
+/// Set once, while the process has one thread.
+static mut IS_SHARED: bool = false;
+
+/// Reserves the addresses, before the program starts. `sharing` is `MAP_PRIVATE` or `MAP_SHARED`.
+pub(super) fn reserve(sharing: i32) {
     // The kernel uses the C library's heap. A thread that ends returns its cached blocks there while it is still in the
     // program. A system call to shrink that heap would trap under the heap's lock, and the kernel would deadlock.
     for (option, bytes) in
@@ -38,13 +44,22 @@ pub(super) fn reserve() {
         // SAFETY: mallopt(3) has no conditions.
         unsafe { libc::mallopt(option, bytes) };
     }
-    let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
+    let flags = sharing | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE | libc::MAP_FIXED_NOREPLACE;
     let protection = libc::PROT_READ | libc::PROT_WRITE;
     // SAFETY: the flags refuse a range that is in use.
     let at = unsafe {
         libc::mmap(ptr::without_provenance_mut(BASE), RANGES * RANGE_BYTES, protection, flags, -1, 0)
     };
     assert_eq!(at.addr(), BASE, "cannot reserve addresses for the heap: {}", std::io::Error::last_os_error());
+    // SAFETY: the process has one thread.
+    unsafe { IS_SHARED = sharing == libc::MAP_SHARED };
+}
+
+/// Whether the kernel allocates here.
+#[inline]
+pub(super) fn is_shared() -> bool {
+    // SAFETY: it does not change any more.
+    unsafe { IS_SHARED }
 }
 
 /// Whether a block is of this heap.
@@ -63,7 +78,7 @@ pub(super) fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
         return (ptr::null_mut(), false);
     }
     // SAFETY: the thread has the baton, and keeps it until the function returns.
-    let range = unsafe { &mut HEAP.ranges[place] };
+    let range = unsafe { &mut (*HEAP).ranges[place] };
     if range.free != 0 {
         let block = ptr::with_exposed_provenance_mut(range.free);
         // SAFETY: the block is free, and has this size.
@@ -95,12 +110,12 @@ pub(super) unsafe fn free(block: *mut u8) {
     if unsafe { poison::is_free(block) } {
         abort("a heap block was freed twice");
     }
-    if bytes >= RETURNED_BYTES_MIN {
+    if bytes >= RETURNED_BYTES_MIN && !is_shared() {
         // SAFETY: the block is unused. Its pages read as zeros from now on.
         unsafe { libc::syscall(libc::SYS_madvise, block, bytes, libc::MADV_DONTNEED) };
     }
     // SAFETY: the thread has the baton, and keeps it until the function returns.
-    let range = unsafe { &mut HEAP.ranges[bytes.trailing_zeros() as usize] };
+    let range = unsafe { &mut (*HEAP).ranges[bytes.trailing_zeros() as usize] };
     // SAFETY: the block is unused, and has this size.
     unsafe { poison::fill(block, bytes, range.free) };
     range.free = block.expose_provenance();

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
 use std::net::{IpAddr, SocketAddr};
 
-use super::{Address, Received, State, Target};
+use super::{Address, NAME_SERVER, Received, State, Target};
 use crate::linux::kernel::files::{FileId, Files, ready};
 use crate::linux::wire::{Errno, Handle, Operation};
 
@@ -120,7 +120,7 @@ impl Files {
         let count = buffer.len().min(bytes.len());
         buffer[..count].copy_from_slice(&bytes[..count]);
         let source = Some(source.clone()).filter(|source| *source != Address::Unix(Vec::new()));
-        let received = Received { count, length: bytes.len(), source, header: *header };
+        let received = Received { count, length: bytes.len(), source, header: *header, files: Vec::new() };
         if !is_peek {
             own.queue.pop_front();
             own.queued_bytes -= received.length + OVERHEAD_BYTES;
@@ -148,8 +148,20 @@ impl Files {
         else {
             return false;
         };
+        self.push_datagram(id, source, header, bytes);
+        true
+    }
+
+    /// Queues a datagram at a socket, if that is still open.
+    pub(super) fn push_datagram(
+        &mut self,
+        id: FileId,
+        source: SocketAddr,
+        header: (IpAddr, u8),
+        bytes: Vec<u8>,
+    ) {
         let is_remote = !self.network.is_local(source.ip());
-        let room = self.existing_socket(id).options.receive_bytes();
+        let room = self.find_socket(id).map_or(0, |socket| socket.options.receive_bytes());
         // A full queue drops the datagram. The node has done so for those that come from it.
         if let Ok(own) = self.datagrams(id)
             && (is_remote || own.queued_bytes < room)
@@ -157,7 +169,6 @@ impl Files {
             own.push(Datagram { source: Address::Internet(source), header: Some(header), bytes });
             self.touch(id);
         }
-        true
     }
 
     pub(super) fn wake_senders(&mut self, senders: BTreeSet<FileId>) {
@@ -206,6 +217,8 @@ impl Files {
                 self.existing_socket(id).error = Some(libc::ECONNREFUSED);
                 self.touch(id);
             }
+        } else if target == NAME_SERVER {
+            self.send_query(id, bytes);
         } else {
             let (detects_refusal, bytes) = (is_local && is_connected, bytes.to_vec());
             self.requests.push(own_port, Operation::SendDatagram { target, detects_refusal, bytes });

@@ -7,6 +7,7 @@ mod connect;
 mod datagram;
 mod options;
 mod ports;
+mod resolver;
 mod stream;
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use connect::{Attempt, Listener};
 use datagram::Datagrams;
 use options::Options;
 use ports::Ports;
+pub(crate) use resolver::NAME_SERVER;
 use stream::Connection;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -59,6 +61,8 @@ pub(crate) struct Received {
     pub(crate) source: Option<Address>,
     /// The destination address and the traffic class of an IP datagram.
     pub(crate) header: Option<(IpAddr, u8)>,
+    /// The files of `SCM_RIGHTS`. The receiver owns a reference to each.
+    pub(crate) files: Vec<FileId>,
 }
 
 /// The state that all sockets of a node share.
@@ -69,6 +73,7 @@ pub(super) struct Network {
     has_linux_keep_alive: bool,
     ports: Ports,
     unix_names: BTreeMap<UnixKey, FileId>,
+    queries: resolver::Queries,
     /// Number of connections whose writer waits until the node has sent bytes.
     full_connections: usize,
     /// Differences from Linux that the last call noticed.
@@ -105,13 +110,14 @@ impl Network {
             has_linux_keep_alive: config.has_linux_keep_alive,
             ports: Ports::default(),
             unix_names: BTreeMap::new(),
+            queries: BTreeMap::new(),
             full_connections: 0,
             warnings: Vec::new(),
         }
     }
 
     pub(super) fn awaits_node(&self) -> bool {
-        self.ports.awaits_node()
+        self.ports.awaits_node() || !self.queries.is_empty()
     }
 
     fn is_local(&self, ip: IpAddr) -> bool {
@@ -147,6 +153,11 @@ impl Files {
             };
         }
         [one, other]
+    }
+
+    /// Makes a new Unix stream one of `SOCK_SEQPACKET`.
+    pub(crate) fn keep_boundaries(&mut self, id: FileId) {
+        self.existing_socket(id).options.has_boundaries = true;
     }
 
     /// The family of a socket, and whether it is a stream.
@@ -241,10 +252,7 @@ impl Files {
         let socket = self.socket(id)?;
         match socket.state {
             State::Datagrams(_) => self.receive_datagram(id, buffer, is_peek),
-            State::Connected(_) => {
-                let count = self.read_stream(id, buffer, is_peek)?;
-                Ok(Received { count, length: count, ..Received::default() })
-            }
+            State::Connected(_) => self.read_stream(id, buffer, is_peek),
             State::Connecting(_) => Err(libc::EAGAIN),
             _ => Err(socket.error.take().unwrap_or(libc::ENOTCONN)),
         }
@@ -283,7 +291,10 @@ impl Files {
             self.network.unix_names.remove(key);
         }
         match socket.state {
-            State::Connected(connection) => self.close_stream(&connection, socket.options.resets_at_close()),
+            State::Connected(connection) => {
+                self.close_stream(&connection, socket.options.resets_at_close());
+                connection.into_files().for_each(|file| self.release(file));
+            }
             State::Listening(listener) => self.close_listener(listener),
             State::Connecting(attempt) => self.abandon(id, &attempt),
             State::Datagrams(datagrams) => self.wake_senders(datagrams.blocked_senders),

@@ -24,6 +24,8 @@ pub(super) struct Options {
     linger: [i32; 2],
     /// Whether its listener was closed before it accepted this socket.
     is_orphan: bool,
+    /// Whether the stream has the type `SOCK_SEQPACKET`.
+    pub(super) has_boundaries: bool,
 }
 
 /// The values that an option of type `int` can have.
@@ -44,6 +46,7 @@ impl Options {
             timeouts: [None; 2],
             linger: [0; 2],
             is_orphan: false,
+            has_boundaries: false,
         }
     }
 
@@ -70,7 +73,8 @@ impl Options {
             (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => (Range::Within(0, i32::MAX), 0),
             // The others concern the size, timing and route of packets. No value promises a program anything.
             (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK)
-            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG)
+            | (IPPROTO_IP, libc::IP_RECVERR)
+            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG | libc::IPV6_RECVERR)
             | (SOL_UDP, libc::UDP_GRO) => (Range::Flag, 0),
             (IPPROTO_TCP, libc::TCP_QUICKACK)
             | (IPPROTO_IP, libc::IP_MULTICAST_LOOP)
@@ -180,6 +184,7 @@ impl Files {
         let number = match name {
             (SOL_SOCKET, libc::SO_ERROR) => socket.error.take().unwrap_or(0),
             (SOL_SOCKET, libc::SO_ACCEPTCONN) => is_listening.into(),
+            (SOL_SOCKET, libc::SO_TYPE) if options.has_boundaries => libc::SOCK_SEQPACKET,
             (SOL_SOCKET, libc::SO_TYPE) if options.is_stream => libc::SOCK_STREAM,
             (SOL_SOCKET, libc::SO_TYPE) => libc::SOCK_DGRAM,
             (SOL_SOCKET, libc::SO_DOMAIN) => match options.family {

@@ -1,8 +1,9 @@
 //! The bytes of TCP and Unix connections.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 
-use super::{Address, Family, Socket, State};
+use super::{Address, Family, Received, Socket, State};
 use crate::linux::kernel::files::{FileId, Files, Kind, ready, take_bytes};
 use crate::linux::wire::{Errno, Handle, Operation, Outcome};
 
@@ -12,10 +13,22 @@ pub(super) struct Connection {
     pub(super) peer_address: Address,
     peer: Peer,
     pub(super) received: VecDeque<u8>,
+    /// Number of bytes that were read.
+    taken: usize,
+    /// The parts of `received` beyond which no read goes.
+    messages: VecDeque<Message>,
     /// Why no more bytes will come.
     end: Option<End>,
     can_read: bool,
     can_write: bool,
+}
+
+/// A packet of `SOCK_SEQPACKET`, or the bytes that came with the files of `SCM_RIGHTS`.
+#[derive(Debug)]
+struct Message {
+    /// Offsets from the start of the stream.
+    bytes: Range<usize>,
+    files: Vec<FileId>,
 }
 
 #[derive(Debug)]
@@ -58,7 +71,39 @@ impl Connection {
     }
 
     fn new(peer: Peer, peer_address: Address) -> Self {
-        Self { peer_address, peer, received: VecDeque::new(), end: None, can_read: true, can_write: true }
+        let (received, messages) = (VecDeque::new(), VecDeque::new());
+        Self { peer_address, peer, received, taken: 0, messages, end: None, can_read: true, can_write: true }
+    }
+
+    /// Makes the last `count` bytes a message, unless they are one.
+    fn last_message(&mut self, count: usize) -> &mut Message {
+        let end = self.taken + self.received.len();
+        if self.messages.back().is_none_or(|message| message.bytes.end != end) {
+            self.messages.push_back(Message { bytes: end - count..end, files: Vec::new() });
+        }
+        self.messages.back_mut().expect("a message was just added")
+    }
+
+    /// Reads the next bytes, up to the end of the next message. The rest of a packet is dropped.
+    fn take(&mut self, buffer: &mut [u8], is_peek: bool, has_boundaries: bool) -> Received {
+        let limit = self.messages.front().map_or(usize::MAX, |message| message.bytes.end - self.taken);
+        let room = buffer.len().min(limit);
+        let count = take_bytes(&mut self.received, &mut buffer[..room], is_peek);
+        let length = if has_boundaries && !self.messages.is_empty() { limit } else { count };
+        let mut files = Vec::new();
+        if !is_peek {
+            self.received.drain(..length - count);
+            self.taken += length;
+            if self.messages.front().is_some_and(|message| message.bytes.start < self.taken) {
+                files = self.messages.pop_front().map_or(files, |message| message.files);
+            }
+        }
+        Received { count, length, files, ..Received::default() }
+    }
+
+    /// The files that were passed to this end, and not received.
+    pub(super) fn into_files(self) -> impl Iterator<Item = FileId> {
+        self.messages.into_iter().flat_map(|message| message.files)
     }
 
     pub(super) fn handle(&self) -> Option<Handle> {
@@ -85,10 +130,10 @@ impl Files {
         id: FileId,
         buffer: &mut [u8],
         is_peek: bool,
-    ) -> Result<usize, Errno> {
+    ) -> Result<Received, Errno> {
         // As on Linux, a writer hears of new room only if it had none.
         let was_full = match self.connection(id).peer {
-            Peer::Local(peer) => self.find_socket(peer).is_some_and(|writer| self.room(writer) == 0),
+            Peer::Local(peer) => self.find_socket(peer).is_some_and(|writer| self.is_full(writer)),
             _ => false,
         };
         let socket = self.existing_socket(id);
@@ -107,19 +152,29 @@ impl Files {
                 return Err(libc::EAGAIN);
             }
         }
-        let count = take_bytes(&mut connection.received, buffer, is_peek);
+        let received = connection.take(buffer, is_peek, options.has_boundaries);
         match connection.peer {
             Peer::Local(peer) if was_full => self.touch(peer),
             Peer::Remote(_) => self.request_bytes(id),
             _ => {}
         }
-        Ok(count)
+        Ok(received)
+    }
+
+    /// Passes files along with the last `count` bytes that a Unix stream has written.
+    pub(crate) fn attach_files(&mut self, id: FileId, count: usize, files: &[FileId]) {
+        if let Peer::Local(peer) = self.connection(id).peer {
+            for file in files {
+                self.retain(*file);
+            }
+            self.connection(peer).last_message(count).files.extend(files);
+        }
     }
 
     pub(super) fn write_stream(&mut self, id: FileId, bytes: &[u8]) -> Result<usize, Errno> {
         let room = self.find_socket(id).map_or(0, |socket| self.room(socket));
         let socket = self.existing_socket(id);
-        let Socket { state: State::Connected(connection), error, family, .. } = socket else {
+        let Socket { state: State::Connected(connection), error, family, options, .. } = socket else {
             return Err(libc::ENOTCONN);
         };
         if let Some(error) = error.take() {
@@ -129,7 +184,11 @@ impl Files {
             return Err(libc::EPIPE);
         }
         let count = bytes.len().min(room);
-        if count == 0 && !bytes.is_empty() {
+        let is_packet = options.has_boundaries && !bytes.is_empty();
+        if is_packet && bytes.len() > options.send_bytes() {
+            return Err(libc::EMSGSIZE);
+        }
+        if count < bytes.len() && (count == 0 || is_packet) {
             return Err(libc::EAGAIN);
         }
         match &mut connection.peer {
@@ -141,6 +200,9 @@ impl Files {
             }
             &mut Peer::Local(peer) => {
                 self.connection(peer).received.extend(&bytes[..count]);
+                if is_packet {
+                    self.connection(peer).last_message(count);
+                }
                 self.touch(peer);
             }
             Peer::Closed if *family == Family::Unix => return Err(libc::EPIPE),
@@ -283,12 +345,17 @@ impl Files {
         let has_ended = connection.end.is_some() || !connection.can_read;
         let has_room = match &connection.peer {
             Peer::Remote(remote) => !remote.is_full,
-            _ => self.room(socket) > 0,
+            _ => !self.is_full(socket),
         };
         ready::when(!connection.received.is_empty(), ready::IN)
             | ready::when(has_ended, ready::IN | ready::RDHUP)
             | ready::when(has_room || !connection.can_write, ready::OUT)
             | ready::when(has_ended && !connection.can_write, ready::HUP)
+    }
+
+    /// Whether a write may have to wait. A packet needs room for all its bytes.
+    fn is_full(&self, socket: &Socket) -> bool {
+        self.room(socket) < if socket.options.has_boundaries { socket.options.send_bytes() } else { 1 }
     }
 
     /// Bytes that a write can take now.
@@ -300,7 +367,8 @@ impl Files {
             Peer::Closed => own,
             Peer::Local(peer) => match self.find_socket(*peer) {
                 Some(Socket { state: State::Connected(other), options, .. }) => {
-                    let theirs = if socket.family == Family::Unix { 0 } else { options.receive_bytes() };
+                    let has_one_buffer = socket.family == Family::Unix && !options.has_boundaries;
+                    let theirs = if has_one_buffer { 0 } else { options.receive_bytes() };
                     (own + theirs).saturating_sub(other.received.len())
                 }
                 _ => 0,

@@ -89,7 +89,13 @@ pub(crate) fn faccessat2(directory: Fd, path: Text, wanted: Mode, flags: Flags) 
     if wanted.0 > 0o7 {
         return Err(libc::EINVAL);
     }
-    let granted = Subject::new(directory, path, flags)?.stat()?.mode >> 6;
+    let granted = match Subject::new(directory, path, flags)? {
+        Subject::Path(path, follow) => match path.stat(follow)? {
+            (_, path) if wanted.0 & 0o2 != 0 && path.is_shared() => return Err(libc::EROFS),
+            (stat, _) => stat.mode >> 6,
+        },
+        open @ Subject::Open(_) => open.stat()?.mode >> 6,
+    };
     if wanted.0 & !granted == 0 { Ok(()) } else { Err(libc::EACCES) }
 }
 
@@ -131,7 +137,7 @@ pub(crate) fn utimensat(
     times: Ptr<libc::timespec>,
     flags: Flags,
 ) -> Result<(), Errno> {
-    let time = |time: Ptr<libc::timespec>| match time.read_optional().map(|time| time.tv_nsec) {
+    let time = |time: Ptr<libc::timespec>| match time.read_optional()?.map(|time| time.tv_nsec) {
         Some(libc::UTIME_OMIT) => Ok(None),
         None | Some(libc::UTIME_NOW) => Ok(Some(with_kernel(|kernel| kernel.clocks()).wall)),
         Some(_) => time.duration().map(Some),

@@ -4,9 +4,9 @@ use std::os::fd::RawFd;
 use std::os::unix::fs::FileExt;
 
 use super::path::Resolved;
-use super::{ask, ask_file, into_stat};
+use super::{ask, ask_file, into_stat, shared};
 use crate::linux::kernel::image::Entry;
-use crate::linux::kernel::{Contents, FileId, NamedFile};
+use crate::linux::kernel::{Contents, FileId, MemoryFile, NamedFile};
 use crate::linux::process::{PageCache, with_files, with_page_caches};
 use crate::linux::sys::calls::arguments::{Buffers, IoVec};
 use crate::linux::sys::calls::errno;
@@ -29,6 +29,9 @@ pub(crate) fn read(file: FileId, buffers: &[IoVec], offset: Option<u64>) -> Resu
             return Ok(count);
         }
         Contents::Machine(machine) => buffers.fill(|buffer| machine.read_at(buffer, start).map_err(errno))?,
+        Contents::Memory(memory) => {
+            buffers.fill(|buffer| memory.file.read_at(buffer, start).map_err(errno))?
+        }
         Contents::Invented(bytes) => {
             // As in `/proc`, a read from the start shows the present state.
             let bytes = match Resolved::of_open_file(named.path.clone()).image_entry() {
@@ -53,6 +56,12 @@ pub(crate) fn write(
     status: i32,
 ) -> Result<usize, Errno> {
     let named = snapshot(file)?;
+    if let Some(memory) = writable_memory(&named) {
+        let end = || shared::stat(memory).map(|stat| stat.length);
+        let start = if named.flags & libc::O_APPEND == 0 { offset.unwrap_or(named.position) } else { end()? };
+        let count = buffers.gather(|bytes| memory.file.write_at(bytes, start).map_err(errno))?;
+        return set_position(file, offset.map_or(start + count as u64, |_| named.position)).map(|()| count);
+    }
     let handle = writable(&named).map_err(|_| libc::EBADF)?;
     check_alignment(&named, buffers, offset)?;
     // `O_SYNC` has the bit of `O_DSYNC`, too.
@@ -95,7 +104,7 @@ pub(crate) fn seek(file: FileId, distance: i64, whence: i32) -> Result<u64, Errn
         (Contents::None, _) => return Err(libc::EBADF),
         (_, SeekFrom::Start) => 0,
         (_, SeekFrom::Position) => named.position,
-        (_, SeekFrom::End) => named.stat.length,
+        (_, SeekFrom::End) => stat(file)?.length,
     };
     let position = start.checked_add_signed(distance).ok_or(libc::EINVAL)?;
     if position == 0 && matches!(named.contents, Contents::Directory(_)) {
@@ -108,6 +117,7 @@ pub(crate) fn seek(file: FileId, distance: i64, whence: i32) -> Result<u64, Errn
 pub(crate) fn stat(file: FileId) -> Result<Stat, Errno> {
     match snapshot(file).map(|named| named.contents) {
         Ok(Contents::Disk(handle)) => ask_file(handle, FileRequest::Stat).and_then(into_stat),
+        Ok(Contents::Memory(memory)) => shared::stat(&memory),
         _ => Ok(with_files(|files| files.stat(file))),
     }
 }
@@ -123,7 +133,7 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
                 Err(errno) => Err(errno),
             }
         }
-        Contents::Directory(_) => Ok(()),
+        Contents::Directory(_) | Contents::Memory(_) => Ok(()),
         Contents::None => Err(libc::EBADF),
         _ => Err(libc::EINVAL),
     }
@@ -131,6 +141,9 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
 
 pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
     let named = snapshot(file)?;
+    if let Some(memory) = writable_memory(&named) {
+        return memory.file.set_len(length).map_err(errno);
+    }
     let handle = writable(&named)?;
     let limit = |length| {
         with_page_caches(|caches, _| caches.get(named.stat.inode).map(|cache| cache.set_limit(length)))
@@ -147,6 +160,9 @@ pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
 /// Makes a file at least this long.
 pub(super) fn allocate(file: FileId, length: u64) -> Result<(), Errno> {
     let named = snapshot(file).map_err(|_| libc::ENODEV)?;
+    if let Some(memory) = writable_memory(&named) {
+        return memory.file.set_len(length.max(shared::stat(memory)?.length)).map_err(errno);
+    }
     ask_file(writable(&named).map_err(|_| libc::EBADF)?, FileRequest::Allocate { length })?;
     with_cache(&named, |cache| cache.extended(length)).map(drop)
 }
@@ -171,11 +187,11 @@ pub(crate) fn load(file: FileId, handle: Handle) -> Result<RawFd, Errno> {
 }
 
 /// The state of an open file, for use while other threads run. `EINVAL` if it was not opened by a path.
-pub(super) fn snapshot(file: FileId) -> Result<NamedFile, Errno> {
+pub(crate) fn snapshot(file: FileId) -> Result<NamedFile, Errno> {
     with_files(|files| files.named(file).cloned())
 }
 
-fn read_disk(handle: Handle, offset: Option<u64>, length: usize) -> Result<Vec<u8>, Errno> {
+pub(crate) fn read_disk(handle: Handle, offset: Option<u64>, length: usize) -> Result<Vec<u8>, Errno> {
     let reply = ask_file(handle, FileRequest::Read { offset, length })?;
     if let DiskReply::Bytes(bytes) = reply { Ok(bytes.into_vec()) } else { Err(libc::EIO) }
 }
@@ -184,6 +200,13 @@ fn writable(file: &NamedFile) -> Result<Handle, Errno> {
     match file.contents {
         Contents::Disk(handle) if file.can_write() => Ok(handle),
         _ => Err(libc::EINVAL),
+    }
+}
+
+fn writable_memory(file: &NamedFile) -> Option<&MemoryFile> {
+    match &file.contents {
+        Contents::Memory(memory) if file.can_write() => Some(memory),
+        _ => None,
     }
 }
 

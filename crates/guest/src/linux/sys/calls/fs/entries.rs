@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::path::{Follow, Path, Resolved, resolve_all};
-use super::{ask, open};
+use super::{ask, open, shared};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::wire::{DiskRequest, Errno, FileType, NewEntry, Stat};
@@ -41,6 +41,12 @@ pub(crate) fn link(original: Text, path: Text) -> Result<(), Errno> {
 pub(crate) fn linkat(from: Fd, original: Text, directory: Fd, path: Text, flags: Flags) -> Result<(), Errno> {
     let follows = flags.only(libc::AT_SYMLINK_FOLLOW | libc::AT_EMPTY_PATH)?.has(libc::AT_SYMLINK_FOLLOW);
     let (stat, original) = Path::at(from, original)?.stat(Follow::unless(!follows))?;
+    if let Ok(memory) = shared::find(&original) {
+        let link = |path: &Resolved| {
+            if shared::has(path) { shared::link(path, memory.clone()) } else { Err(libc::EXDEV) }
+        };
+        return Path::at(directory, path)?.resolve(Follow::No, link);
+    }
     let original = original.on_disk().map_err(|_| libc::EXDEV)?;
     // Links to directories are not permitted.
     let refusal = |errno| {
@@ -86,6 +92,9 @@ pub(crate) fn unlinkat(directory: Fd, path: Text, flags: Flags) -> Result<(), Er
         _ => {}
     }
     path.resolve(Follow::No, |resolved| {
+        if shared::has(resolved) && !is_directory {
+            return shared::unlink(resolved);
+        }
         let (path, watched) = (resolved.on_disk()?, stat_if_watching(resolved));
         ask(if is_directory { DiskRequest::RemoveDirectory { path } } else { DiskRequest::Unlink { path } })?;
         if let Some(stat) = watched {

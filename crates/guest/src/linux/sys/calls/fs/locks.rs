@@ -3,8 +3,8 @@
 use std::ops::Range;
 
 use super::contents;
-use crate::linux::kernel::{FileId, Files, Lock, LockOwner, PROCESS_ID};
-use crate::linux::process::{self, with_files};
+use crate::linux::kernel::{FileId, Files, Lock, LockOwner};
+use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Ptr};
 use crate::linux::sys::calls::waiting::{holding, until_released};
 use crate::linux::wire::Errno;
@@ -25,7 +25,9 @@ pub(crate) fn control(file: FileId, command: i32, argument: Ptr<libc::flock>) ->
     let mut wanted = argument.read()?;
     let named = contents::snapshot(file).map_err(|_| libc::EBADF)?;
     let owner = match command {
-        libc::F_GETLK | libc::F_SETLK | libc::F_SETLKW => LockOwner::Process,
+        libc::F_GETLK | libc::F_SETLK | libc::F_SETLKW => {
+            LockOwner::Process(with_kernel(|kernel| kernel.process.id))
+        }
         _ if wanted.l_pid == 0 => LockOwner::File(file),
         _ => return Err(libc::EINVAL),
     };
@@ -87,5 +89,5 @@ fn describe(held: &Lock, shown: &mut libc::flock) {
     shown.l_start = held.range.start.cast_signed();
     shown.l_len =
         if held.range.end == u64::MAX { 0 } else { (held.range.end - held.range.start).cast_signed() };
-    shown.l_pid = if held.owner == LockOwner::Process { PROCESS_ID.cast_signed() } else { -1 };
+    shown.l_pid = if let LockOwner::Process(id) = held.owner { id.cast_signed() } else { -1 };
 }

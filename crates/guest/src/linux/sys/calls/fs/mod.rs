@@ -6,7 +6,9 @@ pub(super) mod entries;
 pub(super) mod locks;
 pub(super) mod open;
 pub(super) mod path;
+pub(super) mod shared;
 pub(super) mod sync;
+pub(super) mod watch;
 
 use super::waiting::ask_node;
 use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileRequest, Handle, Operation, Outcome, Stat};

@@ -4,8 +4,9 @@ use std::fs::File;
 use std::sync::Arc;
 use std::thread;
 
+use super::entries::masked;
 use super::path::{Follow, Path, Resolved, names_of_entry, stat_of_entry};
-use super::{ask, ask_with_handle, contents, into_stat};
+use super::{ask, ask_with_handle, contents, into_stat, shared};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, Entries, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
@@ -84,7 +85,7 @@ pub(crate) fn fchdir(fd: Fd) -> Result<(), Errno> {
 }
 
 /// Opens a file, without a descriptor. The caller owns a reference.
-pub(super) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
+pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
     let is_exclusive = flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL);
     let follow = Follow::unless(flags.has(libc::O_NOFOLLOW) || is_exclusive);
     let flags = Flags(flags.0 | if path.names_directory() { libc::O_DIRECTORY } else { 0 });
@@ -97,6 +98,10 @@ pub(super) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId,
     }
     path.resolve(follow, |path| match path.on_disk().and_then(|_| open_on_disk(path, flags, mode)) {
         Err(libc::ENOENT) => open_in_image(path, flags),
+        Err(libc::EROFS) if flags.has(libc::O_CREAT) && shared::has(path) && shared::find(path).is_err() => {
+            shared::link(path, shared::create_memory_file(masked(mode))?)?;
+            open_in_image(path, Flags(flags.0 & !libc::O_EXCL))
+        }
         Err(libc::EROFS) if path.is_in_image() => open_in_image(path, flags),
         opened => opened,
     })
@@ -152,7 +157,13 @@ fn add_regular(
 }
 
 fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
-    let (entry, path) = path.image_entry()?;
+    let is_created = flags.has(libc::O_CREAT) && path.is_in_image() && !path.path.starts_with(b"/proc/");
+    let (entry, path) = path.image_entry().map_err(|errno| if is_created { libc::EROFS } else { errno })?;
+    if let Entry::Memory(memory) = &entry
+        && flags.0 & (libc::O_TRUNC | libc::O_EXCL) == libc::O_TRUNC
+    {
+        memory.file.set_len(0).map_err(errno)?;
+    }
     let stat = stat_of_entry(&entry, &path.path)?;
     let contents = match entry {
         _ if flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL) => return Err(libc::EEXIST),
@@ -161,9 +172,12 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
         Entry::Descriptor(number) => return reopen(Fd(number), flags),
         _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
         Entry::Device(device) => return Ok(with_files(|files| files.open_device(device, flags.0))),
+        Entry::Memory(memory) => Contents::Memory(memory),
         _ if flags.has(libc::O_ACCMODE) => return Err(libc::EACCES),
         Entry::File(bytes) => Contents::Invented(bytes.into()),
-        Entry::Machine(path) => Contents::Machine(Arc::new(File::open(path).map_err(errno)?)),
+        Entry::Machine(path) | Entry::Shared(path, _) => {
+            Contents::Machine(Arc::new(File::open(path).map_err(errno)?))
+        }
         Entry::Directory(_) => Contents::Directory(None),
     };
     add(&path, stat, flags, contents)

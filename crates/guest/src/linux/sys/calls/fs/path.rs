@@ -6,12 +6,16 @@
 use std::collections::VecDeque;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::time::Duration;
 
-use super::{ask, into_stat};
-use crate::linux::kernel::image::{Entry, MOUNTS};
+use super::{ask, into_stat, shared};
+use crate::linux::kernel::image::Entry;
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
+use crate::linux::sys::machine::runs_executable;
 use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileType, Stat, inode_by_name};
 
 /// A path as the program wrote it, and the directory at which it begins.
@@ -24,7 +28,7 @@ pub(crate) struct Path {
 #[derive(Clone)]
 pub(crate) struct Resolved {
     pub(crate) path: Vec<u8>,
-    /// Only absolute paths reach the image. The working directory is the root, and programs keep their own `etc` or
+    /// In a function, only absolute paths reach the image. The working directory is the root, and they keep their own `etc` or
     /// `sys` there.
     is_absolute: bool,
 }
@@ -97,7 +101,7 @@ impl Path {
     }
 
     fn begin(&self) -> Resolved {
-        Resolved { path: self.start.clone(), is_absolute: self.text[0] == b'/' }
+        Resolved { path: self.start.clone(), is_absolute: self.text[0] == b'/' || runs_executable() }
     }
 
     /// The path on the disk if it has no link. `None` if it needs a walk in any case.
@@ -125,6 +129,9 @@ impl Path {
             let is_last = names.is_empty();
             if is_last && follow == Follow::No {
                 break;
+            }
+            if !is_last && path.is_above_share() {
+                continue;
             }
             match path.lstat().map(|(stat, _)| stat.file_type) {
                 Ok(FileType::Symlink) if !is_last || path.descriptor().is_none() => {
@@ -166,7 +173,7 @@ pub(super) fn resolve_all<T, const N: usize>(
 
 impl Resolved {
     /// The path that an open file remembers.
-    pub(super) fn of_open_file(path: Vec<u8>) -> Self {
+    pub(crate) fn of_open_file(path: Vec<u8>) -> Self {
         Self { path, is_absolute: false }
     }
 
@@ -180,7 +187,7 @@ impl Resolved {
     }
 
     /// The path as the program sees it.
-    pub(super) fn absolute(&self) -> Vec<u8> {
+    pub(crate) fn absolute(&self) -> Vec<u8> {
         [b"/", self.path.strip_prefix(b"/").unwrap_or(&self.path)].concat()
     }
 
@@ -191,6 +198,10 @@ impl Resolved {
         }
         let path = self.absolute();
         let entry = with_kernel(|kernel| kernel.image_entry(&path)).ok_or(libc::ENOENT)?;
+        let entry = match entry {
+            Entry::Machine(on_machine) if runs_executable() => shared_entry(on_machine, &path)?,
+            entry => entry,
+        };
         Ok((entry, Self { path, is_absolute: true }))
     }
 
@@ -225,6 +236,11 @@ impl Resolved {
         }
     }
 
+    /// Whether this is a file of the machine, whose mode does not show that it is read-only here.
+    pub(super) fn is_shared(&self) -> bool {
+        self.is_in_image() && matches!(self.image_entry(), Ok((Entry::Shared(..), _)))
+    }
+
     /// The descriptor for which this path in `/proc` stands.
     fn descriptor(&self) -> Option<Fd> {
         match self.is_in_image().then(|| self.image_entry())? {
@@ -238,15 +254,25 @@ impl Resolved {
         super::contents::stat(self.descriptor().ok_or(libc::ELOOP)?.file()?)
     }
 
+    /// Whether the machine's files begin somewhere below this path. It is then a directory, whatever the disk has.
+    fn is_above_share(&self) -> bool {
+        runs_executable() && with_kernel(|kernel| kernel.node.shares_below(&self.absolute()).next().is_some())
+    }
+
     fn push(&mut self, name: &[u8]) {
-        let is_mount = self.is_absolute && MOUNTS.iter().any(|mount| mount.as_bytes() == name);
-        if !self.path.is_empty() || is_mount {
+        if !self.path.is_empty() {
             self.path.push(b'/');
         }
         self.path.extend_from_slice(name);
+        if self.is_absolute && !self.is_in_image() && with_kernel(|kernel| kernel.node.is_mount(&self.path)) {
+            self.path.insert(0, b'/');
+        }
     }
 
     pub(super) fn pop(&mut self) {
+        if self.is_in_image() && with_kernel(|kernel| kernel.node.is_mount(&self.path[1..])) {
+            self.path.remove(0);
+        }
         self.path.truncate(self.path.iter().rposition(|byte| *byte == b'/').unwrap_or(0));
     }
 }
@@ -254,10 +280,13 @@ impl Resolved {
 /// The status of an entry of the image. Links of the machine are followed, and its times stay hidden.
 pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
     let (file_type, mode, length) = match entry {
+        Entry::Directory(_) if path == b"/dev/shm" => (FileType::Directory, 0o1777, 0),
         Entry::Directory(_) => (FileType::Directory, 0o555, 0),
         Entry::File(bytes) => (FileType::Regular, 0o444, bytes.len() as u64),
         Entry::Device(_) => (FileType::Device, 0o666, 0),
         Entry::Symlink(_) | Entry::Descriptor(_) => (FileType::Symlink, 0o777, 0),
+        Entry::Shared(_, stat) => return Ok(*stat),
+        Entry::Memory(memory) => return shared::stat(memory),
         Entry::Machine(path) => match fs::metadata(path).map_err(errno)? {
             found if found.is_dir() => (FileType::Directory, 0o555, 0),
             found => (FileType::Regular, 0o444, found.len()),
@@ -266,11 +295,32 @@ pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
     Ok(Stat { file_type, inode: inode_by_name(path), length, mode, links: 1, ..Stat::default() })
 }
 
+/// A file of the machine as an executable sees it. Devices, sockets and FIFOs would lead out of the node.
+fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
+    let found = fs::symlink_metadata(&on_machine).map_err(errno)?;
+    let (file_type, mode, length) = match found.file_type() {
+        kind if kind.is_symlink() => {
+            return Ok(Entry::Symlink(fs::read_link(on_machine).map_err(errno)?.into_os_string().into_vec()));
+        }
+        kind if kind.is_dir() => (FileType::Directory, 0o755, 0),
+        kind if kind.is_file() => {
+            (FileType::Regular, if found.mode() & 0o111 == 0 { 0o644 } else { 0o755 }, found.len())
+        }
+        _ => return Err(libc::ENOENT),
+    };
+    // Python compiles a module again if its source has another time than its cache states.
+    let modified =
+        Duration::from_secs(if found.is_file() { found.mtime().try_into().unwrap_or(0) } else { 0 });
+    let stat =
+        Stat { file_type, inode: inode_by_name(path), length, mode, links: 1, modified, ..Stat::default() };
+    Ok(Entry::Shared(on_machine, stat))
+}
+
 /// The sorted names in a directory of the image.
 pub(super) fn names_of_entry(entry: Entry) -> Result<Vec<Vec<u8>>, Errno> {
     let mut names: Vec<Vec<u8>> = match entry {
         Entry::Directory(names) => names.into_iter().map(String::into_bytes).collect(),
-        Entry::Machine(path) => {
+        Entry::Machine(path) | Entry::Shared(path, _) => {
             let entries = fs::read_dir(path).map_err(errno)?;
             entries
                 .map(|entry| Ok(entry.map_err(errno)?.file_name().into_vec()))
@@ -279,6 +329,7 @@ pub(super) fn names_of_entry(entry: Entry) -> Result<Vec<Vec<u8>>, Errno> {
         _ => return Err(libc::ENOTDIR),
     };
     names.sort_unstable();
+    names.dedup();
     Ok(names)
 }
 

@@ -6,8 +6,8 @@ use libc::{IPPROTO_IP, IPPROTO_IPV6};
 
 use super::addresses;
 use super::sockets::{bind_if_needed, with_socket};
-use crate::linux::kernel::{FileId, Received};
-use crate::linux::process::with_files;
+use crate::linux::kernel::{Family, FileId, Files, Received};
+use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Buffers, Fd, Flags, IoVec, Plain, Ptr};
 use crate::linux::sys::calls::{refuse, waiting};
 use crate::linux::wire::Errno;
@@ -41,11 +41,13 @@ unsafe impl Plain for Message {}
 // SAFETY: as above.
 unsafe impl Plain for Counted {}
 
-/// The values of control messages for a datagram to send.
-#[derive(Clone, Copy, Default)]
+/// The values of control messages to send.
+#[derive(Default)]
 struct Control {
     class: Option<u8>,
     segment_bytes: Option<usize>,
+    /// The files of `SCM_RIGHTS`.
+    files: Vec<FileId>,
 }
 
 pub(crate) fn sendto(
@@ -56,13 +58,18 @@ pub(crate) fn sendto(
     address: Ptr<u8>,
     address_length: u32,
 ) -> Result<usize, Errno> {
-    send(fd, &[IoVec { base: buffer, length }], flags, (address, address_length), Control::default())
+    send(fd, &[IoVec { base: buffer, length }], flags, (address, address_length), &Control::default())
 }
 
 pub(crate) fn sendmsg(fd: Fd, message: Ptr<Message>, flags: Flags) -> Result<usize, Errno> {
     let message = message.read()?;
     let control = message.control.with_bytes(message.control_length, decode_control)?;
-    send(fd, &message.vector.read_vector(message.count)?, flags, (message.name, message.name_length), control)
+    let buffers = message.vector.read_vector(message.count)?;
+    // Another thread may close the files while this one waits.
+    with_files(|files| control.files.iter().for_each(|file| files.retain(*file)));
+    let result = send(fd, &buffers, flags, (message.name, message.name_length), &control);
+    release(&control.files);
+    result
 }
 
 pub(crate) fn sendmmsg(fd: Fd, messages: Ptr<Counted>, count: u32, flags: Flags) -> Result<usize, Errno> {
@@ -79,6 +86,7 @@ pub(crate) fn recvfrom(
 ) -> Result<usize, Errno> {
     with_socket(fd, |file, family, is_stream| {
         let received = receive(file, is_stream, &[IoVec { base: buffer, length }], flags)?;
+        release(&received.files);
         addresses::write_with_length(address, address_length, received.source.as_ref(), family)?;
         Ok(if flags.has(libc::MSG_TRUNC) { received.length } else { received.count })
     })
@@ -88,10 +96,17 @@ pub(crate) fn recvmsg(fd: Fd, header: Ptr<Message>, flags: Flags) -> Result<usiz
     let mut message = header.read()?;
     with_socket(fd, |file, family, is_stream| {
         let received = receive(file, is_stream, &message.vector.read_vector(message.count)?, flags)?;
+        let rights = install_files(&received.files, message.control_length, flags);
         message.name_length =
             addresses::write(message.name, message.name_length, received.source.as_ref(), family)?;
         message.flags = if received.length > received.count { libc::MSG_TRUNC } else { 0 };
+        if rights.len() < received.files.len() {
+            message.flags |= libc::MSG_CTRUNC;
+        }
         let mut control = Vec::new();
+        if !rights.is_empty() {
+            control = encode(libc::SOL_SOCKET, libc::SCM_RIGHTS, rights.as_flattened());
+        }
         for next in received.header.map(|header| encode_control(file, header)).unwrap_or_default() {
             if control.len() + next.len() <= message.control_length {
                 control.extend(next);
@@ -144,15 +159,25 @@ fn send(
     buffers: &[IoVec],
     flags: Flags,
     to: (Ptr<u8>, u32),
-    control: Control,
+    control: &Control,
 ) -> Result<usize, Errno> {
     // `MSG_CONFIRM` is a hint, and so is `MSG_MORE` on a stream.
     const FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | libc::MSG_CONFIRM;
     with_socket(fd, |file, family, is_stream| {
         check_flags("send", flags, FLAGS | if is_stream { libc::MSG_MORE } else { 0 });
+        if !control.files.is_empty() && (!is_stream || family != Family::Unix) {
+            refuse("sendmsg", "SCM_RIGHTS on another socket than a Unix stream");
+        }
         if is_stream {
-            return buffers
-                .gather(|bytes| waiting::send(file, flags, bytes, |files, rest| files.write(file, rest)));
+            let mut passed = &control.files[..];
+            let mut write = |files: &mut Files, rest: &[u8]| {
+                let count = files.write(file, rest)?;
+                if count > 0 && !passed.is_empty() {
+                    files.attach_files(file, count, std::mem::take(&mut passed));
+                }
+                Ok(count)
+            };
+            return buffers.gather(|bytes| waiting::send(file, flags, bytes, &mut write));
         }
         let address = to.0.optional().map(|address| addresses::read(address, to.1, family)).transpose()?;
         let target = address.map(addresses::target).transpose()?;
@@ -205,6 +230,23 @@ fn receive_all(file: FileId, buffers: &[IoVec], flags: Flags) -> Result<Received
     Ok(Received { count: buffers.scatter(&bytes[..count])?, length: count, ..Received::default() })
 }
 
+/// Gives received files descriptors, as many as a control buffer of `room` bytes can name. Closes the others.
+fn install_files(files: &[FileId], room: usize, flags: Flags) -> Vec<[u8; 4]> {
+    let (named, others) =
+        files.split_at(files.len().min(room.saturating_sub(CONTROL_HEAD_BYTES) / size_of::<i32>()));
+    release(others);
+    let install = |file: &FileId| {
+        with_kernel(|kernel| kernel.add_descriptor(*file, flags.has(libc::MSG_CMSG_CLOEXEC)).ok())
+    };
+    named.iter().filter_map(install).map(i32::to_ne_bytes).collect()
+}
+
+fn release(files: &[FileId]) {
+    if !files.is_empty() {
+        with_files(|all| files.iter().for_each(|file| all.release(*file)));
+    }
+}
+
 fn check_flags(call: &str, flags: Flags, known: i32) {
     if flags.has(!known) {
         refuse(call, format_args!("flags {:#x}", flags.0 & !known));
@@ -226,6 +268,11 @@ fn decode_control(mut bytes: &[u8]) -> Result<Control, Errno> {
             (libc::SOL_UDP, libc::UDP_SEGMENT) => {
                 control.segment_bytes =
                     Some(u16::from_ne_bytes(*data.first_chunk().ok_or(libc::EINVAL)?).into());
+            }
+            (libc::SOL_SOCKET, libc::SCM_RIGHTS) => {
+                for descriptor in data.as_chunks().0 {
+                    control.files.push(Fd(i32::from_ne_bytes(*descriptor)).file()?);
+                }
             }
             // A node has one source address for each target.
             (IPPROTO_IP, libc::IP_PKTINFO) | (IPPROTO_IPV6, libc::IPV6_PKTINFO) => {}
@@ -258,14 +305,14 @@ fn encode_control(file: FileId, (target, class): (IpAddr, u8)) -> Vec<Vec<u8>> {
         ));
     }
     all.retain(|&(level, option, ..)| with_files(|files| files.int_option(file, (level, option))) != 0);
-    let encode = |(level, _, kind, data): (i32, i32, i32, Vec<u8>)| {
-        let length = CONTROL_HEAD_BYTES + data.len();
-        let mut message =
-            [&length.to_ne_bytes()[..], &level.to_ne_bytes(), &kind.to_ne_bytes(), &data].concat();
-        message.resize(length.next_multiple_of(8), 0);
-        message
-    };
-    all.into_iter().map(encode).collect()
+    all.into_iter().map(|(level, _, kind, data)| encode(level, kind, &data)).collect()
+}
+
+fn encode(level: i32, kind: i32, data: &[u8]) -> Vec<u8> {
+    let length = CONTROL_HEAD_BYTES + data.len();
+    let mut message = [&length.to_ne_bytes()[..], &level.to_ne_bytes(), &kind.to_ne_bytes(), data].concat();
+    message.resize(length.next_multiple_of(8), 0);
+    message
 }
 
 const CONTROL_HEAD_BYTES: usize = size_of::<libc::cmsghdr>();

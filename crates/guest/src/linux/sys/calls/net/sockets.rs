@@ -4,26 +4,34 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use super::addresses;
-use crate::linux::kernel::{Address, Family, FileId, PROCESS_ID, USER_ID, ready};
+use crate::linux::kernel::{Address, Family, FileId, Files, USER_ID, ready};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr};
-use crate::linux::sys::calls::descriptors::{COMMON_FLAGS, install, install_pair};
+use crate::linux::sys::calls::descriptors::install_pair;
 use crate::linux::sys::calls::fs::entries;
 use crate::linux::sys::calls::fs::path::Path;
-use crate::linux::sys::calls::refuse;
 use crate::linux::sys::calls::waiting::{OnSignal, deadline, holding, receive, until_ready};
+use crate::linux::sys::calls::{COMMON_FLAGS, install, refuse};
 use crate::linux::wire::{Errno, NewEntry};
 
 pub(crate) fn socket(family: i32, kind: Flags, protocol: i32) -> Result<i32, Errno> {
     let (family, is_stream) = describe("socket", family, kind, protocol)?;
-    install(kind, |files| files.open_socket(family, is_stream))
+    install(kind, |files| {
+        let socket = files.open_socket(family, is_stream);
+        keep_boundaries(files, &[socket], kind);
+        socket
+    })
 }
 
 pub(crate) fn socketpair(family: i32, kind: Flags, protocol: i32, ends: Ptr<[i32; 2]>) -> Result<(), Errno> {
     let (Family::Unix, is_stream) = describe("socketpair", family, kind, protocol)? else {
         return Err(libc::EOPNOTSUPP);
     };
-    install_pair(ends, kind, |files| files.open_socket_pair(is_stream))
+    install_pair(ends, kind, |files| {
+        let pair = files.open_socket_pair(is_stream);
+        keep_boundaries(files, &pair, kind);
+        pair
+    })
 }
 
 pub(crate) fn bind(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
@@ -141,7 +149,7 @@ pub(crate) fn getsockopt(
     with_socket(fd, |file, family, _| {
         let bytes = match (level, name) {
             (libc::SOL_SOCKET, libc::SO_PEERCRED) if family == Family::Unix => {
-                [PROCESS_ID, USER_ID, USER_ID].map(u32::to_ne_bytes).concat()
+                [with_kernel(|kernel| kernel.process.id), USER_ID, USER_ID].map(u32::to_ne_bytes).concat()
             }
             _ => with_files(|files| files.option(file, (level, name)))?
                 .unwrap_or_else(|| refuse("getsockopt", format_args!("option {name} of level {level}"))),
@@ -195,6 +203,14 @@ fn finish(file: FileId, deadline: Option<Duration>, on_signal: OnSignal) -> Resu
     })
 }
 
+fn keep_boundaries(files: &mut Files, sockets: &[FileId], kind: Flags) {
+    if kind.0 & !COMMON_FLAGS == libc::SOCK_SEQPACKET {
+        for socket in sockets {
+            files.keep_boundaries(*socket);
+        }
+    }
+}
+
 /// The unspecified address of an Internet family.
 fn any(family: Family) -> Option<SocketAddr> {
     let ip: IpAddr = match family {
@@ -217,7 +233,8 @@ fn describe(call: &str, family: i32, kind: Flags, protocol: i32) -> Result<(Fami
     match (kind.0 & !COMMON_FLAGS, protocol) {
         (libc::SOCK_STREAM, 0 | libc::IPPROTO_TCP) => Ok((family, true)),
         (libc::SOCK_DGRAM, 0 | libc::IPPROTO_UDP) => Ok((family, false)),
-        (libc::SOCK_STREAM | libc::SOCK_DGRAM, _) => Err(libc::EPROTONOSUPPORT),
+        (libc::SOCK_SEQPACKET, 0) if family == Family::Unix => Ok((family, true)),
+        (libc::SOCK_STREAM | libc::SOCK_DGRAM | libc::SOCK_SEQPACKET, _) => Err(libc::EPROTONOSUPPORT),
         (libc::SOCK_RAW, _) => Err(libc::EPERM),
         (kind, _) => refuse(call, format_args!("type {kind}")),
     }

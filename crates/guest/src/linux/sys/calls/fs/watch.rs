@@ -1,10 +1,10 @@
 //! The calls of inotify(7).
 
-use super::arguments::{Fd, Flags, Text};
-use super::descriptors::{COMMON_FLAGS, install};
-use super::fs::path::{Follow, Path};
+use super::path::{Follow, Path};
 use crate::linux::kernel::Files;
 use crate::linux::process::{with_files, with_kernel};
+use crate::linux::sys::calls::arguments::{Fd, Flags, Text};
+use crate::linux::sys::calls::{COMMON_FLAGS, install};
 use crate::linux::wire::{Errno, FileType};
 
 pub(crate) fn inotify_init() -> Result<i32, Errno> {

@@ -3,9 +3,9 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{ptr, thread};
 
-use super::{dispatch, heap, sites, stack};
-use crate::linux::patch::{Group, stub};
+use crate::linux::patch::Group;
 use crate::linux::process::{self, NewThread};
+use crate::linux::sys::{dispatch, heap, sites, stack};
 
 /// Whether the thread that starts the program has nothing more to do.
 static IS_PARKED: AtomicBool = AtomicBool::new(false);
@@ -13,7 +13,7 @@ static IS_PARKED: AtomicBool = AtomicBool::new(false);
 static mut HAS_SEVERAL_THREADS: bool = false;
 
 /// The thread that starts the program runs no more code, so code may be patched.
-pub(super) fn note_parked() {
+pub(in crate::linux::sys) fn note_parked() {
     IS_PARKED.store(true, Ordering::Release);
 }
 
@@ -42,15 +42,14 @@ pub(super) fn allow_second() {
 }
 
 /// Lets this many atomic operations pass without a count.
-pub(super) fn set_free_visits(visits: u16) {
+pub(in crate::linux::sys) fn set_free_visits(visits: u16) {
     if are_several() {
-        // SAFETY: the server has mapped this address, and only one thread runs.
-        unsafe { ptr::with_exposed_provenance_mut::<u16>(stub::FREE_VISITS).write_volatile(visits) };
+        sites::set_free_visits(visits);
     }
 }
 
 /// Makes the calling thread of the machine a thread of the program. It is in the program when this returns.
-pub(super) fn enter(thread: NewThread) {
+pub(in crate::linux::sys) fn enter(thread: NewThread) {
     let id = thread.id;
     process::enter(thread);
     stack::guard();

@@ -3,8 +3,8 @@
 use std::cell::Cell;
 use std::{panic, thread};
 
-use super::dispatch::{in_kernel, is_in_program};
 use crate::linux::process;
+use crate::linux::sys::dispatch::{in_kernel, is_in_program};
 use crate::linux::wire::Report;
 
 thread_local! {
@@ -13,7 +13,7 @@ thread_local! {
 }
 
 /// Reports each panic, before the standard library prints it.
-pub(super) fn install_panic_hook() {
+pub(in crate::linux::sys) fn install_panic_hook() {
     let print = panic::take_hook();
     panic::set_hook(Box::new(move |panic| {
         if is_in_program() {
@@ -46,7 +46,7 @@ pub(super) fn notice_panic() {
 }
 
 /// Takes a check that the program has evaluated with a macro of the simulator.
-pub(super) fn forward_check(bytes: &[u8]) {
+pub(in crate::linux::sys) fn forward_check(bytes: &[u8]) {
     if is_in_program() {
         in_kernel(|| process::report(Report::Check(bytes.to_vec())));
     }

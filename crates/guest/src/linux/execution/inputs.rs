@@ -1,0 +1,77 @@
+//! The executables and libraries of a run. They are inputs that the seed does not decide.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::SystemTime;
+
+use object::Object;
+use object::read::elf::ElfFile64;
+
+use crate::linux::patch::{self, Table};
+use crate::linux::wire::inode_by_name;
+
+/// The facts about one version of a file. Each is found at its first use.
+pub(super) struct Inspected {
+    path: PathBuf,
+    /// The length and the time of the last change.
+    version: Option<(u64, SystemTime)>,
+    table: OnceLock<Option<Table>>,
+    contents: OnceLock<Contents>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(super) struct Contents {
+    pub(super) digest: u64,
+    /// Whether the file has the instruction `rdrand` or `rdseed`.
+    pub(super) reads_random: bool,
+}
+
+/// Returns the same value until the file changes.
+pub(super) fn inspect(path: &[u8]) -> Arc<Inspected> {
+    static FILES: Mutex<BTreeMap<PathBuf, Arc<Inspected>>> = Mutex::new(BTreeMap::new());
+    let path = PathBuf::from(OsStr::from_bytes(path));
+    let version = path.metadata().and_then(|metadata| Ok((metadata.len(), metadata.modified()?))).ok();
+    let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
+    if files.get(&path).is_none_or(|known| known.version != version) {
+        let new =
+            Inspected { path: path.clone(), version, table: OnceLock::new(), contents: OnceLock::new() };
+        files.insert(path.clone(), Arc::new(new));
+    }
+    Arc::clone(&files[&path])
+}
+
+impl Inspected {
+    pub(super) fn name(&self) -> String {
+        self.path.file_name().unwrap_or_default().to_string_lossy().into_owned()
+    }
+
+    pub(super) fn table(&self) -> Option<&Table> {
+        self.table.get_or_init(|| Table::of_executable(&self.path)).as_ref()
+    }
+
+    pub(super) fn has_table(&self) -> bool {
+        self.table.get().is_some_and(Option::is_some)
+    }
+
+    pub(super) fn contents(&self) -> Contents {
+        *self.contents.get_or_init(|| {
+            let Ok(file) = patch::map_file(&self.path) else { return Contents::default() };
+            // The linker has hashed most files already.
+            let elf = ElfFile64::<object::LittleEndian>::parse(&*file).ok();
+            let digest = elf.and_then(|elf| elf.build_id().ok()?).map_or_else(|| hash(&file), inode_by_name);
+            Contents { digest, reads_random: patch::reads_random(&file) }
+        })
+    }
+}
+
+/// FNV-1a over words, with a rotation that lets their high bits reach the low ones.
+fn hash(bytes: &[u8]) -> u64 {
+    let (words, rest) = bytes.as_chunks();
+    let step = |hash: u64, word: &[u8; 8]| {
+        (hash ^ u64::from_le_bytes(*word)).wrapping_mul(0x0100_0000_01B3).rotate_left(29)
+    };
+    words.iter().fold(inode_by_name(rest), step)
+}

@@ -1,0 +1,179 @@
+//! The frames of an executable's thread, from a copy of its stack and the files of its code.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use addr2line::gimli::{
+    self, BaseAddresses, CfaRule, EhFrame, EhFrameHdr, EndianSlice, RegisterRule, UnwindContext,
+    UnwindSection, X86_64,
+};
+use object::read::elf::ElfFile64;
+use object::{LittleEndian, Object, ObjectSection, ObjectSegment, ObjectSymbol};
+
+use super::inputs::{self, Inspected};
+use super::symbols::Frame;
+use crate::linux::patch::map_file;
+use crate::linux::wire::StackCopy;
+
+type Reader = EndianSlice<'static, gimli::LittleEndian>;
+
+/// An ELF file. It stays mapped until the test process ends, as its own debug information does.
+struct Module {
+    file: Arc<Inspected>,
+    elf: ElfFile64<'static, LittleEndian>,
+    lines: Option<addr2line::Context<Reader>>,
+}
+
+#[derive(Clone, Copy)]
+struct Registers {
+    instruction: u64,
+    stack: u64,
+    frame: u64,
+}
+
+/// The functions of a stack, inlined ones included. Paths below `directory` are relative to it.
+pub(super) fn frames(stack: &StackCopy, directory: &Path) -> Vec<Frame> {
+    walk(stack).iter().flat_map(|(module, address)| module.describe(*address, directory)).collect()
+}
+
+/// The addresses of a stack's calls, each as its file states it.
+pub(super) fn addresses(stack: &StackCopy) -> Vec<u64> {
+    walk(stack).into_iter().map(|(_, address)| address).collect()
+}
+
+fn walk(stack: &StackCopy) -> Vec<(Rc<Module>, u64)> {
+    let locate = |address: u64| {
+        let code = stack.code.iter().find(|code| code.memory.contains(&address))?;
+        let module = Module::open(&code.path)?;
+        let address = module.address_of(address.wrapping_sub(code.base))?;
+        Some((module, address))
+    };
+    let read = |address: u64| {
+        let offset = usize::try_from(address.checked_sub(stack.stack_pointer)?).ok()?;
+        Some(u64::from_le_bytes(*stack.bytes.get(offset..)?.first_chunk()?))
+    };
+    let first = Registers {
+        instruction: stack.instruction_pointer,
+        stack: stack.stack_pointer,
+        frame: stack.frame_pointer,
+    };
+    let (mut calls, mut next) = (Vec::new(), Some(first));
+    while let Some(registers) = next.filter(|_| calls.len() < FRAMES_MAX)
+        && let Some((module, address)) = locate(registers.instruction)
+    {
+        next = module.caller(address, registers, read);
+        calls.push((module, address));
+    }
+    calls
+}
+
+impl Module {
+    fn open(path: &[u8]) -> Option<Rc<Self>> {
+        thread_local! {
+            static MODULES: RefCell<BTreeMap<Vec<u8>, Rc<Module>>> = const { RefCell::new(BTreeMap::new()) };
+        }
+        let file = inputs::inspect(path);
+        if let Some(known) =
+            MODULES.with_borrow(|all| all.get(path).filter(|it| Arc::ptr_eq(&it.file, &file)).cloned())
+        {
+            return Some(known);
+        }
+        let bytes: &'static [u8] = Box::leak(Box::new(map_file(OsStr::from_bytes(path).as_ref()).ok()?));
+        let mut module = Self { file, elf: ElfFile64::parse(bytes).ok()?, lines: None };
+        let dwarf = gimli::Dwarf::load(|id| Ok::<_, ()>(module.section(id.name()).1)).ok()?;
+        module.lines = addr2line::Context::from_dwarf(dwarf).ok();
+        let module = Rc::new(module);
+        MODULES.with_borrow_mut(|all| all.insert(path.to_vec(), Rc::clone(&module)));
+        Some(module)
+    }
+
+    /// The address and the bytes of a section. A missing or compressed one is empty.
+    fn section(&self, name: &str) -> (u64, Reader) {
+        let is_plain = |section: &object::read::elf::ElfSection64<'_, '_, LittleEndian>| {
+            section.compressed_file_range().is_ok_and(|range| range.format == object::CompressionFormat::None)
+        };
+        let section = self.elf.section_by_name(name).filter(is_plain);
+        let (address, bytes) =
+            section.and_then(|it| Some((it.address(), it.data().ok()?))).unwrap_or_default();
+        (address, Reader::new(bytes, gimli::LittleEndian))
+    }
+
+    /// The stated address of an offset in the file.
+    fn address_of(&self, offset: u64) -> Option<u64> {
+        self.elf.segments().find_map(|segment| {
+            let (start, length) = segment.file_range();
+            offset.checked_sub(start).filter(|it| *it < length).map(|distance| segment.address() + distance)
+        })
+    }
+
+    /// The registers at the call of the function that contains `address`.
+    fn caller(
+        &self,
+        address: u64,
+        registers: Registers,
+        read: impl Fn(u64) -> Option<u64>,
+    ) -> Option<Registers> {
+        let [(index_address, index), (entries_address, entries)] =
+            [".eh_frame_hdr", ".eh_frame"].map(|name| self.section(name));
+        let bases = BaseAddresses::default().set_eh_frame_hdr(index_address).set_eh_frame(entries_address);
+        let (index, entries) = (EhFrameHdr::from(index).parse(&bases, 8).ok()?, EhFrame::from(entries));
+        let mut context = UnwindContext::new();
+        let row = index
+            .table()?
+            .unwind_info_for_address(&entries, &bases, &mut context, address, EhFrame::cie_from_offset)
+            .ok()?;
+        let stack = match *row.cfa() {
+            CfaRule::RegisterAndOffset { register: X86_64::RSP, offset } => {
+                registers.stack.checked_add_signed(offset)
+            }
+            CfaRule::RegisterAndOffset { register: X86_64::RBP, offset } => {
+                registers.frame.checked_add_signed(offset)
+            }
+            _ => None,
+        }?;
+        let saved = |register| match row.register(register)? {
+            RegisterRule::Offset(offset) => read(stack.checked_add_signed(offset)?),
+            _ => None,
+        };
+        // A return address may already belong to the next line.
+        let instruction = saved(X86_64::RA)?.checked_sub(1)?;
+        Some(Registers { instruction, stack, frame: saved(X86_64::RBP).unwrap_or(registers.frame) })
+    }
+
+    fn describe(&self, address: u64, directory: &Path) -> Vec<Frame> {
+        let symbol = || {
+            let mut symbols = self.elf.symbols().chain(self.elf.dynamic_symbols());
+            symbols.find(|symbol| address.wrapping_sub(symbol.address()) < symbol.size())?.name().ok()
+        };
+        let new = |name: Option<&str>, location: Option<addr2line::Location<'_>>| {
+            let name = name.map(str::to_owned).or_else(|| symbol().map(str::to_owned));
+            let function = name
+                .map(|name| format!("{:#}", backtrace::SymbolName::new(name.as_bytes())))
+                .unwrap_or_default();
+            let line = location.and_then(|it| Some((Path::new(it.file?), it.line?, it.column)));
+            Frame::new(function, line, directory).within(&self.file.name(), address)
+        };
+        let mut frames = Vec::new();
+        if let Some(Ok(mut inlined)) =
+            self.lines.as_ref().map(|lines| lines.find_frames(address).skip_all_loads())
+        {
+            while let Ok(Some(frame)) = inlined.next() {
+                frames.push(new(
+                    frame.function.as_ref().and_then(|it| it.raw_name().ok()).as_deref(),
+                    frame.location,
+                ));
+            }
+        }
+        if frames.is_empty() {
+            frames.push(new(None, None));
+        }
+        frames
+    }
+}
+
+const FRAMES_MAX: usize = 256;

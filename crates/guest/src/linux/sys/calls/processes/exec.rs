@@ -1,0 +1,170 @@
+//! execve(2). The kernel loads the file itself, because a real execve would drop its handlers and its memory.
+
+use std::fs::File;
+use std::io::{self, Write};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use super::exit::release_futexes;
+use super::loader::{self, Elf, Launch};
+use crate::linux::kernel::{AddressSpace, Contents, Memory, Source, Wait};
+use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
+use crate::linux::sys::calls::fs::path::{Follow, Path};
+use crate::linux::sys::calls::fs::shared::create_memory_file;
+use crate::linux::sys::calls::fs::{contents, open};
+use crate::linux::sys::calls::signals::{SIGSEGV, crash};
+use crate::linux::sys::calls::waiting::{OnSignal, wait};
+use crate::linux::sys::calls::{errno, memory, require_executable};
+use crate::linux::sys::machine::{self, context, fibers};
+use crate::linux::wire::{Errno, FileType};
+
+/// The reason why a file cannot be run: an error number for the program, and words for the test.
+struct Refusal(Errno, String);
+
+impl From<Errno> for Refusal {
+    fn from(errno: Errno) -> Self {
+        Self(errno, io::Error::from_raw_os_error(errno).to_string())
+    }
+}
+
+pub(crate) fn execve(path: Text, arguments: Ptr<Text>, environment: Ptr<Text>) -> Result<(), Errno> {
+    require_executable("execve");
+    let mut room = TEXTS_BYTES_MAX;
+    let (arguments, environment) = (read_texts(arguments, &mut room)?, read_texts(environment, &mut room)?);
+    execute(Launch { path: path.read()?, arguments, environment }).map_err(|Refusal(errno, _)| errno)
+}
+
+/// Loads the executable of the node's first process.
+pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
+    let (arguments, environment) =
+        with_kernel(|kernel| (kernel.process.arguments.clone(), kernel.process.environment.clone()));
+    if arguments.iter().chain(&environment).map(|text| text.len() + 9).sum::<usize>() > TEXTS_BYTES_MAX {
+        return Err(format!("its arguments and environment exceed {TEXTS_BYTES_MAX} bytes"));
+    }
+    execute(Launch { path: path.to_vec(), arguments, environment }).map_err(|Refusal(_, reason)| reason)
+}
+
+/// Makes the memory of the running process that of this process of the machine.
+pub(in crate::linux::sys) fn adopt_memory() {
+    // SAFETY: the process keeps its memory until it ends or replaces it, and a child that borrows it ends first.
+    with_kernel(|kernel| unsafe { machine::memory::manage(kernel.process.memory.get_or_insert_default()) });
+}
+
+fn execute(mut launch: Launch) -> Result<(), Refusal> {
+    let program = find_program(&mut launch)?;
+    let linker = program.linker.as_ref().map(|path| {
+        let (file, source) = open_executable(path).map_err(|errno| missing("dynamic linker", path, errno))?;
+        Elf::parse(file, source)
+            .map_err(|reason| Refusal(libc::ELIBBAD, format!("its dynamic linker is invalid: {reason}")))
+    });
+    let linker = linker.transpose()?;
+    let me = process::current();
+    while with_kernel(|kernel| !kernel.thread(me).signals.is_killed && kernel.kill_other_threads(me)) {
+        wait(Wait::Family, None, OnSignal::Continues)?;
+    }
+    if with_kernel(|kernel| kernel.thread(me).signals.is_killed) {
+        return Err(libc::EINTR.into());
+    }
+    if with_kernel(|kernel| kernel.process.lender.is_some()) {
+        fibers::move_to_new_host()?;
+    }
+
+    // The old program is gone from here on.
+    release_futexes();
+    memory::forget_mappings();
+    with_kernel(|kernel| {
+        (kernel.process.memory, kernel.process.executable) =
+            (Some(Memory::default()), program.source.name.to_vec());
+        kernel.thread(me).name = kernel.process.name();
+        kernel.begin_executable(me);
+    });
+    adopt_memory();
+    // SAFETY: the kernel has copied all that it needs.
+    unsafe {
+        machine::memory::unmap(AddressSpace::ALL.start, AddressSpace::ALL.end - AddressSpace::ALL.start)
+    }?;
+    match loader::load(&program, linker.as_ref(), &launch) {
+        Ok((entry, stack_pointer)) => {
+            context::with(|context| context.reset(entry, stack_pointer));
+            (fibers::hooks().begin_executable)(&program.source.name, program.bias(loader::PROGRAM_BASE));
+        }
+        Err(_) => crash(SIGSEGV),
+    }
+    with_kernel(|kernel| {
+        (kernel.process.arguments, kernel.process.environment) = (launch.arguments, launch.environment);
+    });
+    Ok(())
+}
+
+/// Opens the ELF file of a launch. If its path is a script, the interpreter's arguments come in front.
+fn find_program(launch: &mut Launch) -> Result<Elf, Refusal> {
+    let (mut path, (mut file, mut source)) = (launch.path.clone(), open_executable(&launch.path)?);
+    for _ in 0..=SCRIPTS_MAX {
+        let mut head = [0; 256];
+        let length = file.read_at(&mut head, 0).map_err(errno)?;
+        let Some(rest) = head[..length].strip_prefix(b"#!") else {
+            return Elf::parse(file, source).map_err(|reason| Refusal(libc::ENOEXEC, reason));
+        };
+        let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
+        let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
+        let line = &line[line.iter().take_while(|byte| is_blank(byte)).count()..];
+        let words = line
+            .splitn(2, is_blank)
+            .enumerate()
+            .map(|(index, word)| if index == 0 { word } else { word.trim_ascii() });
+        let words: Vec<Vec<u8>> = words.filter(|word| !word.is_empty()).map(<[u8]>::to_vec).collect();
+        let interpreter = words
+            .first()
+            .ok_or(Refusal(libc::ENOEXEC, "its line `#!` names no interpreter".to_owned()))?
+            .clone();
+        launch.arguments.splice(..launch.arguments.len().min(1), words.into_iter().chain([path]));
+        (file, source) =
+            open_executable(&interpreter).map_err(|errno| missing("interpreter", &interpreter, errno))?;
+        path = interpreter;
+    }
+    Err(libc::ELOOP.into())
+}
+
+/// A file of the machine with the contents of an executable, and its description for mappings.
+fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source), Errno> {
+    let (stat, resolved) = Path::new(Fd::CWD, path.to_vec())?.stat(Follow::Yes)?;
+    if stat.file_type != FileType::Regular || stat.mode & libc::S_IXUSR == 0 {
+        return Err(libc::EACCES);
+    }
+    let source = Source { name: resolved.absolute().into(), ..Source::default() };
+    let opened = open::open_file(&Path::new(Fd::CWD, source.name.to_vec())?, Flags(libc::O_RDONLY), Mode(0))?;
+    let result = contents::snapshot(opened).and_then(|named| match named.contents {
+        Contents::Machine(file) => Ok((file, Source { is_on_machine: true, ..source })),
+        Contents::Disk(handle) => {
+            let mut copy = create_memory_file(0)?.file.try_clone().map_err(errno)?;
+            copy.write_all(&contents::read_disk(handle, Some(0), stat.length as usize)?).map_err(errno)?;
+            Ok((Arc::new(copy), source))
+        }
+        _ => Err(libc::EACCES),
+    });
+    with_files(|files| files.release(opened));
+    result
+}
+
+fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {
+    let Refusal(errno, reason) = errno.into();
+    Refusal(errno, format!("its {role} {:?} cannot be run: {reason}", String::from_utf8_lossy(path)))
+}
+
+/// The texts of an array that ends with a null pointer. They take some of `room`.
+fn read_texts(array: Ptr<Text>, room: &mut usize) -> Result<Vec<Vec<u8>>, Errno> {
+    let mut texts = Vec::new();
+    while let Some(text) = array.at(texts.len()).read_optional()?.filter(|text| text.0.optional().is_some()) {
+        let text =
+            text.read().map_err(|errno| if errno == libc::ENAMETOOLONG { libc::E2BIG } else { errno })?;
+        *room = room.checked_sub(text.len() + 9).ok_or(libc::E2BIG)?;
+        texts.push(text);
+    }
+    Ok(texts)
+}
+
+/// A quarter of the stack, as on Linux. Each text also takes a zero byte and a pointer.
+const TEXTS_BYTES_MAX: usize = 2 << 20;
+/// The interpreter of a script may be a script.
+const SCRIPTS_MAX: usize = 4;

@@ -1,0 +1,110 @@
+//! The end of threads and processes, and the calls that wait for it.
+
+use crate::linux::kernel::{Exit, PROCESS_ID, Selector, Wait};
+use crate::linux::process::{self, with_kernel};
+use crate::linux::sys::calls::arguments::{Flags, Plain, Ptr};
+use crate::linux::sys::calls::signals::SignalInfo;
+use crate::linux::sys::calls::waiting::{OnSignal, wait};
+use crate::linux::sys::calls::{memory, threads};
+use crate::linux::sys::machine::{fibers, runs_executable};
+use crate::linux::wire::Errno;
+
+pub(crate) fn exit(code: i32) -> Result<(), Errno> {
+    if runs_executable() { end_thread(code) } else { threads::end_native_thread() }
+}
+
+pub(crate) fn exit_group(code: i32) -> Result<(), Errno> {
+    with_kernel(|kernel| kernel.kill_process(kernel.process.id, Exit::Code(code.to_le_bytes()[0])));
+    end_thread(code)
+}
+
+pub(crate) fn wait4(
+    child: i32,
+    status: Ptr<i32>,
+    options: Flags,
+    usage: Ptr<libc::rusage>,
+) -> Result<u32, Errno> {
+    let options = options.only(libc::WNOHANG | WITHOUT_EFFECT)?;
+    let selector = Selector::new(child, with_kernel(|kernel| kernel.process.group));
+    let Some((id, exit)) = wait_for_child(selector, options)? else { return Ok(0) };
+    status.write_optional(exit.status())?;
+    usage.write_optional(libc::rusage::zeroed()).map(|()| id)
+}
+
+pub(crate) fn waitid(
+    kind: u32,
+    id: u32,
+    info: Ptr<SignalInfo>,
+    options: Flags,
+    usage: Ptr<libc::rusage>,
+) -> Result<(), Errno> {
+    let options = options.only(libc::WNOHANG | libc::WNOWAIT | libc::WEXITED | WITHOUT_EFFECT)?;
+    let selector = match (kind, id) {
+        _ if !options.has(libc::WEXITED) => return Err(libc::EINVAL),
+        (libc::P_ALL, _) => Selector::Any,
+        (libc::P_PID, _) => Selector::Process(id),
+        (libc::P_PGID, 0) => Selector::Group(with_kernel(|kernel| kernel.process.group)),
+        (libc::P_PGID, _) => Selector::Group(id),
+        _ => return Err(libc::EINVAL),
+    };
+    let describe = |(id, exit): (u32, Exit)| SignalInfo::new(libc::SIGCHLD.to_le_bytes()[0], exit.origin(id));
+    info.write_optional(wait_for_child(selector, options)?.map(describe).unwrap_or_default())?;
+    usage.write_optional(libc::rusage::zeroed())
+}
+
+/// Ends the running thread of an executable, and with the last one its process. The first process ends the program.
+pub(in crate::linux::sys::calls) fn end_thread(code: i32) -> ! {
+    let (id, exit, is_last) =
+        with_kernel(|kernel| (kernel.process.id, kernel.process.exit, kernel.is_single_threaded()));
+    let exit = exit.or(is_last.then_some(Exit::Code(code.to_le_bytes()[0])));
+    if let Some(exit) = exit.filter(|_| id == PROCESS_ID) {
+        process::end(exit.into());
+    }
+    release_futexes();
+    if let Some(exit) = exit.filter(|_| is_last) {
+        memory::forget_mappings();
+        with_kernel(|kernel| kernel.end_process(exit));
+    }
+    fibers::leave(process::leave_fiber())
+}
+
+/// Marks the robust mutexes that the running thread holds, and wakes the threads that join it. See get_robust_list(2).
+pub(super) fn release_futexes() {
+    const ENTRIES_MAX: usize = 2048;
+    let me = process::current();
+    let (head, cleared) =
+        with_kernel(|kernel| (kernel.thread(me).robust_list, kernel.thread(me).cleared_word));
+    if let Ok([first, offset, pending]) = Ptr::<[u64; 3]>::checked(head).read() {
+        let entries = std::iter::successors(Some(first), |entry| Ptr::checked(entry & !1).read().ok());
+        for entry in entries.take_while(|entry| *entry != head).take(ENTRIES_MAX).chain([pending]) {
+            let word = Ptr::<u32>::checked((entry & !1).wrapping_add(offset));
+            if let Ok(value) = word.read()
+                && value & libc::FUTEX_TID_MASK == me.number()
+                && word.write(value & libc::FUTEX_WAITERS | libc::FUTEX_OWNER_DIED).is_ok()
+            {
+                threads::wake(word, u32::MAX, 1);
+            }
+        }
+    }
+    if Ptr::checked(cleared).write(0_u32).is_ok() {
+        threads::wake(Ptr::checked(cleared), u32::MAX, 1);
+    }
+}
+
+fn wait_for_child(selector: Selector, options: Flags) -> Result<Option<(u32, Exit)>, Errno> {
+    loop {
+        let ended = with_kernel(|kernel| kernel.reap(selector, options.has(libc::WNOWAIT)))?;
+        if ended.is_some() {
+            return Ok(ended);
+        }
+        if options.has(libc::WNOHANG) {
+            // A program may look again and again.
+            process::note_idle_call();
+            return Ok(None);
+        }
+        wait(Wait::Family, None, OnSignal::MayRestart)?;
+    }
+}
+
+/// No process is ever stopped, and each is an ordinary child.
+const WITHOUT_EFFECT: i32 = libc::WUNTRACED | libc::WCONTINUED | libc::__WALL;

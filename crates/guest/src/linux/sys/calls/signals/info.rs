@@ -1,0 +1,52 @@
+//! The structures that describe a signal to a program.
+
+use crate::linux::kernel::{Origin, USER_ID};
+use crate::linux::process::with_kernel;
+use crate::linux::sys::calls::arguments::Plain;
+
+/// `siginfo_t`. For a fault, `process` and `user` together are its address.
+#[derive(Clone, Copy, Default)]
+#[repr(C)]
+pub(in crate::linux::sys) struct SignalInfo {
+    pub(in crate::linux::sys) signal: i32,
+    error: i32,
+    pub(in crate::linux::sys) code: i32,
+    padding: i32,
+    process: u32,
+    user: u32,
+    status: i32,
+    rest: [u32; 25],
+}
+
+// SAFETY: the type consists of integers.
+unsafe impl Plain for SignalInfo {}
+
+impl SignalInfo {
+    pub(in crate::linux::sys) fn new(signal: u8, Origin { code, sender, status }: Origin) -> Self {
+        Self {
+            signal: signal.into(),
+            code,
+            process: sender,
+            user: user(code),
+            status: status.into(),
+            ..Self::default()
+        }
+    }
+
+    /// Describes a signal that the running process is about to handle.
+    pub(in crate::linux::sys) fn take(signal: u8) -> Self {
+        Self::new(signal, with_kernel(|kernel| kernel.process.signals.take_origin(signal)))
+    }
+}
+
+/// `struct signalfd_siginfo`.
+pub(super) fn record(signal: u8, Origin { code, sender, status }: Origin) -> impl Iterator<Item = u8> {
+    let mut words = [0; 32];
+    (words[0], words[2], words[3], words[4], words[10]) =
+        (signal.into(), code.cast_unsigned(), sender, user(code), status.into());
+    words.into_iter().flat_map(u32::to_ne_bytes)
+}
+
+fn user(code: i32) -> u32 {
+    if code == libc::SI_KERNEL { 0 } else { USER_ID }
+}

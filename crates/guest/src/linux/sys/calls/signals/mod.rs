@@ -1,0 +1,223 @@
+//! Calls about signals.
+
+mod delivery;
+mod info;
+#[cfg(test)]
+mod tests;
+
+use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
+use super::time::after;
+use super::waiting::receive;
+use super::{COMMON_FLAGS, install, refuse};
+use crate::linux::kernel::{
+    Effect, Exit, FileId, Origin, Selector, SignalAction, ThreadId, Wait, Wakeup, bit,
+};
+use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::machine::context::{self, SignalStack};
+use crate::linux::sys::machine::memory::pass_on;
+use crate::linux::sys::machine::runs_executable;
+use crate::linux::wire::{Ending, Errno, Report};
+pub(in crate::linux::sys) use delivery::deliver_fault;
+pub(super) use delivery::{SIGSEGV, crash, deliver_signals, rt_sigreturn};
+pub(in crate::linux::sys) use info::SignalInfo;
+
+pub(super) fn rt_sigaction(signal: i32, new: Ptr<SignalAction>, old: Ptr<SignalAction>) -> Result<(), Errno> {
+    let number = number(signal)?;
+    match signal {
+        libc::SIGKILL | libc::SIGSTOP if new.optional().is_some() => return Err(libc::EINVAL),
+        _ if runs_executable() => {}
+        // A handler of the function would replace the one that answers its calls, or the watchdog's.
+        libc::SIGSYS | libc::SIGPROF => return Ok(()),
+        // Linux sends them, at the instruction that is wrong. SIGILL has a handler of ours that calls the program's.
+        libc::SIGSEGV | libc::SIGBUS | libc::SIGFPE | libc::SIGTRAP => {
+            let arguments = [number.into(), new.address(), old.address(), size_of::<u64>() as u64];
+            // SAFETY: the program made this call for itself.
+            return unsafe { pass_on(libc::SYS_rt_sigaction, &arguments) }.map(drop);
+        }
+        _ => {}
+    }
+    let new = new.read_optional()?;
+    with_kernel(|kernel| {
+        let before = kernel.process.signals.action(number);
+        if let Some(action) = new {
+            kernel.process.signals.set_action(number, action);
+        }
+        old.write_optional(before)
+    })
+}
+
+pub(super) fn rt_sigprocmask(how: i32, new: Ptr<u64>, old: Ptr<u64>) -> Result<(), Errno> {
+    let before = process::signal_mask();
+    if let Some(set) = new.read_optional()? {
+        process::set_signal_mask(match how {
+            libc::SIG_BLOCK => before | set,
+            libc::SIG_UNBLOCK => before & !set,
+            libc::SIG_SETMASK => set,
+            _ => return Err(libc::EINVAL),
+        });
+    }
+    old.write_optional(before)
+}
+
+pub(super) fn rt_sigpending(set: Ptr<u64>) -> Result<(), Errno> {
+    set.write(process::signal_mask() & with_kernel(|kernel| kernel.pending_signals(process::current())))
+}
+
+pub(super) fn rt_sigsuspend(mask: Ptr<u64>) -> Result<(), Errno> {
+    with_mask(mask, pause)
+}
+
+pub(super) fn rt_sigtimedwait(
+    set: Ptr<u64>,
+    info: Ptr<SignalInfo>,
+    timeout: Ptr<libc::timespec>,
+) -> Result<u32, Errno> {
+    let (me, set) = (process::current(), set.read()?);
+    let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(after);
+    let accept = || with_kernel(|kernel| kernel.accept_signal(me, set));
+    let (signal, origin) = accept().map_or_else(
+        || {
+            with_kernel(|kernel| kernel.thread(me).signals.awaited = set);
+            let wakeup = process::wait(Wait::Time, deadline);
+            with_kernel(|kernel| kernel.thread(me).signals.awaited = 0);
+            accept().ok_or(if wakeup == Wakeup::TimedOut { libc::EAGAIN } else { libc::EINTR })
+        },
+        Ok,
+    )?;
+    info.write_optional(SignalInfo::new(signal, origin)).map(|()| signal.into())
+}
+
+pub(super) fn signalfd4(fd: Fd, set: Ptr<u64>, _bytes: usize, flags: Flags) -> Result<i32, Errno> {
+    let (set, flags, process) =
+        (set.read()?, flags.only(COMMON_FLAGS)?, with_kernel(|kernel| kernel.process.id));
+    let descriptor = if fd.0 == -1 {
+        install(flags, |files| files.open_signal_file(process, set))?
+    } else {
+        let file = fd.file()?;
+        with_files(|files| files.signal_set(file).map(|old| *old = set)).map(|()| fd.0)?
+    };
+    with_kernel(|kernel| kernel.show_signals(process));
+    Ok(descriptor)
+}
+
+/// Reads from a signalfd with this set of signals.
+pub(super) fn read_signals(file: FileId, set: u64, buffers: &[IoVec]) -> Result<usize, Errno> {
+    let room =
+        Some(buffers.length() / size_of::<SignalInfo>()).filter(|room| *room > 0).ok_or(libc::EINVAL)?;
+    receive(file, Flags::default(), |kernel| {
+        let accepted = std::iter::from_fn(|| kernel.accept_signal(process::current(), set)).take(room);
+        let records: Vec<u8> = accepted.flat_map(|(signal, origin)| info::record(signal, origin)).collect();
+        if records.is_empty() { Err(libc::EAGAIN) } else { buffers.scatter(&records) }
+    })
+}
+
+pub(super) fn sigaltstack(new: Ptr<SignalStack>, old: Ptr<SignalStack>) -> Result<(), Errno> {
+    if !runs_executable() {
+        // Handlers of crashes run on the kernel's own signal stack, which Linux restores when this call returns.
+        // SAFETY: the program made this call for itself.
+        return unsafe { pass_on(libc::SYS_sigaltstack, &[new.address(), old.address()]) }.map(drop);
+    }
+    let stack_pointer = context::with(|context| context.user.registers.get(libc::REG_RSP));
+    with_kernel(|kernel| {
+        let stack = &mut kernel.thread(process::current()).signals.stack;
+        let before = SignalStack::new(stack, stack_pointer);
+        match new.read_optional()? {
+            None => {}
+            Some(_) if before.flags == libc::SS_ONSTACK => return Err(libc::EPERM),
+            Some(SignalStack { flags: libc::SS_DISABLE, .. }) => *stack = 0..0,
+            Some(SignalStack { flags: 0, length, .. }) if length < libc::MINSIGSTKSZ as u64 => {
+                return Err(libc::ENOMEM);
+            }
+            Some(SignalStack { flags: 0, start, length, .. }) => *stack = start..start.saturating_add(length),
+            Some(_) => return Err(libc::EINVAL),
+        }
+        old.write_optional(before)
+    })
+}
+
+pub(super) fn pause() -> Result<(), Errno> {
+    process::wait(Wait::Time, None);
+    process::handle_signals();
+    Err(libc::EINTR)
+}
+
+pub(super) fn kill(target: i32, signal: i32) -> Result<(), Errno> {
+    let receivers: Vec<u32> = with_kernel(|kernel| {
+        let selector = Selector::new(target, kernel.process.group);
+        // Signals for all processes spare the sender.
+        let all = kernel.processes().skip(usize::from(selector == Selector::Any));
+        all.filter(|process| selector.matches(process)).map(|process| process.id).collect()
+    });
+    if receivers.is_empty() {
+        return Err(libc::ESRCH);
+    }
+    receivers.into_iter().try_for_each(|process| send(process, None, signal))
+}
+
+pub(super) fn tkill(thread: u32, signal: i32) -> Result<(), Errno> {
+    let (process, thread) = find_thread(thread)?;
+    send(process, Some(thread), signal)
+}
+
+pub(super) fn tgkill(process: u32, thread: u32, signal: i32) -> Result<(), Errno> {
+    if find_thread(thread)?.0 == process { tkill(thread, signal) } else { Err(libc::ESRCH) }
+}
+
+/// Makes a call that waits, while the thread blocks the signals of `mask`, unless that is null.
+pub(super) fn with_mask<R>(mask: Ptr<u64>, wait: impl FnOnce() -> Result<R, Errno>) -> Result<R, Errno> {
+    let Some(mask) = mask.read_optional()? else { return wait() };
+    let before = process::signal_mask();
+    process::set_signal_mask(mask);
+    let result = wait();
+    if matches!(result, Err(libc::EINTR)) && runs_executable() {
+        with_kernel(|kernel| kernel.thread(process::current()).signals.saved_mask = Some(before));
+    } else {
+        process::set_signal_mask(before);
+    }
+    result
+}
+
+fn find_thread(number: u32) -> Result<(u32, ThreadId), Errno> {
+    with_kernel(|kernel| {
+        let thread = kernel.thread_with_number(number).ok_or(libc::ESRCH)?;
+        Ok((kernel.thread(thread).process, thread))
+    })
+}
+
+/// Sends a signal from the running process. 0 is none.
+fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno> {
+    if signal == 0 {
+        return Ok(());
+    }
+    if signal == libc::SIGSTOP && runs_executable() {
+        refuse("kill", "SIGSTOP");
+    }
+    let (signal, code) = (number(signal)?, if thread.is_some() { libc::SI_TKILL } else { libc::SI_USER });
+    let (effect, crash) = with_kernel(|kernel| {
+        let origin = Origin { code, sender: kernel.process.id, status: 0 };
+        let was_alive = kernel.process.exit.is_none();
+        let effect = kernel.signal_process(process, signal, thread, Some(origin));
+        let has_crashed =
+            was_alive && kernel.process.exit == Some(Exit::Signal(signal)) && bit(signal) & CRASHES != 0;
+        (effect, has_crashed.then(|| kernel.process.name()))
+    });
+    if let Some(process) = crash.filter(|_| runs_executable()) {
+        process::report(Report::Crashed {
+            process,
+            is_first: effect == Effect::Ends,
+            signal,
+            stack: process::stack(),
+        });
+    }
+    if effect == Effect::Ends {
+        process::end(Ending::Signal(signal));
+    }
+    Ok(())
+}
+
+fn number(signal: i32) -> Result<u8, Errno> {
+    u8::try_from(signal).ok().filter(|signal| (1..=64).contains(signal)).ok_or(libc::EINVAL)
+}
+
+/// SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE and SIGSEGV.
+const CRASHES: u64 = 0b100_1111_1000;

@@ -1,0 +1,202 @@
+//! Loops that wait for another thread without a system call or a site, such as some of Go's runtime.
+//!
+//! A timer of the machine makes the thread take single steps. If its registers and all memory that it writes return
+//! to an earlier state, it would loop for ever. It then runs on to the least state of that cycle, and sleeps there.
+//! So the moment of the timer makes no difference. A thread that computes has no cycle, and notices nothing.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::time::Duration;
+use std::{io, ptr, slice};
+
+use iced_x86::{Decoder, DecoderOptions, InstructionInfoFactory, Mnemonic, OpAccess, Register};
+
+use crate::linux::process;
+use crate::linux::sys::dispatch;
+use crate::linux::sys::machine::context::{self, Context};
+use crate::linux::sys::machine::memory;
+use crate::linux::sys::registers::NUMBERED;
+
+/// The search for a cycle.
+#[derive(Default)]
+struct Search {
+    /// The address and length of each write.
+    written: BTreeSet<(u64, usize)>,
+    /// The hashes of the states since `written` last grew.
+    states: Vec<u64>,
+    /// Whether a first cycle was found. `written` may have had writes from before the loop then.
+    is_in_cycle: bool,
+    /// The state at which the thread sleeps.
+    least: Option<u64>,
+    steps: u32,
+}
+
+/// The progress of this process of the machine.
+#[derive(Clone, Copy, Default)]
+struct Progress {
+    /// [`dispatch::calls`] at the last tick.
+    calls: u64,
+    /// Ticks since that number changed, or since the last cycle.
+    ticks: u32,
+    /// Cycles since that number changed.
+    cycles: u32,
+}
+
+thread_local! {
+    /// Set only between two steps, so that no fork copies it. A raw pointer needs no destructor.
+    static SEARCH: Cell<*mut Search> = const { Cell::new(ptr::null_mut()) };
+    static PROGRESS: Cell<Progress> = const { Cell::new(Progress { calls: 0, ticks: 0, cycles: 0 }) };
+    static LIMIT: Cell<Duration> = const { Cell::new(Duration::MAX) };
+}
+
+pub(super) fn set_limit(compute_limit: Duration) {
+    LIMIT.set(compute_limit);
+}
+
+pub(super) fn start_timer() {
+    let interval = libc::timeval { tv_sec: 0, tv_usec: TICK.subsec_micros().into() };
+    let timer = libc::itimerval { it_interval: interval, it_value: interval };
+    // SAFETY: Linux reads the structure, and writes no old value.
+    let result = unsafe { libc::setitimer(libc::ITIMER_PROF, &raw const timer, ptr::null_mut()) };
+    assert_eq!(result, 0, "cannot set a timer for `Program::compute_limit`: {}", io::Error::last_os_error());
+}
+
+/// Hides single steps from the program and the kernel. Returns whether the thread was taking them.
+pub(super) fn stop_stepping() -> bool {
+    context::with(|context| {
+        let flags = context.user.registers.get(libc::REG_EFL);
+        context.user.registers.set(libc::REG_EFL, flags & !TRAP_FLAG);
+        flags & TRAP_FLAG != 0
+    })
+}
+
+/// Ends a search that another trap has interrupted.
+pub(super) fn abandon() {
+    drop(take_search());
+}
+
+/// Handles the timer. A search begins after one whole tick without a call, and again after 2, 4, 8 and so on.
+pub(super) fn tick(was_stepping: bool) {
+    let (calls, before) = (dispatch::calls(), PROGRESS.get());
+    let now = if calls == before.calls {
+        Progress { ticks: before.ticks + 1, ..before }
+    } else {
+        Progress { calls, ..Progress::default() }
+    };
+    PROGRESS.set(now);
+    if TICK * now.ticks >= LIMIT.get() {
+        process::end_stuck();
+    }
+    if was_stepping {
+        context::with(request_step);
+    } else if now.ticks.is_power_of_two() {
+        continue_search(Box::default());
+    }
+}
+
+/// Handles the trap after a single step. Returns `false` if the thread has slept.
+pub(super) fn step() -> bool {
+    let Some(mut search) = take_search() else { return true };
+    let state = context::with(|context| search.state(context));
+    if search.least == Some(state) {
+        let before = PROGRESS.get();
+        PROGRESS.set(Progress { ticks: 0, cycles: before.cycles + 1, ..before });
+        if before.cycles == CYCLES_MAX {
+            process::end_stuck();
+        }
+        process::stall(STALL_MIN * (1 << before.cycles));
+        return false;
+    }
+    if search.least.is_none() {
+        search.add(state);
+    }
+    continue_search(search);
+    true
+}
+
+impl Search {
+    fn state(&self, context: &Context) -> u64 {
+        /// The offsets of `xmm0` to `xmm15`.
+        const VECTORS: std::ops::Range<usize> = 160..416;
+        let (mut hasher, registers) = (DefaultHasher::new(), &context.user.registers);
+        (registers.general(), registers.get(libc::REG_EFL) & STATUS_FLAGS).hash(&mut hasher);
+        context.vectors().get(VECTORS).hash(&mut hasher);
+        self.written.iter().for_each(|&(address, length)| bytes(address, length).hash(&mut hasher));
+        hasher.finish()
+    }
+
+    fn add(&mut self, state: u64) {
+        match self.states.iter().position(|earlier| *earlier == state) {
+            None => self.states.push(state),
+            Some(start) if self.is_in_cycle => self.least = self.states[start..].iter().copied().min(),
+            Some(_) => *self = Self { is_in_cycle: true, steps: self.steps, ..Self::default() },
+        }
+    }
+
+    /// Notes the writes of the next instruction. Returns `None` if the search must end before it.
+    fn look_ahead(&mut self, context: &Context) -> Option<()> {
+        let registers = &context.user.registers;
+        let at = registers.get(libc::REG_RIP);
+        let instruction = Decoder::with_ip(64, bytes(at, 15), at, DecoderOptions::NONE).decode();
+        // These would show the trap flag to the program.
+        if matches!(
+            instruction.mnemonic(),
+            Mnemonic::INVALID | Mnemonic::Syscall | Mnemonic::Pushf | Mnemonic::Pushfq
+        ) {
+            return None;
+        }
+        let value = |register: Register, _, _| match register {
+            Register::FS => Some(context.thread_pointer),
+            _ if register.is_segment_register() => Some(0),
+            _ => register.is_gpr().then(|| registers.get(NUMBERED[register.full_register().number()])),
+        };
+        for used in InstructionInfoFactory::new().info(&instruction).used_memory() {
+            if !matches!(used.access(), OpAccess::Read | OpAccess::CondRead | OpAccess::NoMemAccess) {
+                let length = Some(used.memory_size().size()).filter(|length| *length > 0)?;
+                if self.written.insert((used.virtual_address(0, value)?, length)) {
+                    self.states.clear();
+                }
+            }
+        }
+        self.steps += 1;
+        (self.steps < STEPS_MAX && self.written.len() <= WRITES_MAX).then_some(())
+    }
+}
+
+fn continue_search(mut search: Box<Search>) {
+    if context::with(|context| search.look_ahead(context)).is_some() {
+        context::with(request_step);
+        SEARCH.set(Box::into_raw(search));
+    }
+}
+
+fn request_step(context: &mut Context) {
+    let registers = &mut context.user.registers;
+    registers.set(libc::REG_EFL, registers.get(libc::REG_EFL) | TRAP_FLAG);
+}
+
+fn take_search() -> Option<Box<Search>> {
+    let search = SEARCH.replace(ptr::null_mut());
+    // SAFETY: `continue_search` has made the pointer, and it was the only one.
+    (!search.is_null()).then(|| unsafe { Box::from_raw(search) })
+}
+
+/// The readable bytes of a range of the program's memory.
+fn bytes<'a>(address: u64, length: usize) -> &'a [u8] {
+    match memory::accessible(address, length, libc::PROT_READ) {
+        0 => &[],
+        // SAFETY: the bytes are readable, and the program does not run.
+        length => unsafe { slice::from_raw_parts(ptr::with_exposed_provenance(address as usize), length) },
+    }
+}
+
+const TICK: Duration = Duration::from_millis(4);
+const TRAP_FLAG: u64 = 0x100;
+const STATUS_FLAGS: u64 = 0xCD5;
+/// Enough to go through a cycle of 500 instructions five times.
+const STEPS_MAX: u32 = 2500;
+const WRITES_MAX: usize = 64;
+const STALL_MIN: Duration = Duration::from_millis(1);
+/// The stalls double, up to hours.
+const CYCLES_MAX: u32 = 24;

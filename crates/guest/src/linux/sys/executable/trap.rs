@@ -1,0 +1,147 @@
+//! The way from an executable into the kernel, and back.
+//!
+//! Each entry is a signal of the machine: a system call, a fault, a site or the timer of [`spin`]. The handler never
+//! returns, but passes the thread's context to `rt_sigreturn` itself.
+
+use std::arch::{asm, naked_asm};
+use std::ptr;
+
+use rustix::process::{Signal, getpid, kill_process};
+
+use super::spin;
+use crate::linux::kernel::UPTIME_AT_START;
+use crate::linux::patch::{Kind, Site};
+use crate::linux::process::with_kernel;
+use crate::linux::sys::calls::{self, SignalInfo};
+use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
+use crate::linux::sys::machine::context::{self, Context, UserContext};
+use crate::linux::sys::machine::{fibers, memory, vdso};
+use crate::linux::sys::registers::Registers;
+use crate::linux::sys::{instructions, sites};
+
+/// The base of the segment `fs` for the kernel's code. It is the same in all processes.
+static mut KERNEL_THREAD_POINTER: u64 = 0;
+
+pub(super) fn install() {
+    // SAFETY: the process has one thread, and the machine allows the instruction.
+    unsafe { asm!("rdfsbase rax", "mov [rip + {}], rax", sym KERNEL_THREAD_POINTER, out("rax") _) };
+    let mask = WATCHDOG_MASK;
+    // The timer must not interrupt the kernel. Each return to the program unblocks it.
+    // SAFETY: Linux only reads the mask.
+    unsafe { libc::syscall(libc::SYS_rt_sigprocmask, libc::SIG_SETMASK, &raw const mask, 0_usize, 8_usize) };
+    for signal in
+        [libc::SIGSYS, libc::SIGILL, libc::SIGSEGV, libc::SIGBUS, libc::SIGFPE, libc::SIGTRAP, libc::SIGPROF]
+    {
+        dispatch::install_with(signal, enter, libc::SA_ONSTACK, mask);
+    }
+}
+
+/// Delivers the signals of the running thread, and lets it go on. It is in the kernel.
+pub(super) fn return_to_program() -> ! {
+    // A handler would come between an atomic operation and the trap that follows it.
+    if sites::PENDING.get().is_none() {
+        calls::finish();
+    }
+    let clocks = with_kernel(|kernel| kernel.clocks());
+    vdso::show(clocks.wall, clocks.monotonic + UPTIME_AT_START);
+    context::with(|context| context.user.stack = fibers::signal_stack());
+    resume()
+}
+
+/// Switches to the kernel's thread-local variables.
+#[unsafe(naked)]
+extern "C" fn enter(signal: i32, info: *mut libc::siginfo_t, context: *mut libc::ucontext_t) {
+    naked_asm!(
+        "rdfsbase rcx",
+        "mov rax, [rip + {kernel}]",
+        "wrfsbase rax",
+        "jmp {handle}",
+        kernel = sym KERNEL_THREAD_POINTER,
+        handle = sym handle,
+    )
+}
+
+extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_pointer: u64) -> ! {
+    if !dispatch::is_in_program() {
+        // The kernel itself has crashed. The supervisor reports the signal.
+        // SAFETY: the default action has no conditions.
+        unsafe { libc::signal(signal, libc::SIG_DFL) };
+        let _never_returns = kill_process(getpid(), Signal::from_named_raw(signal).unwrap_or(Signal::KILL));
+    }
+    let mut context = Context { user: *user, thread_pointer };
+    context::CURRENT.set(&raw mut context);
+    let was_stepping = spin::stop_stepping();
+    let is_step = was_stepping && signal == libc::SIGTRAP && info.code == libc::TRAP_TRACE;
+    if was_stepping && !is_step && signal != libc::SIGPROF {
+        dispatch::in_kernel_without_call(spin::abandon);
+    }
+    match signal {
+        libc::SIGSYS => dispatch::in_kernel(answer_call),
+        libc::SIGPROF => {
+            dispatch::in_kernel_without_call(|| spin::tick(was_stepping));
+            resume()
+        }
+        libc::SIGTRAP if is_step => {
+            if dispatch::in_kernel_without_call(spin::step) {
+                resume();
+            }
+        }
+        libc::SIGILL if sites::handle_trap(registers()) => {}
+        libc::SIGSEGV if info.code == libc::SI_KERNEL && emulate_time_stamp() => {}
+        _ => dispatch::in_kernel(|| calls::deliver_fault(*info)),
+    }
+    dispatch::in_kernel_without_call(|| return_to_program())
+}
+
+fn answer_call() {
+    let (number, arguments) = (registers().get(libc::REG_RAX), registers().arguments());
+    // SAFETY: these are the registers of the call.
+    let result = unsafe { calls::answer(number.cast_signed(), &arguments) };
+    let registers = registers();
+    if result == -i64::from(calls::RESTART) && number.cast_signed() != libc::SYS_rt_sigreturn {
+        // `rax` still has the number, so the thread can run its instruction `syscall` again.
+        registers.set_instruction_pointer(registers.instruction_pointer() - 2);
+    } else {
+        registers.set(libc::REG_RAX, result.cast_unsigned());
+    }
+}
+
+/// Emulates the faulting instruction if it is `rdtsc` or `rdtscp`.
+fn emulate_time_stamp() -> bool {
+    let at = registers().instruction_pointer();
+    if dispatch::in_kernel_without_call(|| memory::accessible(at as u64, 3, libc::PROT_READ)) < 3 {
+        return false;
+    }
+    // SAFETY: the bytes are readable.
+    let (kind, length) = match unsafe { ptr::with_exposed_provenance::<[u8; 3]>(at).read() } {
+        [0x0F, 0x31, _] => (Kind::Counter, 2),
+        [0x0F, 0x01, 0xF9] => (Kind::CounterAndCpu, 3),
+        _ => return false,
+    };
+    instructions::emulate(Site { offset: 0, kind, length, moved_length: 0, register: 0 }, registers());
+    registers().set_instruction_pointer(at + usize::from(length));
+    true
+}
+
+fn registers<'a>() -> &'a mut Registers {
+    // SAFETY: the context is on the stack of the running fiber, and no other thread changes it.
+    unsafe { &mut (*context::CURRENT.get()).user.registers }
+}
+
+/// Lets the running thread go on with its context.
+fn resume() -> ! {
+    let (context, thread_pointer) = (context::CURRENT.get(), context::with(|context| context.thread_pointer));
+    dispatch::leave_kernel();
+    // SAFETY: the context begins with a frame that Linux can restore. The abandoned frames own nothing.
+    unsafe {
+        asm!(
+            "wrfsbase {thread_pointer}",
+            "mov rsp, {context}",
+            "jmp {sigreturn}",
+            thread_pointer = in(reg) thread_pointer,
+            context = in(reg) context,
+            sigreturn = sym dispatch::samestep_guest_return,
+            options(noreturn),
+        )
+    }
+}

@@ -1,0 +1,72 @@
+//! The machine's processes. One runs at a time, and the others wait for their futex.
+
+use std::io;
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use rustix::process::{
+    Pid, Signal, WaitOptions, getpid, getppid, set_parent_process_death_signal, setpgid, wait,
+};
+use rustix::thread::futex;
+
+use super::memory::pass_on;
+use crate::linux::wire::Errno;
+
+/// The place at which a process waits for its turn. It is in the shared heap.
+#[derive(Default)]
+pub(super) struct Turn(AtomicU32);
+
+/// The exit codes of a supervisor begin here. The rest is the signal that ended one of its children.
+pub(crate) const SIGNAL_EXIT_CODES: i32 = 128;
+
+impl Turn {
+    /// Lets the process run. From here on, the caller must not touch the kernel's state.
+    pub(super) fn give(&self) {
+        self.0.store(1, Ordering::Release);
+        let _has_not_waited_yet = futex::wake(&self.0, futex::Flags::empty(), 1);
+    }
+
+    pub(super) fn take(&self) {
+        while self.0.swap(0, Ordering::Acquire) == 0 {
+            let _has_changed = futex::wait(&self.0, futex::Flags::empty(), 0, None);
+        }
+    }
+}
+
+/// Returns in a child. The calling process stays behind as the parent of all processes of the node, and reaps them.
+///
+/// If one dies in the kernel, the others would wait for their turn for ever. So the supervisor ends, and they with it.
+pub(in crate::linux::sys) fn supervise() -> io::Result<()> {
+    setpgid(None, None)?;
+    if clone(0, getpid()).map_err(io::Error::from_raw_os_error)? {
+        return Ok(());
+    }
+    let mut signal = 0;
+    while signal == 0
+        && let Ok(Some((_, status))) = wait(WaitOptions::empty())
+    {
+        signal = status.terminating_signal().unwrap_or(0);
+    }
+    exit(SIGNAL_EXIT_CODES + signal)
+}
+
+/// Forks another child of the supervisor. Returns whether this is the new process.
+pub(super) fn fork() -> Result<bool, Errno> {
+    clone(libc::CLONE_PARENT, getppid().ok_or(libc::EAGAIN)?)
+}
+
+pub(super) fn exit(code: i32) -> ! {
+    // SAFETY: _exit(2) has no conditions.
+    unsafe { libc::_exit(code) }
+}
+
+fn clone(flags: i32, supervisor: Pid) -> Result<bool, Errno> {
+    let flags = flags | libc::CLONE_FILES | libc::SIGCHLD;
+    // SAFETY: the process has one thread.
+    let is_child = unsafe { pass_on(libc::SYS_clone, &[flags.cast_unsigned().into()]) }? == 0;
+    if is_child
+        && (set_parent_process_death_signal(Some(Signal::KILL)).is_err() || getppid() != Some(supervisor))
+    {
+        exit(0);
+    }
+    Ok(is_child)
+}

@@ -1,0 +1,261 @@
+//! Calls about memory on the machine. For an executable, its [`AddressSpace`] chooses and checks the addresses.
+
+use std::cell::Cell;
+use std::io::Error;
+use std::mem::ManuallyDrop;
+use std::ops::Range;
+use std::ptr;
+
+use crate::linux::kernel::{AddressSpace, Memory, Source};
+use crate::linux::process::PAGE_BYTES;
+use crate::linux::wire::Errno;
+
+/// The arguments of mmap(2).
+#[derive(Clone, Copy, Debug)]
+pub(in crate::linux::sys) struct Request {
+    pub(in crate::linux::sys) address: u64,
+    pub(in crate::linux::sys) length: u64,
+    pub(in crate::linux::sys) protection: i32,
+    pub(in crate::linux::sys) flags: i32,
+    pub(in crate::linux::sys) descriptor: i32,
+    pub(in crate::linux::sys) offset: u64,
+}
+
+thread_local! {
+    /// The address space of this process of the machine. Calls check pointers while they hold the kernel, so this
+    /// is a second way to it. It holds no reference count.
+    static SPACE: Cell<Option<ManuallyDrop<Memory>>> = const { Cell::new(None) };
+    static IS_MANAGED: Cell<bool> = const { Cell::new(false) };
+}
+
+impl Request {
+    /// Private zeros in exactly this range.
+    pub(in crate::linux::sys) fn zeros(range: Range<u64>, protection: i32) -> Self {
+        let flags = libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED;
+        Self {
+            address: range.start,
+            length: range.end - range.start,
+            protection,
+            flags,
+            descriptor: -1,
+            offset: 0,
+        }
+    }
+}
+
+/// Makes `memory` the address space of this process of the machine.
+///
+/// # Safety
+///
+/// The kernel keeps `memory` as long as a thread of this process makes calls.
+pub(in crate::linux::sys) unsafe fn manage(memory: &Memory) {
+    // SAFETY: the copy is never dropped, and the caller promises that the original outlives its uses.
+    SPACE.set(Some(ManuallyDrop::new(unsafe { ptr::read(memory) })));
+    IS_MANAGED.set(true);
+}
+
+#[inline]
+pub(super) fn is_managed() -> bool {
+    IS_MANAGED.get()
+}
+
+/// Calls `f` with the address space of the running executable.
+pub(in crate::linux::sys) fn with<R>(f: impl FnOnce(&mut AddressSpace) -> R) -> R {
+    let memory = SPACE.take().expect("only executables have an address space");
+    let result = f(&mut memory.lock());
+    SPACE.set(Some(memory));
+    result
+}
+
+/// Number of bytes at `address` that allow this access, up to `limit`. Of a function's memory, only null is known.
+#[inline]
+pub(in crate::linux::sys) fn accessible(address: u64, limit: usize, protection: i32) -> usize {
+    if is_managed() {
+        with(|space| space.accessible(address, limit as u64, protection)) as usize
+    } else if address == 0 {
+        0
+    } else {
+        limit
+    }
+}
+
+/// # Safety
+///
+/// The program asked for this mapping, or is being loaded.
+pub(in crate::linux::sys) unsafe fn map(mut request: Request, source: Option<Source>) -> Result<u64, Errno> {
+    let call = |Request { address, length, protection, flags, descriptor, offset }| {
+        let [protection, flags, descriptor] =
+            [protection, flags, descriptor].map(|it| it.cast_unsigned().into());
+        // SAFETY: the caller's promise.
+        unsafe { pass_on(libc::SYS_mmap, &[address, length, protection, flags, descriptor, offset]) }
+    };
+    if !is_managed() {
+        return call(request);
+    }
+    // Huge pages and limits of locked memory differ between machines. Low addresses are never chosen.
+    if request.flags & (libc::MAP_HUGETLB | libc::MAP_32BIT) != 0 {
+        return Err(libc::ENOMEM);
+    }
+    let length = Some(pages(0, request.length).end).filter(|length| *length > 0).ok_or(libc::EINVAL)?;
+    with(|space| {
+        if request.flags & (libc::MAP_FIXED | libc::MAP_FIXED_NOREPLACE) == 0 {
+            let hint = request.address - request.address % PAGE_BYTES;
+            request.address = space.find_free(hint, length).ok_or(libc::ENOMEM)?;
+        }
+        let range = allowed(request.address, length)?;
+        if request.flags & libc::MAP_FIXED_NOREPLACE != 0 && !space.is_free(&range) {
+            return Err(libc::EEXIST);
+        }
+        request.flags &= libc::MAP_TYPE | libc::MAP_ANONYMOUS;
+        request.flags |= libc::MAP_FIXED | libc::MAP_NORESERVE;
+        let base = call(request)?.wrapping_sub(request.offset);
+        space.insert(range, request.protection, source.map(|source| Source { base, ..source }));
+        Ok(request.address)
+    })
+}
+
+/// # Safety
+///
+/// The program asked for this, or is being replaced.
+pub(in crate::linux::sys) unsafe fn unmap(address: u64, length: u64) -> Result<(), Errno> {
+    let range = is_managed().then(|| allowed(address, length).map_err(|_| libc::EINVAL)).transpose()?;
+    // SAFETY: the caller's promise.
+    unsafe { pass_on(libc::SYS_munmap, &[address, length]) }?;
+    range.inspect(|range| drop(with(|space| space.remove(range))));
+    Ok(())
+}
+
+/// # Safety
+///
+/// The program made this call of mremap(2).
+pub(in crate::linux::sys) unsafe fn remap(
+    old: Range<u64>,
+    length: u64,
+    flags: i32,
+    target: u64,
+) -> Result<u64, Errno> {
+    let call = |flags: i32, target| {
+        let arguments = [old.start, old.end - old.start, length, flags.cast_unsigned().into(), target];
+        // SAFETY: the caller's promise.
+        unsafe { pass_on(libc::SYS_mremap, &arguments) }
+    };
+    if !is_managed() {
+        return call(flags, target);
+    }
+    with(|space| {
+        let region =
+            space.at(old.start).filter(|region| old.end <= region.end).cloned().ok_or(libc::EFAULT)?;
+        let grown = pages(old.start, length);
+        let start = if flags & libc::MREMAP_FIXED != 0 {
+            call(flags, allowed(target, length)?.start)
+        } else if flags & libc::MREMAP_DONTUNMAP == 0
+            && (grown.end <= old.end || space.is_free(&(old.end..grown.end)))
+        {
+            call(0, 0)
+        } else if flags & libc::MREMAP_MAYMOVE != 0 {
+            call(flags | libc::MREMAP_FIXED, space.find_free(0, grown.end - grown.start).ok_or(libc::ENOMEM)?)
+        } else {
+            Err(libc::ENOMEM)
+        }?;
+        if flags & libc::MREMAP_DONTUNMAP == 0 {
+            space.remove(&old);
+        }
+        let moved = |source: Source| Source {
+            base: source.base.wrapping_add(start.wrapping_sub(old.start)),
+            ..source
+        };
+        space.insert(pages(start, length), region.protection, region.source.map(moved));
+        Ok(start)
+    })
+}
+
+/// # Safety
+///
+/// The program asked for this, or is being loaded.
+pub(in crate::linux::sys) unsafe fn protect(address: u64, length: u64, protection: i32) -> Result<(), Errno> {
+    check_mapped(address, length)?;
+    // SAFETY: the caller's promise.
+    unsafe { pass_on(libc::SYS_mprotect, &[address, length, protection.cast_unsigned().into()]) }?;
+    if is_managed() {
+        with(|space| space.protect(&pages(address, length), protection));
+    }
+    Ok(())
+}
+
+/// # Safety
+///
+/// The program made this call of madvise(2).
+pub(in crate::linux::sys) unsafe fn advise(address: u64, length: u64, advice: i32) -> Result<(), Errno> {
+    check_mapped(address, length)?;
+    let advice = match advice {
+        _ if !is_managed() => advice,
+        // The load of the machine would decide when the pages are dropped.
+        libc::MADV_FREE => libc::MADV_DONTNEED,
+        libc::MADV_DONTNEED | libc::MADV_REMOVE | libc::MADV_WIPEONFORK | libc::MADV_KEEPONFORK => advice,
+        // The others up to here are hints. The node's Linux has no later ones.
+        0..=libc::MADV_PAGEOUT => return Ok(()),
+        _ => return Err(libc::EINVAL),
+    };
+    // SAFETY: the caller's promise.
+    unsafe { pass_on(libc::SYS_madvise, &[address, length, advice.cast_unsigned().into()]) }.map(drop)
+}
+
+/// Moves the end of the heap if it can, and returns the end.
+///
+/// # Safety
+///
+/// The program made this call of brk(2).
+pub(in crate::linux::sys) unsafe fn set_break(end: u64) -> Result<u64, Errno> {
+    if !is_managed() {
+        // SAFETY: the caller's promise.
+        return unsafe { pass_on(libc::SYS_brk, &[end]) };
+    }
+    let before = with(|space| space.program_break);
+    let (old, new) = (pages(0, before).end, pages(0, end).end);
+    let is_moved = AddressSpace::HEAP.contains(&end)
+        && if new > old {
+            let request = Request::zeros(old..new, libc::PROT_READ | libc::PROT_WRITE);
+            // SAFETY: the caller's promise.
+            unsafe { map(Request { flags: request.flags | libc::MAP_FIXED_NOREPLACE, ..request }, None) }
+                .is_ok()
+        } else {
+            // SAFETY: as above.
+            new == old || unsafe { unmap(new, old - new) }.is_ok()
+        };
+    let end = if is_moved { end } else { before };
+    with(|space| space.program_break = end);
+    Ok(end)
+}
+
+/// `ENOMEM` if a page of an executable's range is not mapped.
+pub(in crate::linux::sys) fn check_mapped(address: u64, length: u64) -> Result<(), Errno> {
+    let is_mapped = !is_managed() || accessible(address, length as usize, libc::PROT_NONE) as u64 == length;
+    if is_mapped { Ok(()) } else { Err(libc::ENOMEM) }
+}
+
+/// The whole pages of `length` bytes.
+pub(in crate::linux::sys) fn pages(start: u64, length: u64) -> Range<u64> {
+    start..start.saturating_add(length.checked_next_multiple_of(PAGE_BYTES).unwrap_or(u64::MAX))
+}
+
+/// Makes a call on the machine.
+///
+/// # Safety
+///
+/// It concerns the memory or the signal handlers of this process alone, and leaves the kernel's own intact.
+pub(in crate::linux::sys) unsafe fn pass_on(number: i64, given: &[u64]) -> Result<u64, Errno> {
+    let mut all = [0; 6];
+    all[..given.len()].copy_from_slice(given);
+    // SAFETY: the caller's promise.
+    match unsafe { libc::syscall(number, all[0], all[1], all[2], all[3], all[4], all[5]) } {
+        -1 => Err(Error::last_os_error().raw_os_error().unwrap_or(libc::EIO)),
+        result => Ok(result.cast_unsigned()),
+    }
+}
+
+/// The pages of a range that an executable may map.
+fn allowed(address: u64, length: u64) -> Result<Range<u64>, Errno> {
+    let range = pages(address, length);
+    let is_allowed = AddressSpace::ALL.start <= range.start && range.end <= AddressSpace::ALL.end;
+    if is_allowed { Ok(range) } else { Err(libc::ENOMEM) }
+}

@@ -1,0 +1,122 @@
+//! The vDSO of executables, see vdso(7). It reads the node's clocks from a page that the kernel keeps current.
+//!
+//! Without a vDSO, older Go programs read the machine's clock through the vsyscall page, which no trap sees.
+
+use std::time::Duration;
+use std::{io, ptr};
+
+use super::memory::pass_on;
+use crate::linux::kernel::AddressSpace;
+use crate::linux::sys::registers::PAGE_BYTES;
+
+/// Above all addresses that a program can unmap.
+pub(in crate::linux::sys) const ADDRESS: u64 = AddressSpace::ALL.end;
+
+/// The page after the code. Time stands still between two traps, so it is always right.
+#[repr(C)]
+struct Clocks {
+    /// The read after these is a system call, so that a loop around a clock lets time pass.
+    reads_left: i64,
+    wall_micros: u64,
+    /// Seconds and nanoseconds.
+    wall: [u64; 2],
+    monotonic: [u64; 2],
+}
+
+// A whole shared object, by the System V ABI and "Symbol Versioning" of the Linux Standard Base.
+std::arch::global_asm!(
+    r#"
+    .pushsection .rodata.samestep_guest_vdso,"a"
+    .balign 16
+    .globl samestep_guest_vdso
+    samestep_guest_vdso:
+    .Lelf:      // The header: a shared object for x86-64, with two segments.
+        .byte 0x7F, 0x45, 0x4C, 0x46, 2, 1, 1, 0; .quad 0; .short 3, 62; .long 1
+        .quad 0, 64, 0; .long 0; .short 64, 56, 2, 64, 0, 0
+                // PT_LOAD and PT_DYNAMIC.
+        .long 1, 5; .quad 0, 0, 0, {bytes}, {bytes}, 4096
+        .long 2, 4; .quad .Ldynamic - .Lelf, .Ldynamic - .Lelf, .Ldynamic - .Lelf, 160, 160, 8
+    .Ldynamic:  // HASH, STRTAB, SYMTAB, STRSZ, SYMENT, SONAME, VERSYM, VERDEF and VERDEFNUM.
+        .quad 4, .Lhash - .Lelf, 5, .Lnames - .Lelf, 6, .Lsymbols - .Lelf, 10, .Lnames_end - .Lnames, 11, 24
+        .quad 14, .Lobject_name - .Lnames, 0x6FFFFFF0, .Lversions - .Lelf, 0x6FFFFFFC, .Lversion - .Lelf
+        .quad 0x6FFFFFFD, 1, 0, 0
+    .Lsymbols:  // The null symbol, and two global functions.
+        .zero 24
+        .long .Lclock_name - .Lnames; .short 0x12, 1; .quad .Lclock_gettime - .Lelf, 0
+        .long .Lday_name - .Lnames; .short 0x12, 1; .quad .Lgettimeofday - .Lelf, 0
+    .Lhash:     // One bucket, whose chain has both.
+        .long 1, 3, 1, 0, 2, 0
+    .Lversion:  // Go needs versions. The number is the hash of the name.
+        .short 1, 0, 2, 1; .long 0x03AE75F6, 20, 0, .Lversion_name - .Lnames, 0
+    .Lversions: .short 0, 2, 2
+    .Lnames: .byte 0
+    .Lobject_name: .asciz "linux-vdso.so.1"
+    .Lversion_name: .asciz "LINUX_2.6"
+    .Lclock_name: .asciz "__vdso_clock_gettime"
+    .Lday_name: .asciz "__vdso_gettimeofday"
+    .Lnames_end:
+
+    .Lclock_gettime:    // Clocks 0 and 5 are the wall's, and 1, 4, 6 and 7 are monotonic.
+        movabs rcx, {clocks}
+        dec qword ptr [rcx]; js 3f
+        cmp edi, 7; ja 3f
+        mov eax, 0x21; bt eax, edi; jc 2f
+        mov eax, 0xD2; bt eax, edi; jnc 3f
+        add rcx, 16
+    2:  mov rax, [rcx + 16]; mov [rsi], rax
+        mov rax, [rcx + 24]; mov [rsi + 8], rax
+        xor eax, eax; ret
+    3:  mov eax, {clock_gettime}; syscall; ret
+
+    .Lgettimeofday:
+        movabs rcx, {clocks}
+        dec qword ptr [rcx]; js 3f
+        test rsi, rsi; jnz 3f
+        test rdi, rdi; jz 3f
+        mov rax, [rcx + 16]; mov [rdi], rax
+        mov rax, [rcx + 8]; mov [rdi + 8], rax
+        xor eax, eax; ret
+    3:  mov eax, {gettimeofday}; syscall; ret
+
+    .org .Lelf + {bytes}
+    .popsection
+    "#,
+    bytes = const CODE_BYTES,
+    clocks = const ADDRESS + PAGE_BYTES as u64,
+    clock_gettime = const libc::SYS_clock_gettime,
+    gettimeofday = const libc::SYS_gettimeofday,
+);
+
+unsafe extern "C" {
+    safe static samestep_guest_vdso: [u8; CODE_BYTES];
+}
+
+/// Maps the vDSO into this process. Its children inherit it.
+pub(in crate::linux::sys) fn map() -> io::Result<()> {
+    let (page, flags) =
+        (PAGE_BYTES as u64, libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_FIXED_NOREPLACE);
+    let [data, code] =
+        [libc::PROT_WRITE, libc::PROT_EXEC].map(|it| (libc::PROT_READ | it).cast_unsigned().into());
+    // SAFETY: the flags refuse a range that is in use.
+    unsafe { pass_on(libc::SYS_mmap, &[ADDRESS, 2 * page, data, flags.cast_unsigned().into(), u64::MAX]) }
+        .map_err(io::Error::from_raw_os_error)?;
+    // SAFETY: the page was just mapped.
+    unsafe {
+        ptr::with_exposed_provenance_mut::<[u8; CODE_BYTES]>(ADDRESS as usize).write(samestep_guest_vdso);
+    };
+    // SAFETY: as above.
+    unsafe { pass_on(libc::SYS_mprotect, &[ADDRESS, page, code]) }
+        .map(drop)
+        .map_err(io::Error::from_raw_os_error)
+}
+
+/// Sets the times that the vDSO of this process shows.
+pub(in crate::linux::sys) fn show(wall: Duration, monotonic: Duration) {
+    let parts = |time: Duration| [time.as_secs(), time.subsec_nanos().into()];
+    let (wall_micros, wall, monotonic) = (wall.subsec_micros().into(), parts(wall), parts(monotonic));
+    let page = ptr::with_exposed_provenance_mut::<Clocks>(ADDRESS as usize + PAGE_BYTES);
+    // SAFETY: `map` has mapped the page, and the program does not run.
+    unsafe { page.write(Clocks { reads_left: 31, wall_micros, wall, monotonic }) };
+}
+
+const CODE_BYTES: usize = 1024;
