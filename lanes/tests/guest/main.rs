@@ -4,6 +4,7 @@
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the programs are ordinary ones")]
 
 mod container;
+mod executables;
 mod shop;
 mod verdicts;
 

@@ -1,4 +1,4 @@
-//! Executables: what they see of the machine, their failures, and their determinism.
+//! Executables: their view of the machine, their failures, and their determinism.
 
 use std::collections::{BTreeSet, HashSet};
 use std::net::ToSocketAddrs;
@@ -80,6 +80,8 @@ fn the_machine_is_read_only_and_hidden_beyond_its_shares() {
         (fs::read_dir(&shared).unwrap().count(), fs::read(shared.join("file")).unwrap()),
         (3, b"pears\n".to_vec())
     );
+    let beside = shell("echo own >$0/own && cat $0/own").arg(directory.path()).share(&shared);
+    assert_eq!((output(1, beside), directory.path().join("own").exists()), (vec!["own".to_owned()], false));
     assert!(matches!(run(1, shell("true").share("/")).0, Err(RunError::Setup { .. })));
     assert!(matches!(run(1, shell("true").copy(&hidden, "/usr/hidden")).0, Err(RunError::Setup { .. })));
 }

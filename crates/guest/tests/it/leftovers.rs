@@ -14,7 +14,7 @@ use std::time::Duration;
 use rustix::process::{Pid, Signal, kill_process};
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
-use samestep_test_support::{child, require, wait_until};
+use samestep_test_support::{child, require, size, wait_until};
 use signal_hook::consts::SIGINT;
 
 use crate::elsewhere::copy_binary;
@@ -83,6 +83,37 @@ fn ports_of(processes: &BTreeSet<i32>) -> Vec<String> {
 
 fn end(child: &Child, signal: Signal) {
     kill_process(Pid::from_child(child), signal).unwrap();
+}
+
+#[test]
+fn runs_of_executables_leave_no_memory_and_no_descriptors() {
+    require!(support());
+    child::enter(|| {
+        let run = |seeds: std::ops::Range<u64>| {
+            for seed in seeds {
+                let program =
+                    Program::executable("/bin/sh").args(["-c", "echo pears | cat >/dev/shm/orders"]);
+                MemoryWorld::new(seed).block_on(|providers| program.run(providers)).unwrap();
+            }
+            let processes = processes_of(&std::env::current_exe().unwrap());
+            let used = |id: &i32| {
+                let pages = fs::read_to_string(format!("/proc/{id}/statm")).unwrap();
+                let data_pages: usize = pages.split(' ').nth(5).unwrap().parse().unwrap();
+                (fs::read_dir(format!("/proc/{id}/fd")).unwrap().count(), data_pages)
+            };
+            processes.iter().map(used).collect::<Vec<_>>()
+        };
+        let (before, after) = (run(0..10), run(10..size(30, 1010)));
+        println!("descriptors and pages of data, of the test and its server: {before:?}, then {after:?}");
+        assert_eq!((before.len(), after.len()), (2, 2));
+        assert!(
+            before.iter().zip(after).all(|(before, after)| after.0 == before.0 && after.1 <= before.1 + 256)
+        );
+    });
+    let directory = tempfile::tempdir().unwrap();
+    let output = child::command_of(&copy_binary(directory.path())).output().unwrap();
+    println!("{}", String::from_utf8_lossy(&output.stdout));
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[test]

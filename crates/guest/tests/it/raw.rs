@@ -1,7 +1,9 @@
 //! What safe Rust does not offer. Calls go by their numbers, so that a test reaches each entry of the table.
 
+use std::ffi::CStr;
 use std::fs::File;
 use std::io;
+use std::net::Ipv4Addr;
 use std::os::fd::{AsRawFd, FromRawFd, OwnedFd};
 use std::ptr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
@@ -155,4 +157,46 @@ pub(crate) fn spin_until(flag: &AtomicU32) {
 pub(crate) fn time_stamp() -> u64 {
     // SAFETY: each x86-64 has the instruction.
     unsafe { std::arch::x86_64::_rdtsc() }
+}
+
+/// The name, the IPv4 address and the netmask of each interface.
+pub(crate) fn interfaces() -> Vec<(String, Ipv4Addr, Ipv4Addr)> {
+    let (mut next, mut all) = (ptr::null_mut(), Vec::new());
+    // SAFETY: the function writes a list, which is never freed.
+    assert_eq!(unsafe { libc::getifaddrs(&raw mut next) }, 0);
+    // SAFETY: each pointer of the list is null or valid.
+    while let Some(entry) = unsafe { next.as_ref() } {
+        let v4 = |address: *mut libc::sockaddr| {
+            // SAFETY: as above.
+            let address =
+                unsafe { address.as_ref() }.filter(|it| i32::from(it.sa_family) == libc::AF_INET)?;
+            Some(Ipv4Addr::from([2, 3, 4, 5].map(|index| address.sa_data[index].cast_unsigned())))
+        };
+        // SAFETY: each entry has a name.
+        let name = unsafe { CStr::from_ptr(entry.ifa_name) }.to_string_lossy().into_owned();
+        all.extend(
+            v4(entry.ifa_addr).zip(v4(entry.ifa_netmask)).map(|(address, mask)| (name, address, mask)),
+        );
+        next = entry.ifa_next;
+    }
+    all
+}
+
+/// The function of the C library, whose locks are free in the child.
+pub(crate) fn fork() -> i32 {
+    // SAFETY: the children of the tests use no lock that another thread of theirs may hold.
+    unsafe { libc::fork() }
+}
+
+/// Starts a child by the call with this number. It exits with code 9, and touches no memory.
+pub(crate) fn fork_and_exit(mut number: i64) -> i64 {
+    // SAFETY: only the parent goes on after this code.
+    unsafe {
+        std::arch::asm!(
+            "syscall; test rax, rax; jnz 2f; mov eax, {exit}; syscall; 2:",
+            exit = const libc::SYS_exit,
+            inout("rax") number, in("rdi") 9, out("rcx") _, out("r11") _,
+        );
+    }
+    number
 }

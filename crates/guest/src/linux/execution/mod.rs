@@ -11,7 +11,7 @@ mod unwind;
 
 use std::os::unix::process::ExitStatusExt;
 
-use samestep_provider_traits::Providers;
+use samestep_provider_traits::{Providers, TimeProvider};
 
 use crate::error::RunError;
 use crate::linux::launcher::Process;
@@ -41,18 +41,24 @@ pub(crate) async fn execute<P: Providers>(
         Code::Function { .. } => None,
     };
     let table = inspected.as_ref().and_then(|file| file.table());
+    if let Code::Executable { path } = &start.code {
+        // No process maps a script.
+        reporter.note_input(path.clone());
+    }
     let mut process =
         Process::start(&start, table).map_err(|error| reporter.fail(RunError::Process(error)))?;
     let mut rarity = None;
     let ending = loop {
         let Ok(turn) = process.receive() else {
             let status = process.kill().map_err(RunError::Process)?;
-            let signal = status.signal().or(status
-                .code()
-                .filter(|code| *code > SIGNAL_EXIT_CODES)
-                .map(|code| code - SIGNAL_EXIT_CODES));
-            return Err(reporter.lost(signal, status.code() == Some(OVERFLOW_EXIT_CODE)));
+            let of_child = status.code().map(|code| code - SIGNAL_EXIT_CODES).filter(|signal| *signal > 0);
+            return Err(
+                reporter.lost(status.signal().or(of_child), status.code() == Some(OVERFLOW_EXIT_CODE))
+            );
         };
+        if let Some(time) = turn.not_before {
+            providers.time().sleep_until(time).await;
+        }
         reporter.take(turn.reports, &turn.step)?;
         if !turn.write_back.is_empty() {
             node.write_back(turn.write_back).await;

@@ -227,7 +227,7 @@ impl<P: Providers> Reporter<P> {
         errors
     }
 
-    fn note_input(&mut self, path: Vec<u8>) {
+    pub(super) fn note_input(&mut self, path: Vec<u8>) {
         let file = inputs::inspect(&path);
         if self.loaded.insert(path) {
             let (name, contents) = (file.name(), file.contents());

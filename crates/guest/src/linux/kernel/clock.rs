@@ -12,6 +12,7 @@ use crate::linux::wire::Clocks;
 pub(crate) struct Clock {
     node: Clocks,
     ahead: Duration,
+    has_skipped: bool,
     unit: Duration,
     /// Units since the start.
     units: u64,
@@ -21,7 +22,7 @@ pub(crate) struct Clock {
 
 impl Clock {
     pub(super) fn new(node: Clocks, unit: Duration) -> Self {
-        Self { node, ahead: Duration::ZERO, unit, units: 0, busy_units: 0 }
+        Self { node, ahead: Duration::ZERO, has_skipped: false, unit, units: 0, busy_units: 0 }
     }
 
     pub(crate) fn now(&self) -> Clocks {
@@ -56,9 +57,14 @@ impl Clock {
         let ahead = deadline.saturating_sub(self.node.monotonic);
         let is_near = ahead <= 2 * SHORT_SLEEP && ahead <= self.ahead + SHORT_SLEEP;
         if is_near {
-            self.ahead = self.ahead.max(ahead);
+            (self.ahead, self.has_skipped) = (self.ahead.max(ahead), true);
         }
         is_near
+    }
+
+    /// The time until which the node must wait before it takes the next turn's work, so that no sleep was too short.
+    pub(crate) fn take_skipped(&mut self) -> Option<Duration> {
+        std::mem::take(&mut self.has_skipped).then(|| self.now().monotonic)
     }
 
     /// Counts units of work. Returns a time if the node must have a turn until then.

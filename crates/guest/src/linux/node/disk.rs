@@ -34,8 +34,8 @@ impl<P: Providers> World<P> {
 
     async fn handle_path(&self, call: Handle, request: DiskRequest) -> io::Result<DiskReply> {
         let storage = self.providers.storage();
-        for (directory, mode) in needed_directories(&request) {
-            storage.preload(directory.as_ref(), None, mode).await?;
+        for (directory, mode) in needed_directories(&request, &self.shares) {
+            storage.preload(directory, None, mode).await?;
         }
         match request {
             DiskRequest::Open { path, flags } => {
@@ -115,7 +115,9 @@ impl<P: Providers> World<P> {
 
 /// The directories of every container that a request needs, with their modes. They appear at their first use, because
 /// programs list the root, which is their working directory.
-fn needed_directories(request: &DiskRequest) -> Vec<(&'static str, u32)> {
+///
+/// So do the directories above `shares`. They differ between checkouts, and must not change a run that leaves them alone.
+fn needed_directories<'a>(request: &'a DiskRequest, shares: &[PathBuf]) -> Vec<(&'a Path, u32)> {
     let (paths, creates): (&[&Vec<u8>], bool) = match request {
         DiskRequest::Open { path, flags } => (&[path], flags.creates),
         DiskRequest::Create { path, .. } => (&[path], true),
@@ -130,9 +132,14 @@ fn needed_directories(request: &DiskRequest) -> Vec<(&'static str, u32)> {
     let is_filled = |directory: &str| {
         creates && is_used(directory) && paths.iter().all(|path| path.len() > directory.len())
     };
+    let parent = paths.last().and_then(|path| as_path(path).parent()).filter(|it| *it != Path::new(""));
+    let is_above_share =
+        |path: &Path| shares.iter().any(|share| share.strip_prefix("/").is_ok_and(|it| it.starts_with(path)));
     [is_used("tmp").then_some(("tmp", 0o1777)), is_filled("etc").then_some(("etc", 0o755))]
         .into_iter()
         .flatten()
+        .map(|(name, mode)| (Path::new(name), mode))
+        .chain(parent.filter(|parent| creates && is_above_share(parent)).map(|parent| (parent, 0o755)))
         .collect()
 }
 

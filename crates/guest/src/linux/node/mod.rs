@@ -20,6 +20,7 @@ use std::collections::BTreeMap;
 use std::future::{Future, pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
@@ -49,6 +50,7 @@ struct World<P: Providers> {
     closing: Rc<Closing<P>>,
     files: Rc<OpenFiles<P>>,
     date: Date,
+    shares: Rc<[PathBuf]>,
 }
 
 /// The tasks of a socket, and their operations.
@@ -65,7 +67,7 @@ struct Socket<P: Providers> {
 }
 
 impl<P: Providers> Node<P> {
-    pub(crate) fn new(providers: P, date: Date) -> Self {
+    pub(crate) fn new(providers: P, date: Date, shares: &[PathBuf]) -> Self {
         Self {
             world: World {
                 providers,
@@ -74,6 +76,7 @@ impl<P: Providers> Node<P> {
                 closing: Rc::new(Closing::new()),
                 files: Rc::new(OpenFiles::new()),
                 date,
+                shares: shares.into(),
             },
         }
     }
@@ -229,7 +232,7 @@ impl<P: Providers> World<P> {
 
 impl<P: Providers> Clone for World<P> {
     fn clone(&self) -> Self {
-        let Self { providers, reports, sockets, closing, files, date } = self;
+        let Self { providers, reports, sockets, closing, files, date, shares } = self;
         Self {
             providers: providers.clone(),
             reports: Rc::clone(reports),
@@ -237,6 +240,7 @@ impl<P: Providers> Clone for World<P> {
             closing: Rc::clone(closing),
             files: Rc::clone(files),
             date: *date,
+            shares: Rc::clone(shares),
         }
     }
 }

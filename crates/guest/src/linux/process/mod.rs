@@ -244,9 +244,16 @@ impl Process {
 
     /// Ends a turn. Only turns in which time may pass carry work and reports.
     fn send(&mut self, step: Step) {
-        let mut turn = Turn { reports: Vec::new(), write_back: Vec::new(), operations: Vec::new(), step };
+        let mut turn = Turn {
+            not_before: None,
+            reports: Vec::new(),
+            write_back: Vec::new(),
+            operations: Vec::new(),
+            step,
+        };
         if matches!(turn.step, Step::Wait { .. } | Step::End(_)) {
             self.output_bytes = 0;
+            turn.not_before = self.kernel.node.clock.take_skipped();
             turn.reports = take(&mut self.reports);
             turn.write_back = self.page_caches.take_changes();
             turn.operations = self.kernel.node.files.take_operations();

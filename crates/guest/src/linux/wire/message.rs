@@ -72,6 +72,8 @@ pub(crate) struct Clocks {
 /// The end of a stretch in which the process ran.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct Turn {
+    /// The monotonic time before which nothing of this turn has happened, if the process has slept without the node.
+    pub(crate) not_before: Option<Duration>,
     pub(crate) reports: Vec<Report>,
     /// Changes of mapped files. The node writes them before it starts the operations.
     pub(crate) write_back: Vec<WriteBack>,

@@ -9,9 +9,20 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use super::{Report, conformance};
-use crate::raw::{Register, call, fd, owned, syscall};
+use crate::raw::{self, Register, call, fd, owned, syscall};
 
-conformance!(identity, threads, signals, clocks, limits, thread_limit, broken_pipes, credentials, scheduling);
+conformance!(
+    identity,
+    threads,
+    signals,
+    clocks,
+    limits,
+    thread_limit,
+    broken_pipes,
+    credentials,
+    scheduling,
+    interfaces
+);
 
 fn identity(report: &mut Report, _: &Path) {
     let status = fs::read_to_string("/proc/self/status").unwrap();
@@ -65,6 +76,11 @@ fn credentials(report: &mut Report, _: &Path) {
     }
     let mut header = [0_u32; 2];
     report.add("version of capabilities", call!(SYS_capget, &mut header).map(|_| header[0]));
+}
+
+fn interfaces(report: &mut Report, _: &Path) {
+    let all = raw::interfaces();
+    report.fact("loopback", all.iter().find(|(_, address, _)| address.is_loopback()));
 }
 
 fn scheduling(report: &mut Report, _: &Path) {

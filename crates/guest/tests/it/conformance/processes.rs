@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::PermissionsExt;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::{CommandExt, ExitStatusExt};
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -14,13 +15,13 @@ use super::signals::bit;
 use super::{Report, conformance};
 use crate::raw::{self, call, fd, peek, poke};
 
-conformance!(executables only: commands, scripts, forks, groups, locks, shared_memory, handlers, bad_pointers);
+conformance!(executables only: commands, scripts, forks, groups, locks, shared_memory, handlers, bad_pointers, sent_files, notifications);
 
 /// Starts a child that exits with the result of `main`.
 fn fork(main: impl FnOnce() -> i64) -> i64 {
-    match call!(SYS_fork).unwrap() {
+    match raw::fork() {
         0 => call!(SYS_exit_group, main()).unwrap(),
-        child => child,
+        child => child.into(),
     }
 }
 
@@ -38,6 +39,7 @@ fn commands(report: &mut Report, _: &Path) {
         "pipeline",
         shell("printf 'b\\na\\n' | sort | tr a-z A-Z >sorted; cat sorted; echo $FRUIT; exit 3"),
     );
+    report.fact("a pipe by its path", shell("echo late | { sleep 0.01; cat /dev/stdin; }"));
     report.fact("broken pipe", shell("yes | head -n 1"));
     report.fact("killed", shell("kill -TERM $$"));
     report.fact("trap", shell("trap 'echo caught' USR1; kill -USR1 $$; sleep 100000 & kill $!; wait $!"));
@@ -83,6 +85,10 @@ fn forks(report: &mut Report, _: &Path) {
     report.add("wait", status(child));
     report.add("again", status(child));
     report.add("gone", call!(SYS_kill, child, 0));
+    for number in [libc::SYS_fork, libc::SYS_vfork] {
+        report.add("by its own call", status(raw::fork_and_exit(number)));
+    }
+    report.fact("clone3 without arguments", call!(SYS_clone3).is_err());
     report.add("crash", status(fork(|| peek(16).into())).map(|status| status & 0x7F));
     // The end of a process also ends a thread that waits in a call.
     let ends_with_a_thread = || {
@@ -180,6 +186,45 @@ fn handlers(report: &mut Report, _: &Path) {
     );
     let mut pointer = 0_u64;
     report.add("thread pointer", call!(SYS_arch_prctl, 0x1003, &mut pointer).map(|_| pointer != 0));
+}
+
+fn sent_files(report: &mut Report, _: &Path) {
+    let (mut file, (near, far), mut offset) =
+        (raw::file_with("page", b"pears and plums"), UnixStream::pair().unwrap(), 10_u64);
+    report.add(
+        "at an offset",
+        call!(SYS_sendfile, fd(&near), fd(&file), &mut offset, 99).map(|count| (count, offset)),
+    );
+    report.add("at the position", call!(SYS_sendfile, fd(&near), fd(&file), 0, 6));
+    drop(near);
+    report.fact(
+        "received, and left",
+        (io::read_to_string(far).unwrap(), io::read_to_string(&mut file).unwrap()),
+    );
+}
+
+fn notifications(report: &mut Report, _: &Path) {
+    let in_child = || {
+        let (mut near, far) = UnixStream::pair().unwrap();
+        call!(SYS_ioctl, fd(&far), libc::FIOASYNC, &1).unwrap();
+        call!(SYS_fcntl, fd(&far), libc::F_SETOWN, call!(SYS_getpid).unwrap()).unwrap();
+        near.write(b"x").map_or(1, |_| 0)
+    };
+    report.add("SIGIO", status(fork(in_child)));
+    let (mut reader, writer) = io::pipe().unwrap();
+    let parent = fork(|| {
+        let (mut is_set, set) = io::pipe().unwrap();
+        fork(|| {
+            call!(SYS_prctl, libc::PR_SET_PDEATHSIG, libc::SIGKILL)
+                .and_then(|_| call!(SYS_close, fd(&set)))
+                .unwrap();
+            call!(SYS_pause).unwrap_or(1)
+        });
+        drop(set);
+        is_set.read(&mut [0]).map_or(1, |_| 0)
+    });
+    drop(writer);
+    report.add("an orphan ends with its parent", status(parent).and_then(|_| reader.read(&mut [0])));
 }
 
 fn bad_pointers(report: &mut Report, _: &Path) {

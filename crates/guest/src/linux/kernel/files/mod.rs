@@ -338,10 +338,12 @@ impl Files {
     }
 }
 
+const ANONYMOUS_INODES: u64 = 1 << 48;
+
 impl FileId {
     /// An inode number that no file of a disk has.
     fn inode(self) -> u64 {
-        self.0 | 1 << 48
+        self.0 | ANONYMOUS_INODES
     }
 }
 

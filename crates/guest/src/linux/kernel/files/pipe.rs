@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use super::{FileId, Files, Kind, ready, take_bytes};
+use super::{ANONYMOUS_INODES, FileId, Files, Kind, ready, take_bytes};
 use crate::linux::wire::Errno;
 
 #[derive(Debug, Default)]
@@ -34,6 +34,8 @@ impl Files {
     pub(crate) fn open_fifo(&mut self, inode: u64, access: i32) -> FileId {
         let pipe = self.pipes.entry(inode).or_default();
         let alone_since = match access {
+            // Only a FIFO with a name waits for its other side.
+            _ if inode & ANONYMOUS_INODES != 0 => None,
             libc::O_RDONLY => pipe.writers.is_empty().then_some(pipe.opened[WRITERS]),
             libc::O_WRONLY => pipe.readers.is_empty().then_some(pipe.opened[READERS]),
             _ => None,

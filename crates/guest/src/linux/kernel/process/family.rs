@@ -115,6 +115,7 @@ impl Kernel {
             descriptors: parent.descriptors.clone(),
             limits: parent.limits.clone(),
             death_signal: 0,
+            exit: None,
             ..*parent
         };
         for file in child.descriptors.files().chain(child.mappings.files()) {

@@ -3,9 +3,10 @@
 use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
 use super::fs::contents;
 use super::signals::read_signals;
-use super::waiting::{receive, send};
+use super::waiting::{holding, receive, send};
 use crate::linux::kernel::{Device, FileId};
 use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::machine::runs_executable;
 use crate::linux::wire::Errno;
 
 pub(super) fn read(fd: Fd, buffer: Ptr<u8>, length: usize) -> Result<usize, Errno> {
@@ -65,6 +66,30 @@ pub(super) fn pwritev2(
     let status = [(libc::RWF_APPEND, libc::O_APPEND), (SYNC, libc::O_DSYNC)];
     let status = status.into_iter().filter(|(flag, _)| flags.has(*flag)).map(|(_, status)| status).sum();
     write_from(fd, &vector.read_vector(count)?, (offset != -1).then_some(offset), status)
+}
+
+/// Sends a file to a socket or a pipe. Programs copy to other files themselves, and so do all functions.
+pub(super) fn sendfile(target: Fd, source: Fd, offset: Ptr<u64>, length: usize) -> Result<usize, Errno> {
+    const CHUNK_BYTES: usize = 256 << 10;
+    if !runs_executable() {
+        return Err(libc::ENOSYS);
+    }
+    let ((target, Class::Stream), (source, Class::Named)) =
+        (classify(target, None)?, classify(source, None)?)
+    else {
+        return Err(libc::EINVAL);
+    };
+    let send_chunk = || {
+        let start = offset.read_optional()?.map_or_else(|| contents::seek(source, 0, libc::SEEK_CUR), Ok)?;
+        let bytes = contents::read_at(source, start, length.min(CHUNK_BYTES))?;
+        let count = send(target, Flags::default(), &bytes, |files, rest| files.write(target, rest))?;
+        match offset.optional() {
+            Some(offset) => offset.write(start + count as u64)?,
+            None => _ = contents::seek(source, (start + count as u64).cast_signed(), libc::SEEK_SET)?,
+        }
+        Ok(count)
+    };
+    holding(target, || holding(source, send_chunk))
 }
 
 pub(super) fn lseek(fd: Fd, distance: i64, whence: i32) -> Result<u64, Errno> {

@@ -39,6 +39,7 @@ table! {
         SYS_pwritev => pwritev,
         SYS_preadv2 => preadv2,
         SYS_pwritev2 => pwritev2,
+        SYS_sendfile => sendfile,
         SYS_lseek => lseek,
     }
     mod descriptors {
@@ -274,7 +275,7 @@ table! {
     // Programs probe these calls, and do without them on a kernel that lacks them.
     const ENOSYS {
         SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register, SYS_io_setup, SYS_copy_file_range,
-        SYS_sendfile, SYS_splice, SYS_openat2, SYS_epoll_pwait2, SYS_pidfd_open,
+        SYS_splice, SYS_openat2, SYS_epoll_pwait2, SYS_pidfd_open,
         SYS_futex_waitv, SYS_rseq, SYS_get_mempolicy, SYS_set_mempolicy, SYS_mbind, SYS_pkey_alloc,
         SYS_userfaultfd, SYS_perf_event_open, SYS_bpf, SYS_fanotify_init, SYS_name_to_handle_at,
         SYS_landlock_create_ruleset, SYS_keyctl,

@@ -1,7 +1,7 @@
 //! Loops that wait for another thread without a system call or a site, such as some of Go's runtime.
 //!
 //! A timer of the machine makes the thread take single steps. If its registers and all memory that it writes return
-//! to an earlier state, it would loop for ever. It then runs on to the least state of that cycle, and sleeps there.
+//! to an earlier state, it would never leave the loop. It then runs on to the least state of that cycle, and sleeps there.
 //! So the moment of the timer makes no difference. A thread that computes has no cycle, and notices nothing.
 
 use std::cell::Cell;
@@ -11,6 +11,7 @@ use std::time::Duration;
 use std::{io, ptr, slice};
 
 use iced_x86::{Decoder, DecoderOptions, InstructionInfoFactory, Mnemonic, OpAccess, Register};
+use rustix::time::{ClockId, clock_gettime};
 
 use crate::linux::process;
 use crate::linux::sys::dispatch;
@@ -39,6 +40,8 @@ struct Progress {
     calls: u64,
     /// Ticks since that number changed, or since the last cycle.
     ticks: u32,
+    /// The CPU time of the process before these ticks. Linux may merge ticks.
+    since: Duration,
     /// Cycles since that number changed.
     cycles: u32,
 }
@@ -46,7 +49,7 @@ struct Progress {
 thread_local! {
     /// Set only between two steps, so that no fork copies it. A raw pointer needs no destructor.
     static SEARCH: Cell<*mut Search> = const { Cell::new(ptr::null_mut()) };
-    static PROGRESS: Cell<Progress> = const { Cell::new(Progress { calls: 0, ticks: 0, cycles: 0 }) };
+    static PROGRESS: Cell<Progress> = const { Cell::new(Progress { calls: 0, ticks: 0, since: Duration::ZERO, cycles: 0 }) };
     static LIMIT: Cell<Duration> = const { Cell::new(Duration::MAX) };
 }
 
@@ -82,10 +85,10 @@ pub(super) fn tick(was_stepping: bool) {
     let now = if calls == before.calls {
         Progress { ticks: before.ticks + 1, ..before }
     } else {
-        Progress { calls, ..Progress::default() }
+        Progress { calls, since: cpu_time(), ..Progress::default() }
     };
     PROGRESS.set(now);
-    if TICK * now.ticks >= LIMIT.get() {
+    if now.ticks > 0 && cpu_time().saturating_sub(now.since) >= LIMIT.get() {
         process::end_stuck();
     }
     if was_stepping {
@@ -101,7 +104,7 @@ pub(super) fn step() -> bool {
     let state = context::with(|context| search.state(context));
     if search.least == Some(state) {
         let before = PROGRESS.get();
-        PROGRESS.set(Progress { ticks: 0, cycles: before.cycles + 1, ..before });
+        PROGRESS.set(Progress { ticks: 0, since: cpu_time(), cycles: before.cycles + 1, ..before });
         if before.cycles == CYCLES_MAX {
             process::end_stuck();
         }
@@ -169,6 +172,10 @@ fn continue_search(mut search: Box<Search>) {
         context::with(request_step);
         SEARCH.set(Box::into_raw(search));
     }
+}
+
+fn cpu_time() -> Duration {
+    Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
 fn request_step(context: &mut Context) {

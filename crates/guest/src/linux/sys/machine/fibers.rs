@@ -31,11 +31,12 @@ pub(in crate::linux::sys) struct Hooks {
 /// All fibers of the node, in the shared heap.
 struct Fibers {
     all: RefCell<BTreeMap<ThreadId, Rc<Fiber>>>,
-    running: Cell<ThreadId>,
+    running: RefCell<Rc<Fiber>>,
     hooks: Hooks,
 }
 
 struct Fiber {
+    id: ThreadId,
     host: RefCell<Rc<Host>>,
     /// The lowest address of the stack.
     stack: usize,
@@ -56,11 +57,11 @@ thread_local! {
 
 /// Runs the first thread of the node.
 pub(in crate::linux::sys) fn start(first: ThreadId, hooks: Hooks) -> ! {
-    let fibers = Fibers { all: RefCell::default(), running: Cell::new(first), hooks };
-    FIBERS.set(Some(Box::leak(Box::new(fibers))));
     let host = Rc::new(Host::default());
     let stack = host.take_stack().expect("the first thread must get a stack");
-    insert(first, host, stack, prepare_stack(stack, &Context::default()));
+    let fiber = Fiber::new(first, host, stack, prepare_stack(stack, &Context::default()));
+    let all = RefCell::new(BTreeMap::from([(first, Rc::clone(&fiber))]));
+    FIBERS.set(Some(Box::leak(Box::new(Fibers { all, running: RefCell::new(fiber), hooks }))));
     (hooks.begin_host)();
     run_without_return()
 }
@@ -90,7 +91,7 @@ pub(in crate::linux::sys) fn spawn(
         }
     }
     let id = add();
-    insert(id, host, stack, stack_pointer);
+    fibers().all.borrow_mut().insert(id, Fiber::new(id, host, stack, stack_pointer));
     Ok(id)
 }
 
@@ -112,7 +113,7 @@ pub(in crate::linux::sys) fn move_to_new_host() -> Result<(), Errno> {
 /// Runs a thread, and returns when the calling one runs again.
 pub(in crate::linux::sys) fn switch(next: ThreadId) {
     let (stack_pointer, own) = locate();
-    fibers().running.set(next);
+    drop(select(next));
     let (_, other) = locate();
     let context = context::CURRENT.get();
     if own != other {
@@ -131,8 +132,8 @@ pub(in crate::linux::sys) fn switch(next: ThreadId) {
 pub(in crate::linux::sys) fn leave(next: ThreadId) -> ! {
     let (_, own) = locate();
     let is_last = {
-        let fiber = fibers().all.borrow_mut().remove(&fibers().running.replace(next));
-        let fiber = fiber.expect("the running thread must have a fiber");
+        let fiber = select(next);
+        fibers().all.borrow_mut().remove(&fiber.id);
         let host = fiber.host.borrow();
         // Only another fiber of this host can take the stack, and none runs before this one has left it.
         host.spare_stacks.borrow_mut().push(fiber.stack);
@@ -204,12 +205,19 @@ extern "C" fn begin() -> ! {
     );
     // SAFETY: `prepare_stack` has written the frame.
     context::CURRENT.set(unsafe { &raw mut (*frame).context });
-    (hooks().begin_thread)(fibers().running.get())
+    let id = running().id;
+    (hooks().begin_thread)(id)
 }
 
-fn insert(id: ThreadId, host: Rc<Host>, stack: usize, stack_pointer: usize) {
-    let fiber = Fiber { host: RefCell::new(host), stack, stack_pointer: Cell::new(stack_pointer) };
-    fibers().all.borrow_mut().insert(id, Rc::new(fiber));
+impl Fiber {
+    fn new(id: ThreadId, host: Rc<Host>, stack: usize, stack_pointer: usize) -> Rc<Self> {
+        Rc::new(Self { id, host: RefCell::new(host), stack, stack_pointer: Cell::new(stack_pointer) })
+    }
+}
+
+/// Makes a fiber the running one, and returns the last.
+fn select(next: ThreadId) -> Rc<Fiber> {
+    fibers().running.replace(Rc::clone(&fibers().all.borrow()[&next]))
 }
 
 /// Switches to the running fiber, which is of this host, and abandons the calling stack.
@@ -239,7 +247,7 @@ fn locate() -> (*mut usize, *const Turn) {
 }
 
 fn running() -> Rc<Fiber> {
-    Rc::clone(&fibers().all.borrow()[&fibers().running.get()])
+    Rc::clone(&fibers().running.borrow())
 }
 
 fn fibers() -> &'static Fibers {

@@ -12,7 +12,7 @@ use crate::linux::sys::registers::PAGE_BYTES;
 /// Above all addresses that a program can unmap.
 pub(in crate::linux::sys) const ADDRESS: u64 = AddressSpace::ALL.end;
 
-/// The page after the code. Time stands still between two traps, so it is always right.
+/// The page after the code. No time passes between two traps, so it is always right.
 #[repr(C)]
 struct Clocks {
     /// The read after these is a system call, so that a loop around a clock lets time pass.

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::mem::take;
 use std::net::{IpAddr, SocketAddr};
 
-use super::{Address, NAME_SERVER, Received, State, Target};
+use super::{Address, NAME_SERVER, Received, State, Target, netlink};
 use crate::linux::kernel::files::{FileId, Files, ready};
 use crate::linux::wire::{Errno, Handle, Operation};
 
@@ -85,6 +85,13 @@ impl Files {
     ) -> Result<usize, Errno> {
         let socket = self.existing_socket(id);
         socket.error.take().map_or(Ok(()), Err)?;
+        if let Some(Address::Netlink(port)) = socket.local {
+            for bytes in netlink::respond(bytes, port, self.network.address) {
+                self.datagrams(id)?.push(Datagram { source: Address::Netlink(0), header: None, bytes });
+            }
+            self.touch(id);
+            return Ok(bytes.len());
+        }
         let no_peer = if socket.internet_address().is_some() { libc::EDESTADDRREQ } else { libc::ENOTCONN };
         let own = self.datagrams(id)?;
         if own.is_write_shut {

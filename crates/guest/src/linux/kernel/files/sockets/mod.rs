@@ -1,10 +1,11 @@
-//! Sockets of the Internet and Unix families.
+//! Sockets of the Internet, Unix and netlink families.
 //!
 //! If both ends are in this kernel, the bytes never leave it, and no fault of the network reaches them. Other ends
 //! are reached through the node.
 
 mod connect;
 mod datagram;
+mod netlink;
 mod options;
 mod ports;
 mod resolver;
@@ -27,6 +28,7 @@ pub(crate) enum Family {
     V4,
     V6,
     Unix,
+    Netlink,
 }
 
 /// The address of a socket. An IPv4 address is never in its IPv6 form.
@@ -35,6 +37,8 @@ pub(crate) enum Address {
     Internet(SocketAddr),
     /// The name of a Unix socket. Empty if it has none.
     Unix(Vec<u8>),
+    /// The port of a netlink socket. That of the kernel is 0.
+    Netlink(u32),
 }
 
 /// The identity of a bound Unix socket.
@@ -138,7 +142,9 @@ impl Files {
     pub(crate) fn open_socket(&mut self, family: Family, is_stream: bool) -> FileId {
         let state = if is_stream { State::Idle } else { State::Datagrams(Datagrams::default()) };
         let options = Options::new(family, is_stream);
-        let socket = Socket { family, state, options, error: None, local: None, port: None, unix_key: None };
+        let local =
+            (family == Family::Netlink).then(|| Address::Netlink(u32::try_from(self.opened).unwrap_or(1)));
+        let socket = Socket { family, state, options, error: None, local, port: None, unix_key: None };
         self.add(Kind::Socket(Box::new(socket)))
     }
 

@@ -101,6 +101,7 @@ impl Options {
         match level {
             SOL_SOCKET => Ok(()),
             _ if self.family == Family::Unix => Err(libc::EOPNOTSUPP),
+            _ if self.family == Family::Netlink => Err(libc::ENOPROTOOPT),
             IPPROTO_TCP if !self.is_stream => Err(libc::ENOPROTOOPT),
             SOL_UDP if self.is_stream => Err(libc::ENOPROTOOPT),
             IPPROTO_IPV6 if self.family == Family::V4 => Err(libc::ENOPROTOOPT),
@@ -191,6 +192,7 @@ impl Files {
                 Family::V4 => libc::AF_INET,
                 Family::V6 => libc::AF_INET6,
                 Family::Unix => libc::AF_UNIX,
+                Family::Netlink => libc::AF_NETLINK,
             },
             (SOL_SOCKET, libc::SO_PROTOCOL) if options.family == Family::Unix => 0,
             (SOL_SOCKET, libc::SO_PROTOCOL) if options.is_stream => IPPROTO_TCP,

@@ -74,5 +74,5 @@ const HEADER_BYTES: usize = 12;
 const NAME_ERROR: u8 = 3;
 const A: [u8; 2] = [0, 1];
 const AAAA: [u8; 2] = [0, 28];
-/// So many records fit a datagram of 512 bytes, with a name of usual length.
+/// These records fit a datagram of 512 bytes, with a name of usual length.
 const ADDRESSES_MAX: usize = 16;

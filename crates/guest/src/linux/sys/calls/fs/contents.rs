@@ -48,6 +48,21 @@ pub(crate) fn read(file: FileId, buffers: &[IoVec], offset: Option<u64>) -> Resu
     Ok(count)
 }
 
+/// Reads into the kernel's own memory, from a file of the disk or of the machine.
+pub(crate) fn read_at(file: FileId, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
+    let named = Some(snapshot(file)?).filter(NamedFile::can_read).ok_or(libc::EBADF)?;
+    match named.contents {
+        Contents::Disk(handle) => read_disk(handle, Some(offset), length),
+        Contents::Machine(machine) => {
+            let mut bytes = vec![0; length];
+            let count = machine.read_at(&mut bytes, offset).map_err(errno)?;
+            bytes.truncate(count);
+            Ok(bytes)
+        }
+        _ => Err(libc::EINVAL),
+    }
+}
+
 /// Writes all bytes, as Linux does unless the disk is full. `status` has further flags of open(2) for this call.
 pub(crate) fn write(
     file: FileId,
@@ -191,7 +206,7 @@ pub(crate) fn snapshot(file: FileId) -> Result<NamedFile, Errno> {
     with_files(|files| files.named(file).cloned())
 }
 
-pub(crate) fn read_disk(handle: Handle, offset: Option<u64>, length: usize) -> Result<Vec<u8>, Errno> {
+fn read_disk(handle: Handle, offset: Option<u64>, length: usize) -> Result<Vec<u8>, Errno> {
     let reply = ask_file(handle, FileRequest::Read { offset, length })?;
     if let DiskReply::Bytes(bytes) = reply { Ok(bytes.into_vec()) } else { Err(libc::EIO) }
 }

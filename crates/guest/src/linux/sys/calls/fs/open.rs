@@ -322,7 +322,7 @@ fn enter(stat: Stat, path: Vec<u8>) -> Result<(), Errno> {
 /// Names the path for the report of a failure, unless a runtime only probed it.
 fn report_failure(path: &Path, errno: Errno) {
     let is_probe =
-        ["/proc/", "/sys/", "/lib", "/usr/lib"].iter().any(|start| path.text.starts_with(start.as_bytes()));
+        ["/proc/", "/sys/", "/lib", "/usr/"].iter().any(|start| path.text.starts_with(start.as_bytes()));
     if !is_probe && !thread::panicking() {
         process::report(Report::OpenFailed { path: String::from_utf8_lossy(&path.text).into_owned(), errno });
     }

@@ -14,6 +14,9 @@ pub(super) fn read(address: Ptr<u8>, length: u32, family: Family) -> Result<Addr
             Err(libc::EAFNOSUPPORT)
         }
         (Address::Internet(_), Family::Unix) => Err(libc::EINVAL),
+        (address, _) if matches!(address, Address::Netlink(_)) != (family == Family::Netlink) => {
+            Err(libc::EINVAL)
+        }
         (address, _) => Ok(address),
     }
 }
@@ -50,6 +53,7 @@ pub(super) fn write_with_length(
 pub(super) fn target(address: Address) -> Result<Target, Errno> {
     Ok(match address {
         Address::Internet(address) => Target::Internet(address),
+        Address::Netlink(_) => return Err(libc::EOPNOTSUPP),
         Address::Unix(name) => match unix_key(name)? {
             (key, true) => Target::Unix(key),
             (_, false) => return Err(libc::EACCES),
@@ -83,6 +87,7 @@ fn decode(bytes: &[u8]) -> Result<Address, Errno> {
             let end = end.filter(|_| rest.first() != Some(&0));
             Ok(Address::Unix(rest[..end.unwrap_or(rest.len())].to_owned()))
         }
+        libc::AF_NETLINK => Ok(Address::Netlink(0)),
         family @ (libc::AF_INET | libc::AF_INET6) => {
             let (port, rest) = rest.split_first_chunk().ok_or(libc::EINVAL)?;
             let port = u16::from_be_bytes(*port);
@@ -107,6 +112,9 @@ pub(crate) fn encode(address: &Address) -> Vec<u8> {
         Address::Unix(name) => {
             let is_file = name.first().is_some_and(|first| *first != 0);
             [&family(libc::AF_UNIX)[..], name, if is_file { &[0] } else { &[] }].concat()
+        }
+        Address::Netlink(port) => {
+            [&family(libc::AF_NETLINK)[..], &[0; 2], &port.to_ne_bytes(), &[0; 4]].concat()
         }
         Address::Internet(SocketAddr::V4(address)) => {
             let port = address.port().to_be_bytes();

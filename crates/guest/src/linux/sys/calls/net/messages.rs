@@ -180,7 +180,8 @@ fn send(
             return buffers.gather(|bytes| waiting::send(file, flags, bytes, &mut write));
         }
         let address = to.0.optional().map(|address| addresses::read(address, to.1, family)).transpose()?;
-        let target = address.map(addresses::target).transpose()?;
+        // A netlink socket can only send to the kernel.
+        let target = address.filter(|_| family != Family::Netlink).map(addresses::target).transpose()?;
         bind_if_needed(file, family)?;
         let default = || with_files(|files| files.int_option(file, (libc::SOL_UDP, libc::UDP_SEGMENT)));
         let segment_bytes = control.segment_bytes.unwrap_or_else(|| default().cast_unsigned() as usize);

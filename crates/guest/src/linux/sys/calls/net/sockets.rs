@@ -37,6 +37,8 @@ pub(crate) fn socketpair(family: i32, kind: Flags, protocol: i32, ends: Ptr<[i32
 pub(crate) fn bind(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
     with_socket(fd, |file, family, _| match addresses::read(address, length, family)? {
         Address::Internet(address) => bind_port(file, address),
+        // The socket has a port already. Its groups would never get a message, because no interface changes.
+        Address::Netlink(_) => Ok(()),
         Address::Unix(_) if with_files(|files| files.local_address(file))?.is_some() => Err(libc::EINVAL),
         Address::Unix(mut name) => {
             match name.first() {
@@ -216,7 +218,7 @@ fn any(family: Family) -> Option<SocketAddr> {
     let ip: IpAddr = match family {
         Family::V4 => Ipv4Addr::UNSPECIFIED.into(),
         Family::V6 => Ipv6Addr::UNSPECIFIED.into(),
-        Family::Unix => return None,
+        Family::Unix | Family::Netlink => return None,
     };
     Some(SocketAddr::new(ip, 0))
 }
@@ -228,6 +230,7 @@ fn describe(call: &str, family: i32, kind: Flags, protocol: i32) -> Result<(Fami
         libc::AF_INET => Family::V4,
         libc::AF_INET6 => Family::V6,
         libc::AF_UNIX => Family::Unix,
+        libc::AF_NETLINK if protocol == libc::NETLINK_ROUTE => return Ok((Family::Netlink, false)),
         _ => return Err(libc::EAFNOSUPPORT),
     };
     match (kind.0 & !COMMON_FLAGS, protocol) {

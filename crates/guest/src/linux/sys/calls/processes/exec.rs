@@ -136,9 +136,9 @@ fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source), Errno> {
     let opened = open::open_file(&Path::new(Fd::CWD, source.name.to_vec())?, Flags(libc::O_RDONLY), Mode(0))?;
     let result = contents::snapshot(opened).and_then(|named| match named.contents {
         Contents::Machine(file) => Ok((file, Source { is_on_machine: true, ..source })),
-        Contents::Disk(handle) => {
+        Contents::Disk(_) => {
             let mut copy = create_memory_file(0)?.file.try_clone().map_err(errno)?;
-            copy.write_all(&contents::read_disk(handle, Some(0), stat.length as usize)?).map_err(errno)?;
+            copy.write_all(&contents::read_at(opened, 0, stat.length as usize)?).map_err(errno)?;
             Ok((Arc::new(copy), source))
         }
         _ => Err(libc::EACCES),
