@@ -1,16 +1,32 @@
 //! The numbers are the keys of a sled tree, which writes from a thread pool.
 
-use std::fs::File;
+use std::fs::{self, File};
 
 use programs_common::{Fallible, sync_directory};
 use sled::{Config, Db};
 
 pub(crate) fn main() -> Fallible {
-    serve(|register| {
-        // On Linux, `flush` calls only `sync_file_range`, which makes nothing durable.
-        register.flush()?;
-        Ok(File::open("register/db")?.sync_all()?)
-    })
+    remove_partial_snapshots()?;
+    serve(flush_and_sync)
+}
+
+/// sled writes a snapshot under a temporary name at each start. After a crash, it reads that file as its newest one.
+pub(crate) fn remove_partial_snapshots() -> Fallible {
+    if fs::exists("register")? {
+        for entry in fs::read_dir("register")? {
+            let path = entry?.path();
+            if path.extension().is_some_and(|extension| extension == "generating") {
+                fs::remove_file(path)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// On Linux, `flush` calls only `sync_file_range`, which makes nothing durable.
+pub(crate) fn flush_and_sync(register: &Db) -> sled::Result<()> {
+    register.flush()?;
+    Ok(File::open("register/db")?.sync_all()?)
 }
 
 pub(crate) fn serve(commit: fn(&Db) -> sled::Result<()>) -> Fallible {

@@ -49,5 +49,11 @@ fn heed_without_fsync_loses_a_commit() {
 
 #[test]
 fn sled_without_a_flush_loses_a_write() {
-    check_finds(MISMATCH, || crate::sled::serve(|_| Ok(())), clerk);
+    let server = || crate::sled::remove_partial_snapshots().and_then(|()| crate::sled::serve(|_| Ok(())));
+    check_finds(MISMATCH, server, clerk);
+}
+
+#[test]
+fn sled_does_not_open_after_a_crash_during_a_snapshot() {
+    check_finds("Corruption", || crate::sled::serve(crate::sled::flush_and_sync), clerk);
 }
