@@ -8,6 +8,8 @@ mod measure;
 mod shop;
 mod turmoils;
 
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use crate::turmoils::Latency;
@@ -33,6 +35,14 @@ enum Command {
         /// Use tiny sizes, to check that everything runs. The figures mean nothing.
         #[arg(long)]
         quick: bool,
+    },
+    /// Run the requests with this build and another one in turn, and print the ratios of their CPU times.
+    Compare {
+        /// This program, built at another commit with the same profile.
+        baseline: PathBuf,
+        /// Number of pairs. Figures are medians over them.
+        #[arg(long, default_value = "9")]
+        rounds: NonZeroUsize,
     },
     /// Run one measurement in this process.
     One {
@@ -78,6 +88,7 @@ impl Row {
 fn main() -> ExitCode {
     let outcome = match Cli::parse().command {
         Command::Run { rounds, quick } => measure::run(rounds, quick),
+        Command::Compare { baseline, rounds } => measure::compare(&baseline, rounds.get()),
         Command::One { row, size } => {
             println!("{}", row.run(size));
             Ok(())
