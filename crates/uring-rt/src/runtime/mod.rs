@@ -254,7 +254,8 @@ impl RuntimeBuilder {
 
     /// Sets the number and size of the receive buffers of each ring. All stream sockets share them: when bytes arrive,
     /// the kernel picks a free buffer, which becomes free again after the program has read the bytes. If no buffer is
-    /// free, a receive allocates its own one, which is slower.
+    /// free, a receive allocates its own one, which is slower. Only as many buffers take memory as were unread at one
+    /// time, and 64 more.
     ///
     /// Default: 256 buffers of 16 KiB. Range: 1 to 32,768 buffers, rounded down to a power of two. Each has at least 1
     /// byte, and less than 4 GiB. A size outside of that range counts as the nearest one. If the system does not have

@@ -26,8 +26,6 @@ pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
 pub(crate) use memory::registered_arena::{DmaArena, Spares};
 pub(crate) use ring::handle::RingHandle;
-#[cfg(test)]
-pub(crate) use ring::kernel::IS_RECEIVE_LIMIT_HIDDEN;
 pub(crate) use ring::kernel::KernelRing;
 #[cfg(test)]
 pub(crate) use ring::mock::{Adversary, MockRing, Seen};
@@ -36,6 +34,8 @@ pub(crate) use ring::sqe::{Stat, Submission};
 pub(crate) use ring::syscalls::is_ready;
 pub(crate) use ring::threads::ThreadsRing;
 pub(crate) use ring::{Registered, Ring, Wait};
+#[cfg(test)]
+pub(crate) use ring::{kernel::IS_RECEIVE_LIMIT_HIDDEN, threads::OPERATIONS_VISITED};
 pub(crate) use stall_signal::{Heartbeat, Moment, default_signal};
 pub(crate) use task::remote::Remote;
 pub(crate) use task::{

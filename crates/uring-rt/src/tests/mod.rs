@@ -1,6 +1,7 @@
 //! Tests everything above the rings on mock rings that misbehave in every way a ring may.
 
 mod contract;
+mod costs;
 mod failures;
 mod loops;
 mod ownership;

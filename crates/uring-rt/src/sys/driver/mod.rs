@@ -27,6 +27,7 @@ pub(crate) use self::counters::{DriverCounters, RingCounters};
 pub(crate) use self::dropped_futures::OnDrop;
 use self::dropped_futures::notice_of;
 pub(crate) use self::outcome::{Closed, Outcome, Owned, outcome};
+use self::provided::Supply;
 use self::samples::Samples;
 use self::split::SplitTransfer;
 use super::ring::{Cqe, Registered, Wait, is_harmless, picked_buffer};
@@ -151,6 +152,7 @@ struct RingState {
     /// The buffers that its receives pick from, if it has any. Freed only after all rings are drained; otherwise
     /// leaked.
     arena: Option<ManuallyDrop<Arena>>,
+    supply: Supply,
     backlog: VecDeque<Sqe>,
     in_flight: usize,
     counters: RingCounters,
@@ -214,6 +216,7 @@ impl Driver {
         let lane = |(ring, arena)| RingState {
             ring: ManuallyDrop::new(ring),
             arena: Some(ManuallyDrop::new(arena)),
+            supply: Supply::default(),
             backlog: VecDeque::new(),
             in_flight: 0,
             counters: RingCounters::default(),
@@ -241,6 +244,7 @@ impl Driver {
             unsafe {
                 lane.ring.give_arena(lane.arena.as_ref().expect("each new ring must have receive buffers"))
             }?;
+            lane.supply_buffers();
         }
         Ok(this)
     }
@@ -621,8 +625,7 @@ impl Driver {
         if cqe.user_data >= USER_DATA_RESERVED {
             return;
         }
-        let buffer = picked_buffer(cqe.flags).map(|buffer| ProvidedBuffer { lane, buffer });
-        self.counters.buffers_picked += u64::from(buffer.is_some());
+        let buffer = picked_buffer(cqe.flags).map(|buffer| self.picked(lane, buffer));
         let key = Key::from_bits(cqe.user_data);
         let is_polled = self.poll == Some(lane) && self.records.get(key).is_some();
         if is_polled && self.is_refused(key, cqe.result, effects) {

@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::{
     AwaitMode, Closed, Completion, CompletionHandler, Driver, Effect, Phase, RingCounters, RingId, RingState,
-    State, Submission, Tag,
+    State, Submission, Supply, Tag,
 };
 use crate::base::slots::Key;
 use crate::sys::ring::Ring;
@@ -29,7 +29,14 @@ impl Driver {
             self.poll = Some(self.lanes.len());
             let (ring, backlog) = (ManuallyDrop::new(ring.into()), std::collections::VecDeque::new());
             let counters = RingCounters::default();
-            self.lanes.push(RingState { ring, arena: None, backlog, in_flight: 0, counters });
+            self.lanes.push(RingState {
+                ring,
+                arena: None,
+                supply: Supply::default(),
+                backlog,
+                in_flight: 0,
+                counters,
+            });
         }
     }
 

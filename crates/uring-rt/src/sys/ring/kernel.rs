@@ -343,12 +343,11 @@ impl Ring for KernelRing {
     }
 
     unsafe fn give_arena(&mut self, arena: &Arena) -> io::Result<()> {
-        let mut buffers = BufferRing::new(arena.count().next_power_of_two())?;
+        let buffers = BufferRing::new(arena.count().next_power_of_two())?;
         let (at, entries) = (buffers.entries().expose_provenance() as u64, buffers.count);
         // SAFETY: the memory is page-aligned, as long as that many entries, and is freed after the ring was closed
         // and idle, see `Drop` of both.
         unsafe { self.uring.submitter().register_buf_ring_with_flags(at, entries, BUFFER_GROUP, 0) }?;
-        (0..arena.count()).for_each(|buffer| buffers.put(arena, buffer));
         self.buffers = Some(buffers);
         Ok(())
     }

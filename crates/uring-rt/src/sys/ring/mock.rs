@@ -360,14 +360,6 @@ impl Ring for MockRing {
         self.overflows
     }
 
-    unsafe fn give_arena(&mut self, arena: &Arena) -> io::Result<()> {
-        for buffer in 0..arena.count() {
-            // SAFETY: the caller's promise.
-            unsafe { self.give_buffer(arena, buffer) };
-        }
-        Ok(())
-    }
-
     unsafe fn give_buffer(&mut self, arena: &Arena, buffer: u16) {
         let len = u32::try_from(arena.buffer_bytes()).expect("a receive buffer must be smaller than 4 GiB");
         assert!(

@@ -5,6 +5,7 @@
 
 pub(crate) mod erased;
 pub(crate) mod handle;
+mod job_queue;
 pub(crate) mod kernel;
 pub(crate) mod message;
 #[cfg(test)]
@@ -64,16 +65,17 @@ pub(crate) trait Ring {
         0
     }
 
-    /// Gives the ring the buffers of `arena`, as group 0, for operations that pick a buffer themselves. A buffer
-    /// belongs to the ring until a completion names it.
+    /// Prepares the ring for the buffers of `arena`, as group 0, for operations that pick a buffer themselves.
     ///
     /// # Safety
     ///
     /// The arena lives, and its buffers are touched by nobody else while they are the ring's, until the ring is
     /// dropped and idle.
-    unsafe fn give_arena(&mut self, arena: &Arena) -> io::Result<()>;
+    unsafe fn give_arena(&mut self, _arena: &Arena) -> io::Result<()> {
+        Ok(())
+    }
 
-    /// Returns a buffer to the ring.
+    /// Gives a buffer to the ring, which has it until a completion names it.
     ///
     /// # Safety
     ///

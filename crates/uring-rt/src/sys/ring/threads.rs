@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, epoll, eventfd, poll};
 
+use super::job_queue::{Chain, JobQueue};
 use super::sqe::{Opcode, Sqe};
 use crate::base::affinity::unpinned;
 use crate::base::clock::monotonic;
@@ -55,7 +56,7 @@ impl ThreadsRing {
                 Opcode::Cancel { user_data } => {
                     match self.sockets.get(&user_data) {
                         Some(fd) => self.cancel_waiting(*fd, |other| other == user_data),
-                        None => self.cancel_jobs(|other| other == user_data),
+                        None => _ = self.cancel_job(|jobs| jobs.remove(user_data)),
                     }
                     self.done.push(completion(&sqe, 0));
                 }
@@ -63,7 +64,7 @@ impl ThreadsRing {
                     while let Some((fd, _)) = self.waiting.first_key_value() {
                         self.cancel_waiting(*fd, |_| true);
                     }
-                    self.cancel_jobs(|_| true);
+                    while self.cancel_job(JobQueue::pop) {}
                     self.done.push(completion(&sqe, 0));
                 }
                 _ if waits_for_peer(&sqe.op) => self.try_socket(sqe)?,
@@ -146,6 +147,8 @@ impl ThreadsRing {
     fn end_waiting(&mut self, fd: RawFd, mut end: impl FnMut(&mut Self, &Sqe) -> bool) {
         let Some(mut list) = self.waiting.get_mut(&fd).map(std::mem::take) else { return };
         let len_before = list.len();
+        #[cfg(test)]
+        OPERATIONS_VISITED.set(OPERATIONS_VISITED.get() + len_before);
         list.retain(|sqe| !(end(self, sqe) && self.sockets.remove(&sqe.user_data).is_some()));
         let has_changed = list.len() < len_before;
         self.waiting.insert(fd, list);
@@ -154,17 +157,11 @@ impl ThreadsRing {
         }
     }
 
-    /// Cancels operations that no thread has started.
-    fn cancel_jobs(&mut self, is_meant: impl Fn(u64) -> bool) {
-        let mut state = self.pool.lock();
-        let (cancelled, left) = state
-            .jobs
-            .drain(..)
-            .partition::<VecDeque<_>, _>(|chain: &Chain| chain.0.iter().any(|sqe| is_meant(sqe.user_data)));
-        state.jobs = left;
-        drop(state);
-        let cancelled = cancelled.into_iter().flat_map(|chain| chain.0);
-        self.done.extend(cancelled.map(|sqe| completion(&sqe, -libc::ECANCELED)));
+    /// Cancels the chain that `take` removes, which no thread has started. Returns whether there was one.
+    fn cancel_job(&mut self, take: impl FnOnce(&mut JobQueue) -> Option<Chain>) -> bool {
+        let Some(chain) = take(&mut self.pool.lock().jobs) else { return false };
+        self.done.extend(chain.0.iter().map(|sqe| completion(sqe, -libc::ECANCELED)));
+        true
     }
 
     /// Updates the epoll instance to the events that the socket's waiting operations need.
@@ -257,14 +254,6 @@ impl Ring for ThreadsRing {
         !self.done.is_empty() || has_pool_work() || has_ready_socket()
     }
 
-    unsafe fn give_arena(&mut self, arena: &Arena) -> io::Result<()> {
-        for buffer in 0..arena.count() {
-            // SAFETY: the caller's promise.
-            unsafe { self.give_buffer(arena, buffer) };
-        }
-        Ok(())
-    }
-
     unsafe fn give_buffer(&mut self, arena: &Arena, buffer: u16) {
         let len = u32::try_from(arena.buffer_bytes()).expect("a receive buffer must be smaller than 4 GiB");
         self.buffers.push_back((buffer, arena.address(buffer).expose_provenance(), len));
@@ -290,7 +279,7 @@ struct Pool {
 
 #[derive(Default)]
 struct State {
-    jobs: VecDeque<Chain>,
+    jobs: JobQueue,
     done: Vec<Cqe>,
     threads: usize,
     idle: usize,
@@ -307,9 +296,6 @@ enum Reinforced {
     LookAgain,
 }
 
-/// Operations that run in order. Each runs only if the previous one has succeeded in full.
-struct Chain(Vec<Sqe>);
-
 // SAFETY: an operation holds addresses of what is valid until its completion, whichever thread does it, as it is for
 // the kernel; the threads of the pool are the kernel here.
 unsafe impl Send for Chain {}
@@ -317,7 +303,7 @@ unsafe impl Send for Chain {}
 impl Pool {
     fn submit(this: &Arc<Self>, chain: Chain) {
         let mut state = this.lock();
-        state.jobs.push_back(chain);
+        state.jobs.push(chain);
         if state.idle < state.jobs.len() && state.threads < THREADS_USUAL {
             Self::add_thread(this, state);
         } else {
@@ -363,7 +349,7 @@ impl Pool {
     fn work(&self) {
         let mut state = self.lock();
         loop {
-            let Some(chain) = state.jobs.pop_front() else {
+            let Some(chain) = state.jobs.pop() else {
                 if state.is_closed {
                     return;
                 }
@@ -470,3 +456,9 @@ const IDLE_MAX: Duration = Duration::from_secs(10);
 const STALL: Duration = Duration::from_millis(10);
 /// As many as a turn polls tasks. epoll reports further sockets first in the next call.
 const EVENTS_MAX: usize = 64;
+
+#[cfg(test)]
+thread_local! {
+    /// Counts the waiting operations that the rings of this thread have tried or compared with a cancel.
+    pub(crate) static OPERATIONS_VISITED: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
+}
