@@ -8,7 +8,7 @@ use rustix::time::{ClockId, Timespec, clock_gettime};
 use crate::Result;
 
 /// The figures of one measurement.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Figures {
     /// Number of operations.
     pub(crate) operations: u64,
@@ -42,6 +42,13 @@ impl Clock {
 }
 
 impl Figures {
+    /// Adds the operations and times of another part of the same measurement.
+    pub(crate) fn add(&mut self, part: &Self) {
+        self.operations += part.operations;
+        self.wall += part.wall;
+        self.processor += part.processor;
+    }
+
     pub(crate) fn with(mut self, name: &str, value: f64) -> Self {
         self.more.push((name.to_owned(), value));
         self

@@ -1,6 +1,7 @@
 //! Rows on sockets. The measured server runs on the first processor, and the client is a process on the second.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{self, BufRead, BufReader, Write};
+use std::net::TcpStream;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::time::Duration;
 
@@ -44,6 +45,31 @@ pub(crate) async fn accepts<P: Peer>(peer: P, count: u64) -> Figures {
     let figures = clock.stop(count);
     drop(last);
     client.end(figures)
+}
+
+/// Like [`accepts`], but the connections are in the backlog before the clock starts. So no client limits the rate.
+pub(crate) async fn accept_bursts<P: Peer>(peer: P, count: u64) -> Figures {
+    let (listener, port) = peer.bind().await;
+    let mut figures = Figures::default();
+    while figures.operations < count {
+        let _clients = burst(port).expect("the backlog has room");
+        let clock = Clock::start();
+        for _ in 0..BURST {
+            drop(peer.accept(&listener).await);
+        }
+        figures.add(&clock.stop(BURST));
+    }
+    figures
+}
+
+/// Makes [`BURST`] connections. They close with a reset, so that no side keeps them in `TIME_WAIT`.
+pub(crate) fn burst(port: u16) -> io::Result<Vec<TcpStream>> {
+    let connect = |_| {
+        let stream = TcpStream::connect(("127.0.0.1", port))?;
+        rustix::net::sockopt::set_socket_linger(&stream, Some(Duration::ZERO))?;
+        Ok(stream)
+    };
+    (0..BURST).map(connect).collect()
 }
 
 /// Accepts `count` connections, each with a task that waits for bytes. Measures the memory per connection in this
@@ -109,5 +135,7 @@ impl Client {
 
 /// Time after which connections and tasks are idle.
 pub(crate) const SETTLE: Duration = Duration::from_millis(50);
+/// Number of connections per burst. The smallest backlog of a peer is 128.
+pub(crate) const BURST: u64 = 100;
 /// Number of client threads that connect at the same time.
 const CONNECTORS: u64 = 16;

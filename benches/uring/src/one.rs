@@ -90,6 +90,7 @@ fn run<P: Peer>(work: Work, size: u64, folder: &Path, syncing: Syncing) -> Figur
         }
         Work::Echo { connections } => P::run(Setup::Plain, |peer| net::echoes(peer, connections, size)),
         Work::Accept => P::run(Setup::Plain, |peer| net::accepts(peer, size)),
+        Work::AcceptBurst => P::run(Setup::Plain, |peer| net::accept_bursts(peer, size)),
         Work::PingPong(waiting) => cross::ping_pong::<P>(waiting, Answering::AtOnce, size),
         Work::Call(waiting) => cross::ping_pong::<P>(waiting, Answering::ByTask, size),
         Work::Http(_) => unreachable!("only some runtimes run hyper"),

@@ -129,6 +129,7 @@ pub(crate) const ROWS: &[Row] = &[
         counted: Some((200, 1200)),
         ..row("accept", Work::Accept, (10_000, 100), "connections are accepted and closed, 16 at a time")
     },
+    row("accept-burst", Work::AcceptBurst, (10_000, 200), "the same, from a backlog of 100"),
     Row {
         counted: Some((1000, 6000)),
         ..row("http-small", Work::Http(Load::Small), (50_000, 640), "hyper: short requests, 64 connections")
@@ -208,6 +209,7 @@ pub(crate) enum Work {
     Stream { direction: Direction, chunk_kib: usize },
     Echo { connections: u64 },
     Accept,
+    AcceptBurst,
     Http(Load),
     PingPong(Waiting),
     Call(Waiting),
@@ -292,7 +294,9 @@ impl Work {
             Self::TimersFire | Self::TimersCancel => "timer",
             Self::Append { .. } => "write",
             Self::Stream { .. } => "chunk",
-            Self::Accept | Self::MemoryConnections | Self::Http(Load::Idle) => "connection",
+            Self::Accept | Self::AcceptBurst | Self::MemoryConnections | Self::Http(Load::Idle) => {
+                "connection"
+            }
             Self::Http(Load::Upload | Load::UploadToChild) => "MiB",
             Self::Echo { .. } | Self::Http(_) => "request",
             Self::PingPong(_) => "round trip",
@@ -303,7 +307,7 @@ impl Work {
 
     /// Whether a client process takes part. Its system calls must not be counted.
     pub(crate) const fn has_client(self) -> bool {
-        matches!(self, Self::Echo { .. } | Self::Accept | Self::Http(_))
+        matches!(self, Self::Echo { .. } | Self::Accept | Self::AcceptBurst | Self::Http(_))
     }
 
     /// Number of operations per unit of size.
@@ -336,7 +340,7 @@ impl Work {
             Self::Idle => "a thread that sleeps",
             Self::MemoryTasks | Self::MemoryConnections | Self::Http(_) => "none",
             Self::Echo { .. } => "a bare loop on epoll",
-            Self::Accept => "a bare loop of blocking calls",
+            Self::Accept | Self::AcceptBurst => "a bare loop of blocking calls",
             Self::PingPong(Waiting::Asleep) | Self::Call(Waiting::Asleep) => {
                 "two threads that park and unpark each other"
             }

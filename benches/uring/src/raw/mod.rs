@@ -30,6 +30,7 @@ pub(crate) fn run(work: Work, size: u64, folder: &Path) -> Result<Figures> {
         Work::Stream { direction, chunk_kib } => files::stream(&data, direction, chunk_kib * 1024)?,
         Work::Echo { connections } => net::echoes(connections, size)?,
         Work::Accept => net::accepts(size)?,
+        Work::AcceptBurst => net::accept_bursts(size)?,
         Work::PingPong(waiting) | Work::Call(waiting) => cross::ping_pong(waiting, size),
         Work::Idle => tasks::idle(size),
         Work::MemoryTasks | Work::MemoryConnections | Work::Http(_) => {

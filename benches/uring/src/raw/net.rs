@@ -8,7 +8,7 @@ use rustix::buffer::spare_capacity;
 use rustix::event::epoll;
 
 use crate::figures::{Clock, Figures};
-use crate::net::Client;
+use crate::net::{BURST, Client, burst};
 use crate::peers::ECHO_BYTES;
 
 pub(super) fn echoes(connections: u64, requests: u64) -> io::Result<Figures> {
@@ -57,6 +57,20 @@ pub(super) fn accepts(count: u64) -> io::Result<Figures> {
     // The client makes one more connection after all others have ended.
     drop(listener.accept()?);
     Ok(client.end(clock.stop(count)))
+}
+
+pub(super) fn accept_bursts(count: u64) -> io::Result<Figures> {
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let mut figures = Figures::default();
+    while figures.operations < count {
+        let _clients = burst(listener.local_addr()?.port())?;
+        let clock = Clock::start();
+        for _ in 0..BURST {
+            drop(listener.accept()?);
+        }
+        figures.add(&clock.stop(BURST));
+    }
+    Ok(figures)
 }
 
 /// Sends back the available bytes, and returns their number.

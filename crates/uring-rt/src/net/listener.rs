@@ -40,6 +40,10 @@ struct State {
     wait: Cell<Option<Key>>,
     /// The result of the last wait, until a call acts on it.
     waited: Cell<Option<i32>>,
+    /// The number of connections that were accepted since the last wait.
+    streak: Cell<u32>,
+    /// The shard's count of sleeps when the last wait began.
+    parks_before: Cell<u64>,
     is_closed: Cell<bool>,
     waiters: WaitList,
 }
@@ -80,6 +84,8 @@ impl Accepts {
             fd: RefCell::new(Some(fd)),
             wait: Cell::default(),
             waited: Cell::default(),
+            streak: Cell::default(),
+            parks_before: Cell::new(u64::MAX),
             is_closed: Cell::default(),
             waiters: WaitList::default(),
         };
@@ -122,8 +128,7 @@ impl State {
                 return Some(Err(io::Error::from_raw_os_error(-result)));
             }
             Some(_) => true,
-            // An `accept4` that finds nothing costs several times as much as this check: it creates a socket first.
-            None => self.core.may_call_directly() && is_ready(fd.as_raw_fd(), libc::POLLIN),
+            None => self.wait.get().is_none() && self.is_worth_a_try(fd),
         };
         if has_connection {
             match rustix::net::acceptfrom_with(fd, SocketFlags::CLOEXEC) {
@@ -131,11 +136,14 @@ impl State {
                 Err(Errno::AGAIN | Errno::INTR | Errno::CONNABORTED) => {}
                 accepted => {
                     self.core.count_direct_call(0);
+                    self.streak.set(self.streak.get().saturating_add(1));
                     return Some(accepted.map_err(io::Error::from));
                 }
             }
         }
         if self.wait.get().is_none() {
+            self.streak.set(0);
+            self.parks_before.set(self.core.counters.parks.get());
             let (owner, ring) = (Rc::clone(self) as Rc<dyn CompletionHandler>, self.core.ring_now());
             let mut driver = self.core.driver.borrow_mut();
             match driver.start(ring, Submission::accept(fd), Some(owner), 0, AwaitMode::Detached) {
@@ -144,6 +152,18 @@ impl State {
             }
         }
         None
+    }
+
+    /// Whether to call `accept4` without a wait. A call that finds nothing is expensive: it creates a socket first.
+    #[inline]
+    fn is_worth_a_try(&self, fd: &OwnedFd) -> bool {
+        let (streak, parks) = (self.streak.get(), self.core.counters.parks.get());
+        // A connection that woke the shard is mostly alone, and the next wait checks that for free.
+        let is_alone =
+            streak == 1 && parks > self.parks_before.get() && !parks.is_multiple_of(PARKS_PER_CHECK);
+        !is_alone
+            && self.core.may_call_directly()
+            && (streak >= BURST_MIN || is_ready(fd.as_raw_fd(), libc::POLLIN))
     }
 
     fn end_wait(&self) {
@@ -209,3 +229,9 @@ impl fmt::Debug for UringListener {
         f.debug_struct("UringListener").field("local_addr", &self.local_addr().ok()).finish_non_exhaustive()
     }
 }
+
+/// After this many connections without a wait, more are likely.
+const BURST_MIN: u32 = 16;
+/// An idle shard looks for a second connection after one in this many sleeps, to notice a burst. A prime does not lock
+/// onto a regular load.
+const PARKS_PER_CHECK: u64 = 7;

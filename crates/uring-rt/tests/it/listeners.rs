@@ -102,6 +102,24 @@ fn shards_share_one_listening_socket() {
     }
 }
 
+/// An idle shard lets the ring check for the next connection. It still notices a backlog, and then needs no ring.
+#[test]
+fn an_idle_shard_accepts_a_backlog_by_direct_calls() {
+    for machine in machines() {
+        machine.with_runtime(async |world, runtime| {
+            let listener = world.network().bind(ANY_PORT).await.unwrap();
+            world.time().timeout(Duration::from_millis(1), listener.accept()).await.unwrap_err();
+            (0..100).for_each(|_| drop(Peer::connect(listener.local_addr().unwrap()).unwrap()));
+            let turns = runtime.stats().turns;
+            for _ in 0..100 {
+                listener.accept().await.unwrap();
+            }
+            let turns = runtime.stats().turns - turns;
+            assert!(turns <= 10, "{machine:?}: {turns} turns");
+        });
+    }
+}
+
 /// Without `reuse_port`, an address belongs to one listener.
 #[test]
 fn an_address_is_shared_only_by_those_who_say_so() {
