@@ -275,7 +275,8 @@ impl ShardCore {
         flow
     }
 
-    #[inline]
+    #[expect(clippy::inline_always, reason = "incremental builds would make this a call in each poll")]
+    #[inline(always)]
     fn run_task(&self, task: &TaskRef) {
         match task.run() {
             Run::Waits => {

@@ -525,8 +525,9 @@ struct Request {
     room: Option<Room>,
 }
 
-/// The shared state of a shard.
+/// The shared state of a shard, in cache lines of its own.
 #[derive(Debug)]
+#[repr(align(128))]
 struct Peer {
     inbox: Mutex<Inbox>,
     /// Its program panicked.

@@ -15,7 +15,10 @@ use crate::sys::wake::sleeper::Sleeper;
 use crate::sys::wake::treiber_stack::Stack;
 
 /// The part of a shard that all threads share.
+///
+/// It has cache lines of its own, because a spinning shard reads it while other threads write to it.
 #[derive(Debug)]
+#[repr(align(128))]
 pub(crate) struct Remote {
     woken: Stack<Header>,
     sleeper: Sleeper,
