@@ -9,7 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use hyper::rt::{Executor, Read, ReadBufCursor, Sleep, Timer, Write};
@@ -30,6 +30,7 @@ impl<S> Read for PollStream<S> {
 
 impl<S> Write for PollStream<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        ready!(self.poll_batch(cx));
         self.get_mut().poll_write(cx, bytes)
     }
 
@@ -38,6 +39,7 @@ impl<S> Write for PollStream<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_batch(cx));
         self.get_mut().poll_write_vectored(cx, slices)
     }
 
@@ -76,7 +78,7 @@ impl<S> Read for OnThread<S> {
 
 impl<S> Write for OnThread<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        (*self.0).poll_write(cx, bytes)
+        Write::poll_write(Pin::new(&mut *self.0), cx, bytes)
     }
 
     fn poll_write_vectored(
@@ -84,7 +86,7 @@ impl<S> Write for OnThread<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        (*self.0).poll_write_vectored(cx, slices)
+        Write::poll_write_vectored(Pin::new(&mut *self.0), cx, slices)
     }
 
     fn is_write_vectored(&self) -> bool {

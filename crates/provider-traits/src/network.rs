@@ -181,6 +181,14 @@ pub trait TcpStream: Clone + 'static {
         None
     }
 
+    /// Whether the task should yield once before it sends a reply, so that the runtime can batch the replies of several
+    /// connections. This is a hint for speed. The default returns `false`.
+    ///
+    /// An implementation returns `true` at most once per receive, so a caller may ask before each send.
+    fn should_defer_send(&self) -> bool {
+        false
+    }
+
     /// Sets how long the peer of an idle connection may be unreachable, before this end fails with
     /// [`TimedOut`](io::ErrorKind::TimedOut). With `None` it never fails, as on Linux without `SO_KEEPALIVE`.
     ///

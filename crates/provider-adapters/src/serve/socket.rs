@@ -8,7 +8,7 @@ use std::io::{self, IoSlice};
 use std::mem;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Poll, Waker, ready};
 
 use samestep_provider_traits::TcpStream;
 use send_wrapper::SendWrapper;
@@ -31,9 +31,20 @@ enum Transport<S> {
     },
 }
 
-trait Io: AsyncRead + AsyncWrite + Unpin {}
+trait Io: AsyncRead + AsyncWrite + Unpin {
+    /// See [`PollStream::poll_batch`].
+    fn poll_batch(&self, _: &Context<'_>) -> Poll<()> {
+        Poll::Ready(())
+    }
+}
 
-impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
+impl Io for DuplexStream {}
+
+impl<S> Io for PollStream<S> {
+    fn poll_batch(&self, cx: &Context<'_>) -> Poll<()> {
+        Self::poll_batch(self, cx)
+    }
+}
 
 impl<S: TcpStream> Socket<S> {
     pub(super) fn new(stream: S) -> Self {
@@ -106,7 +117,7 @@ impl<S: 'static> AsyncRead for Socket<S> {
 
 impl<S: 'static> AsyncWrite for Socket<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll(cx, |io, cx| io.poll_write(cx, bytes))
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -114,7 +125,10 @@ impl<S: 'static> AsyncWrite for Socket<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll(cx, |io, cx| io.poll_write_vectored(cx, slices))
+        self.poll(cx, |io, cx| {
+            ready!(io.poll_batch(cx));
+            io.poll_write_vectored(cx, slices)
+        })
     }
 
     fn is_write_vectored(&self) -> bool {

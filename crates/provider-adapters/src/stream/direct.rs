@@ -25,6 +25,8 @@ pub(super) struct DirectReading<S> {
 /// The sending side.
 pub(super) struct DirectWriting<S> {
     send: fn(&S, &mut Context<'_>, &[IoSlice<'_>]) -> Count,
+    #[cfg(feature = "hyper")]
+    pub(super) should_defer: fn(&S) -> bool,
     begin_shutdown: fn(&S) -> ShutdownFuture,
     is_shut: bool,
     /// The shutdown while it is in flight.
@@ -85,6 +87,8 @@ impl<S> DirectWriting<S> {
         let _nothing = stream.poll_send(&mut Context::from_waker(Waker::noop()), &[])?;
         Some(Self {
             send: |stream, cx, slices| stream.poll_send(cx, slices).expect("`poll_send` must stay available"),
+            #[cfg(feature = "hyper")]
+            should_defer: S::should_defer_send,
             begin_shutdown: |stream| Box::pin(stream.shutdown()),
             is_shut: false,
             shutdown: None,

@@ -109,6 +109,18 @@ impl<S> PollStream<S> {
         }
     }
 
+    /// Yields if the stream [asks for it](TcpStream::should_defer_send).
+    ///
+    /// Only hyper gets this, because it always flushes. A TLS stream would keep the bytes of a caller that does not.
+    #[cfg(feature = "hyper")]
+    pub(crate) fn poll_batch(&self, cx: &Context<'_>) -> Poll<()> {
+        if matches!(&self.writing, Mode::Direct(writing) if (writing.should_defer)(&self.stream)) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(())
+    }
+
     /// Takes bytes while there is room. Returns their number, which is at least one unless `bytes` is empty.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])

@@ -24,6 +24,8 @@ struct Peer {
     written: Vec<u8>,
     is_shut: bool,
     is_reset: bool,
+    /// If present, the stream has `poll_send`, and asks this many times to defer a send.
+    deferrals: Option<u32>,
     /// Woken when the window grows.
     writer: Option<Waker>,
     /// Addresses of the buffers of all operations.
@@ -76,6 +78,19 @@ impl TcpStream for Scripted {
             let outcome = outcome.await;
             (outcome, buf)
         }
+    }
+
+    fn poll_send(&self, _: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
+        let mut peer = self.0.borrow_mut();
+        peer.deferrals?;
+        Some(Poll::Ready(io::Write::write_vectored(&mut peer.written, slices)))
+    }
+
+    fn should_defer_send(&self) -> bool {
+        let mut peer = self.0.borrow_mut();
+        let left = peer.deferrals.and_then(|left| left.checked_sub(1));
+        peer.deferrals = left.or(peer.deferrals);
+        left.is_some()
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
@@ -142,6 +157,25 @@ fn a_write_takes_what_there_is_room_for() {
     peer.borrow_mut().window = 100;
     assert_eq!(over(stream.poll_flush(&mut cx())), Ok(()));
     assert_eq!(written(&peer), "abcdefghij");
+}
+
+#[cfg(all(feature = "hyper", feature = "tokio-io"))]
+#[test]
+fn only_hyper_defers_a_send() {
+    use std::pin::Pin;
+
+    let peer = Rc::new(RefCell::new(Peer { deferrals: Some(2), ..Peer::default() }));
+    let mut stream = PollStream::new(Scripted(Rc::clone(&peer)));
+    assert_eq!(over(tokio::io::AsyncWrite::poll_write(Pin::new(&mut stream), &mut cx(), b"a")), Ok(1));
+    let counter = Arc::new(Wakes::default());
+    let waker = Waker::from(Arc::clone(&counter));
+    let cx = &mut Context::from_waker(&waker);
+    let (mut stream, slices) = (stream.into_send(), [io::IoSlice::new(b"b")]);
+    assert!(hyper::rt::Write::poll_write(Pin::new(&mut stream), cx, b"b").is_pending());
+    assert!(hyper::rt::Write::poll_write_vectored(Pin::new(&mut stream), cx, &slices).is_pending());
+    assert_eq!(counter.0.load(Ordering::Relaxed), 2);
+    assert_eq!(over(hyper::rt::Write::poll_write(Pin::new(&mut stream), cx, b"b")), Ok(1));
+    assert_eq!(written(&peer), "ab");
 }
 
 #[test]

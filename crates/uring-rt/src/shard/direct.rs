@@ -3,7 +3,7 @@
 use super::{Counters, ShardCore, ring_failure};
 use crate::base::budget;
 use crate::base::preempt_flags::PreemptReason;
-use crate::sys::Wait;
+use crate::sys::{RingId, Wait};
 
 impl ShardCore {
     /// Whether the running task may try an operation on a socket or pipe by a non-blocking system call. If not, the
@@ -18,6 +18,21 @@ impl ShardCore {
     pub(crate) fn count_direct_call(&self, bytes: usize) {
         Counters::count(&self.counters.at_once, 1);
         budget::spend_bytes(bytes);
+    }
+
+    /// Whether the completions that are being dispatched are enough for [batched replies](Self::defer_reply).
+    pub(crate) fn is_reaping_batch(&self) -> bool {
+        self.reaped.get() >= BATCH_MIN
+    }
+
+    /// Whether the running task should yield before it sends a reply. If so, the turn of the loop gets one more poll.
+    ///
+    /// The shard then runs the handlers of a batch of requests in a row, and their sends in a row. Each stays in the
+    /// CPU's caches, and a local client is woken less often.
+    pub(crate) fn defer_reply(&self) -> bool {
+        let is_deferred = !self.queue_now.borrow().is_empty() && self.ring_now() == RingId::Main;
+        self.deferred_replies.set(self.deferred_replies.get().saturating_add(is_deferred.into()));
+        is_deferred
     }
 
     /// Sends all operations through the ring from now on, so that it can sample, disturb or refuse them.
@@ -53,5 +68,7 @@ impl ShardCore {
     }
 }
 
+/// A deferred reply costs a second poll. So a shard with fewer requests per turn answers each at once.
+const BATCH_MIN: usize = 16;
 /// A cancellation takes one turn of the rings, unless hundreds of completions are ahead of it.
 const TURNS_MAX: usize = 16;

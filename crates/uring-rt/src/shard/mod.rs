@@ -88,6 +88,10 @@ pub(crate) struct ShardCore {
     is_turning: Cell<bool>,
     /// Reaped completions are being passed to their owners. Later ones must not overtake them.
     is_dispatching: Cell<bool>,
+    /// The number of effects in the last dispatch of reaped completions.
+    reaped: Cell<usize>,
+    /// The number of tasks that have [yielded before a reply](Self::defer_reply) in this turn of the loop.
+    deferred_replies: Cell<u32>,
     /// Whether sockets and pipes may bypass the ring, see [`Self::may_call_directly`].
     has_direct_calls: Cell<bool>,
     /// Number of operations that may still be done [at once](Self::may_act_at_once) before the next turn of the loop.
@@ -147,6 +151,8 @@ impl ShardCore {
             attention,
             has_direct_calls: Cell::new(true),
             is_dispatching: Cell::new(false),
+            reaped: Cell::new(0),
+            deferred_replies: Cell::new(0),
             timer_slack_ns: Cell::new(1),
             driver: RefCell::new(driver),
             timers: RefCell::new(Wheel::new()),
@@ -231,7 +237,8 @@ impl ShardCore {
         stand_in: &TaskRef,
         mut poll_program: impl FnMut() -> ControlFlow<T>,
     ) -> ControlFlow<T> {
-        let mut left = POLLS_MAX;
+        let (mut left, mut extra_max) = (POLLS_MAX, POLLS_MAX);
+        self.deferred_replies.set(0);
         let mut flow = ControlFlow::Continue(());
         let mut is_enough = false;
         while !is_enough && let Some(turn) = self.queues.next_turn() {
@@ -265,8 +272,11 @@ impl ShardCore {
                     break;
                 }
             }
-            is_enough |= left == 0;
             let polls = left_before - left - polls_of_program;
+            if left == 0 {
+                left = self.deferred_replies.get().min(std::mem::take(&mut extra_max));
+                is_enough |= left == 0;
+            }
             self.end_slice(queue, began, polls);
             Counters::count(&self.counters.polls, u64::from(polls));
             // Submits an urgent queue's operations now, before other queues get their turns.
@@ -470,6 +480,7 @@ impl ShardCore {
     /// Like [`Self::dispatch`], for the effects of a turn of the rings.
     fn dispatch_reaped(&self, effects: &mut Vec<Effect>) {
         let was_dispatching = self.is_dispatching.replace(true);
+        self.reaped.set(effects.len());
         Self::dispatch(effects);
         self.is_dispatching.set(was_dispatching);
     }
@@ -737,5 +748,5 @@ const LOOKS_A_CLOCK: u32 = 32;
 const LOOKS_A_RING: u32 = 8;
 /// Maximum number of operations per turn of the loop that are done without the ring.
 const AT_ONCE_MAX: u32 = 64;
-/// Maximum number of polls per turn of the loop.
+/// Maximum number of polls per turn of the loop. Deferred replies add as many at most.
 const POLLS_MAX: u32 = 64;

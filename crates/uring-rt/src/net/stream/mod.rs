@@ -3,7 +3,7 @@
 mod receive;
 mod send;
 
-use std::cell::{Cell, Ref, RefCell};
+use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::fmt;
 use std::future::Future;
 use std::io::{self, IoSlice};
@@ -49,7 +49,8 @@ struct State {
 /// The callers that wait for one direction.
 #[derive(Default)]
 struct Waiters {
-    futures: WaitList,
+    /// Allocated on first use, because a stream that is only polled needs none.
+    futures: OnceCell<Box<WaitList>>,
     /// The waker of the last pending `poll_recv` or `poll_send`.
     polled: RefCell<Option<Waker>>,
 }
@@ -117,8 +118,8 @@ impl State {
     /// Waits until no operation needs the descriptor, and closes it. Other handles may start operations meanwhile.
     async fn close_when_quiet(&self) {
         while self.needs_fd() {
-            self.sending.waiters.futures.until_true(|| !self.sending.needs_fd()).await;
-            self.receiving.waiters.futures.until_true(|| !self.receiving.is_in_flight()).await;
+            self.sending.waiters.futures().until_true(|| !self.sending.needs_fd()).await;
+            self.receiving.waiters.futures().until_true(|| !self.receiving.is_in_flight()).await;
         }
         drop(self.fd.take());
         self.sending.waiters.notify();
@@ -135,6 +136,10 @@ impl State {
 }
 
 impl Waiters {
+    fn futures(&self) -> &WaitList {
+        self.futures.get_or_init(Box::default)
+    }
+
     /// Stores the waker of a caller without a future.
     fn keep(&self, waker: &Waker) {
         if !self.polled.borrow().as_ref().is_some_and(|kept| kept.will_wake(waker)) {
@@ -144,14 +149,16 @@ impl Waiters {
 
     fn notify(&self) {
         self.polled.take().into_iter().for_each(Waker::wake);
-        if !self.futures.is_empty() {
-            self.futures.notify();
+        if let Some(futures) = self.futures.get() {
+            futures.notify();
         }
     }
 
     fn each(&self, mut visit: impl FnMut(&Waker)) {
         self.polled.borrow().iter().for_each(&mut visit);
-        self.futures.each(visit);
+        if let Some(futures) = self.futures.get() {
+            futures.each(visit);
+        }
     }
 }
 
@@ -183,7 +190,7 @@ impl TcpStream for UringStream {
             }
             let state = stream.state();
             let take = || Sink::over(&mut buf, |sink| state.take(sink));
-            let count = state.receiving.waiters.futures.until(take).await;
+            let count = state.receiving.waiters.futures().until(take).await;
             (count, buf)
         }
     }
@@ -213,11 +220,20 @@ impl TcpStream for UringStream {
         Some(self.state().poll_send(cx, slices))
     }
 
+    /// Returns `true` once after bytes that arrived among at least 16 events, if other tasks of the queue are ready. In a
+    /// queue with a latency goal it never does.
+    fn should_defer_send(&self) -> bool {
+        let state = self.state();
+        state.sending.is_in_batch.take() && state.core.defer_reply()
+    }
+
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
         let stream = self.clone();
         async move {
             let sending = &stream.state().sending;
-            sending.waiters.futures.until_true(|| !sending.has_bytes_in_flight()).await;
+            if sending.has_bytes_in_flight() {
+                sending.waiters.futures().until_true(|| !sending.has_bytes_in_flight()).await;
+            }
             sending.is_shut.set(true);
             shut_socket(&*stream.fd()?, Shutdown::Write)
         }

@@ -193,6 +193,7 @@ impl State {
                 inbox.reserve_exact(1);
                 inbox.push_back(Chunk { bytes, unread: 0..count });
                 receiving.has_bytes.set(count >= LONG_BYTES);
+                self.sending.is_in_batch.set(self.core.is_reaping_batch());
                 receiving.note_length(count);
             }
             Err(_) => match -completion.result {

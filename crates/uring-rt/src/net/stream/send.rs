@@ -31,6 +31,8 @@ pub(super) struct Sending {
     is_half_closed: Cell<bool>,
     /// An epoll instance that is readable when a half-closed socket has room.
     room: OnceCell<OwnedFd>,
+    /// The last bytes arrived in a batch with those of other streams, and no reply was deferred since.
+    pub(super) is_in_batch: Cell<bool>,
     pub(super) is_shut: Cell<bool>,
     pub(super) waiters: Waiters,
 }
@@ -45,6 +47,7 @@ impl Sending {
             wait: Cell::default(),
             is_half_closed: Cell::default(),
             room: OnceCell::new(),
+            is_in_batch: Cell::default(),
             is_shut: Cell::default(),
             waiters: Waiters::default(),
         }
@@ -103,7 +106,7 @@ impl State {
         prepare: fn(&OwnedFd, B) -> Submission,
     ) -> BufResult<usize, B> {
         let sending = &self.sending;
-        sending.waiters.futures.until_true(|| !sending.is_in_flight() || self.fd.borrow().is_none()).await;
+        sending.waiters.futures().until_true(|| !sending.is_in_flight() || self.fd.borrow().is_none()).await;
         if buf.bytes_init() == 0 {
             return (Ok(0), buf);
         }

@@ -109,6 +109,10 @@ impl TcpStream for UringUnixStream {
         self.0.poll_send(cx, slices)
     }
 
+    fn should_defer_send(&self) -> bool {
+        self.0.should_defer_send()
+    }
+
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
         self.0.shutdown()
     }
