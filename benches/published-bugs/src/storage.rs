@@ -113,12 +113,12 @@ fn append_or_roll_back() {
 }
 
 macro_rules! insert_with {
-    ($name:ident, $redb:ident, $value_bytes:literal) => {
+    ($name:ident, $redb:ident, $open:ident, $value_bytes:literal) => {
         fn $name() {
             use $redb::*;
             const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
             prepare_directory();
-            let database = Database::create("store/data").expect("the database must open");
+            let database = $open(|path| Database::create(path).expect("the database must open"));
             let count = database.begin_write().unwrap().open_table(TABLE).unwrap().len().unwrap();
             serve(count, |key| {
                 let transaction = database.begin_write().unwrap();
@@ -130,6 +130,24 @@ macro_rules! insert_with {
     };
 }
 
-insert_with!(insert_with_redb_1, redb_1, 6_000);
-insert_with!(insert_with_redb_4, redb_4, 8);
-insert_with!(grow_with_redb_4, redb_4, 66_000);
+insert_with!(insert_with_redb_1, redb_1, open_a_copy, 6_000);
+insert_with!(insert_with_redb_4, redb_4, open_in_place, 8);
+insert_with!(grow_with_redb_4, redb_4, open_in_place, 66_000);
+
+fn open_in_place<T>(open: fn(&str) -> T) -> T {
+    open(DATA)
+}
+
+/// Repairs a copy, so that a crash cannot interrupt the repair of the database itself. redb 1.0.5 does not survive
+/// that, because of other bugs.
+fn open_a_copy<T>(open: fn(&str) -> T) -> T {
+    const COPY: &str = "store/copy";
+    if confirmed() > 0 {
+        fs::write(COPY, fs::read(DATA).unwrap()).unwrap();
+    }
+    let database = open(COPY);
+    fs::rename(COPY, DATA).unwrap();
+    database
+}
+
+const DATA: &str = "store/data";
