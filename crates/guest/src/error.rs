@@ -32,7 +32,8 @@ pub enum RunError {
     Exited {
         /// The exit code.
         code: u8,
-        /// The last lines that the program wrote to standard error, such as the panic message.
+        /// The last lines that the program wrote to standard error, such as the panic message. If an executable
+        /// wrote none, the last lines of its standard output.
         errors: String,
     },
     /// A signal ended the program: a crash, or `abort`.

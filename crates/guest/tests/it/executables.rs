@@ -48,6 +48,7 @@ fn the_program_ends_with_its_first_process() {
         matches!(&ended, (Err(RunError::Exited { code: 3, .. }), lines) if *lines == ["early"]),
         "{ended:?}"
     );
+    assert!(failure(shell("seq 9; false")).ends_with("after it wrote: 5\n6\n7\n8\n9"));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! The output, the warnings and the verdict of a run.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -20,6 +20,8 @@ pub(super) struct Reporter<P: Providers> {
     lines: Lines,
     /// The last part of standard error.
     errors: String,
+    /// The last lines of an executable's standard output. Many servers write their log there.
+    last_output: VecDeque<String>,
     failed_open: Option<FailedOpen>,
     /// The waits in the last description.
     waits: Vec<String>,
@@ -62,6 +64,7 @@ impl<P: Providers> Reporter<P> {
             on_line,
             lines: Lines::default(),
             errors: String::new(),
+            last_output: VecDeque::new(),
             failed_open: None,
             waits: Vec::new(),
             main_panics: Vec::new(),
@@ -216,6 +219,9 @@ impl<P: Providers> Reporter<P> {
     pub(super) fn errors(&mut self) -> String {
         self.lines.finish().into_iter().for_each(|(stream, line)| self.emit(stream, &line));
         let mut errors = std::mem::take(&mut self.errors);
+        if errors.is_empty() {
+            errors.extend(self.last_output.drain(..).map(|line| line + "\n"));
+        }
         if let Some(failed) = &self.failed_open
             && (failed.is_last_step || failed.is_printed_in(&errors))
         {
@@ -283,6 +289,10 @@ impl<P: Providers> Reporter<P> {
         let line = &without_colours(line);
         if !line.is_empty() {
             self.providers.print_line(line);
+        }
+        if stream == Stream::Stdout && self.executable.is_some() {
+            self.last_output.push_back(line.clone());
+            self.last_output.drain(..self.last_output.len().saturating_sub(OUTPUT_LINES_MAX));
         }
         if stream == Stream::Stderr && self.executable.is_some() {
             match (Panic::parse(line), self.printed_panics.last_mut()) {
@@ -354,3 +364,4 @@ fn name(thread: &str) -> &str {
 
 /// Enough for a panic message with a backtrace.
 const ERRORS_BYTES_MAX: usize = 16 * 1024;
+const OUTPUT_LINES_MAX: usize = 5;

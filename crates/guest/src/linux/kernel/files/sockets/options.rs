@@ -65,6 +65,8 @@ impl Options {
             | (IPPROTO_IPV6, libc::IPV6_V6ONLY | libc::IPV6_RECVPKTINFO | libc::IPV6_RECVTCLASS) => {
                 (Range::Flag, 0)
             }
+            // A bind to a foreign address still fails, so the program notices that this has no effect.
+            (IPPROTO_IP, libc::IP_FREEBIND) | (IPPROTO_IPV6, libc::IPV6_FREEBIND) => (Range::Flag, 0),
             (IPPROTO_IP, libc::IP_TOS) | (SOL_UDP, libc::UDP_SEGMENT) => (Range::Within(0, 65_535), 0),
             (IPPROTO_IPV6, libc::IPV6_TCLASS) => (Range::Within(-1, 255), 0),
             (IPPROTO_TCP, libc::TCP_KEEPIDLE) => (Range::Within(1, 32_767), 7200),
