@@ -1,6 +1,6 @@
 //! Formats the failures of a campaign: the shrunk runs, and the commands that repeat them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use crate::campaign::branches::Reach;
@@ -9,7 +9,7 @@ use crate::campaign::environment::TestName;
 use crate::campaign::replay_line::{Replay, family_name};
 use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun, run_again};
 use crate::failure::escaped;
-use crate::kernel::fault_log::FaultLog;
+use crate::kernel::fault_log::{FaultEvent, FaultFamily, FaultLog};
 use crate::report::{excerpt, last_steps};
 use crate::run::scenario::{Outcome, Request, Scenario};
 use crate::test::crash_point::KINDS;
@@ -136,7 +136,13 @@ pub(crate) fn steps_text(scenario: &dyn Scenario, replay: &Replay, outcome: &Out
 
 fn faults_text(faults: &FaultLog, nodes: &[String]) -> String {
     let mut said = String::new();
-    let events = faults.events();
+    // Each read of a drifting clock is a fault, and many would hide the others. Then only the last of a node stays.
+    let (mut drifting, all_fit) = (BTreeSet::new(), faults.events().len() <= FAULTS_SHOWN_MAX);
+    let is_shown = |fault: &&FaultEvent| {
+        all_fit || fault.family != FaultFamily::ClockDrift || drifting.insert(fault.node)
+    };
+    let mut events: Vec<_> = faults.events().iter().rev().filter(is_shown).collect();
+    events.reverse();
     // Only the faults near the failure are shown.
     let before = events.len().saturating_sub(FAULTS_SHOWN_MAX);
     if before > 0 {
@@ -165,6 +171,15 @@ mod tests {
     use super::faults_text;
     use crate::kernel::fault_log::{FaultFamily, FaultLog};
     use crate::kernel::time::SimTime;
+
+    #[test]
+    fn reads_of_a_drifting_clock_hide_no_other_fault() {
+        let mut faults = FaultLog::keeping();
+        faults.acted(SimTime::ZERO, FaultFamily::LostName, None, String::new);
+        (0..99)
+            .for_each(|read| faults.acted(SimTime::ZERO, FaultFamily::ClockDrift, None, || read.to_string()));
+        assert_eq!(faults_text(&faults, &[]), "  0.000000000s lost-name\n  0.000000000s clock-drift: 98\n");
+    }
 
     #[test]
     fn control_characters_in_names_are_escaped() {
