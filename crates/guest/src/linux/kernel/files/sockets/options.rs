@@ -65,8 +65,6 @@ impl Options {
             | (IPPROTO_IPV6, libc::IPV6_V6ONLY | libc::IPV6_RECVPKTINFO | libc::IPV6_RECVTCLASS) => {
                 (Range::Flag, 0)
             }
-            // A bind to a foreign address still fails, so the program notices that this has no effect.
-            (IPPROTO_IP, libc::IP_FREEBIND) | (IPPROTO_IPV6, libc::IPV6_FREEBIND) => (Range::Flag, 0),
             (IPPROTO_IP, libc::IP_TOS) | (SOL_UDP, libc::UDP_SEGMENT) => (Range::Within(0, 65_535), 0),
             (IPPROTO_IPV6, libc::IPV6_TCLASS) => (Range::Within(-1, 255), 0),
             (IPPROTO_TCP, libc::TCP_KEEPIDLE) => (Range::Within(1, 32_767), 7200),
@@ -74,9 +72,10 @@ impl Options {
             (IPPROTO_TCP, libc::TCP_KEEPCNT) => (Range::Within(1, 127), 9),
             (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => (Range::Within(0, i32::MAX), 0),
             // The others concern the size, timing and route of packets. No value promises a program anything.
+            // With `IP_FREEBIND`, a bind to a foreign address still fails, so the program notices.
             (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK)
-            | (IPPROTO_IP, libc::IP_RECVERR)
-            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG | libc::IPV6_RECVERR)
+            | (IPPROTO_IP, libc::IP_RECVERR | libc::IP_FREEBIND)
+            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG | libc::IPV6_RECVERR | libc::IPV6_FREEBIND)
             | (SOL_UDP, libc::UDP_GRO) => (Range::Flag, 0),
             (IPPROTO_TCP, libc::TCP_QUICKACK)
             | (IPPROTO_IP, libc::IP_MULTICAST_LOOP)
