@@ -10,6 +10,8 @@
 pub mod browser;
 pub mod c;
 pub mod child;
+#[cfg(all(feature = "docker", target_os = "linux", target_arch = "x86_64"))]
+pub mod docker;
 #[cfg(all(feature = "kernel", target_os = "linux"))]
 pub mod kernel;
 #[cfg(feature = "lmdb")]

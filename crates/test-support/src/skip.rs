@@ -49,6 +49,8 @@ capabilities! {
     Nightly = "nightly",
     /// Piers that Vere wrote, in the directory that `SAMESTEP_PIERS` names.
     Piers = "piers",
+    /// A server or an interpreter that `programs/servers/install` installs.
+    Server = "server",
     /// A file system that accepts `O_TMPFILE`.
     UnnamedFiles = "unnamed-files",
     /// The program `valgrind`.
