@@ -1,0 +1,10 @@
+//! Unmodified executables on nodes that crash.
+
+mod client;
+mod counter;
+mod etcd;
+mod languages;
+mod nginx;
+mod postgres;
+mod redis;
+mod scenario;
