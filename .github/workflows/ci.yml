@@ -32,6 +32,8 @@ jobs:
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       # The library that logs in LMDB are compared with. `.ci/run` installs packages only as root.
       - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
+      # `.ci/run` installs servers with it.
+      - uses: mamba-org/setup-micromamba@v2
       - run: cargo install --locked cargo-nextest
       - run: .ci/run
       - if: failure()

@@ -34,6 +34,8 @@ jobs:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
+      # `.ci/run` installs servers with it.
+      - uses: mamba-org/setup-micromamba@v2
       - run: cargo install --locked cargo-nextest
       - run: .ci/run
       - if: failure()
