@@ -98,9 +98,9 @@ impl Files {
             return Err(libc::EPIPE);
         }
         let connected = own.peer.clone();
-        let is_connected = connected.is_some();
+        let hears_refusals = connected.is_some() || self.existing_socket(id).options.receives_errors();
         match target.map(|target| self.find_peer(id, target)).transpose()?.or(connected).ok_or(no_peer)? {
-            Peer::Internet(target) => self.send_internet(id, bytes, target, class, is_connected)?,
+            Peer::Internet(target) => self.send_internet(id, bytes, target, class, hears_refusals)?,
             Peer::Unix(receiver, _) => self.send_unix(id, bytes, receiver)?,
         }
         Ok(bytes.len())
@@ -200,7 +200,7 @@ impl Files {
         bytes: &[u8],
         target: SocketAddr,
         class: Option<u8>,
-        is_connected: bool,
+        hears_refusals: bool,
     ) -> Result<(), Errno> {
         let socket = self.existing_socket(id);
         if bytes.len() > DATAGRAM_BYTES_MAX {
@@ -220,14 +220,14 @@ impl Files {
         let is_local = self.network.is_local(target.ip());
         if let Some(port) = self.network.ports.find(target, false).filter(|_| is_local) {
             let source = SocketAddr::new(self.network.source(bound.ip(), target.ip()), bound.port());
-            if !self.deliver_datagram(port, source, (target.ip(), class), bytes.to_vec()) && is_connected {
+            if !self.deliver_datagram(port, source, (target.ip(), class), bytes.to_vec()) && hears_refusals {
                 self.existing_socket(id).error = Some(libc::ECONNREFUSED);
                 self.touch(id);
             }
         } else if target == NAME_SERVER {
             self.send_query(id, bytes);
         } else {
-            let (detects_refusal, bytes) = (is_local && is_connected, bytes.to_vec());
+            let (detects_refusal, bytes) = (is_local && hears_refusals, bytes.to_vec());
             self.requests.push(own_port, Operation::SendDatagram { target, detects_refusal, bytes });
         }
         Ok(())

@@ -61,10 +61,11 @@ impl Options {
                 SOL_SOCKET,
                 libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE | libc::SO_BROADCAST,
             )
-            | (IPPROTO_IP, libc::IP_PKTINFO | libc::IP_RECVTOS)
-            | (IPPROTO_IPV6, libc::IPV6_V6ONLY | libc::IPV6_RECVPKTINFO | libc::IPV6_RECVTCLASS) => {
-                (Range::Flag, 0)
-            }
+            | (IPPROTO_IP, libc::IP_PKTINFO | libc::IP_RECVTOS | libc::IP_RECVERR)
+            | (
+                IPPROTO_IPV6,
+                libc::IPV6_V6ONLY | libc::IPV6_RECVPKTINFO | libc::IPV6_RECVTCLASS | libc::IPV6_RECVERR,
+            ) => (Range::Flag, 0),
             (IPPROTO_IP, libc::IP_TOS) | (SOL_UDP, libc::UDP_SEGMENT) => (Range::Within(0, 65_535), 0),
             (IPPROTO_IPV6, libc::IPV6_TCLASS) => (Range::Within(-1, 255), 0),
             (IPPROTO_TCP, libc::TCP_KEEPIDLE) => (Range::Within(1, 32_767), 7200),
@@ -74,8 +75,8 @@ impl Options {
             // The others concern the size, timing and route of packets. No value promises a program anything.
             // With `IP_FREEBIND`, a bind to a foreign address still fails, so the program notices.
             (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK)
-            | (IPPROTO_IP, libc::IP_RECVERR | libc::IP_FREEBIND)
-            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG | libc::IPV6_RECVERR | libc::IPV6_FREEBIND)
+            | (IPPROTO_IP, libc::IP_FREEBIND)
+            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG | libc::IPV6_FREEBIND)
             | (SOL_UDP, libc::UDP_GRO) => (Range::Flag, 0),
             (IPPROTO_TCP, libc::TCP_QUICKACK)
             | (IPPROTO_IP, libc::IP_MULTICAST_LOOP)
@@ -128,6 +129,12 @@ impl Options {
 
     pub(super) fn is_v6_only(&self) -> bool {
         self.number((IPPROTO_IPV6, libc::IPV6_V6ONLY)) != 0
+    }
+
+    /// Whether an unconnected socket gets errors too. A read of their queue, by `MSG_ERRQUEUE`, ends the run.
+    pub(super) fn receives_errors(&self) -> bool {
+        self.number((IPPROTO_IP, libc::IP_RECVERR)) != 0
+            || self.number((IPPROTO_IPV6, libc::IPV6_RECVERR)) != 0
     }
 
     pub(super) fn may_broadcast(&self) -> bool {
