@@ -6,9 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-/// The prefixes of the files about I/O, files, signals, time and the runtime.
+/// The prefixes of the files about I/O, files, processes, signals, time and the runtime.
 const INCLUDED: &str =
-    "buffered duplex_stream fs io_ net_ no_rt rt_ signal_ tcp_ test_clock time_ udp uds_ unix_";
+    "buffered duplex_stream fs io_ net_ no_rt process_ rt_ signal_ tcp_ test_clock time_ udp uds_ unix_";
 /// These need `--cfg tokio_unstable`, and some connect to the internet.
 const EXCLUDED: &str = "fs_uring rt_unstable";
 
