@@ -57,26 +57,29 @@ impl Options {
         Some(match name {
             (SOL_SOCKET, libc::SO_RCVBUF) => (Range::Buffer(2304), buffer),
             (SOL_SOCKET, libc::SO_SNDBUF) => (Range::Buffer(4608), buffer),
-            (
-                SOL_SOCKET,
-                libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE | libc::SO_BROADCAST,
-            )
-            | (IPPROTO_IP, libc::IP_PKTINFO | libc::IP_RECVTOS | libc::IP_RECVERR)
-            | (
-                IPPROTO_IPV6,
-                libc::IPV6_V6ONLY | libc::IPV6_RECVPKTINFO | libc::IPV6_RECVTCLASS | libc::IPV6_RECVERR,
-            ) => (Range::Flag, 0),
             (IPPROTO_IP, libc::IP_TOS) | (SOL_UDP, libc::UDP_SEGMENT) => (Range::Within(0, 65_535), 0),
             (IPPROTO_IPV6, libc::IPV6_TCLASS) => (Range::Within(-1, 255), 0),
             (IPPROTO_TCP, libc::TCP_KEEPIDLE) => (Range::Within(1, 32_767), 7200),
             (IPPROTO_TCP, libc::TCP_KEEPINTVL) => (Range::Within(1, 32_767), 75),
             (IPPROTO_TCP, libc::TCP_KEEPCNT) => (Range::Within(1, 127), 9),
             (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => (Range::Within(0, i32::MAX), 0),
-            // The others concern the size, timing and route of packets. No value promises a program anything.
-            // With `IP_FREEBIND`, a bind to a foreign address still fails, so the program notices.
-            (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK)
-            | (IPPROTO_IP, libc::IP_FREEBIND)
-            | (IPPROTO_IPV6, libc::IPV6_DONTFRAG | libc::IPV6_FREEBIND)
+            // With `IP_FREEBIND`, a bind to a foreign address still fails, so the program notices. The options from
+            // `IPV6_DONTFRAG` on concern the size, timing and route of packets. No value promises a program anything.
+            (
+                SOL_SOCKET,
+                libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE | libc::SO_BROADCAST,
+            )
+            | (IPPROTO_IP, libc::IP_PKTINFO | libc::IP_RECVTOS | libc::IP_RECVERR | libc::IP_FREEBIND)
+            | (
+                IPPROTO_IPV6,
+                libc::IPV6_V6ONLY
+                | libc::IPV6_RECVPKTINFO
+                | libc::IPV6_RECVTCLASS
+                | libc::IPV6_RECVERR
+                | libc::IPV6_FREEBIND
+                | libc::IPV6_DONTFRAG,
+            )
+            | (IPPROTO_TCP, libc::TCP_NODELAY | libc::TCP_CORK)
             | (SOL_UDP, libc::UDP_GRO) => (Range::Flag, 0),
             (IPPROTO_TCP, libc::TCP_QUICKACK)
             | (IPPROTO_IP, libc::IP_MULTICAST_LOOP)
