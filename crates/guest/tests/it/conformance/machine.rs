@@ -85,7 +85,8 @@ fn interfaces(report: &mut Report, _: &Path) {
 
 fn scheduling(report: &mut Report, _: &Path) {
     let mut priority = 7;
-    report.add("policy", call!(SYS_sched_getscheduler, 0).map(|policy| policy != libc::SCHED_FIFO.into()));
+    report
+        .add("policy", call!(SYS_sched_getscheduler, 0).map(|policy| policy != i64::from(libc::SCHED_FIFO)));
     report.add("priority", call!(SYS_sched_getparam, 0, &mut priority).map(|_| priority));
     for policy in [libc::SCHED_OTHER, libc::SCHED_FIFO, 99] {
         report.add("least", call!(SYS_sched_get_priority_min, policy));
