@@ -28,8 +28,8 @@ pub(crate) struct ExportArgs {
     /// Time between two commits, in milliseconds.
     #[arg(long, default_value_t = 500)]
     commit_every: u64,
-    /// Folder for the log and its copies. A subfolder is created and removed afterwards. Needs 7 GiB. Default: target/
-    /// of this workspace.
+    /// Directory for the log and its copies. A subdirectory is created and removed afterwards. Needs 7 GiB. Default:
+    /// target/ of this workspace.
     #[arg(long)]
     dir: Option<PathBuf>,
 }

@@ -26,7 +26,7 @@ pub(crate) struct LmdbArgs {
     /// Use tiny sizes and one round, to check that everything still runs. The figures mean nothing.
     #[arg(long)]
     quick: bool,
-    /// Folder for the logs. A subfolder is created and removed afterwards. Needs 1 GiB. Default: target/ of this
+    /// Directory for the logs. A subdirectory is created and removed afterwards. Needs 1 GiB. Default: target/ of this
     /// workspace.
     #[arg(long)]
     dir: Option<PathBuf>,
@@ -38,7 +38,7 @@ pub(crate) struct LmdbOneArgs {
     /// The measurement to run.
     #[arg(long)]
     what: What,
-    /// The folder that `lmdb` prepared.
+    /// The directory that `lmdb` prepared.
     #[arg(long)]
     dir: PathBuf,
 }
@@ -113,8 +113,8 @@ pub(crate) fn run_one(args: &LmdbOneArgs) -> Result<()> {
             started.elapsed()
         }
         What::Walk | What::WalkTenth => {
-            let folder = if what == What::Walk { large } else { args.dir.join("tenth") };
-            walk(&folder, |value| {
+            let root = if what == What::Walk { large } else { args.dir.join("tenth") };
+            walk(&root, |value| {
                 amount.take(value);
                 Ok(())
             })?;
@@ -180,10 +180,10 @@ fn prepare(dir: &Path, events: u64, epochs: u64) -> Result<()> {
 }
 
 /// Writes an epoch with the events from `number + 1` to `last`.
-fn write(folder: &Path, number: u64, last: u64, mug: u32) -> Result<()> {
-    let dir = folder.join(Layout::VERE.epoch_name(number));
+fn write(root: &Path, number: u64, last: u64, mug: u32) -> Result<()> {
+    let dir = root.join(Layout::VERE.epoch_name(number));
     fs::create_dir_all(&dir)?;
-    let guard = lock::write(&folder.join(".lock"), ProcessIds::Honour)?;
+    let guard = lock::write(&root.join(".lock"), ProcessIds::Honour)?;
     let options = WriteOptions { map_bytes: 1 << 32 };
     let mut writer = EpochWriter::create(&dir, number, Layout::VERE, options, &guard)?;
     let numbers: Vec<u64> = (number + 1..=last).collect();
@@ -202,8 +202,8 @@ fn job(number: u64) -> Noun {
     Noun::from((Noun::from(date), wire, Noun::cord("helm-hi"), Noun::list(data)))
 }
 
-fn walk(folder: &Path, mut seen: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
-    let log = EpochLog::open(folder, Layout::VERE)?;
+fn walk(dir: &Path, mut seen: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
+    let log = EpochLog::open(dir, Layout::VERE)?;
     let mut reader = log.reader(Index::new(1))?;
     while let Some(event) = reader.next_event()? {
         seen(event.value)?;
@@ -213,9 +213,9 @@ fn walk(folder: &Path, mut seen: impl FnMut(&[u8]) -> Result<()>) -> Result<()> 
 
 /// Cues the jams of the first 100,000 events, or jams their nouns. Reading the log and preparing the input are not
 /// timed.
-fn nouns(folder: &Path, what: What, amount: &mut Amount) -> Result<Duration> {
+fn nouns(dir: &Path, what: What, amount: &mut Amount) -> Result<Duration> {
     let mut jams = Vec::new();
-    walk(folder, |value| {
+    walk(dir, |value| {
         if jams.len() < 100_000 {
             jams.push(StoredEvent::decode(value)?.jam.to_vec());
         }

@@ -18,7 +18,7 @@ pub(crate) struct Machine {
 }
 
 impl Machine {
-    /// Collects the facts. `dir` is the folder of the logs.
+    /// Collects the facts. `dir` is the directory of the logs.
     pub(crate) fn look(dir: &Path) -> Self {
         Self {
             cpu: cpu().unwrap_or_else(unknown),
@@ -57,7 +57,7 @@ pub(crate) fn settle(dir: &Path) {
     }
 }
 
-/// Disk space of all files in `dir` and its subfolders, in bytes, without holes.
+/// Disk space of all files in `dir` and its subdirectories, in bytes, without holes.
 pub(crate) fn disk_bytes(dir: &Path) -> u64 {
     use std::os::unix::fs::MetadataExt;
     let Ok(entries) = fs::read_dir(dir) else { return 0 };

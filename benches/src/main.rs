@@ -82,8 +82,8 @@ pub(crate) struct WalArgs {
     /// Write all raw figures to this file, as JSON.
     #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
-    /// Folder for the logs, on the file system to measure. A subfolder is created and removed afterwards. Needs 8 GiB.
-    /// Default: target/ of this workspace.
+    /// Directory for the logs, on the file system to measure. A subdirectory is created and removed afterwards. Needs 8
+    /// GiB. Default: target/ of this workspace.
     #[arg(long)]
     dir: Option<PathBuf>,
     /// Do not count instructions. Counting needs valgrind, and is skipped with a note if valgrind is missing.
@@ -103,7 +103,7 @@ pub(crate) struct OneArgs {
     /// The step to run. Rows that read a log need `prepare` first.
     #[arg(long, default_value = "measure")]
     step: Step,
-    /// The log's folder.
+    /// The log's directory.
     #[arg(long)]
     dir: PathBuf,
     /// Use the sizes of `wal --quick`.

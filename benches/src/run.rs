@@ -91,8 +91,8 @@ fn run_row(row: &Row, args: &WalArgs, rounds: u32, scratch: &Path) -> Result<Row
     let mut engines: Vec<EngineResult> = engines
         .map(|engine| EngineResult { engine, rounds: Vec::new(), instructions: None, failure: None })
         .collect();
-    let folder = scratch.join(row.name);
-    fs::create_dir_all(&folder)?;
+    let dir = scratch.join(row.name);
+    fs::create_dir_all(&dir)?;
     for round in 0..rounds {
         let mut order: Vec<&mut EngineResult> = engines.iter_mut().collect();
         if round % 2 == 1 {
@@ -100,7 +100,7 @@ fn run_row(row: &Row, args: &WalArgs, rounds: u32, scratch: &Path) -> Result<Row
         }
         for result in order.into_iter().filter(|result| result.failure.is_none()) {
             let process = Process { row, engine: result.engine, quick: args.quick };
-            match process.round(&folder, round == 0, round + 1 == rounds) {
+            match process.round(&dir, round == 0, round + 1 == rounds) {
                 Ok(figures) => result.rounds.push(figures),
                 Err(error) => {
                     eprintln!("{}, {}: {error}", row.name, result.engine);
@@ -109,7 +109,7 @@ fn run_row(row: &Row, args: &WalArgs, rounds: u32, scratch: &Path) -> Result<Row
             }
         }
     }
-    fs::remove_dir_all(&folder)?;
+    fs::remove_dir_all(&dir)?;
     Ok(RowResult { row: *row, engines })
 }
 
@@ -121,8 +121,8 @@ struct Process<'a> {
 }
 
 impl Process<'_> {
-    fn round(&self, folder: &Path, is_first: bool, is_last: bool) -> Result<BTreeMap<String, f64>> {
-        let dir = folder.join(self.engine.to_string());
+    fn round(&self, root: &Path, is_first: bool, is_last: bool) -> Result<BTreeMap<String, f64>> {
+        let dir = root.join(self.engine.to_string());
         let appends = matches!(self.row.work, Work::Append(_) | Work::Prune);
         // A log that the row only reads is used again in the next round. A log that the row changes is written again.
         let is_reused = matches!(self.row.work, Work::Replay | Work::Open(Ending::Closed));
@@ -132,7 +132,7 @@ impl Process<'_> {
                 self.step("prepare", &dir)?;
             }
         }
-        machine::settle(folder);
+        machine::settle(root);
         let mut figures = self.step("measure", &dir)?;
         let disk = machine::disk_bytes(&dir) as f64 / self.row.payload_total() as f64;
         figures.insert("disk_per_payload".into(), disk);

@@ -63,7 +63,7 @@ pub const LANES: &[&dyn Lane] = &[
     &wal::BIT_FLIPS_SAMPLED,
     &wal::CONFLICT_TRUNCATION,
     &wal::FACES,
-    &wal::FOLDER_BYTES,
+    &wal::DIR_BYTES,
     &wal::FSYNC_ERRORS,
     &wal::FSYNC_ERROR_FILE,
     &wal::FULL_DISK,

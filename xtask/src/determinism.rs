@@ -10,7 +10,7 @@ use std::process::ExitCode;
 use crate::determinism::sanitized::Sanitizer;
 use crate::workspace::{cargo, exit_code, print_line, status};
 
-/// Runs the lanes with `args` in the caller's folder, and returns their exit code.
+/// Runs the lanes with `args` in the caller's directory, and returns their exit code.
 pub(crate) fn run(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
     match Sanitized::split(args) {
         Some((sanitized, rest)) if sanitized.scope != Scope::All || !chooses(&rest) => sanitized.run(&rest),

@@ -1,7 +1,7 @@
 //! The rules of this workspace that the compiler does not know, one per module.
 
+mod dirs;
 mod edges;
-mod folders;
 mod length;
 mod licences;
 mod manifest;
@@ -54,7 +54,7 @@ type Rule = fn(&Tree) -> Vec<Violation>;
 
 const RULES: &[Rule] = &[
     edges::check,
-    folders::check,
+    dirs::check,
     length::check,
     licences::check,
     readmes::check,

@@ -38,16 +38,16 @@ pub(crate) fn run(args: &VmTestArgs) -> Result<ExitCode, Box<dyn Error>> {
     if let Some((program, package)) = PROGRAMS.iter().find(|(program, _)| !is_installed(program)) {
         return Err(format!("{program} is not installed: install the Debian package {package}").into());
     }
-    let folder = root().join("target/vm");
-    fs::create_dir_all(&folder)?;
-    let kernels = kernels(&args.suite, is_required()?, |suite| Kernel::of(suite, &folder), print_line)?;
-    let initramfs = folder.join("initramfs.cpio");
+    let dir = root().join("target/vm");
+    fs::create_dir_all(&dir)?;
+    let kernels = kernels(&args.suite, is_required()?, |suite| Kernel::of(suite, &dir), print_line)?;
+    let initramfs = dir.join("initramfs.cpio");
     fs::write(&initramfs, pack(&[("init", test_program("vm")?), ("denied", test_program("denied")?)])?)?;
     let mut has_failed = false;
     for kernel in &kernels {
         for (name, arguments) in BOOTS {
             print_line(format_args!("\nLinux {}, {name}", kernel.release))?;
-            has_failed |= !report(&boot(kernel, &initramfs, &folder, arguments)?)?;
+            has_failed |= !report(&boot(kernel, &initramfs, &dir, arguments)?)?;
         }
     }
     Ok(ExitCode::from(u8::from(has_failed)))
@@ -110,8 +110,8 @@ fn report(console: &str) -> Result<bool, Box<dyn Error>> {
 }
 
 /// Boots a machine with a new disk, and returns its console output.
-fn boot(kernel: &Kernel, initramfs: &Path, folder: &Path, arguments: &str) -> Result<String, Box<dyn Error>> {
-    let disk = folder.join("disk.img");
+fn boot(kernel: &Kernel, initramfs: &Path, dir: &Path, arguments: &str) -> Result<String, Box<dyn Error>> {
+    let disk = dir.join("disk.img");
     fs::File::create(&disk)?.set_len(DISK_BYTES)?;
     let made = Command::new("mkfs.ext4").args(["-q", "-F"]).arg(&disk).status()?;
     if !made.success() {
@@ -161,8 +161,8 @@ fn test_program(test: &str) -> Result<PathBuf, Box<dyn Error>> {
 /// An archive with these programs under these names, and the libraries that they need.
 fn pack(programs: &[(&str, PathBuf)]) -> Result<Vec<u8>, Box<dyn Error>> {
     let mut initramfs = Initramfs::new();
-    for folder in ["dev", "proc", "sys", "mnt", "tmp"] {
-        initramfs.add_folder(Path::new(folder));
+    for dir in ["dev", "proc", "sys", "mnt", "tmp"] {
+        initramfs.add_dir(Path::new(dir));
     }
     initramfs.add_console();
     let mut libraries = BTreeSet::new();

@@ -207,11 +207,11 @@ enum Program {
 
 impl Program {
     fn path(self) -> PathBuf {
-        let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
         match self {
             Self::Own => std::env::current_exe().unwrap_or_default(),
-            Self::Peers => folder.join("peers/target/release/samestep-sim-peers"),
-            Self::Madsim => folder.join("madsim/target/release/samestep-sim-madsim"),
+            Self::Peers => dir.join("peers/target/release/samestep-sim-peers"),
+            Self::Madsim => dir.join("madsim/target/release/samestep-sim-madsim"),
         }
     }
 

@@ -1,6 +1,6 @@
 //! walrus-rust, with one topic per writer.
 //!
-//! walrus-rust takes its folder and its verbosity from the environment. `run` sets both for the processes it starts.
+//! walrus-rust takes its directory and its verbosity from the environment. `run` sets both for the processes it starts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

@@ -61,9 +61,9 @@ enum Command {
         who: Who,
         /// The size of the work. Default: the size that `run` uses.
         size: Option<u64>,
-        /// Folder for the files. They are kept for the next run.
+        /// Directory for the files. They are kept for the next run.
         #[arg(long, default_value = "target/files")]
-        folder: PathBuf,
+        dir: PathBuf,
         /// Size of the data file in blocks of 4 KiB, if it has to be created.
         #[arg(long, default_value_t = run::BLOCKS)]
         blocks: u64,
@@ -83,7 +83,7 @@ fn main() -> ExitCode {
         Command::Run(options) => run::run(&options),
         Command::Idle(options) => idle::run(options),
         Command::Load { kind, port, connections, requests } => client::run(kind, port, connections, requests),
-        Command::One { row, who, size, folder, blocks } => one(row, who, size, folder, blocks),
+        Command::One { row, who, size, dir, blocks } => one(row, who, size, dir, blocks),
     };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
@@ -94,15 +94,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn one(row: &Row, who: Who, size: Option<u64>, folder: PathBuf, blocks: u64) -> Result<()> {
+fn one(row: &Row, who: Who, size: Option<u64>, dir: PathBuf, blocks: u64) -> Result<()> {
     if !row.work.is_done_by(who) {
         return Err(format!("{who} does not do {}", row.name).into());
     }
     machine::raise_descriptors();
-    std::fs::create_dir_all(&folder)?;
-    let folder = folder.canonicalize()?;
-    files::prepare(&folder.join(one::DATA), blocks)?;
-    let figures = one::measure(row, who, size.unwrap_or(row.size.0), &folder)?;
+    std::fs::create_dir_all(&dir)?;
+    let dir = dir.canonicalize()?;
+    files::prepare(&dir.join(one::DATA), blocks)?;
+    let figures = one::measure(row, who, size.unwrap_or(row.size.0), &dir)?;
     println!("{figures}");
     Ok(())
 }

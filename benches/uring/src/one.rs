@@ -14,18 +14,18 @@ use crate::rows::{Row, Who, Work};
 use crate::{cross, http, machine, net, raw, tasks};
 
 /// Does a row's work and returns the figures. Written files are checked afterwards, except fio's.
-pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<Figures> {
-    let zeros = folder.join("zeros");
+pub(crate) fn measure(row: &Row, who: Who, size: u64, dir: &Path) -> Result<Figures> {
+    let zeros = dir.join("zeros");
     if let Work::Append { .. } = row.work {
         files::prepare_zeros(&zeros, size)?;
     }
     if row.work.has_client() {
         machine::pin(0);
     }
-    let data = folder.join(DATA);
+    let data = dir.join(DATA);
     let figures = match (who, row.work) {
-        (Who::Limit, work) => raw::run(work, size, folder)?,
-        (Who::Fio, work) => fio::run(work, size, folder)?,
+        (Who::Limit, work) => raw::run(work, size, dir)?,
+        (Who::Fio, work) => fio::run(work, size, dir)?,
         (Who::Ours, Work::Stream { direction, chunk_kib }) => {
             Ours::run(Setup::Plain, |ours| peers::ours::stream(ours, data, direction, chunk_kib * 1024))
         }
@@ -38,24 +38,24 @@ pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<F
         (Who::OursOtherwise, Work::TimersFire) => {
             Ours::run(Setup::CoarseTimers, |peer| tasks::timers_fired(peer, size))
         }
-        (Who::Ours, work) => run::<Ours>(work, size, folder, Syncing::Linked),
-        (Who::OursOtherwise, work) => run::<Ours>(work, size, folder, Syncing::Shared),
+        (Who::Ours, work) => run::<Ours>(work, size, dir, Syncing::Linked),
+        (Who::OursOtherwise, work) => run::<Ours>(work, size, dir, Syncing::Shared),
         #[cfg(feature = "peers")]
         (Who::Glommio, Work::Stream { direction, chunk_kib }) => Glommio::run(Setup::Plain, |glommio| {
             peers::glommio::stream(glommio, data, direction, chunk_kib * 1024)
         }),
         #[cfg(feature = "peers")]
-        (Who::Glommio, work) => run::<Glommio>(work, size, folder, Syncing::Linked),
+        (Who::Glommio, work) => run::<Glommio>(work, size, dir, Syncing::Linked),
         #[cfg(feature = "peers")]
-        (Who::Monoio, work) => run::<Monoio>(work, size, folder, Syncing::Linked),
+        (Who::Monoio, work) => run::<Monoio>(work, size, dir, Syncing::Linked),
         #[cfg(feature = "peers")]
-        (Who::Compio, work) => run::<Compio>(work, size, folder, Syncing::Linked),
+        (Who::Compio, work) => run::<Compio>(work, size, dir, Syncing::Linked),
         #[cfg(feature = "peers")]
-        (Who::TokioUring, work) => run::<TokioUring>(work, size, folder, Syncing::Linked),
+        (Who::TokioUring, work) => run::<TokioUring>(work, size, dir, Syncing::Linked),
         #[cfg(feature = "peers")]
         (Who::Tokio, Work::Call(_)) => cross::calls_of_tokio(size),
         #[cfg(feature = "peers")]
-        (Who::Tokio, work) => run::<Tokio>(work, size, folder, Syncing::Linked),
+        (Who::Tokio, work) => run::<Tokio>(work, size, dir, Syncing::Linked),
     };
     match row.work {
         Work::Append { .. } => {
@@ -65,7 +65,7 @@ pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<F
             fs::remove_file(zeros)?;
         }
         Work::Stream { direction: Direction::Write, .. } if who != Who::Fio => {
-            let data = folder.join(DATA);
+            let data = dir.join(DATA);
             files::check(&data, files::blocks_of(&data))?;
         }
         _ => {}
@@ -73,8 +73,8 @@ pub(crate) fn measure(row: &Row, who: Who, size: u64, folder: &Path) -> Result<F
     Ok(figures)
 }
 
-fn run<P: Peer>(work: Work, size: u64, folder: &Path, syncing: Syncing) -> Figures {
-    let (data, zeros) = (folder.join(DATA), folder.join("zeros"));
+fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: Syncing) -> Figures {
+    let (data, zeros) = (dir.join(DATA), dir.join("zeros"));
     match work {
         Work::RoundTrip => P::run(Setup::Plain, |peer| tasks::round_trips(peer, size)),
         Work::Yield { tasks } => P::run(Setup::Plain, |peer| tasks::yields(peer, tasks, size)),

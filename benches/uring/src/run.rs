@@ -30,23 +30,23 @@ pub(crate) struct Options {
     /// Do not count instructions and system calls. Counting needs valgrind and strace.
     #[arg(long)]
     no_counts: bool,
-    /// Folder for the files, on the disk to measure.
+    /// Directory for the files, on the disk to measure.
     #[arg(long, default_value = "target/files")]
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 /// Runs the measurements and prints a table per row. Unavailable peers are skipped, and the output says why.
 pub(crate) fn run(options: &Options) -> Result<()> {
     let started = Instant::now();
-    std::fs::create_dir_all(&options.folder)?;
-    let folder = options.folder.canonicalize()?;
+    std::fs::create_dir_all(&options.dir)?;
+    let dir = options.dir.canonicalize()?;
     let rows: Vec<&Row> = if options.rows.is_empty() { ROWS.iter().collect() } else { options.rows.clone() };
     let mut skipped = Vec::new();
     let everybody = present(options, &mut skipped);
     let may_count = |tool: &str| !options.quick && !options.no_counts && machine::has(tool);
     let (has_valgrind, has_strace) = (may_count("valgrind"), may_count("strace"));
     let blocks = if options.quick { BLOCKS_QUICK } else { BLOCKS };
-    files::prepare(&folder.join(one::DATA), blocks)?;
+    files::prepare(&dir.join(one::DATA), blocks)?;
     machine::print();
     let rounds = if options.quick { 1 } else { options.rounds.max(1) };
     let mut results = Vec::new();
@@ -63,7 +63,7 @@ pub(crate) fn run(options: &Options) -> Result<()> {
             .filter(|who| row.work.is_done_by(**who))
             .map(|who| Measured::new(*who))
             .collect();
-        let command = |who: Who, size: u64| one_command(row, who, size, &folder, blocks);
+        let command = |who: Who, size: u64| one_command(row, who, size, &dir, blocks);
         let size = if options.quick { row.size.1 } else { row.size.0 };
         for round in 0..rounds {
             let mut order: Vec<usize> = (0..measured.len()).collect();
@@ -139,10 +139,10 @@ fn take(mut command: Command, row: &Row, who: Who) -> Result<Figures> {
     Figures::read(String::from_utf8(output.stdout)?.lines().last().unwrap_or_default())
 }
 
-fn one_command(row: &Row, who: Who, size: u64, folder: &Path, blocks: u64) -> Command {
+fn one_command(row: &Row, who: Who, size: u64, dir: &Path, blocks: u64) -> Command {
     let mut command = Command::new(std::env::current_exe().unwrap_or_default());
     command.args(["one", row.name]).arg(who.to_string()).arg(size.to_string());
-    command.arg("--folder").arg(folder).arg("--blocks").arg(blocks.to_string());
+    command.arg("--folder").arg(dir).arg("--blocks").arg(blocks.to_string());
     command
 }
 

@@ -32,8 +32,8 @@
 //! }
 //! ```
 //!
-//! The binary starts itself once per run, as a worker. `--help` describes its options. A [`CommandLane`] makes a lane of
-//! any command. The package's program `samestep-check` checks one command or test, without any code.
+//! The binary starts itself once per run, as a worker. `--help` describes its options. A [`CommandLane`] makes a lane
+//! of any command. The package's program `samestep-check` checks one command or test, without any code.
 //!
 //! # What differs from run to run
 //!
@@ -72,8 +72,8 @@
 //! - `--worker` starts another program as worker: another build of the same lanes, possibly in an emulator.
 //!
 //! `--race`, `--asan` and `--builds` build the lanes with other settings, and `bisect` builds them at other commits.
-//! They need the workspace that the program was built in. They look for it in the current folder, and in the one whose
-//! `cargo run` started the program.
+//! They need the workspace that the program was built in. They look for it in the current directory, and in the one
+//! whose `cargo run` started the program.
 //!
 //! # What this crate does not do
 //!
@@ -190,13 +190,7 @@ fn dispatch(lanes: &[&dyn Lane], long_lanes: &[&dyn Lane], cli: &Cli) -> Result<
         },
         Some(Command::Task(task)) => do_task(&suite, task),
         Some(Command::Worker(args)) => {
-            run::worker::run(
-                suite.find(&args.lane)?,
-                args.seed,
-                args.variation,
-                &args.overrides,
-                &args.folder,
-            )?;
+            run::worker::run(suite.find(&args.lane)?, args.seed, args.variation, &args.overrides, &args.dir)?;
             Ok(ExitCode::SUCCESS)
         }
         Some(Command::Reaper) => {

@@ -11,13 +11,13 @@ use samestep_test_support::{Capability, Missing, require, skip};
 #[track_caller]
 fn check_found(flag: &str, lane: &str, finding: &str) {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let output = Command::new(env!("CARGO"))
         .args(["run", "--quiet", "--example", "lane-runner-fixture", "--"])
         .args([flag, "--lane", lane, "--iterations", "2", "--bless", "--lock"])
-        .arg(folder.path().join("lock"))
+        .arg(dir.path().join("lock"))
         .arg("--keep")
-        .arg(folder.path())
+        .arg(dir.path())
         .current_dir(env!("CARGO_MANIFEST_DIR"))
         .env("CARGO_TARGET_DIR", target)
         .output()

@@ -4,7 +4,7 @@
 mod durable;
 // Reads one LMDB file.
 mod lmdb;
-// Reads and writes folders of such files as one log.
+// Reads and writes directories of such files as one log.
 mod log;
 // Applies a log to a state machine.
 mod replay;

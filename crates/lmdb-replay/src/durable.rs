@@ -1,10 +1,10 @@
-//! Durable changes of folders and files.
+//! Durable changes of directories and files.
 
 use std::fs::File;
 use std::io;
 use std::path::Path;
 
-/// Makes the names in the folder `dir` durable.
+/// Makes the names in the directory `dir` durable.
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     File::open(dir)?.sync_all()
 }

@@ -62,11 +62,11 @@ impl Rock {
 
 /// The rocks of the pier at `root`: for each, the last event that it includes, and its path. Sorted by event.
 ///
-/// Files that are not named `<decimal number>.jam` are ignored. If the folder does not exist, the result is empty.
+/// Files that are not named `<decimal number>.jam` are ignored. If the directory does not exist, the result is empty.
 ///
 /// # Errors
 ///
-/// An error of the operating system, if the folder cannot be listed.
+/// An error of the operating system, if the directory cannot be listed.
 pub fn list(root: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
     let entries = match fs::read_dir(root.join(ROCK_DIR)) {
         Ok(entries) => entries,
@@ -132,21 +132,21 @@ pub fn write(root: &Path, number: u64, jam: &[u8]) -> Result<PathBuf, RockError>
 #[cfg(feature = "cli")]
 pub(crate) fn write_file(path: &Path, jam: &[u8]) -> io::Result<()> {
     let name = path.file_name().ok_or(io::ErrorKind::InvalidInput)?;
-    durable::replace(folder_of(path), name, jam)
+    durable::replace(dir_of(path), name, jam)
 }
 
-/// Fails if [`write_file`] could not create the file, because it has no name or no folder, or is a folder itself.
+/// Fails if [`write_file`] could not create the file, because it has no name or no directory, or is a directory itself.
 #[cfg(feature = "cli")]
 pub(crate) fn check_file(path: &Path) -> io::Result<()> {
     if path.file_name().is_none() || path.is_dir() {
         return Err(io::ErrorKind::IsADirectory.into());
     }
-    fs::metadata(folder_of(path)).map(drop)
+    fs::metadata(dir_of(path)).map(drop)
 }
 
-/// The folder of a file. For a bare name, the current one.
+/// The directory of a file. For a bare name, the current one.
 #[cfg(feature = "cli")]
-fn folder_of(path: &Path) -> &Path {
+fn dir_of(path: &Path) -> &Path {
     path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }
 

@@ -1,4 +1,4 @@
-//! Snapshots of a [`Machine`](crate::Machine) in a folder. Each file has a state, its last event, its mug and a
+//! Snapshots of a [`Machine`](crate::Machine) in a directory. Each file has a state, its last event, its mug and a
 //! checksum. The newest two are kept.
 //!
 //! [`samestep_lmdb_log::SnapshotStore`] uses the same file format.
@@ -9,7 +9,7 @@ pub use samestep_lmdb_log::snapshot::{LogTag, SnapshotError, SnapshotProblem};
 
 use crate::machine::{hash_of, mug_of};
 
-/// A folder with the newest two snapshots of a machine.
+/// A directory with the newest two snapshots of a machine.
 #[derive(Clone, Debug)]
 pub struct SnapshotStore {
     pub(crate) inner: samestep_lmdb_log::SnapshotStore,
@@ -36,12 +36,12 @@ pub struct Loaded {
 }
 
 impl SnapshotStore {
-    /// Creates a store in the folder `dir`, for the log with the id `tag`. The first save creates the folder.
+    /// Creates a store in the directory `dir`, for the log with the id `tag`. The first save creates the directory.
     pub fn new(dir: impl Into<PathBuf>, tag: LogTag) -> Self {
         Self { inner: samestep_lmdb_log::SnapshotStore::new(dir, tag) }
     }
 
-    /// The folder of the store.
+    /// The directory of the store.
     pub fn dir(&self) -> &Path {
         self.inner.dir()
     }
@@ -53,7 +53,7 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// [`SnapshotError::Io`] if a file exists but cannot be read. [`SnapshotError::OtherLog`] if a snapshot belongs to
-    /// another log, which means that the folder is the wrong one.
+    /// another log, which means that the directory is the wrong one.
     pub fn load(&self, number_max: u64) -> Result<Loaded, SnapshotError> {
         let samestep_lmdb_log::snapshot::Loaded { snapshot, damaged } = self.inner.load(number_max)?;
         Ok(Loaded { snapshot: snapshot.map(Snapshot::from_general), damaged })
@@ -64,7 +64,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the folder holds snapshots of another log. After an
+    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the directory holds snapshots of another log. After an
     /// error, the newest earlier snapshot is intact.
     pub fn save(&self, snapshot: &Snapshot) -> Result<PathBuf, SnapshotError> {
         self.inner.save(&snapshot.to_general())

@@ -30,8 +30,8 @@ pub enum Error {
         "the outbox's disk is full: free some space and repeat the call; `backlog_bytes_max` may be too high"
     )]
     NoSpace(#[source] samestep_wal::Error),
-    /// The log cannot be opened, read or written. After a failed write, the outcome of the call is unknown, and the outbox
-    /// must be opened again.
+    /// The log cannot be opened, read or written. After a failed write, the outcome of the call is unknown, and the
+    /// outbox must be opened again.
     #[error("the outbox's log failed")]
     Log(#[source] samestep_wal::Error),
     /// Another call of the operating system failed.

@@ -32,11 +32,12 @@ impl Outbox {
     /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
     /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
     ///
-    /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload is
-    /// not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
+    /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload
+    /// is not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
     ///
-    /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 404 not subscribed, 409 unknown token
-    /// or forgotten number, 410 expired token, 413 too large, 429 a limit is reached. After a 5xx, repeat the request.
+    /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 404 not subscribed, 409 unknown
+    /// token or forgotten number, 410 expired token, 413 too large, 429 a limit is reached. After a 5xx, repeat the
+    /// request.
     ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {

@@ -25,11 +25,12 @@ impl Default for Options {
 }
 
 impl Options {
-    /// Sets the size of the backlog at which publishing fails with [`Refusal::Full`](crate::Refusal::Full). Default: 4 GiB.
+    /// Sets the size of the backlog at which publishing fails with [`Refusal::Full`](crate::Refusal::Full). Default: 4
+    /// GiB.
     ///
-    /// The backlog is the log from the oldest unacknowledged event on, so one stalled subscriber can block all topics. An
-    /// event counts with its topic, its payload and 96 bytes. The disk needs room for this limit and four segments, and on a
-    /// node of a cluster for a Raft log of a few more.
+    /// The backlog is the log from the oldest unacknowledged event on, so one stalled subscriber can block all topics.
+    /// An event counts with its topic, its payload and 96 bytes. The disk needs room for this limit and four segments,
+    /// and on a node of a cluster for a Raft log of a few more.
     pub fn backlog_bytes_max(self, backlog_bytes_max: u64) -> Self {
         Self { backlog_bytes_max, ..self }
     }
@@ -39,8 +40,8 @@ impl Options {
         Self { publish_bytes_max, ..self }
     }
 
-    /// Sets the size of a log file, and the amount of log between two snapshots. Default: 16 MiB. Range: 8 KiB to 4 GiB, a
-    /// multiple of 8. Larger segments free space later, and opening reads one into memory.
+    /// Sets the size of a log file, and the amount of log between two snapshots. Default: 16 MiB. Range: 8 KiB to 4
+    /// GiB, a multiple of 8. Larger segments free space later, and opening reads one into memory.
     pub fn segment_bytes(self, segment_bytes: u64) -> Self {
         Self { segment_bytes, ..self }
     }

@@ -57,8 +57,8 @@ impl<S> Write for PollStream<S> {
 }
 
 impl<S: 'static> PollStream<S> {
-    /// Makes the stream `Send`, which hyper's `with_upgrades` requires. Keep the upgraded connection on this thread: the
-    /// stream panics if another one uses or drops it.
+    /// Makes the stream `Send`, which hyper's `with_upgrades` requires. Keep the upgraded connection on this thread:
+    /// the stream panics if another one uses or drops it.
     pub fn into_send(self) -> impl Read + Write + Send + Unpin + 'static {
         OnThread(SendWrapper::new(self))
     }

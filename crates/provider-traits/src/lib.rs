@@ -62,7 +62,7 @@ pub trait Providers: Clone + 'static {
     type Random: RandomProvider;
     /// TCP, UDP and names.
     type Network: NetworkProvider;
-    /// Files and folders.
+    /// Files and directories.
     type Storage: StorageProvider;
 
     /// Clocks and timers.
@@ -73,7 +73,7 @@ pub trait Providers: Clone + 'static {
     fn random(&self) -> &Self::Random;
     /// TCP, UDP and names.
     fn network(&self) -> &Self::Network;
-    /// Files and folders.
+    /// Files and directories.
     fn storage(&self) -> &Self::Storage;
 
     /// samestep-guest calls this with each line that a program prints, without the line ending. By default the line is
@@ -135,9 +135,9 @@ pub trait Providers: Clone + 'static {
         let _ = message;
     }
 
-    /// Notes that the run depends on a file of the machine, such as an executable. `name` has no directory, and `digest`
-    /// is a hash of the contents. A simulator's replay names each such file that has changed. By default the method
-    /// does nothing.
+    /// Notes that the run depends on a file of the machine, such as an executable. `name` has no directory, and
+    /// `digest` is a hash of the contents. A simulator's replay names each such file that has changed. By default the
+    /// method does nothing.
     fn note_input(&self, name: &str, digest: u64) {
         let _ = (name, digest);
     }

@@ -162,8 +162,8 @@ pub trait TcpStream: Clone + 'static {
         self.close()
     }
 
-    /// Like [`Self::read`], but `buf` is borrowed only during the call. If the result is `Pending`, nothing was received.
-    /// Only the waker of the last call is woken.
+    /// Like [`Self::read`], but `buf` is borrowed only during the call. If the result is `Pending`, nothing was
+    /// received. Only the waker of the last call is woken.
     ///
     /// This method is optional: it lets an adapter work without a buffer of its own. The default returns `None`. An
     /// implementation returns `None` from all calls, or from none.

@@ -92,7 +92,7 @@ pub struct LaneContext {
 }
 
 impl LaneContext {
-    /// Creates the context of a run with this seed. `scratch` must be an empty folder.
+    /// Creates the context of a run with this seed. `scratch` must be an empty directory.
     pub fn new(seed: Seed, scratch: PathBuf) -> Self {
         Self { seed, scratch }
     }
@@ -102,7 +102,7 @@ impl LaneContext {
         self.seed
     }
 
-    /// An empty folder for this run, which the runner removes afterwards. Its path differs from run to run.
+    /// An empty directory for this run, which the runner removes afterwards. Its path differs from run to run.
     pub fn scratch(&self) -> &Path {
         &self.scratch
     }

@@ -20,7 +20,7 @@ pub struct Browser {
     last_id: u64,
     /// Events that the browser sent.
     events: Vec<Value>,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 impl Browser {
@@ -28,8 +28,8 @@ impl Browser {
     pub fn start() -> Result<Self, Missing> {
         let program =
             find().ok_or_else(|| Capability::Browser.missing("no chromium or chrome is in PATH"))?;
-        let folder = tempfile::tempdir().unwrap();
-        let pipes = ["requests", "replies"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let pipes = ["requests", "replies"].map(|name| dir.path().join(name));
         assert!(Command::new("mkfifo").args(&pipes).status().unwrap().success());
         // The browser reads from descriptor 3 and writes to 4. A shell can connect them without `unsafe` code.
         let child = Command::new("sh")
@@ -41,7 +41,7 @@ impl Browser {
             .args(["--headless", "--no-sandbox", "--disable-gpu", "--disable-dev-shm-usage"])
             .args(["--no-first-run", "--remote-debugging-pipe", "--disable-extensions"])
             .args(["--disable-background-networking", "--disable-component-update"])
-            .arg(format!("--user-data-dir={}", folder.path().join("profile").display()))
+            .arg(format!("--user-data-dir={}", dir.path().join("profile").display()))
             .arg("about:blank")
             .stdin(Stdio::null())
             .stdout(Stdio::null())
@@ -51,7 +51,7 @@ impl Browser {
         let requests = OpenOptions::new().write(true).open(&pipes[0]).unwrap();
         let replies = BufReader::new(File::open(&pipes[1]).unwrap());
         let (session, events) = (String::new(), Vec::new());
-        let mut browser = Self { child, requests, replies, session, last_id: 0, events, _folder: folder };
+        let mut browser = Self { child, requests, replies, session, last_id: 0, events, _dir: dir };
         let target = browser.call("Target.createTarget", &json!({"url": "about:blank"}))["targetId"].clone();
         let attached = browser.call("Target.attachToTarget", &json!({"targetId": target, "flatten": true}));
         attached["sessionId"].as_str().unwrap().clone_into(&mut browser.session);
@@ -191,7 +191,7 @@ impl Drop for Browser {
 fn find() -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let named = ["chromium", "chromium-browser", "google-chrome", "chrome"];
-    let in_path = std::env::split_paths(&path).flat_map(|folder| named.map(|name| folder.join(name)));
+    let in_path = std::env::split_paths(&path).flat_map(|dir| named.map(|name| dir.join(name)));
     let on_macos = PathBuf::from("/Applications/Google Chrome.app/Contents/MacOS/Google Chrome");
     in_path.chain([on_macos]).find(|program| program.is_file())
 }

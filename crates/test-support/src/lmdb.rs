@@ -12,11 +12,11 @@ pub fn value(number: u64) -> Vec<u8> {
     (0..len).map(|at| (number.wrapping_mul(31).wrapping_add(at * 7) % 251) as u8).collect()
 }
 
-/// Writes an epoch with events up to `last` into `folder`, with `batch` events per transaction.
-pub fn write_epoch(folder: &Path, number: u64, last: u64, batch: usize) {
-    let dir = folder.join(Layout::VERE.epoch_name(number));
+/// Writes an epoch with events up to `last` into `dir`, with `batch` events per transaction.
+pub fn write_epoch(root: &Path, number: u64, last: u64, batch: usize) {
+    let dir = root.join(Layout::VERE.epoch_name(number));
     fs::create_dir_all(&dir).unwrap();
-    let guard = lock::write(&folder.join(".lock"), ProcessIds::Honour).unwrap();
+    let guard = lock::write(&root.join(".lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions { map_bytes: 1 << 30 };
     let mut writer = EpochWriter::create(&dir, number, Layout::VERE, options, &guard).unwrap();
     writer.put_pairs("META", &[("life", &[2]), ("who", b"")]).unwrap();

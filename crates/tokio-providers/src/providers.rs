@@ -17,8 +17,8 @@ pub struct TokioProviders {
 }
 
 impl TokioProviders {
-    /// Creates providers whose files are below the folder `root`, and whose random streams come from `seed`. Their time
-    /// starts now. The folder must exist when a file is first used.
+    /// Creates providers whose files are below the directory `root`, and whose random streams come from `seed`. Their
+    /// time starts now. The directory must exist when a file is first used.
     ///
     /// This call only reads the clock. Using the providers needs a [`TokioRuntime`], or another current-thread
     /// runtime with a `LocalSet`.

@@ -48,7 +48,7 @@ pub use blocking::metrics::{Histogram, Metrics};
 pub use blocking::ticket::Ticket;
 pub use blocking::{Follower, Reader, Wal};
 pub use disk::Disk;
-pub use disk::folder::is_in_use;
+pub use disk::directory::is_in_use;
 pub use disk::read_only::ReadOnlyDisk;
 pub use disk::std_fs::StdDisk;
 pub use error::{

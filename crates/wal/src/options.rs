@@ -40,8 +40,8 @@ pub struct Options {
     /// treats [`CommitPolicy::Group`] like the default.
     pub commit: CommitPolicy,
     /// The size of a segment file, in bytes. Default: 64 MiB. Range: 8 KiB to 4 GiB, a multiple of 8. A record or batch
-    /// that does not fit gets a larger segment for itself. Segments are also larger if copies of the state records would
-    /// fill more than half of them.
+    /// that does not fit gets a larger segment for itself. Segments are also larger if copies of the state records
+    /// would fill more than half of them.
     pub segment_bytes: u64,
     /// Starts a new segment after this number of appends, even if the current one has room. Meant for tests. A state
     /// record or snapshot mark counts as one append, and a batch as one per entry. Default: `None`, which starts a

@@ -16,7 +16,7 @@ use samestep_provider_traits::{BufResult, File, FileKind, OpenOptions, StoragePr
 
 type Answer<F> = Response<Either<FileBody<F>, Full<Bytes>>>;
 
-/// Answers GET and HEAD with the file that the path names. For a folder, this is its `index.html`.
+/// Answers GET and HEAD with the file that the path names. For a directory, this is its `index.html`.
 pub(crate) async fn respond<S: StorageProvider, B>(
     storage: &S,
     request: Request<B>,

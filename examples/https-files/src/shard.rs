@@ -18,10 +18,10 @@ use samestep_uring_rt::{
 use crate::connections::Connections;
 use crate::{sockets, tls};
 
-/// Serves the files below a folder over HTTPS, on all cores, until Ctrl-C or SIGTERM.
+/// Serves the files below a directory over HTTPS, on all cores, until Ctrl-C or SIGTERM.
 #[derive(Clone, Debug, clap::Parser)]
 pub(crate) struct Options {
-    /// Folder with the files to serve
+    /// Directory with the files to serve
     root: PathBuf,
     /// Certificate chain, as a PEM file
     #[arg(long)]

@@ -32,16 +32,16 @@ fn signal(child: &Child, signal: Signal) {
     kill_process(Pid::from_child(child), signal).unwrap();
 }
 
-fn pipe(folder: &TempDir, name: &str) -> PathBuf {
-    let path = folder.path().join(name);
+fn pipe(dir: &TempDir, name: &str) -> PathBuf {
+    let path = dir.path().join(name);
     assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
     path
 }
 
 #[test]
 fn each_file_is_given_to_the_command() {
-    let folder = tempfile::tempdir().unwrap();
-    let [one, two, missing] = ["one", "t\two", "missing"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir().unwrap();
+    let [one, two, missing] = ["one", "t\two", "missing"].map(|name| dir.path().join(name));
     fs::write(&one, "one\n").unwrap();
     fs::write(&two, "two\n").unwrap();
     let mut child = start(&["--jobs", "2", "cat", "--"]);
@@ -59,8 +59,8 @@ fn each_file_is_given_to_the_command() {
 /// Two names that are not text must not look the same.
 #[test]
 fn a_name_that_is_not_text_is_printed_with_its_bytes() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join(OsStr::from_bytes(b"one\xff"));
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join(OsStr::from_bytes(b"one\xff"));
     fs::write(&file, "one\n").unwrap();
     let mut child = start(&["cat"]);
     child.stdin.as_mut().unwrap().write_all(file.as_os_str().as_bytes()).unwrap();
@@ -73,8 +73,8 @@ fn a_name_that_is_not_text_is_printed_with_its_bytes() {
 /// After one signal, the running job finishes and no other starts.
 #[test]
 fn one_signal_starts_no_more_jobs() {
-    let folder = tempfile::tempdir().unwrap();
-    let (slow, late) = (pipe(&folder, "slow"), folder.path().join("late"));
+    let dir = tempfile::tempdir().unwrap();
+    let (slow, late) = (pipe(&dir, "slow"), dir.path().join("late"));
     fs::write(&late, "two\n").unwrap();
     let mut child = start(&["--jobs", "1", "cat"]);
     name(&mut child, &[&slow, &late]);
@@ -98,8 +98,8 @@ fn one_signal_starts_no_more_jobs() {
 /// A second signal kills the running jobs.
 #[test]
 fn two_signals_kill_the_jobs() {
-    let folder = tempfile::tempdir().unwrap();
-    let endless = pipe(&folder, "endless");
+    let dir = tempfile::tempdir().unwrap();
+    let endless = pipe(&dir, "endless");
     let mut child = start(&["cat"]);
     name(&mut child, &[&endless]);
     let _writer = File::create(&endless).unwrap();
@@ -116,8 +116,8 @@ fn two_signals_kill_the_jobs() {
 /// The shell waits for a process that it has started. Both are killed.
 #[test]
 fn two_signals_kill_all_processes_of_a_job() {
-    let folder = tempfile::tempdir().unwrap();
-    let endless = pipe(&folder, "endless");
+    let dir = tempfile::tempdir().unwrap();
+    let endless = pipe(&dir, "endless");
     let mut child = start(&["sh", "-c", r#"(cat < "$0"; echo alive >&2) & wait"#]);
     name(&mut child, &[&endless]);
     let writer = File::create(&endless).unwrap();
@@ -137,8 +137,8 @@ fn two_signals_kill_all_processes_of_a_job() {
 /// The job closes its output and runs on.
 #[test]
 fn two_signals_kill_a_job_without_output() {
-    let folder = tempfile::tempdir().unwrap();
-    let silent = pipe(&folder, "silent");
+    let dir = tempfile::tempdir().unwrap();
+    let silent = pipe(&dir, "silent");
     let mut child = start(&["sh", "-c", r#"exec >&-; : < "$0"; exec sleep 600"#]);
     name(&mut child, &[&silent]);
     // The open completes when the job has closed its output.

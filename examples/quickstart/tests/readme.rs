@@ -14,11 +14,11 @@ fn assert_shown(readme: &str, program: &str) {
     );
 }
 
-/// Starts `program` once for each expected output, always in the same folder.
+/// Starts `program` once for each expected output, always in the same directory.
 fn assert_prints(program: &str, outputs: &[&str]) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for expected in outputs {
-        let output = Command::new(program).current_dir(folder.path()).output().unwrap();
+        let output = Command::new(program).current_dir(dir.path()).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), *expected, "{output:?}");
     }
 }
@@ -36,10 +36,9 @@ fn the_readmes_show_these_programs() {
 #[test]
 fn each_start_passes_all_seeds() {
     require!(samestep_guest::check_support().map_err(|error| Capability::Guest.missing(error)));
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for _ in 0..2 {
-        let output =
-            Command::new(env!("CARGO_BIN_EXE_quickstart")).current_dir(folder.path()).output().unwrap();
+        let output = Command::new(env!("CARGO_BIN_EXE_quickstart")).current_dir(dir.path()).output().unwrap();
         let report = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success() && report.contains("64 seeds passed"), "{report}");
     }

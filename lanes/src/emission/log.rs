@@ -1,4 +1,4 @@
-//! A log that feeds one outbox. It is either in memory, or in a folder and durable before it is applied.
+//! A log that feeds one outbox. It is either in memory, or in a directory and durable before it is applied.
 
 use std::path::{Path, PathBuf};
 
@@ -13,29 +13,29 @@ use super::TOKEN;
 
 pub(super) struct Log {
     entries: Vec<Vec<u8>>,
-    folder: Option<(PathBuf, Wal)>,
+    directory: Option<(PathBuf, Wal)>,
     pub(super) outbox: Outbox,
 }
 
 impl Log {
     /// An empty log in memory.
     pub(super) fn in_memory() -> Self {
-        Self { entries: Vec::new(), folder: None, outbox: Outbox::new() }
+        Self { entries: Vec::new(), directory: None, outbox: Outbox::new() }
     }
 
-    /// Opens and replays the log in the folder `dir`, or creates an empty one.
+    /// Opens and replays the log in the directory `dir`, or creates an empty one.
     pub(super) fn open(dir: &Path) -> Result<Self, LaneError> {
         let mut options = Options::create(LogId::new(*b"emission's lanes"));
         options.segment_bytes = 16 << 10;
         let (wal, _) = Wal::open(dir, options)?;
         let mut outbox = Outbox::new();
         outbox.replay(wal.reader(Index::new(1))?)?;
-        Ok(Self { entries: Vec::new(), folder: Some((dir.to_owned(), wal)), outbox })
+        Ok(Self { entries: Vec::new(), directory: Some((dir.to_owned(), wal)), outbox })
     }
 
     /// Replaces the process: only the log remains.
     pub(super) fn restart(self) -> Result<Self, LaneError> {
-        if let Some((dir, wal)) = self.folder {
+        if let Some((dir, wal)) = self.directory {
             drop(wal);
             return Self::open(&dir);
         }
@@ -62,12 +62,12 @@ impl Log {
     pub(super) fn try_append(&mut self, change: &Change<'_>) -> Result<Result<Applied, Rejected>, LaneError> {
         let mut entry = Vec::new();
         change.encode(&mut entry)?;
-        let index = match &mut self.folder {
+        let index = match &mut self.directory {
             Some((_, wal)) => wal.append(&entry)?,
             None => Index::new(self.entries.len() as u64 + 1),
         };
         let answer = self.outbox.apply_entry(index, &entry)?;
-        if self.folder.is_none() {
+        if self.directory.is_none() {
             self.entries.push(entry);
         }
         Ok(answer)

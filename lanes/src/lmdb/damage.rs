@@ -72,7 +72,7 @@ fn damage(
 
 /// Writes the findings of a check, and the extent of a replay.
 fn tell(root: &Path, damage: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
-    // The path of the folder must not be in the transcript.
+    // The path of the directory must not be in the transcript.
     let plain = |text: String| text.replace(&root.display().to_string(), "PIER");
     let pier = match open(root) {
         Ok(pier) => pier,

@@ -233,7 +233,7 @@ mod tests {
         assert_eq!(report.runs(), seeds);
     }
 
-    /// Without a sync of the folder, a crash reverts an acknowledged write, and a later read shows it.
+    /// Without a sync of the directory, a crash reverts an acknowledged write, and a later read shows it.
     #[test]
     fn an_acknowledged_write_that_is_not_durable_is_found() {
         let report = check(60, 1, Durability::Hoped);

@@ -10,7 +10,7 @@ use samestep_sim::SimWorld;
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 use samestep_wal::{AsyncWal, Index, NewRecord, Options, StateRecord, Wal};
 
-use super::folder::digest_of;
+use super::dir::digest_of;
 use super::{HARD_STATE, entry_event, rotating_every, state_event, tell};
 use crate::scenario::Scenario;
 

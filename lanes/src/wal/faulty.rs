@@ -8,7 +8,7 @@ use samestep_wal::{Disk, Op};
 /// The operations that are counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Counted {
-    /// Syncs of files and folders.
+    /// Syncs of files and directories.
     Syncs,
     /// Operations that need disk space: writes, zeros, new files.
     Writes,

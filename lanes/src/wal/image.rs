@@ -1,4 +1,4 @@
-//! A log's folder as an image in memory, which can be copied, damaged and opened.
+//! A log's directory as an image in memory, which can be copied, damaged and opened.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -8,7 +8,7 @@ use samestep_wal::{Disk, FileName, Op};
 
 type Files = BTreeMap<FileName, Vec<u8>>;
 
-/// The files of a folder. Handles from [`Disk::reader`] share the files; snapshots have copies.
+/// The files of a directory. Handles from [`Disk::reader`] share the files; snapshots have copies.
 #[derive(Debug, Default)]
 pub(super) struct Image {
     files: Arc<Mutex<Files>>,

@@ -58,7 +58,7 @@ fn prune_reopen_append(context: &LaneContext, transcript: &mut Transcript) -> Re
     Ok(())
 }
 
-// This log is in memory, so the lane does not wait for syncs. Other lanes use a real folder.
+// This log is in memory, so the lane does not wait for syncs. Other lanes use a real directory.
 fn segment_counts(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let mut told: Option<Transcript> = None;
     // 200 entries and one hard state, which counts as an append.

@@ -1,10 +1,10 @@
 //! Lanes of the write-ahead log.
 
 mod bits;
+mod dir;
 mod faces;
 mod faults;
 mod faulty;
-mod folder;
 mod history;
 mod image;
 mod layout;
@@ -15,13 +15,13 @@ mod torn;
 mod writers;
 
 pub(crate) use bits::{BIT_FLIPS, BIT_FLIPS_SAMPLED};
+pub(crate) use dir::DIR_BYTES;
+#[cfg(target_os = "linux")]
+pub(crate) use dir::digest_of;
 pub(crate) use faces::FACES;
 #[cfg(target_os = "linux")]
 pub(crate) use faces::{expect_alike, through_async_face, through_blocking_face};
 pub(crate) use faults::{FSYNC_ERROR_FILE, FSYNC_ERRORS, FULL_DISK, PROCESS_DEATH, PROCESS_DEATH_FULL};
-pub(crate) use folder::FOLDER_BYTES;
-#[cfg(target_os = "linux")]
-pub(crate) use folder::digest_of;
 pub(crate) use layout::{PRUNE_REOPEN_APPEND, SEGMENT_COUNTS, SIDECAR_DAMAGE, SIDECAR_DAMAGE_FULL};
 pub(crate) use raft::{CONFLICT_TRUNCATION, HARD_STATE_ACROSS_PRUNE};
 pub(crate) use sevendb::{NO_APP_CRC, PRUNE, REOPEN_CONTINUE, ROLLOVER};

@@ -1,4 +1,4 @@
-//! A service replaces its settings with a rename, but does not sync the folder.
+//! A service replaces its settings with a rename, but does not sync the directory.
 
 use std::fs::{self, File};
 use std::io::{self, Write};
@@ -8,14 +8,14 @@ use samestep_sim::{Chaos, Test};
 use crate::requests::{ask_until_answered, serve};
 use crate::{is_found, is_sound};
 
-fn settings<const SYNCS_FOLDER: bool>() -> io::Result<()> {
+fn settings<const SYNCS_DIR: bool>() -> io::Result<()> {
     serve(|request| match request {
         ["set", value] => {
             let mut file = File::create("settings.new")?;
             file.write_all(value.as_bytes())?;
             file.sync_all()?;
             fs::rename("settings.new", "settings")?;
-            if SYNCS_FOLDER {
+            if SYNCS_DIR {
                 File::open(".")?.sync_all()?;
             }
             Ok("done".to_owned())
@@ -33,15 +33,15 @@ fn administrator() {
     }
 }
 
-fn define<const SYNCS_FOLDER: bool>(test: &mut Test) {
-    let _settings = test
-        .node("settings", 1, |context| samestep_guest::run(context.providers(), settings::<SYNCS_FOLDER>));
+fn define<const SYNCS_DIR: bool>(test: &mut Test) {
+    let _settings =
+        test.node("settings", 1, |context| samestep_guest::run(context.providers(), settings::<SYNCS_DIR>));
     test.client("administrator", |context| samestep_guest::run(context.providers(), administrator));
     test.chaos(Chaos::swarm().for_secs(10));
 }
 
 #[test]
-fn a_rename_without_a_sync_of_the_folder_is_found() {
+fn a_rename_without_a_sync_of_the_dir_is_found() {
     is_found("the settings went back", define::<false>);
 }
 

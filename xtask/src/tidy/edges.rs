@@ -12,7 +12,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 fn check_package(package: &Package) -> Vec<Violation> {
     let path = package.manifest.path();
-    let Some(from) = Place::of(&package.folder) else {
+    let Some(from) = Place::of(&package.dir) else {
         let what = "this package is not on the map in ARCHITECTURE.md: move it to crates/, examples/, lanes or xtask";
         return vec![Violation::new(path, 1, what)];
     };
@@ -22,7 +22,7 @@ fn check_package(package: &Package) -> Vec<Violation> {
         let what = format!("the dependency on {key} ({to}) is forbidden: {reason}");
         Some(Violation::new(path, package.manifest.line_number(key, edge.is_dev), what))
     };
-    package.edges.iter().filter(|edge| edge.to != package.folder).filter_map(judge).collect()
+    package.edges.iter().filter(|edge| edge.to != package.dir).filter_map(judge).collect()
 }
 
 /// The reason that the edge is forbidden, with an alternative; `None` if it is allowed.
@@ -80,8 +80,8 @@ enum Place<'a> {
 }
 
 impl<'a> Place<'a> {
-    fn of(folder: &'a Path) -> Option<Self> {
-        let parts: Vec<&str> = folder.iter().filter_map(|part| part.to_str()).collect();
+    fn of(dir: &'a Path) -> Option<Self> {
+        let parts: Vec<&str> = dir.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {
             ["crates", name] => Some(Self::Crate(name)),
             ["examples", _] => Some(Self::Example),

@@ -3,12 +3,12 @@
 use crate::tidy::Violation;
 use crate::tidy::tree::Tree;
 
-/// The folder of every published crate must have the texts of both licences, because cargo packs only files in it.
+/// The directory of every published crate must have the texts of both licences, because cargo packs only files in it.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let published = tree.packages().iter().filter(|package| package.is_published);
     let missing = published.flat_map(|package| {
         let missing = LICENCES.into_iter().filter(|name| !package.files.iter().any(|file| file == name));
-        missing.map(|name| (package.folder.join("Cargo.toml"), name))
+        missing.map(|name| (package.dir.join("Cargo.toml"), name))
     });
     missing
         .map(|(path, name)| {

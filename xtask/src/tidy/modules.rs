@@ -43,14 +43,14 @@ impl Modules {
     pub(crate) fn read(tree: &Tree, root: &Path) -> Self {
         let mut modules = Self::default();
         let Some(source) = tree.source(root) else { return modules };
-        let folder = root.parent().unwrap_or(root);
+        let dir = root.parent().unwrap_or(root);
         let mut found = vec![(ItemPath::new(), source)];
         while let Some((path, source)) = found.pop() {
             let mut reader =
                 Reader { source, at: 0, scope: path.clone(), declared: Vec::new(), modules: &mut modules };
             let is_alias = reader.read_items();
             found.extend(reader.declared.into_iter().filter_map(|child| {
-                let beside = folder.join(child.join("/"));
+                let beside = dir.join(child.join("/"));
                 let source = tree.source(&beside.with_extension("rs"));
                 Some((child, source.or_else(|| tree.source(&beside.join("mod.rs")))?))
             }));

@@ -10,7 +10,7 @@ use crate::tidy::tree::Tree;
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let readmes = tree.packages().iter().filter(|package| package.is_published);
     let readmes =
-        readmes.filter_map(|package| Some((package.folder.join("README.md"), package.readme.as_deref()?)));
+        readmes.filter_map(|package| Some((package.dir.join("README.md"), package.readme.as_deref()?)));
     readmes.flat_map(|(path, text)| check_text(&path, text)).collect()
 }
 
@@ -41,14 +41,14 @@ fn imported(line: &str) -> Option<&str> {
     (!["std", "core", "alloc", "crate", "self", "super"].contains(&root)).then_some(root)
 }
 
-/// Whether `readme` has the crate `name` as a dependency, or a command that adds it by its name or from its folder.
+/// Whether `readme` has the crate `name` as a dependency, or a command that adds it by its name or from its directory.
 fn lists(readme: &str, name: &str) -> bool {
-    let folder = format!("/{}", name.trim_start_matches("samestep_"));
+    let dir = format!("/{}", name.trim_start_matches("samestep_"));
     readme.lines().any(|line| {
         // The package `serde_json` has an underscore, but the crate `samestep_wal` is the package `samestep-wal`.
         let line = line.replace('-', "_");
         let is_dependency = line.strip_prefix(name).is_some_and(|rest| rest.starts_with(" ="));
-        let is_added = |words: &str| words.split(' ').any(|word| word == name || word.ends_with(&folder));
+        let is_added = |words: &str| words.split(' ').any(|word| word == name || word.ends_with(&dir));
         is_dependency || line.strip_prefix("cargo add ").is_some_and(is_added)
     })
 }

@@ -15,9 +15,9 @@ fn this_workspace_is_tidy() {
 /// Writes a workspace with `files`, and checks its violations. Each must begin with the expected text.
 #[track_caller]
 fn check(files: &[(&str, &str)], expected: &[&str]) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let write = |path: &str, text: &str| {
-        let path = folder.path().join(path);
+        let path = dir.path().join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(&path, text).unwrap();
         if path.ends_with("Cargo.toml") {
@@ -36,22 +36,22 @@ fn check(files: &[(&str, &str)], expected: &[&str]) {
     for (path, text) in files {
         write(path, text);
     }
-    let found = super::check(folder.path()).unwrap();
+    let found = super::check(dir.path()).unwrap();
     let found: Vec<String> = found.iter().map(ToString::to_string).collect();
     let is_expected = found.len() == expected.len()
         && found.iter().zip(expected).all(|(found, expected)| found.starts_with(expected));
     assert!(is_expected, "expected {expected:#?}, found {found:#?}");
 }
 
-fn manifest(folder: &str, rest: &str) -> String {
-    let name = Path::new(folder).file_name().unwrap().to_str().unwrap();
+fn manifest(dir: &str, rest: &str) -> String {
+    let name = Path::new(dir).file_name().unwrap().to_str().unwrap();
     format!("[package]\nname = 'samestep-{name}'\nversion = '0.1.0'\nedition = '2024'\n{rest}")
 }
 
-/// A manifest of `folder` with one dependency, on the crate `to`, in line 7.
-fn manifest_with_edge(folder: &str, table: &str, to: &str) -> String {
-    let up = if folder.contains('/') { "../.." } else { ".." };
-    manifest(folder, &format!("[{table}]\n# Reason.\nsamestep-{to} = {{ path = '{up}/crates/{to}' }}\n"))
+/// A manifest of `dir` with one dependency, on the crate `to`, in line 7.
+fn manifest_with_edge(dir: &str, table: &str, to: &str) -> String {
+    let up = if dir.contains('/') { "../.." } else { ".." };
+    manifest(dir, &format!("[{table}]\n# Reason.\nsamestep-{to} = {{ path = '{up}/crates/{to}' }}\n"))
 }
 
 #[test]
@@ -60,8 +60,8 @@ fn a_tidy_tree_is_tidy() {
 }
 
 #[track_caller]
-fn check_edge(folder: &str, table: &str, to: &str, expected: &[&str]) {
-    check(&[(&format!("{folder}/Cargo.toml"), &manifest_with_edge(folder, table, to))], expected);
+fn check_edge(dir: &str, table: &str, to: &str, expected: &[&str]) {
+    check(&[(&format!("{dir}/Cargo.toml"), &manifest_with_edge(dir, table, to))], expected);
 }
 
 #[test]
@@ -69,9 +69,8 @@ fn edges_point_down() {
     check_edge("crates/wal", "dependencies", "replay-traits", &[]);
     check_edge("crates/wal", "dev-dependencies", "memory-providers", &[]);
     check_edge("lanes", "dependencies", "wal", &[]);
-    let forbidden =
-        |folder: &str, to: &str| format!("{folder}/Cargo.toml:7: the dependency on samestep-{to} (");
-    for (folder, table, to) in [
+    let forbidden = |dir: &str, to: &str| format!("{dir}/Cargo.toml:7: the dependency on samestep-{to} (");
+    for (dir, table, to) in [
         ("crates/wal", "dependencies", "sim"),
         ("crates/wal", "dev-dependencies", "sim"),
         ("crates/wal", "build-dependencies", "sim"),
@@ -82,7 +81,7 @@ fn edges_point_down() {
         ("xtask", "dependencies", "replay-traits"),
         ("xtask", "dev-dependencies", "wal"),
     ] {
-        check_edge(folder, table, to, &[&forbidden(folder, to)]);
+        check_edge(dir, table, to, &[&forbidden(dir, to)]);
     }
 }
 
@@ -90,11 +89,9 @@ fn edges_point_down() {
 fn only_the_named_crates_have_edges_of_their_own() {
     let noun = ("crates/noun/Cargo.toml", manifest("crates/noun", ""));
     let lib = ("crates/noun/src/lib.rs", TIDY);
-    for (folder, expected) in
-        [("crates/lmdb-replay", None), ("crates/wal", Some("crates/wal/Cargo.toml:7: "))]
-    {
-        let user = (format!("{folder}/Cargo.toml"), manifest_with_edge(folder, "dependencies", "noun"));
-        let root = (format!("{folder}/src/lib.rs"), TIDY);
+    for (dir, expected) in [("crates/lmdb-replay", None), ("crates/wal", Some("crates/wal/Cargo.toml:7: "))] {
+        let user = (format!("{dir}/Cargo.toml"), manifest_with_edge(dir, "dependencies", "noun"));
+        let root = (format!("{dir}/src/lib.rs"), TIDY);
         let files = [(noun.0, noun.1.as_str()), lib, (&user.0, &user.1), (&root.0, root.1)];
         check(&files, expected.as_slice());
     }
@@ -170,15 +167,15 @@ fn dependencies_have_reasons() {
 
 #[test]
 fn published_crates_have_licences() {
-    let folder = tempfile::tempdir().unwrap();
-    let write = |path: &str, text: &str| fs::write(folder.path().join(path), text).unwrap();
-    fs::create_dir_all(folder.path().join("crates/wal/src")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let write = |path: &str, text: &str| fs::write(dir.path().join(path), text).unwrap();
+    fs::create_dir_all(dir.path().join("crates/wal/src")).unwrap();
     write("Cargo.toml", "[workspace]\nresolver = '3'\nmembers = ['crates/*']\n");
     write("crates/wal/src/lib.rs", TIDY);
     write("crates/wal/LICENSE-MIT", "");
     let found = |rest: &str| {
         write("crates/wal/Cargo.toml", &manifest("crates/wal", rest));
-        super::check(folder.path()).unwrap().iter().map(ToString::to_string).collect::<Vec<_>>()
+        super::check(dir.path()).unwrap().iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     let missing = "crates/wal/Cargo.toml:1: the package has no LICENSE-APACHE: run `ln -s ../../LICENSE-APACHE` in the \
                    folder of the package";
@@ -326,7 +323,7 @@ fn modules<'a>(root: &'a str, files: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a
 }
 
 #[test]
-fn folders_do_not_lead_back_to_themselves() {
+fn dirs_do_not_lead_back_to_themselves() {
     let root = "//! Docs.\n#![forbid(unsafe_code)]\nmod error;\nmod log;\nmod read;\npub use log::Log;\n";
     let files = |error, log, read| {
         let paths = ["src/error.rs", "src/log/mod.rs", "src/log/tail.rs", "src/read.rs"];
@@ -339,7 +336,7 @@ fn folders_do_not_lead_back_to_themselves() {
         check(&modules(root, &files), expected);
     };
     check_files("", "use crate::error::Error;\n", "use crate::log::Log;\n", &[]);
-    // Two files may use each other, and so may a folder and its own files.
+    // Two files may use each other, and so may a directory and its own files.
     check_files("use crate::read::R;\n", "use super::Log;\n", "use crate::error::E;\n", &[]);
     // Tests and doc comments may refer to any module.
     check_files(
@@ -363,7 +360,7 @@ fn folders_do_not_lead_back_to_themselves() {
 }
 
 #[test]
-fn folders_have_few_modules() {
+fn dirs_have_few_modules() {
     let declared = |count: usize| {
         let names = (0..count).map(|number| format!("mod m{number};\n"));
         names.fold("//! Docs.\n#![forbid(unsafe_code)]\n".to_owned(), |text, line| text + &line)

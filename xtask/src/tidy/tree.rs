@@ -23,7 +23,7 @@ pub(crate) struct Tree {
 /// A member of the workspace. All paths are relative to the root of the workspace.
 #[derive(Debug)]
 pub(crate) struct Package {
-    pub(crate) folder: PathBuf,
+    pub(crate) dir: PathBuf,
     pub(crate) is_published: bool,
     /// Names of the files next to the manifest.
     pub(crate) files: Vec<OsString>,
@@ -34,7 +34,7 @@ pub(crate) struct Package {
     pub(crate) crates: Vec<Crate>,
 }
 
-/// A dependency on another folder of the workspace.
+/// A dependency on another directory of the workspace.
 #[derive(Debug)]
 pub(crate) struct Edge {
     pub(crate) key: String,
@@ -68,8 +68,8 @@ impl Tree {
         let mut packages = Vec::new();
         for package in metadata.workspace_packages() {
             let manifest_path = package.manifest_path.as_std_path();
-            let folder = below_root(manifest_path.parent().expect("a manifest is in a folder"));
-            let files = fs::read_dir(root.join(&folder))?.map(|entry| Ok(entry?.file_name()));
+            let dir = below_root(manifest_path.parent().expect("a manifest is in a folder"));
+            let files = fs::read_dir(root.join(&dir))?.map(|entry| Ok(entry?.file_name()));
             let edges = package.dependencies.iter().filter_map(|dependency| {
                 let to = below_root(dependency.path.as_ref()?.as_std_path());
                 let key = dependency.rename.clone().unwrap_or_else(|| dependency.name.clone());
@@ -80,13 +80,13 @@ impl Tree {
                 kind: crate_kind(&target.kind),
             });
             packages.push(Package {
-                manifest: Manifest::parse(&folder.join("Cargo.toml"), &fs::read_to_string(manifest_path)?)?,
+                manifest: Manifest::parse(&dir.join("Cargo.toml"), &fs::read_to_string(manifest_path)?)?,
                 is_published: package.publish.as_ref().is_none_or(|registries| !registries.is_empty()),
                 files: files.collect::<io::Result<_>>()?,
-                readme: fs::read_to_string(root.join(&folder).join("README.md")).ok(),
+                readme: fs::read_to_string(root.join(&dir).join("README.md")).ok(),
                 edges: edges.collect(),
                 crates: crates.collect(),
-                folder,
+                dir,
             });
         }
         let mut tree = Self { packages, sources: Vec::new(), unreadable: Vec::new() };
@@ -94,12 +94,12 @@ impl Tree {
         Ok(tree)
     }
 
-    fn read_sources(&mut self, root: &Path, folder: &Path) -> io::Result<()> {
-        let mut entries = fs::read_dir(root.join(folder))?.collect::<io::Result<Vec<_>>>()?;
+    fn read_sources(&mut self, root: &Path, dir: &Path) -> io::Result<()> {
+        let mut entries = fs::read_dir(root.join(dir))?.collect::<io::Result<Vec<_>>>()?;
         entries.sort_by_key(fs::DirEntry::file_name);
         for entry in entries {
             let name = entry.file_name();
-            let path = folder.join(&name);
+            let path = dir.join(&name);
             let is_hidden = name.to_string_lossy().starts_with('.');
             if entry.file_type()?.is_dir() {
                 if !is_hidden && name != "target" {

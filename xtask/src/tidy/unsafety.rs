@@ -21,7 +21,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 }
 
 fn check_package(tree: &Tree, package: &Package) -> Vec<Violation> {
-    let src = package.folder.join("src");
+    let src = package.dir.join("src");
     let has_module =
         tree.sources().iter().any(|source| source.path().starts_with(&src) && is_admitted(source.path()));
     let must_forbid = |kind| match kind {
@@ -50,13 +50,13 @@ fn forbids(source: &Source) -> bool {
 
 /// Whether the file at `path` is one of the listed modules, or a part of one.
 fn is_admitted(path: &Path) -> bool {
-    MODULES.iter().any(|(folder, modules)| {
-        let Ok(below) = path.strip_prefix(folder) else { return false };
+    MODULES.iter().any(|(dir, modules)| {
+        let Ok(below) = path.strip_prefix(dir) else { return false };
         below.with_extension("").iter().any(|part| modules.iter().any(|module| part == *module))
     })
 }
 
-/// The folders, and the names of modules in them, at any depth, that may contain `unsafe`. Each row has one kind of
+/// The directories, and the names of modules in them, at any depth, that may contain `unsafe`. Each row has one kind of
 /// fact that only a person can check.
 const MODULES: &[(&str, &[&str])] = &[
     // Calls the kernel and shares memory with it.

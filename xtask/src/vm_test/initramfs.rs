@@ -7,27 +7,27 @@ use std::path::{Path, PathBuf};
 #[derive(Debug)]
 pub(crate) struct Initramfs {
     bytes: Vec<u8>,
-    folders: BTreeSet<PathBuf>,
+    dirs: BTreeSet<PathBuf>,
     entries: u32,
 }
 
 impl Initramfs {
     pub(crate) fn new() -> Self {
-        Self { bytes: Vec::new(), folders: BTreeSet::new(), entries: 0 }
+        Self { bytes: Vec::new(), dirs: BTreeSet::new(), entries: 0 }
     }
 
-    /// Adds a folder and its parents, unless they exist.
-    pub(crate) fn add_folder(&mut self, path: &Path) {
-        if path.as_os_str().is_empty() || !self.folders.insert(path.to_owned()) {
+    /// Adds a directory and its parents, unless they exist.
+    pub(crate) fn add_dir(&mut self, path: &Path) {
+        if path.as_os_str().is_empty() || !self.dirs.insert(path.to_owned()) {
             return;
         }
-        path.parent().into_iter().for_each(|above| self.add_folder(above));
-        self.add(path, FOLDER_MODE, (0, 0), &[]);
+        path.parent().into_iter().for_each(|above| self.add_dir(above));
+        self.add(path, DIR_MODE, (0, 0), &[]);
     }
 
-    /// Adds an executable file and its folder.
+    /// Adds an executable file and its directory.
     pub(crate) fn add_program(&mut self, path: &Path, content: &[u8]) {
-        path.parent().into_iter().for_each(|above| self.add_folder(above));
+        path.parent().into_iter().for_each(|above| self.add_dir(above));
         self.add(path, PROGRAM_MODE, (0, 0), content);
     }
 
@@ -66,7 +66,7 @@ impl Initramfs {
     }
 }
 
-const FOLDER_MODE: u32 = 0o040_755;
+const DIR_MODE: u32 = 0o040_755;
 const PROGRAM_MODE: u32 = 0o100_755;
 const CONSOLE_MODE: u32 = 0o020_600;
 
@@ -81,7 +81,7 @@ mod tests {
     fn entries_are_headers_names_and_content_at_multiples_of_four() {
         let mut initramfs = Initramfs::new();
         initramfs.add_program(Path::new("bin/a"), b"hello");
-        initramfs.add_folder(Path::new("bin"));
+        initramfs.add_dir(Path::new("bin"));
         let bytes = initramfs.into_bytes();
         let text = String::from_utf8(bytes).unwrap();
         let header = |number: u32, mode: u32, length: usize, name: &str| {
@@ -92,9 +92,9 @@ mod tests {
                 name.len() + 1
             )
         };
-        let folder = header(1, 0o040_755, 0, "bin") + "bin\0\0\0";
+        let dir = header(1, 0o040_755, 0, "bin") + "bin\0\0\0";
         let program = header(2, 0o100_755, 5, "bin/a") + "bin/a\0" + "hello\0\0\0";
         let trailer = header(3, 0, 0, "TRAILER!!!") + "TRAILER!!!\0\0\0\0";
-        assert_eq!(text, folder + &program + &trailer);
+        assert_eq!(text, dir + &program + &trailer);
     }
 }

@@ -14,17 +14,17 @@ pub(crate) struct Kernel {
 
 impl Kernel {
     /// The cloud kernel of a Debian release. It has built-in drivers for NVMe and ext4. A kernel that was downloaded
-    /// before is taken from `folder`.
+    /// before is taken from `dir`.
     ///
     /// # Errors
     ///
     /// The reason that the package is not available.
-    pub(crate) fn of(suite: &str, folder: &Path) -> Result<Self, Box<dyn Error>> {
-        let unpacked = folder.join("kernels").join(suite);
+    pub(crate) fn of(suite: &str, dir: &Path) -> Result<Self, Box<dyn Error>> {
+        let unpacked = dir.join("kernels").join(suite);
         if let Some(kernel) = Self::find(&unpacked) {
             return Ok(kernel);
         }
-        let apt = Apt::new(suite, &folder.join("apt").join(suite))?;
+        let apt = Apt::new(suite, &dir.join("apt").join(suite))?;
         let mut package = META_PACKAGE.to_owned();
         // The first package depends on the newest kernel package. Since Linux 6.17, that one depends on another.
         for _ in 0..3 {
@@ -44,14 +44,14 @@ impl Kernel {
 
     /// The kernel is in `/boot`, or since Linux 7.3 next to its modules.
     fn find(unpacked: &Path) -> Option<Self> {
-        let names = |folder: PathBuf| {
-            let entries = fs::read_dir(folder).into_iter().flatten().flatten();
+        let names = |dir: PathBuf| {
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
             entries.filter_map(|entry| Some((entry.file_name().into_string().ok()?, entry.path())))
         };
         let in_boot = names(unpacked.join("boot"))
             .filter_map(|(name, path)| Some((name.strip_prefix("vmlinuz-")?.to_owned(), path)));
         let beside_modules = names(unpacked.join("usr/lib/modules"))
-            .map(|(release, folder)| (release, folder.join("vmlinuz")))
+            .map(|(release, dir)| (release, dir.join("vmlinuz")))
             .filter(|(_, image)| image.is_file());
         in_boot.chain(beside_modules).next().map(|(release, image)| Self { release, image })
     }
@@ -68,21 +68,21 @@ fn next_package(shown: &str) -> Option<String> {
 
 /// Debian's package tools, with their own package lists.
 struct Apt {
-    folder: PathBuf,
+    dir: PathBuf,
     options: Vec<String>,
 }
 
 impl Apt {
-    fn new(suite: &str, folder: &Path) -> Result<Self, Box<dyn Error>> {
+    fn new(suite: &str, dir: &Path) -> Result<Self, Box<dyn Error>> {
         if !suite.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-') {
             return Err(
                 format!("`{suite}` is not the name of a Debian release: use one such as trixie").into()
             );
         }
-        let (lists, cache) = (folder.join("lists"), folder.join("cache"));
+        let (lists, cache) = (dir.join("lists"), dir.join("cache"));
         fs::create_dir_all(lists.join("partial"))?;
         fs::create_dir_all(cache.join("archives/partial"))?;
-        let sources = folder.join("sources.list");
+        let sources = dir.join("sources.list");
         let source = format!("deb [signed-by={KEYS}] {} {suite} main\n", Self::mirror()?);
         fs::write(&sources, source)?;
         let options = [
@@ -93,12 +93,12 @@ impl Apt {
             "APT::Get::List-Cleanup=0".to_owned(),
             // Without this, apt does not select a backport.
             format!("APT::Default-Release={suite}"),
-            // By default apt downloads as another user, which cannot write to this folder.
+            // By default apt downloads as another user, which cannot write to this directory.
             "APT::Sandbox::User=root".to_owned(),
             "Acquire::Retries=2".to_owned(),
         ];
         let options = options.into_iter().flat_map(|option| ["-o".to_owned(), option]).collect();
-        let this = Self { folder: folder.to_owned(), options };
+        let this = Self { dir: dir.to_owned(), options };
         this.run("apt-get", &["--quiet", "--error-on=any", "update"])?;
         Ok(this)
     }
@@ -117,7 +117,7 @@ impl Apt {
 
     fn run(&self, program: &str, arguments: &[&str]) -> Result<String, Box<dyn Error>> {
         let output =
-            Command::new(program).args(&self.options).args(arguments).current_dir(&self.folder).output()?;
+            Command::new(program).args(&self.options).args(arguments).current_dir(&self.dir).output()?;
         if !output.status.success() {
             let said = String::from_utf8_lossy(&output.stderr);
             let last = said.lines().last().unwrap_or("no error message").to_owned();
@@ -130,7 +130,7 @@ impl Apt {
     fn download(&self, package: &str) -> Result<PathBuf, Box<dyn Error>> {
         self.run("apt-get", &["--quiet", "download", package])?;
         let prefix = format!("{package}_");
-        let archive = fs::read_dir(&self.folder)?
+        let archive = fs::read_dir(&self.dir)?
             .flatten()
             .find(|entry| entry.file_name().to_string_lossy().starts_with(&prefix));
         Ok(archive.ok_or_else(|| format!("apt-get downloaded no archive of the package {package}"))?.path())

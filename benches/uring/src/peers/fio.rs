@@ -13,8 +13,8 @@ use crate::one::DATA;
 use crate::rows::Work;
 
 /// Has fio do a row's work by io_uring, with registered files and buffers where the row uses them.
-pub(crate) fn run(work: Work, size: u64, folder: &Path) -> Result<Figures> {
-    let data = folder.join(DATA);
+pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Figures> {
+    let data = dir.join(DATA);
     let mut fio = Command::new("fio");
     fio.args(["--output-format=json", "--name=row", "--ioengine=io_uring", "--direct=1", "--thread=0"]);
     let (operations, block_bytes) = match work {
@@ -31,15 +31,15 @@ pub(crate) fn run(work: Work, size: u64, folder: &Path) -> Result<Figures> {
             };
             fio.arg(format!("--rw={rw}")).args(["--registerfiles", "--fixedbufs", "--end_fsync=1"]);
             fio.arg(format!("--iodepth={}", files::STREAM_CHUNKS));
-            fio.arg(format!("--filename={}", folder.join(name).display()));
+            fio.arg(format!("--filename={}", dir.join(name).display()));
             if direction == Direction::Write {
-                files::prepare(&folder.join(name), files::blocks_of(&data))?;
+                files::prepare(&dir.join(name), files::blocks_of(&data))?;
             }
             (files::blocks_of(&data) * BLOCK_BYTES as u64 / (chunk_kib as u64 * 1024), chunk_kib * 1024)
         }
         Work::Append { .. } => {
             fio.args(["--rw=write", "--fdatasync=1", "--iodepth=1"]);
-            fio.arg(format!("--filename={}", folder.join("zeros").display()));
+            fio.arg(format!("--filename={}", dir.join("zeros").display()));
             (size, BLOCK_BYTES)
         }
         _ => return Err("fio does files only".into()),

@@ -79,7 +79,7 @@ impl Peer for Ours {
             Access::Cached => OpenOptions::read_write(),
             Access::Direct => OpenOptions::read_write().direct(),
         };
-        // Paths are relative to the root folder of the providers.
+        // Paths are relative to the root directory of the providers.
         let path = path.strip_prefix("/").expect("paths are absolute");
         let is_open = Rc::new(Cell::new(false));
         let waiting = self.spawn(let_threads_run(self.world.clone(), Rc::clone(&is_open)));

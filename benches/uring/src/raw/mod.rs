@@ -17,8 +17,8 @@ use crate::one::DATA;
 use crate::rows::Work;
 
 /// Does a row's work with the fewest steps.
-pub(crate) fn run(work: Work, size: u64, folder: &Path) -> Result<Figures> {
-    let (data, zeros) = (folder.join(DATA), folder.join("zeros"));
+pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Figures> {
+    let (data, zeros) = (dir.join(DATA), dir.join("zeros"));
     Ok(match work {
         Work::RoundTrip => files::round_trips(size)?,
         Work::Yield { tasks } => tasks::yields(tasks, size),

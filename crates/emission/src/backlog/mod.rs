@@ -46,8 +46,8 @@ use topic::{Point, Topic};
 
 /// The cursors of all subscribers, and the numbers that producers have used.
 ///
-/// A topic keeps each event until all its subscribers have acknowledged it. A topic without subscribers keeps its events
-/// for the first one. There can be 65,536 topics, 65,536 subscriptions and 4,096 producers.
+/// A topic keeps each event until all its subscribers have acknowledged it. A topic without subscribers keeps its
+/// events for the first one. There can be 65,536 topics, 65,536 subscriptions and 4,096 producers.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Backlog {
     /// The end of the log.
@@ -102,8 +102,8 @@ impl Backlog {
 
     /// Publishes all `events`, which are pairs of topic and payload, or none. Adds one record per event to `out`.
     ///
-    /// `nonce` enters the tokens. Draw a new one at each start of the process: a log that is restored from a backup then
-    /// never repeats a token. `bytes_max` is the limit of [`Self::bytes`].
+    /// `nonce` enters the tokens. Draw a new one at each start of the process: a log that is restored from a backup
+    /// then never repeats a token. `bytes_max` is the limit of [`Self::bytes`].
     ///
     /// # Errors
     ///
@@ -137,7 +137,8 @@ impl Backlog {
         Ok(Published::New)
     }
 
-    /// Creates the subscription of `name` to `topic`, unless it exists. It starts at the oldest event that the topic keeps.
+    /// Creates the subscription of `name` to `topic`, unless it exists. It starts at the oldest event that the topic
+    /// keeps.
     ///
     /// # Errors
     ///
@@ -199,7 +200,8 @@ impl Backlog {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Expired`] if later events are acknowledged, and [`Refusal::UnknownToken`] if the log has no such event.
+    /// [`Refusal::Expired`] if later events are acknowledged, and [`Refusal::UnknownToken`] if the log has no such
+    /// event.
     pub fn check_token(
         &self,
         topic: &str,
@@ -226,8 +228,8 @@ impl Backlog {
     ///
     /// # Errors
     ///
-    /// [`DecodeError`] if the entry is corrupt, is from a later version, or does not continue this state. The backlog is
-    /// then unchanged.
+    /// [`DecodeError`] if the entry is corrupt, is from a later version, or does not continue this state. The backlog
+    /// is then unchanged.
     pub fn replay(&mut self, entry: &[u8]) -> Result<(), DecodeError> {
         let record = Record::decode(self.next_index(), entry)?;
         DecodeError::check("position", self.fits(&record))?;
@@ -240,7 +242,8 @@ impl Backlog {
         Index::new(self.end.index)
     }
 
-    /// The oldest entry that a subscriber may need. Once a snapshot of this state is durable, earlier ones can be pruned.
+    /// The oldest entry that a subscriber may need. Once a snapshot of this state is durable, earlier ones can be
+    /// pruned.
     pub fn needed_from(&self) -> Index {
         Index::new(self.pins.first().map_or(self.end, |(pin, _)| *pin).index)
     }

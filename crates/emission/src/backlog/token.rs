@@ -14,8 +14,8 @@ use crate::wire::{WireReader, put_number};
 /// Names an event. A subscriber stores it in one atomic step with the event's effects, and resumes after it.
 ///
 /// It contains a hash of its topic's history. So a log that was restored from a backup recognizes the token of an event
-/// that it has lost. The text form is lower-case hexadecimal of at most 94 characters, which later versions read. A token
-/// is not a secret.
+/// that it has lost. The text form is lower-case hexadecimal of at most 94 characters, which later versions read. A
+/// token is not a secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Token {
     seq: u64,

@@ -55,10 +55,10 @@ pub(crate) fn copy_binary(directory: &Path) -> PathBuf {
 #[test]
 fn ordinary_users_can_run_programs() {
     require!(support());
-    let folder = tempfile::tempdir_in("/tmp").unwrap();
-    fs::set_permissions(folder.path(), PermissionsExt::from_mode(0o777)).unwrap();
-    let mut command = Command::new(copy_binary(folder.path()));
-    command.current_dir(folder.path()).env("TMPDIR", folder.path());
+    let dir = tempfile::tempdir_in("/tmp").unwrap();
+    fs::set_permissions(dir.path(), PermissionsExt::from_mode(0o777)).unwrap();
+    let mut command = Command::new(copy_binary(dir.path()));
+    command.current_dir(dir.path()).env("TMPDIR", dir.path());
     if rustix::process::geteuid().is_root() {
         command.uid(NOBODY).gid(NOBODY);
     }

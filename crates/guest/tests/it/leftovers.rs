@@ -127,9 +127,9 @@ fn no_process_no_file_and_no_port_is_left() {
     });
     // Ctrl-C, a panic, and SIGKILL, which cannot be handled.
     for way in ["interrupt", "panic", "kill"] {
-        let folder = tempfile::tempdir().unwrap();
-        let binary = copy_binary(folder.path());
-        let work = folder.path().join("work");
+        let dir = tempfile::tempdir().unwrap();
+        let binary = copy_binary(dir.path());
+        let work = dir.path().join("work");
         fs::create_dir(&work).unwrap();
         let mut child = child::command_of(&binary)
             .env(WAY, way)

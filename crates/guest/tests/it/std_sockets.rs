@@ -146,7 +146,8 @@ fn datagrams_keep_their_bounds() {
     assert_eq!(lines, ["all datagrams"]);
 }
 
-/// Each target is on the same node, but no socket has its address. One socket sends to its own port, and two swap theirs.
+/// Each target is on the same node, but no socket has its address. One socket sends to its own port, and two swap
+/// theirs.
 fn send_and_close() {
     for pairs in [&[(81, 81)][..], &[(82, 83), (83, 82)]] {
         let bind = || pairs.iter().map(|(port, _)| UdpSocket::bind(("127.0.0.1", *port)).unwrap());

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 /// The alias that runs `binary` of `package` and takes further arguments, from the Cargo configuration in `here` or a
-/// folder above.
+/// directory above.
 pub(crate) fn find(here: &Path, package: &str, binary: &str) -> Option<String> {
-    let files = here.ancestors().flat_map(|folder| FILES.map(|file| folder.join(file)));
+    let files = here.ancestors().flat_map(|dir| FILES.map(|file| dir.join(file)));
     files.filter_map(|file| fs::read_to_string(file).ok()).find_map(|text| find_in(&text, package, binary))
 }
 

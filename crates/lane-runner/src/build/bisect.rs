@@ -106,12 +106,13 @@ pub(crate) fn run(project: &Project, args: &BisectArgs) -> Result<ExitCode, Box<
 /// A separate work tree of the repository, removed on drop. The user's work tree does not change.
 struct WorkTree<'a> {
     project: &'a Project,
-    /// Contains the work tree, and links to the folders beside the repository. So a dependency on `../other` is found.
+    /// Contains the work tree, and links to the directories beside the repository. So a dependency on `../other` is
+    /// found.
     surroundings: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
     /// The root of the workspace in it. A repository may have several workspaces.
     root: PathBuf,
-    /// Locked, so that no other search uses the same folder.
+    /// Locked, so that no other search uses the same directory.
     _lock: File,
 }
 
@@ -120,7 +121,7 @@ impl<'a> WorkTree<'a> {
         let repository = git(&project.root, &["rev-parse", "--show-toplevel"])?;
         let repository = Path::new(repository.trim_end());
         let surroundings = project.target.join("bisect-tree");
-        let folder = surroundings.join(repository.file_name().unwrap_or("repository".as_ref()));
+        let dir = surroundings.join(repository.file_name().unwrap_or("repository".as_ref()));
         let below = git(&project.root, &["rev-parse", "--show-prefix"])?;
         fs::create_dir_all(&project.target)?;
         let lock = File::create(project.target.join("bisect-lock"))?;
@@ -128,13 +129,13 @@ impl<'a> WorkTree<'a> {
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
             return Err("another bisect runs in this workspace: wait until it ends".into());
         }
-        let root = folder.join(below.trim_end());
-        let tree = Self { project, surroundings, folder, root, _lock: lock };
+        let root = dir.join(below.trim_end());
+        let tree = Self { project, surroundings, dir, root, _lock: lock };
         // An interrupted search may have left one.
         tree.remove();
         fs::create_dir_all(&tree.surroundings)?;
         tree.link_neighbours(repository)?;
-        let path = tree.folder.display().to_string();
+        let path = tree.dir.display().to_string();
         git(&project.root, &["worktree", "add", "--detach", "--force", &path, "HEAD"])?;
         Ok(tree)
     }
@@ -145,9 +146,9 @@ impl<'a> WorkTree<'a> {
         for entry in entries {
             let entry = entry?;
             let link = self.surroundings.join(entry.file_name());
-            // Cargo reads hidden folders with settings from their real place.
+            // Cargo reads hidden directories with settings from their real place.
             let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
-            if !is_hidden && link != self.folder && entry.path().is_dir() {
+            if !is_hidden && link != self.dir && entry.path().is_dir() {
                 symlink(entry.path(), link)?;
             }
         }
@@ -157,7 +158,7 @@ impl<'a> WorkTree<'a> {
     /// The transcript at `commit`, or the reason that there is none.
     fn transcript(&self, commit: &str, args: &BisectArgs) -> Result<Result<Vec<u8>, String>, Box<dyn Error>> {
         // A build may have changed tracked files, such as an outdated `Cargo.lock`.
-        git(&self.folder, &["checkout", "--force", "--quiet", "--detach", commit])?;
+        git(&self.dir, &["checkout", "--force", "--quiet", "--detach", commit])?;
         if !self.root.is_dir() {
             return Ok(Err("this commit has no such workspace".to_owned()));
         }
@@ -183,10 +184,10 @@ impl<'a> WorkTree<'a> {
     }
 
     fn remove(&self) {
-        let path = self.folder.display().to_string();
+        let path = self.dir.display().to_string();
         // There may be none.
         let _ = git(&self.project.root, &["worktree", "remove", "--force", &path]);
-        // This removes the links, and not the folders that they lead to.
+        // This removes the links, and not the directories that they lead to.
         let _ = fs::remove_dir_all(&self.surroundings);
     }
 }
@@ -211,11 +212,11 @@ fn describe(repository: &Path, commit: &str) -> Result<String, Box<dyn Error>> {
     Ok(git(repository, &["log", "-1", "--format=%h %s", commit])?.trim().to_owned())
 }
 
-/// A git command for the repository that contains `folder`. Hooks, aliases and `rebase --exec` may set variables that
+/// A git command for the repository that contains `dir`. Hooks, aliases and `rebase --exec` may set variables that
 /// name the user's work tree. With them, a checkout would move its HEAD.
-fn git_in(folder: &Path) -> Command {
+fn git_in(dir: &Path) -> Command {
     let mut command = Command::new("git");
-    command.current_dir(folder);
+    command.current_dir(dir);
     for key in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_COMMON_DIR", "GIT_PREFIX"] {
         command.env_remove(key);
     }
@@ -223,8 +224,8 @@ fn git_in(folder: &Path) -> Command {
 }
 
 /// Runs a git command and returns its output.
-fn git(folder: &Path, args: &[&str]) -> Result<String, Box<dyn Error>> {
-    let output = git_in(folder).args(args).output()?;
+fn git(dir: &Path, args: &[&str]) -> Result<String, Box<dyn Error>> {
+    let output = git_in(dir).args(args).output()?;
     if !output.status.success() {
         let said = String::from_utf8_lossy(&output.stderr);
         return Err(format!("`git {}` failed: {}", args.join(" "), said.trim()).into());

@@ -16,8 +16,8 @@ use crate::stdout::print;
 /// A way to build the lanes.
 struct Build {
     name: &'static str,
-    /// Below the target folder. A build with its own settings needs its own folder.
-    folder: &'static str,
+    /// Below the target directory. A build with its own settings needs its own directory.
+    dir: &'static str,
     profile: Profile,
     environment: &'static [(&'static str, &'static str)],
     /// Compiler flags in addition to the project's.
@@ -38,7 +38,7 @@ struct Emulated {
     /// The program that runs binaries of this architecture.
     emulator: &'static str,
     linker: &'static str,
-    /// The folder of that architecture's C library.
+    /// The directory of that architecture's C library.
     sysroot: &'static str,
     packages: &'static str,
 }
@@ -87,7 +87,7 @@ fn summarize(codes: &[ExitCode]) -> ExitCode {
 impl Build {
     fn run(&self, project: &Project, native: &Path, passed: &Passed) -> io::Result<ExitCode> {
         let mut command = cargo();
-        command.current_dir(&project.root).env("CARGO_TARGET_DIR", project.target.join(self.folder));
+        command.current_dir(&project.root).env("CARGO_TARGET_DIR", project.target.join(self.dir));
         command.envs(self.environment.iter().copied()).arg("build");
         if !self.flags.is_empty() {
             command.env(rustflags::KEY, rustflags::extend(cargo(), &project.root, self.flags)?);
@@ -117,7 +117,7 @@ impl Build {
 
     /// The arguments for this build. Only the first build blesses; if each did, a difference between two builds would
     /// stay unnoticed. The others add their name to their reports, as in `report-debug.html`. They keep transcripts in
-    /// a subfolder, because the files of all builds have the same names. `kept` is the default folder.
+    /// a subdirectory, because the files of all builds have the same names. `kept` is the default directory.
     fn args(&self, args: &[OsString], kept: &Path) -> Vec<OsString> {
         if self.name == BUILDS[0].name {
             return args.to_vec();
@@ -183,7 +183,7 @@ impl Emulated {
 
 fn in_path(program: &str) -> bool {
     let path = env::var_os("PATH").unwrap_or_else(|| OsStr::new("").to_owned());
-    env::split_paths(&path).any(|folder| folder.join(program).is_file())
+    env::split_paths(&path).any(|dir| dir.join(program).is_file())
 }
 
 fn is_all_required() -> bool {
@@ -193,16 +193,16 @@ fn is_all_required() -> bool {
 const BUILDS: &[Build] = &[
     Build {
         name: "release",
-        folder: "",
+        dir: "",
         profile: Profile::Release,
         environment: &[],
         flags: &[],
         emulated: None,
     },
-    Build { name: "debug", folder: "", profile: Profile::Dev, environment: &[], flags: &[], emulated: None },
+    Build { name: "debug", dir: "", profile: Profile::Dev, environment: &[], flags: &[], emulated: None },
     Build {
         name: "small: one codegen unit, thin LTO, optimised for size",
-        folder: "builds/small",
+        dir: "builds/small",
         profile: Profile::Release,
         environment: &[
             ("CARGO_PROFILE_RELEASE_OPT_LEVEL", "s"),
@@ -214,7 +214,7 @@ const BUILDS: &[Build] = &[
     },
     Build {
         name: "native: with all features of this CPU",
-        folder: "builds/native",
+        dir: "builds/native",
         profile: Profile::Release,
         environment: &[("CARGO_PROFILE_RELEASE_CODEGEN_UNITS", "32")],
         flags: &["-Ctarget-cpu=native"],
@@ -222,7 +222,7 @@ const BUILDS: &[Build] = &[
     },
     Build {
         name: "aarch64, emulated",
-        folder: "builds/aarch64",
+        dir: "builds/aarch64",
         profile: Profile::Release,
         environment: &[],
         flags: &[],
@@ -314,13 +314,13 @@ mod tests {
         }
     }
 
-    /// Two builds that differ in settings only would overwrite each other in one folder.
+    /// Two builds that differ in settings only would overwrite each other in one directory.
     #[test]
-    fn builds_with_settings_have_folders_of_their_own() {
-        let place = |build: &super::Build| (Path::new(build.folder), build.profile == Profile::Dev);
+    fn builds_with_settings_have_dirs_of_their_own() {
+        let place = |build: &super::Build| (Path::new(build.dir), build.profile == Profile::Dev);
         for (at, build) in BUILDS.iter().enumerate() {
             assert!(BUILDS[..at].iter().all(|other| place(other) != place(build)), "{}", build.name);
-            assert!(build.environment.is_empty() || !build.folder.is_empty(), "{}", build.name);
+            assert!(build.environment.is_empty() || !build.dir.is_empty(), "{}", build.name);
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::build::{alias, cannot_run};
 pub(crate) struct Project {
     /// The root of the workspace.
     pub(crate) root: PathBuf,
-    /// Cargo's target folder.
+    /// Cargo's target directory.
     pub(crate) target: PathBuf,
     pub(crate) package: String,
     pub(crate) binary: Binary,
@@ -33,21 +33,20 @@ impl Project {
     /// it.
     pub(crate) fn find(program: &Path, here: &Path) -> Option<Self> {
         let named = env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
-        let folders = [Some(here.to_owned()), named].into_iter().flatten();
-        let has_manifest =
-            |folder: &PathBuf| folder.ancestors().any(|folder| folder.join("Cargo.toml").is_file());
-        folders.filter(has_manifest).find_map(|folder| Self::read(program, &folder))
+        let dirs = [Some(here.to_owned()), named].into_iter().flatten();
+        let has_manifest = |dir: &PathBuf| dir.ancestors().any(|dir| dir.join("Cargo.toml").is_file());
+        dirs.filter(has_manifest).find_map(|dir| Self::read(program, &dir))
     }
 
-    fn read(program: &Path, folder: &Path) -> Option<Self> {
+    fn read(program: &Path, dir: &Path) -> Option<Self> {
         let mut command = cargo();
-        command.args(["metadata", "--no-deps", "--format-version", "1"]).current_dir(folder);
+        command.args(["metadata", "--no-deps", "--format-version", "1"]).current_dir(dir);
         let output = command.stdin(Stdio::null()).stderr(Stdio::null()).output().ok()?;
         Self::choose(program, serde_json::from_slice(&output.stdout).ok()?)
     }
 
-    /// Finds the package in `metadata` that has the program. The program must be in the target folder, because another
-    /// project may have one with the same name.
+    /// Finds the package in `metadata` that has the program. The program must be in the target directory, because
+    /// another project may have one with the same name.
     fn choose(program: &Path, metadata: Metadata) -> Option<Self> {
         let target = metadata.target_directory;
         let real_target = target.canonicalize().unwrap_or_else(|_| target.clone());
@@ -96,8 +95,8 @@ impl Project {
         if is_here && let Some(alias) = alias::find(here, &self.package, &self.binary.name) {
             return format!("cargo {alias} determinism");
         }
-        let mut folders = program.ancestors().skip(if self.binary.is_example { 2 } else { 1 });
-        let profile = folders.next().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
+        let mut dirs = program.ancestors().skip(if self.binary.is_example { 2 } else { 1 });
+        let profile = dirs.next().and_then(Path::file_name).unwrap_or_default().to_string_lossy();
         let profile = match &*profile {
             "debug" => String::new(),
             "release" => " --release".to_owned(),

@@ -28,15 +28,15 @@ impl Sanitizer {
         if self == Self::Thread && !nightly.has_source() {
             return Err(SanitizerError::NoSource);
         }
-        let folder = project.target.join(format!("sanitizer-{}", self.name()));
+        let dir = project.target.join(format!("sanitizer-{}", self.name()));
         eprintln!(
             "building a test program with a planted bug, and the lanes (nightly, {} sanitizer)",
             self.name()
         );
         let flags = self.flags(&nightly, &project.root)?;
-        let report = self.check_planted(self.cargo(&nightly, &folder, &flags), &folder)?;
+        let report = self.check_planted(self.cargo(&nightly, &dir, &flags), &dir)?;
         print(&format!("caught   a planted bug  {report}, as expected\n"));
-        let mut command = self.cargo(&nightly, &folder, &flags);
+        let mut command = self.cargo(&nightly, &dir, &flags);
         command.arg("build").current_dir(&project.root);
         let Some(program) = project.build(&mut command, Stdio::inherit())? else {
             return Ok(ExitCode::from(2));
@@ -46,12 +46,12 @@ impl Sanitizer {
     }
 
     /// Runs the planted bug and returns the sanitizer's name for it. Any other report is an error.
-    fn check_planted(self, mut command: Command, folder: &Path) -> Result<&'static str, SanitizerError> {
+    fn check_planted(self, mut command: Command, dir: &Path) -> Result<&'static str, SanitizerError> {
         let (bug, report) = match self {
             Self::Thread => ("race", "ThreadSanitizer: data race"),
             Self::Address => ("use_after_free", "AddressSanitizer: heap-use-after-free"),
         };
-        let package = folder.join("planted");
+        let package = dir.join("planted");
         fs::create_dir_all(package.join("src"))?;
         fs::write(package.join("Cargo.toml"), MANIFEST)?;
         fs::write(package.join("src/bugs.rs"), BUGS)?;
@@ -76,7 +76,8 @@ impl Sanitizer {
     /// The project's compiler flags, followed by those of the sanitizer.
     fn flags(self, nightly: &Nightly, root: &Path) -> io::Result<String> {
         // The flags do not affect the standard library unless it is built too. The compiler must be told that this is
-        // accepted. Reports name source lines, even if the project's profile has no debug info and Cargo would strip it.
+        // accepted. Reports name source lines, even if the project's profile has no debug info and Cargo would strip
+        // it.
         let sanitizer = format!("-Zsanitizer={}", self.name());
         let mut cargo = rustup(&["cargo"]);
         cargo.env("CARGO_BUILD_TARGET", &nightly.host);
@@ -88,14 +89,14 @@ impl Sanitizer {
     }
 
     /// A nightly cargo that builds with the sanitizer.
-    fn cargo(self, nightly: &Nightly, folder: &Path, flags: &str) -> Command {
+    fn cargo(self, nightly: &Nightly, dir: &Path, flags: &str) -> Command {
         let mut command = rustup(&["cargo"]);
         if self == Self::Thread {
             // The sanitizer must see how locks and atomics of the standard library order threads. Otherwise it reports
             // every use of them as a race.
             command.arg("-Zbuild-std");
         }
-        command.env(rustflags::KEY, flags).env("CARGO_TARGET_DIR", folder);
+        command.env(rustflags::KEY, flags).env("CARGO_TARGET_DIR", dir);
         command.env("CARGO_BUILD_TARGET", &nightly.host);
         command
     }

@@ -106,13 +106,13 @@ pub(crate) struct RunArgs {
     /// lanes, also in an emulator
     #[arg(long, value_name = "COMMAND", overrides_with = "worker")]
     pub(crate) worker: Option<WorkerCommand>,
-    /// The lock file [default: determinism.lock, here or in the nearest folder above]
+    /// The lock file [default: determinism.lock, here or in the nearest directory above]
     #[arg(long, value_name = "PATH", overrides_with = "lock")]
     pub(crate) lock: Option<PathBuf>,
     /// Write the results to the lock file, if no lane failed. Lanes that did not run keep their lines
     #[arg(long)]
     pub(crate) bless: bool,
-    /// Folder for the transcripts of failed lanes [default: target/determinism of the workspace]
+    /// Directory for the transcripts of failed lanes [default: target/determinism of the workspace]
     #[arg(long, value_name = "DIR")]
     pub(crate) keep: Option<PathBuf>,
     /// Write a report. The ending of FILE chooses the format: .html, .json, .xml (JUnit) or .txt. May be repeated
@@ -174,7 +174,7 @@ pub(crate) struct ShowArgs {
     /// Seconds after which the run is killed and counts as failed
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = parse_seconds)]
     pub(crate) timeout: Duration,
-    /// The lock file [default: determinism.lock, here or in the nearest folder above]
+    /// The lock file [default: determinism.lock, here or in the nearest directory above]
     #[arg(long, value_name = "PATH")]
     pub(crate) lock: Option<PathBuf>,
 }
@@ -188,7 +188,7 @@ pub(crate) struct MergeArgs {
     /// Write a report on the whole check, like `--report` of a check. May be repeated
     #[arg(long = "report", value_name = "FILE")]
     pub(crate) reports: Vec<ReportFile>,
-    /// Folder for the transcripts of failed lanes [default: target/determinism of the workspace]
+    /// Directory for the transcripts of failed lanes [default: target/determinism of the workspace]
     #[arg(long, value_name = "DIR")]
     pub(crate) keep: Option<PathBuf>,
 }
@@ -230,8 +230,8 @@ pub(crate) struct WorkerArgs {
     pub(crate) variation: u32,
     #[arg(long = "vary")]
     pub(crate) overrides: Vec<Override>,
-    #[arg(long)]
-    pub(crate) folder: PathBuf,
+    #[arg(long = "folder")]
+    pub(crate) dir: PathBuf,
 }
 
 /// A number of seconds, which may have a fraction.

@@ -17,7 +17,7 @@ use samestep_replay_traits::{Lane, Seed};
 
 use crate::build::project::shell_word;
 use crate::cli::args::{MergeArgs, RunArgs, ShowArgs};
-use crate::cli::keep::{keep, keep_folder, read_failed, write_failed};
+use crate::cli::keep::{keep, keep_dir, read_failed, write_failed};
 use crate::cli::modes::command;
 use crate::cli::progress::Progress;
 use crate::files::lock::Lock;
@@ -55,7 +55,7 @@ impl From<CheckOutcome> for ExitCode {
 /// Runs lanes and compares their transcripts.
 pub(crate) fn check(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, Box<dyn Error>> {
     let here = std::env::current_dir()?;
-    let keep = args.keep.clone().unwrap_or_else(|| keep_folder(&here));
+    let keep = args.keep.clone().unwrap_or_else(|| keep_dir(&here));
     let lanes = if args.failed {
         // A lane that no longer exists cannot fail again.
         let mut failed = read_failed(&keep);
@@ -218,10 +218,10 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<CheckOutcome, Box<dyn Error>> {
     let here = std::env::current_dir()?;
     // `samestep-check` writes into a project only on request.
     let is_lane_binary = record.parts.iter().all(|part| part.subject.is_none());
-    let folder = args.keep.clone().or_else(|| is_lane_binary.then(|| keep_folder(&here)));
+    let dir = args.keep.clone().or_else(|| is_lane_binary.then(|| keep_dir(&here)));
     let report = |lane: &LaneRecord| {
         let verdict = lane.judge(record.skips);
-        let kept = folder.as_ref().map(|folder| keep(folder, &lane.name, &verdict)).unwrap_or_default();
+        let kept = dir.as_ref().map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
         let report = LaneReport::new(lane, verdict, kept);
         print(&report.render(&setting));
         report
@@ -330,7 +330,7 @@ impl Observer for Judge<'_> {
         if let (Some(lock), Verdict::Held { entry, .. }) = (&mut self.blessed, &verdict) {
             lock.insert(&lane.name, *entry);
         }
-        let kept = self.keep.as_ref().map(|folder| keep(folder, &lane.name, &verdict)).unwrap_or_default();
+        let kept = self.keep.as_ref().map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
         let report = LaneReport::new(&lane, verdict, kept);
         self.progress.print(&report.render(&self.setting));
         self.lanes.push((lane, report));
@@ -354,7 +354,7 @@ pub(crate) fn machine_of(capabilities: Capabilities, job_count: usize) -> Machin
     Machine { name, system, capabilities, job_count }
 }
 
-/// The current folder.
+/// The current directory.
 pub(crate) fn here() -> io::Result<PathBuf> {
     std::env::current_dir()
 }

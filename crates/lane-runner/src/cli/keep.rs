@@ -10,7 +10,7 @@ use crate::verdict::{Finding, Verdict};
 
 /// Keeps the transcripts or the output that belong to a verdict, and returns their paths. If a file cannot be written,
 /// as in a read-only checkout, the result says so and the check goes on.
-pub(super) fn keep(folder: &Path, lane: &str, verdict: &Verdict) -> Kept {
+pub(super) fn keep(dir: &Path, lane: &str, verdict: &Verdict) -> Kept {
     let files: Vec<(u32, &str, &str)> = match verdict {
         Verdict::Failed(Finding::Diverged(found)) => {
             let [first, second] = [&found.first, &found.second];
@@ -31,7 +31,7 @@ pub(super) fn keep(folder: &Path, lane: &str, verdict: &Verdict) -> Kept {
         _ => Vec::new(),
     };
     let keep_one = |(variation, what, text): (u32, &str, &str)| {
-        let path = kept_path(folder, lane, variation, what);
+        let path = kept_path(dir, lane, variation, what);
         let written = fs::create_dir_all(path.parent().expect("a kept file must be in a folder"));
         match written.and_then(|()| fs::write(&path, text)) {
             Ok(()) => Ok(path),
@@ -75,12 +75,12 @@ pub(super) fn write_failed(keep: &Path, reports: &[LaneReport], is_whole: bool) 
     }
 }
 
-/// The default folder for transcripts, in Cargo's target folder.
-pub(super) fn keep_folder(here: &Path) -> PathBuf {
-    let target = std::env::var_os("CARGO_TARGET_DIR").filter(|folder| !folder.is_empty());
-    let target = target.map_or_else(|| workspace_root(here).join("target"), |folder| here.join(folder));
-    target.join(KEEP_FOLDER)
+/// The default directory for transcripts, in Cargo's target directory.
+pub(super) fn keep_dir(here: &Path) -> PathBuf {
+    let target = std::env::var_os("CARGO_TARGET_DIR").filter(|dir| !dir.is_empty());
+    let target = target.map_or_else(|| workspace_root(here).join("target"), |dir| here.join(dir));
+    target.join(KEEP_DIR)
 }
 
 const FAILED_FILE: &str = "failed-lanes";
-const KEEP_FOLDER: &str = "determinism";
+const KEEP_DIR: &str = "determinism";

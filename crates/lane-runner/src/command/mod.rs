@@ -36,8 +36,8 @@ use crate::run::worker::WORKSPACE_KEY;
 /// transcript has the exit code, standard output, standard error and the [outputs](Self::output).
 ///
 /// The lane fails if no run of the command succeeds, or if a path or a pattern is invalid. It also fails beyond these
-/// limits: 200,000 files or 1 GiB in the project, 64 MiB on each output stream, 2 GiB in a file that the command writes.
-/// It runs only through [`main`](crate::main) or [`main_with_long`](crate::main_with_long).
+/// limits: 200,000 files or 1 GiB in the project, 64 MiB on each output stream, 2 GiB in a file that the command
+/// writes. It runs only through [`main`](crate::main) or [`main_with_long`](crate::main_with_long).
 #[derive(Clone, Debug)]
 pub struct CommandLane {
     name: String,

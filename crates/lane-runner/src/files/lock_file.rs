@@ -15,8 +15,8 @@ pub(crate) struct LockFile {
 }
 
 impl LockFile {
-    /// Reads the file at `path`. Without a path, it reads the nearest lock file in `start` or a folder above. If there
-    /// is none, a new one will be created at the root of the workspace.
+    /// Reads the file at `path`. Without a path, it reads the nearest lock file in `start` or a directory above. If
+    /// there is none, a new one will be created at the root of the workspace.
     pub(crate) fn open(path: Option<&Path>, start: &Path, purpose: Purpose) -> Result<Self, LockFileError> {
         let path = path.map_or_else(|| find(start), ToOwned::to_owned);
         let parse = match purpose {
@@ -90,23 +90,23 @@ pub(crate) enum LockFileError {
     Write { path: PathBuf, source: io::Error },
 }
 
-/// The nearest lock file in `start` or a folder above, or the path for a new one. The search ends at the root of the
+/// The nearest lock file in `start` or a directory above, or the path for a new one. The search ends at the root of the
 /// workspace, because a file above it belongs to another project.
 fn find(start: &Path) -> PathBuf {
     let root = workspace_root(start);
-    let folders = start.ancestors().take_while(|folder| folder.starts_with(&root));
-    let mut files = folders.map(|folder| folder.join(LOCK_FILE_NAME));
+    let dirs = start.ancestors().take_while(|dir| dir.starts_with(&root));
+    let mut files = dirs.map(|dir| dir.join(LOCK_FILE_NAME));
     files.find(|file| file.is_file()).unwrap_or_else(|| root.join(LOCK_FILE_NAME))
 }
 
-/// The nearest folder from `start` upwards that is the root of a workspace, or `start` itself.
+/// The nearest directory from `start` upwards that is the root of a workspace, or `start` itself.
 pub(crate) fn workspace_root(start: &Path) -> PathBuf {
-    let is_root = |folder: &&Path| {
+    let is_root = |dir: &&Path| {
         let has_workspace = || {
-            let manifest = fs::read_to_string(folder.join("Cargo.toml")).unwrap_or_default();
+            let manifest = fs::read_to_string(dir.join("Cargo.toml")).unwrap_or_default();
             manifest.lines().any(|line| line.trim_start().starts_with("[workspace"))
         };
-        folder.join("Cargo.lock").is_file() || has_workspace()
+        dir.join("Cargo.lock").is_file() || has_workspace()
     };
     start.ancestors().find(is_root).unwrap_or(start).to_owned()
 }

@@ -148,9 +148,9 @@ mod tests {
     use super::{ParseSeedsError, SeedsFile, SeedsFileError};
 
     fn saved(text: &[u8]) -> Result<(SeedsFile, tempfile::TempDir), SeedsFileError> {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("seeds"), text).unwrap();
-        Ok((SeedsFile::open(folder.path().join("seeds"))?, folder))
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("seeds"), text).unwrap();
+        Ok((SeedsFile::open(dir.path().join("seeds"))?, dir))
     }
 
     /// Files saved by different editors: each has the same two seeds.
@@ -174,7 +174,7 @@ mod tests {
             &utf16(true)[2..],
         ];
         for form in forms {
-            let (file, _folder) = saved(form).unwrap_or_else(|error| panic!("{error:?} in {form:?}"));
+            let (file, _dir) = saved(form).unwrap_or_else(|error| panic!("{error:?} in {form:?}"));
             let seeds = [("a/b".to_owned(), Seed::new(3)), ("c/d".to_owned(), Seed::new(4))];
             assert_eq!(file.seeds(), seeds, "{form:?}");
         }
@@ -202,15 +202,15 @@ mod tests {
     /// The last line may lack its line break or have a comment, and another run may have saved a seed in the meantime.
     #[test]
     fn a_saved_seed_has_a_line_of_its_own() {
-        let (mut file, folder) = saved(b"a/b 3 # the first").unwrap();
-        let mut other = SeedsFile::open(folder.path().join("seeds")).unwrap();
+        let (mut file, dir) = saved(b"a/b 3 # the first").unwrap();
+        let mut other = SeedsFile::open(dir.path().join("seeds")).unwrap();
         assert!(other.save("a/b", Seed::new(5)).unwrap());
         assert!(file.save("a/b", Seed::new(4)).unwrap());
         assert!(!file.save("a/b", Seed::new(5)).unwrap() && !file.save("a/b", Seed::new(3)).unwrap());
         let text = fs::read_to_string(file.path()).unwrap();
         assert_eq!(text, "a/b 3 # the first\na/b 5\na/b 4\n");
 
-        let (mut file, _folder) = saved(b"a/b 3\r\n").unwrap();
+        let (mut file, _dir) = saved(b"a/b 3\r\n").unwrap();
         file.save("a/b", Seed::new(4)).unwrap();
         assert_eq!(fs::read(file.path()).unwrap(), b"a/b 3\r\na/b 4\r\n");
     }

@@ -111,13 +111,13 @@ where
 {
     // A symbolic link stays a link.
     let path = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let folder = match path.parent() {
-        Some(folder) if folder != Path::new("") => folder.to_owned(),
+    let dir = match path.parent() {
+        Some(dir) if dir != Path::new("") => dir.to_owned(),
         _ => PathBuf::from("."),
     };
-    // The lock is on the folder, because each update replaces the file. Some network drives have no locks; there,
+    // The lock is on the directory, because each update replaces the file. Some network drives have no locks; there,
     // reading the file as late as possible reduces the risk.
-    let lock = File::open(&folder)?;
+    let lock = File::open(&dir)?;
     let _ = lock.lock();
     let before = match fs::read(&path) {
         Ok(bytes) => Some(bytes),
@@ -136,7 +136,7 @@ where
         Ok(metadata) => metadata.permissions(),
         Err(_) => Permissions::from_mode(0o666),
     };
-    let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(&folder)?;
+    let mut file = tempfile::Builder::new().permissions(permissions).tempfile_in(&dir)?;
     file.write_all(after.as_bytes())?;
     file.as_file().sync_all()?;
     file.persist(&path).map_err(|error| error.error)?;

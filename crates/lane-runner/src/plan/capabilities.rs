@@ -15,7 +15,7 @@ pub(crate) struct Capabilities {
     /// Whether the allocator can fill memory with a given byte.
     #[serde(default = "yes")]
     pub(crate) fills_heap: bool,
-    /// A folder on another file system than that of temporary files. It may list directories in another order.
+    /// A directory on another file system than that of temporary files. It may list directories in another order.
     #[serde(default, serialize_with = "crate::as_text::optional_path")]
     pub(crate) other_file_system: Option<PathBuf>,
 }
@@ -52,5 +52,5 @@ fn yes() -> bool {
     true
 }
 
-/// The variable that sets the folder on another file system. If it is empty, there is none.
+/// The variable that sets the directory on another file system. If it is empty, there is none.
 pub(crate) const OTHER_FILE_SYSTEM_KEY: &str = "SAMESTEP_OTHER_TMPDIR";

@@ -20,7 +20,7 @@ pub(crate) struct Variation {
     locale: &'static str,
     user: &'static str,
     umask: u32,
-    /// The file system for the run's folder, if not that of temporary files.
+    /// The file system for the run's directory, if not that of temporary files.
     other_file_system: Option<PathBuf>,
     heap_fill: u8,
     thread_count: u32,
@@ -108,7 +108,7 @@ impl Variation {
         self.umask
     }
 
-    /// The parent folder for the run's folder, if not the one for temporary files.
+    /// The parent directory for the run's directory, if not the one for temporary files.
     pub(crate) fn other_file_system(&self) -> Option<&Path> {
         self.other_file_system.as_deref()
     }

@@ -24,7 +24,7 @@ enum Form {
 }
 
 impl ReportFile {
-    /// Writes the report, and creates its folder if necessary.
+    /// Writes the report, and creates its directory if necessary.
     pub(crate) fn write(&self, judged: &Judged<'_>) -> Result<(), WriteReportError> {
         let rendered = match self.form {
             Form::Html => html::render(judged),
@@ -32,9 +32,9 @@ impl ReportFile {
             Form::Junit => junit::render(judged),
             Form::Text => text::render(judged),
         };
-        let folder = self.path.parent().unwrap_or(Path::new(""));
+        let dir = self.path.parent().unwrap_or(Path::new(""));
         let write = || {
-            fs::create_dir_all(folder)?;
+            fs::create_dir_all(dir)?;
             fs::write(&self.path, rendered)
         };
         write().map_err(|source| WriteReportError { path: self.path.clone(), source })

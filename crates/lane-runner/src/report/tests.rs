@@ -187,7 +187,7 @@ fn the_page_needs_nothing_else() {
     assert_eq!(control, None);
 }
 
-/// A workspace may be in a folder whose name is not UTF-8.
+/// A workspace may be in a directory whose name is not UTF-8.
 #[test]
 fn paths_in_json_may_have_any_bytes() {
     let mut record = record();

@@ -236,8 +236,8 @@ fn write_entry(label: &str, entry: &Entry, text: &mut String) {
 }
 
 /// The file for the transcript or output of an iteration.
-pub(crate) fn kept_path(folder: &Path, lane: &str, variation: u32, what: &str) -> PathBuf {
-    folder.join(lane).join(format!("iteration-{variation}.{what}.txt"))
+pub(crate) fn kept_path(dir: &Path, lane: &str, variation: u32, what: &str) -> PathBuf {
+    dir.join(lane).join(format!("iteration-{variation}.{what}.txt"))
 }
 
 struct Milliseconds(Duration);

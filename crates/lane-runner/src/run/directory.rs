@@ -34,7 +34,7 @@ impl RunDirectory {
                 )
             })?
             .keep();
-        reaper.handle_folder(&path);
+        reaper.handle_dir(&path);
         Ok(Self { path, reaper: Arc::clone(reaper) })
     }
 

@@ -35,20 +35,19 @@ fn other_file_system() -> Option<PathBuf> {
         return (!chosen.is_empty()).then(|| PathBuf::from(chosen));
     }
     let usual = device(&env::temp_dir());
-    let is_fit = |folder: &&&str| {
-        let folder = Path::new(**folder);
-        let has_room =
-            rustix::fs::statvfs(folder).is_ok_and(|stat| stat.f_bavail * stat.f_frsize >= ROOM_BYTES);
-        has_room && device(folder) != usual && tempfile::tempdir_in(folder).is_ok()
+    let is_fit = |dir: &&&str| {
+        let dir = Path::new(**dir);
+        let has_room = rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_bavail * stat.f_frsize >= ROOM_BYTES);
+        has_room && device(dir) != usual && tempfile::tempdir_in(dir).is_ok()
     };
-    FOLDERS.iter().find(is_fit).map(PathBuf::from)
+    DIRS.iter().find(is_fit).map(PathBuf::from)
 }
 
-fn device(folder: &Path) -> Option<u64> {
-    folder.metadata().ok().map(|metadata| metadata.dev())
+fn device(dir: &Path) -> Option<u64> {
+    dir.metadata().ok().map(|metadata| metadata.dev())
 }
 
 /// A file system in memory comes first, because temporary files are usually on a disk.
-const FOLDERS: [&str; 2] = ["/dev/shm", "/var/tmp"];
+const DIRS: [&str; 2] = ["/dev/shm", "/var/tmp"];
 /// Containers often have less space there, and a lane could fail for lack of it.
 const ROOM_BYTES: u64 = 1 << 30;

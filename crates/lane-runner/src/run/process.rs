@@ -23,7 +23,7 @@ use crate::run::environment::{self, Directories};
 use crate::run::interrupt;
 use crate::run::reaper::Reaper;
 use crate::run::worker::{
-    BEGIN, OUTPUT_FILE, RunVerdict, SCRATCH_FOLDER, TRANSCRIPT_FILE, VERDICT_FILE, WORKSPACE_KEY,
+    BEGIN, OUTPUT_FILE, RunVerdict, SCRATCH_DIR, TRANSCRIPT_FILE, VERDICT_FILE, WORKSPACE_KEY,
 };
 use crate::verdict::{Outcome, RunFailure};
 
@@ -66,7 +66,7 @@ impl FromStr for WorkerCommand {
             if is_typed { text.split_whitespace().collect() } else { text.split(WORD_SEPARATOR).collect() };
         let mut words = words.into_iter().map(ToOwned::to_owned);
         let program = words.next().ok_or("expected a program and its first arguments")?;
-        // Workers start in other folders, so relative paths become absolute.
+        // Workers start in other directories, so relative paths become absolute.
         let absolute = |word: String| match std::path::absolute(&word) {
             Ok(path) if word.contains('/') && path.exists() => path.display().to_string(),
             _ => word,
@@ -147,7 +147,7 @@ impl Spawner {
         // The lane may have left child processes.
         kill_group(&mut child);
         // The number of the process group may soon be reused.
-        self.reaper.handle_folder(root);
+        self.reaper.handle_dir(root);
         read_outcome(&results, ended?, self.timeout)
     }
 
@@ -165,7 +165,7 @@ impl Spawner {
             temporary: results.join("tmp"),
         };
         fs::create_dir_all(&directories.current)?;
-        for directory in [&directories.home, results, &directories.temporary, &results.join(SCRATCH_FOLDER)] {
+        for directory in [&directories.home, results, &directories.temporary, &results.join(SCRATCH_DIR)] {
             fs::create_dir(directory)?;
         }
         let output = File::create(results.join(OUTPUT_FILE))?;
@@ -232,9 +232,9 @@ fn kill_group(child: &mut Child) {
     let _ = child.kill();
 }
 
-fn read_outcome(folder: &Path, ended: Ended, timeout: Duration) -> io::Result<Outcome> {
+fn read_outcome(dir: &Path, ended: Ended, timeout: Duration) -> io::Result<Outcome> {
     let failed = |what: String| -> io::Result<Outcome> {
-        let output_tail = read_tail(&folder.join(OUTPUT_FILE))?;
+        let output_tail = read_tail(&dir.join(OUTPUT_FILE))?;
         Ok(Outcome::Failed(RunFailure { what, output_tail }))
     };
     let status = match ended {
@@ -250,17 +250,17 @@ fn read_outcome(folder: &Path, ended: Ended, timeout: Duration) -> io::Result<Ou
         let code = status.code().unwrap_or_default();
         return failed(format!("exited with {code}{}", if code == PANIC_CODE { " (a panic)" } else { "" }));
     }
-    let verdict = fs::read_to_string(folder.join(VERDICT_FILE)).unwrap_or_default();
+    let verdict = fs::read_to_string(dir.join(VERDICT_FILE)).unwrap_or_default();
     match RunVerdict::parse(&verdict) {
         None => failed("exited before the lane returned".to_owned()),
         Some(RunVerdict::Failed { what }) => failed(format!("the lane failed: {what}")),
         Some(RunVerdict::Skipped { reason }) => Ok(Outcome::Skipped { reason }),
         Some(RunVerdict::Unsuccessful { what }) => Ok(Outcome::Unsuccessful {
-            text: fs::read_to_string(folder.join(TRANSCRIPT_FILE))?,
-            failure: RunFailure { what, output_tail: read_tail(&folder.join(OUTPUT_FILE))? },
+            text: fs::read_to_string(dir.join(TRANSCRIPT_FILE))?,
+            failure: RunFailure { what, output_tail: read_tail(&dir.join(OUTPUT_FILE))? },
         }),
         Some(RunVerdict::Aborted { what }) => failed(what),
-        Some(RunVerdict::Done) => Ok(Outcome::Transcript(fs::read_to_string(folder.join(TRANSCRIPT_FILE))?)),
+        Some(RunVerdict::Done) => Ok(Outcome::Transcript(fs::read_to_string(dir.join(TRANSCRIPT_FILE))?)),
     }
 }
 

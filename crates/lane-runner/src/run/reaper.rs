@@ -1,9 +1,9 @@
 //! A process that cleans up after a check, however the check ends.
 //!
 //! Workers are in their own process groups, so the terminal's interrupt does not reach them. Processes that a lane has
-//! started may outlive its worker. A check that is interrupted or killed cannot end them or remove their folders. So it
-//! reports each run to the reaper. When the check ends, the reaper's standard input closes, and the reaper kills the
-//! processes and removes the folders that are left.
+//! started may outlive its worker. A check that is interrupted or killed cannot end them or remove their directories.
+//! So it reports each run to the reaper. When the check ends, the reaper's standard input closes, and the reaper kills
+//! the processes and removes the directories that are left.
 
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
@@ -41,24 +41,24 @@ impl Reaper {
     }
 
     /// Registers a directory in which no process runs, to be removed.
-    pub(crate) fn handle_folder(&self, folder: &Path) {
-        self.tell(NO_GROUP, folder);
+    pub(crate) fn handle_dir(&self, dir: &Path) {
+        self.tell(NO_GROUP, dir);
     }
 
-    /// Registers the process group that runs in `folder`, to be killed.
-    pub(crate) fn handle_start(&self, group: u32, folder: &Path) {
-        self.tell(&group.to_string(), folder);
+    /// Registers the process group that runs in `dir`, to be killed.
+    pub(crate) fn handle_start(&self, group: u32, dir: &Path) {
+        self.tell(&group.to_string(), dir);
     }
 
     /// Removes a run that has ended and left nothing.
-    pub(crate) fn handle_end(&self, folder: &Path) {
-        self.tell(END, folder);
+    pub(crate) fn handle_end(&self, dir: &Path) {
+        self.tell(END, dir);
     }
 
-    fn tell(&self, group: &str, folder: &Path) {
+    fn tell(&self, group: &str, dir: &Path) {
         let mut input = self.input.lock().unwrap_or_else(PoisonError::into_inner);
         // If the reaper was killed, the check continues without it.
-        let _ = input.as_mut().map(|input| input.write_all(&message(group, folder)));
+        let _ = input.as_mut().map(|input| input.write_all(&message(group, dir)));
     }
 }
 
@@ -69,26 +69,26 @@ impl Drop for Reaper {
     }
 }
 
-/// A message to the reaper: the group, the bytes of the folder's path, and a zero byte, which no path contains.
-fn message(group: &str, folder: &Path) -> Vec<u8> {
-    [group.as_bytes(), b" ", folder.as_os_str().as_bytes(), &[MESSAGE_END]].concat()
+/// A message to the reaper: the group, the bytes of the directory's path, and a zero byte, which no path contains.
+fn message(group: &str, dir: &Path) -> Vec<u8> {
+    [group.as_bytes(), b" ", dir.as_os_str().as_bytes(), &[MESSAGE_END]].concat()
 }
 
 /// Runs a reaper: reads until `input` ends, then kills all registered process groups and removes all registered
-/// folders.
+/// directories.
 pub(crate) fn reap(mut input: impl BufRead) {
     let mut runs: BTreeMap<PathBuf, Option<Pid>> = BTreeMap::new();
     let mut bytes = Vec::new();
-    // A message without its end is torn, and its path may be that of a folder above.
+    // A message without its end is torn, and its path may be that of a directory above.
     while input.read_until(MESSAGE_END, &mut bytes).is_ok() && bytes.pop() == Some(MESSAGE_END) {
         let mut parts = bytes.splitn(2, |byte| *byte == b' ');
-        if let (Some(group), Some(folder)) = (parts.next(), parts.next()) {
-            let folder = PathBuf::from(OsStr::from_bytes(folder));
+        if let (Some(group), Some(dir)) = (parts.next(), parts.next()) {
+            let dir = PathBuf::from(OsStr::from_bytes(dir));
             if group == END.as_bytes() {
-                runs.remove(&folder);
+                runs.remove(&dir);
             } else {
                 let group = str::from_utf8(group).ok().and_then(|group| group.parse().ok());
-                runs.insert(folder, group.and_then(Pid::from_raw));
+                runs.insert(dir, group.and_then(Pid::from_raw));
             }
         }
         bytes.clear();
@@ -99,22 +99,22 @@ pub(crate) fn reap(mut input: impl BufRead) {
         for group in runs.values().flatten() {
             let _ = kill_process_group(*group, Signal::KILL);
         }
-        let is_gone = |folder: &PathBuf| fs::remove_dir_all(folder).is_ok() || !folder.exists();
-        if runs.keys().filter(|folder| !is_gone(folder)).count() == 0 {
+        let is_gone = |dir: &PathBuf| fs::remove_dir_all(dir).is_ok() || !dir.exists();
+        if runs.keys().filter(|dir| !is_gone(dir)).count() == 0 {
             return;
         }
-        // A lane may have left folders without write permission.
-        for folder in runs.keys() {
-            make_writable(folder);
+        // A lane may have left directories without write permission.
+        for dir in runs.keys() {
+            make_writable(dir);
         }
         thread::sleep(PAUSE);
     }
 }
 
-/// Gives the owner all permissions for the folder and those below it. Does not follow links.
-pub(crate) fn make_writable(folder: &Path) {
-    let _ = fs::set_permissions(folder, Permissions::from_mode(0o700));
-    for entry in fs::read_dir(folder).into_iter().flatten().flatten() {
+/// Gives the owner all permissions for the directory and those below it. Does not follow links.
+pub(crate) fn make_writable(dir: &Path) {
+    let _ = fs::set_permissions(dir, Permissions::from_mode(0o700));
+    for entry in fs::read_dir(dir).into_iter().flatten().flatten() {
         if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
             make_writable(&entry.path());
         }
@@ -140,25 +140,24 @@ pub(super) mod tests {
 
     use super::{END, NO_GROUP, message, reap};
 
-    /// `TMPDIR` may be any folder. Its name may have line breaks, or bytes that are not UTF-8.
+    /// `TMPDIR` may be any directory. Its name may have line breaks, or bytes that are not UTF-8.
     #[test]
-    fn only_the_folders_that_are_left_are_removed() {
+    fn only_the_dirs_that_are_left_are_removed() {
         // The file systems of macOS accept UTF-8 only.
         let latin_1: &[u8] = if cfg!(target_os = "linux") { b"caf\xe9" } else { b"cafe" };
         for name in [&b"a"[..], b"a b", b"a\nb", latin_1] {
             let root = tempfile::tempdir().unwrap();
-            // A reader of lines would take this folder for the first half of `a\nb`.
+            // A reader of lines would take this directory for the first half of `a\nb`.
             let other = root.path().join("a");
             fs::create_dir(&other).unwrap();
             let temporary = root.path().join(OsStr::from_bytes(name));
             fs::create_dir_all(&temporary).unwrap();
             let [left, ended, torn] = ["left", "ended", "torn"].map(|run| temporary.join(run));
-            for folder in [&left, &ended, &torn] {
-                fs::create_dir(folder).unwrap();
+            for dir in [&left, &ended, &torn] {
+                fs::create_dir(dir).unwrap();
             }
             let messages = [(NO_GROUP, &left), (NO_GROUP, &ended), (END, &ended), (NO_GROUP, &torn)];
-            let mut input: Vec<u8> =
-                messages.iter().flat_map(|(group, folder)| message(group, folder)).collect();
+            let mut input: Vec<u8> = messages.iter().flat_map(|(group, dir)| message(group, dir)).collect();
             input.pop();
             reap(&input[..]);
             assert!(!left.exists(), "{name:?}");
@@ -177,7 +176,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_run_with_a_read_only_folder_is_removed() {
+    fn a_run_with_a_read_only_dir_is_removed() {
         obey_permissions();
         let root = tempfile::tempdir().unwrap();
         let run = root.path().join("run");

@@ -1,6 +1,6 @@
 //! The worker: one run of one lane in its own process.
 //!
-//! It communicates with the parent through files in the run's folder, so the lane may print anything.
+//! It communicates with the parent through files in the run's directory, so the lane may print anything.
 
 use std::fs;
 use std::hint::black_box;
@@ -23,8 +23,8 @@ pub(crate) const VERDICT_FILE: &str = "verdict";
 pub(crate) const TRANSCRIPT_FILE: &str = "transcript";
 /// Output of the process, both streams.
 pub(crate) const OUTPUT_FILE: &str = "output";
-/// The lane's scratch folder.
-pub(crate) const SCRATCH_FOLDER: &str = "scratch";
+/// The lane's scratch directory.
+pub(crate) const SCRATCH_DIR: &str = "scratch";
 /// The variable with the root of the workspace in which the check was started.
 pub(crate) const WORKSPACE_KEY: &str = "SAMESTEP_WORKSPACE";
 
@@ -50,7 +50,7 @@ pub(crate) enum CommandError {
     Aborted(String),
 }
 
-/// Runs `lane` once with the conditions of `variation`, and writes the results to `folder`.
+/// Runs `lane` once with the conditions of `variation`, and writes the results to `dir`.
 ///
 /// Call it before the process has a second thread.
 pub(crate) fn run(
@@ -58,7 +58,7 @@ pub(crate) fn run(
     seed: Seed,
     variation: u32,
     overrides: &[Override],
-    folder: &Path,
+    dir: &Path,
 ) -> io::Result<()> {
     // The parent has set the other conditions.
     let variation = Variation::mix(variation, overrides, &Capabilities::new(cpu_count()));
@@ -68,13 +68,12 @@ pub(crate) fn run(
     #[allow(clippy::cast_possible_truncation, reason = "on macOS the type has 16 bits, and a mask has 9")]
     let umask = variation.umask() as RawMode;
     let _ = rustix::process::umask(Mode::from_raw_mode(umask));
-    let context = LaneContext::new(seed, folder.join(SCRATCH_FOLDER));
+    let context = LaneContext::new(seed, dir.join(SCRATCH_DIR));
     let mut transcript = Transcript::new();
-    let assignment =
-        ASSIGNMENT.get_or_init(|| Assignment { variation, output_path: folder.join(OUTPUT_FILE) });
+    let assignment = ASSIGNMENT.get_or_init(|| Assignment { variation, output_path: dir.join(OUTPUT_FILE) });
     stir_heap(&mut assignment.variation.heap_draws());
     let result = lane.run(&context, &mut transcript);
-    fs::write(folder.join(TRANSCRIPT_FILE), transcript.text())?;
+    fs::write(dir.join(TRANSCRIPT_FILE), transcript.text())?;
     let verdict = match result {
         Ok(()) => RunVerdict::Done,
         Err(LaneError::Skipped { reason }) => RunVerdict::Skipped { reason },
@@ -84,7 +83,7 @@ pub(crate) fn run(
             Err(error) => RunVerdict::Failed { what: LaneError::Failed(error).to_string() },
         },
     };
-    fs::write(folder.join(VERDICT_FILE), verdict.render())
+    fs::write(dir.join(VERDICT_FILE), verdict.render())
 }
 
 /// Waits until the parent has registered this process with the reaper. Fails if the parent ended before that, because

@@ -1,8 +1,9 @@
 //! Narrows a mismatch between two iterations down to its cause.
 //!
-//! Each experiment repeats the base iteration, with some factors taken from the other one. If two experiments with equal
-//! conditions disagree, no factor is blamed. A suspect is blamed only after [`CONFIRMATIONS`] runs with it and as many
-//! without it. If the transcript is random and independent of the suspect, those pass with a probability below 4^-8.
+//! Each experiment repeats the base iteration, with some factors taken from the other one. If two experiments with
+//! equal conditions disagree, no factor is blamed. A suspect is blamed only after [`CONFIRMATIONS`] runs with it and as
+//! many without it. If the transcript is random and independent of the suspect, those pass with a probability below
+//! 4^-8.
 
 use std::collections::BTreeMap;
 

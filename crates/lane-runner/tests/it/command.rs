@@ -1,4 +1,4 @@
-//! Runs the fixture program in its own folder.
+//! Runs the fixture program in its own directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,9 +6,9 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
-/// A folder for runs of the fixture. An empty `Cargo.lock` marks it as a workspace.
+/// A directory for runs of the fixture. An empty `Cargo.lock` marks it as a workspace.
 pub(crate) struct Workspace {
-    folder: TempDir,
+    dir: TempDir,
 }
 
 /// The result of a run of the fixture.
@@ -21,9 +21,9 @@ pub(crate) struct Ran {
 
 impl Workspace {
     pub(crate) fn new() -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        fs::write(folder.path().join("Cargo.lock"), "").unwrap();
-        Self { folder }
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("Cargo.lock"), "").unwrap();
+        Self { dir }
     }
 
     /// Runs the fixture with `line`, split at spaces, as its arguments.
@@ -65,7 +65,7 @@ impl Workspace {
     }
 
     pub(crate) fn path(&self) -> &Path {
-        self.folder.path()
+        self.dir.path()
     }
 
     pub(crate) fn lock(&self) -> String {
@@ -103,7 +103,7 @@ impl std::fmt::Display for Ran {
     }
 }
 
-/// No variable names the path of an example, but its folder is next to that of the tests.
+/// No variable names the path of an example, but its directory is next to that of the tests.
 pub(crate) fn fixture() -> PathBuf {
     let test = std::env::current_exe().unwrap();
     let profile = test.parent().and_then(Path::parent).expect("tests are in target/<profile>/deps");

@@ -1,4 +1,4 @@
-//! The runner as its users see it: a program with lanes in it, run from a folder with a lock file.
+//! The runner as its users see it: a program with lanes in it, run from a directory with a lock file.
 
 mod browser;
 mod causes;

@@ -46,8 +46,8 @@ fn check_caught_in(iterations: u32, lane: &str, marked: &str, cause: &str) {
 /// Both transcripts are kept whole: the marked lines are their second lines.
 #[track_caller]
 fn check_kept(workspace: &Workspace, lane: &str, marked: &[&str]) {
-    let folder = workspace.path().join("target/determinism").join(lane);
-    let mut kept: Vec<_> = fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
+    let dir = workspace.path().join("target/determinism").join(lane);
+    let mut kept: Vec<_> = fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path()).collect();
     kept.sort();
     assert_eq!(kept.len(), 2, "{kept:?}");
     for (path, marked) in kept.iter().zip(marked) {

@@ -46,9 +46,9 @@ fn a_signal_is_named() {
     check("--lane unruly/aborting --iterations 3", 1, &["killed by signal 6"]);
 }
 
-/// Workers have other current directories than the runner, and must still find their folders.
+/// Workers have other current directories than the runner, and must still find their directories.
 #[test]
-fn a_relative_temporary_folder_will_do() {
+fn a_relative_temporary_dir_will_do() {
     let ran = Workspace::new().run_with("--lane control/ --bless --iterations 2", &[("TMPDIR", ".")]);
     ran.check(0, &["held     control/holds"]);
 }
@@ -148,7 +148,7 @@ fn what_cannot_be_kept_is_reported_all_the_same() {
 }
 
 #[test]
-fn transcripts_are_kept_in_the_target_folder() {
+fn transcripts_are_kept_in_the_target_dir() {
     let workspace = Workspace::new();
     let line = "--lane planted/hash-order --iterations 2";
     workspace
@@ -188,9 +188,8 @@ fn nothing_is_left_of_a_check_that_was_ended() {
             .unwrap();
         // The lane writes the process id of its child.
         let children = || -> Vec<String> {
-            let folders = fs::read_dir(&temporary).into_iter().flatten().flatten();
-            folders
-                .filter_map(|folder| fs::read_to_string(folder.path().join("t0/scratch/child")).ok())
+            let dirs = fs::read_dir(&temporary).into_iter().flatten().flatten();
+            dirs.filter_map(|dir| fs::read_to_string(dir.path().join("t0/scratch/child")).ok())
                 .filter(|child| !child.is_empty())
                 .collect()
         };
@@ -251,7 +250,7 @@ fn only_what_failed_is_run_again() {
     workspace.run("--failed --iterations 2").check(1, &["0 held, 2 failed"]);
 }
 
-/// As on a disk that is full after a while: here, odd iterations have no place for their folders.
+/// As on a disk that is full after a while: here, odd iterations have no place for their directories.
 #[test]
 fn a_lane_that_failed_before_the_check_ended_early_is_run_again() {
     let workspace = Workspace::new();

@@ -8,7 +8,7 @@ use std::path::Path;
 
 use heed::{Env, EnvFlags, EnvOpenOptions};
 
-/// Opens the environment in the folder `dir` read-write, with LMDB's locks on.
+/// Opens the environment in the directory `dir` read-write, with LMDB's locks on.
 ///
 /// The caller must hold the log's lock file for writing, and must have checked that no page is missing which LMDB may
 /// touch.

@@ -1,16 +1,17 @@
-//! The folders of epochs. Each has one data file, and is named by the last event before it.
+//! The directories of epochs. Each has one data file, and is named by the last event before it.
 
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-/// The names of the folders, files and tables of a log.
+/// The names of the directories, files and tables of a log.
 ///
-/// By default, epoch 700 is the folder `epoch-700` with the file `data.mdb`, and its events are in the table `events`.
+/// By default, epoch 700 is the directory `epoch-700` with the file `data.mdb`, and its events are in the table
+/// `events`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Layout {
-    /// The start of the name of an epoch's folder. The epoch's number follows, in decimal.
+    /// The start of the name of an epoch's directory. The epoch's number follows, in decimal.
     pub epoch_prefix: &'static str,
     /// The name of the data file. [`EpochWriter`](crate::EpochWriter) supports only `data.mdb`.
     pub data_file: &'static str,
@@ -26,7 +27,7 @@ impl Default for Layout {
 }
 
 impl Layout {
-    /// The layout of Vere, Urbit's runtime: folders `0i<number>`, file `data.mdb`, table `EVENTS`. The crate
+    /// The layout of Vere, Urbit's runtime: directories `0i<number>`, file `data.mdb`, table `EVENTS`. The crate
     /// samestep-lmdb-replay reads such logs.
     pub const VERE: Self = Self { epoch_prefix: "0i", data_file: "data.mdb", events_table: "EVENTS" };
 
@@ -39,24 +40,25 @@ impl Layout {
         Self { epoch_prefix, data_file, events_table }
     }
 
-    /// The name of the folder of epoch `number`.
+    /// The name of the directory of epoch `number`.
     pub fn epoch_name(&self, number: u64) -> String {
         format!("{}{number}", self.epoch_prefix)
     }
 
-    /// The number in the name of an epoch's folder, or `None` if `name` has another form. Leading zeros are accepted.
+    /// The number in the name of an epoch's directory, or `None` if `name` has another form. Leading zeros are
+    /// accepted.
     pub fn parse_epoch_name(&self, name: &str) -> Option<u64> {
         let digits = name.strip_prefix(self.epoch_prefix)?;
         // `parse` accepts a sign, which epochs do not have.
         if digits.bytes().all(|byte| byte.is_ascii_digit()) { digits.parse().ok() } else { None }
     }
 
-    /// The epochs in `folder`, sorted by number and then by name.
+    /// The epochs in `dir`, sorted by number and then by name.
     ///
-    /// An epoch is a folder. A file is ignored, even if it has the name of an epoch.
-    pub fn epochs_in(&self, folder: &Path) -> io::Result<Vec<EpochDir>> {
+    /// An epoch is a directory. A file is ignored, even if it has the name of an epoch.
+    pub fn epochs_in(&self, dir: &Path) -> io::Result<Vec<EpochDir>> {
         let mut epochs = Vec::new();
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(dir)? {
             let path = entry?.path();
             let name = path.file_name().and_then(|name| name.to_str());
             if let Some(number) = name.and_then(|name| self.parse_epoch_name(name))
@@ -69,22 +71,22 @@ impl Layout {
         Ok(epochs)
     }
 
-    /// A data file in `folder` or in any of its folders.
-    pub(crate) fn data_file_elsewhere(&self, folder: &Path) -> io::Result<Option<PathBuf>> {
-        let mut folders = vec![folder.to_owned()];
-        for entry in fs::read_dir(folder)? {
-            folders.push(entry?.path());
+    /// A data file in `dir` or in any of its directories.
+    pub(crate) fn data_file_elsewhere(&self, dir: &Path) -> io::Result<Option<PathBuf>> {
+        let mut dirs = vec![dir.to_owned()];
+        for entry in fs::read_dir(dir)? {
+            dirs.push(entry?.path());
         }
-        folders.sort();
-        Ok(folders.into_iter().map(|folder| folder.join(self.data_file)).find(|path| path.is_file()))
+        dirs.sort();
+        Ok(dirs.into_iter().map(|dir| dir.join(self.data_file)).find(|path| path.is_file()))
     }
 }
 
-/// The folder of one epoch.
+/// The directory of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct EpochDir {
     /// The number of the epoch, which is the number of the last event before it. So epoch 700 begins with event 701.
     pub number: u64,
-    /// The path of the folder.
+    /// The path of the directory.
     pub path: PathBuf,
 }

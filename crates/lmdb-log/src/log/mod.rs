@@ -14,9 +14,9 @@ use crate::lmdb::pages::Limits;
 use crate::lmdb::tree::{Event, Events};
 use crate::log::layout::{EpochDir, Layout};
 
-/// An event log that is split into epochs. Each epoch is a folder with one data file.
+/// An event log that is split into epochs. Each epoch is a directory with one data file.
 ///
-/// Opening the log only lists the folders. A reader opens one data file at a time, when it reaches the epoch.
+/// Opening the log only lists the directories. A reader opens one data file at a time, when it reaches the epoch.
 #[derive(Clone, Debug)]
 pub struct EpochLog {
     layout: Layout,
@@ -25,17 +25,17 @@ pub struct EpochLog {
 }
 
 impl EpochLog {
-    /// Lists the epochs in `folder`.
+    /// Lists the epochs in `dir`.
     ///
     /// # Errors
     ///
-    /// [`LogError::List`] if the folder cannot be read. [`LogError::SameEpoch`] if two folders have the same epoch.
-    /// [`LogError::OtherNames`] if there is no epoch, but a data file in a place that does not match `layout`.
-    pub fn open(folder: &Path, layout: Layout) -> Result<Self, LogError> {
-        let list = |source| LogError::List { path: folder.to_owned(), source };
-        let epochs = layout.epochs_in(folder).map_err(list)?;
+    /// [`LogError::List`] if the directory cannot be read. [`LogError::SameEpoch`] if two directories have the same
+    /// epoch. [`LogError::OtherNames`] if there is no epoch, but a data file in a place that does not match `layout`.
+    pub fn open(dir: &Path, layout: Layout) -> Result<Self, LogError> {
+        let list = |source| LogError::List { path: dir.to_owned(), source };
+        let epochs = layout.epochs_in(dir).map_err(list)?;
         if epochs.is_empty()
-            && let Some(found) = layout.data_file_elsewhere(folder).map_err(list)?
+            && let Some(found) = layout.data_file_elsewhere(dir).map_err(list)?
         {
             return Err(LogError::OtherNames { path: found, expected: layout.epoch_name(0) });
         }
@@ -46,7 +46,7 @@ impl EpochLog {
     ///
     /// # Errors
     ///
-    /// [`LogError::SameEpoch`] if two folders have the same epoch.
+    /// [`LogError::SameEpoch`] if two directories have the same epoch.
     pub fn from_epochs(epochs: Vec<EpochDir>, layout: Layout) -> Result<Self, LogError> {
         for pair in epochs.windows(2) {
             if pair[0].number == pair[1].number {
@@ -298,22 +298,22 @@ impl ReplaySource for LogReader {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The folder of epochs cannot be read.
+    /// The directory of epochs cannot be read.
     #[error("the epochs in {} cannot be listed", path.display())]
     List {
-        /// The folder of the epochs.
+        /// The directory of the epochs.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,
     },
-    /// Two folders have the same epoch, for example `0i7` and `0i007`.
+    /// Two directories have the same epoch, for example `0i7` and `0i007`.
     #[error("{} and {} are both epoch {number}: move one away", path.display(), other.display())]
     SameEpoch {
         /// The number of the epoch.
         number: u64,
-        /// The first folder.
+        /// The first directory.
         path: PathBuf,
-        /// The second folder.
+        /// The second directory.
         other: PathBuf,
     },
     /// There is no epoch, but there is a data file in a place that does not match the [`Layout`].
@@ -323,7 +323,7 @@ pub enum LogError {
     OtherNames {
         /// The data file.
         path: PathBuf,
-        /// The name that the folder of epoch 0 must have.
+        /// The name that the directory of epoch 0 must have.
         expected: String,
     },
     /// The table of events does not exist, but another table looks like a log.
@@ -386,7 +386,7 @@ pub enum LogError {
     EpochStart {
         /// The number of the epoch. It should equal `expected`.
         number: u64,
-        /// The folder of the epoch.
+        /// The directory of the epoch.
         path: PathBuf,
         /// The last event of the previous epoch.
         expected: u64,

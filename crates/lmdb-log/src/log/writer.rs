@@ -48,7 +48,7 @@ impl WriteOptions {
 /// The caller must hold the log's write lock. LMDB also locks its own file, `lock.mdb`, next to the data file.
 ///
 /// A process can have only one `EpochWriter` per `lock.mdb`. A second one fails with [`WriteError::InUse`], because
-/// closing either would release the locks of both. In a migrated log, the old folder and the first epoch share one
+/// closing either would release the locks of both. In a migrated log, the old directory and the first epoch share one
 /// `lock.mdb`.
 #[derive(Debug)]
 pub struct EpochWriter<'g> {
@@ -64,7 +64,7 @@ pub struct EpochWriter<'g> {
 type EventsTable = Database<U64<NativeEndian>, Bytes, IntegerComparator>;
 
 impl<'g> EpochWriter<'g> {
-    /// Creates the data file of epoch `number` in the folder `dir`, which must exist and must not have a data file.
+    /// Creates the data file of epoch `number` in the directory `dir`, which must exist and must not have a data file.
     ///
     /// The file has no table yet. On return it is durable, and so are the directories in the path `dir`. A crash during
     /// the call can leave an empty file: [`Self::open`] refuses such a file, and this function accepts it.
@@ -108,7 +108,7 @@ impl<'g> EpochWriter<'g> {
         })
     }
 
-    /// Checks all pages of the data file of epoch `number` in the folder `dir`, and opens the file. The time for the
+    /// Checks all pages of the data file of epoch `number` in the directory `dir`, and opens the file. The time for the
     /// check grows with the file.
     ///
     /// # Errors
@@ -358,7 +358,7 @@ pub enum WriteError {
         /// The condition for appending events that the log does not meet.
         problem: &'static str,
     },
-    /// The folder already has a data file.
+    /// The directory already has a data file.
     #[error("{} exists already: choose an empty folder", path.display())]
     Exists {
         /// The file.
@@ -367,20 +367,20 @@ pub enum WriteError {
     /// This process already has the file open for writing, or another program has it open with another version of LMDB.
     #[error("{} is already open in this process, or in a program with another version of LMDB: close it there first", path.display())]
     InUse {
-        /// The folder of the epoch.
+        /// The directory of the epoch.
         path: PathBuf,
     },
     /// The data file has reached its maximum size, [`WriteOptions::map_bytes`].
     #[error("{}: the data file has reached the mapped size: set a larger `map_bytes` (`--lmdb-map-size`)", path.display())]
     MapFull {
-        /// The folder of the epoch.
+        /// The directory of the epoch.
         path: PathBuf,
     },
     /// The operating system refuses to map the address space, for example on a small machine or in a container. Set a
     /// smaller [`WriteOptions::map_bytes`], but more than the file will need.
     #[error("{}: {map_bytes} bytes of address space cannot be mapped: set a smaller `map_bytes` (`--lmdb-map-size`)", path.display())]
     MapRefused {
-        /// The folder of the epoch.
+        /// The directory of the epoch.
         path: PathBuf,
         /// The size that was requested, in bytes.
         map_bytes: usize,
@@ -396,15 +396,15 @@ pub enum WriteError {
     /// LMDB reported an error.
     #[error("LMDB cannot write to {}", path.display())]
     Lmdb {
-        /// The folder of the epoch.
+        /// The directory of the epoch.
         path: PathBuf,
         /// The error of LMDB.
         source: Box<dyn Error + Send + Sync>,
     },
-    /// A file or folder cannot be created or synced.
+    /// A file or directory cannot be created or synced.
     #[error("{} cannot be opened or written", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,
@@ -425,7 +425,7 @@ impl WriteError {
     }
 }
 
-/// The name of the data file that LMDB opens in a folder.
+/// The name of the data file that LMDB opens in a directory.
 const DATA_FILE: &str = "data.mdb";
 /// The name of LMDB's lock file, beside the data file.
 const LOCK_FILE: &str = "lock.mdb";

@@ -1,8 +1,8 @@
-//! Saves the states of a state machine in a folder, with checksums, and loads them. The newest two are kept.
+//! Saves the states of a state machine in a directory, with checksums, and loads them. The newest two are kept.
 //!
 //! The files are `a.snapshot` and `b.snapshot`. A save never changes the file with the newest sound snapshot. It writes
-//! a temporary file, syncs it, renames it to the other name and syncs the folder. So a crash or a power failure during
-//! a save leaves the newest earlier snapshot intact.
+//! a temporary file, syncs it, renames it to the other name and syncs the directory. So a crash or a power failure
+//! during a save leaves the newest earlier snapshot intact.
 //!
 //! # File format
 //!
@@ -25,7 +25,7 @@ use crate::durable;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogTag(pub [u8; 16]);
 
-/// A folder with the newest two snapshots of a machine.
+/// A directory with the newest two snapshots of a machine.
 #[derive(Clone, Debug)]
 pub struct SnapshotStore {
     dir: PathBuf,
@@ -53,12 +53,12 @@ pub struct Loaded {
 }
 
 impl SnapshotStore {
-    /// Creates a store in the folder `dir`, for the log with the id `tag`. The first save creates the folder.
+    /// Creates a store in the directory `dir`, for the log with the id `tag`. The first save creates the directory.
     pub fn new(dir: impl Into<PathBuf>, tag: LogTag) -> Self {
         Self { dir: dir.into(), tag }
     }
 
-    /// The folder of the store.
+    /// The directory of the store.
     pub fn dir(&self) -> &Path {
         &self.dir
     }
@@ -70,7 +70,7 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// [`SnapshotError::Io`] if a file exists but cannot be read. [`SnapshotError::OtherLog`] if a snapshot belongs to
-    /// another log, which means that the folder is the wrong one.
+    /// another log, which means that the directory is the wrong one.
     pub fn load(&self, number_max: u64) -> Result<Loaded, SnapshotError> {
         let mut loaded = Loaded::default();
         for slot in SLOTS {
@@ -94,7 +94,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the folder holds snapshots of another log. After an
+    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the directory holds snapshots of another log. After an
     /// error, the newest earlier snapshot is intact.
     pub fn save(&self, snapshot: &Snapshot) -> Result<PathBuf, SnapshotError> {
         self.save_through(snapshot, &mut |_| Ok(()))
@@ -267,7 +267,7 @@ pub enum SnapshotError {
         /// The problem with the file.
         problem: SnapshotProblem,
     },
-    /// A file belongs to another log, so the folder is the wrong one.
+    /// A file belongs to another log, so the directory is the wrong one.
     #[error("{} is a snapshot of another log: choose another folder", path.display())]
     OtherLog {
         /// The file.

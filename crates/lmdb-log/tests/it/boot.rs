@@ -67,8 +67,8 @@ fn a_boot_cannot_be_undone() {
         .boot_events(3)
         .split_value(|value| Ok(StoredValue { state_hash: Some(value[0].into()), payload: value }));
     for (hashes, diverged, number, saved) in [(&[1, 2, 9, 4], 3, 3, None), (&[1, 2, 3, 9], 4, 3, Some(3))] {
-        let folder = tempfile::tempdir().unwrap();
-        let store = SnapshotStore::new(folder.path(), LogTag([0; 16]));
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::new(dir.path(), LogTag([0; 16]));
         let mut replay = Replay::new(Counter::default());
         let outcome = replay.run_with(&mut Hashes(hashes, 0), &options, Some(&store), &mut ());
         let Err(ReplayError::Failure(ReplayFailure::Diverged(found))) = outcome else {
@@ -83,9 +83,9 @@ fn a_boot_cannot_be_undone() {
 #[test]
 fn a_replay_from_before_the_first_epoch_fails() {
     for last in [5, 7] {
-        let folder = tempfile::tempdir().unwrap();
-        samestep_test_support::lmdb::write_epoch(folder.path(), 5, last, 1);
-        let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        samestep_test_support::lmdb::write_epoch(dir.path(), 5, last, 1);
+        let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
         let run = |number| {
             let mut reader = log.reader(log.first().unwrap()).unwrap();
             Replay::standing_at(Counter::default(), number).run(&mut reader, &ReplayOptions::default())

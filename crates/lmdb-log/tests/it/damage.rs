@@ -13,9 +13,9 @@ use samestep_test_support::size;
 const EVENTS: u64 = 400;
 
 fn small_log() -> Vec<u8> {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, EVENTS, 7);
-    fs::read(folder.path().join("0i0/data.mdb")).unwrap()
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, EVENTS, 7);
+    fs::read(dir.path().join("0i0/data.mdb")).unwrap()
 }
 
 /// The result of reading a whole file.
@@ -184,9 +184,9 @@ fn noise() {
 /// If a leaf is zero, all events before it are read, and the error has the events in it.
 #[test]
 fn a_damaged_leaf_says_what_is_lost() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, EVENTS, 7);
-    let path = folder.path().join("0i0/data.mdb");
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, EVENTS, 7);
+    let path = dir.path().join("0i0/data.mdb");
     let mut bytes = fs::read(&path).unwrap();
     // The leaf of event 200, and its older versions, which are free now.
     let mut pages = Vec::new();
@@ -199,7 +199,7 @@ fn a_damaged_leaf_says_what_is_lost() {
     }
     fs::write(&path, &bytes).unwrap();
 
-    let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+    let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
     let mut reader = log.reader(Index::new(1)).unwrap();
     let mut last = 0;
     let error = loop {
@@ -240,12 +240,12 @@ fn leaf_has(page: &[u8], key: u64) -> bool {
 /// If a file is truncated while it is read, the result is an I/O error and not a signal.
 #[test]
 fn truncation_under_the_reader() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 5000, 500);
-    let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, 5000, 500);
+    let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
     let mut reader = log.reader(Index::new(1)).unwrap();
     assert_eq!(reader.next_event().unwrap().unwrap().number, 1);
-    let file = OpenOptions::new().write(true).open(folder.path().join("0i0/data.mdb")).unwrap();
+    let file = OpenOptions::new().write(true).open(dir.path().join("0i0/data.mdb")).unwrap();
     file.set_len(8192).unwrap();
     let error = loop {
         match reader.next_event() {

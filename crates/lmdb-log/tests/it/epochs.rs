@@ -12,11 +12,11 @@ use samestep_test_support::lmdb::{value, write_epoch};
 /// Three epochs, the last one empty, are read as one log, from the start and from any event.
 #[test]
 fn epochs_are_one_log() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 700, 50);
-    write_epoch(folder.path(), 700, 705, 1);
-    write_epoch(folder.path(), 705, 705, 1);
-    let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, 700, 50);
+    write_epoch(dir.path(), 700, 705, 1);
+    write_epoch(dir.path(), 705, 705, 1);
+    let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
     assert_eq!(log.first(), Some(Index::new(1)));
     let values: Vec<Vec<u8>> = (1..=705).map(value).collect();
     for from in [1, 2, 17, 350, 699, 700, 701, 705, 706] {
@@ -30,9 +30,9 @@ fn epochs_are_one_log() {
 /// All pages of a written file are sound and either in use or free, and the records have the right numbers.
 #[test]
 fn a_written_file_is_whole() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 900, 7);
-    let file = DataFile::open(folder.path().join("0i0/data.mdb")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, 900, 7);
+    let file = DataFile::open(dir.path().join("0i0/data.mdb")).unwrap();
     let structure = structure::check(&file).unwrap();
     assert_eq!(structure.damages, []);
     assert_eq!(structure.leaked_pages, 0);
@@ -47,10 +47,10 @@ fn a_written_file_is_whole() {
 /// An epoch that starts after the end of the one before it gives an error when the reader reaches it.
 #[test]
 fn a_hole_between_epochs_is_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 3, 3);
-    write_epoch(folder.path(), 5, 6, 3);
-    let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, 3, 3);
+    write_epoch(dir.path(), 5, 6, 3);
+    let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
     let mut reader = log.reader(Index::new(1)).unwrap();
     for number in 1..=3 {
         assert_eq!(reader.next_event().unwrap().unwrap().number, number);
@@ -60,7 +60,7 @@ fn a_hole_between_epochs_is_an_error() {
     }
 }
 
-/// Names of epochs are parsed like in Vere. Two folders with the same epoch are refused.
+/// Names of epochs are parsed like in Vere. Two directories with the same epoch are refused.
 #[test]
 fn epoch_names() {
     for (name, number) in [
@@ -76,15 +76,12 @@ fn epoch_names() {
     ] {
         assert_eq!(Layout::VERE.parse_epoch_name(name), number, "{name}");
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for name in ["0i7", "0i007"] {
-        fs::create_dir(folder.path().join(name)).unwrap();
+        fs::create_dir(dir.path().join(name)).unwrap();
     }
-    fs::write(folder.path().join("0i9"), "").unwrap();
-    assert!(matches!(
-        EpochLog::open(folder.path(), Layout::VERE),
-        Err(LogError::SameEpoch { number: 7, .. })
-    ));
+    fs::write(dir.path().join("0i9"), "").unwrap();
+    assert!(matches!(EpochLog::open(dir.path(), Layout::VERE), Err(LogError::SameEpoch { number: 7, .. })));
 }
 
 /// Reads a file of LMDB 0.9.24, with 60 events and one transaction each. It was written by `tests/c/lmdb_peer.c`.
@@ -107,28 +104,28 @@ fn a_file_of_lmdb_0_9_is_read() {
 /// A log can have several tables of pairs.
 #[test]
 fn a_writer_has_31_tables_of_pairs() {
-    let folder = tempfile::tempdir().unwrap();
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions::default().map_bytes(1 << 30);
-    let mut writer = EpochWriter::create(folder.path(), 0, Layout::default(), options, &guard).unwrap();
+    let mut writer = EpochWriter::create(dir.path(), 0, Layout::default(), options, &guard).unwrap();
     for table in 1..=31 {
         writer.put_pairs(&format!("pairs {table}"), &[("key", b"value")]).unwrap();
     }
     writer.append(["one"]).unwrap();
     writer.close();
-    let file = DataFile::open(folder.path().join("data.mdb")).unwrap();
+    let file = DataFile::open(dir.path().join("data.mdb")).unwrap();
     assert_eq!(file.tables().unwrap().len(), 32);
 }
 
 /// A process can open an epoch for writing only once, by any path. The refusal does not affect the first writer.
 #[test]
 fn an_epoch_has_one_writer() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 3, 3);
-    let dir = folder.path().join("0i0");
-    let link = folder.path().join("link");
+    let temp = tempfile::tempdir().unwrap();
+    write_epoch(temp.path(), 0, 3, 3);
+    let dir = temp.path().join("0i0");
+    let link = temp.path().join("link");
     std::os::unix::fs::symlink(&dir, &link).unwrap();
-    let guard = lock::write(&folder.path().join(".lock"), ProcessIds::Honour).unwrap();
+    let guard = lock::write(&temp.path().join(".lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions::default().map_bytes(1 << 30);
     let mut first = EpochWriter::open(&dir, 0, Layout::VERE, options, &guard).unwrap();
     for path in [&dir, &link, &dir] {
@@ -143,13 +140,13 @@ fn an_epoch_has_one_writer() {
 /// A writer does not start a second log if the events are in a table with another name.
 #[test]
 fn a_log_with_another_name_is_not_started_again() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 3, 3);
-    let guard = lock::write(&folder.path().join(".lock"), ProcessIds::Honour).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, 3, 3);
+    let guard = lock::write(&dir.path().join(".lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions::default().map_bytes(1 << 30);
     let open = |table| {
         let layout = Layout::new("0i", "data.mdb", table);
-        EpochWriter::open(&folder.path().join("0i0"), 0, layout, options, &guard)
+        EpochWriter::open(&dir.path().join("0i0"), 0, layout, options, &guard)
     };
     assert!(matches!(open("events"), Err(WriteError::NoTable { found, .. }) if found == "EVENTS"));
     assert_eq!(open("EVENTS").unwrap().last(), 3);
@@ -164,19 +161,19 @@ fn a_created_file_is_durable() {
     use samestep_test_support::{c, child};
 
     child::enter(|| {
-        let folder = std::env::current_dir().unwrap();
-        let guard = lock::write(&folder.join(".lock"), ProcessIds::Honour).unwrap();
+        let dir = std::env::current_dir().unwrap();
+        let guard = lock::write(&dir.join(".lock"), ProcessIds::Honour).unwrap();
         let options = WriteOptions::default().map_bytes(1 << 30);
-        let writer = EpochWriter::create(&folder, 0, Layout::VERE, options, &guard).unwrap();
-        fs::copy(folder.join("syncs"), folder.join("syncs-of-create")).unwrap();
+        let writer = EpochWriter::create(&dir, 0, Layout::VERE, options, &guard).unwrap();
+        fs::copy(dir.join("syncs"), dir.join("syncs-of-create")).unwrap();
         drop(writer);
-        EpochWriter::open(&folder, 0, Layout::VERE, options, &guard).unwrap();
-        let store = SnapshotStore::new(folder.join("deep/states"), LogTag([0; 16]));
+        EpochWriter::open(&dir, 0, Layout::VERE, options, &guard).unwrap();
+        let store = SnapshotStore::new(dir.join("deep/states"), LogTag([0; 16]));
         store.save(&Snapshot { number: 0, state_hash: None, state: Vec::new() }).unwrap();
     });
-    let folder = tempfile::tempdir().unwrap();
-    let library = c::compile_preload(folder.path(), "log_syncs", include_str!("../c/log_syncs.c"));
-    let path = folder.path().canonicalize().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let library = c::compile_preload(dir.path(), "log_syncs", include_str!("../c/log_syncs.c"));
+    let path = dir.path().canonicalize().unwrap();
     let log = path.join("syncs");
     fs::write(&log, "").unwrap();
     let output = child::command()
@@ -194,8 +191,8 @@ fn a_created_file_is_durable() {
     assert!(data > 0 && file.is_some() && file < name, "{data} bytes, synced:\n{syncs}");
     assert!(position(format!(" {}", path.parent().unwrap().display())).is_some(), "{syncs}");
     let later = fs::read_to_string(&log).unwrap().split_off(syncs.len());
-    for folder in [path.clone(), path.join("deep"), path.join("deep/states")] {
-        let name = format!(" {}", folder.display());
+    for dir in [path.clone(), path.join("deep"), path.join("deep/states")] {
+        let name = format!(" {}", dir.display());
         assert!(later.lines().any(|sync| sync.ends_with(&name)), "{name} is not in:\n{later}");
     }
 }

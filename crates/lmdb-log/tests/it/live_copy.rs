@@ -51,7 +51,7 @@ fn value(number: u64) -> Vec<u8> {
     value
 }
 
-/// A folder in memory, if possible, because the test needs no durable writes.
+/// A directory in memory, if possible, because the test needs no durable writes.
 fn scratch() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() }
@@ -61,16 +61,16 @@ fn scratch() -> tempfile::TempDir {
 #[test]
 fn a_copy_is_the_state_after_one_transaction() {
     for (every, commits) in [(0, 0), (20, 1), (20, 2), (50, 1), (50, 2), (20, 5), (20, 6)] {
-        let folder = scratch();
-        let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+        let dir = scratch();
+        let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
         let options = WriteOptions::default().map_bytes(1 << 30);
-        let mut writer = EpochWriter::create(folder.path(), 0, Layout::VERE, options, &guard).unwrap();
+        let mut writer = EpochWriter::create(dir.path(), 0, Layout::VERE, options, &guard).unwrap();
         // Small transactions leave free pages, which later ones reuse.
         for batch in 0..300 {
             writer.append((batch * 10 + 1..=batch * 10 + 10).map(value)).unwrap();
         }
-        let path = folder.path().join("data.mdb");
-        let target = folder.path().join("copy");
+        let path = dir.path().join("data.mdb");
+        let target = dir.path().join("copy");
         let file = File::open(&path).unwrap();
         let before = writer.last();
         let writer = RefCell::new(&mut writer);

@@ -11,12 +11,12 @@ use samestep_test_support::c::{self, Holding};
 
 const HONOUR: ProcessIds = ProcessIds::Honour;
 
-fn compile(folder: &Path) -> PathBuf {
-    c::compile(folder, "hold", include_str!("../c/hold.c"), &[])
+fn compile(dir: &Path) -> PathBuf {
+    c::compile(dir, "hold", include_str!("../c/hold.c"), &[])
 }
 
-fn hold(folder: &Path, file: &Path, kind: &str) -> Holding {
-    let program = compile(folder);
+fn hold(dir: &Path, file: &Path, kind: &str) -> Holding {
+    let program = compile(dir);
     Holding::start(Command::new(program).arg(file).arg(kind))
 }
 
@@ -30,9 +30,9 @@ fn holder(error: LockError) -> Holder {
 /// A ship of Vere 3.1 or later holds a record lock. Reading and writing are refused, with its process id.
 #[test]
 fn a_record_lock_of_another_process_is_honoured() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(".vere.lock");
-    let ship = hold(folder.path(), &path, "w");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".vere.lock");
+    let ship = hold(dir.path(), &path, "w");
     let expected = Holder { pid: Some(ship.pid()), evidence: Evidence::RecordLock };
     assert_eq!(lock::probe(&path).unwrap(), LockState::Held(expected.clone()));
     assert_eq!(holder(lock::read(&path, HONOUR).unwrap_err()), expected);
@@ -46,17 +46,17 @@ fn a_record_lock_of_another_process_is_honoured() {
 /// Several readers can have the lock, but a reader and a writer exclude each other.
 #[test]
 fn readers_share_and_writers_do_not() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(".vere.lock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".vere.lock");
     fs::write(&path, "").unwrap();
-    let other = hold(folder.path(), &path, "r");
+    let other = hold(dir.path(), &path, "r");
     let reader = lock::read(&path, HONOUR).unwrap();
     let second = lock::read(&path, HONOUR).unwrap();
     assert!(reader.is_held() && second.is_held());
     // Dropping one guard does not release the lock of the other, although closing a descriptor would.
     drop(second);
     drop(other);
-    let program = compile(folder.path());
+    let program = compile(dir.path());
     let refused = Command::new(&program).arg(&path).arg("w").status().unwrap();
     assert_eq!(refused.code(), Some(1), "a ship cannot start while the log is read");
     let error = holder(lock::write(&path, HONOUR).unwrap_err());
@@ -77,8 +77,8 @@ fn readers_share_and_writers_do_not() {
 /// If several threads lock a log for writing at the same time, one of them gets the lock.
 #[test]
 fn one_thread_writes() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("lock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("lock");
     let start = Barrier::new(4);
     for round in 0..300 {
         let locked: Vec<Result<WriteGuard, LockError>> = thread::scope(|scope| {
@@ -96,21 +96,21 @@ fn one_thread_writes() {
 /// Reading creates no lock file.
 #[test]
 fn reading_creates_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(".vere.lock");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".vere.lock");
     assert_eq!(lock::probe(&path).unwrap(), LockState::Free);
     assert!(!lock::read(&path, HONOUR).unwrap().is_held());
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 /// A living process whose id is in the file is respected as a ship of Vere 3.0, unless the caller ignores it. It is not
 /// killed, unlike by Vere 3.0.
 #[test]
 fn the_id_of_a_living_process_is_honoured() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(".vere.lock");
-    let program = compile(folder.path());
-    let ship = Holding::start(Command::new(program).arg(folder.path().join("other")).arg("w"));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".vere.lock");
+    let program = compile(dir.path());
+    let ship = Holding::start(Command::new(program).arg(dir.path().join("other")).arg("w"));
     fs::write(&path, format!("{}\n", ship.pid())).unwrap();
     let expected = Holder { pid: Some(ship.pid()), evidence: Evidence::ProcessId };
     assert_eq!(lock::probe(&path).unwrap(), LockState::Held(expected.clone()));
@@ -123,9 +123,9 @@ fn the_id_of_a_living_process_is_honoured() {
 /// The lock file of a crashed ship, or one that was truncated by a full disk, is ignored and reported.
 #[test]
 fn stale_files_are_taken() {
-    let folder = tempfile::tempdir().unwrap();
-    let program = compile(folder.path());
-    let ended = Holding::start(Command::new(program).arg(folder.path().join("other")).arg("w"));
+    let dir = tempfile::tempdir().unwrap();
+    let program = compile(dir.path());
+    let ended = Holding::start(Command::new(program).arg(dir.path().join("other")).arg("w"));
     let dead = ended.pid();
     drop(ended);
     for (text, stale) in [
@@ -136,7 +136,7 @@ fn stale_files_are_taken() {
         ("99999999999999999999\n".to_owned(), Some(Stale::Garbage)),
         (String::new(), None),
     ] {
-        let path = folder.path().join(".vere.lock");
+        let path = dir.path().join(".vere.lock");
         fs::write(&path, &text).unwrap();
         assert_eq!(lock::read(&path, HONOUR).unwrap().stale(), stale.as_ref(), "{text:?}");
         assert_eq!(fs::read_to_string(&path).unwrap(), text, "reading changes nothing");
@@ -148,10 +148,10 @@ fn stale_files_are_taken() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_reused_id_is_stale() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join(".vere.lock");
-    let program = compile(folder.path());
-    let stranger = Holding::start(Command::new(program).arg(folder.path().join("other")).arg("w"));
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join(".vere.lock");
+    let program = compile(dir.path());
+    let stranger = Holding::start(Command::new(program).arg(dir.path().join("other")).arg("w"));
     fs::write(&path, format!("{}\n", stranger.pid())).unwrap();
     let written = fs::metadata(&path).unwrap().modified().unwrap();
     let file = fs::OpenOptions::new().write(true).open(&path).unwrap();

@@ -22,8 +22,8 @@ fn open(bytes: &[u8]) -> DataFile<Vec<u8>> {
 }
 
 /// The log in table `table` of an epoch with the data file `bytes`.
-fn log(folder: &Path, bytes: &[u8], table: &'static str) -> EpochLog {
-    let path = folder.join("year-0");
+fn log(dir: &Path, bytes: &[u8], table: &'static str) -> EpochLog {
+    let path = dir.join("year-0");
     fs::create_dir_all(&path).unwrap();
     fs::write(path.join("data.mdb"), bytes).unwrap();
     EpochLog::from_epochs(vec![EpochDir { number: 0, path }], Layout::new("year-", "data.mdb", table))
@@ -113,13 +113,13 @@ fn lost_events_are_found_for_every_form_of_keys() {
 /// If the long value of the first event is damaged, only that event is lost, also with big-endian keys.
 #[test]
 fn a_damaged_first_value_hides_no_other_event() {
-    let folder = tempfile::tempdir().unwrap();
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions::default().map_bytes(1 << 30);
-    let mut writer = EpochWriter::create(folder.path(), 0, Layout::VERE, options, &guard).unwrap();
+    let mut writer = EpochWriter::create(dir.path(), 0, Layout::VERE, options, &guard).unwrap();
     writer.put_pairs("log", &[("\0\0\0\u{1}", &[7; 5000]), ("\0\0\0\u{2}", &[8; 5000])]).unwrap();
     writer.close();
-    let mut bytes = fs::read(folder.path().join("data.mdb")).unwrap();
+    let mut bytes = fs::read(dir.path().join("data.mdb")).unwrap();
     // Long values are on pages of their own, which have flag 4.
     let mut pages = bytes.chunks_exact_mut(4096);
     pages.find(|page| page[10..12] == [4, 0] && page[16] == 7).unwrap().fill(0);
@@ -136,9 +136,9 @@ fn a_damaged_first_value_hides_no_other_event() {
 /// Keys can be native integers or big-endian numbers, of 4 or 8 bytes.
 #[test]
 fn keys_of_every_form_are_numbers() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for table in ["plain", "short", "big-endian", "short-big-endian"] {
-        let log = log(folder.path(), TABLES, table);
+        let log = log(dir.path(), TABLES, table);
         for from in [1, 2, 150, 300] {
             let mut reader = log.reader(Index::new(from)).unwrap();
             for number in from..=300 {
@@ -155,14 +155,14 @@ fn keys_of_every_form_are_numbers() {
 /// A writer needs keys that are native integers of 8 bytes, a file with the name `data.mdb`, and a table with a name.
 #[test]
 fn only_native_logs_are_continued() {
-    let folder = tempfile::tempdir().unwrap();
-    fs::write(folder.path().join("data.mdb"), TABLES).unwrap();
-    fs::write(folder.path().join("events.mdb"), TABLES).unwrap();
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("data.mdb"), TABLES).unwrap();
+    fs::write(dir.path().join("events.mdb"), TABLES).unwrap();
+    let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions::default().map_bytes(1 << 30);
     let open = |file, table| {
         let layout = Layout::new("year-", file, table);
-        EpochWriter::open(folder.path(), 0, layout, options, &guard)
+        EpochWriter::open(dir.path(), 0, layout, options, &guard)
     };
     for (file, table) in [
         ("data.mdb", "short"),
@@ -188,8 +188,8 @@ fn only_native_logs_are_continued() {
 /// The unnamed table has the empty name. Its first event is earlier than the epoch's number allows, which is an error.
 #[test]
 fn event_0_is_no_event_to_lose() {
-    let folder = tempfile::tempdir().unwrap();
-    let log = log(folder.path(), UNNAMED, "");
+    let dir = tempfile::tempdir().unwrap();
+    let log = log(dir.path(), UNNAMED, "");
     let mut reader = log.reader(Index::new(1)).unwrap();
     for _ in 0..2 {
         assert!(matches!(reader.next_event(), Err(LogError::EarlyEvent { found: 0, first: 1, .. })));
@@ -205,12 +205,12 @@ fn event_0_is_no_event_to_lose() {
     assert_eq!(log.reader(Index::new(2)).unwrap().next_event().unwrap().unwrap().number, 2);
 }
 
-/// A wrong name of a table, a folder or a file is an error, not an empty log.
+/// A wrong name of a table, a directory or a file is an error, not an empty log.
 #[test]
 fn wrong_names_are_no_empty_logs() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (bytes, table) in [(TABLES, "EVENTS"), (TABLES, ""), (UNNAMED, "EVENTS"), (TABLES, "by-day")] {
-        let log = log(folder.path(), bytes, table);
+        let log = log(dir.path(), bytes, table);
         let error = log.reader(Index::new(1)).unwrap().next_event().unwrap_err();
         match error {
             LogError::NoTable { found, .. } => {
@@ -223,14 +223,14 @@ fn wrong_names_are_no_empty_logs() {
         }
     }
     for layout in [Layout::VERE, Layout::new("years-", "data.mdb", "plain")] {
-        assert!(matches!(EpochLog::open(folder.path(), layout), Err(LogError::OtherNames { .. })));
-        // The same applies to the folder of an epoch instead of that of the log.
+        assert!(matches!(EpochLog::open(dir.path(), layout), Err(LogError::OtherNames { .. })));
+        // The same applies to the directory of an epoch instead of that of the log.
         assert!(matches!(
-            EpochLog::open(&folder.path().join("year-0"), layout),
+            EpochLog::open(&dir.path().join("year-0"), layout),
             Err(LogError::OtherNames { .. })
         ));
     }
-    let log = EpochLog::open(folder.path(), Layout::new("year-", "events.mdb", "plain")).unwrap();
+    let log = EpochLog::open(dir.path(), Layout::new("year-", "events.mdb", "plain")).unwrap();
     assert!(matches!(log.reader(Index::new(1)).unwrap().next_event(), Err(LogError::Open { .. })));
     // A new log has no event.
     let empty = tempfile::tempdir().unwrap();
@@ -244,9 +244,9 @@ fn wrong_names_are_no_empty_logs() {
 /// is damaged.
 #[test]
 fn a_newer_data_version_is_no_damage() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 9, 3);
-    let dir = folder.path().join("0i0");
+    let temp = tempfile::tempdir().unwrap();
+    write_epoch(temp.path(), 0, 9, 3);
+    let dir = temp.path().join("0i0");
     let whole = fs::read(dir.join("data.mdb")).unwrap();
     let newer = |pages: &[usize], longer_by: usize| {
         let mut bytes = whole.clone();
@@ -264,7 +264,7 @@ fn a_newer_data_version_is_no_damage() {
         assert!(matches!(error, OpenError::NewerVersion { found: 3 }), "{error}");
         // Such a file is not written to either.
         fs::write(dir.join("data.mdb"), &bytes).unwrap();
-        let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+        let guard = lock::write(&temp.path().join("lock"), ProcessIds::Honour).unwrap();
         let opened = EpochWriter::open(&dir, 0, Layout::VERE, WriteOptions::default(), &guard);
         assert!(matches!(opened, Err(WriteError::Open { source: OpenError::NewerVersion { .. }, .. })));
         assert_eq!(fs::read(dir.join("data.mdb")).unwrap(), bytes);
@@ -276,10 +276,10 @@ fn a_newer_data_version_is_no_damage() {
 /// The limit applies to values of every length, and affects no other event.
 #[test]
 fn the_limit_holds_for_short_values_too() {
-    let folder = tempfile::tempdir().unwrap();
-    write_epoch(folder.path(), 0, 400, 40);
+    let dir = tempfile::tempdir().unwrap();
+    write_epoch(dir.path(), 0, 400, 40);
     for limit in [0, 30, 60, 2000, 5000] {
-        let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+        let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
         let log = log.with_limits(Limits::default().value_bytes_max(limit));
         let mut events = log.epoch_events(&log.epochs()[0]).unwrap().unwrap();
         let mut found = Vec::new();

@@ -19,7 +19,7 @@ use samestep_lmdb_log::lock::ProcessIds;
 struct CopyArgs {
     /// The pier or copy to read.
     from: PathBuf,
-    /// The folder to create. Existing files are never overwritten.
+    /// The directory to create. Existing files are never overwritten.
     to: PathBuf,
     /// Print JSON instead of text.
     #[arg(long)]

@@ -273,7 +273,7 @@ fn of_maintain(error: &MaintainError) -> Outcome {
 /// Arguments of every command on a pier.
 #[derive(Debug, clap::Args)]
 struct PierArgs {
-    /// The pier's folder, which contains .urb.
+    /// The pier's directory, which contains .urb.
     pier: PathBuf,
     /// Print JSON instead of text.
     #[arg(long)]

@@ -22,8 +22,8 @@ use crate::rock::{self, RockError};
 pub struct SerfProcess {
     /// The program to start: Vere 3.x, or another program with version 1 of the protocol between king and serf.
     pub program: PathBuf,
-    /// A folder for the serf's own state. The folder must not be the pier whose log is replayed. In its subfolder
-    /// `.urb`, this process and the serf exchange rocks, which are then removed.
+    /// A directory for the serf's own state. The directory must not be the pier whose log is replayed. In its
+    /// subdirectory `.urb`, this process and the serf exchange rocks, which are then removed.
     pub folder: PathBuf,
     /// Memory of the serf: 2 to the power of this number, in bytes. Range: 20 to 34. Default: 31, which is 2 GiB.
     pub loom_bits: u32,
@@ -96,7 +96,7 @@ pub struct Slog {
 /// A [`Machine`] whose kernel runs in another process: a serf of Vere 3.x, or of another program with the same
 /// protocol.
 ///
-/// Snapshots are rocks, which the serf writes to its folder. To restore one, the machine starts the serf again. It
+/// Snapshots are rocks, which the serf writes to its directory. To restore one, the machine starts the serf again. It
 /// cannot undo an event, so [`Machine::revert`] returns `false`.
 pub struct SerfMachine {
     process: SerfProcess,

@@ -95,8 +95,8 @@ pub enum ReplayFailure<M: Error + 'static> {
         /// The machine's error.
         source: M,
     },
-    /// A snapshot of the state could not be written, the folder of the store belongs to another log, or the machine has
-    /// no state to save.
+    /// A snapshot of the state could not be written, the directory of the store belongs to another log, or the machine
+    /// has no state to save.
     #[error("a snapshot of the machine's state cannot be saved")]
     Snapshot(#[from] SnapshotError),
     /// The machine could not restore a saved state.

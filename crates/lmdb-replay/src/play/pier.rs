@@ -292,7 +292,7 @@ pub enum PlayError<M: std::error::Error + 'static> {
         /// The target event.
         target: u64,
     },
-    /// The folders of the pier cannot be listed.
+    /// The directories of the pier cannot be listed.
     #[error(transparent)]
     Pier(#[from] PierError),
     /// The log cannot be opened, or the rest of it cannot be read.
@@ -307,10 +307,10 @@ pub enum PlayError<M: std::error::Error + 'static> {
     /// The requested rock cannot be used.
     #[error(transparent)]
     Rock(#[from] RockError),
-    /// A file or folder cannot be read.
+    /// A file or directory cannot be read.
     #[error("{} cannot be read", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,

@@ -86,7 +86,7 @@ fn nearest<M: Machine>(
         let own = snapshot.take_if(|snapshot| rocks.last().is_none_or(|rock| *rock <= snapshot.number));
         if let Some(own) = own {
             let number = own.number;
-            // If it differs, the folder belongs to another ship and must not be written to.
+            // If it differs, the directory belongs to another ship and must not be written to.
             check_mug(pier, "the snapshot", number, own.mug, mugs, observer)?;
             match machine.restore(number, &own.state) {
                 Ok(()) if machine.mug() == own.mug => {

@@ -10,7 +10,7 @@ use samestep_lmdb_log::structure::DamagedPage;
 /// A problem that the check of a pier found, and its place.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
-    /// The file or folder with the problem.
+    /// The file or directory with the problem.
     pub path: PathBuf,
     /// The problem.
     pub problem: Problem,
@@ -39,7 +39,7 @@ pub enum Problem {
         /// Whether the file is shorter than the pages in use.
         is_truncated: bool,
     },
-    /// An epoch's folder has no data file.
+    /// An epoch's directory has no data file.
     #[error("there is no data file")]
     NoDataFile {
         /// The first event that the epoch would have.
@@ -202,15 +202,15 @@ pub enum Problem {
         /// The number of the event before it.
         before: u64,
     },
-    /// Two folders have the same epoch number.
+    /// Two directories have the same epoch number.
     #[error("this folder and {other} are both epoch {number}")]
     SameEpoch {
         /// The epoch's number.
         number: u64,
-        /// The other folder.
+        /// The other directory.
         other: String,
     },
-    /// A file has the name of an epoch's folder.
+    /// A file has the name of an epoch's directory.
     #[error("this is a file, but has the name of an epoch's folder")]
     EpochIsFile,
     /// Both the data file directly in `.urb/log` and the epochs have events. Vere reads only one of them.
@@ -219,10 +219,10 @@ pub enum Problem {
     /// The migration to epochs is not finished.
     #[error("the migration to epochs is not finished")]
     Migrating,
-    /// A file or folder is left over from an interrupted command or from an old release of Vere.
+    /// A file or directory is left over from an interrupted command or from an old release of Vere.
     #[error("this is left over from {what}")]
     Leftover {
-        /// The origin of the file or folder, such as an interrupted command.
+        /// The origin of the file or directory, such as an interrupted command.
         what: &'static str,
     },
     /// Vere ended while it saved the live snapshot.
@@ -288,7 +288,7 @@ pub enum Problem {
         /// The number of the event.
         number: u64,
     },
-    /// The number of an epoch's folder does not match its first event.
+    /// The number of an epoch's directory does not match its first event.
     #[error("the epoch's first event is {first}, so the folder's name should be 0i{}", first.saturating_sub(1))]
     EpochName {
         /// The first event of the epoch.
@@ -557,9 +557,9 @@ impl Problem {
     }
 }
 
-/// A folder of an old runtime with chopped events.
+/// A directory of an old runtime with chopped events.
 pub(crate) const OLD_CHOP: &str = "a chop by Vere 2.x, with older events";
-/// A folder of our own interrupted chop.
+/// A directory of our own interrupted chop.
 pub(crate) const OWN_CHOP: &str = "an interrupted chop, with older events";
 const NOTHING: &str = "nothing";
 

@@ -10,7 +10,7 @@ use samestep_lmdb_log::{EpochDir, Layout};
 use samestep_lmdb_log::{EpochLog, LogError};
 use samestep_lmdb_log::{OpenError, ReadError};
 
-/// A pier: the folder of one ship, which is an instance of Urbit.
+/// A pier: the directory of one ship, which is an instance of Urbit.
 ///
 /// A `Pier` usually holds a lock on the pier's lock file. So no ship starts while the pier is read, and no reader
 /// starts while it is changed. [`Self::is_held`] returns whether there is a lock.
@@ -28,7 +28,7 @@ pub enum DiskVersion {
     Flat,
     /// The migration from one data file to epochs is not finished. The one data file is still valid.
     Migrating,
-    /// Each epoch has a folder with its own data file, as in Vere from 3.0 on.
+    /// Each epoch has a directory with its own data file, as in Vere from 3.0 on.
     Epochs,
 }
 
@@ -120,17 +120,17 @@ impl Pier {
         Ok(())
     }
 
-    /// The folder of the pier.
+    /// The directory of the pier.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// The folder of the log, `.urb/log`.
+    /// The directory of the log, `.urb/log`.
     pub fn log_dir(&self) -> PathBuf {
         self.root.join(LOG_DIR)
     }
 
-    /// The folder of the live snapshot, `.urb/chk`. This is the state that Vere saved last.
+    /// The directory of the live snapshot, `.urb/chk`. This is the state that Vere saved last.
     pub fn snapshot_dir(&self) -> PathBuf {
         self.root.join(SNAPSHOT_DIR)
     }
@@ -170,7 +170,7 @@ impl Pier {
         check_environments(&self.log_dir())
     }
 
-    /// The folders with events, oldest first: the epochs, or a single folder for a flat log.
+    /// The directories with events, oldest first: the epochs, or a single directory for a flat log.
     ///
     /// # Errors
     ///
@@ -195,7 +195,7 @@ impl Pier {
         Ok(epochs)
     }
 
-    /// Whether Vere 2.x has chopped the flat log: it moved all events except the last one to the folder `chop`.
+    /// Whether Vere 2.x has chopped the flat log: it moved all events except the last one to the directory `chop`.
     pub(crate) fn has_old_chop(&self) -> bool {
         self.log_dir().join("chop").is_dir()
     }
@@ -204,7 +204,7 @@ impl Pier {
     ///
     /// # Errors
     ///
-    /// Those of [`Self::epochs`], and [`PierError::Log`] if two folders have the same epoch.
+    /// Those of [`Self::epochs`], and [`PierError::Log`] if two directories have the same epoch.
     pub fn log(&self) -> Result<EpochLog, PierError> {
         Ok(EpochLog::from_epochs(self.epochs()?, Layout::VERE)?)
     }
@@ -236,10 +236,10 @@ impl Pier {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PierError {
-    /// There is no log, so the folder is not a pier.
+    /// There is no log, so the directory is not a pier.
     #[error("{} does not exist, so this is not a pier: pass the folder that contains .urb", path.display())]
     NoLog {
-        /// The folder of the log.
+        /// The directory of the log.
         path: PathBuf,
     },
     /// Another process has the pier open, or the lock file cannot be locked.
@@ -278,7 +278,7 @@ pub enum PierError {
     /// The epochs do not form one log.
     #[error(transparent)]
     Log(#[from] LogError),
-    /// A file or folder cannot be read or written.
+    /// A file or directory cannot be read or written.
     #[error("{} cannot be read or written", path.display())]
     Io {
         /// The file.
@@ -340,9 +340,9 @@ fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
 
 /// The lock file of a pier.
 pub(crate) const LOCK_FILE: &str = ".vere.lock";
-/// The log's folder in a pier.
+/// The log's directory in a pier.
 pub(crate) const LOG_DIR: &str = ".urb/log";
-/// The live snapshot's folder in a pier.
+/// The live snapshot's directory in a pier.
 pub(crate) const SNAPSHOT_DIR: &str = ".urb/chk";
 /// LMDB's own lock file.
 pub(crate) const ENVIRONMENT_LOCK_FILE: &str = "lock.mdb";

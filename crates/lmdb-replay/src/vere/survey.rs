@@ -32,11 +32,11 @@ pub struct Survey {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct EpochSurvey {
-    /// The name of the epoch's folder.
+    /// The name of the epoch's directory.
     pub name: String,
     /// The number of the epoch: the last event before it.
     pub number: u64,
-    /// The epoch's folder.
+    /// The epoch's directory.
     pub path: PathBuf,
     /// `epoc.txt`: the version of the epoch's format, 1 or 2.
     pub epoc: TextFile,
@@ -125,7 +125,7 @@ impl Survey {
     ///
     /// # Errors
     ///
-    /// An I/O error, if a folder or a text file cannot be read.
+    /// An I/O error, if a directory or a text file cannot be read.
     pub fn of(pier: &Pier) -> io::Result<Self> {
         let log_dir = pier.log_dir();
         let epochs =

@@ -37,11 +37,11 @@ impl Observer for Mugs {
 #[test]
 fn good_piers_replay_with_every_mug() {
     let scratch = tempfile::tempdir().unwrap();
-    let folder = scratch.path();
-    require!(piers::unpack(folder));
+    let dir = scratch.path();
+    require!(piers::unpack(dir));
     let truth: Value = serde_json::from_str(&require!(piers::read("piers.json"))).unwrap();
     for (name, expected) in truth["good"].as_object().unwrap() {
-        let pier = open(&folder.join("good").join(name));
+        let pier = open(&dir.join("good").join(name));
         let mut starts: Vec<Start> =
             rock::list(pier.root()).unwrap().into_iter().map(|(n, _)| Start::Rock(n)).collect();
         let first = pier.log().unwrap().first().unwrap().get();
@@ -96,10 +96,10 @@ fn recorded(pier: &Value) -> BTreeMap<u64, u32> {
 #[test]
 fn damaged_piers_stop_where_they_are_damaged() {
     let scratch = tempfile::tempdir().unwrap();
-    let folder = scratch.path();
-    require!(piers::unpack(folder));
+    let dir = scratch.path();
+    require!(piers::unpack(dir));
     let check = |name: &str, mugs: MugCheck, is_it: &dyn Fn(&Outcome) -> bool, last: u64| {
-        let path = folder.join("damaged").join(name);
+        let path = dir.join("damaged").join(name);
         let mut options = PlayOptions::default();
         options.mugs = mugs;
         let mut seen = Mugs::default();

@@ -236,8 +236,8 @@ fn a_king_out_of_step_is_refused() {
     assert!(matches!(tell(&["[%live %exit 7]", "[%live %shave 12]"]), Ok(7)));
 }
 
-fn serf_in(folder: &Path) -> SerfProcess {
-    SerfProcess::new(env!("CARGO_BIN_EXE_samestep-serf"), folder)
+fn serf_in(dir: &Path) -> SerfProcess {
+    SerfProcess::new(env!("CARGO_BIN_EXE_samestep-serf"), dir)
 }
 
 /// A replay through a serf's process gives the same mugs as one in this process, from the first event and from a rock.
@@ -245,12 +245,12 @@ fn serf_in(folder: &Path) -> SerfProcess {
 #[test]
 fn a_replay_through_a_process_is_the_same() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(&folder.path().join("pier"), &events, &[20]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(&dir.path().join("pier"), &events, &[20]);
     let (mut here, mut there) = (Mugs::default(), Mugs::default());
     let nock = NockMachine::new(Budget::default());
     let (mut replay, report) = play(&pier, nock, None, &PlayOptions::default(), &mut here).unwrap();
-    let serf = SerfMachine::start(serf_in(&folder.path().join("serf"))).unwrap();
+    let serf = SerfMachine::start(serf_in(&dir.path().join("serf"))).unwrap();
     let (mut through, other) = play(&pier, serf, None, &PlayOptions::default(), &mut there).unwrap();
     assert_eq!(here.0, there.0);
     assert_eq!(report, other);
@@ -282,8 +282,8 @@ fn genuine_piers_replay_through_a_process() {
             samestep_lmdb_replay::lock::ProcessIds::Honour,
         );
         let pier = pier.unwrap();
-        let folder = tempfile::tempdir().unwrap();
-        let serf = SerfMachine::start(serf_in(folder.path())).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let serf = SerfMachine::start(serf_in(dir.path())).unwrap();
         let (_, report) = play(&pier, serf, None, &PlayOptions::default(), &mut ()).unwrap();
         println!("{}: {} mugs agree", root.display(), report.replay.verified);
         assert!(report.replay.verified > 0);
@@ -296,9 +296,9 @@ fn a_crash_in_a_process_is_told() {
     let mut events = kernel::events();
     events.truncate(10);
     kernel::append(&mut events, ("fail", 0));
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(&folder.path().join("pier"), &events, &[]);
-    let serf = SerfMachine::start(serf_in(&folder.path().join("serf"))).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(&dir.path().join("pier"), &events, &[]);
+    let serf = SerfMachine::start(serf_in(&dir.path().join("serf"))).unwrap();
     let outcome = play(&pier, serf, None, &PlayOptions::default(), &mut ());
     let Err(PlayError::Replay(ReplayFailure::Event { number: 11, kind, source, .. })) = outcome else {
         panic!("{outcome:?}")
@@ -310,11 +310,11 @@ fn a_crash_in_a_process_is_told() {
 /// A process that ends, sends an unexpected reply or prints text gives the matching error.
 #[test]
 fn a_process_that_misbehaves_is_told() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let start = |name: &str, script: &str| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         write_script(&path, script);
-        SerfMachine::start(SerfProcess::new(path, folder.path()))
+        SerfMachine::start(SerfProcess::new(path, dir.path()))
     };
     let say = |noun: &str| {
         let frame = encode(&noun.parse::<Noun>().unwrap().jam()).unwrap();
@@ -327,7 +327,7 @@ fn a_process_that_misbehaves_is_told() {
     assert!(matches!(&live, Err(ClientError::Unexpected { found, .. }) if found == "live"), "{live:?}");
     let mars = start("mars", &say("[%ripe [2 139 4] 0 0]"));
     assert!(matches!(mars, Err(ClientError::Protocol { found: 2 })), "{mars:?}");
-    let none = SerfMachine::start(SerfProcess::new(folder.path().join("none"), folder.path()));
+    let none = SerfMachine::start(SerfProcess::new(dir.path().join("none"), dir.path()));
     assert!(matches!(none, Err(ClientError::Start { .. })));
     // The serf sends a slog and then a reply to `%work` where `%play` was sent.
     let script = [say("[%ripe [1 139 4] 0 0]"), say("[%slog 0 %leaf 97 0]"), say("[%work %done 1 7 0]")];
@@ -340,17 +340,17 @@ fn a_process_that_misbehaves_is_told() {
 /// A saved or restored state does not stay on the disk as a rock.
 #[test]
 fn exchanged_rocks_are_removed() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let boot: Vec<Vec<u8>> = kernel::events()[..2].iter().map(|event| event.jam.clone()).collect();
-    let mut serf = SerfMachine::start(serf_in(folder.path())).unwrap();
+    let mut serf = SerfMachine::start(serf_in(dir.path())).unwrap();
     serf.boot(&boot).unwrap();
     let state = serf.snapshot().unwrap();
-    assert_eq!(rock::list(folder.path()).unwrap().len(), 0, "after a save");
+    assert_eq!(rock::list(dir.path()).unwrap().len(), 0, "after a save");
     serf.restore(2, &state).unwrap();
-    assert_eq!(rock::list(folder.path()).unwrap().len(), 0, "after a restore");
+    assert_eq!(rock::list(dir.path()).unwrap().len(), 0, "after a restore");
     assert_eq!(serf.snapshot().unwrap(), state);
     assert!(serf.restore(2, b"no rock").is_err());
-    assert_eq!(rock::list(folder.path()).unwrap().len(), 0, "after a restore that failed");
+    assert_eq!(rock::list(dir.path()).unwrap().len(), 0, "after a restore that failed");
 }
 
 /// Both ends decode events that need more memory than the default limit, like those that boot a large ship.
@@ -358,8 +358,8 @@ fn exchanged_rocks_are_removed() {
 fn large_events_are_decoded() {
     // The starts of six million cells, without their contents. Each takes two bits.
     let jam = vec![0x55; 1_500_000];
-    let folder = tempfile::tempdir().unwrap();
-    let mut serf = SerfMachine::start(serf_in(folder.path())).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let mut serf = SerfMachine::start(serf_in(dir.path())).unwrap();
     let outcome = serf.poke(1, &jam);
     assert!(
         matches!(outcome, Err(ClientError::Payload { source: CueError::UnexpectedEnd { .. } })),
@@ -374,10 +374,10 @@ fn large_events_are_decoded() {
 /// The path of a pier can have any bytes.
 #[test]
 fn a_serf_takes_any_path() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     // Other systems than Linux may allow only UTF-8.
     let name: &[u8] = if cfg!(target_os = "linux") { b"pier \xFF" } else { b"pier" };
-    let serf = SerfMachine::start(serf_in(&folder.path().join(OsStr::from_bytes(name)))).unwrap();
+    let serf = SerfMachine::start(serf_in(&dir.path().join(OsStr::from_bytes(name)))).unwrap();
     assert_eq!(serf.event(), 0);
 }
 
@@ -385,13 +385,13 @@ fn a_serf_takes_any_path() {
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the thread detects a hang")]
 fn a_process_with_unread_output_is_ended() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("endless");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("endless");
     write_script(&path, "exec yes");
     let (ended, wait) = mpsc::channel();
     // Without the thread, this test would hang instead of fail.
     thread::spawn(move || {
-        let started = SerfMachine::start(SerfProcess::new(path, folder.path()));
+        let started = SerfMachine::start(SerfProcess::new(path, dir.path()));
         ended.send(matches!(started, Err(ClientError::Frame(FrameError::Mark { found: b'y' })))).unwrap();
     });
     assert_eq!(wait.recv_timeout(HANG_TIMEOUT), Ok(true));
@@ -400,9 +400,9 @@ fn a_process_with_unread_output_is_ended() {
 /// The serf's standard output has only frames.
 #[test]
 fn nothing_but_frames_is_printed() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut command = std::process::Command::new(env!("CARGO_BIN_EXE_samestep-serf"));
-    command.args(["serf", folder.path().to_str().unwrap(), "0:0:0:0", "0", "0", "31", "0", "0", "0", "0"]);
+    command.args(["serf", dir.path().to_str().unwrap(), "0:0:0:0", "0", "0", "31", "0", "0", "0", "0"]);
     command.stdin(std::process::Stdio::null()).stdout(std::process::Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut printed = Vec::new();

@@ -31,8 +31,8 @@ fn options(target: Option<u64>, start: Start) -> PlayOptions {
     options
 }
 
-fn store(pier: &Pier, folder: &Path) -> SnapshotStore {
-    SnapshotStore::new(folder.join("states"), log_tag(pier).unwrap())
+fn store(pier: &Pier, dir: &Path) -> SnapshotStore {
+    SnapshotStore::new(dir.join("states"), log_tag(pier).unwrap())
 }
 
 /// Records the calls of an observer, and stops before a given event.
@@ -84,11 +84,11 @@ fn check_state(events: &[Logged], outcome: Outcome, number: u64) -> PlayReport {
 fn any_target_is_reached_exactly() {
     let events = kernel::events();
     for rolls in [&[][..], &[10, 11, 30, LAST]] {
-        let folder = tempfile::tempdir().unwrap();
-        let pier = kernel::write(folder.path(), &events, rolls);
+        let dir = tempfile::tempdir().unwrap();
+        let pier = kernel::write(dir.path(), &events, rolls);
         for target in LIFE..=LAST + 1 {
             let reached = target.min(LAST);
-            let store = store(&pier, &folder.path().join(target.to_string()));
+            let store = store(&pier, &dir.path().join(target.to_string()));
             let first = play(&pier, machine(), Some(&store), &options(Some(target), Start::First), &mut ());
             let report = check_state(&events, first, reached);
             assert_eq!(report.replay.applied, reached);
@@ -104,8 +104,8 @@ fn any_target_is_reached_exactly() {
 /// A target inside the boot sequence is refused, because those events are applied at once.
 #[test]
 fn a_target_in_the_boot_sequence_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &kernel::events(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &kernel::events(), &[]);
     let outcome = play(&pier, machine(), None, &options(Some(1), Start::First), &mut ());
     let expected = ReplayFailure::<NockMachineError>::TargetInBoot { target: 1, boot_events: 2 };
     assert_eq!(outcome.unwrap_err().to_string(), expected.to_string());
@@ -115,10 +115,10 @@ fn a_target_in_the_boot_sequence_is_refused() {
 #[test]
 fn an_interrupt_saves_and_resumes_exactly() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[20]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[20]);
     for stop in LIFE + 1..=LAST {
-        let store = store(&pier, &folder.path().join(stop.to_string()));
+        let store = store(&pier, &dir.path().join(stop.to_string()));
         let mut seen = Seen { stop_before: Some(stop), ..Seen::default() };
         let stopped = play(&pier, machine(), Some(&store), &PlayOptions::default(), &mut seen);
         let report = check_state(&events, stopped, stop - 1);
@@ -134,9 +134,9 @@ fn an_interrupt_saves_and_resumes_exactly() {
 #[test]
 fn an_interrupt_inside_an_event_leaves_the_state_before() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
-    let store = store(&pier, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
+    let store = store(&pier, dir.path());
     let asked = Rc::new(Cell::new(0));
     let watch = Rc::new({
         let asked = Rc::clone(&asked);
@@ -156,12 +156,12 @@ fn an_interrupt_inside_an_event_leaves_the_state_before() {
 #[test]
 fn states_are_saved_on_the_way() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     let mut seen = Seen::default();
     let mut every_ten = PlayOptions::default();
     every_ten.snapshot_every = Some(10);
-    play(&pier, machine(), Some(&store(&pier, folder.path())), &every_ten, &mut seen).unwrap();
+    play(&pier, machine(), Some(&store(&pier, dir.path())), &every_ten, &mut seen).unwrap();
     assert_eq!(seen.saved, [10, 20, 30, 40, 45]);
 }
 
@@ -169,20 +169,20 @@ fn states_are_saved_on_the_way() {
 #[test]
 fn rocks_are_starts() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[20]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[20]);
     for number in [LIFE, 20, 30, LAST] {
         let (mut replay, _) =
             play(&pier, machine(), None, &options(Some(number), Start::First), &mut ()).unwrap();
-        rock::write(folder.path(), number, &replay.machine_mut().snapshot().unwrap()).unwrap();
+        rock::write(dir.path(), number, &replay.machine_mut().snapshot().unwrap()).unwrap();
         let from_rock = play(&pier, machine(), None, &options(None, Start::Rock(number)), &mut ());
         let report = check_state(&events, from_rock, LAST);
         assert_eq!(report.replay.start, number);
     }
-    assert_eq!(rock::list(folder.path()).unwrap().len(), 4);
+    assert_eq!(rock::list(dir.path()).unwrap().len(), 4);
     let nearest = play(&pier, machine(), None, &options(Some(44), Start::Nearest), &mut ()).unwrap().1;
     assert_eq!(nearest.started_from, "the rock of event 30");
-    fs::write(rock::path(folder.path(), 30), b"cut").unwrap();
+    fs::write(rock::path(dir.path(), 30), b"cut").unwrap();
     let mut seen = Seen::default();
     let nearest = play(&pier, machine(), None, &options(Some(44), Start::Nearest), &mut seen).unwrap().1;
     assert_eq!(nearest.started_from, "the rock of event 20");
@@ -202,11 +202,11 @@ fn rocks_are_starts() {
 /// If a rock cannot be written, no unfinished file is left to fill the disk.
 #[test]
 fn a_rock_that_fails_leaves_no_file() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = rock::path(folder.path(), 7);
-    // A folder in the place of the rock.
+    let dir = tempfile::tempdir().unwrap();
+    let path = rock::path(dir.path(), 7);
+    // A directory in the place of the rock.
     fs::create_dir_all(path.join("folder")).unwrap();
-    assert!(rock::write(folder.path(), 7, b"jam").is_err());
+    assert!(rock::write(dir.path(), 7, b"jam").is_err());
     let names: Vec<_> = fs::read_dir(path.parent().unwrap()).unwrap().map(Result::unwrap).collect();
     assert_eq!(names.len(), 1, "{names:?}");
 }
@@ -215,14 +215,14 @@ fn a_rock_that_fails_leaves_no_file() {
 #[test]
 fn a_chopped_log_needs_a_state() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[20, 30]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[20, 30]);
     let (mut replay, _) = play(&pier, machine(), None, &options(Some(20), Start::First), &mut ()).unwrap();
     let jam = replay.machine_mut().snapshot().unwrap();
     drop(pier);
-    fs::remove_dir_all(folder.path().join(".urb/log/0i0")).unwrap();
+    fs::remove_dir_all(dir.path().join(".urb/log/0i0")).unwrap();
     let pier = Pier::open(
-        folder.path(),
+        dir.path(),
         samestep_lmdb_replay::vere::Access::Read,
         samestep_lmdb_replay::lock::ProcessIds::Honour,
     )
@@ -233,7 +233,7 @@ fn a_chopped_log_needs_a_state() {
         let prepared = prepare(&pier, machine(), None, &options(None, start), &mut ());
         assert!(matches!(prepared, Err(PlayError::NoStart { first: 21, number: 0 })), "{prepared:?}");
     }
-    rock::write(folder.path(), 20, &jam).unwrap();
+    rock::write(dir.path(), 20, &jam).unwrap();
     check_state(&events, play(&pier, machine(), None, &PlayOptions::default(), &mut ()), LAST);
 }
 
@@ -241,13 +241,13 @@ fn a_chopped_log_needs_a_state() {
 #[test]
 fn a_flat_log_replays() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write_disk(folder.path(), DiskVersion::Flat, &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write_disk(dir.path(), DiskVersion::Flat, &events, &[]);
     for target in [LIFE, 30, LAST] {
         let outcome = play(&pier, machine(), None, &options(Some(target), Start::First), &mut ());
         check_state(&events, outcome, target);
     }
-    let path = folder.path().join(".urb/log/data.mdb");
+    let path = dir.path().join(".urb/log/data.mdb");
     let bytes = fs::read(&path).unwrap();
     fs::write(&path, &bytes[..bytes.len() / 2]).unwrap();
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
@@ -257,8 +257,8 @@ fn a_flat_log_replays() {
 /// A log without events gives an error.
 #[test]
 fn an_empty_log_is_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &[], &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &[], &[]);
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
     assert!(matches!(outcome, Err(PlayError::Empty)), "{outcome:?}");
 }
@@ -267,10 +267,10 @@ fn an_empty_log_is_told() {
 #[test]
 fn a_snapshot_ahead_of_the_log_is_refused() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let long = kernel::write(&folder.path().join("long"), &events, &[]);
-    let short = kernel::write(&folder.path().join("short"), &events[..30], &[]);
-    let store = store(&long, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let long = kernel::write(&dir.path().join("long"), &events, &[]);
+    let short = kernel::write(&dir.path().join("short"), &events[..30], &[]);
+    let store = store(&long, dir.path());
     play(&long, machine(), Some(&store), &PlayOptions::default(), &mut ()).unwrap();
     let outcome = play(&short, machine(), Some(&store), &PlayOptions::default(), &mut ());
     assert!(matches!(outcome, Err(PlayError::Ahead { number: LAST, log_last: 30, .. })), "{outcome:?}");
@@ -280,9 +280,9 @@ fn a_snapshot_ahead_of_the_log_is_refused() {
 #[test]
 fn damaged_snapshots_fall_back() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
-    let store = store(&pier, folder.path());
+    let temp = tempfile::tempdir().unwrap();
+    let pier = kernel::write(temp.path(), &events, &[]);
+    let store = store(&pier, temp.path());
     for target in [20, 30] {
         play(&pier, machine(), Some(&store), &options(Some(target), Start::First), &mut ()).unwrap();
     }
@@ -309,9 +309,9 @@ fn a_wrong_mug_is_found() {
     let mut events = kernel::events();
     let right = events[29].mug;
     events[29].mug ^= 1;
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
-    let store = store(&pier, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
+    let store = store(&pier, dir.path());
     let mut seen = Seen::default();
     let outcome = play(&pier, machine(), Some(&store), &PlayOptions::default(), &mut seen);
     let Err(PlayError::Replay(ReplayFailure::Diverged(found))) = outcome else { panic!("{outcome:?}") };
@@ -335,8 +335,8 @@ fn a_changed_event_is_found_by_the_next_mug() {
     events[19].jam = events[18].jam.clone();
     events[19].mug = 0;
     events[20].mug = 0;
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
     let Err(PlayError::Replay(ReplayFailure::Diverged(found))) = outcome else { panic!("{outcome:?}") };
     assert_eq!((found.number, found.last_agreeing), (22, Some(19)));
@@ -350,9 +350,9 @@ fn a_crash_ends_the_replay() {
     events.truncate(10);
     kernel::append(&mut events, ("fail", 0));
     kernel::append(&mut events, ("poke", 0));
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
-    let store = store(&pier, folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
+    let store = store(&pier, dir.path());
     let mut seen = Seen::default();
     let outcome = play(&pier, machine(), Some(&store), &PlayOptions::default(), &mut seen);
     let Err(PlayError::Replay(ReplayFailure::Event { number: 11, kind, attempts: 1, source })) = outcome
@@ -375,8 +375,8 @@ fn an_event_that_is_no_noun_ends_the_replay() {
     let jam = &mut events[19].jam;
     jam.truncate(5);
     *jam.last_mut().unwrap() = 1;
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
     let Err(PlayError::Replay(ReplayFailure::Event { number: 20, kind, .. })) = outcome else {
         panic!("{outcome:?}")
@@ -389,8 +389,8 @@ fn an_event_that_is_no_noun_ends_the_replay() {
 #[test]
 fn budgets_end_the_replay() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     for reclaim in [Reclaim::Pack, Reclaim::Meld] {
         let small = NockMachine::new(Budget::default().memory_bytes_max(20_000));
         let mut seen = Seen::default();
@@ -453,8 +453,8 @@ fn melding_makes_room() {
     let large = Noun::list(0..1000_u64);
     events.extend((3..=12).map(|number| logged(number, &large)));
     drop(large);
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     let mut outcomes = [Reclaim::Pack, Reclaim::Meld].map(|reclaim| {
         let small = NockMachine::new(Budget::default().memory_bytes_max(450_000));
         let mut options = PlayOptions::default();
@@ -477,8 +477,8 @@ fn melding_makes_room() {
 fn a_crash_has_its_trace() {
     let mut events = boot("[11 [%spot 1 [%app %test %hoon 0] [7 3] 7 20] 11 [%mean 1 'gone wrong'] 0 0]");
     events.push(logged(3, &Noun::ZERO));
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
     let Err(PlayError::Replay(ReplayFailure::Event { number: 3, source, .. })) = outcome else {
         panic!("{outcome:?}")
@@ -493,8 +493,8 @@ fn a_crash_has_its_trace() {
 #[test]
 fn a_gap_ends_the_replay() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events[..29], &[20, 30]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events[..29], &[20, 30]);
     let mut seen = Seen::default();
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut seen);
     assert!(matches!(outcome, Err(PlayError::Log(LogError::EpochStart { .. }))), "{outcome:?}");
@@ -506,8 +506,8 @@ fn a_gap_ends_the_replay() {
 #[test]
 fn more_events_than_life_boot_the_same_kernel() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     for count in LIFE..=LAST {
         let mut options = PlayOptions::default();
         options.boot_events = Some(count);
@@ -524,29 +524,28 @@ fn more_events_than_life_boot_the_same_kernel() {
 #[test]
 fn states_of_another_ship_are_refused() {
     let events = kernel::events();
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &events, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &events, &[]);
     let other =
-        SnapshotStore::new(folder.path().join("states"), samestep_lmdb_replay::snapshot::LogTag([9; 16]));
+        SnapshotStore::new(dir.path().join("states"), samestep_lmdb_replay::snapshot::LogTag([9; 16]));
     play(&pier, machine(), Some(&other), &PlayOptions::default(), &mut ()).unwrap();
-    let outcome =
-        play(&pier, machine(), Some(&store(&pier, folder.path())), &PlayOptions::default(), &mut ());
+    let outcome = play(&pier, machine(), Some(&store(&pier, dir.path())), &PlayOptions::default(), &mut ());
     assert!(matches!(outcome, Err(PlayError::Snapshot(SnapshotError::OtherLog { .. }))), "{outcome:?}");
 }
 
 /// A replay changes no byte of the pier.
 #[test]
 fn a_replay_writes_nothing_into_the_pier() {
-    let folder = tempfile::tempdir().unwrap();
-    let pier = kernel::write(folder.path(), &kernel::events(), &[20]);
-    let before = contents(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let pier = kernel::write(dir.path(), &kernel::events(), &[20]);
+    let before = contents(dir.path());
     play(&pier, machine(), None, &PlayOptions::default(), &mut ()).unwrap();
-    assert_eq!(contents(folder.path()), before);
+    assert_eq!(contents(dir.path()), before);
 }
 
-fn contents(folder: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
+fn contents(dir: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
-    for entry in fs::read_dir(folder).unwrap() {
+    for entry in fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             found.append(&mut contents(&path));
@@ -561,16 +560,16 @@ fn contents(folder: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
 /// with a wrong name, and the state of another ship with the same number.
 #[test]
 fn a_state_of_another_log_is_no_start() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let events = kernel::events();
-    let pier = kernel::write(&folder.path().join("ship"), &events, &[20]);
+    let pier = kernel::write(&dir.path().join("ship"), &events, &[20]);
     // A ship with the same number and another history.
     let mut others = events[..usize::try_from(LIFE).unwrap()].to_vec();
     for at in 0..20 {
         kernel::append(&mut others, ("other", at));
     }
-    let other = kernel::write(&folder.path().join("other"), &others, &[]);
-    let store = store(&other, folder.path());
+    let other = kernel::write(&dir.path().join("other"), &others, &[]);
+    let store = store(&other, dir.path());
     play(&other, machine(), Some(&store), &options(Some(12), Start::First), &mut ()).unwrap();
     for target in [12, 15] {
         let outcome = play(&pier, machine(), Some(&store), &options(Some(target), Start::Nearest), &mut ());

@@ -142,10 +142,10 @@ impl Observer for StopBefore {
 /// Replays a log of several epochs that another program wrote, into a machine of its own.
 #[test]
 fn a_log_of_epochs_drives_any_machine() {
-    let folder = tempfile::tempdir().unwrap();
-    lmdb::write_epoch(folder.path(), 0, 40, 7);
-    lmdb::write_epoch(folder.path(), 40, 100, 100);
-    let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    lmdb::write_epoch(dir.path(), 0, 40, 7);
+    lmdb::write_epoch(dir.path(), 40, 100, 100);
+    let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
     let mut replay = Replay::new(Sum::default());
     let mut reader = log.reader(Index::new(1)).unwrap();
     let report = replay.run(&mut reader, &ReplayOptions::default(), None, &mut ()).unwrap();
@@ -193,8 +193,8 @@ fn the_first_events_boot() {
     // The last boot event has a wrong mug. There is no earlier state to save.
     let mut log = Log::with_mugs(10, &[]);
     log.values[3].1[0] ^= 1;
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut cannot = Replay::new(Sum { cannot_revert: true, ..Sum::default() });
     let outcome = cannot.run(&mut log, &options, Some(&store), &mut ());
     assert!(matches!(outcome, Err(ReplayError::Failure(ReplayFailure::Diverged(at))) if at.number == 4));
@@ -203,8 +203,8 @@ fn the_first_events_boot() {
 
 /// Replays ten events, one of which fails. Returns the outcome, the last saved event, and the machine.
 fn fail(at: u64, kind: FailureKind, times: u32) -> (Outcome, Option<u64>, Sum) {
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut replay = Replay::new(Sum { fails: Some((at, kind, times)), ..Sum::default() });
     let outcome = replay.run(&mut Log::with_mugs(10, &[]), &mug_first(), Some(&store), &mut ());
     let saved = store.load(u64::MAX).unwrap().snapshot.map(|snapshot| snapshot.number);
@@ -267,8 +267,8 @@ fn an_unusable_state_is_not_saved() {
         (FailureKind::Crash, 6, None),
         (FailureKind::Lost, 6, None),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
         let mut replay = Replay::new(Sum { fails: Some((5, kind, 1)), ..Sum::default() });
         let options = mug_first().boot_events(boot_events);
         replay.run(&mut Log::with_mugs(10, &[]), &options, None, &mut ()).unwrap_err();
@@ -278,8 +278,8 @@ fn an_unusable_state_is_not_saved() {
         assert_eq!(found, saved, "{kind:?}, {boot_events}");
     }
     // A machine that boots at the second attempt has a state to save.
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut replay = Replay::new(Sum { fails: Some((1, FailureKind::Memory, 1)), ..Sum::default() });
     let options = mug_first().boot_events(4).snapshot_every(2);
     replay.run(&mut Log::with_mugs(9, &[]), &options, Some(&store), &mut ()).unwrap_err();
@@ -299,8 +299,8 @@ fn wrong_mugs_are_found() {
     };
     for cannot_revert in [false, true] {
         let mut replay = Replay::new(Sum { cannot_revert, ..Sum::default() });
-        let folder = tempfile::tempdir().unwrap();
-        let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+        let dir = tempfile::tempdir().unwrap();
+        let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
         let outcome = replay.run(&mut wrong(), &mug_first(), Some(&store), &mut ());
         let Err(ReplayError::Failure(ReplayFailure::Diverged(found))) = outcome else {
             panic!("{outcome:?}")
@@ -312,8 +312,8 @@ fn wrong_mugs_are_found() {
     let mut soft = mug_first();
     soft.mugs = MugCheck::Soft;
     // A soft replay accepts the state that a strict one did not save.
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
     let mut replay = Replay::new(Sum { cannot_revert: true, ..Sum::default() });
     replay.run(&mut wrong(), &mug_first(), None, &mut ()).unwrap_err();
     replay.run(&mut wrong(), &soft, Some(&store), &mut ()).unwrap();
@@ -328,8 +328,8 @@ fn wrong_mugs_are_found() {
 fn a_match_after_a_wrong_mug_is_saved() {
     for (without, saved) in [(&[6, 7, 8, 9, 10][..], None), (&[6, 7], Some(10))] {
         for every in [None, Some(1)] {
-            let folder = tempfile::tempdir().unwrap();
-            let store = SnapshotStore::new(folder.path().join("states"), LogTag([0; 16]));
+            let dir = tempfile::tempdir().unwrap();
+            let store = SnapshotStore::new(dir.path().join("states"), LogTag([0; 16]));
             let mut log = Log::with_mugs(10, without);
             log.values[4].1[0] ^= 1;
             let mut replay = Replay::new(Sum { cannot_revert: true, ..Sum::default() });
@@ -373,8 +373,8 @@ fn a_stopped_replay_goes_on() {
 /// If a state cannot be saved because the disk is full, the replay ends, and the state in memory is good.
 #[test]
 fn a_save_that_fails_is_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("no-folder");
+    let dir = tempfile::tempdir().unwrap();
+    let file = dir.path().join("no-folder");
     std::fs::write(&file, b"").unwrap();
     let store = SnapshotStore::new(Path::new(&file).join("states"), LogTag([0; 16]));
     let mut options = mug_first();

@@ -67,8 +67,8 @@ fn value(mug: u32, jam: &[u8]) -> Vec<u8> {
 
 #[test]
 fn a_new_pier_is_sound() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, Identity { who: u128::MAX, is_fake: false, life: 3 }, 50);
     assert_eq!(problems(&root), []);
     let again = create_pier(
@@ -87,8 +87,8 @@ fn a_new_pier_is_sound() {
 /// A new pier has no table of events, which is not damage.
 #[test]
 fn an_epoch_without_events_is_empty() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 0);
     let pier = Pier::open(&root, Access::Read, ProcessIds::Honour).unwrap();
     let log = pier.log().unwrap();
@@ -101,8 +101,8 @@ fn an_epoch_without_events_is_empty() {
 /// A missing event is a finding with its number, at any place in the log.
 #[test]
 fn gaps_are_findings() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 0);
     let event = |number| (number, value(0, &job(number)));
     put(&root, &[event(1), event(3), event(4), event(9)]);
@@ -116,8 +116,8 @@ fn gaps_are_findings() {
 /// `verify` checks epoch numbers, versions and first events.
 #[test]
 fn versions_and_first_events_are_checked() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 0);
     put(&root, &[(5, value(0, &job(5)))]);
     fs::write(root.join(".urb/log/0i0/epoc.txt"), "3").unwrap();
@@ -136,8 +136,8 @@ fn versions_and_first_events_are_checked() {
 /// A newer version may store events in another form.
 #[test]
 fn the_events_of_a_newer_epoch_are_not_judged() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 4);
     put(&root, &[(5, b"x".to_vec())]);
     assert_eq!(problems(&root).len(), 1);
@@ -148,8 +148,8 @@ fn the_events_of_a_newer_epoch_are_not_judged() {
 /// Values that are not valid events.
 #[test]
 fn values_are_checked() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 3);
     let atom = Noun::from(9).jam();
     put(
@@ -185,8 +185,8 @@ fn values_are_checked() {
 /// The appender refuses events that Vere would not write.
 #[test]
 fn bad_events_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 3);
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
     let mut appender = Appender::open(&pier, WRITE).unwrap();
@@ -200,8 +200,8 @@ fn bad_events_are_refused() {
 /// Epochs that contradict each other are findings.
 #[test]
 fn epochs_are_compared() {
-    let folder = tempfile::tempdir().unwrap();
-    let [root, other] = ["pier", "other"].map(|name| folder.path().join(name));
+    let dir = tempfile::tempdir().unwrap();
+    let [root, other] = ["pier", "other"].map(|name| dir.path().join(name));
     make_pier(&root, ZOD, 10);
     make_pier(&other, Identity { who: 5, is_fake: true, life: 3 }, 4);
     let log = root.join(".urb/log");
@@ -223,8 +223,8 @@ fn epochs_are_compared() {
 /// With random damage in any file of a log, `verify` and `salvage` return a result.
 #[test]
 fn any_damage_has_a_result() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 120);
     let files = [root.join(".urb/log/0i0/data.mdb"), root.join(".urb/log/data.mdb")];
     let whole: Vec<Vec<u8>> = files.iter().map(|file| fs::read(file).unwrap()).collect();
@@ -255,7 +255,7 @@ fn any_damage_has_a_result() {
             Err(_) => refused += 1,
         }
         if round % 10 == 0 {
-            let saved = folder.path().join("saved");
+            let saved = dir.path().join("saved");
             let options = SalvageOptions { identity: Some(ZOD), write: WRITE };
             salvage(&root, &saved, options).unwrap();
             fs::remove_dir_all(&saved).unwrap();
@@ -268,8 +268,8 @@ fn any_damage_has_a_result() {
 /// Meta pages with impossible transactions are a finding, even if the file can be read.
 #[test]
 fn transactions_that_do_not_follow_each_other() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 10);
     let path = root.join(".urb/log/0i0/data.mdb");
     let mut bytes = fs::read(&path).unwrap();
@@ -281,8 +281,8 @@ fn transactions_that_do_not_follow_each_other() {
 /// An empty data file is refused and stays empty. LMDB would create a database in it.
 #[test]
 fn an_empty_data_file_stays_empty() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 10);
     let path = root.join(".urb/log/0i0/data.mdb");
     fs::write(&path, "").unwrap();
@@ -296,8 +296,8 @@ fn an_empty_data_file_stays_empty() {
 /// A page that is both free and in use would be overwritten by the next writer, so writing is refused.
 #[test]
 fn writing_is_refused_where_a_page_is_used_twice() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 100);
     let path = root.join(".urb/log/0i0/data.mdb");
     let mut bytes = fs::read(&path).unwrap();
@@ -320,8 +320,8 @@ fn writing_is_refused_where_a_page_is_used_twice() {
 /// A flat log that runtime 2.12 chopped has only its last event, and the others are beside it. That is no finding.
 #[test]
 fn a_flat_log_that_was_chopped_is_sound() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     let spec = PierSpec {
         identity: ZOD,
         disk: DiskVersion::Flat,
@@ -354,8 +354,8 @@ fn a_flat_log_that_was_chopped_is_sound() {
 /// The events around a damaged page are checked, even if that page has the first event.
 #[test]
 fn events_around_damage_are_read() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 300);
     put(&root, &[(301, vec![0; 3])]);
     let path = root.join(".urb/log/0i0/data.mdb");
@@ -380,8 +380,8 @@ fn events_around_damage_are_read() {
 /// Many events with the same problem give one finding.
 #[test]
 fn many_events_without_a_mug_are_one_finding() {
-    let folder = tempfile::tempdir().unwrap();
-    let root = folder.path().join("pier");
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("pier");
     make_pier(&root, ZOD, 10);
     let events: Vec<(u64, Vec<u8>)> = (11..=5010).map(|number| (number, value(0, &job(number)))).collect();
     put(&root, &events);

@@ -44,10 +44,10 @@ const LOOKING: [&[&str]; 12] = [
 /// system.
 #[test]
 fn looking_changes_nothing() {
-    let folder = scratch();
-    let sound = folder.path().join("sound");
+    let dir = scratch();
+    let sound = dir.path().join("sound");
     make_three_epochs(&sound);
-    let damaged = folder.path().join("damaged");
+    let damaged = dir.path().join("damaged");
     copy_tree(&sound, &damaged);
     let data = damaged.join(".urb/log/0i40/data.mdb");
     let mut bytes = fs::read(&data).unwrap();
@@ -55,7 +55,7 @@ fn looking_changes_nothing() {
     fs::write(&data, bytes).unwrap();
     for root in [&sound, &damaged] {
         look(root, root);
-        let mounted = folder.path().join("mounted");
+        let mounted = dir.path().join("mounted");
         fs::create_dir_all(&mounted).unwrap();
         match Mount::new(&["--bind", "-o", "ro", text(root)], &mounted) {
             Ok(_mount) => look(root, &mounted),
@@ -80,15 +80,15 @@ fn look(root: &Path, at: &Path) {
 /// The exit codes match those in `--help`.
 #[test]
 fn exit_codes() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let pier = text(&root);
     for (words, code) in [
         (&["--help"][..], 0),
         (&["verify", pier], 0),
         (&["verify", "--no-such-flag", pier], 1),
-        (&["verify", text(folder.path())], 1),
+        (&["verify", text(dir.path())], 1),
         (&["show", pier, "62"], 1),
         (&["show", pier, "61"], 0),
         (&["chop", "--keep", "0", pier], 1),
@@ -111,8 +111,8 @@ fn exit_codes() {
 /// `show` refuses an event after the end of the log. `dump` prints none, and says why.
 #[test]
 fn events_after_the_end_are_named() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     for (words, code) in [(["show", text(&root), "62"], 1), (["dump", text(&root), "--from=62"], 0)] {
         let output = run(&words);
@@ -125,8 +125,8 @@ fn events_after_the_end_are_named() {
 /// If a data file cannot be read, an overview names it and exits with 2.
 #[test]
 fn an_overview_names_unreadable_files() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let newest = root.join(".urb/log/0i60/data.mdb");
     fs::write(&newest, "").unwrap();
@@ -145,8 +145,8 @@ fn an_overview_names_unreadable_files() {
 /// If the reader of the output has gone, as with `| head`, a command still does its work and keeps its exit code.
 #[test]
 fn a_reader_that_has_gone_changes_nothing_else() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let pier = text(&root);
     let check = |words: &[&str], code| {
@@ -171,8 +171,8 @@ fn a_reader_that_has_gone_changes_nothing_else() {
 /// If the reader of the messages has gone, as after `2>&1 | head`, a command keeps its exit code.
 #[test]
 fn messages_without_a_reader_change_nothing_else() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     fs::write(root.join(".urb/log/0i40/data.mdb"), "").unwrap();
     for name in ["info", "epochs", "dump", "stats"] {
@@ -186,8 +186,8 @@ fn messages_without_a_reader_change_nothing_else() {
 /// Each finding has the problem, the place, the loss and the remedy.
 #[test]
 fn findings_for_machines() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     fs::remove_file(root.join(".urb/log/0i40/epoc.txt")).unwrap();
     fs::write(root.join(".urb/log/0i60/epoc.txt"), "").unwrap();
@@ -221,8 +221,8 @@ fn findings_for_machines() {
 /// An epoch with events is never deleted because a text file is missing, as Vere 3.0 does.
 #[test]
 fn no_epoch_is_deleted_for_a_missing_text_file() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let expected = events(&root);
     for name in ["epoc.txt", "vere.txt"] {
@@ -237,8 +237,8 @@ fn no_epoch_is_deleted_for_a_missing_text_file() {
 /// `roll` works after an epoch with one event, which Vere treats as empty, and refuses a stale snapshot.
 #[test]
 fn roll_takes_an_epoch_of_one_event_and_no_stale_snapshot() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     put_snapshot(&root.join(".urb/chk"), 60);
     let refused = run(&["roll", text(&root)]);
@@ -259,8 +259,8 @@ fn roll_takes_an_epoch_of_one_event_and_no_stale_snapshot() {
 /// If the layout of a snapshot is unknown, `roll` needs its event from the caller.
 #[test]
 fn roll_asks_which_event_an_unknown_snapshot_is_of() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);
     fs::write(root.join(".urb/chk/south.bin"), [7; 100]).unwrap();
     assert_eq!(run(&["roll", text(&root)]).status.code(), Some(1));
@@ -272,8 +272,8 @@ fn roll_asks_which_event_an_unknown_snapshot_is_of() {
 #[test]
 #[cfg(target_os = "linux")]
 fn a_map_that_is_refused_can_be_made_smaller() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);
     let limited = |words: &[&str]| {
         let mut shell = Command::new("sh");
@@ -291,8 +291,8 @@ fn a_map_that_is_refused_can_be_made_smaller() {
 /// `chop` removes no epoch that is still needed.
 #[test]
 fn chop_refuses_what_could_not_stand_alone() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let before = events(&root);
     fs::remove_file(root.join(".urb/log/0i60/north.bin")).unwrap();
@@ -307,8 +307,8 @@ fn chop_refuses_what_could_not_stand_alone() {
 /// The findings name snapshots that do not fit the log.
 #[test]
 fn a_snapshot_ahead_of_the_log_is_called_so() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     put_snapshot(&root.join(".urb/chk"), 1000);
     let said = stdout(&run(&["verify", text(&root)]));
@@ -324,8 +324,8 @@ fn a_snapshot_ahead_of_the_log_is_called_so() {
 /// `salvage` copies all events that can be read, and reports the others.
 #[test]
 fn salvage_goes_around_damage() {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 400);
     let all = events(&root);
     let before = tree(&root);
@@ -371,8 +371,8 @@ fn salvage_goes_around_damage() {
 /// Without both meta pages, `salvage` finds nearly all events on the pages themselves.
 #[test]
 fn salvage_without_any_meta_page() {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 100);
     let all = events(&root);
     let data = root.join(".urb/log/0i0/data.mdb");
@@ -387,8 +387,8 @@ fn salvage_without_any_meta_page() {
 /// The counts by wire and tag add up to the totals.
 #[test]
 fn stats_add_up() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let stats = json(&run(&["stats", "--json", text(&root)]));
     assert_eq!(stats["events"], 61);
@@ -412,8 +412,8 @@ fn stats_add_up() {
 /// No command writes to a log with an unknown disk or epoch version.
 #[test]
 fn unknown_versions_are_never_written() {
-    let folder = scratch();
-    let [known, root, to] = ["known", "pier", "to"].map(|name| folder.path().join(name));
+    let temp = scratch();
+    let [known, root, to] = ["known", "pier", "to"].map(|name| temp.path().join(name));
     make_three_epochs(&known);
     let newer_disk = |epoch: &'static str| {
         move |root: &Path| {
@@ -500,8 +500,8 @@ fn unknown_versions_are_never_written() {
 /// continue.
 #[test]
 fn force_goes_on_beside_a_stranger() {
-    let folder = scratch();
-    let [root, to] = ["pier", "to"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, to] = ["pier", "to"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     fs::write(root.join(".vere.lock"), format!("{}\n", std::process::id())).unwrap();
     for words in [
@@ -532,8 +532,8 @@ fn force_goes_on_beside_a_stranger() {
 /// Every remaining event is shown, even after gaps, and the gaps are reported.
 #[test]
 fn events_behind_gaps_are_shown() {
-    let folder = scratch();
-    let [whole, root] = ["whole", "pier"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [whole, root] = ["whole", "pier"].map(|name| dir.path().join(name));
     make_three_epochs(&whole);
     let log = root.join(".urb/log");
     let remove = |name: &'static str| {
@@ -575,8 +575,8 @@ fn events_behind_gaps_are_shown() {
 /// A dump reads no event after its last one, so damage there changes neither its messages nor its exit code.
 #[test]
 fn a_dump_ends_before_later_damage() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     fs::remove_file(root.join(".urb/log/0i40/data.mdb")).unwrap();
     let dumped = run(&["dump", text(&root), "--from=31", "--to=40"]);
@@ -587,8 +587,8 @@ fn a_dump_ends_before_later_damage() {
 /// If the system refuses to read a file, the exit code is that of the disk, although events are missing afterwards.
 #[test]
 fn an_error_of_the_disk_is_not_hidden_by_a_gap() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let data = root.join(".urb/log/0i40/data.mdb");
     fs::remove_file(&data).unwrap();
@@ -603,8 +603,8 @@ fn an_error_of_the_disk_is_not_hidden_by_a_gap() {
 /// An event that needs too much memory to decode is not called damaged.
 #[test]
 fn a_large_event_is_not_damaged() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);
     let jam = oversized_jam();
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
@@ -619,8 +619,8 @@ fn a_large_event_is_not_damaged() {
 /// The text files of a pier cannot control the terminal.
 #[test]
 fn control_characters_are_not_printed() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     let log = root.join(".urb/log");
     fs::write(log.join("0i40/vere.txt"), "3.0\x1b[2J\n9").unwrap();
@@ -650,8 +650,8 @@ fn help_fits_the_terminal() {
 /// Each `jq` filter in an example of `--help` finds a value.
 #[test]
 fn filters_in_examples_find_values() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     // Gives `verify` a finding.
     fs::remove_file(root.join(".urb/log/0i40/epoc.txt")).unwrap();
@@ -675,8 +675,8 @@ fn filters_in_examples_find_values() {
 /// Ships are shown by name.
 #[test]
 fn ships_have_names() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     assert!(stdout(&run(&["info", text(&root)])).contains("~marzod"));
     assert_eq!(json(&run(&["info", "--json", text(&root)]))["ship"], "~marzod");

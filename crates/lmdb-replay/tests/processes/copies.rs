@@ -17,8 +17,8 @@ use crate::model::{
 /// A copy has the same log. Copying over another log is refused.
 #[test]
 fn export_and_import() {
-    let folder = scratch();
-    let [root, copy, back] = ["pier", "copy", "back"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy, back] = ["pier", "copy", "back"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     assert!(run(&["export", text(&root), text(&copy)]).status.success());
     assert_eq!(events(&copy), events(&root));
@@ -31,17 +31,17 @@ fn export_and_import() {
     // A damaged copy cannot be imported.
     let data = copy.join(".urb/log/0i0/data.mdb");
     fs::OpenOptions::new().write(true).open(&data).unwrap().set_len(3 * 4096).unwrap();
-    let fresh = folder.path().join("fresh");
+    let fresh = dir.path().join("fresh");
     assert_eq!(run(&["import", text(&copy), text(&fresh)]).status.code(), Some(2));
     assert!(!fresh.join(".urb").exists());
 }
 
-/// With `--dry-run`, a copy refuses the same folders as without, and says the same.
+/// With `--dry-run`, a copy refuses the same directories as without, and says the same.
 #[test]
 fn a_dry_run_refuses_like_the_copy() {
-    let folder = scratch();
+    let dir = scratch();
     let [root, copy, other, none, new] =
-        ["pier", "copy", "other", "none", "new"].map(|name| folder.path().join(name));
+        ["pier", "copy", "other", "none", "new"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     make_pier(&other, DiskVersion::Epochs, 9);
     for name in ["export", "import", "salvage"] {
@@ -66,8 +66,8 @@ fn a_dry_run_refuses_like_the_copy() {
 /// An export of a log that is being written is consistent: it is a prefix of the later log.
 #[test]
 fn export_of_a_live_log_is_one_state() {
-    let folder = scratch();
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 50);
     assert!(run(&["export", text(&root), text(&copy)]).status.success());
     fs::remove_dir_all(&copy).unwrap();
@@ -95,8 +95,8 @@ fn export_of_a_live_log_is_one_state() {
 /// If a ship saves its snapshot during an export, all files of the copied snapshot belong to one save.
 #[test]
 fn an_exported_snapshot_is_of_one_save() {
-    let folder = scratch();
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+    let temp = scratch();
+    let [root, copy] = ["pier", "copy"].map(|name| temp.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 50);
     let chk = root.join(".urb/chk");
     put_snapshot(&chk, 40);
@@ -121,8 +121,8 @@ fn an_exported_snapshot_is_of_one_save() {
 /// If a ship finishes a save during an export, the copy does not have the files that the ship removed.
 #[test]
 fn an_export_during_a_save_succeeds() {
-    let folder = scratch();
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 50);
     let patch = root.join(".urb/chk/control.bin");
     fs::write(&patch, "patch").unwrap();
@@ -136,11 +136,11 @@ fn an_export_during_a_save_succeeds() {
     assert!(!copy.join(".urb/chk/control.bin").exists());
 }
 
-/// An epoch that is a link to a folder elsewhere is copied with its events.
+/// An epoch that is a link to a directory elsewhere is copied with its events.
 #[test]
 fn an_epoch_behind_a_link_is_exported() {
-    let folder = scratch();
-    let [root, copy, elsewhere] = ["pier", "copy", "elsewhere"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy, elsewhere] = ["pier", "copy", "elsewhere"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     let epoch = root.join(".urb/log/0i0");
     fs::rename(&epoch, &elsewhere).unwrap();
@@ -151,11 +151,11 @@ fn an_epoch_behind_a_link_is_exported() {
     assert!(!copy.join(".urb/log/0i0").is_symlink());
 }
 
-/// While an export runs, another one to the same folder is refused. It does not remove the unfinished copy.
+/// While an export runs, another one to the same directory is refused. It does not remove the unfinished copy.
 #[test]
-fn one_export_at_a_time_to_one_folder() {
-    let folder = scratch();
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+fn one_export_at_a_time_to_one_dir() {
+    let dir = scratch();
+    let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     let mut second = None;
     let copied = export(&root, &copy, Live::Refuse, |_| {
@@ -166,14 +166,14 @@ fn one_export_at_a_time_to_one_folder() {
     assert!(copied.is_ok(), "{copied:?}");
     assert_eq!(second, Some(Some(3)));
     assert_eq!(events(&copy), events(&root));
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 2, "no lock file is left");
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "no lock file is left");
 }
 
 /// A ship can write to the snapshot of an imported pier, even if the files of the copy were protected from changes.
 #[test]
 fn an_import_of_read_only_files_can_be_written() {
-    let folder = scratch();
-    let [root, copy, back] = ["pier", "copy", "back"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy, back] = ["pier", "copy", "back"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     assert!(run(&["export", text(&root), text(&copy)]).status.success());
     let protected = Command::new("chmod").args(["-R", "a-w", text(&copy)]).status().unwrap();
@@ -183,19 +183,19 @@ fn an_import_of_read_only_files_can_be_written() {
     for name in [".urb/chk/north.bin", ".urb/chk/south.bin", ".urb/log/data.mdb"] {
         assert!(!fs::metadata(back.join(name)).unwrap().permissions().readonly(), "{name}");
     }
-    // So that the folder can be removed.
+    // So that the directory can be removed.
     assert!(Command::new("chmod").args(["-R", "u+w", text(&copy)]).status().unwrap().success());
 }
 
 /// The target of a copy can be a bare name. A second copy finds nothing to do. A copy over another log is refused.
 #[test]
 fn export_to_a_bare_name() {
-    let folder = scratch();
-    make_three_epochs(&folder.path().join("zod"));
-    let run = |words: &[&str]| command(words).current_dir(folder.path()).output().unwrap();
+    let dir = scratch();
+    make_three_epochs(&dir.path().join("zod"));
+    let run = |words: &[&str]| command(words).current_dir(dir.path()).output().unwrap();
     let exported = run(&["export", "zod", "backup"]);
     assert!(exported.status.success(), "{exported:?}");
-    assert_eq!(events(&folder.path().join("backup")).len(), 61);
+    assert_eq!(events(&dir.path().join("backup")).len(), 61);
     let again = run(&["export", "zod", "backup"]);
     assert_eq!(
         (again.status.code(), stdout(&again).as_str()),
@@ -204,8 +204,7 @@ fn export_to_a_bare_name() {
     let imported = run(&["import", "backup", "again"]);
     assert!(imported.status.success(), "{imported:?}");
     assert!(run(&["salvage", "backup", "saved"]).status.success());
-    let names: Vec<_> =
-        fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(names.len(), 4, "{names:?}");
 }
 
@@ -213,10 +212,10 @@ fn export_to_a_bare_name() {
 #[test]
 #[cfg(target_os = "linux")]
 fn an_export_from_a_bad_disk_says_so() {
-    let folder = scratch();
+    let dir = scratch();
     let source = include_str!("../c/fail_reads.c");
-    let library = samestep_test_support::c::compile_preload(folder.path(), "fail_reads", source);
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+    let library = samestep_test_support::c::compile_preload(dir.path(), "fail_reads", source);
+    let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 60);
     // Only the last page of the epoch fails. The file beside the epochs is shorter.
     let last_page = fs::metadata(root.join(".urb/log/0i0/data.mdb")).unwrap().len() - 4096;
@@ -230,8 +229,8 @@ fn an_export_from_a_bad_disk_says_so() {
 /// If a copy does not fit on the disk, it is removed, and the error is that of the disk.
 #[test]
 fn a_copy_that_does_not_fit_is_removed() {
-    let folder = scratch();
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     // The size limit for files is 8 KiB. The first snapshot and each data file are larger.
     let script = "ulimit -f 16; trap '' XFSZ; exec \"$0\" export \"$1\" \"$2\"";
@@ -240,21 +239,20 @@ fn a_copy_that_does_not_fit_is_removed() {
     assert_eq!(output.status.code(), Some(5), "{output:?}");
     let said = String::from_utf8(output.stderr).unwrap();
     assert!(said.contains("File too large"), "{said}");
-    let names: Vec<_> =
-        fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let names: Vec<_> = fs::read_dir(dir.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(names, ["pier"]);
 }
 
 /// Each command fails on the size limit for files, at its first write or in the middle.
 #[test]
 fn a_failed_command_removes_what_it_created_and_only_that() {
-    let folder = scratch();
-    let [root, home] = ["pier", "home"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, home] = ["pier", "home"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     put_snapshot(&root.join(".urb/chk"), 61);
     fs::create_dir_all(home.join("empty")).unwrap();
     fs::write(home.join("notes"), "the user's").unwrap();
-    let (before, names) = (tree(folder.path()), || ["empty", "new"].map(|name| home.join(name).exists()));
+    let (before, names) = (tree(dir.path()), || ["empty", "new"].map(|name| home.join(name).exists()));
     let (pier, targets) = (text(&root), [home.clone(), home.join("empty"), home.join("new/deep")]);
     let copies = targets.iter().flat_map(|to| ["import", "salvage"].map(|name| vec![name, pier, text(to)]));
     for words in copies.chain([vec!["roll", pier, "--snapshot-at", "61"]]) {
@@ -264,7 +262,7 @@ fn a_failed_command_removes_what_it_created_and_only_that() {
             let output =
                 shell.args(["-c", script, blocks, env!("CARGO_BIN_EXE_samestep-lmdb")]).args(&words).output();
             assert_eq!(output.unwrap().status.code(), Some(5), "{words:?}");
-            assert_eq!((tree(folder.path()), names()), (before.clone(), [true, false]), "{words:?} {blocks}");
+            assert_eq!((tree(dir.path()), names()), (before.clone(), [true, false]), "{words:?} {blocks}");
         }
     }
 }
@@ -272,11 +270,11 @@ fn a_failed_command_removes_what_it_created_and_only_that() {
 /// An old epoch was moved to a disk that is not mounted.
 #[test]
 fn an_export_does_not_omit_a_dangling_link() {
-    let folder = scratch();
-    let [root, copy] = ["pier", "copy"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy] = ["pier", "copy"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     fs::remove_dir_all(root.join(".urb/log/0i0")).unwrap();
-    std::os::unix::fs::symlink(folder.path().join("unmounted"), root.join(".urb/log/0i0")).unwrap();
+    std::os::unix::fs::symlink(dir.path().join("unmounted"), root.join(".urb/log/0i0")).unwrap();
     let output = run(&["export", text(&root), text(&copy)]);
     assert!(output.status.code() == Some(5) && !copy.exists(), "{output:?}");
 }

@@ -19,16 +19,16 @@ use crate::model::{
 /// Runs `command` on copies of `base`, killed before call 0, 1, 2 and so on, until it ends without being killed. After
 /// each kill, `check` checks the pier. Then the command must succeed, and `check_done` checks the result.
 pub(crate) fn kill_everywhere(
-    folder: &Path,
+    dir: &Path,
     base: &Path,
     command_of: impl Fn(&Path) -> Command,
     check: impl Fn(&Path, usize),
     check_done: impl Fn(&Path, usize),
 ) {
-    let library = c::compile_preload(folder, "die_at", include_str!("../c/die_at.c"));
+    let library = c::compile_preload(dir, "die_at", include_str!("../c/die_at.c"));
     let mut deaths = 0;
     for at in 0.. {
-        let work = folder.join("work");
+        let work = dir.join("work");
         if work.exists() {
             fs::remove_dir_all(&work).unwrap();
         }
@@ -76,12 +76,12 @@ fn assert_clean(root: &Path, at: usize) {
 
 #[test]
 fn roll() {
-    let folder = scratch();
-    let base = folder.path().join("base");
+    let dir = scratch();
+    let base = dir.path().join("base");
     make_pier(&base, DiskVersion::Epochs, 40);
     let expected = events(&base);
     kill_everywhere(
-        folder.path(),
+        dir.path(),
         &base,
         |work| command(&["roll", text(work)]),
         |work, at| assert_whole(work, &expected, at),
@@ -97,13 +97,13 @@ fn roll() {
 
 #[test]
 fn chop() {
-    let folder = scratch();
-    let base = folder.path().join("base");
+    let dir = scratch();
+    let base = dir.path().join("base");
     make_three_epochs(&base);
     let all = events(&base);
     let kept: BTreeMap<_, _> = all.clone().into_iter().filter(|(number, _)| *number > 60).collect();
     kill_everywhere(
-        folder.path(),
+        dir.path(),
         &base,
         |work| command(&["chop", text(work), "--keep", "1"]),
         |work, at| {
@@ -122,12 +122,12 @@ fn chop() {
 
 #[test]
 fn migrate() {
-    let folder = scratch();
-    let base = folder.path().join("base");
+    let dir = scratch();
+    let base = dir.path().join("base");
     make_pier(&base, DiskVersion::Flat, 40);
     let expected = events(&base);
     kill_everywhere(
-        folder.path(),
+        dir.path(),
         &base,
         |work| command(&["migrate", text(work)]),
         |work, at| assert_whole(work, &expected, at),
@@ -141,14 +141,14 @@ fn migrate() {
 
 #[test]
 fn import() {
-    let folder = scratch();
-    let [pier, base] = ["pier", "base"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [pier, base] = ["pier", "base"].map(|name| dir.path().join(name));
     make_three_epochs(&pier);
     fs::create_dir(&base).unwrap();
     let expected = events(&pier);
     let before = tree(&pier);
     kill_everywhere(
-        folder.path(),
+        dir.path(),
         &base,
         |work| command(&["import", text(&pier), text(work)]),
         |work, at| {
@@ -168,8 +168,8 @@ fn import() {
 /// After a killed append, the next one continues after the last durable event.
 #[test]
 fn a_rolled_pier_takes_events() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     assert!(run(&["roll", text(&root)]).status.success());
     append(&root, 70);

@@ -14,9 +14,9 @@ use samestep_test_support::{Missing, require};
 use crate::model::{WRITE, append, events, make_pier, run, scratch, text};
 
 /// The program that uses the installed LMDB.
-fn peer(folder: &Path) -> Result<PathBuf, Missing> {
-    c::probe_liblmdb(folder)?;
-    Ok(c::compile(folder, "lmdb_peer", include_str!("../c/lmdb_peer.c"), &["-llmdb"]))
+fn peer(dir: &Path) -> Result<PathBuf, Missing> {
+    c::probe_liblmdb(dir)?;
+    Ok(c::compile(dir, "lmdb_peer", include_str!("../c/lmdb_peer.c"), &["-llmdb"]))
 }
 
 /// The events in `dir`, as the peer prints them.
@@ -38,9 +38,9 @@ const LOOKS: [&str; 3] = ["info", "epochs", "stats"];
 /// .vere.lock, for programs that do not use it.
 #[test]
 fn a_held_environment_is_in_use() {
-    let folder = scratch();
-    let peer = require!(peer(folder.path()));
-    let root = folder.path().join("pier");
+    let temp = scratch();
+    let peer = require!(peer(temp.path()));
+    let root = temp.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
     let dir = root.join(".urb/log/0i0");
     let ship = Holding::start(Command::new(&peer).arg("hold").arg(&dir));
@@ -71,13 +71,13 @@ fn a_held_environment_is_in_use() {
 /// Without these checks, LMDB itself refuses, because the formats of the lock files differ.
 #[test]
 fn lmdb_refuses_a_held_environment() {
-    let folder = scratch();
-    let peer = require!(peer(folder.path()));
-    let root = folder.path().join("pier");
+    let temp = scratch();
+    let peer = require!(peer(temp.path()));
+    let root = temp.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
     let dir = root.join(".urb/log/0i0");
     let ship = Holding::start(Command::new(&peer).arg("hold").arg(&dir));
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let guard = lock::write(&temp.path().join("lock"), ProcessIds::Honour).unwrap();
     let refused = EpochWriter::open(&dir, 0, Layout::VERE, WRITE, &guard).unwrap_err();
     assert!(matches!(refused, WriteError::InUse { .. }), "{refused}");
     drop(ship);
@@ -89,11 +89,11 @@ fn lmdb_refuses_a_held_environment() {
 /// A command that is refused because a ship runs does not remove the lock file of the ship, even with `--force`.
 #[test]
 fn a_refused_command_keeps_the_lock_file() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
     // Like a ship of Vere 3.0, this process has the environment open, and only its id is in the lock file.
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
     let ship = EpochWriter::open(&root.join(".urb/log/0i0"), 0, Layout::VERE, WRITE, &guard).unwrap();
     let (path, id) = (root.join(".vere.lock"), format!("{}\n", std::process::id()));
     fs::write(&path, &id).unwrap();
@@ -109,8 +109,8 @@ fn a_refused_command_keeps_the_lock_file() {
 /// Of two processes of this crate, readers can share a pier. All other combinations refuse and name the process.
 #[test]
 fn a_writer_in_another_process() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
     let held = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
     for words in [&["info"][..], &["epochs"], &["stats"], &["verify"], &["roll"], &["lock"]] {
@@ -136,9 +136,9 @@ fn a_writer_in_another_process() {
 /// The LMDB of ships reads the logs of this crate, and can append to them.
 #[test]
 fn the_installed_lmdb_reads_what_is_written_here() {
-    let folder = scratch();
-    let peer = require!(peer(folder.path()));
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let peer = require!(peer(dir.path()));
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 300);
     let expected: String = events(&root).iter().map(|(number, value)| line(*number, value)).collect();
     assert_eq!(read_by_peer(&peer, &root.join(".urb/log/0i0")), expected);
@@ -147,16 +147,16 @@ fn the_installed_lmdb_reads_what_is_written_here() {
 /// The same in the other direction, with one transaction per event.
 #[test]
 fn what_the_installed_lmdb_writes_is_read_here() {
-    let folder = scratch();
-    let peer = require!(peer(folder.path()));
-    let dir = folder.path().join("0i0");
+    let temp = scratch();
+    let peer = require!(peer(temp.path()));
+    let dir = temp.path().join("0i0");
     fs::create_dir(&dir).unwrap();
     let status = Command::new(&peer).arg("write").arg(&dir).arg("3000").status().unwrap();
     assert!(status.success());
     let file = DataFile::open(dir.join("data.mdb")).unwrap();
     let structure = structure::check(&file).unwrap();
     assert_eq!((structure.damages.len(), structure.leaked_pages), (0, 0));
-    let log = EpochLog::open(folder.path(), Layout::VERE).unwrap();
+    let log = EpochLog::open(temp.path(), Layout::VERE).unwrap();
     let mut reader = log.reader(Index::new(1)).unwrap();
     let mut lines = String::new();
     while let Some(event) = reader.next_event().unwrap() {

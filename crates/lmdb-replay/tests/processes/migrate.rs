@@ -25,8 +25,8 @@ fn set_layout(dir: &Path, version: u32) {
 #[test]
 fn the_event_stands_in_the_snapshot() {
     for version in [2, 3, 4] {
-        let folder = scratch();
-        let root = folder.path().join("pier");
+        let dir = scratch();
+        let root = dir.path().join("pier");
         make_pier(&root, DiskVersion::Flat, 30);
         let all = events(&root);
         set_layout(&root.join(".urb/chk"), version);
@@ -40,8 +40,8 @@ fn the_event_stands_in_the_snapshot() {
 #[test]
 fn a_wrong_number_is_not_believed() {
     for version in [2, 3, 4] {
-        let folder = scratch();
-        let root = folder.path().join("pier");
+        let dir = scratch();
+        let root = dir.path().join("pier");
         make_pier(&root, DiskVersion::Flat, 30);
         put_snapshot(&root.join(".urb/chk"), 20);
         set_layout(&root.join(".urb/chk"), version);
@@ -57,8 +57,8 @@ fn a_wrong_number_is_not_believed() {
 #[test]
 fn a_dry_run_lists_every_step() {
     for disk in [DiskVersion::Flat, DiskVersion::Epochs] {
-        let folder = scratch();
-        let root = folder.path().join("pier");
+        let dir = scratch();
+        let root = dir.path().join("pier");
         make_pier(&root, disk, 30);
         // Left over from an interrupted roll.
         fs::create_dir(root.join(".urb/log/.samestep-roll")).unwrap();
@@ -87,13 +87,13 @@ fn a_dry_run_lists_every_step() {
 /// If Vere 2.x has chopped the log, only its last event is left. The log is sound before and after the migration.
 #[test]
 fn a_chopped_log_stays_sound() {
-    let folder = scratch();
-    let [root, copy, back] = ["pier", "copy", "back"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, copy, back] = ["pier", "copy", "back"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Flat, 0);
     let log = root.join(".urb/log");
     fs::create_dir(log.join("chop")).unwrap();
     fs::write(log.join("chop/data_1-29.mdb.bak"), "the older events").unwrap();
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
     let mut writer = EpochWriter::open(&log, 29, Layout::VERE, WRITE, &guard).unwrap();
     writer.append([StoredEvent { mug: 31, jam: &jam(30) }.encode()]).unwrap();
     writer.close();
@@ -117,8 +117,8 @@ fn a_chopped_log_stays_sound() {
 /// If no new epoch can start, the command does not say that there is nothing to do.
 #[test]
 fn an_old_snapshot_is_refused() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 30);
     put_snapshot(&root.join(".urb/chk"), 20);
     for (words, code) in [(&["migrate"][..], 1), (&["migrate", "--dry-run"], 0)] {
@@ -132,8 +132,8 @@ fn an_old_snapshot_is_refused() {
 /// If the event of an epoch's snapshot is unknown, the events before the epoch are not removed.
 #[test]
 fn chop_needs_a_start_that_is_known() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_three_epochs(&root);
     set_layout(&root.join(".urb/log/0i60"), 77);
     let before = tree(&root);

@@ -21,7 +21,7 @@ pub(crate) fn command(arguments: &[&str]) -> Command {
     command
 }
 
-/// A folder for one test, in memory if possible. A killed process does not need durable writes.
+/// A directory for one test, in memory if possible. A killed process does not need durable writes.
 pub(crate) fn scratch() -> tempfile::TempDir {
     let memory = Path::new("/dev/shm");
     if memory.is_dir() { tempfile::tempdir_in(memory).unwrap() } else { tempfile::tempdir().unwrap() }
@@ -112,7 +112,7 @@ pub(crate) fn epochs(root: &Path) -> Vec<u64> {
     pier.epochs().unwrap().into_iter().map(|EpochDir { number, .. }| number).collect()
 }
 
-/// Every file and folder below `root`. Files have their length and checksum, and folders have `/`.
+/// Every file and directory below `root`. Files have their length and checksum, and directories have `/`.
 pub(crate) fn tree(root: &Path) -> BTreeMap<String, String> {
     let mut tree = BTreeMap::new();
     let mut dirs = vec![root.to_owned()];
@@ -132,7 +132,7 @@ pub(crate) fn tree(root: &Path) -> BTreeMap<String, String> {
     tree
 }
 
-/// Copies a folder with its content.
+/// Copies a directory with its content.
 pub(crate) fn copy_tree(from: &Path, to: &Path) {
     let status = Command::new("cp").arg("-a").arg(from).arg(to).status().unwrap();
     assert!(status.success());

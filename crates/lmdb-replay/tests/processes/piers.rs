@@ -22,10 +22,10 @@ fn json(output: &Output) -> Value {
 /// Every sound pier is reported as sound, with its known epochs, META, snapshot and events.
 #[test]
 fn good_piers_are_what_is_known_of_them() {
-    let folder = tempfile::tempdir().unwrap();
-    let known = require!(unpack(folder.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let known = require!(unpack(dir.path()));
     for (name, known) in known["good"].as_object().unwrap() {
-        let root = folder.path().join("good").join(name);
+        let root = dir.path().join("good").join(name);
         let before = tree(&root);
         let verified = run(&["verify", "--json", text(&root)]);
         assert_eq!(verified.status.code(), Some(0), "{name}: {}", json(&verified));
@@ -82,10 +82,10 @@ fn good_piers_are_what_is_known_of_them() {
 /// Every damaged pier gives exactly the finding of its fault, and no process ends by a signal.
 #[test]
 fn damaged_piers_give_their_findings() {
-    let folder = tempfile::tempdir().unwrap();
-    let known = require!(unpack(folder.path()));
+    let dir = tempfile::tempdir().unwrap();
+    let known = require!(unpack(dir.path()));
     for (name, known) in known["damaged"].as_object().unwrap() {
-        let root = folder.path().join("damaged").join(name);
+        let root = dir.path().join("damaged").join(name);
         let before = tree(&root);
         for words in [&["info"][..], &["epochs"], &["verify"], &["dump"], &["stats"], &["lock"]] {
             let output = run(&[words, &[text(&root)]].concat());

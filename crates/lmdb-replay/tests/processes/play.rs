@@ -25,8 +25,8 @@ pub(crate) fn check(arguments: &[&str], code: i32, said: &str) -> Output {
 /// Each kind of end has its exit code and a message, and the pier does not change.
 #[test]
 fn exit_codes_tell_how_a_replay_ended() {
-    let folder = scratch();
-    let at = |name: &str| folder.path().join(name);
+    let dir = scratch();
+    let at = |name: &str| dir.path().join(name);
     let events = kernel::events();
     let good = at("good");
     drop(kernel::write(&good, &events, &[20]));
@@ -90,13 +90,13 @@ fn exit_codes_tell_how_a_replay_ended() {
 /// A saved rock is listed, and a replay can start from it.
 #[test]
 fn rocks_are_saved_and_listed() {
-    let folder = scratch();
+    let dir = scratch();
     let events = kernel::events();
-    let pier = folder.path().join("pier");
+    let pier = dir.path().join("pier");
     drop(kernel::write(&pier, &events, &[20]));
     let saved = json(&check(&["rock", "save", "--json", "-n", "20", text(&pier)], 0, ""));
     assert_eq!(saved["mug"], format!("{:08x}", events[19].mug));
-    let elsewhere = folder.path().join("a rock");
+    let elsewhere = dir.path().join("a rock");
     check(&["rock", "save", "-n", "20", "--full", "--to", text(&elsewhere), text(&pier)], 0, "");
     assert_eq!(fs::read(&elsewhere).unwrap(), fs::read(pier.join(".urb/roc/20.jam")).unwrap());
     let said = "the log ends before event 1000: the rock is of event 45";
@@ -114,8 +114,8 @@ fn rocks_are_saved_and_listed() {
 /// A rock that needs too much memory to decode, like that of a large ship, is not called damaged.
 #[test]
 fn a_large_rock_is_not_damaged() {
-    let folder = scratch();
-    let pier = folder.path().join("pier");
+    let dir = scratch();
+    let pier = dir.path().join("pier");
     drop(kernel::write(&pier, &kernel::events(), &[]));
     fs::create_dir(pier.join(".urb/roc")).unwrap();
     let jam = oversized_jam();
@@ -127,28 +127,28 @@ fn a_large_rock_is_not_damaged() {
 /// The file of a rock can have any name. If the file cannot be created, the command fails before the replay.
 #[test]
 fn a_rock_has_any_name() {
-    let folder = scratch();
-    let [pier, failing] = ["pier", "failing"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [pier, failing] = ["pier", "failing"].map(|name| dir.path().join(name));
     let mut events = kernel::events();
     drop(kernel::write(&pier, &events, &[]));
     // Other systems than Linux may allow only UTF-8.
     let name: &[u8] = if cfg!(target_os = "linux") { b"rock \xFF" } else { b"rock" };
-    let to = folder.path().join(OsStr::from_bytes(name));
+    let to = dir.path().join(OsStr::from_bytes(name));
     let saved = command(&["rock", "save", "-n", "20", text(&pier), "--to"]).arg(&to).output().unwrap();
     assert_eq!(saved.status.code(), Some(0), "{saved:?}");
     assert!(fs::metadata(&to).unwrap().len() > 0);
     kernel::append(&mut events, ("fail", 0));
     drop(kernel::write(&failing, &events, &[]));
-    check(&["rock", "save", text(&failing), "--to", text(&folder.path().join("none/rock"))], 5, "none/rock");
-    check(&["rock", "save", text(&failing), "--to", text(folder.path())], 5, text(folder.path()));
+    check(&["rock", "save", text(&failing), "--to", text(&dir.path().join("none/rock"))], 5, "none/rock");
+    check(&["rock", "save", text(&failing), "--to", text(dir.path())], 5, text(dir.path()));
     check(&["rock", "save", text(&failing)], 4, "event 46 failed");
 }
 
 /// If the reader of the mugs has gone, the replay goes on and keeps its exit code.
 #[test]
 fn a_replay_goes_on_without_a_reader() {
-    let folder = scratch();
-    let pier = folder.path().join("pier");
+    let dir = scratch();
+    let pier = dir.path().join("pier");
     let mut events = kernel::events();
     // The command writes its first lines after about 700 events.
     for _ in 0..1000 {

@@ -33,14 +33,14 @@ enum Expected {
 /// The example in `--help` verifies the new pier, even if events are missing.
 #[test]
 fn the_example_verifies_after_a_loss() {
-    let folder = scratch();
-    let root = folder.path().join("broken-zod");
+    let dir = scratch();
+    let root = dir.path().join("broken-zod");
     make_three_epochs(&root);
     fs::remove_dir_all(root.join(".urb/log/0i40")).unwrap();
     let help = String::from_utf8(run(&["salvage", "--help"]).stdout).unwrap();
     let example = help.split_once("Examples:\n").unwrap().1.replace("samestep-lmdb", "\"$0\"");
     let mut shell = Command::new("sh");
-    shell.args(["-c", example.as_str(), env!("CARGO_BIN_EXE_samestep-lmdb")]).current_dir(folder.path());
+    shell.args(["-c", example.as_str(), env!("CARGO_BIN_EXE_samestep-lmdb")]).current_dir(dir.path());
     let shown = String::from_utf8(shell.output().unwrap().stdout).unwrap();
     assert!(shown.contains("events 41 to 60: missing") && shown.contains("41 events read"), "{shown}");
 }
@@ -48,8 +48,8 @@ fn the_example_verifies_after_a_loss() {
 /// The output has no `1 epochs` and no `events 61 to 61`.
 #[test]
 fn one_is_singular() {
-    let folder = scratch();
-    let [root, saved, small] = ["pier", "saved", "small"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved, small] = ["pier", "saved", "small"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     change_pages_of(&root.join(".urb/log/0i60/data.mdb"), 61, |page| page.fill(0));
     let salvaged = String::from_utf8(run(&["salvage", text(&root), text(&saved)]).stdout).unwrap();
@@ -84,8 +84,8 @@ fn events_around_gaps(root: &Path) -> Events {
 
 /// Damages a pier of epochs with events 1 to 40, 41 to 60, and 61 alone, and salvages it.
 fn check(what: &str, expected: Expected, damage: impl Fn(&Path)) {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     let all = events(&root);
     damage(&root);
@@ -130,8 +130,8 @@ const EPOCH: &str = ".urb/log/0i40";
 #[test]
 fn a_whole_pier() {
     check("whole", Expected::All, |_| ());
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     fs::create_dir(root.join(".urb/roc")).unwrap();
     fs::write(root.join(".urb/roc/60.jam"), "a rock").unwrap();
@@ -171,8 +171,8 @@ fn damaged_files() {
 /// If the end of a log is lost, there is no gap, but it is still reported.
 #[test]
 fn a_lost_end() {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 400);
     // Only the log itself shows its last event.
     fs::remove_dir_all(root.join(".urb/chk")).unwrap();
@@ -190,8 +190,8 @@ fn a_lost_end() {
     check_salvage("the end", Expected::Lost(first, 400), &all, &root, &saved);
 }
 
-/// Events are copied from every place: from the file beside the epochs, an epoch that begins too late, two folders of
-/// one epoch, and one that an interrupted command moved aside.
+/// Events are copied from every place: from the file beside the epochs, an epoch that begins too late, two directories
+/// of one epoch, and one that an interrupted command moved aside.
 #[test]
 fn events_in_other_places() {
     let log = |root: &Path| root.join(".urb/log");
@@ -206,9 +206,9 @@ fn events_in_other_places() {
     check("put aside", Expected::All, |root| {
         fs::rename(log(root).join("0i0"), log(root).join(".samestep-chop-0i0")).unwrap();
     });
-    // An epoch whose folder has a greater number than the event before its first one.
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    // An epoch whose directory has a greater number than the event before its first one.
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 30);
     let all = events(&root);
     fs::rename(log(&root).join("0i0"), log(&root).join("0i10")).unwrap();
@@ -219,8 +219,8 @@ fn events_in_other_places() {
 /// The parts of a flat log that an old runtime chopped are joined again.
 #[test]
 fn a_chopped_flat_log() {
-    let folder = scratch();
-    let [root, saved, newer] = ["pier", "saved", "newer"].map(|name| folder.path().join(name));
+    let temp = scratch();
+    let [root, saved, newer] = ["pier", "saved", "newer"].map(|name| temp.path().join(name));
     make_pier(&root, DiskVersion::Flat, 30);
     let all = events(&root);
     let log = root.join(".urb/log");
@@ -228,7 +228,7 @@ fn a_chopped_flat_log() {
     fs::rename(log.join("data.mdb"), log.join("chop/data_1-30.mdb.bak")).unwrap();
     // Only the last event is left.
     make_pier(&newer, DiskVersion::Flat, 0);
-    let guard = lock::write(&folder.path().join("lock"), ProcessIds::Honour).unwrap();
+    let guard = lock::write(&temp.path().join("lock"), ProcessIds::Honour).unwrap();
     let dir = newer.join(".urb/log");
     let mut writer = EpochWriter::open(&dir, 29, Layout::VERE, WRITE, &guard).unwrap();
     writer.append([&all[&30]]).unwrap();
@@ -241,8 +241,8 @@ fn a_chopped_flat_log() {
 /// If a salvaged pier is salvaged again, the earlier losses are reported again, also at the end of the log.
 #[test]
 fn earlier_losses_are_not_forgotten() {
-    let folder = scratch();
-    let [root, saved, again] = ["pier", "saved", "again"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved, again] = ["pier", "saved", "again"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     change_pages_of(&root.join(".urb/log/0i60/data.mdb"), 61, |page| page.fill(0));
     assert_eq!(run(&["salvage", text(&root), text(&saved)]).status.code(), Some(2));
@@ -256,8 +256,8 @@ fn earlier_losses_are_not_forgotten() {
 /// disk.
 #[test]
 fn a_salvage_that_does_not_fit_fails() {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 9);
     // The size limit for files is 256 KiB. Only this file is larger.
     fs::write(root.join(".urb/chk/north.bin"), vec![7; 1 << 20]).unwrap();
@@ -276,8 +276,8 @@ fn a_salvage_that_does_not_fit_fails() {
 /// and reported.
 #[test]
 fn a_damaged_value() {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 20);
     let all = events(&root);
     let data = root.join(".urb/log/0i0/data.mdb");
@@ -311,8 +311,8 @@ fn a_damaged_value() {
 /// A log that does not begin with event 1 and has no state to start from is reported as a problem.
 #[test]
 fn a_log_without_a_start() {
-    let folder = scratch();
-    let [root, saved] = ["pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     for name in ["log/0i0", "log/0i40", "chk"] {
         fs::remove_dir_all(root.join(".urb").join(name)).unwrap();
@@ -408,8 +408,8 @@ fn check_all_or_named(what: &str, all: &Events, root: &Path, saved: &Path) {
 /// Runs `salvage` after each of the known ways to damage a log.
 #[test]
 fn every_event_is_written_or_named() {
-    let folder = scratch();
-    let [whole, root, saved] = ["whole", "pier", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [whole, root, saved] = ["whole", "pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&whole);
     let all = events(&whole);
     for damage in DAMAGES {
@@ -429,8 +429,8 @@ fn every_event_is_written_or_named() {
 /// Zeroes each page of each data file, and truncates the file at each page.
 #[test]
 fn every_event_around_a_lost_page_is_written_or_named() {
-    let folder = scratch();
-    let [epochs, flat, saved] = ["epochs", "flat", "saved"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [epochs, flat, saved] = ["epochs", "flat", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&epochs);
     make_pier(&flat, DiskVersion::Flat, 150);
     let files = [

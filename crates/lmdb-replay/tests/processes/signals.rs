@@ -34,8 +34,8 @@ fn looping() -> Vec<Logged> {
 /// An interrupt or a deadline inside an endless event saves the state before it, and reports that.
 #[test]
 fn an_interrupt_saves_the_state() {
-    let folder = scratch();
-    let (pier, state) = (folder.path().join("pier"), folder.path().join("state"));
+    let dir = scratch();
+    let (pier, state) = (dir.path().join("pier"), dir.path().join("state"));
     drop(kernel::write(&pier, &looping(), &[]));
     let saved = || {
         let mut tag = [0; 16];
@@ -74,8 +74,8 @@ fn an_interrupt_saves_the_state() {
 /// replay continues.
 #[test]
 fn play_is_killed_everywhere() {
-    let folder = scratch();
-    let base = folder.path().join("base");
+    let dir = scratch();
+    let base = dir.path().join("base");
     drop(kernel::write(&base, &kernel::events(), &[20]));
     let expected = events(&base);
     let playing = |work: &Path| -> Command {
@@ -90,7 +90,7 @@ fn play_is_killed_everywhere() {
         loaded.snapshot.map(|snapshot| snapshot.number)
     };
     kill_everywhere(
-        folder.path(),
+        dir.path(),
         &base,
         playing,
         |work, at| {

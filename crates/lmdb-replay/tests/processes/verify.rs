@@ -27,8 +27,8 @@ fn findings(root: &Path, options: &[&str]) -> Vec<[String; 4]> {
 #[test]
 fn every_damage_is_named_once() {
     for damage in DAMAGES {
-        let folder = scratch();
-        let root = folder.path().join("pier");
+        let dir = scratch();
+        let root = dir.path().join("pier");
         make_three_epochs(&root);
         (damage.make)(&root);
         let before = tree(&root);
@@ -77,8 +77,8 @@ fn numbers(lost: &str, end: u64) -> BTreeSet<u64> {
 /// Zeroes each page of a data file. Exactly the events that are no longer shown, or differ, must be reported as lost.
 #[test]
 fn lost_events_are_those_that_cannot_be_read() {
-    let folder = scratch();
-    let [epochs, flat] = ["epochs", "flat"].map(|name| folder.path().join(name));
+    let dir = scratch();
+    let [epochs, flat] = ["epochs", "flat"].map(|name| dir.path().join(name));
     make_three_epochs(&epochs);
     // In this pier the events are on several leaves.
     make_pier(&flat, DiskVersion::Flat, 150);
@@ -118,8 +118,8 @@ fn lost_events_are_those_that_cannot_be_read() {
 /// The same problem in many epochs is one finding.
 #[test]
 fn one_cause_is_one_finding() {
-    let folder = scratch();
-    let root = folder.path().join("pier");
+    let dir = scratch();
+    let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 10);
     for last in 11..=16 {
         assert!(run(&["roll", text(&root)]).status.success());
@@ -148,8 +148,8 @@ fn one_cause_is_one_finding() {
 /// Only a replay checks mugs, and without one the output says so.
 #[test]
 fn mugs_are_checked_by_a_replay() {
-    let folder = scratch();
-    let at = |name: &str| folder.path().join(name);
+    let dir = scratch();
+    let at = |name: &str| dir.path().join(name);
     let events = kernel::events();
     let mut wrong = events.clone();
     wrong[29].mug ^= 1;

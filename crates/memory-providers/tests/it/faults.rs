@@ -33,15 +33,16 @@ fn a_power_cut_loses_what_was_not_synced() {
     assert_eq!(world.block_on(|world| contents(world, "nameless")).unwrap_err().kind(), ErrorKind::NotFound);
 }
 
-/// Syncing either folder makes a move between them durable in both. After a power cut, the file has exactly one name.
+/// Syncing either directory makes a move between them durable in both. After a power cut, the file has exactly one
+/// name.
 #[test]
-fn a_move_between_folders_is_atomic() {
+fn a_move_between_dirs_is_atomic() {
     for synced in ["a", "b"] {
         let world = MemoryWorld::new(1);
         world.block_on(|world| async move {
             let storage = world.storage();
-            for folder in ["a", "b"] {
-                storage.create_dir_all(Path::new(folder)).await.unwrap();
+            for dir in ["a", "b"] {
+                storage.create_dir_all(Path::new(dir)).await.unwrap();
             }
             storage.sync_dir(Path::new("")).await.unwrap();
             create(&world, "a/f").await;
@@ -59,9 +60,9 @@ fn a_move_between_folders_is_atomic() {
     }
 }
 
-/// Each file keeps one name, even if two renames follow each other and only one folder is synced.
+/// Each file keeps one name, even if two renames follow each other and only one directory is synced.
 #[test]
-fn a_sync_of_one_folder_loses_no_renamed_file() {
+fn a_sync_of_one_dir_loses_no_renamed_file() {
     let cases = [
         [("a/f", "b/f"), ("b/f", "b/h")],
         [("b/g", "b/h"), ("a/f", "b/g")],
@@ -72,10 +73,10 @@ fn a_sync_of_one_folder_loses_no_renamed_file() {
             let world = MemoryWorld::new(1);
             world.block_on(|world| async move {
                 let storage = world.storage();
-                for (folder, file) in [("a", "a/f"), ("b", "b/g")] {
-                    storage.create_dir_all(Path::new(folder)).await.unwrap();
+                for (dir, file) in [("a", "a/f"), ("b", "b/g")] {
+                    storage.create_dir_all(Path::new(dir)).await.unwrap();
                     create(&world, file).await;
-                    storage.sync_dir(Path::new(folder)).await.unwrap();
+                    storage.sync_dir(Path::new(dir)).await.unwrap();
                 }
                 storage.sync_dir(Path::new("")).await.unwrap();
                 for (from, to) in renames {
@@ -93,17 +94,17 @@ fn a_sync_of_one_folder_loses_no_renamed_file() {
     }
 }
 
-/// The name of the outer new folder is not synced, and that of the inner one only in the second case.
+/// The name of the outer new directory is not synced, and that of the inner one only in the second case.
 #[test]
-fn a_file_that_is_moved_to_a_new_folder_keeps_a_name() {
+fn a_file_that_is_moved_to_a_new_dir_keeps_a_name() {
     for is_inner_synced in [false, true] {
         let world = MemoryWorld::new(1);
         world.block_on(|world| async move {
             let storage = world.storage();
             storage.create_dir_all(Path::new("a")).await.unwrap();
             create(&world, "a/f").await;
-            for folder in ["a", ""] {
-                storage.sync_dir(Path::new(folder)).await.unwrap();
+            for dir in ["a", ""] {
+                storage.sync_dir(Path::new(dir)).await.unwrap();
             }
             storage.create_dir_all(Path::new("new/newer")).await.unwrap();
             if is_inner_synced {

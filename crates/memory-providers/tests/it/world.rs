@@ -69,7 +69,7 @@ fn a_write_of_no_bytes_does_not_extend_a_file() {
 }
 
 #[test]
-fn a_folder_cannot_be_opened_as_a_file() {
+fn a_dir_cannot_be_opened_as_a_file() {
     MemoryWorld::new(1).block_on(|world| async move {
         let storage = world.storage();
         storage.create_dir_all(Path::new("shelf")).await.unwrap();

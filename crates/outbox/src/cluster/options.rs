@@ -10,13 +10,13 @@ use super::Members;
 ///
 /// Every node serves all calls, and passes changes to the leader. A change is confirmed once a majority has synced it.
 /// Without a majority, calls fail with [`Error::Unavailable`](crate::Error::Unavailable) after 10 seconds, and
-/// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes and a sync must together
-/// stay below 250 ms.
+/// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes and a sync must
+/// together stay below 250 ms.
 ///
 /// Peers authenticate each message with the secret (HMAC-SHA-256). They do not encrypt it.
 ///
-/// Never start a node from an empty or older directory under its old id: it has forgotten its promises. Peers detect the
-/// first case. Replace the node with [`Outbox::set_members`](crate::Outbox::set_members).
+/// Never start a node from an empty or older directory under its old id: it has forgotten its promises. Peers detect
+/// the first case. Replace the node with [`Outbox::set_members`](crate::Outbox::set_members).
 ///
 /// ```no_run
 /// use samestep_outbox::{Cluster, Options, Outbox};
@@ -39,8 +39,8 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// The node `id`, which listens for peers on `port` of 127.0.0.1. All nodes need the same `secret` of 16 to 4,096 random
-    /// bytes, which no other cluster has.
+    /// The node `id`, which listens for peers on `port` of 127.0.0.1. All nodes need the same `secret` of 16 to 4,096
+    /// random bytes, which no other cluster has.
     pub fn new(id: u64, port: u16, secret: impl AsRef<[u8]>) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port).into();
         Self { id, address, secret: secret.as_ref().into(), founders: Members::new() }
@@ -52,8 +52,8 @@ impl Cluster {
         self
     }
 
-    /// Sets the first members of a new cluster, as pairs of id and `host:port`. Pass the same list to each of them. A node
-    /// that has been started before, or that is not in the list, ignores it.
+    /// Sets the first members of a new cluster, as pairs of id and `host:port`. Pass the same list to each of them. A
+    /// node that has been started before, or that is not in the list, ignores it.
     pub fn founders(self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         Self { founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
     }

@@ -1,7 +1,7 @@
 //! Passes this node's requests to the leader, one group at a time.
 //!
-//! openraft syncs each entry by itself, so the groups are the group commit. The outcomes come from this node's own state
-//! machine. So when a call returns, this node has applied it and everything before it.
+//! openraft syncs each entry by itself, so the groups are the group commit. The outcomes come from this node's own
+//! state machine. So when a call returns, this node has applied it and everything before it.
 
 use std::time::Duration;
 

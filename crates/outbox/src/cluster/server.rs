@@ -95,7 +95,8 @@ impl Server {
         })
     }
 
-    /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets them vote.
+    /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets
+    /// them vote.
     async fn set_members(&self, members: Members) -> Option<Reply> {
         let metrics = self.raft.metrics().borrow().clone();
         let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);

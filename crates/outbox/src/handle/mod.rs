@@ -25,8 +25,8 @@ use subscription::Subscription;
 
 /// A handle to an open outbox. Clones are handles to the same one, and any task may use them.
 ///
-/// Each change is durable on return, and concurrent calls share syncs. If a future is dropped, its change happens wholly
-/// or not at all. Calls wait while 16 MiB of earlier ones are in flight.
+/// Each change is durable on return, and concurrent calls share syncs. If a future is dropped, its change happens
+/// wholly or not at all. Calls wait while 16 MiB of earlier ones are in flight.
 ///
 /// Dropping the last handle and subscription loses nothing, but the next opening recovers as after a crash. A node of a
 /// cluster releases its directory a little later, so [close](Self::close) it to open it again.
@@ -134,8 +134,9 @@ impl Outbox {
 
     /// Returns the events of `topic` that `name` has not acknowledged, and all later ones.
     ///
-    /// The first call creates the subscription, at the oldest event that the topic keeps. From then on the topic keeps each
-    /// event until `name` acknowledges it. An earlier stream of this subscription on this node ends with [`Error::Replaced`].
+    /// The first call creates the subscription, at the oldest event that the topic keeps. From then on the topic keeps
+    /// each event until `name` acknowledges it. An earlier stream of this subscription on this node ends with
+    /// [`Error::Replaced`].
     ///
     /// # Errors
     ///
@@ -148,7 +149,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Refusal::UnknownToken`] if the outbox has lost that event, and [`Refusal::Expired`] if later ones are acknowledged.
+    /// [`Refusal::UnknownToken`] if the outbox has lost that event, and [`Refusal::Expired`] if later ones are
+    /// acknowledged.
     pub async fn resume(&self, name: &str, topic: &str, token: Option<Token>) -> Result<Subscription, Error> {
         let (name, topic) = own_names(name, topic)?;
         if let Some(token) = token {
@@ -210,8 +212,8 @@ impl Outbox {
 
     /// Makes `members` the nodes of the cluster: pairs of id and `host:port`. Call it on a node that stays.
     ///
-    /// Start each new node first, with an unused id and no [founders](crate::Cluster::founders). The call returns when they
-    /// have copied the backlog and vote. It retries without a deadline, and can be repeated after a crash.
+    /// Start each new node first, with an unused id and no [founders](crate::Cluster::founders). The call returns when
+    /// they have copied the backlog and vote. It retries without a deadline, and can be repeated after a crash.
     ///
     /// # Errors
     ///

@@ -57,8 +57,8 @@ impl Subscription {
         poll_fn(|context| Pin::new(&mut *self).poll_next(context)).await
     }
 
-    /// Acknowledges `event` and all earlier ones, durably. Each call waits for a sync, so a fast consumer acknowledges only
-    /// now and then.
+    /// Acknowledges `event` and all earlier ones, durably. Each call waits for a sync, so a fast consumer acknowledges
+    /// only now and then.
     ///
     /// # Errors
     ///

@@ -1,7 +1,7 @@
 //! Passes new events to connected consumers through memory.
 //!
-//! This is only a cache. If a mailbox or all of them together are full, the event is left out, and the consumer reads it
-//! from the log.
+//! This is only a cache. If a mailbox or all of them together are full, the event is left out, and the consumer reads
+//! it from the log.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};

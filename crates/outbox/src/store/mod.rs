@@ -1,8 +1,8 @@
 //! A [`Backlog`] with its log and its snapshot.
 //!
 //! An embedded outbox syncs each group of records, and replays them after a crash. On a node of a cluster, the Raft log
-//! has the truth: a restart goes back to the snapshot, and Raft applies the later commands again. All replicas derive the
-//! same records, so those that the log already has are skipped.
+//! has the truth: a restart goes back to the snapshot, and Raft applies the later commands again. All replicas derive
+//! the same records, so those that the log already has are skipped.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};

@@ -35,17 +35,17 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// [`SocketAddr`] as an extension. A connection is closed if its first request, or the next head of an HTTP/1 request,
 /// takes more than 30 s to arrive.
 ///
-/// Handlers run on the caller's thread. They may use tokio's timers and `tokio::spawn`, as axum does for each WebSocket.
-/// If the caller is not within a tokio runtime, such tasks run on one extra thread until this function returns. That
-/// thread is outside of any simulation.
+/// Handlers run on the caller's thread. They may use tokio's timers and `tokio::spawn`, as axum does for each
+/// WebSocket. If the caller is not within a tokio runtime, such tasks run on one extra thread until this function
+/// returns. That thread is outside of any simulation.
 ///
 /// After `shutdown`, the listener is closed, and each connection ends after its requests in flight. An upgraded
 /// connection, such as a WebSocket, has 2 s to end by itself. The function returns when all connections have ended.
 ///
 /// # Errors
 ///
-/// If the extra thread cannot be started, or the listener has failed permanently. After a lack of descriptors or memory,
-/// the server accepts again 100 ms later. An error of one connection ends only that connection.
+/// If the extra thread cannot be started, or the listener has failed permanently. After a lack of descriptors or
+/// memory, the server accepts again 100 ms later. An error of one connection ends only that connection.
 pub async fn serve<P, S, B>(
     world: &P,
     listener: impl TcpListener,

@@ -29,7 +29,7 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
         case!(creation_says_whether_a_file_must_be_there),
         case!(lengths_are_set),
         case!(allocated_bytes_are_zeros),
-        case!(folders_are_made_and_listed_in_order),
+        case!(dirs_are_made_and_listed_in_order),
         case!(a_rename_replaces),
         case!(a_removed_file_lives_while_it_is_open),
         case!(what_is_missing_is_not_found),
@@ -57,11 +57,11 @@ pub fn append_cases<H: Harness>() -> Vec<Case<H>> {
 /// The test cases for [`StorageProvider::remove_dir`], for implementations that have this method.
 pub fn folder_removal_cases<H: Harness>() -> Vec<Case<H>> {
     vec![
-        case!(an_empty_folder_is_removed),
-        case!(a_folder_with_entries_is_not_removed),
-        case!(a_folder_replaces_an_empty_one),
-        power_cut!(a_synced_removal_of_a_folder_survives, remove_folder_and_sync, the_folder_is_gone),
-        power_cut!(an_unsynced_removal_of_a_folder_is_whole, remove_folder, the_folder_is_there_or_gone),
+        case!(an_empty_dir_is_removed),
+        case!(a_dir_with_entries_is_not_removed),
+        case!(a_dir_replaces_an_empty_one),
+        power_cut!(a_synced_removal_of_a_dir_survives, remove_dir_and_sync, the_dir_is_gone),
+        power_cut!(an_unsynced_removal_of_a_dir_is_whole, remove_folder, the_dir_is_there_or_gone),
     ]
 }
 
@@ -326,7 +326,7 @@ async fn no_file_is_both_direct_and_for_appending<P: Providers>(world: P) {
     assert_eq!(refused.kind(), ErrorKind::Unsupported, "{refused}");
 }
 
-async fn folders_are_made_and_listed_in_order<P: Providers>(world: P) {
+async fn dirs_are_made_and_listed_in_order<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b/c")).await.unwrap();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
@@ -369,7 +369,7 @@ async fn a_removed_file_lives_while_it_is_open<P: Providers>(world: P) {
     assert_eq!(contents(&file).await, b"abc");
 }
 
-async fn an_empty_folder_is_removed<P: Providers>(world: P) {
+async fn an_empty_dir_is_removed<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
     write(&new_file(&world, "a/b/f").await, b"abc", 0).await;
@@ -382,7 +382,7 @@ async fn an_empty_folder_is_removed<P: Providers>(world: P) {
     assert_eq!(contents_at(&world, "a/b").await.unwrap(), b"file");
 }
 
-async fn a_folder_with_entries_is_not_removed<P: Providers>(world: P) {
+async fn a_dir_with_entries_is_not_removed<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
     drop(new_file(&world, "f").await);
@@ -392,10 +392,10 @@ async fn a_folder_with_entries_is_not_removed<P: Providers>(world: P) {
     assert_eq!(storage.list(Path::new("a")).await.unwrap().len(), 1);
 }
 
-async fn a_folder_replaces_an_empty_one<P: Providers>(world: P) {
+async fn a_dir_replaces_an_empty_one<P: Providers>(world: P) {
     let storage = world.storage();
-    for folder in ["full", "empty"] {
-        storage.create_dir_all(Path::new(folder)).await.unwrap();
+    for dir in ["full", "empty"] {
+        storage.create_dir_all(Path::new(dir)).await.unwrap();
     }
     drop(new_file(&world, "full/f").await);
     let kind_of = |result: std::io::Result<()>| result.unwrap_err().kind();
@@ -415,8 +415,8 @@ async fn what_is_missing_is_not_found<P: Providers>(world: P) {
     assert_eq!(storage.metadata(gone).await.unwrap_err().kind(), ErrorKind::NotFound);
     assert_eq!(storage.sync_dir(gone).await.unwrap_err().kind(), ErrorKind::NotFound);
     assert_eq!(storage.rename(gone, Path::new("f")).await.unwrap_err().kind(), ErrorKind::NotFound);
-    let in_missing_folder = storage.open(Path::new("gone/f"), OpenOptions::read_write().create()).await;
-    assert_eq!(in_missing_folder.map(|_| ()).unwrap_err().kind(), ErrorKind::NotFound);
+    let in_missing_dir = storage.open(Path::new("gone/f"), OpenOptions::read_write().create()).await;
+    assert_eq!(in_missing_dir.map(|_| ()).unwrap_err().kind(), ErrorKind::NotFound);
 }
 
 async fn paths_stay_below_the_root<P: Providers>(world: P) {
@@ -539,8 +539,8 @@ async fn remove_folder<P: Providers>(world: P) {
     let file = new_file(&world, "a/b/f").await;
     write(&file, b"abc", 0).await;
     file.sync_all().await.unwrap();
-    for folder in ["a/b", "a", ""] {
-        storage.sync_dir(Path::new(folder)).await.unwrap();
+    for dir in ["a/b", "a", ""] {
+        storage.sync_dir(Path::new(dir)).await.unwrap();
     }
     storage.create_dir_all(Path::new("c")).await.unwrap();
     storage.sync_dir(Path::new("")).await.unwrap();
@@ -548,17 +548,17 @@ async fn remove_folder<P: Providers>(world: P) {
     storage.remove_dir(Path::new("a/b")).await.unwrap();
 }
 
-async fn remove_folder_and_sync<P: Providers>(world: P) {
+async fn remove_dir_and_sync<P: Providers>(world: P) {
     remove_folder(world.clone()).await;
     world.storage().sync_dir(Path::new("a")).await.unwrap();
 }
 
-async fn the_folder_is_gone<P: Providers>(world: P) {
+async fn the_dir_is_gone<P: Providers>(world: P) {
     assert_eq!(contents_at(&world, "c/f").await.unwrap(), b"abc");
     assert_eq!(world.storage().list(Path::new("a")).await.unwrap(), []);
 }
 
-async fn the_folder_is_there_or_gone<P: Providers>(world: P) {
+async fn the_dir_is_there_or_gone<P: Providers>(world: P) {
     let places = [contents_at(&world, "c/f").await, contents_at(&world, "a/b/f").await];
     assert_eq!(
         places.iter().flatten().collect::<Vec<_>>(),

@@ -20,8 +20,8 @@ pub use entry::{Attributes, DirEntry, FileKind, Metadata, NewEntry};
 /// # Durability after a power cut
 ///
 /// - The bytes of a file are durable after [`File::sync_data`].
-/// - The name of a new file or folder is durable after [`Self::sync_dir`] of the folder that contains it.
-/// - A rename or removal is durable after `sync_dir` of each folder that it changed. Until then, a renamed file has
+/// - The name of a new file or directory is durable after [`Self::sync_dir`] of the directory that contains it.
+/// - A rename or removal is durable after `sync_dir` of each directory that it changed. Until then, a renamed file has
 ///   either the old or the new name, never neither and never part of a name.
 /// - Everything else may survive, in full or in part, or be lost.
 ///
@@ -49,19 +49,19 @@ pub trait StorageProvider: Clone + 'static {
         options: OpenOptions,
     ) -> impl Future<Output = io::Result<Self::File>> + use<Self>;
 
-    /// Creates the folder at `path` and its parents. Succeeds if the folder exists. The name of a new folder is durable
-    /// after [`Self::sync_dir`] of the folder that contains it.
+    /// Creates the directory at `path` and its parents. Succeeds if the directory exists. The name of a new directory
+    /// is durable after [`Self::sync_dir`] of the directory that contains it.
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 
-    /// Renames the file or folder at `from` to `to`, atomically. A file replaces an existing file, and a folder
-    /// replaces an empty folder. The rename is durable after [`Self::sync_dir`] of each folder that it changed.
+    /// Renames the file or directory at `from` to `to`, atomically. A file replaces an existing file, and a directory
+    /// replaces an empty directory. The rename is durable after [`Self::sync_dir`] of each directory that it changed.
     fn rename(&self, from: &Path, to: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 
     /// Removes the file at `path`. Open handles can still read and write its bytes. The removal is durable after
-    /// [`Self::sync_dir`] of the folder that contained the file.
+    /// [`Self::sync_dir`] of the directory that contained the file.
     fn remove(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 
-    /// Removes the empty folder at `path`. The removal is durable after [`Self::sync_dir`] of its parent.
+    /// Removes the empty directory at `path`. The removal is durable after [`Self::sync_dir`] of its parent.
     ///
     /// # Errors
     ///
@@ -72,13 +72,13 @@ pub trait StorageProvider: Clone + 'static {
         unsupported("remove_dir", path)
     }
 
-    /// The entries of the folder at `path`, sorted by the bytes of their names.
+    /// The entries of the directory at `path`, sorted by the bytes of their names.
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<Self>;
 
-    /// The metadata of the file or folder at `path`.
+    /// The metadata of the file or directory at `path`.
     fn metadata(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<Self>;
 
-    /// Makes the names in the folder at `path` durable: all creations, renames and removals so far.
+    /// Makes the names in the directory at `path` durable: all creations, renames and removals so far.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 
     /// Locks the file at `path`, which is created if it is missing. There is one holder at a time across all handles,
@@ -89,7 +89,7 @@ pub trait StorageProvider: Clone + 'static {
     /// [`WouldBlock`](io::ErrorKind::WouldBlock) if the lock is held. This call never waits.
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<Self::Lock>> + use<Self>;
 
-    /// The total and available space on the device that holds the root folder.
+    /// The total and available space on the device that holds the root directory.
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<Self>;
 
     /// Creates `entry` at `path`. It is durable after [`Self::sync_dir`] of the directory that contains it.
@@ -123,8 +123,8 @@ pub trait StorageProvider: Clone + 'static {
         unsupported("read_link", path)
     }
 
-    /// Swaps the entries at `a` and `b`, like `RENAME_EXCHANGE`. A power cut keeps the whole swap or none of it. The swap
-    /// is durable after [`Self::sync_dir`] of each directory that it changed.
+    /// Swaps the entries at `a` and `b`, like `RENAME_EXCHANGE`. A power cut keeps the whole swap or none of it. The
+    /// swap is durable after [`Self::sync_dir`] of each directory that it changed.
     ///
     /// # Errors
     ///

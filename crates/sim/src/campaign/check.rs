@@ -103,7 +103,7 @@ impl Check {
     /// The default settings:
     /// - 64 seeds, on one thread per core
     /// - one in 16 seeds is run twice, and the runs are compared
-    /// - failures are printed immediately, and saved in the folder `sim-regressions/` beside the package's manifest
+    /// - failures are printed immediately, and saved in the directory `sim-regressions/` beside the package's manifest
     /// - failures are then shrunk for at most a minute and 6,000 runs
     /// - environment variables override these settings: see [`check`]
     pub fn new() -> Self {
@@ -124,8 +124,8 @@ impl Check {
 
     /// Sets the number of runs. Default: 64.
     ///
-    /// The first 32 runs have new seeds. Up to half of the later ones are branches: they repeat a run up to a rare check
-    /// or sequence of disk calls, and continue with other random decisions.
+    /// The first 32 runs have new seeds. Up to half of the later ones are branches: they repeat a run up to a rare
+    /// check or sequence of disk calls, and continue with other random decisions.
     pub fn seeds(self, count: usize) -> Self {
         self.iterations(IterationControl::FixedCount(count))
     }
@@ -137,9 +137,9 @@ impl Check {
 
     /// After the other runs, tries every crash point of the first `seeds` seeds. Default: 0.
     ///
-    /// The crash points of a run are the calls that change a server's disk, and the end of the workload. Each gets three
-    /// runs, in which the crash loses all unsynced data, none of it, and a random part. The server boots again after
-    /// 1 ms, and the run continues for at least 5 s. The test needs no [`Chaos`](crate::Chaos) for this.
+    /// The crash points of a run are the calls that change a server's disk, and the end of the workload. Each gets
+    /// three runs, in which the crash loses all unsynced data, none of it, and a random part. The server boots again
+    /// after 1 ms, and the run continues for at least 5 s. The test needs no [`Chaos`](crate::Chaos) for this.
     pub fn crash_points(self, seeds: usize) -> Self {
         Self { crash_point_seeds: seeds, ..self }
     }

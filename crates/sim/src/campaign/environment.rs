@@ -169,7 +169,7 @@ pub(crate) struct TestName {
     /// The test's name in the test harness.
     pub(crate) test: Option<String>,
     package: Option<String>,
-    manifest_folder: Option<PathBuf>,
+    manifest_dir: Option<PathBuf>,
     /// Whether the test harness also runs tests that are ignored by default. This may be one of them.
     includes_ignored: bool,
 }
@@ -181,7 +181,7 @@ impl TestName {
         Self {
             test: name.filter(|name| name != "main"),
             package: std::env::var("CARGO_PKG_NAME").ok(),
-            manifest_folder: std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from),
+            manifest_dir: std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from),
             includes_ignored: std::env::args_os()
                 .any(|argument| argument == "--ignored" || argument == "--include-ignored"),
         }
@@ -198,10 +198,10 @@ impl TestName {
         }
     }
 
-    /// The test's regression file, in the folder of the package's manifest.
+    /// The test's regression file, in the directory of the package's manifest.
     pub(crate) fn regressions(&self) -> Option<PathBuf> {
         let file = format!("{}.txt", self.test.as_ref()?.replace("::", "-"));
-        Some(self.manifest_folder.as_ref()?.join("sim-regressions").join(file))
+        Some(self.manifest_dir.as_ref()?.join("sim-regressions").join(file))
     }
 }
 
@@ -314,7 +314,7 @@ mod tests {
     fn the_command_repeats_a_test_that_is_ignored_by_default_too() {
         let command = |includes_ignored| {
             let (test, package) = (Some("a::b".to_owned()), Some("p".to_owned()));
-            TestName { test, package, manifest_folder: None, includes_ignored }.command()
+            TestName { test, package, manifest_dir: None, includes_ignored }.command()
         };
         assert_eq!(command(false), "cargo test -p p -- --exact a::b");
         assert_eq!(command(true), "cargo test -p p -- --exact a::b --include-ignored");

@@ -188,7 +188,8 @@ impl CampaignReport {
 
 /// Default maximum time to shrink failures.
 pub(crate) const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
-/// Maximum number of causes whose first run is saved, shrunk and explained. The report has one line for each other cause.
+/// Maximum number of causes whose first run is saved, shrunk and explained. The report has one line for each other
+/// cause.
 pub(crate) const CAUSES_SHOWN_MAX: usize = 8;
 /// A run with more events keeps only the last ones when it is explained. All of them could use up the memory.
 const EVENTS_KEPT_MAX: usize = 10_000_000;

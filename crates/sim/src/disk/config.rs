@@ -21,7 +21,7 @@ pub struct StorageConfiguration {
     /// counts as 1.
     pub queue_depth: usize,
     /// Latency of a read, in addition to the time that [`Self::iops`](Self#structfield.iops) and
-    /// [`Self::bandwidth`](Self#structfield.bandwidth) require. Also applies to lookups of names and to folder
+    /// [`Self::bandwidth`](Self#structfield.bandwidth) require. Also applies to lookups of names and to directory
     /// listings. Default: 50 µs to 200 µs.
     pub read_latency: Range<Duration>,
     /// Latency of a write, in addition to the time that [`Self::iops`](Self#structfield.iops) and

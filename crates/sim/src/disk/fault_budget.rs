@@ -136,7 +136,7 @@ impl Atlas {
         });
     }
 
-    /// Records that `node` renamed a file or folder. Its damage moves along. That of a replaced file still counts,
+    /// Records that `node` renamed a file or directory. Its damage moves along. That of a replaced file still counts,
     /// because a power cut can bring the file back.
     pub(super) fn renamed(&mut self, node: NodeId, from: &Path, to: &Path) {
         let entries = self.damage.values().flatten();

@@ -1,4 +1,4 @@
-//! Simulated disks. Each node has folders and files behind a cache, a device with limited speed, and faults.
+//! Simulated disks. Each node has directories and files behind a cache, a device with limited speed, and faults.
 //!
 //! # Fault model
 //!

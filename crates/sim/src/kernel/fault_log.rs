@@ -60,7 +60,7 @@ pub enum FaultFamily {
     Pause,
     /// A crash lost unsynced bytes, or left a mix of old and new bytes.
     TornWrite,
-    /// A crash undid unsynced changes of names: a file or folder disappeared, came back, or has its old name again.
+    /// A crash undid unsynced changes of names: a file or directory disappeared, came back, or has its old name again.
     LostName,
     /// A crash filled a sector with random bytes.
     CrashGarbage,

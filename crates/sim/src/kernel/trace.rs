@@ -125,7 +125,7 @@ pub enum Traced {
         /// Whether the peer sees a reset instead of the end of the stream.
         reset: bool,
     },
-    /// An operation on a file or folder completed.
+    /// An operation on a file or directory completed.
     Disk {
         /// The kind of the operation.
         operation: DiskOperation,
@@ -161,7 +161,7 @@ pub enum Traced {
     },
 }
 
-/// The kind of an operation on a file or folder.
+/// The kind of an operation on a file or directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum DiskOperation {
@@ -173,11 +173,11 @@ pub enum DiskOperation {
     Write,
     /// A file's bytes were made durable.
     Sync,
-    /// The names in a folder were made durable.
+    /// The names in a directory were made durable.
     SyncDir,
-    /// A file or folder was renamed.
+    /// A file or directory was renamed.
     Rename,
-    /// The name of a file or folder was removed.
+    /// The name of a file or directory was removed.
     Remove,
     /// A file's length was changed.
     Resize,

@@ -1,8 +1,8 @@
 //! Chooses the events of a program at which faults hit: disk calls, sends, and checks that hold.
 //!
 //! A timer rarely hits a window of a few microseconds, and mostly hits the code that runs most. Here each event has a
-//! class, and its n-th occurrence on a node triggers a fault with the chance 1 / (rarity x n). So a rare step, such as a
-//! compaction or a repair, gets about as many faults as the main loop.
+//! class, and its n-th occurrence on a node triggers a fault with the chance 1 / (rarity x n). So a rare step, such as
+//! a compaction or a repair, gets about as many faults as the main loop.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
@@ -78,7 +78,8 @@ impl Triggers {
         self.history(node).counts.values_mut().for_each(|count| *count = 0);
     }
 
-    /// Counts an event. Returns the factor by which it is less likely to trigger a fault, or `None` if it triggers none.
+    /// Counts an event. Returns the factor by which it is less likely to trigger a fault, or `None` if it triggers
+    /// none.
     fn count(&mut self, node: NodeId, class: u64) -> Option<u32> {
         let counts = &mut self.history(node).counts;
         let is_new = !counts.contains_key(&class);

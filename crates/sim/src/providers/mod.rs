@@ -69,7 +69,7 @@ impl SimProviders {
         &self.network
     }
 
-    /// The files and folders on the node's disk.
+    /// The files and directories on the node's disk.
     pub fn storage(&self) -> &SimStorageProvider {
         &self.storage
     }

@@ -1,4 +1,4 @@
-//! Files and folders of a node.
+//! Files and directories of a node.
 
 use std::fmt;
 use std::future::Future;

@@ -41,7 +41,8 @@ pub enum ChoiceFamily {
     /// Whether and how a fault hits a node at one of its own events, such as a disk call. Default outcome: no fault.
     Event,
     /// Not a decision. A tape with an entry of this family does not give missing decisions their default outcome, but
-    /// draws them from the seed. From the decision with the entry's number on, the entry's value is mixed into each draw.
+    /// draws them from the seed. From the decision with the entry's number on, the entry's value is mixed into each
+    /// draw.
     Branch,
 }
 

@@ -105,7 +105,7 @@ impl SimContext {
         self.inner.providers.network()
     }
 
-    /// The files and folders on this member's disk.
+    /// The files and directories on this member's disk.
     pub fn storage(&self) -> &SimStorageProvider {
         self.inner.providers.storage()
     }

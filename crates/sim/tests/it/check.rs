@@ -217,8 +217,8 @@ fn a_bug_of_two_faults_shrinks_to_just_those_two() {
 
 #[test]
 fn a_failure_is_kept_and_run_first_until_it_is_mended() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("two.txt");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("two.txt");
     let check = || Check::new().regressions(&path).ignore_environment();
     let first = check().seeds(200).stop_at_first_failure().report(two_of_ten);
     assert!(first.runs() > 1 && !first.is_ok());

@@ -102,8 +102,8 @@ async fn create_all(storage: samestep_sim::SimStorageProvider) {
     for path in FILES {
         drop(storage.open(Path::new(path), OpenOptions::read_write().create_new()).await.unwrap());
     }
-    for folder in ["d", ""] {
-        storage.sync_dir(Path::new(folder)).await.unwrap();
+    for dir in ["d", ""] {
+        storage.sync_dir(Path::new(dir)).await.unwrap();
     }
 }
 

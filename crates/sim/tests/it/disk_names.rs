@@ -1,5 +1,5 @@
-//! The names that survive power cuts: a file keeps one of the names that it had since its folder was synced. A rename
-//! is never half done.
+//! The names that survive power cuts: a file keeps one of the names that it had since its directory was synced. A
+//! rename is never half done.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -22,10 +22,10 @@ struct Model {
     under_way: Vec<(u64, Option<PathBuf>)>,
 }
 
-/// A name, and the folders that the change to this name affected.
+/// A name, and the directories that the change to this name affected.
 type NameThen = (Option<PathBuf>, [Option<usize>; 2]);
 
-const FOLDERS: [&str; 2] = ["p", "q"];
+const DIRS: [&str; 2] = ["p", "q"];
 
 impl Model {
     fn name_of(&self, file: u64) -> Option<&PathBuf> {
@@ -47,15 +47,15 @@ impl Model {
         for (file, to) in std::mem::take(&mut self.under_way) {
             let from =
                 self.files.get(&file).and_then(|states| states.last()).and_then(|(name, _)| name.as_ref());
-            let touched = [from.and_then(|from| folder_of(from)), to.as_ref().and_then(|to| folder_of(to))];
+            let touched = [from.and_then(|from| dir_of(from)), to.as_ref().and_then(|to| dir_of(to))];
             self.files.entry(file).or_insert_with(|| vec![(None, [None; 2])]).push((to, touched));
         }
     }
 
-    /// Makes all changes durable up to the last one that affected the folder.
-    fn synced(&mut self, folder: usize) {
+    /// Makes all changes durable up to the last one that affected the directory.
+    fn synced(&mut self, dir: usize) {
         for states in self.files.values_mut() {
-            if let Some(last) = states.iter().rposition(|(_, touched)| touched.contains(&Some(folder))) {
+            if let Some(last) = states.iter().rposition(|(_, touched)| touched.contains(&Some(dir))) {
                 states.drain(..last);
                 states[0].1 = [None; 2];
             }
@@ -63,13 +63,13 @@ impl Model {
     }
 }
 
-fn folder_of(path: &Path) -> Option<usize> {
-    FOLDERS.iter().position(|folder| path.starts_with(folder))
+fn dir_of(path: &Path) -> Option<usize> {
+    DIRS.iter().position(|dir| path.starts_with(dir))
 }
 
-async fn make_folders(providers: SimProviders) {
-    for folder in FOLDERS {
-        providers.storage().create_dir_all(Path::new(folder)).await.unwrap();
+async fn make_dirs(providers: SimProviders) {
+    for dir in DIRS {
+        providers.storage().create_dir_all(Path::new(dir)).await.unwrap();
     }
     providers.storage().sync_dir(Path::new("")).await.unwrap();
 }
@@ -79,7 +79,7 @@ async fn program(providers: SimProviders, model: Rc<RefCell<Model>>, next_file: 
     let (storage, random) = (*providers.storage(), providers.random().clone());
     let below = |bound: u64| usize::try_from(random.next_u64() % bound).unwrap();
     loop {
-        let path = Path::new(FOLDERS[below(2)]).join(["x", "y", "z"][below(3)]);
+        let path = Path::new(DIRS[below(2)]).join(["x", "y", "z"][below(3)]);
         let known = model.borrow().file_at(&path);
         match below(8) {
             0..2 if known.is_none() => {
@@ -91,7 +91,7 @@ async fn program(providers: SimProviders, model: Rc<RefCell<Model>>, next_file: 
             }
             2..6 => {
                 let Some(file) = known else { continue };
-                let to = Path::new(FOLDERS[below(2)]).join(["x", "y", "z"][below(3)]);
+                let to = Path::new(DIRS[below(2)]).join(["x", "y", "z"][below(3)]);
                 model.borrow_mut().begin(file, Some(&to));
                 storage.rename(&path, &to).await.unwrap();
                 model.borrow_mut().end();
@@ -103,9 +103,9 @@ async fn program(providers: SimProviders, model: Rc<RefCell<Model>>, next_file: 
                 model.borrow_mut().end();
             }
             _ => {
-                let folder = below(2);
-                storage.sync_dir(Path::new(FOLDERS[folder])).await.unwrap();
-                model.borrow_mut().synced(folder);
+                let dir = below(2);
+                storage.sync_dir(Path::new(DIRS[dir])).await.unwrap();
+                model.borrow_mut().synced(dir);
             }
         }
     }
@@ -114,10 +114,10 @@ async fn program(providers: SimProviders, model: Rc<RefCell<Model>>, next_file: 
 /// The file at each name, identified by its contents. `None` if it was created but not written.
 async fn survey(providers: SimProviders) -> BTreeMap<PathBuf, Option<u64>> {
     let mut found = BTreeMap::new();
-    for folder in FOLDERS {
-        for entry in providers.storage().list(Path::new(folder)).await.unwrap() {
+    for dir in DIRS {
+        for entry in providers.storage().list(Path::new(dir)).await.unwrap() {
             assert_eq!(entry.kind, FileKind::File);
-            let path = Path::new(folder).join(entry.name);
+            let path = Path::new(dir).join(entry.name);
             let file = providers.storage().open(&path, OpenOptions::read_only()).await.unwrap();
             let (_, bytes) = file.read_at(Vec::with_capacity(8), 0).await;
             let file = bytes.try_into().ok().map(u64::from_le_bytes);
@@ -134,7 +134,7 @@ fn run(seed: u64) -> (u64, u64) {
     let storage = StorageConfiguration { crash, ..StorageConfiguration::default() };
     let world = SimWorld::with_config(WorldConfig::new(seed).keep_trace().storage(storage));
     let node = node_of(&world, "node");
-    let mut task = world.spawn(Some(node), "folders", make_folders(world.providers(node)));
+    let mut task = world.spawn(Some(node), "folders", make_dirs(world.providers(node)));
     world.block_on(&mut task).unwrap().unwrap();
     let (model, next_file) = (Rc::new(RefCell::new(Model::default())), Rc::new(RefCell::new(1)));
     let mut numbers = seeds::Numbers(seed);
@@ -152,8 +152,8 @@ fn run(seed: u64) -> (u64, u64) {
         // Makes the present state durable, so that the next round starts from a known state.
         let storage = *world.providers(node).storage();
         let mut task = world.spawn(Some(node), "sync", async move {
-            for folder in FOLDERS {
-                storage.sync_dir(Path::new(folder)).await.unwrap();
+            for dir in DIRS {
+                storage.sync_dir(Path::new(dir)).await.unwrap();
             }
         });
         world.block_on(&mut task).unwrap().unwrap();
@@ -198,9 +198,9 @@ fn a_file_has_one_of_its_names_since_the_last_sync() {
     assert!(lost > crashes / 4, "{lost} names in {crashes} crashes");
 }
 
-/// The name of the outer new folder is not durable yet, and that of the inner one only with even seeds.
+/// The name of the outer new directory is not durable yet, and that of the inner one only with even seeds.
 #[test]
-fn a_file_that_is_moved_to_a_new_folder_keeps_a_name() {
+fn a_file_that_is_moved_to_a_new_dir_keeps_a_name() {
     for (seed, is_synced) in (0..100).flat_map(|seed| [(seed, false), (seed, true)]) {
         let world = SimWorld::with_config(WorldConfig::new(seed));
         let node = node_of(&world, "node");
@@ -208,8 +208,8 @@ fn a_file_that_is_moved_to_a_new_folder_keeps_a_name() {
         let mut task = world.spawn(Some(node), "mover", async move {
             storage.create_dir_all(Path::new("p")).await.unwrap();
             drop(storage.open(Path::new("p/x"), OpenOptions::read_write().create_new()).await.unwrap());
-            for folder in ["p", ""] {
-                storage.sync_dir(Path::new(folder)).await.unwrap();
+            for dir in ["p", ""] {
+                storage.sync_dir(Path::new(dir)).await.unwrap();
             }
             storage.create_dir_all(Path::new("new/newer")).await.unwrap();
             if seed % 2 == 0 {

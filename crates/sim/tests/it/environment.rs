@@ -116,19 +116,16 @@ fn sim_replay_is_the_run_that_a_failure_printed() {
 /// The failure must not depend on the output that a test harness captures, because that would be lost.
 #[test]
 fn a_test_that_is_stopped_while_it_shrinks_has_told_and_kept_its_failure() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap());
-    child
-        .args(["--exact", "environment::child::is_stopped"])
-        .env(CHILD_KEY, "1")
-        .env("TMPDIR", folder.path());
+    child.args(["--exact", "environment::child::is_stopped"]).env(CHILD_KEY, "1").env("TMPDIR", dir.path());
     let text = text_of(&child.output().unwrap());
     assert!(
         text.contains("environment::child::is_stopped: seed ") && text.contains("the balance is wrong"),
         "{text}"
     );
     let line = text.split("SIM_REPLAY='").nth(1).and_then(|rest| rest.split('\'').next()).unwrap();
-    let kept = std::fs::read_to_string(folder.path().join("kept.txt")).unwrap();
+    let kept = std::fs::read_to_string(dir.path().join("kept.txt")).unwrap();
     assert!(kept.ends_with(&format!("{line} # client: the balance is wrong\n")), "{kept}");
 }
 
@@ -163,17 +160,17 @@ fn sim_until_event_ends_a_short_run_in_the_middle_of_an_instant() {
 
 #[test]
 fn sim_timeline_is_heard_by_a_report_too() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("run.html");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("run.html");
     said("reports", &[("SIM_SEED", "7"), ("SIM_TIMELINE", path.to_str().unwrap())]);
     assert!(std::fs::read_to_string(path).unwrap().starts_with("<!doctype html>"));
 }
 
 #[test]
 fn sim_timeline_writes_the_run_to_a_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let write = |name: &str| {
-        let path = folder.path().join(name);
+        let path = dir.path().join(name);
         said("counts", &[("SIM_SEED", "7"), ("SIM_TIMELINE", path.to_str().unwrap())]);
         std::fs::read_to_string(path).unwrap()
     };
@@ -273,7 +270,8 @@ mod child {
         });
     }
 
-    /// Prints the number of seeds and runs, and how many runs overlapped. Runs wait until `OVERLAPPING_RUNS` have begun.
+    /// Prints the number of seeds and runs, and how many runs overlapped. Runs wait until `OVERLAPPING_RUNS` have
+    /// begun.
     #[test]
     #[expect(clippy::disallowed_methods, reason = "the parent process sets the variables")]
     fn counts() {

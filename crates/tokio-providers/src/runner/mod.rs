@@ -49,8 +49,8 @@ pub use report::{MemberOutcome, MemberReport, Phase, TokioReport};
 /// }
 ///
 /// # fn main() -> std::io::Result<()> {
-/// # let folder = tempfile::tempdir()?;
-/// # let root = folder.path();
+/// # let dir = tempfile::tempdir()?;
+/// # let root = dir.path();
 /// let report = TokioRunner::new(root, 7).servers(1, |_number| Greeter).clients(1, |_number| Caller).run()?;
 /// assert!(report.is_ok(), "{report}");
 /// # Ok(())
@@ -66,10 +66,10 @@ pub struct TokioRunner {
 }
 
 impl TokioRunner {
-    /// Creates a runner without members. Each member gets a folder for its files below `root`, such as
+    /// Creates a runner without members. Each member gets a directory for its files below `root`, such as
     /// `root/server-0`, and its own random stream, which depends on `seed` and the member's name.
     ///
-    /// Missing folders are created. The run does not delete any folder or file.
+    /// Missing directories are created. The run does not delete any directory or file.
     pub fn new(root: impl Into<PathBuf>, seed: u64) -> Self {
         Self {
             root: root.into(),
@@ -128,7 +128,7 @@ impl TokioRunner {
     ///
     /// # Errors
     ///
-    /// If a runtime, a folder or a free port is not available. Failures of members are in the report.
+    /// If a runtime, a directory or a free port is not available. Failures of members are in the report.
     ///
     /// # Panics
     ///

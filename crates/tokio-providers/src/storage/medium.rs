@@ -270,8 +270,8 @@ mod tests {
     #[test]
     fn zeros_fill_the_room_behind_the_end_alone() {
         let root = tempfile::tempdir().unwrap();
-        let folder = Root::new(root.path().to_owned());
-        let (disk, _) = Disk::open(&folder, Path::new("f"), OpenOptions::read_write().create_new()).unwrap();
+        let dir = Root::new(root.path().to_owned());
+        let (disk, _) = Disk::open(&dir, Path::new("f"), OpenOptions::read_write().create_new()).unwrap();
         disk.file.write_all_at(b"kept", 0).unwrap();
         let length = 2 * FILL_BYTES + 1;
         for asked in [length, 3, 0] {

@@ -1,4 +1,4 @@
-//! Files and folders.
+//! Files and directories.
 
 mod file;
 mod medium;
@@ -18,7 +18,7 @@ pub use file::TokioFile;
 use medium::Disk;
 use root::Root;
 
-/// The files below one folder. Operations run on tokio's blocking threads.
+/// The files below one directory. Operations run on tokio's blocking threads.
 ///
 /// If a future is dropped after its first poll, its operation may still take effect, but never in part.
 #[derive(Clone, Debug)]
@@ -27,11 +27,11 @@ pub struct TokioStorageProvider {
 }
 
 impl TokioStorageProvider {
-    /// Creates a provider of the files below the folder `root`, which must exist when a file is first used. The first
-    /// operation opens the folder. All later operations stay in that folder, even if it is renamed or the process
-    /// changes its working directory.
+    /// Creates a provider of the files below the directory `root`, which must exist when a file is first used. The
+    /// first operation opens the directory. All later operations stay in that directory, even if it is renamed or the
+    /// process changes its working directory.
     ///
-    /// Symbolic links are followed, even if they lead out of the folder.
+    /// Symbolic links are followed, even if they lead out of the directory.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: Arc::new(Root::new(root.into())) }
     }
@@ -54,8 +54,9 @@ impl StorageProvider for TokioStorageProvider {
     type File = TokioFile;
     type Lock = TokioLock;
 
-    /// Opens a file as the trait describes. Opening a folder fails with [`IsADirectory`](io::ErrorKind::IsADirectory).
-    /// If the path's parent is a file, the error is [`NotADirectory`](io::ErrorKind::NotADirectory).
+    /// Opens a file as the trait describes. Opening a directory fails with
+    /// [`IsADirectory`](io::ErrorKind::IsADirectory). If the path's parent is a file, the error is
+    /// [`NotADirectory`](io::ErrorKind::NotADirectory).
     fn open(&self, path: &Path, options: OpenOptions) -> impl Future<Output = io::Result<TokioFile>> + use<> {
         let opened = self.at(path, move |root, path| Disk::open(root, path, options));
         async move {
@@ -92,7 +93,7 @@ impl StorageProvider for TokioStorageProvider {
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
         self.at(path, |root, path| {
             match root.open(path, OFlags::RDONLY | OFlags::DIRECTORY)?.sync_all() {
-                // Some network and shared file systems cannot sync folders.
+                // Some network and shared file systems cannot sync directories.
                 Err(error) if error.kind() == io::ErrorKind::InvalidInput => Ok(()),
                 outcome => outcome,
             }
@@ -150,10 +151,10 @@ mod tests {
     use super::TokioStorageProvider;
     use crate::TokioRuntime;
 
-    /// `/proc` cannot sync folders, like some network file systems.
+    /// `/proc` cannot sync directories, like some network file systems.
     #[test]
     #[cfg(target_os = "linux")]
-    fn folders_without_a_barrier_are_in_order() {
+    fn dirs_without_a_barrier_are_in_order() {
         assert!(std::fs::File::open("/proc").unwrap().sync_all().is_err());
         TokioRuntime::new().unwrap().block_on(async {
             TokioStorageProvider::new("/proc").sync_dir(Path::new("")).await.unwrap();

@@ -1,4 +1,4 @@
-//! The folder that contains a provider's files, held by a descriptor.
+//! The directory that contains a provider's files, held by a descriptor.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -13,54 +13,54 @@ use rustix::fs::{AtFlags, Dir, Mode, OFlags, Stat};
 use rustix::io::retry_on_intr;
 use samestep_provider_traits::{DirEntry, FileKind, Metadata};
 
-/// A folder that is opened at its first use. From then on it stays the same folder, even if its path is renamed or
-/// the process changes its working directory.
+/// A directory that is opened at its first use. From then on it stays the same directory, even if its path is renamed
+/// or the process changes its working directory.
 #[derive(Debug)]
 pub(super) struct Root {
     path: PathBuf,
-    folder: OnceLock<OwnedFd>,
+    dir: OnceLock<OwnedFd>,
 }
 
 impl Root {
     pub(super) fn new(path: PathBuf) -> Self {
         // A relative path refers to the current working directory, which may change before the first use.
         let path = std::path::absolute(&path).unwrap_or(path);
-        Self { path, folder: OnceLock::new() }
+        Self { path, dir: OnceLock::new() }
     }
 
-    fn folder(&self) -> io::Result<BorrowedFd<'_>> {
-        if let Some(folder) = self.folder.get() {
-            return Ok(folder.as_fd());
+    fn dir(&self) -> io::Result<BorrowedFd<'_>> {
+        if let Some(dir) = self.dir.get() {
+            return Ok(dir.as_fd());
         }
         let flags = SEARCH | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let opened = retry_on_intr(|| rustix::fs::open(&self.path, flags, Mode::empty()))?;
-        Ok(self.folder.get_or_init(|| opened).as_fd())
+        Ok(self.dir.get_or_init(|| opened).as_fd())
     }
 
-    /// Opens the file or folder at `path`.
+    /// Opens the file or directory at `path`.
     pub(super) fn open(&self, path: &Path, flags: OFlags) -> io::Result<File> {
         self.open_with_mode(path, flags, NEW_FILE_MODE)
     }
 
     /// The same as [`Self::open`]. A created file gets these permissions, minus the umask.
     pub(super) fn open_with_mode(&self, path: &Path, flags: OFlags, mode: Mode) -> io::Result<File> {
-        let folder = self.folder()?;
-        let open = || rustix::fs::openat(folder, named(path), flags | OFlags::CLOEXEC, mode);
+        let dir = self.dir()?;
+        let open = || rustix::fs::openat(dir, named(path), flags | OFlags::CLOEXEC, mode);
         Ok(retry_on_intr(open)?.into())
     }
 
-    /// Creates a folder and its parents, including the root.
+    /// Creates a directory and its parents, including the root.
     pub(super) fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        let folder = match self.folder() {
+        let dir = match self.dir() {
             Err(error) if error.kind() == ErrorKind::NotFound => {
                 std::fs::create_dir_all(&self.path)?;
-                self.folder()?
+                self.dir()?
             }
-            folder => folder?,
+            dir => dir?,
         };
         let above = path.ancestors().filter(|path| !path.as_os_str().is_empty());
         for path in above.collect::<Vec<_>>().into_iter().rev() {
-            match retry_on_intr(|| rustix::fs::mkdirat(folder, path, NEW_FOLDER_MODE)) {
+            match retry_on_intr(|| rustix::fs::mkdirat(dir, path, NEW_DIR_MODE)) {
                 Ok(()) => {}
                 Err(_) if self.metadata(path).is_ok_and(|it| it.kind == FileKind::Directory) => {}
                 Err(errno) => return Err(errno.into()),
@@ -70,27 +70,27 @@ impl Root {
     }
 
     pub(super) fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let folder = self.folder()?;
-        Ok(retry_on_intr(|| rustix::fs::renameat(folder, named(from), folder, named(to)))?)
+        let dir = self.dir()?;
+        Ok(retry_on_intr(|| rustix::fs::renameat(dir, named(from), dir, named(to)))?)
     }
 
     /// Removes a file.
     pub(super) fn remove(&self, path: &Path) -> io::Result<()> {
-        let folder = self.folder()?;
-        Ok(retry_on_intr(|| rustix::fs::unlinkat(folder, named(path), AtFlags::empty()))?)
+        let dir = self.dir()?;
+        Ok(retry_on_intr(|| rustix::fs::unlinkat(dir, named(path), AtFlags::empty()))?)
     }
 
-    /// Removes an empty folder.
+    /// Removes an empty directory.
     pub(super) fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        let folder = self.folder()?;
-        Ok(retry_on_intr(|| rustix::fs::unlinkat(folder, named(path), AtFlags::REMOVEDIR))?)
+        let dir = self.dir()?;
+        Ok(retry_on_intr(|| rustix::fs::unlinkat(dir, named(path), AtFlags::REMOVEDIR))?)
     }
 
-    /// The entries of a folder, in the order of their names' bytes.
+    /// The entries of a directory, in the order of their names' bytes.
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
-        let folder = self.open(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
+        let dir = self.open(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let mut entries = Vec::new();
-        for entry in Dir::read_from(&folder)? {
+        for entry in Dir::read_from(&dir)? {
             let entry = entry?;
             let name = entry.file_name();
             if [c".", c".."].contains(&name) {
@@ -99,7 +99,7 @@ impl Root {
             // Some file systems do not report the type here.
             let kind = match entry.file_type() {
                 rustix::fs::FileType::Unknown => {
-                    metadata_of(&rustix::fs::statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?).kind
+                    metadata_of(&rustix::fs::statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW)?).kind
                 }
                 kind => kind_of(kind),
             };
@@ -111,15 +111,15 @@ impl Root {
     }
 
     pub(super) fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        let folder = self.folder()?;
-        let stat = retry_on_intr(|| rustix::fs::statat(folder, named(path), AtFlags::empty()))?;
+        let dir = self.dir()?;
+        let stat = retry_on_intr(|| rustix::fs::statat(dir, named(path), AtFlags::empty()))?;
         Ok(metadata_of(&stat))
     }
 
     /// Total and free bytes of the file system.
     pub(super) fn space(&self) -> io::Result<(u64, u64)> {
-        let folder = self.folder()?;
-        let found = retry_on_intr(|| rustix::fs::fstatvfs(folder))?;
+        let dir = self.dir()?;
+        let found = retry_on_intr(|| rustix::fs::fstatvfs(dir))?;
         let bytes = |blocks: u64| blocks.saturating_mul(found.f_frsize);
         Ok((bytes(found.f_blocks), bytes(found.f_bavail)))
     }
@@ -194,7 +194,7 @@ fn kind_of(kind: rustix::fs::FileType) -> FileKind {
     }
 }
 
-/// Opens a folder that may be searched, even if it may not be listed.
+/// Opens a directory that may be searched, even if it may not be listed.
 #[cfg(any(target_os = "linux", target_os = "android"))]
 const SEARCH: OFlags = OFlags::PATH;
 #[cfg(not(any(target_os = "linux", target_os = "android")))]
@@ -202,7 +202,7 @@ const SEARCH: OFlags = OFlags::RDONLY;
 
 /// Before the umask.
 const NEW_FILE_MODE: Mode = Mode::from_raw_mode(0o666);
-const NEW_FOLDER_MODE: Mode = Mode::from_raw_mode(0o777);
+const NEW_DIR_MODE: Mode = Mode::from_raw_mode(0o777);
 
 #[cfg(test)]
 mod tests {

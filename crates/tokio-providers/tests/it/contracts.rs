@@ -1,4 +1,4 @@
-//! The contract suites of the traits. Each case has its own runtime and root folder.
+//! The contract suites of the traits. Each case has its own runtime and root directory.
 
 use std::future::Future;
 
@@ -18,7 +18,7 @@ const NEED_POWER_CUT: [&str; 7] = [
     "an_unsynced_removal_of_a_folder_is_whole",
 ];
 
-/// Provides a new root folder and runtime for each case.
+/// Provides a new root directory and runtime for each case.
 struct Fresh;
 
 impl Harness for Fresh {

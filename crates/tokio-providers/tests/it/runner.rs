@@ -134,7 +134,7 @@ impl<P: Providers> Workload<P> for Deaf {
     }
 }
 
-/// Runs in a new root folder, with limits long enough for a busy machine.
+/// Runs in a new root directory, with limits long enough for a busy machine.
 fn run(build: impl FnOnce(TokioRunner) -> TokioRunner) -> TokioReport {
     let root = tempfile::tempdir().unwrap();
     let report =

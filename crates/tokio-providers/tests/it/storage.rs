@@ -40,7 +40,7 @@ fn what_a_reader_may_not_do_is_denied() {
 }
 
 #[test]
-fn a_folder_is_no_file() {
+fn a_dir_is_no_file() {
     run(|world| async move {
         world.storage().create_dir_all(Path::new("d")).await.unwrap();
         for options in [OpenOptions::read_only(), OpenOptions::read_write()] {
@@ -143,15 +143,15 @@ fn locks_are_kept_across_providers() {
     });
 }
 
-/// Operators rename folders of running programs. The program stays in the folder that it opened.
+/// Operators rename directories of running programs. The program stays in the directory that it opened.
 #[test]
-fn a_provider_stays_in_its_folder() {
+fn a_provider_stays_in_its_dir() {
     let parent = tempfile::tempdir().unwrap();
     let (data, old) = (parent.path().join("data"), parent.path().join("old"));
     TokioRuntime::new().unwrap().block_on(async {
         let world = TokioProviders::new(&data, 1);
         let storage = world.storage();
-        // Creating a folder also creates the root.
+        // Creating a directory also creates the root.
         storage.create_dir_all(Path::new("a/b")).await.unwrap();
         std::fs::rename(&data, &old).unwrap();
         std::fs::create_dir(&data).unwrap();

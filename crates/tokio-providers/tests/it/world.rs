@@ -6,7 +6,7 @@ use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_test_support::HANG_TIMEOUT;
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 
-/// Runs `test` in a new root folder, and fails if it hangs.
+/// Runs `test` in a new root directory, and fails if it hangs.
 pub(crate) fn run<Fut: Future<Output = ()>>(test: impl FnOnce(TokioProviders) -> Fut) {
     let root = tempfile::tempdir().unwrap();
     let world = TokioProviders::new(root.path(), 7);

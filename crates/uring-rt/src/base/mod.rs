@@ -1,4 +1,4 @@
-//! Small safe types that all other folders share, such as clocks, histograms, slots and kernel features.
+//! Small safe types that all other directories share, such as clocks, histograms, slots and kernel features.
 
 pub(crate) mod affinity;
 pub(crate) mod arena_info;

@@ -14,10 +14,10 @@ use crate::base::clock::monotonic;
 use crate::io_scheduler::Direction;
 use crate::{TaskQueue, UringFile, UringJoinHandle, UringProviders};
 
-/// A folder with one file, which is removed when this is dropped.
+/// A directory with one file, which is removed when this is dropped.
 #[derive(Debug)]
 pub(super) struct Scratch {
-    folder: PathBuf,
+    dir: PathBuf,
     bytes: u64,
     is_gone: Cell<bool>,
 }
@@ -55,33 +55,33 @@ pub(super) struct Progress {
 }
 
 impl Scratch {
-    /// Creates a folder for `command` in `folder`, for a file of this size.
+    /// Creates a directory for `command` in `dir`, for a file of this size.
     ///
     /// # Errors
     ///
-    /// The folder cannot be created, or the file would take more than half of the free space.
-    pub(super) fn new(folder: &Path, command: &str, bytes: u64) -> Result<Self, CommandError> {
+    /// The directory cannot be created, or the file would take more than half of the free space.
+    pub(super) fn new(dir: &Path, command: &str, bytes: u64) -> Result<Self, CommandError> {
         let told = |error: io::Error| {
-            CommandError::new(format!("cannot create a file in {}: {error}", folder.display()))
+            CommandError::new(format!("cannot create a file in {}: {error}", dir.display()))
         };
-        let space = rustix::fs::statvfs(folder).map_err(|errno| told(errno.into()))?;
+        let space = rustix::fs::statvfs(dir).map_err(|errno| told(errno.into()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
         if bytes > free / 2 {
             let (wanted, free) = (Bytes(bytes), Bytes(free));
             return Err(CommandError::new(format!(
                 "a file of {wanted} would take more than half of the {free} that are free in {}: choose a smaller \
                  --size-mib, or another --folder",
-                folder.display()
+                dir.display()
             )));
         }
-        let own = folder.join(format!("samestep-{command}.{}", monotonic().as_nanos()));
+        let own = dir.join(format!("samestep-{command}.{}", monotonic().as_nanos()));
         std::fs::create_dir(&own).map_err(told)?;
-        Ok(Self { folder: own, bytes, is_gone: Cell::new(false) })
+        Ok(Self { dir: own, bytes, is_gone: Cell::new(false) })
     }
 
-    /// The folder of the file.
-    pub(super) fn folder(&self) -> &Path {
-        &self.folder
+    /// The directory of the file.
+    pub(super) fn dir(&self) -> &Path {
+        &self.dir
     }
 
     /// Opens the file for direct I/O. The first call writes it in full.
@@ -89,9 +89,9 @@ impl Scratch {
         let options = OpenOptions::read_write().create().direct();
         let file = match world.storage().open(Path::new(FILE_NAME), options).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => {
-                let folder = self.folder.parent().unwrap_or(&self.folder).display();
+                let dir = self.dir.parent().unwrap_or(&self.dir).display();
                 return Err(CommandError::new(format!(
-                    "the file system of {folder} has no direct I/O, which measurements need: choose a --folder on the \
+                    "the file system of {dir} has no direct I/O, which measurements need: choose a --folder on the \
                      disk to measure"
                 )));
             }
@@ -111,11 +111,11 @@ impl Scratch {
         Ok(file)
     }
 
-    /// Removes the names of folder and file. Open descriptors stay valid, and the space is freed when this process
+    /// Removes the names of directory and file. Open descriptors stay valid, and the space is freed when this process
     /// ends.
     pub(super) fn hide(&self) -> io::Result<()> {
         self.is_gone.set(true);
-        std::fs::remove_dir_all(&self.folder)
+        std::fs::remove_dir_all(&self.dir)
     }
 
     /// Starts a load on the file, as tasks of `queue`.
@@ -160,7 +160,7 @@ impl Drop for Scratch {
         if !self.is_gone.get()
             && let Err(error) = self.hide()
         {
-            eprintln!("samestep-uring: could not remove the test folder {}: {error}", self.folder.display());
+            eprintln!("samestep-uring: could not remove the test folder {}: {error}", self.dir.display());
         }
     }
 }

@@ -16,7 +16,7 @@ use crate::{IoProperties, Latency, Runtime, Shares, TaskGroup, UringProviders};
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
     pub(super) lasts: Duration,
-    pub(super) folder: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) size_mib: u64,
     pub(super) properties: PathBuf,
     pub(super) rounds: u32,
@@ -50,14 +50,14 @@ struct Outcome {
 /// alternate in rounds, so that other load on the machine affects them alike.
 pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
     let properties = IoProperties::read(&plan.properties)?;
-    let folder = std::path::absolute(&plan.folder)?;
+    let dir = std::path::absolute(&plan.dir)?;
     let bytes = plan.size_mib.max(4).saturating_mul(MIB);
     eprintln!(
         "this command writes a file of {} in {}, and removes it afterwards",
         Bytes(bytes),
-        folder.display()
+        dir.display()
     );
-    let scratch = Scratch::new(&folder, "latency", bytes)?;
+    let scratch = Scratch::new(&dir, "latency", bytes)?;
     let (before, progress) = (Stolen::read(), Progress::new(plan.lasts));
     let phases = [Beside::Nothing, Beside::Bulk, Beside::ScheduledBulk];
     let each = plan.lasts / (plan.rounds.max(1) * 3);
@@ -70,13 +70,13 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
                 Beside::Nothing | Beside::Bulk => IoProperties::new(),
             };
             let runtime = Runtime::builder().io_properties(known).build()?;
-            let world = runtime.providers(scratch.folder(), u64::from(round))?;
+            let world = runtime.providers(scratch.dir(), u64::from(round))?;
             let outcome = runtime.block_on(measure(&world, &scratch, (beside, plan.bulk), each))?;
             if beside == Beside::ScheduledBulk && runtime.stats().io_devices.is_empty() {
                 let file = plan.properties.display();
                 return Err(CommandError::new(format!(
                     "{file} has no properties for the device of {}: measure that device with `samestep-uring tune`",
-                    folder.display()
+                    dir.display()
                 )));
             }
             runtime.shutdown()?;

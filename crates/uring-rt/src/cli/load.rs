@@ -42,11 +42,11 @@ fn count(counter: &Cell<u64>) {
 pub(super) async fn work(
     shard: &Shard,
     counts: &Counts,
-    folder: &Path,
+    dir: &Path,
     seed: u64,
     until: Duration,
 ) -> Result<(), CommandError> {
-    let world = shard.providers(folder, seed.wrapping_add(shard.number() as u64))?;
+    let world = shard.providers(dir, seed.wrapping_add(shard.number() as u64))?;
     let listener = world.network().bind(SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)).await?;
     let address = listener.local_addr()?;
     let (over, inside) = (CancelToken::new(), Gate::new());

@@ -44,13 +44,13 @@ enum Command {
         #[arg(long, default_value_t = 2000)]
         events: usize,
     },
-    /// Measures the device of a folder, and prints its properties for `RuntimeBuilder::io_properties`.
+    /// Measures the device of a directory, and prints its properties for `RuntimeBuilder::io_properties`.
     ///
     /// Writes a file, reads and writes it in several ways, and removes it.
     Tune {
-        /// A folder on the device.
-        #[arg(long)]
-        folder: PathBuf,
+        /// A directory on the device.
+        #[arg(long = "folder")]
+        dir: PathBuf,
         /// How long to measure after the file is written: seconds, or a number with the unit s, m or h.
         #[arg(long = "for", value_parser = parse_duration, default_value = "30s")]
         lasts: Duration,
@@ -70,9 +70,9 @@ enum Command {
     /// The short reads belong to a class with many shares. They are measured alone, beside a bulk load that saturates
     /// the disk, and beside the same load when both are scheduled.
     Latency {
-        /// A folder on the device.
-        #[arg(long)]
-        folder: PathBuf,
+        /// A directory on the device.
+        #[arg(long = "folder")]
+        dir: PathBuf,
         /// The properties of the device, as written by `tune`.
         #[arg(long)]
         properties: PathBuf,
@@ -106,9 +106,9 @@ enum Command {
         /// The seed of the random numbers. Timing varies too, so no two runs are the same.
         #[arg(long, default_value_t = 1)]
         seed: u64,
-        /// The folder in which to create the folder for the test's files.
-        #[arg(long, default_value = ".")]
-        folder: PathBuf,
+        /// The directory in which to create the directory for the test's files.
+        #[arg(long = "folder", default_value = ".")]
+        dir: PathBuf,
     },
 }
 
@@ -136,14 +136,14 @@ pub fn run() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Info { driver } => info(driver.choice()),
         Command::Preempt { events } => preempt::run(events),
-        Command::Tune { folder, lasts, size_mib, out, driver } => {
-            tune::run(&tune::Plan { lasts, driver: driver.choice(), folder, size_mib, out })
+        Command::Tune { dir, lasts, size_mib, out, driver } => {
+            tune::run(&tune::Plan { lasts, driver: driver.choice(), dir, size_mib, out })
         }
-        Command::Latency { folder, properties, lasts, rounds, size_mib, bulk } => {
-            latency::run(&latency::Plan { lasts, folder, size_mib, properties, rounds, bulk })
+        Command::Latency { dir, properties, lasts, rounds, size_mib, bulk } => {
+            latency::run(&latency::Plan { lasts, dir, size_mib, properties, rounds, bulk })
         }
-        Command::Soak { lasts, shards, driver, seed, folder } => {
-            soak::run(&soak::Plan { lasts, shards, driver: driver.choice(), seed, folder })
+        Command::Soak { lasts, shards, driver, seed, dir } => {
+            soak::run(&soak::Plan { lasts, shards, driver: driver.choice(), seed, dir })
         }
     };
     match done {

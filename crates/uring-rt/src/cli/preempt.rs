@@ -21,12 +21,12 @@ use crate::{CompletionMode, Latency, Runtime, Shares, TaskGroup, UringProviders,
 /// causes: an event for a task of a latency-sensitive queue, and the due turn of such a queue.
 pub(super) fn run(events: usize) -> Result<(), CommandError> {
     let events = events.max(1);
-    let folder = std::env::current_dir()?;
+    let dir = std::env::current_dir()?;
     for (mode, name) in [(CompletionMode::Deferred, "deferred"), (CompletionMode::Cooperative, "cooperative")]
     {
         let before = Stolen::read();
         let runtime = Runtime::builder().task_run(mode).build()?;
-        let world = runtime.providers(&folder, 1)?;
+        let world = runtime.providers(&dir, 1)?;
         let delays = runtime.block_on(on_events(world.clone(), events))?;
         print(format_args!("an event on the latency ring, {name} task run\n{delays}"))?;
         let late = runtime.block_on(on_time(world.task(), events))?;

@@ -20,25 +20,25 @@ pub(super) struct Plan {
     pub(super) shards: usize,
     pub(super) driver: DriverChoice,
     pub(super) seed: u64,
-    pub(super) folder: PathBuf,
+    pub(super) dir: PathBuf,
 }
 
 /// Runs the load twice: a short warm-up, and then the rest of the time. Compares the resources of the process after
 /// each.
 pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
     let builder = Runtime::builder().driver(plan.driver);
-    let folder = tempfile_in(&plan.folder)?;
-    let shared = (plan.clone(), folder.clone());
+    let dir = tempfile_in(&plan.dir)?;
+    let shared = (plan.clone(), dir.clone());
     let outcomes = run_shards(plan.shards, &builder, move |shard| {
-        let (plan, folder) = shared.clone();
+        let (plan, dir) = shared.clone();
         async move {
             match shard.number() {
-                0 => lead(shard, plan, &folder).await.map_err(|error| error.to_string()),
+                0 => lead(shard, plan, &dir).await.map_err(|error| error.to_string()),
                 _ => Ok(()),
             }
         }
     });
-    let removed = std::fs::remove_dir_all(&folder);
+    let removed = std::fs::remove_dir_all(&dir);
     for outcome in outcomes? {
         outcome.map_err(CommandError::new)?;
     }
@@ -48,20 +48,20 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
 /// The shared state of each shard.
 type Site = (Shard, Counts);
 
-async fn lead(shard: Shard, plan: Plan, folder: &Path) -> Result<(), CommandError> {
+async fn lead(shard: Shard, plan: Plan, dir: &Path) -> Result<(), CommandError> {
     let sites = Sharded::start(&shard.caller(), |shard| async move { (shard, Counts::default()) }).await?;
     let warm_up = (plan.lasts / 10).min(WARM_UP_MAX);
-    run_phase(&shard, &sites, &plan, folder, warm_up).await?;
-    let before = Level::measure(&shard, &sites, folder).await?;
+    run_phase(&shard, &sites, &plan, dir, warm_up).await?;
+    let before = Level::measure(&shard, &sites, dir).await?;
     print(format_args!("after a warm-up of {warm_up:?}: {before}\n"))?;
-    run_phase(&shard, &sites, &plan, folder, plan.lasts - warm_up).await?;
-    let mut after = Level::measure(&shard, &sites, folder).await?;
+    run_phase(&shard, &sites, &plan, dir, plan.lasts - warm_up).await?;
+    let mut after = Level::measure(&shard, &sites, dir).await?;
     // On a busy machine, the last connections may take longer than one pause to close. A leak stays.
     for _ in 0..PAUSES_MAX {
         if after.is_flat(&before) {
             break;
         }
-        after = Level::measure(&shard, &sites, folder).await?;
+        after = Level::measure(&shard, &sites, dir).await?;
     }
     print(format_args!("after {:?}: {after}\n", plan.lasts))?;
     let counts = sites.map_reduce(|site| async move { site.1.read() }, [0; 5], add).await?;
@@ -83,15 +83,15 @@ async fn run_phase(
     shard: &Shard,
     sites: &Sharded<Site>,
     plan: &Plan,
-    folder: &Path,
+    dir: &Path,
     lasts: Duration,
 ) -> Result<(), CommandError> {
-    let world = shard.providers(folder, plan.seed)?;
+    let world = shard.providers(dir, plan.seed)?;
     let is_over = Rc::new(Cell::new(false));
     let telling = {
         let (world, shard, sites, is_over) =
             (world.clone(), shard.clone(), sites.clone(), Rc::clone(&is_over));
-        let folder = folder.to_owned();
+        let dir = dir.to_owned();
         world.clone().task().spawn("tells", async move {
             let (start, is_live) = (monotonic(), std::io::stderr().is_terminal());
             let step = if is_live { Duration::from_secs(1) } else { Duration::from_secs(30) };
@@ -108,14 +108,14 @@ async fn run_phase(
                     let _ = std::io::stderr().flush();
                 }
             }
-            drop(folder);
+            drop(dir);
         })
     };
-    let (folder, seed) = (folder.to_owned(), plan.seed);
+    let (dir, seed) = (dir.to_owned(), plan.seed);
     let until = monotonic() + lasts;
     let worked = sites.invoke_on_all(move |site| {
-        let folder = folder.clone();
-        async move { work(&site.0, &site.1, &folder, seed, until).await.map_err(|error| error.to_string()) }
+        let dir = dir.clone();
+        async move { work(&site.0, &site.1, &dir, seed, until).await.map_err(|error| error.to_string()) }
     });
     let worked = worked.await;
     is_over.set(true);
@@ -140,8 +140,8 @@ struct Level {
 
 impl Level {
     /// Measures after a pause in which the load settles.
-    async fn measure(shard: &Shard, sites: &Sharded<Site>, folder: &Path) -> Result<Self, CommandError> {
-        let world = shard.providers(folder, 1)?;
+    async fn measure(shard: &Shard, sites: &Sharded<Site>, dir: &Path) -> Result<Self, CommandError> {
+        let world = shard.providers(dir, 1)?;
         // A connection that the client dropped is closed when its peer closes it.
         world.time().sleep(QUIET).await;
         Self::measure_now(shard, sites).await
@@ -198,9 +198,9 @@ impl std::fmt::Display for Level {
     }
 }
 
-/// Creates a folder for this run.
-fn tempfile_in(folder: &Path) -> std::io::Result<PathBuf> {
-    let own = folder.join(format!("samestep-soak.{}", monotonic().as_nanos()));
+/// Creates a directory for this run.
+fn tempfile_in(dir: &Path) -> std::io::Result<PathBuf> {
+    let own = dir.join(format!("samestep-soak.{}", monotonic().as_nanos()));
     std::fs::create_dir(&own)?;
     Ok(own)
 }

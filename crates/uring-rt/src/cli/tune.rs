@@ -19,7 +19,7 @@ use crate::{
 pub(super) struct Plan {
     pub(super) lasts: Duration,
     pub(super) driver: DriverChoice,
-    pub(super) folder: PathBuf,
+    pub(super) dir: PathBuf,
     pub(super) size_mib: u64,
     pub(super) out: Option<PathBuf>,
 }
@@ -43,17 +43,17 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
         "this command writes a file of {} in {}, reads and writes it for {:?}, and removes it afterwards; other load on \
          the device distorts the result",
         Bytes(bytes),
-        plan.folder.display(),
+        plan.dir.display(),
         plan.lasts
     );
-    let folder = std::path::absolute(&plan.folder)?;
-    let scratch = Scratch::new(&folder, "tune", bytes)?;
+    let dir = std::path::absolute(&plan.dir)?;
+    let scratch = Scratch::new(&dir, "tune", bytes)?;
     let runtime = Runtime::builder().driver(plan.driver).build()?;
-    let world = runtime.providers(scratch.folder(), 1)?;
+    let world = runtime.providers(scratch.dir(), 1)?;
     let measured = runtime.block_on(measure(&world, &scratch, plan.lasts))?;
     runtime.shutdown()?;
     drop(scratch);
-    let properties = IoProperties::new().folder(&folder, measured.properties())?;
+    let properties = IoProperties::new().folder(&dir, measured.properties())?;
     let text = format!("{}{properties}", measured.comments());
     match &plan.out {
         Some(out) => write_to(out, &text),

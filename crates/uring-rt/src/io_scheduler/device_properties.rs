@@ -45,10 +45,10 @@ pub struct DeviceProperties {
 ///
 /// # File format
 ///
-/// `samestep-uring tune` writes a file in this format, and [`Self::read`] reads it. A section is named after a folder,
-/// and describes the device of its file system. A section can also be named after the major and minor number of a
-/// device, such as `[259:0]`. Prefer a folder, because device numbers can change at a reboot. Each section has all
-/// values of [`DeviceProperties`], with times in microseconds. A `#` begins a comment.
+/// `samestep-uring tune` writes a file in this format, and [`Self::read`] reads it. A section is named after a
+/// directory, and describes the device of its file system. A section can also be named after the major and minor number
+/// of a device, such as `[259:0]`. Prefer a directory, because device numbers can change at a reboot. Each section has
+/// all values of [`DeviceProperties`], with times in microseconds. A `#` begins a comment.
 ///
 /// ```
 /// use samestep_uring_rt::{IoProperties, Runtime};
@@ -77,7 +77,7 @@ pub struct IoProperties {
 #[derive(Debug)]
 pub(crate) struct DeviceEntry {
     number: (u32, u32),
-    /// The folder or number by which it was added.
+    /// The directory or number by which it was added.
     name: String,
     pub(crate) properties: DeviceProperties,
     pub(crate) budget: Budget,
@@ -118,10 +118,10 @@ pub enum PropertiesError {
         /// The name of the missing property.
         name: &'static str,
     },
-    /// The folder of a section cannot be read.
+    /// The directory of a section cannot be read.
     #[error("section [{}] names a folder that could not be read: correct its path", folder.display())]
     Folder {
-        /// The path of the folder.
+        /// The path of the directory.
         folder: PathBuf,
         /// The system's error.
         source: io::Error,
@@ -190,7 +190,7 @@ impl IoProperties {
     ///
     /// # Errors
     ///
-    /// If the folder cannot be read.
+    /// If the directory cannot be read.
     pub fn folder(self, folder: &Path, properties: DeviceProperties) -> io::Result<Self> {
         let number = device_of(folder)?;
         let name = section_name(folder).map_or_else(|| name_of(number), str::to_owned);
@@ -270,13 +270,13 @@ fn name_of((major, minor): (u32, u32)) -> String {
     format!("{major}:{minor}")
 }
 
-/// The device number that a section is named after, or `None` if the name is a folder.
+/// The device number that a section is named after, or `None` if the name is a directory.
 fn number_of(name: &str) -> Option<(u32, u32)> {
     let (major, minor) = name.split_once(':')?;
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// The path of `folder`, if a section with this name is parsed as the same folder.
+/// The path of `folder`, if a section with this name is parsed as the same directory.
 fn section_name(folder: &Path) -> Option<&str> {
     let name = folder.to_str()?;
     let is_kept = name == name.trim() && !name.contains(['#', '\n', '\r']) && number_of(name).is_none();

@@ -13,8 +13,9 @@ use super::{ListenOptions, UringListener, UringNetwork, UringSocket, UringStream
 /// Creates sockets from existing descriptors. These can come from a service manager (`LISTEN_FDS`) or a parent process,
 /// or have an abstract name.
 ///
-/// Each method takes any owner of a descriptor, for example a [`std::net::TcpListener`]. It sets close-on-exec, and makes
-/// a listener non-blocking and any other socket blocking. Other processes that share the socket see that mode, too.
+/// Each method takes any owner of a descriptor, for example a [`std::net::TcpListener`]. It sets close-on-exec, and
+/// makes a listener non-blocking and any other socket blocking. Other processes that share the socket see that mode,
+/// too.
 ///
 /// # Errors
 ///

@@ -140,8 +140,8 @@ impl UringNetwork {
         async move { bound }
     }
 
-    /// Connects to the Unix socket that listens at `path`. While its backlog is full, this retries at intervals of up to
-    /// 50 ms.
+    /// Connects to the Unix socket that listens at `path`. While its backlog is full, this retries at intervals of up
+    /// to 50 ms.
     ///
     /// # Errors
     ///

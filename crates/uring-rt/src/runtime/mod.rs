@@ -147,7 +147,7 @@ impl Runtime {
     ///
     /// # Errors
     ///
-    /// If `root` is not a folder or cannot be opened.
+    /// If `root` is not a directory or cannot be opened.
     pub fn providers(&self, root: impl AsRef<Path>, seed: u64) -> io::Result<UringProviders> {
         UringProviders::new(&self.core, root.as_ref(), seed)
     }
@@ -300,8 +300,8 @@ impl RuntimeBuilder {
     }
 
     /// Sets how late a timer may fire, so that one wake-up serves many timers. Default: zero, each timer wakes the
-    /// shard at its deadline. With a slack, timers wake an idle shard only at multiples of it. No timer fires early, and
-    /// timers keep their order. tokio and monoio behave like a slack of 2 ms.
+    /// shard at its deadline. With a slack, timers wake an idle shard only at multiples of it. No timer fires early,
+    /// and timers keep their order. tokio and monoio behave like a slack of 2 ms.
     pub fn timer_slack(self, at_most: Duration) -> Self {
         Self { timer_slack: at_most, ..self }
     }

@@ -1,4 +1,4 @@
-//! Threads for calls that block because io_uring lacks them: name look-ups, folders, locks.
+//! Threads for calls that block because io_uring lacks them: name look-ups, directories, locks.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -197,8 +197,8 @@ mod tests {
 
     use super::BlockingPool;
 
-    /// A host whose name servers do not answer can keep all threads busy. Callers give up and try again meanwhile. Their
-    /// old look-ups must not delay those of other names.
+    /// A host whose name servers do not answer can keep all threads busy. Callers give up and try again meanwhile.
+    /// Their old look-ups must not delay those of other names.
     #[test]
     fn a_lookup_that_nobody_awaits_is_left_out() {
         let (pool, runs) = (BlockingPool::new(1), Arc::new(AtomicU32::new(0)));

@@ -57,7 +57,7 @@ pub(crate) struct ShardCore {
     /// The tasks that have been polled and have not ended. New tasks are only in their queues.
     tasks: TaskSet,
     pub(crate) residents: ShardLocals,
-    /// For calls that io_uring lacks, such as those on folders and locks.
+    /// For calls that io_uring lacks, such as those on directories and locks.
     pub(crate) pool: BlockingPool,
     /// For look-ups of host names, which may take long and cannot be cancelled.
     pub(crate) name_pool: BlockingPool,

@@ -214,7 +214,7 @@ impl Shard {
     ///
     /// # Errors
     ///
-    /// If `root` is not a folder or cannot be opened.
+    /// If `root` is not a directory or cannot be opened.
     pub fn providers(
         &self,
         root: impl AsRef<std::path::Path>,

@@ -46,8 +46,8 @@ impl UringStorage {
     ///
     /// # Errors
     ///
-    /// [`AlreadyExists`](ErrorKind::AlreadyExists) if there is a file or folder at `path`, and the errors of creating
-    /// the file.
+    /// [`AlreadyExists`](ErrorKind::AlreadyExists) if there is a file or directory at `path`, and the errors of
+    /// creating the file.
     pub fn create_immutable(
         &self,
         path: &Path,

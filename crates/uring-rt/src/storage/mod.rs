@@ -1,4 +1,4 @@
-//! Files and folders. Operations run on the ring if the oldest supported kernel has them there, and on threads
+//! Files and directories. Operations run on the ring if the oldest supported kernel has them there, and on threads
 //! otherwise.
 
 pub(crate) mod close;
@@ -39,14 +39,14 @@ use crate::sys::{
     Completion, CompletionHandler, DmaBuffer, OnDrop, RingId, Stat, Submission, TAG_UNTOLD, own,
 };
 
-/// The storage provider of one shard: files and folders below a root folder. All paths are relative to the root.
+/// The storage provider of one shard: files and directories below a root directory. All paths are relative to the root.
 #[derive(Clone)]
 pub struct UringStorage {
     core: Rc<ShardCore>,
     root: Rc<Root>,
 }
 
-/// The root folder, which owns the operations that are relative to it.
+/// The root directory, which owns the operations that are relative to it.
 struct Root(Arc<OwnedFd>);
 
 /// An exclusive lock on a file, from [`StorageProvider::lock`]. Dropping this value releases the lock.
@@ -63,7 +63,7 @@ impl UringStorage {
     }
 
     /// Creates a hard link: the file at `from` also gets the path `to`. The new name is durable after
-    /// [`sync_dir`](StorageProvider::sync_dir) of the folder that contains it.
+    /// [`sync_dir`](StorageProvider::sync_dir) of the directory that contains it.
     ///
     /// # Errors
     ///
@@ -74,7 +74,7 @@ impl UringStorage {
     }
 
     /// Creates a temporary file without a name, for reading and writing. Its bytes are stored in the file system of
-    /// `folder`. The file is deleted when it is closed, or when the process ends. Of all `options`, only
+    /// `dir`. The file is deleted when it is closed, or when the process ends. Of all `options`, only
     /// [`OpenOptions::direct`] has an effect.
     ///
     /// # Errors
@@ -82,16 +82,16 @@ impl UringStorage {
     /// [`Unsupported`](ErrorKind::Unsupported) if the file system lacks unnamed files or direct I/O.
     pub fn create_unnamed(
         &self,
-        folder: &Path,
+        dir: &Path,
         options: OpenOptions,
     ) -> impl Future<Output = io::Result<UringFile>> + use<> {
-        let (storage, folder) = (self.clone(), c_path(folder));
+        let (storage, dir) = (self.clone(), c_path(dir));
         let named = OpenOptions::read_write();
         let options = if options.is_direct() { named.direct() } else { named };
         async move {
             // With `EXCL` the file cannot be given a name later.
             let flags = open_flags(options) | OFlags::TMPFILE | OFlags::EXCL;
-            storage.open_file(folder?, flags, options).await
+            storage.open_file(dir?, flags, options).await
         }
     }
 
@@ -101,7 +101,7 @@ impl UringStorage {
     /// # Errors
     ///
     /// [`InvalidInput`](ErrorKind::InvalidInput) if the file was opened for appending, as the kernel then ignores
-    /// offsets. [`IsADirectory`](ErrorKind::IsADirectory) if `file` is a folder.
+    /// offsets. [`IsADirectory`](ErrorKind::IsADirectory) if `file` is a directory.
     pub fn file_from<F: Into<OwnedFd>>(
         &self,
         file: F,
@@ -122,8 +122,8 @@ impl UringStorage {
         }
     }
 
-    /// Removes an empty folder. The removal is durable after [`sync_dir`](StorageProvider::sync_dir) of the parent
-    /// folder.
+    /// Removes an empty directory. The removal is durable after [`sync_dir`](StorageProvider::sync_dir) of the parent
+    /// directory.
     ///
     /// # Errors
     ///
@@ -194,7 +194,7 @@ impl UringStorage {
         result.map(|_| stat)
     }
 
-    /// Runs `job` on a thread that may block, with the root folder.
+    /// Runs `job` on a thread that may block, with the root directory.
     async fn on_thread<T: Send + 'static>(
         &self,
         job: impl FnOnce(&OwnedFd) -> io::Result<T> + Send + 'static,
@@ -226,15 +226,13 @@ impl StorageProvider for UringStorage {
         let (storage, path) = (self.clone(), relative_path(path));
         async move {
             let path = path?;
-            let folders: Vec<&Path> =
-                path.ancestors().filter(|folder| !folder.as_os_str().is_empty()).collect();
-            for folder in folders.into_iter().rev() {
-                let made = storage
-                    .operate(Submission::mk_dir_at(&*storage.root, c_path(folder)?, NEW_FOLDER_MODE))
-                    .await;
+            let dirs: Vec<&Path> = path.ancestors().filter(|dir| !dir.as_os_str().is_empty()).collect();
+            for dir in dirs.into_iter().rev() {
+                let made =
+                    storage.operate(Submission::mk_dir_at(&*storage.root, c_path(dir)?, NEW_DIR_MODE)).await;
                 match made {
                     Err(error) if error.kind() == ErrorKind::AlreadyExists => {
-                        let stat = storage.stat(c_path(folder)?).await?;
+                        let stat = storage.stat(c_path(dir)?).await?;
                         if kind_of(stat.file_type()) != FileKind::Directory {
                             return Err(error);
                         }
@@ -278,18 +276,12 @@ impl StorageProvider for UringStorage {
         let (storage, path) = (self.clone(), c_path(path));
         async move {
             let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-            let folder = Rc::new(Root(Arc::new(storage.open_at(path?, flags, 0).await?)));
-            let prepared = Submission::fsync(&*folder);
-            let op = OpFuture::start(
-                &storage.core,
-                RingId::Main,
-                prepared,
-                Some(folder),
-                TAG_UNTOLD,
-                OnDrop::Leave,
-            );
+            let dir = Rc::new(Root(Arc::new(storage.open_at(path?, flags, 0).await?)));
+            let prepared = Submission::fsync(&*dir);
+            let op =
+                OpFuture::start(&storage.core, RingId::Main, prepared, Some(dir), TAG_UNTOLD, OnDrop::Leave);
             match op.await.result() {
-                // Some network and shared file systems cannot sync folders.
+                // Some network and shared file systems cannot sync directories.
                 Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
                 outcome => outcome.map(drop),
             }
@@ -388,12 +380,12 @@ fn remove_if_empty(root: &OwnedFd, path: &CString) -> io::Result<()> {
     }
 }
 
-/// Lists a folder, sorted by the bytes of the names.
+/// Lists a directory, sorted by the bytes of the names.
 fn list(root: &OwnedFd, path: &CString) -> io::Result<Vec<DirEntry>> {
     let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-    let folder = rustix::fs::openat(root, path, flags, Mode::empty())?;
+    let dir = rustix::fs::openat(root, path, flags, Mode::empty())?;
     let mut entries = Vec::new();
-    for entry in Dir::read_from(&folder)? {
+    for entry in Dir::read_from(&dir)? {
         let entry = entry?;
         let name = entry.file_name();
         if [c".", c".."].contains(&name) {
@@ -402,7 +394,7 @@ fn list(root: &OwnedFd, path: &CString) -> io::Result<Vec<DirEntry>> {
         // Some file systems do not report the kind here.
         let kind = match entry.file_type() {
             rustix::fs::FileType::Unknown => {
-                kind_of(rustix::fs::statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode & libc::S_IFMT)
+                kind_of(rustix::fs::statat(&dir, name, AtFlags::SYMLINK_NOFOLLOW)?.st_mode & libc::S_IFMT)
             }
             known => kind_of(known.as_raw_mode()),
         };
@@ -443,9 +435,9 @@ fn no_direct_io() -> io::Error {
     io::Error::new(ErrorKind::Unsupported, message)
 }
 
-/// Permissions of new files and folders, before the umask.
+/// Permissions of new files and directories, before the umask.
 const NEW_FILE_MODE: u32 = 0o666;
-const NEW_FOLDER_MODE: u32 = 0o777;
+const NEW_DIR_MODE: u32 = 0o777;
 
 #[cfg(test)]
 mod tests;

@@ -202,7 +202,7 @@ fn a_send_is_copied_if_no_memory_can_be_locked() {
 
 /// Slow name lookups do not delay other blocking operations.
 #[test]
-fn slow_names_do_not_hold_up_folders() {
+fn slow_names_do_not_hold_up_dirs() {
     let (runtime, _) = runtime(Adversary::new(1), HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();

@@ -56,7 +56,7 @@ enum What {
     WriteArena,
     Deallocate,
     HardLink,
-    Folder,
+    Dir,
     AcceptUnix,
     ConnectUnix,
     SendUnix,
@@ -90,7 +90,7 @@ const ALL: [What; 31] = [
     What::WriteArena,
     What::Deallocate,
     What::HardLink,
-    What::Folder,
+    What::Dir,
     What::AcceptUnix,
     What::ConnectUnix,
     What::SendUnix,
@@ -189,7 +189,7 @@ async fn do_step(
         What::ReadShared => perform(world, step, file.read_shared(50..1700)).await,
         What::Deallocate => perform(world, step, file.deallocate(1000..9000)).await,
         What::HardLink => perform(world, step, storage.hard_link(Path::new("f"), Path::new("l"))).await,
-        What::Folder => {
+        What::Dir => {
             perform(world, step, storage.create_dir_all(Path::new("d"))).await;
             perform(world, step, storage.remove_dir(Path::new("d"))).await;
         }

@@ -47,7 +47,7 @@ fn a_reader_that_has_gone_is_no_failure() {
     assert!(output.status.success() && !told.contains("panicked"), "{told}");
 }
 
-/// A short soak test on each driver reports no leak, and removes its folder.
+/// A short soak test on each driver reports no leak, and removes its directory.
 #[test]
 fn a_soak_ends_flat() {
     for driver in drivers() {
@@ -63,11 +63,11 @@ fn a_soak_ends_flat() {
     }
 }
 
-fn run_in(folder: &std::path::Path, arguments: &[&str]) -> (Option<i32>, String, String) {
+fn run_in(dir: &std::path::Path, arguments: &[&str]) -> (Option<i32>, String, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_samestep-uring"))
         .args(arguments)
         .arg("--folder")
-        .arg(folder)
+        .arg(dir)
         .output()
         .unwrap();
     let text = |bytes| String::from_utf8(bytes).unwrap();
@@ -105,7 +105,7 @@ fn a_device_is_tuned_and_then_scheduled() {
     }
 }
 
-/// A file that is too large for the disk, a missing folder, and incomplete properties are refused.
+/// A file that is too large for the disk, a missing directory, and incomplete properties are refused.
 #[test]
 fn what_cannot_be_measured_is_refused() {
     let root = tempfile::tempdir().unwrap();

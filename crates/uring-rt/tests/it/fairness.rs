@@ -62,8 +62,8 @@ impl Busy {
         assert!(after <= before + 3, "{what} waited for {} rounds", after - before);
     }
 
-    /// Checks that `count` calls, none of which has to wait, neither take a round each nor keep the shard. A call has up
-    /// to two operations, and an operation beyond the budget takes two rounds.
+    /// Checks that `count` calls, none of which has to wait, neither take a round each nor keep the shard. A call has
+    /// up to two operations, and an operation beyond the budget takes two rounds.
     async fn check_backlog(&self, what: &str, count: u64, mut operation: impl AsyncFnMut()) {
         let before = self.rounds();
         for _ in 0..count {

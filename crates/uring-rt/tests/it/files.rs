@@ -1,4 +1,4 @@
-//! File and folder operations other than reads and writes, and the number of kernel threads that they use.
+//! File and directory operations other than reads and writes, and the number of kernel threads that they use.
 
 use std::cell::Cell;
 use std::fs::{self, FileTimes};
@@ -37,7 +37,7 @@ fn a_second_name_is_the_same_file() {
 }
 
 #[test]
-fn a_folder_is_removed_when_it_is_empty() {
+fn a_dir_is_removed_when_it_is_empty() {
     for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
@@ -361,9 +361,9 @@ fn a_file_without_a_name_is_gone_when_it_is_closed() {
     }
 }
 
-/// Some file systems, such as `/proc` and some network file systems, cannot sync folders.
+/// Some file systems, such as `/proc` and some network file systems, cannot sync directories.
 #[test]
-fn folders_without_a_barrier_are_in_order() {
+fn dirs_without_a_barrier_are_in_order() {
     assert!(fs::File::open("/proc").unwrap().sync_all().is_err());
     for machine in machines() {
         let runtime = machine.runtime();
@@ -404,16 +404,16 @@ fn writes_of_a_file_for_appending_go_to_its_end() {
 #[test]
 fn files_have_the_times_and_permissions_of_the_file_system() {
     for machine in machines() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let runtime = machine.runtime();
-        let world = runtime.providers(folder.path(), 7).unwrap();
+        let world = runtime.providers(dir.path(), 7).unwrap();
         runtime.block_on(async {
             let path = Path::new("secret");
             let options = OpenOptions::read_write().create_new().mode(0o600);
             let file = world.storage().open(path, options).await.unwrap();
             file.write_all_at("text", 0).await.0.unwrap();
             let at = SystemTime::UNIX_EPOCH + Duration::new(1_000_000_000, 500);
-            let outside = fs::File::options().write(true).open(folder.path().join(path)).unwrap();
+            let outside = fs::File::options().write(true).open(dir.path().join(path)).unwrap();
             let before_1970 = SystemTime::UNIX_EPOCH - Duration::new(5, 250);
             outside.set_times(FileTimes::new().set_modified(at).set_accessed(before_1970)).unwrap();
             for found in [file.metadata().await.unwrap(), world.storage().metadata(path).await.unwrap()] {

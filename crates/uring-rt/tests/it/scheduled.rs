@@ -78,12 +78,12 @@ fn shards_have_a_device_together() {
     let root = require!(direct_root());
     let known = IoProperties::new().folder(root.path(), SLOW).unwrap();
     let builder = builders().remove(0).io_properties(known);
-    let folder = root.path().to_owned();
+    let dir = root.path().to_owned();
     let begin = now();
     let done = run_shards(2, &builder, move |shard| {
-        let folder = folder.clone();
+        let dir = dir.clone();
         async move {
-            let world = shard.providers(folder, 1).unwrap();
+            let world = shard.providers(dir, 1).unwrap();
             let file = file(&world, &shard.number().to_string()).await;
             for _ in 0..READS {
                 file.read_exact_at(AlignedBuf::zeroed(4096, 4096), 0).await.0.unwrap();

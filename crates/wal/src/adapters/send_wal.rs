@@ -22,8 +22,8 @@ use crate::recovery::report::RecoveryReport;
 /// A handle to an open log for multi-threaded runtimes, such as tokio's. Its futures are `Send`, and none blocks.
 ///
 /// One thread of the log performs the changes, in the order in which their futures are first polled. Another performs
-/// the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy), and concurrent appends
-/// share syncs. If a future is dropped, its change happens wholly or not at all.
+/// the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy), and concurrent
+/// appends share syncs. If a future is dropped, its change happens wholly or not at all.
 ///
 /// Clones are handles to the same log. Dropping the last one waits for the calls in progress.
 ///
@@ -173,7 +173,8 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.0.wal.indices()
     }
 
-    /// Runs any other call of the blocking API, in order with the changes. The commit policy decides about its durability.
+    /// Runs any other call of the blocking API, in order with the changes. The commit policy decides about its
+    /// durability.
     pub async fn run<T: Send + 'static>(&self, call: impl FnOnce(&Wal<D>) -> T + Send + 'static) -> T {
         let (wal, changes) = (Arc::clone(&self.0.wal), Arc::clone(&self.0.changes));
         let call = self.0.writes.call(move || {

@@ -37,7 +37,7 @@ pub use reads::AsyncFollower;
 /// use samestep_provider_traits::{Providers, StorageProvider};
 /// use samestep_wal::{AsyncWal, Index, LogId, Options};
 ///
-/// /// Appends to the log in the folder `log` of any storage, and creates it if there is none.
+/// /// Appends to the log in the directory `log` of any storage, and creates it if there is none.
 /// async fn append_start<S: StorageProvider>(storage: S) -> Result<Index, Box<dyn std::error::Error>> {
 ///     let options = Options::default().new_log_id(LogId::new(*b"starts of node 1"));
 ///     let (mut wal, _) = AsyncWal::open(storage, "log", options).await?;
@@ -80,9 +80,9 @@ impl<S: StorageProvider> fmt::Debug for AsyncWal<S> {
 }
 
 impl<S: StorageProvider> AsyncWal<S> {
-    /// Opens the log in the folder `dir` of `storage`. If the folder has no log, opening creates one with the identity
-    /// in [`Options::log_id`] or [`Options::new_log_id`]. If neither is set, opening fails. `dir` is relative to the
-    /// provider's root and must not be the root itself.
+    /// Opens the log in the directory `dir` of `storage`. If the directory has no log, opening creates one with the
+    /// identity in [`Options::log_id`] or [`Options::new_log_id`]. If neither is set, opening fails. `dir` is relative
+    /// to the provider's root and must not be the root itself.
     ///
     /// # Errors
     ///
@@ -105,7 +105,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         Ok((wal, report))
     }
 
-    /// Opens the log in the folder `dir` of `storage` for reading, like
+    /// Opens the log in the directory `dir` of `storage` for reading, like
     /// [`Wal::open_read_only`](crate::Wal::open_read_only). The log must not change while it is open.
     ///
     /// # Errors

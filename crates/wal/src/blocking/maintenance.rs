@@ -78,8 +78,8 @@ impl<D: Disk> Wal<D> {
     /// the log. State records stay. The snapshot mark stays if the snapshot covers no entry from `first` on.
     ///
     /// A replica calls this after it has installed a snapshot of all entries before `first`. The restart is atomic:
-    /// after a crash, the log is either unchanged or restarted. The restart is durable on return. Tickets of entries from
-    /// `first` on fail with [`SyncError::Truncated`].
+    /// after a crash, the log is either unchanged or restarted. The restart is durable on return. Tickets of entries
+    /// from `first` on fail with [`SyncError::Truncated`].
     ///
     /// # Errors
     ///

@@ -76,8 +76,8 @@ impl<D: Disk> fmt::Debug for Wal<D> {
 }
 
 impl Wal {
-    /// Opens the log in `dir`. If the folder has no log, opening creates one with the identity in [`Options::log_id`]
-    /// or [`Options::new_log_id`]. If neither is set, opening fails.
+    /// Opens the log in `dir`. If the directory has no log, opening creates one with the identity in
+    /// [`Options::log_id`] or [`Options::new_log_id`]. If neither is set, opening fails.
     ///
     /// All entries that the log has after opening are durable. Opening reads the newest segment. If the log was not
     /// closed, opening needs memory for that whole segment.
@@ -92,14 +92,14 @@ impl Wal {
         Self::open_on(StdDisk::new(dir), options)
     }
 
-    /// Opens the log in `dir`, whatever its identity. If the folder has no log, creates one with a random identity.
+    /// Opens the log in `dir`, whatever its identity. If the directory has no log, creates one with a random identity.
     ///
     /// Uses the default options. To change them, call [`Self::open`] with [`Options::new_log_id`].
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let folder = tempfile::tempdir()?;
-    /// # let dir = folder.path().join("log");
+    /// # let directory = tempfile::tempdir()?;
+    /// # let dir = directory.path().join("log");
     /// use samestep_wal::Wal;
     ///
     /// let (wal, _) = Wal::open_or_create(&dir)?;

@@ -32,8 +32,8 @@ impl Wal<ReadOnlyDisk> {
     ///
     /// ```
     /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # let folder = tempfile::tempdir()?;
-    /// # let dir = folder.path().join("log");
+    /// # let directory = tempfile::tempdir()?;
+    /// # let dir = directory.path().join("log");
     /// # samestep_wal::Wal::open_or_create(&dir)?.0.append(b"set a 1")?;
     /// use samestep_wal::{Index, Wal};
     ///
@@ -84,7 +84,7 @@ pub(crate) trait Source: Disk {
 
 impl Source for ReadOnlyDisk {
     fn is_in_use(&mut self) -> io::Result<bool> {
-        crate::disk::folder::is_in_use(self.dir())
+        crate::disk::directory::is_in_use(self.dir())
     }
 }
 

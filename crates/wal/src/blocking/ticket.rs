@@ -28,7 +28,8 @@ use crate::options::CommitPolicy;
 ///
 /// An append with a ticket copies the record, and does not wait for a sync, a rotation or a prune. It blocks only while
 /// [`Options::buffer_bytes`](crate::Options#structfield.buffer_bytes) (at most half a segment) are buffered, while
-/// another thread truncates or restarts the log, or after the disk was full. No call of a [`SendWal`](crate::SendWal) blocks.
+/// another thread truncates or restarts the log, or after the disk was full. No call of a [`SendWal`](crate::SendWal)
+/// blocks.
 ///
 /// ```
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {

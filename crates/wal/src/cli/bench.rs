@@ -16,7 +16,7 @@ use crate::options::{CommitPolicy, Options};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// A folder for the log. It must not exist, and is removed afterwards.
+    /// A directory for the log. It must not exist, and is removed afterwards.
     dir: PathBuf,
     /// The number of records.
     #[arg(long, default_value_t = 1000)]

@@ -10,7 +10,7 @@ use crate::verify::{Depth, FrameInfo, FrameKind, SegmentImage};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The folder of the log.
+    /// The directory of the log.
     dir: PathBuf,
     /// Only entries from this index on.
     #[arg(long, value_name = "INDEX")]

@@ -17,7 +17,7 @@ use super::{Failed, Outcome, look_at};
 use crate::blocking::read_only::Source;
 use crate::cli::privacy::Privacy;
 use crate::disk::Disk;
-use crate::disk::folder::Folder;
+use crate::disk::directory::Directory;
 use crate::disk::std_fs::StdDisk;
 use crate::format::{BLOCK_BYTES, HeaderRead, Meta, SegmentHeader, to_u64, to_usize};
 use crate::id::{Lsn, SegmentId};
@@ -27,15 +27,15 @@ use crate::verify::{Depth, Finding, Severity, Verify};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The folder of the log.
+    /// The directory of the log.
     dir: PathBuf,
-    /// The folder for the copy. It must not exist, but its parent must.
+    /// The directory for the copy. It must not exist, but its parent must.
     dest: PathBuf,
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let mut source = look_at(&args.dir)?;
-    // Shells add a slash to the name of a folder. This removes it.
+    // Shells add a slash to the name of a directory. This removes it.
     let dest: PathBuf = args.dest.components().collect();
     if fs::symlink_metadata(&dest).is_ok() || dest.file_name().is_none() {
         return Err(Failed::Refused(format!("{} exists already: choose a new folder", args.dest.display())));
@@ -62,7 +62,7 @@ struct Copied {
     is_in_use: bool,
 }
 
-/// Copies the log into the empty folder `dest`, with several attempts if necessary.
+/// Copies the log into the empty directory `dest`, with several attempts if necessary.
 fn copy(source: &mut impl Source, dest: &mut impl Disk) -> Result<Copied, Failed> {
     let mut suspicions = Suspicions::default();
     for _ in 0..ATTEMPTS {
@@ -100,7 +100,7 @@ fn damaged() -> Failed {
     )
 }
 
-/// Copies the files into the empty folder `dest`, once. If no end position is returned, the copy is unusable.
+/// Copies the files into the empty directory `dest`, once. If no end position is returned, the copy is unusable.
 fn copy_once<S: Source>(source: &mut S, dest: &mut impl Disk) -> Result<(Look, Option<Lsn>), Failed> {
     let mut end = None;
     let look = look(source, Depth::Frames, |source, seen| {
@@ -271,7 +271,7 @@ pub(super) fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), Failed> {
 }
 
 pub(super) fn sync_dir(dir: &Path) -> io::Result<()> {
-    Folder::open(dir)?.sync()
+    Directory::open(dir)?.sync()
 }
 
 /// The number of bytes per write.

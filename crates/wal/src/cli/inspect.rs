@@ -13,7 +13,7 @@ use crate::verify::{Depth, Severity};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The folder of the log.
+    /// The directory of the log.
     dir: PathBuf,
     /// Print one JSON object instead of text.
     #[arg(long)]

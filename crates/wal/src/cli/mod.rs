@@ -1,7 +1,7 @@
 //! The command `samestep-wal`.
 //!
 //! Each command is a thin driver: it parses arguments, reads or opens the log, and prints. `inspect`, `verify`, `dump`
-//! and `export` never write, lock or create anything in the log's folder.
+//! and `export` never write, lock or create anything in the log's directory.
 
 use std::fmt::Write as _;
 use std::io::{self, Write};
@@ -102,12 +102,12 @@ enum Command {
         after_help = "Examples:\n  samestep-wal repair log --loss-budget 0            shows what would be lost\n  samestep-wal repair log --loss-budget 4096 --apply\n  samestep-wal repair log --loss-budget 1000000 --accept-damage --apply\n  samestep-wal repair log --keep newest --loss-budget 1000000 --accept-damage --apply"
     )]
     Repair(repair::Args),
-    /// Copies a log to a new folder, up to its durable end, even while the log is in use.
+    /// Copies a log to a new directory, up to its durable end, even while the log is in use.
     #[command(
         after_help = "Examples:\n  samestep-wal export /var/lib/db/log /backup/log-2031-05-01\n  samestep-wal verify /backup/log-2031-05-01"
     )]
     Export(export::Args),
-    /// Measures appends in a new folder, and compares them with plain writes of the same size.
+    /// Measures appends in a new directory, and compares them with plain writes of the same size.
     #[command(
         after_help = "Examples:\n  samestep-wal bench /mnt/disk/try --records 2000 --bytes 256\n  samestep-wal bench /mnt/disk/try --no-sync --records 1000000"
     )]
@@ -202,7 +202,7 @@ impl Write for Output {
     }
 }
 
-/// Opens the folder of a log for reading. Fails if it has no file of a log.
+/// Opens the directory of a log for reading. Fails if it has no file of a log.
 fn look_at(dir: &Path) -> Result<ReadOnlyDisk, Failed> {
     let failed = |source| Failed::Path { path: dir.to_owned(), source };
     let mut names = Vec::new();

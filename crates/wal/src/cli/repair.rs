@@ -40,7 +40,7 @@ use plan::{Cut, Damages, Found, Plan};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
-    /// The folder of the log.
+    /// The directory of the log.
     dir: PathBuf,
     /// The maximum number of bytes of records that may be dropped.
     #[arg(long, value_name = "BYTES")]
@@ -124,7 +124,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     Ok(Outcome::Sound)
 }
 
-/// A folder that this process has locked itself.
+/// A directory that this process has locked itself.
 #[derive(Debug)]
 struct Held(ReadOnlyDisk);
 
@@ -144,8 +144,8 @@ impl Source for Held {
     }
 }
 
-/// The folder of a log that this process has locked. Opening the log in it keeps the lock. Otherwise, another process
-/// could open the log first, without the states and truncations that a repair still has to write.
+/// The directory of a log that this process has locked. Opening the log in it keeps the lock. Otherwise, another
+/// process could open the log first, without the states and truncations that a repair still has to write.
 #[derive(Debug)]
 struct Locked(StdDisk);
 
@@ -169,7 +169,7 @@ fn lock(dir: &Path) -> Result<StdDisk, Failed> {
     Ok(lock)
 }
 
-/// Applies the plan, and returns the folder of the copies.
+/// Applies the plan, and returns the directory of the copies.
 fn apply(dir: &Path, lock: StdDisk, plan: &Plan, found: &Found) -> Result<PathBuf, Failed> {
     let segments = match plan.cut {
         Cut::Nothing => SegmentId::FIRST..,
@@ -261,8 +261,8 @@ fn files_of(dir: &Path, segments: &impl RangeBounds<SegmentId>) -> Result<Vec<(S
     Ok(files)
 }
 
-/// Truncates `segment` at `offset`, and removes all later segments. States that changed after `offset` are written there
-/// at once. So they are not lost if the process dies before the log is opened.
+/// Truncates `segment` at `offset`, and removes all later segments. States that changed after `offset` are written
+/// there at once. So they are not lost if the process dies before the log is opened.
 fn cut(dir: &Path, found: &Found, segment: SegmentId, offset: u64) -> Result<(), Failed> {
     let path = dir.join(FileName::Segment(segment).to_string());
     let mut bytes = fs::read(&path)?;
@@ -350,9 +350,9 @@ mod tests {
         // After two states and an entry, and before the first frame.
         let cuts = [(SegmentId::FIRST, 4096 + 48 + 56 + 48, 2), (SegmentId::FIRST.next(), 4096, 3)];
         for (segment, offset, next) in cuts {
-            let folder = tempfile::tempdir().unwrap();
+            let directory = tempfile::tempdir().unwrap();
             let options = Options::create(LogId::new([7; 16])).segment_bytes(8192).force_rotate_every(4);
-            let (wal, _) = Wal::open(folder.path(), options).unwrap();
+            let (wal, _) = Wal::open(directory.path(), options).unwrap();
             let state =
                 |payload: &[u8]| StateRecord { index: Index::new(1), aux: 2, payload: payload.to_vec() };
             wal.put_state(1, &state(b"old vote")).unwrap();
@@ -367,10 +367,10 @@ mod tests {
                 found.take(&segment);
                 Ok(())
             };
-            survey(&mut ReadOnlyDisk::new(folder.path()), Depth::Frames, take).unwrap();
+            survey(&mut ReadOnlyDisk::new(directory.path()), Depth::Frames, take).unwrap();
             assert_eq!(found.ends.len(), 2);
-            cut(folder.path(), &found, segment, offset).unwrap();
-            let (wal, report) = Wal::open(folder.path(), Options::default()).unwrap();
+            cut(directory.path(), &found, segment, offset).unwrap();
+            let (wal, report) = Wal::open(directory.path(), Options::default()).unwrap();
             assert_eq!(report.outcome, crate::OpenOutcome::Clean);
             assert_eq!(wal.next_index(), Index::new(next));
             assert_eq!(wal.state(1), Some(state(b"newest vote")));

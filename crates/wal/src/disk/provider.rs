@@ -8,14 +8,14 @@ use samestep_provider_traits::{File, IoBufMut, OpenOptions, StorageProvider};
 
 use crate::op::{FileName, Op};
 
-/// One folder of a provider's storage.
+/// One directory of a provider's storage.
 pub(crate) struct ProviderDisk<S: StorageProvider> {
     storage: S,
     dir: PathBuf,
     files: BTreeMap<FileName, S::File>,
     lock: Option<S::Lock>,
     is_read_only: bool,
-    /// The log may be created, so the folder may be empty.
+    /// The log may be created, so the directory may be empty.
     may_create: bool,
 }
 
@@ -24,12 +24,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
         Self { storage, dir, files: BTreeMap::new(), lock: None, is_read_only: false, may_create: false }
     }
 
-    /// Makes the folder read-only: barriers and the lock then succeed without any effect.
+    /// Makes the directory read-only: barriers and the lock then succeed without any effect.
     pub(crate) fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
     }
 
-    /// Another handle to the same folder, without open files and without the lock.
+    /// Another handle to the same directory, without open files and without the lock.
     pub(crate) fn reader(&self) -> Self {
         let is_read_only = self.is_read_only;
         Self { is_read_only, ..Self::new(self.storage.clone(), self.dir.clone()) }
@@ -72,12 +72,12 @@ impl<S: StorageProvider> ProviderDisk<S> {
                 self.storage.create_dir_all(&self.dir).await.map(|()| 0)
             }
             Op::SyncParent => {
-                // Any parent folder may have been created together with this one.
+                // Any parent directory may have been created together with this one.
                 for above in self.dir.ancestors().skip(1) {
                     let synced = self.sync_dir(above).await;
                     let is_refused =
                         synced.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied);
-                    // The folder may be searchable but not readable. Then the call that created the log has synced
+                    // The directory may be searchable but not readable. Then the call that created the log has synced
                     // it.
                     let is_known =
                         is_refused && self.storage.metadata(&self.path(FileName::Meta)).await.is_ok();
@@ -89,7 +89,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
             }
             Op::SyncDir => self.sync_dir(&self.dir).await.map(|()| 0),
             Op::Lock => {
-                // Without this check, a wrong path would leave a lock file in a folder that has no log.
+                // Without this check, a wrong path would leave a lock file in a directory that has no log.
                 if !self.may_create {
                     let found = self.storage.list(&self.dir).await?;
                     if !found.iter().any(|entry| FileName::parse(&entry.name.to_string_lossy()).is_some()) {
@@ -144,7 +144,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
         }
     }
 
-    /// Makes the names in a folder durable, if the file system supports that.
+    /// Makes the names in a directory durable, if the file system supports that.
     async fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         super::ignore_unsupported_fsync(self.storage.sync_dir(dir).await)
     }

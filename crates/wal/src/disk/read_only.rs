@@ -7,7 +7,7 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 
 use crate::disk::Disk;
-use crate::disk::folder::LazyFolder;
+use crate::disk::directory::LazyDirectory;
 use crate::op::{FileName, Op};
 
 /// A [`Disk`] that reads one directory and never changes it.
@@ -16,23 +16,23 @@ use crate::op::{FileName, Op};
 /// create or remove fail with [`io::ErrorKind::ReadOnlyFilesystem`].
 #[derive(Debug)]
 pub struct ReadOnlyDisk {
-    folder: LazyFolder,
+    directory: LazyDirectory,
     files: BTreeMap<FileName, File>,
 }
 
 impl ReadOnlyDisk {
     /// Uses the directory `dir`. The directory is not accessed before the first operation.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self { folder: LazyFolder::new(dir.into()), files: BTreeMap::new() }
+        Self { directory: LazyDirectory::new(dir.into()), files: BTreeMap::new() }
     }
 
     /// The directory.
     pub(crate) fn dir(&self) -> &Path {
-        self.folder.path()
+        self.directory.path()
     }
 
     fn open(&mut self, file: FileName) -> io::Result<u64> {
-        let handle = self.folder.get()?.open_file(&file.to_string(), false)?;
+        let handle = self.directory.get()?.open_file(&file.to_string(), false)?;
         let len = handle.metadata()?.len();
         self.files.insert(file, handle);
         Ok(len)
@@ -43,9 +43,9 @@ impl Disk for ReadOnlyDisk {
     fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
         match op {
             Op::SyncParent | Op::SyncDir | Op::SyncData { .. } => Ok(0),
-            Op::Lock => self.folder.get().map(|_| 0),
+            Op::Lock => self.directory.get().map(|_| 0),
             Op::List { names } => {
-                *names = self.folder.get()?.names()?;
+                *names = self.directory.get()?.names()?;
                 Ok(0)
             }
             Op::Open { file } => self.open(*file),
@@ -62,7 +62,7 @@ impl Disk for ReadOnlyDisk {
     }
 
     fn reader(&self) -> Self {
-        Self { folder: self.folder.clone(), files: BTreeMap::new() }
+        Self { directory: self.directory.clone(), files: BTreeMap::new() }
     }
 }
 

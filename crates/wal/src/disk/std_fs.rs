@@ -9,7 +9,7 @@ use std::path::{Component, PathBuf};
 use bytes::Bytes;
 
 use crate::disk::Disk;
-use crate::disk::folder::{FolderLock, LazyFolder};
+use crate::disk::directory::{DirectoryLock, LazyDirectory};
 use crate::disk::mmap::Maps;
 use crate::format::{BLOCK_BYTES, HeaderRead, SegmentHeader};
 use crate::id::{LogId, SegmentId};
@@ -24,8 +24,8 @@ use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
 /// `fsync` of a directory returns, the names of its files must be on the medium, too.
 #[derive(Debug)]
 pub struct StdDisk {
-    folder: LazyFolder,
-    lock: Option<FolderLock>,
+    directory: LazyDirectory,
+    lock: Option<DirectoryLock>,
     files: BTreeMap<FileName, Handle>,
     /// Mapped sealed segments, shared by this handle and its readers.
     maps: Maps,
@@ -44,11 +44,11 @@ struct Handle {
 impl StdDisk {
     /// Uses the directory `dir`, which may not exist yet. The directory is not accessed before the first operation.
     pub fn new(dir: impl Into<PathBuf>) -> Self {
-        Self::in_folder(LazyFolder::new(dir.into()), Maps::default())
+        Self::in_directory(LazyDirectory::new(dir.into()), Maps::default())
     }
 
-    fn in_folder(folder: LazyFolder, maps: Maps) -> Self {
-        Self { folder, lock: None, files: BTreeMap::new(), maps, created: 0, may_create: false }
+    fn in_directory(directory: LazyDirectory, maps: Maps) -> Self {
+        Self { directory, lock: None, files: BTreeMap::new(), maps, created: 0, may_create: false }
     }
 
     /// The mapped segments.
@@ -58,7 +58,7 @@ impl StdDisk {
 
     /// Opens a separate, read-only descriptor for an existing file.
     pub(crate) fn open_to_map(&mut self, file: FileName) -> io::Result<File> {
-        self.folder.get()?.open_file(&file.to_string(), false)
+        self.directory.get()?.open_file(&file.to_string(), false)
     }
 
     fn file(&self, file: FileName) -> io::Result<&File> {
@@ -77,27 +77,28 @@ impl StdDisk {
     }
 
     fn create_dir(&mut self) -> io::Result<u64> {
-        let dir = self.folder.path();
+        let dir = self.directory.path();
         let missing = dir.ancestors().take_while(|dir| !dir.as_os_str().is_empty() && !dir.exists());
         let created = missing.count();
         fs::create_dir_all(dir)?;
         self.created = created;
         self.may_create = true;
-        self.folder.get()?;
+        self.directory.get()?;
         Ok(0)
     }
 
-    /// Makes the directory entries of the whole path durable: a killed process may have created any of them. An ancestor
-    /// that existed before may be unreadable for this user, or on a file system that cannot sync. That is accepted.
+    /// Makes the directory entries of the whole path durable: a killed process may have created any of them. An
+    /// ancestor that existed before may be unreadable for this user, or on a file system that cannot sync. That is
+    /// accepted.
     fn sync_parent(&mut self) -> io::Result<u64> {
         let created = std::mem::take(&mut self.created);
         let levels =
-            self.folder.path().components().filter(|part| matches!(part, Component::Normal(_))).count();
-        let mut folder = self.folder.get()?.clone();
+            self.directory.path().components().filter(|part| matches!(part, Component::Normal(_))).count();
+        let mut directory = self.directory.get()?.clone();
         for level in 0..levels.max(1) {
-            let synced = folder.parent().and_then(|parent| {
-                folder = parent;
-                folder.sync()
+            let synced = directory.parent().and_then(|parent| {
+                directory = parent;
+                directory.sync()
             });
             match synced {
                 Err(error) if level >= created && error.kind() == io::ErrorKind::PermissionDenied => {}
@@ -109,23 +110,23 @@ impl StdDisk {
     }
 
     fn lock(&mut self) -> io::Result<u64> {
-        let folder = self.folder.get()?;
+        let directory = self.directory.get()?;
         // Without this check, a wrong path would leave a lock file in a directory that has no log.
-        if !self.may_create && !folder.names()?.iter().any(|name| FileName::parse(name).is_some()) {
+        if !self.may_create && !directory.names()?.iter().any(|name| FileName::parse(name).is_some()) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let lock = FolderLock::take(folder, &FileName::Lock.to_string())?;
-        folder.check_writable()?;
+        let lock = DirectoryLock::take(directory, &FileName::Lock.to_string())?;
+        directory.check_writable()?;
         self.lock = Some(lock);
         Ok(0)
     }
 
     /// Opens a file for reading and writing. If the file is read-only, as mapped segments are, opens it for reading.
     fn open(&mut self, file: FileName) -> io::Result<u64> {
-        let (folder, name) = (self.folder.get()?, file.to_string());
-        let (handle, is_writable) = match folder.open_file(&name, true) {
+        let (directory, name) = (self.directory.get()?, file.to_string());
+        let (handle, is_writable) = match directory.open_file(&name, true) {
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-                (folder.open_file(&name, false)?, false)
+                (directory.open_file(&name, false)?, false)
             }
             outcome => (outcome?, true),
         };
@@ -137,15 +138,15 @@ impl StdDisk {
     /// Creates a file and replaces an existing one. But it never replaces a segment with a valid header, because only
     /// another writer can have created that.
     fn create(&mut self, file: FileName) -> io::Result<u64> {
-        let (folder, name) = (self.folder.get()?, file.to_string());
-        let handle = match folder.create_new(&name) {
+        let (directory, name) = (self.directory.get()?, file.to_string());
+        let handle = match directory.create_new(&name) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
-                if matches!(file, FileName::Segment(_)) && is_segment(&folder.open_file(&name, false)?)? {
+                if matches!(file, FileName::Segment(_)) && is_segment(&directory.open_file(&name, false)?)? {
                     let reason = "the segment already exists, so another process writes to this log: stop that process";
                     return Err(io::Error::new(io::ErrorKind::AlreadyExists, reason));
                 }
-                folder.remove(&name)?;
-                folder.create_new(&name)?
+                directory.remove(&name)?;
+                directory.create_new(&name)?
             }
             outcome => outcome?,
         };
@@ -190,10 +191,10 @@ impl Disk for StdDisk {
         match op {
             Op::CreateDir => self.create_dir(),
             Op::SyncParent => self.sync_parent(),
-            Op::SyncDir => self.folder.get()?.sync().map(|()| 0),
+            Op::SyncDir => self.directory.get()?.sync().map(|()| 0),
             Op::Lock => self.lock(),
             Op::List { names } => {
-                *names = self.folder.get()?.names()?;
+                *names = self.directory.get()?.names()?;
                 Ok(0)
             }
             Op::Open { file } => self.open(*file),
@@ -212,7 +213,7 @@ impl Disk for StdDisk {
                 if let FileName::Segment(id) = file {
                     self.maps.remove(*id);
                 }
-                self.folder.get()?.remove(&file.to_string()).map(|()| 0)
+                self.directory.get()?.remove(&file.to_string()).map(|()| 0)
             }
             Op::Close { file: FileName::Lock } => {
                 self.lock = None;
@@ -226,7 +227,7 @@ impl Disk for StdDisk {
     }
 
     fn reader(&self) -> Self {
-        Self::in_folder(self.folder.clone(), self.maps.clone())
+        Self::in_directory(self.directory.clone(), self.maps.clone())
     }
 
     fn in_memory(&self, segment: SegmentId) -> Option<Bytes> {

@@ -27,7 +27,7 @@ pub enum OpenError {
     /// The log is open in another process, or through another handle in this one. Try again when it is closed.
     #[error("the log is already open, in another process or through another handle: close it there first")]
     Locked,
-    /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the folder has
+    /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the directory has
     /// files of two logs. Nothing was written.
     #[error("{file} belongs to log {found}, not to {expected}: open another folder, or restore the file")]
     WrongLog {
@@ -72,7 +72,7 @@ pub enum OpenError {
     /// The disk is full, and opening has to write. Nothing is lost. Free some space and open the log again.
     #[error("the disk is full, and opening has to write: free some space, and open the log again")]
     NoSpace(#[source] DiskError),
-    /// A disk operation failed, for example because this user may not write to the folder. The log may be intact.
+    /// A disk operation failed, for example because this user may not write to the directory. The log may be intact.
     /// Remove the cause and open the log again.
     #[error("a disk operation failed while the log was opened: remove the cause, and open the log again")]
     Disk(#[source] DiskError),

@@ -66,8 +66,9 @@ impl Log {
         self.prepares_segments() && self.has_spare_op()
     }
 
-    /// Whether a separate thread preallocates segments: [`Options::prepares_segments`](crate::Options::prepares_segments)
-    /// is set, and the commit policy syncs each append. Under other policies, preallocation would save no time.
+    /// Whether a separate thread preallocates segments:
+    /// [`Options::prepares_segments`](crate::Options::prepares_segments) is set, and the commit policy syncs each
+    /// append. Under other policies, preallocation would save no time.
     pub fn prepares_segments(&self) -> bool {
         self.options.prepares_segments && self.options.commit.is_durable_on_return()
     }
@@ -98,7 +99,8 @@ impl Log {
         }
     }
 
-    /// Whether the log must start a new segment, and waits until the operations of [`Self::poll_spare_op`] are complete.
+    /// Whether the log must start a new segment, and waits until the operations of [`Self::poll_spare_op`] are
+    /// complete.
     pub fn awaits_spare(&self) -> bool {
         let is_filling = matches!(self.spare, Spare::Filling(_)) && self.prepares_segments();
         is_filling && self.requested.is_some() && self.poison.is_none()

@@ -178,7 +178,7 @@ pub enum Problem {
     NeverActivated,
     /// The file belongs to a pruned segment. The next opening removes it.
     Pruned,
-    /// The folder has a file that does not belong to a log.
+    /// The directory has a file that does not belong to a log.
     ForeignName {
         /// The name of the file.
         name: String,

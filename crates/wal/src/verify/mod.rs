@@ -236,7 +236,7 @@ impl Verify {
     ///
     /// # Errors
     ///
-    /// If the folder cannot be listed. A file that cannot be read is a finding, and the verification continues.
+    /// If the directory cannot be listed. A file that cannot be read is a finding, and the verification continues.
     ///
     /// # Panics
     ///
@@ -424,5 +424,5 @@ fn buffer(op: Op, number: u64) -> Vec<u8> {
     buf
 }
 
-/// The folder for the copies of `samestep-wal repair`.
+/// The directory for the copies of `samestep-wal repair`.
 pub(crate) const QUARANTINE: &str = "quarantine";

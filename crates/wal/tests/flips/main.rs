@@ -152,7 +152,8 @@ fn alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The memory that an opening may allocate beyond the size of the files: both slots of `wal.meta`, which may be missing.
+/// The memory that an opening may allocate beyond the size of the files: both slots of `wal.meta`, which may be
+/// missing.
 const SLACK_BYTES: usize = 2 * 4096;
 
 #[test]

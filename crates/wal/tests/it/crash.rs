@@ -280,8 +280,8 @@ const fn images_of(face: usize) -> usize {
 
 /// The maximum number of combinations after each operation, for the first crash.
 const LIMIT: usize = 160;
-/// The same limit outside the long mode. The combinations are sampled evenly, and must be a hundredth of those in a long
-/// run.
+/// The same limit outside the long mode. The combinations are sampled evenly, and must be a hundredth of those in a
+/// long run.
 const LIMIT_SAMPLED: usize = 10;
 
 fn at_least(images: usize) -> usize {

@@ -17,8 +17,8 @@ use crate::public::{LOG, small};
 /// identity.
 #[test]
 fn one_call_creates_and_continues() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("data/log");
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("data/log");
     for start in 1..=3 {
         let (wal, report) = Wal::open_or_create(&dir).unwrap();
         assert_eq!(report.outcome == OpenOutcome::Created, start == 1);
@@ -26,7 +26,7 @@ fn one_call_creates_and_continues() {
     }
     // If an identity is requested, it must be the one of the log.
     assert!(matches!(Wal::open(&dir, Options::create(LOG)), Err(OpenError::WrongLog { .. })));
-    let given = folder.path().join("given");
+    let given = temp.path().join("given");
     for _ in 0..2 {
         let (wal, _) = Wal::open(&given, Options::default().new_log_id(LOG)).unwrap();
         assert_eq!(wal.log_id(), LOG);
@@ -35,17 +35,17 @@ fn one_call_creates_and_continues() {
     assert_eq!(wal.log_id(), LOG);
 }
 
-/// The path is wrong, and leads to another folder.
+/// The path is wrong, and leads to another directory.
 #[test]
-fn a_folder_without_a_log_stays_as_it_was() {
-    let folder = tempfile::tempdir().unwrap();
-    assert!(matches!(Wal::open(folder.path(), Options::default()), Err(OpenError::NotFound)));
-    assert_eq!(fs::read_dir(folder.path()).unwrap().count(), 0);
+fn a_dir_without_a_log_stays_as_it_was() {
+    let dir = tempfile::tempdir().unwrap();
+    assert!(matches!(Wal::open(dir.path(), Options::default()), Err(OpenError::NotFound)));
+    assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 /// The same with `AsyncWal`.
 #[test]
-fn a_folder_of_a_provider_without_a_log_stays_as_it_was() {
+fn a_dir_of_a_provider_without_a_log_stays_as_it_was() {
     MemoryWorld::new(1).block_on(|providers| async move {
         let (storage, dir) = (providers.storage().clone(), Path::new("other"));
         storage.create_dir_all(dir).await.unwrap();
@@ -59,8 +59,8 @@ fn a_folder_of_a_provider_without_a_log_stays_as_it_was() {
 /// records.
 #[test]
 fn creating_does_not_replace_records_of_an_unknown_log() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("log");
     let (wal, _) = Wal::open(&dir, small()).unwrap();
     wal.append(b"acknowledged").unwrap();
     wal.close().unwrap();

@@ -34,8 +34,8 @@ fn a_closed_log_without_meta_notices_every_flipped_bit_of_its_tail() {
     }
 }
 
-/// A prune was interrupted after it had removed the oldest file, and `wal.meta` is lost. All entries of the next file are
-/// truncated, and a later one has those that replaced them.
+/// A prune was interrupted after it had removed the oldest file, and `wal.meta` is lost. All entries of the next file
+/// are truncated, and a later one has those that replaced them.
 #[test]
 fn a_log_without_meta_begins_with_its_oldest_entry() {
     let disk = SimDisk::from_image(&Image::new());
@@ -225,7 +225,7 @@ fn meta_is_rebuilt() {
     }
 }
 
-/// A folder may list its files in any order. Segments are sorted by number.
+/// A directory may list its files in any order. Segments are sorted by number.
 #[test]
 fn segments_are_ordered_by_number() {
     let disk = SimDisk::from_image(&Image::new());

@@ -3,8 +3,8 @@
 //! Reads see each write at once, but a write is durable only after a sync. Until then, a crash may keep any part of it:
 //! - a write: nothing, everything, any set of its 512-byte sectors, or any prefix;
 //! - a new file length: with any of its writes, or not at all;
-//! - a created or removed name: each one independently, until the folder is synced;
-//! - the folder itself: nothing, until its parent is synced.
+//! - a created or removed name: each one independently, until the directory is synced;
+//! - the directory itself: nothing, until its parent is synced.
 //!
 //! A fault can be injected at a counted operation. If the sync of a file fails, the disk forgets the unsynced writes.
 //! Reads still show them, but later syncs do not make them durable until they are written again.
@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use samestep_wal::{Disk, FileName, Op};
 
-/// The files of a folder.
+/// The files of a directory.
 pub(crate) type Image = BTreeMap<String, Vec<u8>>;
 
 /// A handle to a model disk. Clones share it.
@@ -48,7 +48,7 @@ pub(crate) struct State {
     seen: BTreeMap<String, usize>,
     /// The durable names.
     durable: BTreeMap<String, usize>,
-    /// The changes of names since the last sync of the folder.
+    /// The changes of names since the last sync of the directory.
     changes: Vec<Change>,
     exists: bool,
     is_durable: bool,

@@ -10,7 +10,7 @@ use samestep_wal::{AppendError, AsyncWal, CommitPolicy, Disk, Index, OpenOutcome
 
 use crate::disk::{Image, SimDisk};
 
-/// All files in the folder of the log.
+/// All files in the directory of the log.
 async fn image_of<S: StorageProvider>(storage: &S) -> Image {
     let mut image = Image::new();
     for entry in storage.list(Path::new("a/log")).await.unwrap() {

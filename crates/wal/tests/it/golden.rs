@@ -57,8 +57,8 @@ fn write_golden(disk: SimDisk) {
 }
 
 fn golden_files() -> Image {
-    let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v1");
-    let files = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path());
+    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v1");
+    let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let logs = files.filter(|path| path.extension().is_none_or(|extension| extension != "txt"));
     logs.map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), std::fs::read(&path).unwrap()))
         .collect()

@@ -1,4 +1,4 @@
-//! Tests of the public API, in real folders and on a model of a disk.
+//! Tests of the public API, in real directories and on a model of a disk.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 mod any_bytes;
@@ -18,7 +18,7 @@ mod losses;
 mod lost_pages;
 mod model;
 mod patched;
-mod provider_folders;
+mod provider_dirs;
 mod public;
 #[cfg(feature = "raft-rs")]
 mod raft_rs;

@@ -1,4 +1,4 @@
-//! The API without failures, in real folders.
+//! The API without failures, in real directories.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -54,8 +54,8 @@ fn full_lines(wal: &mut Wal) -> Vec<String> {
     lines
 }
 
-/// A digest of the names, lengths and contents of a folder, in the order of names.
-fn folder_digest(dir: &Path) -> String {
+/// A digest of the names, lengths and contents of a directory, in the order of names.
+fn dir_digest(dir: &Path) -> String {
     let read = |entry: fs::DirEntry| (entry.file_name(), fs::read(entry.path()).unwrap());
     let files: BTreeMap<_, _> = fs::read_dir(dir).unwrap().map(|entry| read(entry.unwrap())).collect();
     let mut hasher = Sha256::new();
@@ -176,7 +176,7 @@ fn reopen_and_continue_gives_sevendb_lines() {
 }
 
 #[test]
-fn equal_scripts_leave_byte_identical_folders() {
+fn equal_scripts_leave_byte_identical_dirs() {
     let digests: Vec<String> = (0..3)
         .map(|_| {
             let dir = tempfile::tempdir().unwrap();
@@ -191,7 +191,7 @@ fn equal_scripts_leave_byte_identical_folders() {
                 wal.close().unwrap();
             }
             assert_eq!(fs::read(dir.path().join("LOCK")).unwrap(), b"");
-            folder_digest(dir.path())
+            dir_digest(dir.path())
         })
         .collect();
     assert_eq!(digests[0], digests[1]);
@@ -204,11 +204,11 @@ fn opening_and_closing_changes_nothing() {
     let (wal, _) = Wal::open(dir.path(), small()).unwrap();
     wal.append(b"a").unwrap();
     wal.close().unwrap();
-    let before = folder_digest(dir.path());
+    let before = dir_digest(dir.path());
     for _ in 0..3 {
         Wal::open(dir.path(), small()).unwrap().0.close().unwrap();
     }
-    assert_eq!(folder_digest(dir.path()), before);
+    assert_eq!(dir_digest(dir.path()), before);
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! A storage provider that records the operations of `AsyncWal`.
 //!
-//! It replaces a ring or a file system, so it sees each single write, folder sync and unlock. It records only
+//! It replaces a ring or a file system, so it sees each single write, directory sync and unlock. It records only
 //! successful operations, each as the matching operation of the model disk.
 
 use std::cell::RefCell;
@@ -19,7 +19,7 @@ use samestep_wal::{AsyncWal, Error, FileName, Index, NewRecord, Op, Options, Sna
 use crate::disk::Image;
 use crate::model::{Call, Model, payload};
 
-/// The folder of the log. It is two levels deep, so that more than one name above it must be made durable.
+/// The directory of the log. It is two levels deep, so that more than one name above it must be made durable.
 const DIR: &str = "a/log";
 
 /// The recorded operations.
@@ -29,7 +29,7 @@ struct Tape(Rc<RefCell<Taped>>);
 #[derive(Debug, Default)]
 struct Taped {
     ops: Vec<Op>,
-    /// The folders above the log that were synced since the log's folder was created.
+    /// The directories above the log that were synced since the log's directory was created.
     synced: BTreeSet<PathBuf>,
 }
 
@@ -38,7 +38,7 @@ impl Tape {
         self.0.borrow_mut().ops.push(op);
     }
 
-    /// Records the sync of a folder. The name of the log is durable after all folders above it were synced.
+    /// Records the sync of a directory. The name of the log is durable after all directories above it were synced.
     fn push_sync(&self, path: &Path) {
         if path == Path::new(DIR) {
             self.push(Op::SyncDir);
@@ -259,8 +259,8 @@ pub(crate) fn record(
     })
 }
 
-/// Writes the files of `image` into the log's folder and makes them durable. Does not create the folder if there are no
-/// files.
+/// Writes the files of `image` into the log's directory and makes them durable. Does not create the directory if there
+/// are no files.
 async fn put<S: StorageProvider>(storage: &S, image: &Image) {
     if image.is_empty() {
         return;
@@ -271,8 +271,8 @@ async fn put<S: StorageProvider>(storage: &S, image: &Image) {
         let file = storage.open(&Path::new(DIR).join(name), options).await.unwrap();
         file.write_all_and_sync(bytes.clone(), 0).await.0.unwrap();
     }
-    for folder in Path::new(DIR).ancestors() {
-        storage.sync_dir(folder).await.unwrap();
+    for dir in Path::new(DIR).ancestors() {
+        storage.sync_dir(dir).await.unwrap();
     }
 }
 

@@ -1,4 +1,4 @@
-//! Replay on several threads, in real folders.
+//! Replay on several threads, in real directories.
 
 use std::fs;
 use std::num::NonZeroUsize;
@@ -66,8 +66,8 @@ fn segment(dir: &Path, number: u64) -> std::path::PathBuf {
 
 #[test]
 fn threads_deliver_what_a_reader_lends() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut wal = log(&folder.path().join("log"));
+    let dir = tempfile::tempdir().unwrap();
+    let mut wal = log(&dir.path().join("log"));
     for threads in [1, 2, 3, 8, 64] {
         for from in [0, 1, 30, 63, 64, 99, 100, 101] {
             let (seen, ended) = parallel(&mut wal, from, threads);
@@ -80,8 +80,8 @@ fn threads_deliver_what_a_reader_lends() {
 
 #[test]
 fn a_visitor_that_breaks_ends_the_replay() {
-    let folder = tempfile::tempdir().unwrap();
-    let wal = log(&folder.path().join("log"));
+    let dir = tempfile::tempdir().unwrap();
+    let wal = log(&dir.path().join("log"));
     let mut count = 0;
     let ended = wal.replay_parallel(index(1), NonZeroUsize::new(3).unwrap(), |entry| {
         count += 1;
@@ -93,8 +93,8 @@ fn a_visitor_that_breaks_ends_the_replay() {
 /// A panic of the visitor reaches the caller, and no thread hangs.
 #[test]
 fn a_visitor_that_panics_ends_the_replay() {
-    let folder = tempfile::tempdir().unwrap();
-    let wal = log(&folder.path().join("log"));
+    let dir = tempfile::tempdir().unwrap();
+    let wal = log(&dir.path().join("log"));
     let caught = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
         wal.replay_parallel(index(1), NonZeroUsize::new(3).unwrap(), |_| -> ControlFlow<()> {
             panic!("by the visitor")
@@ -107,8 +107,8 @@ fn a_visitor_that_panics_ends_the_replay() {
 /// before it.
 #[test]
 fn the_first_damage_in_the_log_is_the_one_reported() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("log");
     let mut wal = log(&dir);
     for (number, at) in [(9, 4096 + 40), (3, 4096 + 40 + 6)] {
         let mut bytes = fs::read(segment(&dir, number)).unwrap();

@@ -343,7 +343,7 @@ struct Busy(SimDisk, Arc<Mutex<(usize, usize)>>);
 
 impl Disk for Busy {
     fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        // Some drivers open the folder to sync it or to resolve names.
+        // Some drivers open the directory to sync it or to resolve names.
         let needs_one = matches!(op, Op::Open { .. } | Op::Create { .. } | Op::SyncDir | Op::Remove { .. });
         let mut counts = self.1.lock().unwrap();
         if needs_one && counts.0 > 0 {

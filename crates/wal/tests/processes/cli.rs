@@ -12,10 +12,10 @@ mod export;
 mod repair;
 mod rights;
 
-/// Creates a log in the folder `log`. It has two segments with eight entries and a state, after one that was pruned.
+/// Creates a log in the directory `log`. It has two segments with eight entries and a state, after one that was pruned.
 fn log(is_closed: bool) -> (tempfile::TempDir, PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("log");
     let mut options = crate::public::small();
     options.force_rotate_every = Some(4);
     let (wal, _) = Wal::open(&dir, options).unwrap();
@@ -31,7 +31,7 @@ fn log(is_closed: bool) -> (tempfile::TempDir, PathBuf) {
     if is_closed {
         wal.close().unwrap();
     }
-    (folder, dir)
+    (temp, dir)
 }
 
 fn segment(dir: &Path, number: u64) -> PathBuf {
@@ -85,7 +85,7 @@ fn look(dir: &Path, args: &[&str], expected: &Expect) {
 #[test]
 fn a_closed_log_is_sound() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     look(
         &dir,
         &["inspect", "log"],
@@ -144,7 +144,7 @@ fn a_closed_log_is_sound() {
 #[test]
 fn machines_get_json() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     let dump = run(&dir, &["dump", "--json", "log"]);
     for line in dump.lines().skip(1) {
         assert!(line.starts_with('{') && line.ends_with('}'), "{line}");
@@ -229,7 +229,7 @@ fn machines_get_json() {
 #[test]
 fn a_crashed_log_is_sound() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(false);
+    let (_dir, dir) = log(false);
     look(
         &dir,
         &["inspect", "log"],
@@ -263,7 +263,7 @@ fn a_crashed_log_is_sound() {
 #[test]
 fn a_torn_tail_is_a_note() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(false);
+    let (_dir, dir) = log(false);
     // The batch is the last record of the segment. Its second frame starts 48 bytes before the end.
     let path = segment(&dir, 3);
     let mut bytes = fs::read(&path).unwrap();
@@ -304,7 +304,7 @@ fn a_torn_tail_is_a_note() {
 #[test]
 fn the_plan_of_an_opening_names_all_dropped_bytes() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(false);
+    let (_dir, dir) = log(false);
     let path = segment(&dir, 3);
     let mut bytes = fs::read(&path).unwrap();
     let end = bytes.iter().rposition(|&byte| byte != 0).unwrap() + 1;
@@ -317,7 +317,7 @@ fn the_plan_of_an_opening_names_all_dropped_bytes() {
 #[test]
 fn damaged_bounds_and_caches_are_warnings() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     flip(&dir.join("wal.meta"), 4096 + 20);
     flip(&dir.join("seg-00000000000000000002.wal.idx"), 70);
     fs::write(dir.join("notes.txt"), "not ours").unwrap();
@@ -364,7 +364,7 @@ fn damaged_bounds_and_caches_are_warnings() {
 #[test]
 fn names_of_files_cannot_change_the_terminal() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     fs::write(dir.join("r\u{e9}d\u{1b}[31m\nsound"), "").unwrap();
     let text = run(&dir, &["verify", "log"]);
     assert!(text.contains("note    r\u{e9}d\\u{1b}[31m\\nsound does not belong to the log\n"), "{text}");
@@ -373,7 +373,7 @@ fn names_of_files_cannot_change_the_terminal() {
 #[test]
 fn a_log_in_use_can_be_looked_at_and_not_repaired() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     let (wal, _) = Wal::open(&dir, Options::default()).unwrap();
     wal.append(b"entry 13").unwrap();
     look(
@@ -415,7 +415,7 @@ fn a_log_in_use_can_be_looked_at_and_not_repaired() {
 #[test]
 fn an_export_is_consistent() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(false);
+    let (_dir, dir) = log(false);
     look(
         &dir,
         &["export", "log", "copy"],
@@ -446,7 +446,7 @@ fn an_export_is_consistent() {
 #[test]
 fn a_log_in_motion_is_verified_and_copied() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
     for number in 0..samestep_test_support::size(2, 6) {
         let copy = format!("copy{number}");
@@ -482,7 +482,7 @@ const APPENDS_MAX: usize = 2000;
 #[test]
 fn mistakes_are_explained() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     look(
         &dir,
         &["verify", "elsewhere"],

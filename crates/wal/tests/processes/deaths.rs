@@ -186,8 +186,8 @@ fn live_and_die(dir: &Path, fate: &Fate, acked: &mut Acked) -> bool {
 
 /// Opens a copy of the log, so that the recovery of the original is left to the next child.
 fn check(dir: &Path, acked: &Acked) -> Result<(), String> {
-    let folder = tempfile::tempdir().unwrap();
-    let copy = folder.path().join("copy");
+    let temp = tempfile::tempdir().unwrap();
+    let copy = temp.path().join("copy");
     fs::create_dir(&copy).unwrap();
     if dir.exists() {
         for entry in fs::read_dir(dir).unwrap() {
@@ -251,8 +251,8 @@ fn what_was_acknowledged_survives_every_death() {
     let mut draw = drawing(1);
     let (mut died, mut checked) = (0, 0);
     while died < deaths {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path().join("log");
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("log");
         let mut acked = Acked::default();
         for life in 0..12 {
             died += u64::from(live_and_die(&dir, &honest(&mut draw), &mut acked));
@@ -276,8 +276,8 @@ fn a_write_that_is_left_out_is_noticed() {
     let numbers = (0..20).step_by(size(4, 1));
     for number in numbers.clone() {
         for forgets in [number..number + 1, number..u64::MAX] {
-            let folder = tempfile::tempdir().unwrap();
-            let dir = folder.path().join("log");
+            let temp = tempfile::tempdir().unwrap();
+            let dir = temp.path().join("log");
             let mut acked = Acked::default();
             let fate = Fate { steps: 50 + 5 * number + draw(20), lines: u64::MAX, forgets };
             live_and_die(&dir, &fate, &mut acked);

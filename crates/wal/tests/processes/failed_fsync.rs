@@ -61,11 +61,11 @@ fn append_until_poisoned() {
 fn an_fsync_that_the_kernel_fails_poisons() {
     child::enter(append_until_poisoned);
     let _alone = crate::alone();
-    let folder = tempfile::tempdir().unwrap();
-    let library = c::compile_preload(folder.path(), "fail_fsync", SHIM);
+    let temp = tempfile::tempdir().unwrap();
+    let library = c::compile_preload(temp.path(), "fail_fsync", SHIM);
     let mut poisoned = 0;
     for at in 0..40 {
-        let dir = folder.path().join(format!("log-{at}")).join("log");
+        let dir = temp.path().join(format!("log-{at}")).join("log");
         fs::create_dir(dir.parent().unwrap()).unwrap();
         let child = child::command()
             .current_dir(dir.parent().unwrap())

@@ -81,8 +81,8 @@ fn reopen(dir: &Path, allowed: &[Model], what: &str) {
 fn every_barrier_that_fails_on_real_files_poisons() {
     let _alone = crate::alone();
     for at in 0.. {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path().join("log");
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("log");
         let disk = Failing {
             disk: StdDisk::new(&dir),
             counts: is_barrier,
@@ -120,8 +120,8 @@ fn every_write_that_finds_the_disk_full_can_be_repeated() {
     let _alone = crate::alone();
     let mut failures = 0;
     for at in 0.. {
-        let folder = tempfile::tempdir().unwrap();
-        let dir = folder.path().join("log");
+        let temp = tempfile::tempdir().unwrap();
+        let dir = temp.path().join("log");
         let kind = io::ErrorKind::StorageFull;
         let disk = Failing { disk: StdDisk::new(&dir), counts: is_write, kind, at, count: 0 };
         let mut wal = match Wal::open_on(disk, strict()) {
@@ -162,9 +162,9 @@ fn every_write_that_finds_the_disk_full_can_be_repeated() {
 #[test]
 fn a_file_system_that_is_really_full_recovers() {
     let _alone = crate::alone();
-    let folder = tempfile::tempdir().unwrap();
-    let _mount = require!(Mount::new(&["-t", "tmpfs", "-o", "size=64k", "none"], folder.path()));
-    fill_and_go_on(&folder.path().join("log"));
+    let dir = tempfile::tempdir().unwrap();
+    let _mount = require!(Mount::new(&["-t", "tmpfs", "-o", "size=64k", "none"], dir.path()));
+    fill_and_go_on(&dir.path().join("log"));
 }
 
 fn fill_and_go_on(dir: &Path) {

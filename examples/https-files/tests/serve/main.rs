@@ -1,4 +1,4 @@
-//! The server as users run it: a process, a folder, a certificate, and TLS clients.
+//! The server as users run it: a process, a directory, a certificate, and TLS clients.
 #![cfg(target_os = "linux")]
 
 mod client;
@@ -21,16 +21,16 @@ struct Server {
     stdout: BufReader<ChildStdout>,
     address: SocketAddr,
     config: Arc<ClientConfig>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Server {
     /// Starts a server with two shards and at most `descriptors_max` descriptors.
     fn start(descriptors_max: u32) -> Self {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().join("public");
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("public");
         fs::create_dir(&root).unwrap();
-        let (certificate, key) = (folder.path().join("certificate.pem"), folder.path().join("key.pem"));
+        let (certificate, key) = (dir.path().join("certificate.pem"), dir.path().join("key.pem"));
         let own = rcgen::generate_simple_self_signed(["localhost".to_owned()]).unwrap();
         // Some editors save files in this form.
         fs::write(&certificate, format!("\u{feff}{}", own.cert.pem().replace('\n', "\r\n"))).unwrap();
@@ -56,12 +56,12 @@ impl Server {
         stdout.read_line(&mut line).unwrap();
         let address = line.split("https://").nth(1).and_then(|rest| rest.split(' ').next()).unwrap();
         let address = address.parse().unwrap();
-        Self { process, stdout, address, config: Arc::new(config), folder }
+        Self { process, stdout, address, config: Arc::new(config), dir }
     }
 
-    /// Starts a server with the same folder and address. Returns it with the first line that it prints.
+    /// Starts a server with the same directory and address. Returns it with the first line that it prints.
     fn another(&self) -> (Child, String) {
-        let file = |name: &str| self.folder.path().join(name);
+        let file = |name: &str| self.dir.path().join(name);
         let mut command = Command::new(env!("CARGO_BIN_EXE_https-files"));
         command.args(["--shards", "2", "--listen", &self.address.to_string(), "--certificate"]);
         command.arg(file("certificate.pem")).arg("--key").arg(file("key.pem")).arg(file("public"));
@@ -72,7 +72,7 @@ impl Server {
     }
 
     fn write(&self, path: impl AsRef<Path>, bytes: impl AsRef<[u8]>) {
-        let path = self.folder.path().join("public").join(path);
+        let path = self.dir.path().join("public").join(path);
         fs::create_dir_all(path.parent().unwrap()).unwrap();
         fs::write(path, bytes).unwrap();
     }
@@ -133,7 +133,7 @@ fn files_are_served_to_many_clients() {
     for path in ["/missing", "/index.html/a", "/folder", &long] {
         assert_eq!(client.get(path).0, 404, "{path}");
     }
-    // The private key is in the folder above the served one.
+    // The private key is in the directory above the served one.
     for path in ["/../key.pem", "/%2e%2e/key.pem", "/folder/../../key.pem", "/%00", "/%f"] {
         assert_eq!(client.get(path).0, 400, "{path}");
     }

@@ -29,16 +29,16 @@ impl Machine for Sum {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let folder = Path::new("log");
-    let epoch = folder.join("0i0"); // the epoch of events 1, 2 and so on
+    let dir = Path::new("log");
+    let epoch = dir.join("0i0"); // the epoch of events 1, 2 and so on
     if !epoch.join("data.mdb").exists() {
         std::fs::create_dir_all(&epoch)?;
-        let guard = lock::write(&folder.join(".lock"), lock::ProcessIds::Honour)?;
+        let guard = lock::write(&dir.join(".lock"), lock::ProcessIds::Honour)?;
         let options = WriteOptions { map_bytes: 1 << 30 };
         EpochWriter::create(&epoch, 0, Layout::VERE, options, &guard)?.append(["set a 1", "set b 22"])?;
     }
 
-    let log = EpochLog::open(folder, Layout::VERE)?; // folders 0i0, 0i2 and so on, each with a data.mdb
+    let log = EpochLog::open(dir, Layout::VERE)?; // directories 0i0, 0i2 and so on, each with a data.mdb
     let mut reader = log.reader(1.into())?;
     let mut replay = Replay::new(Sum(0));
     let report = replay.run(&mut reader, &ReplayOptions::default(), None, &mut ())?;

@@ -28,11 +28,11 @@ impl StateMachine for Sum {
 }
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let (folder, layout) = (Path::new("sums"), Layout::default());
-    let epoch = folder.join(layout.epoch_name(0)); // the epoch of events 1, 2 and so on
+    let (dir, layout) = (Path::new("sums"), Layout::default());
+    let epoch = dir.join(layout.epoch_name(0)); // the epoch of events 1, 2 and so on
     std::fs::create_dir_all(&epoch)?;
 
-    let guard = lock::write(&folder.join("lock"), ProcessIds::Honour)?;
+    let guard = lock::write(&dir.join("lock"), ProcessIds::Honour)?;
     let options = WriteOptions::default().map_bytes(1 << 30);
     let mut writer = match EpochWriter::create(&epoch, 0, layout, options, &guard) {
         Err(WriteError::Exists { .. }) => EpochWriter::open(&epoch, 0, layout, options, &guard)?,
@@ -43,7 +43,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
 
     let mut replay = Replay::new(Sum::default());
     let report =
-        replay.run(&mut EpochLog::open(folder, layout)?.reader(1.into())?, &ReplayOptions::default())?;
+        replay.run(&mut EpochLog::open(dir, layout)?.reader(1.into())?, &ReplayOptions::default())?;
     println!("the sum after event {} is {}", report.number, replay.machine().0);
     Ok(())
 }

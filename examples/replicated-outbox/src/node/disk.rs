@@ -1,8 +1,8 @@
 //! A node's directory: one log, and the snapshot before it.
 //!
-//! `snapshot-N` was made by this node after entry N, and `install-N` came from a leader. Both have a checksum, so a corrupt
-//! one is refused. The log is `log-N`, with the highest N: version 0.1.0 started a new log for each installed snapshot. For
-//! the same reason, a snapshot file contains the HardState of its time.
+//! `snapshot-N` was made by this node after entry N, and `install-N` came from a leader. Both have a checksum, so a
+//! corrupt one is refused. The log is `log-N`, with the highest N: version 0.1.0 started a new log for each installed
+//! snapshot. For the same reason, a snapshot file contains the HardState of its time.
 
 use std::io;
 use std::path::{Path, PathBuf};

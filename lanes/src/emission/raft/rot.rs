@@ -109,12 +109,12 @@ fn files(disk: &MemoryDisk) -> Result<Vec<(PathBuf, Vec<u8>)>, LaneError> {
     let world = MemoryWorld::with_disk(1, disk.after_power_cut());
     let found = world.block_on(|providers| async move {
         let (storage, mut found) = (providers.storage().clone(), Vec::new());
-        let mut folders = vec![PathBuf::from("node")];
-        while let Some(folder) = folders.pop() {
-            for entry in storage.list(&folder).await? {
-                let path = folder.join(entry.name);
+        let mut dirs = vec![PathBuf::from("node")];
+        while let Some(dir) = dirs.pop() {
+            for entry in storage.list(&dir).await? {
+                let path = dir.join(entry.name);
                 let Ok(file) = storage.open(&path, OpenOptions::read_only()).await else {
-                    folders.push(path);
+                    dirs.push(path);
                     continue;
                 };
                 let len = usize::try_from(file.metadata().await?.len).unwrap_or(0);

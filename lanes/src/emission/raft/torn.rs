@@ -203,12 +203,12 @@ fn last_segment(disk: &MemoryDisk) -> Result<(PathBuf, Vec<u8>), LaneError> {
     let found = world.block_on(|providers| async move {
         let storage = providers.storage().clone();
         let mut newest = None;
-        for folder in storage.list(Path::new("node")).await? {
-            let folder = Path::new("node").join(folder.name);
-            for file in storage.list(&folder).await? {
+        for dir in storage.list(Path::new("node")).await? {
+            let dir = Path::new("node").join(dir.name);
+            for file in storage.list(&dir).await? {
                 let name = FileName::parse(&file.name.to_string_lossy());
                 if let Some(name @ FileName::Segment(_)) = name {
-                    newest = newest.max(Some((name, folder.join(file.name))));
+                    newest = newest.max(Some((name, dir.join(file.name))));
                 }
             }
         }

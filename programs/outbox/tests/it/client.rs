@@ -53,7 +53,8 @@ impl Client {
         self.insist(PUBLISH, &key, format!("{payload:1500}").as_bytes());
     }
 
-    /// Passes each event after `token` to `process`, with its token, until that returns `false`. Acknowledges each third.
+    /// Passes each event after `token` to `process`, with its token, until that returns `false`. Acknowledges each
+    /// third.
     pub(crate) fn consume(&mut self, mut token: String, mut process: impl FnMut(&str, u64, &str) -> bool) {
         loop {
             let (_, mut events) = self.insist(SUBSCRIBE, &format!("Last-Event-ID: {token}\r\n"), b"");

@@ -48,8 +48,8 @@ impl Scenario {
         Self { define: Box::new(define), runner: Runner::default(), lines_min: 0 }
     }
 
-    /// Requires `count` different lines of output with `text`, in all runs together. They show that the runs reached the
-    /// feature under test.
+    /// Requires `count` different lines of output with `text`, in all runs together. They show that the runs reached
+    /// the feature under test.
     pub(crate) fn expect_lines(mut self, count: usize, text: &'static str) -> Self {
         (self.lines_min, self.runner.expected_text) = (count, Some(text));
         self
@@ -165,8 +165,8 @@ impl Runner {
     }
 }
 
-/// Starts a server as a container's entry point does: a shell runs `script`, and then becomes the server. In the script,
-/// `$0` is the server's path.
+/// Starts a server as a container's entry point does: a shell runs `script`, and then becomes the server. In the
+/// script, `$0` is the server's path.
 pub(crate) fn after_script(script: &str, server: &Path) -> Program {
     let shell = Program::executable("/bin/sh").arg("-c").arg(format!(r#"{script}; exec "$0" "$@""#));
     shell.arg(server).share(server.ancestors().nth(2).unwrap())

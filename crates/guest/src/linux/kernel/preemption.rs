@@ -44,8 +44,8 @@ impl Kernel {
         Plan { is_candidate: plan.is_candidate && self.threads.are_several(), ..plan }
     }
 
-    /// Number of atomic operations after a call that need no visit. Many programs do all their work in one thread, beside
-    /// idle helpers. The number is finite, so that a spin loop is still seen.
+    /// Number of atomic operations after a call that need no visit. Many programs do all their work in one thread,
+    /// beside idle helpers. The number is finite, so that a spin loop is still seen.
     pub(crate) fn free_visits(&self) -> u16 {
         if self.threads.is_solitary() { 4096 } else { 0 }
     }
@@ -105,7 +105,8 @@ impl Kernel {
         true
     }
 
-    /// The thread runs again after [`Self::end_round`]. Returns whether the kernel wants to see the same site again soon.
+    /// The thread runs again after [`Self::end_round`]. Returns whether the kernel wants to see the same site again
+    /// soon.
     pub(crate) fn resume_spinning(&mut self, thread: ThreadId, calls: u64) -> bool {
         self.strategies.spins.resume(thread, calls)
     }

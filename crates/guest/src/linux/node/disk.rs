@@ -116,7 +116,8 @@ impl<P: Providers> World<P> {
 /// The directories of every container that a request needs, with their modes. They appear at their first use, because
 /// programs list the root, which is their working directory.
 ///
-/// So do the directories above `shares`. They differ between checkouts, and must not change a run that leaves them alone.
+/// So do the directories above `shares`. They differ between checkouts, and must not change a run that leaves them
+/// alone.
 fn needed_directories<'a>(request: &'a DiskRequest, shares: &[PathBuf]) -> Vec<(&'a Path, u32)> {
     let (paths, creates): (&[&Vec<u8>], bool) = match request {
         DiskRequest::Open { path, flags } => (&[path], flags.creates),

@@ -7,8 +7,8 @@ use std::task::{Context, Poll};
 use super::queue::Queue;
 use crate::linux::wire::{Event, Outcome};
 
-/// The program is woken for all but one kind of outcomes: that bytes were sent matters only if a socket is full. Such an
-/// outcome goes along with the next other one. This halves the number of turns of most programs.
+/// The program is woken for all but one kind of outcomes: that bytes were sent matters only if a socket is full. Such
+/// an outcome goes along with the next other one. This halves the number of turns of most programs.
 #[derive(Default)]
 pub(super) struct Reports {
     events: Queue<Event>,

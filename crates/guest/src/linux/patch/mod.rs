@@ -1,4 +1,5 @@
-//! Finds the instructions of the test binary or an executable that a program must not run unobserved. Such an instruction is a *site*.
+//! Finds the instructions of the test binary or an executable that a program must not run unobserved. Such an
+//! instruction is a *site*.
 //!
 //! - A [`Group::Machine`] site reads the CPU's time stamp counter or random generator. The kernel emulates it.
 //! - A [`Group::Threads`] site is an atomic operation, or part of a spin loop. The kernel can preempt a thread there.

@@ -135,7 +135,8 @@ pub(super) unsafe fn answer_direct_call(number: i64, given: &[u64]) -> i64 {
     -1
 }
 
-/// Runs a handler of the program as Linux would, but as a call from the kernel: the thread is at the end of a system call.
+/// Runs a handler of the program as Linux would, but as a call from the kernel: the thread is at the end of a system
+/// call.
 pub(super) fn handle_signal(signal: u8, action: SignalAction) {
     let before = process::signal_mask();
     process::set_signal_mask(before | action.blocked(signal));

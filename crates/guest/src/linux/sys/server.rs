@@ -24,7 +24,8 @@ use crate::linux::wire::PipeEnds;
 /// A message to the server. The reply is an `i32`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
-    /// Make a process for the pipes that come along, and perhaps a table of sites. The reply is its id, or an error number below zero.
+    /// Make a process for the pipes that come along, and perhaps a table of sites. The reply is its id, or an error
+    /// number below zero.
     Start,
     /// Kill the process with this id, and its group. The reply is its wait status.
     Kill(i32),

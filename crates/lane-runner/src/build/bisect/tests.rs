@@ -18,14 +18,14 @@ fn commit(root: &Path, what: &str, main: &str) {
     git(root, &[&author[..], &["commit", "--quiet", "-m", what]].concat()).unwrap();
 }
 
-/// The workspace is a subfolder of its repository.
+/// The workspace is a subdirectory of its repository.
 fn repository() -> (tempfile::TempDir, Project) {
-    let folder = tempfile::tempdir().unwrap();
-    let root = &folder.path().canonicalize().unwrap().join("checks");
+    let dir = tempfile::tempdir().unwrap();
+    let root = &dir.path().canonicalize().unwrap().join("checks");
     fs::create_dir_all(root.join("src")).unwrap();
     fs::write(root.join("Cargo.toml"), MANIFEST).unwrap();
     fs::write(root.join(".gitignore"), "target\n").unwrap();
-    git(folder.path(), &["init", "--quiet"]).unwrap();
+    git(dir.path(), &["init", "--quiet"]).unwrap();
     commit(root, "first", "fn main() { println!(\"1\") }");
     commit(root, "a comment", "fn main() { println!(\"1\") } // one");
     commit(root, "broken", "fn main() { println!(\"1\" }");
@@ -35,7 +35,7 @@ fn repository() -> (tempfile::TempDir, Project) {
     let binary = Binary { name: "lanes".into(), is_example: false };
     let project =
         Project { root: root.clone(), target: root.join("target"), package: "lanes".into(), binary };
-    (folder, project)
+    (dir, project)
 }
 
 fn args(good: &str, bad: &str) -> BisectArgs {
@@ -44,7 +44,7 @@ fn args(good: &str, bad: &str) -> BisectArgs {
 
 #[test]
 fn the_commit_is_found_and_nothing_is_left_behind() {
-    let (_folder, project) = repository();
+    let (_dir, project) = repository();
     let root = &project.root;
     assert_eq!(run(&project, &args("HEAD~5", "HEAD")).unwrap(), ExitCode::SUCCESS);
     assert!(git(root, &["status", "--porcelain"]).unwrap().is_empty());
@@ -62,9 +62,9 @@ fn the_commit_is_found_and_nothing_is_left_behind() {
 /// Users add the crates of another repository by a relative path.
 #[test]
 fn a_dependency_beside_the_repository_is_found() {
-    let folder = tempfile::tempdir().unwrap();
-    let folder = &folder.path().canonicalize().unwrap();
-    let (root, other) = (folder.join("mine"), folder.join("other"));
+    let dir = tempfile::tempdir().unwrap();
+    let dir = &dir.path().canonicalize().unwrap();
+    let (root, other) = (dir.join("mine"), dir.join("other"));
     fs::create_dir_all(root.join("src")).unwrap();
     fs::create_dir_all(other.join("src")).unwrap();
     fs::write(other.join("Cargo.toml"), MANIFEST.replace("lanes", "other")).unwrap();
@@ -85,7 +85,7 @@ fn a_dependency_beside_the_repository_is_found() {
 
 #[test]
 fn what_cannot_be_searched_is_refused() {
-    let (_folder, project) = repository();
+    let (_dir, project) = repository();
     let refused = |good: &str, bad: &str| run(&project, &args(good, bad)).unwrap_err().to_string();
     assert!(refused("HEAD", "HEAD~1").contains("must be an ancestor of --bad"));
     assert!(
@@ -98,7 +98,7 @@ fn what_cannot_be_searched_is_refused() {
 /// A release has its own commits. If one of them changed the transcript, no commit of the other branch did.
 #[test]
 fn a_good_commit_on_another_branch_must_have_the_transcript_of_its_start() {
-    let (_folder, project) = repository();
+    let (_dir, project) = repository();
     let root = &project.root;
     let head = git(root, &["rev-parse", "HEAD"]).unwrap();
     git(root, &["checkout", "--quiet", "-b", "release", "HEAD~4"]).unwrap();
@@ -118,7 +118,7 @@ fn a_good_commit_on_another_branch_must_have_the_transcript_of_its_start() {
 
 /// In a linked work tree, an alias of git sets `GIT_DIR`. The search would then move the HEAD of the user's work tree.
 #[test]
-fn git_finds_the_repository_by_the_folder_alone() {
+fn git_finds_the_repository_by_the_dir_alone() {
     let command = git_in(Path::new("."));
     for key in ["GIT_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE"] {
         assert!(command.get_envs().any(|set| set == (OsStr::new(key), None)), "{key}");
@@ -128,17 +128,17 @@ fn git_finds_the_repository_by_the_folder_alone() {
 /// Otherwise each would build the commits that the other one checks out.
 #[test]
 fn two_searches_do_not_share_a_work_tree() {
-    let (_folder, project) = repository();
+    let (_dir, project) = repository();
     let first = WorkTree::new(&project).unwrap();
     let error = run(&project, &args("HEAD~5", "HEAD")).unwrap_err().to_string();
     assert!(error.contains("another bisect runs in this workspace"), "{error}");
-    assert!(first.folder.is_dir());
+    assert!(first.dir.is_dir());
 }
 
 /// Cargo corrects an outdated `Cargo.lock` in the work tree, which must not keep git from the next commit.
 #[test]
 fn a_build_may_change_tracked_files() {
-    let (_folder, project) = repository();
+    let (_dir, project) = repository();
     let root = &project.root;
     for (version, written) in [("0.0.1", 1), ("0.0.2", 1), ("0.0.3", 2)] {
         let lock = format!("version = 4\n\n[[package]]\nname = \"lanes\"\nversion = \"{version}\"\n");

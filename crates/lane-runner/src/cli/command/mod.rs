@@ -42,7 +42,7 @@ pub(crate) fn main() -> Result<ExitCode, Box<dyn Error>> {
         Some(Task::Worker(args)) => {
             let lane = StagedLane::read(env::var_os(STAGE_KEY).unwrap_or_default().as_ref())?;
             let lane = Suite::new(&[&lane])?.find(&args.lane)?;
-            worker::run(lane, args.seed, args.variation, &args.overrides, &args.folder)?;
+            worker::run(lane, args.seed, args.variation, &args.overrides, &args.dir)?;
         }
         Some(Task::Reaper) => reaper::reap(std::io::stdin().lock()),
         Some(Task::DescribeTests { program, .. }) => try_print(&cargo_test::describe(&program)?)?,

@@ -24,8 +24,8 @@ fn newest(store: &SnapshotStore) -> Option<u64> {
 /// A saved snapshot can be loaded, and two are kept in turn.
 #[test]
 fn two_are_kept_in_turn() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path().join("deep/states"), TAG);
+    let temp = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(temp.path().join("deep/states"), TAG);
     assert_eq!(newest(&store), None, "a folder that is not there holds none");
     for number in [10, 20, 30, 40] {
         store.save(&snapshot(number)).unwrap();
@@ -42,8 +42,8 @@ fn two_are_kept_in_turn() {
 fn a_save_that_ends_at_any_step_loses_nothing() {
     for saved_before in 0..4 {
         for last in STEPS {
-            let folder = tempfile::tempdir().unwrap();
-            let store = SnapshotStore::new(folder.path(), TAG);
+            let dir = tempfile::tempdir().unwrap();
+            let store = SnapshotStore::new(dir.path(), TAG);
             for number in 1..=saved_before {
                 store.save(&snapshot(number)).unwrap();
             }
@@ -52,7 +52,7 @@ fn a_save_that_ends_at_any_step_loses_nothing() {
                 if step == last { Err(io::ErrorKind::StorageFull.into()) } else { Ok(()) }
             });
             assert!(matches!(outcome, Err(SnapshotError::Io { .. })));
-            assert!(!folder.path().join(TEMPORARY).exists(), "{last:?}");
+            assert!(!dir.path().join(TEMPORARY).exists(), "{last:?}");
             let expected = if last == SaveStep::SyncDir { new } else { saved_before };
             assert_eq!(newest(&store), Some(expected).filter(|number| *number > 0), "{last:?}");
             store.save(&snapshot(new)).unwrap();
@@ -65,8 +65,8 @@ fn a_save_that_ends_at_any_step_loses_nothing() {
 /// loaded.
 #[test]
 fn damage_falls_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path(), TAG);
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path(), TAG);
     store.save(&snapshot(1)).unwrap();
     let path = store.save(&snapshot(2)).unwrap();
     let whole = fs::read(&path).unwrap();
@@ -94,9 +94,9 @@ fn damage_falls_back() {
 /// A store refuses the states of another log, and does not overwrite them.
 #[test]
 fn a_snapshot_of_another_log_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    SnapshotStore::new(folder.path(), TAG).save(&snapshot(1)).unwrap();
-    let other = SnapshotStore::new(folder.path(), LogTag([0; 16]));
+    let dir = tempfile::tempdir().unwrap();
+    SnapshotStore::new(dir.path(), TAG).save(&snapshot(1)).unwrap();
+    let other = SnapshotStore::new(dir.path(), LogTag([0; 16]));
     assert!(matches!(other.load(u64::MAX), Err(SnapshotError::OtherLog { .. })));
     assert!(matches!(other.save(&snapshot(2)), Err(SnapshotError::OtherLog { .. })));
 }
@@ -104,8 +104,8 @@ fn a_snapshot_of_another_log_is_refused() {
 /// An unknown version is reported as such.
 #[test]
 fn a_newer_version_is_told() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path(), TAG);
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path(), TAG);
     let path = store.save(&snapshot(1)).unwrap();
     let mut bytes = fs::read(&path).unwrap();
     bytes[8] = 3;
@@ -120,8 +120,8 @@ fn a_newer_version_is_told() {
 /// States without a hash and with any hash can be saved and loaded. A hash of 32 bits is written as version 1.
 #[test]
 fn every_hash_comes_back() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = SnapshotStore::new(folder.path(), TAG);
+    let dir = tempfile::tempdir().unwrap();
+    let store = SnapshotStore::new(dir.path(), TAG);
     for (number, hash, version) in [
         (1, None, 2),
         (2, Some(0), 1),

@@ -26,7 +26,7 @@ impl<'p> Appender<'p> {
     /// If `pier` was not opened with [`Access::Write`](crate::vere::Access::Write).
     pub fn open(pier: &'p Pier, options: WriteOptions) -> Result<Self, MaintainError> {
         refuse_unknown(&pier.log_dir())?;
-        // `log` fails if two folders have the same epoch, before one of them is chosen here.
+        // `log` fails if two directories have the same epoch, before one of them is chosen here.
         let newest = pier.log()?.epochs().last().cloned().ok_or(Refusal::NoEpoch)?;
         let guard = pier.write_guard();
         let writer = EpochWriter::open(&newest.path, newest.number, Layout::VERE, options, guard)?;

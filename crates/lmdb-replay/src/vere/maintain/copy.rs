@@ -46,8 +46,9 @@ pub struct Copied {
 
 /// Copies the log, the snapshots and the rocks of the pier at `from` to `to`, which must not exist.
 ///
-/// Lock files and the folders `put` and `get` are not copied. `begin` is called for each file with its path relative to
-/// the pier. Every page of the copy is checked. The copy gets its final name only after all its files are durable.
+/// Lock files and the directories `put` and `get` are not copied. `begin` is called for each file with its path
+/// relative to the pier. Every page of the copy is checked. The copy gets its final name only after all its files are
+/// durable.
 ///
 /// If `to` already is a copy of `from`, nothing is copied and the result is empty.
 ///
@@ -96,8 +97,8 @@ pub fn export_with(
     Ok(copied)
 }
 
-/// Copies a pier that no process has open, usually an exported one, into the folder `to`. The folder may exist, but
-/// must not have a `.urb`.
+/// Copies a pier that no process has open, usually an exported one, into the directory `to`. The directory may exist,
+/// but must not have a `.urb`.
 ///
 /// Every page and event of `from` is checked first. The new log gets its final name only after all its files are
 /// durable. If `to` already is a copy of `from`, nothing is copied and the result is empty.
@@ -264,7 +265,7 @@ fn copy_all(from: &Path, to: &Path, begin: &mut dyn FnMut(&Path)) -> Result<Copi
     for name in &files {
         let target = to.join(name);
         bytes += at(&target, fs::metadata(&target))?.len();
-        // Sync every folder above the file too, because the file may be its last one.
+        // Sync every directory above the file too, because the file may be its last one.
         for dir in target.ancestors().skip(1).take_while(|dir| dir.starts_with(to)) {
             at(dir, sync_dir(dir))?;
         }
@@ -364,7 +365,7 @@ fn beside(path: &Path) -> PathBuf {
     parent.join(format!("{OWN_TEMPORARY}{name}"))
 }
 
-/// Locks the temporary folder of an export, because another export to the same folder would remove it.
+/// Locks the temporary directory of an export, because another export to the same directory would remove it.
 ///
 /// Returns `None` if no file can be locked there. Some network disks have no locks.
 fn lock_beside(temporary: &Path, ids: ProcessIds) -> Result<Option<WriteGuard>, MaintainError> {
@@ -387,7 +388,7 @@ fn make_parent(path: &Path) -> io::Result<()> {
     path.parent().map_or(Ok(()), fs::create_dir_all)
 }
 
-/// The folders that a pier needs to run and replay. `put` and `get` contain files of its owner.
+/// The directories that a pier needs to run and replay. `put` and `get` contain files of its owner.
 const COPIED_DIRS: [&str; 3] = [".urb/log", ".urb/chk", ".urb/roc"];
 /// Maximum number of attempts to copy a file that changes.
 const ATTEMPTS: u64 = 20;

@@ -48,7 +48,8 @@ impl EpochFormat {
 
 /// Creates a pier without events at `root`, and opens it for writing. The pier is durable on return.
 ///
-/// If an earlier call was interrupted, the files that it left are removed. An existing folder is used if it has no log.
+/// If an earlier call was interrupted, the files that it left are removed. An existing directory is used if it has no
+/// log.
 ///
 /// # Errors
 ///

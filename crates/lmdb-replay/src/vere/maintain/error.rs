@@ -23,15 +23,15 @@ pub enum MaintainError {
     /// A new copy is damaged or incomplete. The copy was not put in place.
     #[error("{}: the new copy is not used, because it is damaged or incomplete: {why}", path.display())]
     BadCopy {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The text of the problem.
         why: String,
     },
-    /// An operation on a file or folder failed.
+    /// An operation on a file or directory failed.
     #[error("{} cannot be read or changed", path.display())]
     Io {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The error of the operating system.
         source: io::Error,
@@ -45,7 +45,7 @@ pub enum Refusal {
     /// There is a log already. Logs are never replaced.
     #[error("{} already exists, and a log is never replaced: choose another folder", path.display())]
     Exists {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
     /// The log is flat, that is, one data file has all events. The command needs epochs.
@@ -54,10 +54,10 @@ pub enum Refusal {
     /// The log has no epoch.
     #[error("the log has no epoch: look for folders such as 0i0 in backups of .urb/log")]
     NoEpoch,
-    /// A file or folder has a problem, which is not always damage: `why` describes it. `verify` lists all problems.
+    /// A file or directory has a problem, which is not always damage: `why` describes it. `verify` lists all problems.
     #[error("{} has a problem: {why}; run `verify` to list all problems", path.display())]
     Damaged {
-        /// The file or folder.
+        /// The file or directory.
         path: PathBuf,
         /// The text of the problem.
         why: String,
@@ -113,10 +113,10 @@ pub enum Refusal {
         /// The text of the problem.
         why: String,
     },
-    /// A folder has a name that the command needs, but it is not left over from an interrupted command.
+    /// A directory has a name that the command needs, but it is not left over from an interrupted command.
     #[error("{} already exists, and is not left over from an interrupted command: move it away", path.display())]
     InTheWay {
-        /// The folder.
+        /// The directory.
         path: PathBuf,
     },
     /// A newer release of Vere wrote the log or an epoch.

@@ -26,7 +26,7 @@ pub struct Plan {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Step {
-    /// Creates an empty folder.
+    /// Creates an empty directory.
     MakeDir(PathBuf),
     /// Copies a file, or replaces an older copy.
     Copy {
@@ -44,7 +44,7 @@ pub enum Step {
     },
     /// Writes a text file.
     Text {
-        /// The folder of the file.
+        /// The directory of the file.
         dir: PathBuf,
         /// The name of the file.
         name: &'static str,
@@ -53,7 +53,7 @@ pub enum Step {
     },
     /// Creates a data file without events.
     MakeData {
-        /// The folder of the data file.
+        /// The directory of the data file.
         dir: PathBuf,
         /// The epoch's number: the last event before it.
         number: u64,
@@ -64,7 +64,7 @@ pub enum Step {
     },
     /// Sets the disk version in the table META of a data file.
     SetVersion {
-        /// The data file's folder.
+        /// The data file's directory.
         dir: PathBuf,
         /// The new version.
         version: u8,
@@ -72,19 +72,19 @@ pub enum Step {
     /// Checks every page of a new data file, and the ship's identity in it. If either is wrong, the plan ends with an
     /// error.
     Check {
-        /// The folder of the data file.
+        /// The directory of the data file.
         dir: PathBuf,
         /// The expected identity.
         identity: Identity,
     },
-    /// Renames a file or folder.
+    /// Renames a file or directory.
     Rename {
         /// The old name.
         from: PathBuf,
         /// The new name. If a file has this name already, the file is replaced.
         to: PathBuf,
     },
-    /// Removes a file, or a folder with its content.
+    /// Removes a file, or a directory with its content.
     Remove(PathBuf),
 }
 
@@ -176,7 +176,7 @@ pub(super) fn at<T>(path: &Path, outcome: io::Result<T>) -> Result<T, MaintainEr
     outcome.map_err(|source| MaintainError::Io { path: path.to_owned(), source })
 }
 
-/// The folder that contains `path`. For a bare name, the current one.
+/// The directory that contains `path`. For a bare name, the current one.
 pub(super) fn parent(path: &Path) -> &Path {
     path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -56,7 +56,7 @@ impl Verified {
 ///
 /// # Errors
 ///
-/// An I/O error, if a folder or a text file cannot be read. All other problems are findings.
+/// An I/O error, if a directory or a text file cannot be read. All other problems are findings.
 pub fn verify(pier: &Pier, depth: Depth, mut progress: impl FnMut(u64, u64)) -> io::Result<Verified> {
     let (survey, findings, events) = check(pier, depth, &mut progress)?;
     Ok(Verified { survey, findings: findings.by_cause(&pier.log_dir()), events })
@@ -128,7 +128,7 @@ impl Check<'_> {
         self.findings.add(path, problem);
     }
 
-    /// Checks names: duplicate epochs, files instead of folders, leftovers, the lock file.
+    /// Checks names: duplicate epochs, files instead of directories, leftovers, the lock file.
     fn names(&mut self, pier: &Pier, survey: &Survey) -> io::Result<()> {
         let log_dir = pier.log_dir();
         let mut entries: Vec<_> = fs::read_dir(&log_dir)?.collect::<io::Result<_>>()?;
@@ -211,7 +211,7 @@ impl Check<'_> {
             return;
         }
         let first = data.bounds.map_or(1, |(first, _)| first);
-        // A chop by Vere 2.x keeps only the last event, and moves the others to a folder `chop`.
+        // A chop by Vere 2.x keeps only the last event, and moves the others to a directory `chop`.
         if first > 1 && !pier.has_old_chop() {
             self.add(&path, Problem::FirstEvent { expected: 1, found: first });
         }
@@ -231,7 +231,7 @@ impl Check<'_> {
             self.depth = if is_known { depth } else { Depth::Pages };
             let end = before.filter(|before| before.number != epoch.number).and_then(end_of);
             let first = epoch.data.as_ref().ok().and_then(|data| data.bounds).map(|(first, _)| first);
-            // The events may follow those of the previous epoch even if the folder has a wrong name.
+            // The events may follow those of the previous epoch even if the directory has a wrong name.
             let is_misnamed = end.is_some_and(|end| end != epoch.number && end.checked_add(1) == first);
             match (end, first) {
                 (_, Some(first)) if is_misnamed => self.add(&epoch.path, Problem::EpochName { first }),

@@ -8,8 +8,8 @@ use std::path::Path;
 use super::node::{Entries, Node};
 use super::{NodeId, ROOT, Tree};
 
-/// A rename of `node` from one folder to another. Syncing either folder makes both sides durable, because a rename is
-/// atomic even across a power cut.
+/// A rename of `node` from one directory to another. Syncing either directory makes both sides durable, because a
+/// rename is atomic even across a power cut.
 pub(super) struct Move {
     pub(super) from: NodeId,
     pub(super) to: NodeId,
@@ -22,12 +22,12 @@ impl Tree {
     pub(in crate::storage) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let synced = self.find(path)?;
         self.entries(synced)?;
-        let removed = self.removed_folders(synced);
+        let removed = self.removed_dirs(synced);
         let mut kept = self.durable_nodes();
-        if let Some(Node::Folder { entries, durable, .. }) = self.nodes.get_mut(&synced) {
+        if let Some(Node::Dir { entries, durable, .. }) = self.nodes.get_mut(&synced) {
             durable.clone_from(entries);
         }
-        let is_synced = |folder: NodeId| folder == synced || removed.contains(&folder);
+        let is_synced = |dir: NodeId| dir == synced || removed.contains(&dir);
         let (with, without): (Vec<Move>, Vec<Move>) =
             std::mem::take(&mut self.moves).into_iter().partition(|m| is_synced(m.from) || is_synced(m.to));
         self.moves = without;
@@ -37,12 +37,12 @@ impl Tree {
             renamed.extend(exchanges.filter_map(|m| m.partner));
             // The present name becomes durable, even if the node was renamed again since.
             self.forget_durable_names(node);
-            if let Some((folder, name)) = self.name_of(node) {
+            if let Some((dir, name)) = self.name_of(node) {
                 // A node that had this name before may have been renamed, too.
-                renamed.extend(self.durable_mut(folder).insert(name, node));
-                // A power cut would have left the node before. So new folders around it get durable names, too.
-                if kept.contains(&node) && kept.insert(folder) {
-                    renamed.push(folder);
+                renamed.extend(self.durable_mut(dir).insert(name, node));
+                // A power cut would have left the node before. So new directories around it get durable names, too.
+                if kept.contains(&node) && kept.insert(dir) {
+                    renamed.push(dir);
                 }
             }
         }
@@ -57,7 +57,7 @@ impl Tree {
         let mut entries = Vec::new();
         for id in self.durable_nodes() {
             left.nodes.extend([id, self.resolve(id)].map(|id| (id, self.nodes[&id].durable())));
-            if let Node::Folder { durable, .. } = &self.nodes[&id] {
+            if let Node::Dir { durable, .. } = &self.nodes[&id] {
                 entries.extend(durable.values().map(|node| (id, *node)));
             }
         }
@@ -68,21 +68,21 @@ impl Tree {
         left
     }
 
-    /// The folder of a node, and its name there. `None` if it was removed.
+    /// The directory of a node, and its name there. `None` if it was removed.
     fn name_of(&self, node: NodeId) -> Option<(NodeId, OsString)> {
-        self.nodes.iter().find_map(|(folder, inner)| {
-            let Node::Folder { entries, .. } = inner else { return None };
+        self.nodes.iter().find_map(|(dir, inner)| {
+            let Node::Dir { entries, .. } = inner else { return None };
             let (name, _) = entries.iter().find(|(_, named)| **named == node)?;
-            Some((*folder, name.clone()))
+            Some((*dir, name.clone()))
         })
     }
 
-    /// The folders and files that a power cut would leave.
+    /// The directories and files that a power cut would leave.
     fn durable_nodes(&self) -> BTreeSet<NodeId> {
         let mut reached = BTreeSet::from([ROOT]);
         let mut to_visit = vec![ROOT];
         while let Some(id) = to_visit.pop() {
-            if let Some(Node::Folder { durable, .. }) = self.nodes.get(&id) {
+            if let Some(Node::Dir { durable, .. }) = self.nodes.get(&id) {
                 to_visit.extend(durable.values().copied().filter(|node| reached.insert(*node)));
             }
         }
@@ -91,7 +91,7 @@ impl Tree {
 
     fn forget_durable_names(&mut self, node: NodeId) {
         for inner in self.nodes.values_mut() {
-            if let Node::Folder { durable, .. } = inner {
+            if let Node::Dir { durable, .. } = inner {
                 durable.retain(|_, named| *named != node);
             }
         }
@@ -101,7 +101,7 @@ impl Tree {
     pub(super) fn forget_if_unused(&mut self, node: NodeId) {
         let is_named = |entries: &Entries| entries.values().any(|named| *named == node);
         let is_used = self.nodes.values().any(|other| match other {
-            Node::Folder { entries, durable, .. } => is_named(entries) || is_named(durable),
+            Node::Dir { entries, durable, .. } => is_named(entries) || is_named(durable),
             Node::File(_) => other.original() == Some(node),
         });
         if !is_used
@@ -114,10 +114,10 @@ impl Tree {
 
     /// Does the same as [`Self::forget_if_unused`] for all files, but looks at each name only once.
     fn forget_unused(&mut self) {
-        self.forget_removed_folders();
+        self.forget_removed_dirs();
         let mut named: BTreeSet<NodeId> = BTreeSet::new();
         for node in self.nodes.values() {
-            if let Node::Folder { entries, durable, .. } = node {
+            if let Node::Dir { entries, durable, .. } = node {
                 named.extend(entries.values().chain(durable.values()));
             }
         }
@@ -125,34 +125,34 @@ impl Tree {
         named.extend(originals.collect::<Vec<_>>());
         self.nodes.retain(|id, node| match node {
             Node::File(file) => file.open_count > 0 || named.contains(id),
-            Node::Folder { .. } => true,
+            Node::Dir { .. } => true,
         });
     }
 
-    /// The folders whose removal becomes durable when `folder` is synced. Moves of files out of them become durable
+    /// The directories whose removal becomes durable when `dir` is synced. Moves of files out of them become durable
     /// too.
-    fn removed_folders(&self, folder: NodeId) -> BTreeSet<NodeId> {
+    fn removed_dirs(&self, dir: NodeId) -> BTreeSet<NodeId> {
         let mut removed = BTreeSet::new();
-        let mut to_visit = vec![folder];
+        let mut to_visit = vec![dir];
         while let Some(id) = to_visit.pop() {
-            let Some(Node::Folder { entries, durable, .. }) = self.nodes.get(&id) else { continue };
+            let Some(Node::Dir { entries, durable, .. }) = self.nodes.get(&id) else { continue };
             let gone = durable
                 .iter()
                 .filter(|(name, node)| entries.get(*name) != Some(*node))
                 .map(|(_, node)| *node);
-            let is_empty_folder = |node: &NodeId| matches!(self.nodes.get(node), Some(Node::Folder { entries, .. }) if entries.is_empty());
-            to_visit.extend(gone.filter(is_empty_folder).filter(|node| removed.insert(*node)));
+            let is_empty_dir = |node: &NodeId| matches!(self.nodes.get(node), Some(Node::Dir { entries, .. }) if entries.is_empty());
+            to_visit.extend(gone.filter(is_empty_dir).filter(|node| removed.insert(*node)));
         }
         removed
     }
 
-    /// Drops folders without a name, neither now nor after a power cut, along with the durable names in them.
-    fn forget_removed_folders(&mut self) {
+    /// Drops directories without a name, neither now nor after a power cut, along with the durable names in them.
+    fn forget_removed_dirs(&mut self) {
         let mut reached: BTreeSet<NodeId> = self.moves.iter().flat_map(|m| [m.from, m.to]).collect();
         let mut to_visit: Vec<NodeId> = reached.iter().copied().chain([ROOT]).collect();
         while let Some(id) = to_visit.pop() {
             reached.insert(id);
-            if let Some(Node::Folder { entries, durable, .. }) = self.nodes.get(&id) {
+            if let Some(Node::Dir { entries, durable, .. }) = self.nodes.get(&id) {
                 to_visit.extend(entries.values().chain(durable.values()).filter(|id| !reached.contains(id)));
             }
         }

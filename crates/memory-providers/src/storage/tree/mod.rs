@@ -26,7 +26,7 @@ pub(super) struct Tree {
     nodes: BTreeMap<NodeId, Node>,
     next_node: NodeId,
     capacity_bytes: u64,
-    /// Renames between two folders, neither of which was synced since.
+    /// Renames between two directories, neither of which was synced since.
     moves: Vec<Move>,
     preloaded: BTreeSet<PathBuf>,
     /// The wall clock, for time stamps.
@@ -153,7 +153,7 @@ impl Tree {
     pub(super) fn bytes(&self, node: NodeId) -> &[u8] {
         match &self.nodes[&node] {
             Node::File(file) => &file.bytes,
-            Node::Folder { .. } => unreachable!("an open node must be a file"),
+            Node::Dir { .. } => unreachable!("an open node must be a file"),
         }
     }
 
@@ -205,7 +205,7 @@ impl Tree {
     }
 
     fn is_directory(&self, node: NodeId) -> bool {
-        matches!(self.nodes[&node], Node::Folder { .. })
+        matches!(self.nodes[&node], Node::Dir { .. })
     }
 
     fn permit(&self, node: NodeId, permissions: u32) -> io::Result<()> {
@@ -220,23 +220,23 @@ impl Tree {
         self.nodes.get_mut(&node).expect("a node must exist while it has a name or is open").stat_mut()
     }
 
-    fn entries(&self, folder: NodeId) -> io::Result<&Entries> {
-        match &self.nodes[&folder] {
-            Node::Folder { entries, .. } => Ok(entries),
+    fn entries(&self, dir: NodeId) -> io::Result<&Entries> {
+        match &self.nodes[&dir] {
+            Node::Dir { entries, .. } => Ok(entries),
             Node::File(_) => Err(ErrorKind::NotADirectory.into()),
         }
     }
 
     fn entries_mut(&mut self, directory: NodeId) -> &mut Entries {
         match self.nodes.get_mut(&directory) {
-            Some(Node::Folder { entries, .. }) => entries,
+            Some(Node::Dir { entries, .. }) => entries,
             _ => unreachable!("a directory must exist while a name leads to it"),
         }
     }
 
-    fn durable_mut(&mut self, folder: NodeId) -> &mut Entries {
-        match self.nodes.get_mut(&folder) {
-            Some(Node::Folder { durable, .. }) => durable,
+    fn durable_mut(&mut self, dir: NodeId) -> &mut Entries {
+        match self.nodes.get_mut(&dir) {
+            Some(Node::Dir { durable, .. }) => durable,
             _ => unreachable!("a folder must exist while a name or a move leads to it"),
         }
     }

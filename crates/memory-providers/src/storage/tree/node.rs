@@ -13,7 +13,7 @@ use super::NodeId;
 pub(super) type Entries = BTreeMap<OsString, NodeId>;
 
 pub(super) enum Node {
-    Folder { entries: Entries, durable: Entries, stat: Stat },
+    Dir { entries: Entries, durable: Entries, stat: Stat },
     File(FileNode),
 }
 
@@ -51,7 +51,7 @@ impl Node {
     /// An empty directory. Its only link is `.`.
     pub(super) fn directory(mode: u32, now: SystemTime) -> Self {
         let stat = Stat { links: 1, ..Stat::new(mode, now) };
-        Self::Folder { entries: Entries::new(), durable: Entries::new(), stat }
+        Self::Dir { entries: Entries::new(), durable: Entries::new(), stat }
     }
 
     /// A file whose `bytes` are durable.
@@ -63,7 +63,7 @@ impl Node {
     /// The node as a power cut would leave it, before the entries that name it are counted.
     pub(super) fn durable(&self) -> Self {
         match self {
-            Self::Folder { durable, stat, .. } => Self::Folder {
+            Self::Dir { durable, stat, .. } => Self::Dir {
                 entries: durable.clone(),
                 durable: durable.clone(),
                 stat: Stat { links: 1, ..*stat },
@@ -91,24 +91,24 @@ impl Node {
     pub(super) const fn stored_bytes(&self) -> u64 {
         match self {
             Self::File(file) => file.bytes.len() as u64,
-            Self::Folder { .. } => 0,
+            Self::Dir { .. } => 0,
         }
     }
 
     pub(super) const fn stat(&self) -> &Stat {
-        let (Self::Folder { stat, .. } | Self::File(FileNode { stat, .. })) = self;
+        let (Self::Dir { stat, .. } | Self::File(FileNode { stat, .. })) = self;
         stat
     }
 
     pub(super) const fn stat_mut(&mut self) -> &mut Stat {
-        let (Self::Folder { stat, .. } | Self::File(FileNode { stat, .. })) = self;
+        let (Self::Dir { stat, .. } | Self::File(FileNode { stat, .. })) = self;
         stat
     }
 
     /// The metadata, without the id.
     pub(super) fn metadata(&self) -> Metadata {
         let mut metadata = match self {
-            Self::Folder { .. } => Metadata::new(FileKind::Directory, 0),
+            Self::Dir { .. } => Metadata::new(FileKind::Directory, 0),
             Self::File(file) => match &file.kind {
                 Kind::Regular | Kind::Alias(_) => Metadata::new(FileKind::File, self.stored_bytes()),
                 Kind::Symlink(target) => Metadata::new(FileKind::Symlink, target.as_os_str().len() as u64),

@@ -155,8 +155,8 @@ mod tests {
 
     #[test]
     fn runs_are_added_once_and_read_back() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("new").join("echo.txt");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("new").join("echo.txt");
         assert_eq!(read(&path).unwrap(), []);
         let runs: [Replay; 2] = ["7@00000000000000ab:node.1.0=2".parse().unwrap(), Replay::of_seed(8)];
         for run in runs.iter().chain(&runs) {
@@ -168,7 +168,7 @@ mod tests {
         assert_eq!(text.lines().count(), 3, "{text}");
         std::fs::write(&path, text + "seven\n").unwrap();
         assert!(matches!(read(&path), Err(RegressionsError::Line { line: 4, .. })));
-        assert!(matches!(read(folder.path()), Err(RegressionsError::Io(_))));
+        assert!(matches!(read(dir.path()), Err(RegressionsError::Io(_))));
     }
 
     #[test]
@@ -199,8 +199,8 @@ mod tests {
 
     #[test]
     fn tests_that_share_a_file_keep_the_runs_of_each_other() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("shared.txt");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("shared.txt");
         std::thread::scope(|scope| {
             for test in 0..8 {
                 let path = &path;
@@ -217,20 +217,20 @@ mod tests {
         assert_eq!(read(&path).unwrap().len(), 160);
     }
 
-    /// A file cannot replace a folder.
+    /// A file cannot replace a directory.
     #[test]
     fn a_write_that_fails_leaves_nothing_behind() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("taken.txt");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("taken.txt");
         std::fs::create_dir(&path).unwrap();
         write(&path, "7\n").unwrap_err();
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 
     #[test]
     fn the_least_run_takes_the_place_of_the_first_with_its_own_words() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("echo.txt");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("echo.txt");
         std::fs::write(&path, "3 # mine\n# a remark").unwrap();
         let (first, least) = (Replay::of_seed(8), "9:node.1.0=2".parse().unwrap());
         assert!(add(&path, &first, &Inputs::default(), "5 are lost").unwrap());
@@ -241,6 +241,6 @@ mod tests {
         assert!(add(&path, &first, &Inputs::default(), "5 are lost").unwrap());
         replace(&path, &first, &least, &Inputs::default(), "1 is lost").unwrap();
         assert_eq!(std::fs::read_to_string(&path).unwrap(), text);
-        assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 1);
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
     }
 }

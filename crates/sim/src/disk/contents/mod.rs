@@ -19,7 +19,8 @@ pub(super) struct Contents {
     len: u64,
     /// The smallest length since the last sync.
     len_least: u64,
-    /// The steps by which the length grew at once since the last sync, in order. The file never had a length within one.
+    /// The steps by which the length grew at once since the last sync, in order. The file never had a length within
+    /// one.
     jumps: Vec<Range<u64>>,
     /// Bytes of the medium from this offset on were truncated since the last sync, and read as zeros. A multiple of the
     /// sector size.

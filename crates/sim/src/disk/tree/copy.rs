@@ -16,7 +16,7 @@ impl Tree {
             inodes.entry(id).or_insert_with(|| {
                 let inode = &self.inodes[&id];
                 match inode {
-                    Inode::Folder { entries, .. } => to_visit.extend(entries.values()),
+                    Inode::Dir { entries, .. } => to_visit.extend(entries.values()),
                     Inode::File(file) => to_visit.extend(file.original()),
                 }
                 inode.durable_copy(like.sector_bytes, like.now)

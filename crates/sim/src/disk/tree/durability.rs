@@ -11,7 +11,7 @@ use super::{InodeId, Name, ROOT, Tree};
 #[derive(Clone, Debug)]
 pub(super) struct Change {
     inode: InodeId,
-    /// The name that the file or folder lost.
+    /// The name that the file or directory lost.
     from: Option<Name>,
     /// The name that it got.
     to: Option<Name>,
@@ -38,21 +38,21 @@ impl Change {
         self.exchange.is_some() && self.exchange == other.exchange
     }
 
-    /// Whether the change adds a name to `folder`.
-    fn is_to(&self, folder: InodeId) -> bool {
-        self.to.as_ref().is_some_and(|(to, _)| *to == folder)
+    /// Whether the change adds a name to `dir`.
+    fn is_to(&self, dir: InodeId) -> bool {
+        self.to.as_ref().is_some_and(|(to, _)| *to == dir)
     }
 }
 
 impl Tree {
-    /// Makes the names in the folder durable. For a move into or out of the folder, both names become durable.
+    /// Makes the names in the directory durable. For a move into or out of the directory, both names become durable.
     pub(in crate::disk) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
         let synced = self.find(path)?;
         self.entries(synced)?;
-        let is_in = |name: &Option<Name>| name.as_ref().is_some_and(|(folder, _)| *folder == synced);
+        let is_in = |name: &Option<Name>| name.as_ref().is_some_and(|(dir, _)| *dir == synced);
         let changes = std::mem::take(&mut self.changes);
         let is_synced = changes.iter().map(|change| is_in(&change.from) || is_in(&change.to)).collect();
-        let named = self.durable_folders();
+        let named = self.durable_dirs();
         for (change, is_synced) in with_those_they_need(changes, is_synced, &named) {
             if is_synced {
                 // A synced change supersedes earlier changes of the same file or name. Otherwise a power cut could
@@ -63,11 +63,11 @@ impl Tree {
                 self.changes.push(change);
             }
         }
-        if let Some(Inode::Folder { entries, durable, .. }) = self.inodes.get_mut(&synced) {
+        if let Some(Inode::Dir { entries, durable, .. }) = self.inodes.get_mut(&synced) {
             durable.clone_from(entries);
         }
-        if self.has_removed_folders {
-            self.forget_removed_folders();
+        if self.has_removed_dirs {
+            self.forget_removed_dirs();
         }
         self.forget_unused();
         Ok(())
@@ -80,11 +80,11 @@ impl Tree {
         }
         self.changes.clear();
         for inode in self.inodes.values_mut() {
-            if let Inode::Folder { entries, durable, .. } = inode {
+            if let Inode::Dir { entries, durable, .. } = inode {
                 durable.clone_from(entries);
             }
         }
-        self.forget_removed_folders();
+        self.forget_removed_dirs();
         self.forget_unused();
     }
 
@@ -109,21 +109,21 @@ impl Tree {
         let before = self.paths();
         let changes = std::mem::take(&mut self.changes);
         let kept = changes.iter().map(|_| is_kept()).collect();
-        let named = self.durable_folders();
+        let named = self.durable_dirs();
         for (change, is_kept) in with_those_they_need(changes, kept, &named) {
             if is_kept {
                 self.make_durable(&change);
             }
         }
         for inode in self.inodes.values_mut() {
-            if let Inode::Folder { entries, durable, .. } = inode {
+            if let Inode::Dir { entries, durable, .. } = inode {
                 entries.clone_from(durable);
             }
         }
         let after = self.paths();
         let reached: BTreeSet<InodeId> = after.values().flat_map(|id| [*id, self.resolve(*id)]).collect();
         self.inodes.retain(|id, _| *id == ROOT || reached.contains(id));
-        self.has_removed_folders = false;
+        self.has_removed_dirs = false;
         self.count_links();
         self.release_all();
         let differs = |(path, inode): &(&PathBuf, &InodeId), other: &BTreeMap<PathBuf, InodeId>| {
@@ -139,19 +139,19 @@ impl Tree {
 
     /// Whether a power cut could leave an entry with this name.
     pub(super) fn may_come_back(&self, name: &Name) -> bool {
-        matches!(&self.inodes[&name.0], Inode::Folder { durable, .. } if durable.contains_key(&name.1))
+        matches!(&self.inodes[&name.0], Inode::Dir { durable, .. } if durable.contains_key(&name.1))
             || self.changes.iter().any(|change| change.to.as_ref() == Some(name))
     }
 
-    /// The files and folders with a durable name, each with the folder of this name.
-    fn durable_folders(&self) -> BTreeMap<InodeId, InodeId> {
-        let mut folders = BTreeMap::new();
-        for (folder, inode) in &self.inodes {
-            if let Inode::Folder { durable, .. } = inode {
-                folders.extend(durable.values().map(|named| (*named, *folder)));
+    /// The files and directories with a durable name, each with the directory of this name.
+    fn durable_dirs(&self) -> BTreeMap<InodeId, InodeId> {
+        let mut dirs = BTreeMap::new();
+        for (dir, inode) in &self.inodes {
+            if let Inode::Dir { durable, .. } = inode {
+                dirs.extend(durable.values().map(|named| (*named, *dir)));
             }
         }
-        folders
+        dirs
     }
 
     fn count_links(&mut self) {
@@ -166,16 +166,16 @@ impl Tree {
 
     fn make_durable(&mut self, change: &Change) {
         let inode = change.inode;
-        if let Some((folder, name)) = &change.to {
+        if let Some((dir, name)) = &change.to {
             // A file has one name, so all its earlier names are removed.
             for other in self.inodes.values_mut() {
-                if let Inode::Folder { durable, .. } = other {
+                if let Inode::Dir { durable, .. } = other {
                     durable.retain(|_, named| *named != inode);
                 }
             }
-            self.durable_mut(*folder).insert(name.clone(), inode);
-        } else if let Some((folder, name)) = &change.from {
-            let durable = self.durable_mut(*folder);
+            self.durable_mut(*dir).insert(name.clone(), inode);
+        } else if let Some((dir, name)) = &change.from {
+            let durable = self.durable_mut(*dir);
             if durable.get(name) == Some(&inode) {
                 durable.remove(name);
             }
@@ -191,7 +191,7 @@ impl Tree {
         }
         let is_named = |entries: &Entries| entries.values().any(|named| *named == inode);
         let has_name = self.inodes.values().any(|other| match other {
-            Inode::Folder { entries, durable, .. } => is_named(entries) || is_named(durable),
+            Inode::Dir { entries, durable, .. } => is_named(entries) || is_named(durable),
             Inode::File(file) => file.original() == Some(inode),
         });
         let may_get_name = self.changes.iter().any(|change| change.inode == inode && change.to.is_some());
@@ -203,13 +203,14 @@ impl Tree {
         }
     }
 
-    /// Removes folders that have no name now and cannot get one back in a power cut, and the changes of names in them.
-    fn forget_removed_folders(&mut self) {
+    /// Removes directories that have no name now and cannot get one back in a power cut, and the changes of names in
+    /// them.
+    fn forget_removed_dirs(&mut self) {
         let mut reached = BTreeSet::from([ROOT]);
         let mut to_visit = vec![ROOT];
-        while let Some(folder) = to_visit.pop() {
-            let Some(Inode::Folder { entries, durable, .. }) = self.inodes.get(&folder) else { continue };
-            let moved_here = self.changes.iter().filter(|change| change.is_to(folder));
+        while let Some(dir) = to_visit.pop() {
+            let Some(Inode::Dir { entries, durable, .. }) = self.inodes.get(&dir) else { continue };
+            let moved_here = self.changes.iter().filter(|change| change.is_to(dir));
             let inodes = entries.values().chain(durable.values()).copied();
             let inodes = inodes.chain(moved_here.map(|change| change.inode));
             to_visit.extend(inodes.filter(|inode| reached.insert(*inode)));
@@ -222,9 +223,9 @@ impl Tree {
         self.changes.retain(|change| change.from.is_some() || change.to.is_some());
         self.inodes.retain(|id, inode| matches!(inode, Inode::File(_)) || reached.contains(id));
         let is_removed = |change: &Change| {
-            change.to.is_none() && matches!(self.inodes.get(&change.inode), Some(Inode::Folder { .. }))
+            change.to.is_none() && matches!(self.inodes.get(&change.inode), Some(Inode::Dir { .. }))
         };
-        self.has_removed_folders = self.changes.iter().any(is_removed);
+        self.has_removed_dirs = self.changes.iter().any(is_removed);
     }
 
     /// Does the same as [`Self::forget_if_unused`] for all files, but looks at each name only once.
@@ -232,7 +233,7 @@ impl Tree {
         let renamed = self.changes.iter().filter(|change| change.to.is_some()).map(|change| change.inode);
         let mut named: BTreeSet<InodeId> = renamed.collect();
         for inode in self.inodes.values() {
-            if let Inode::Folder { entries, durable, .. } = inode {
+            if let Inode::Dir { entries, durable, .. } = inode {
                 named.extend(entries.values().chain(durable.values()));
             }
         }
@@ -249,35 +250,35 @@ impl Tree {
 
 /// Returns each change with whether it takes effect. A change takes effect if it is chosen, or if a chosen one needs
 /// it. A change that reuses a name needs the earlier change that freed the name. Otherwise the file that had this name
-/// before would be lost. For the same reason, the removal of a folder needs all earlier changes that emptied it.
+/// before would be lost. For the same reason, the removal of a directory needs all earlier changes that emptied it.
 /// Each half of an exchange needs the other, and a change that supersedes one half needs both.
 ///
-/// The files and folders in `named` have durable names, and must keep one. So a rename of one of them needs the
-/// creation of the folder that it is moved to, and of the folders around that one.
+/// The files and directories in `named` have durable names, and must keep one. So a rename of one of them needs the
+/// creation of the directory that it is moved to, and of the directories around that one.
 fn with_those_they_need(
     changes: Vec<Change>,
     mut chosen: Vec<bool>,
     named: &BTreeMap<InodeId, InodeId>,
 ) -> impl Iterator<Item = (Change, bool)> + use<> {
     let is_rename = |change: &Change| change.from.is_some() && named.contains_key(&change.inode);
-    let mut needs_folder: Vec<bool> = changes.iter().map(is_rename).collect();
+    let mut needs_dir: Vec<bool> = changes.iter().map(is_rename).collect();
     for at in (0..changes.len()).rev() {
         if at > 0 && changes[at].is_other_half_of(&changes[at - 1]) {
             chosen[at] |= chosen[at - 1];
         }
         if chosen[at] {
             let change = &changes[at];
-            let around = if needs_folder[at] { folders_around(change, named) } else { Vec::new() };
+            let around = if needs_dir[at] { dirs_around(change, named) } else { Vec::new() };
             for earlier in 0..at {
                 let left = changes[earlier].from.as_ref();
                 chosen[earlier] |= match &change.to {
                     Some(name) => left == Some(name),
-                    None => left.is_some_and(|(folder, _)| *folder == change.inode),
+                    None => left.is_some_and(|(dir, _)| *dir == change.inode),
                 };
                 chosen[earlier] |= changes[earlier].exchange.is_some()
                     && (change.is_other_half_of(&changes[earlier]) || change.supersedes(&changes[earlier]));
                 if left.is_none() && around.contains(&changes[earlier].inode) {
-                    (chosen[earlier], needs_folder[earlier]) = (true, true);
+                    (chosen[earlier], needs_dir[earlier]) = (true, true);
                 }
             }
         }
@@ -285,13 +286,13 @@ fn with_those_they_need(
     changes.into_iter().zip(chosen)
 }
 
-/// The folder in which `change` adds a name, and the folders around it, up to one without a durable name.
-fn folders_around(change: &Change, named: &BTreeMap<InodeId, InodeId>) -> Vec<InodeId> {
+/// The directory in which `change` adds a name, and the directories around it, up to one without a durable name.
+fn dirs_around(change: &Change, named: &BTreeMap<InodeId, InodeId>) -> Vec<InodeId> {
     let mut around = Vec::new();
-    let mut next = change.to.as_ref().map(|(folder, _)| *folder);
-    while let Some(folder) = next.filter(|folder| !around.contains(folder)) {
-        around.push(folder);
-        next = named.get(&folder).copied();
+    let mut next = change.to.as_ref().map(|(dir, _)| *dir);
+    while let Some(dir) = next.filter(|dir| !around.contains(dir)) {
+        around.push(dir);
+        next = named.get(&dir).copied();
     }
     around
 }

@@ -154,7 +154,7 @@ impl Tree {
         let name = self.split(path)?;
         self.set_entry(&name, None);
         self.changes.push(Change::new(inode, Some(name), None));
-        self.has_removed_folders = true;
+        self.has_removed_dirs = true;
         Ok(())
     }
 

@@ -16,7 +16,7 @@ pub(super) type Entries = BTreeMap<OsString, InodeId>;
 
 #[derive(Debug)]
 pub(super) enum Inode {
-    Folder { entries: Entries, durable: Entries, stat: Stat },
+    Dir { entries: Entries, durable: Entries, stat: Stat },
     File(FileInode),
 }
 
@@ -60,7 +60,7 @@ impl Inode {
     /// An empty directory. Its only link is `.`.
     pub(super) fn directory(mode: u32, now: SystemTime) -> Self {
         let stat = Stat { links: 1, ..Stat::new(mode, now) };
-        Self::Folder { entries: Entries::new(), durable: Entries::new(), stat }
+        Self::Dir { entries: Entries::new(), durable: Entries::new(), stat }
     }
 
     pub(super) fn file(kind: Kind, contents: Contents, mode: u32, now: SystemTime) -> Self {
@@ -79,11 +79,9 @@ impl Inode {
     pub(super) fn durable_copy(&self, sector_bytes: usize, now: SystemTime) -> Self {
         let &Stat { mode, links, .. } = self.stat();
         let mut copy = match self {
-            Self::Folder { entries, .. } => Self::Folder {
-                entries: entries.clone(),
-                durable: entries.clone(),
-                stat: Stat::new(mode, now),
-            },
+            Self::Dir { entries, .. } => {
+                Self::Dir { entries: entries.clone(), durable: entries.clone(), stat: Stat::new(mode, now) }
+            }
             Self::File(file) => {
                 Self::file(file.kind.clone(), file.contents.durable_copy(sector_bytes), mode, now)
             }
@@ -93,16 +91,16 @@ impl Inode {
     }
 
     pub(super) const fn is_directory(&self) -> bool {
-        matches!(self, Self::Folder { .. })
+        matches!(self, Self::Dir { .. })
     }
 
     pub(super) const fn stat(&self) -> &Stat {
-        let (Self::Folder { stat, .. } | Self::File(FileInode { stat, .. })) = self;
+        let (Self::Dir { stat, .. } | Self::File(FileInode { stat, .. })) = self;
         stat
     }
 
     pub(super) const fn stat_mut(&mut self) -> &mut Stat {
-        let (Self::Folder { stat, .. } | Self::File(FileInode { stat, .. })) = self;
+        let (Self::Dir { stat, .. } | Self::File(FileInode { stat, .. })) = self;
         stat
     }
 
@@ -113,7 +111,7 @@ impl Inode {
     /// The metadata, without the id.
     pub(super) fn metadata(&self) -> Metadata {
         let mut metadata = match self {
-            Self::Folder { .. } => Metadata::new(FileKind::Directory, 0),
+            Self::Dir { .. } => Metadata::new(FileKind::Directory, 0),
             Self::File(file) => match &file.kind {
                 Kind::Regular | Kind::Alias(_) => Metadata::new(FileKind::File, file.contents.len()),
                 Kind::Symlink(target) => Metadata::new(FileKind::Symlink, target.as_os_str().len() as u64),

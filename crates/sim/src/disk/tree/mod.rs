@@ -30,8 +30,8 @@ pub(super) struct Tree {
     /// Changes of names that are not durable yet, oldest first.
     changes: Vec<Change>,
     sector_bytes: usize,
-    /// Whether a removed folder is still kept.
-    has_removed_folders: bool,
+    /// Whether a removed directory is still kept.
+    has_removed_dirs: bool,
     exchange_count: u64,
     preloaded: BTreeSet<PathBuf>,
     /// The node's wall clock, for time stamps.
@@ -48,7 +48,7 @@ impl Tree {
             next_inode: ROOT + 1,
             changes: Vec::new(),
             sector_bytes,
-            has_removed_folders: false,
+            has_removed_dirs: false,
             exchange_count: 0,
             preloaded: BTreeSet::new(),
             now,
@@ -102,7 +102,7 @@ impl Tree {
         self.forget_unused();
     }
 
-    /// Removes all folders and files.
+    /// Removes all directories and files.
     pub(super) fn wipe(&mut self) {
         *self = Self { next_inode: self.next_inode, ..Self::new(self.sector_bytes, self.now) };
     }
@@ -145,7 +145,7 @@ impl Tree {
     pub(super) fn files(&self) -> impl Iterator<Item = (InodeId, &FileInode)> {
         self.inodes.iter().filter_map(|(id, inode)| match inode {
             Inode::File(file) => Some((*id, file)),
-            Inode::Folder { .. } => None,
+            Inode::Dir { .. } => None,
         })
     }
 
@@ -182,8 +182,8 @@ impl Tree {
     fn paths(&self) -> BTreeMap<PathBuf, InodeId> {
         let mut paths = BTreeMap::new();
         let mut to_visit = vec![(ROOT, PathBuf::new())];
-        while let Some((folder, path)) = to_visit.pop() {
-            let Some(Inode::Folder { entries, .. }) = self.inodes.get(&folder) else { continue };
+        while let Some((dir, path)) = to_visit.pop() {
+            let Some(Inode::Dir { entries, .. }) = self.inodes.get(&dir) else { continue };
             for (name, inode) in entries {
                 let path = path.join(name);
                 to_visit.push((*inode, path.clone()));
@@ -226,23 +226,23 @@ impl Tree {
         self.inodes.get_mut(&inode).expect("an inode is kept while it has a name or a user").stat_mut()
     }
 
-    fn entries(&self, folder: InodeId) -> io::Result<&Entries> {
-        match &self.inodes[&folder] {
-            Inode::Folder { entries, .. } => Ok(entries),
+    fn entries(&self, dir: InodeId) -> io::Result<&Entries> {
+        match &self.inodes[&dir] {
+            Inode::Dir { entries, .. } => Ok(entries),
             Inode::File(_) => Err(ErrorKind::NotADirectory.into()),
         }
     }
 
-    fn entries_mut(&mut self, folder: InodeId) -> &mut Entries {
-        match self.inodes.get_mut(&folder) {
-            Some(Inode::Folder { entries, .. }) => entries,
+    fn entries_mut(&mut self, dir: InodeId) -> &mut Entries {
+        match self.inodes.get_mut(&dir) {
+            Some(Inode::Dir { entries, .. }) => entries,
             _ => unreachable!("a folder is kept while a name or a change leads there"),
         }
     }
 
-    fn durable_mut(&mut self, folder: InodeId) -> &mut Entries {
-        match self.inodes.get_mut(&folder) {
-            Some(Inode::Folder { durable, .. }) => durable,
+    fn durable_mut(&mut self, dir: InodeId) -> &mut Entries {
+        match self.inodes.get_mut(&dir) {
+            Some(Inode::Dir { durable, .. }) => durable,
             _ => unreachable!("a folder is kept while a name or a change leads there"),
         }
     }

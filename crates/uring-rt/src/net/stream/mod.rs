@@ -220,8 +220,8 @@ impl TcpStream for UringStream {
         Some(self.state().poll_send(cx, slices))
     }
 
-    /// Returns `true` once after bytes that arrived among at least 16 events, if other tasks of the queue are ready. In a
-    /// queue with a latency goal it never does.
+    /// Returns `true` once after bytes that arrived among at least 16 events, if other tasks of the queue are ready. In
+    /// a queue with a latency goal it never does.
     fn should_defer_send(&self) -> bool {
         let state = self.state();
         state.sending.is_in_batch.take() && state.core.defer_reply()
@@ -251,7 +251,8 @@ impl TcpStream for UringStream {
     async fn reset(self) -> io::Result<()> {
         let state = self.state();
         if let Ok(fd) = self.fd() {
-            // This sends the reset now, even if the ring or a child process still has the socket. A sandbox may refuse it.
+            // This sends the reset now, even if the ring or a child process still has the socket. A sandbox may refuse
+            // it.
             let _ = rustix::net::connect_unspec(&*fd);
             reset_on_close(&fd);
         }

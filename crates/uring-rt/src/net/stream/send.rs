@@ -21,7 +21,8 @@ use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, OnDrop, Submi
 
 pub(super) struct Sending {
     may_zero_copy: bool,
-    /// A send is in flight. A zero-copy send stays so after its result, for as long as the peer does not take the bytes.
+    /// A send is in flight. A zero-copy send stays so after its result, for as long as the peer does not take the
+    /// bytes.
     is_in_flight: Cell<bool>,
     /// The send in flight, until it has its result.
     send: Cell<Option<Key>>,

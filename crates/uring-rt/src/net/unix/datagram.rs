@@ -72,8 +72,8 @@ impl UringUnixDatagram {
         self.0.send(buf, None)
     }
 
-    /// Sends one datagram to the socket at `path`. While the receiver is full, this retries at intervals of up to 50 ms.
-    /// After [`Self::connect`], [`Self::send`] continues as soon as there is room.
+    /// Sends one datagram to the socket at `path`. While the receiver is full, this retries at intervals of up to 50
+    /// ms. After [`Self::connect`], [`Self::send`] continues as soon as there is room.
     ///
     /// # Errors
     ///

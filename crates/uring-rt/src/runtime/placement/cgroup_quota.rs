@@ -64,9 +64,9 @@ impl fmt::Display for Quota {
     }
 }
 
-/// Returns the folders that can describe the groups of this process, assuming the usual mount points.
+/// Returns the directories that can describe the groups of this process, assuming the usual mount points.
 fn groups(tree: &Tree) -> Vec<String> {
-    let mut folders = Vec::new();
+    let mut dirs = Vec::new();
     for line in tree.get(OWN_GROUPS).map_or("", String::as_str).lines() {
         // The number of the hierarchy, its controllers, and the path of the group.
         let mut fields = line.splitn(3, ':');
@@ -82,14 +82,14 @@ fn groups(tree: &Tree) -> Vec<String> {
         };
         let mut path = path.trim_end_matches('/');
         loop {
-            folders.extend(mounts.iter().map(|mount| format!("{mount}{path}")));
+            dirs.extend(mounts.iter().map(|mount| format!("{mount}{path}")));
             match path.rsplit_once('/') {
                 Some((above, _)) => path = above,
                 None => break,
             }
         }
     }
-    folders
+    dirs
 }
 
 const OWN_GROUPS: &str = "/proc/self/cgroup";

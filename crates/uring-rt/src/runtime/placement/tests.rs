@@ -9,9 +9,9 @@ fn tree(online: &str, cpus: &[(u32, i32, &str)], nodes: &[(u32, &str)]) -> Tree 
     let mut tree = Tree::new();
     tree.insert("/sys/devices/system/cpu/online".into(), format!("{online}\n"));
     for (cpu, package, siblings) in cpus {
-        let folder = format!("/sys/devices/system/cpu/cpu{cpu}/topology");
-        tree.insert(format!("{folder}/physical_package_id"), format!("{package}\n"));
-        tree.insert(format!("{folder}/thread_siblings_list"), format!("{siblings}\n"));
+        let dir = format!("/sys/devices/system/cpu/cpu{cpu}/topology");
+        tree.insert(format!("{dir}/physical_package_id"), format!("{package}\n"));
+        tree.insert(format!("{dir}/thread_siblings_list"), format!("{siblings}\n"));
     }
     if let (Some((first, _)), Some((last, _))) = (nodes.first(), nodes.last()) {
         tree.insert("/sys/devices/system/node/online".into(), format!("{first}-{last}\n"));

@@ -122,8 +122,8 @@ fn set(tree: &Tree, path: &str) -> Option<CpuSet> {
 }
 
 fn cpu_files(cpu: u32) -> [String; 2] {
-    let folder = format!("/sys/devices/system/cpu/cpu{cpu}/topology");
-    [format!("{folder}/physical_package_id"), format!("{folder}/thread_siblings_list")]
+    let dir = format!("/sys/devices/system/cpu/cpu{cpu}/topology");
+    [format!("{dir}/physical_package_id"), format!("{dir}/thread_siblings_list")]
 }
 
 fn node_file(node: u32) -> String {

@@ -9,9 +9,9 @@ use crate::sys::ring::Wait;
 use crate::sys::ring::sqe::Opcode;
 
 impl Driver {
-    /// Shuts the driver down: no new operation starts, and those in flight are cancelled, except on the poll ring. Waits
-    /// for the last completion of each, as long as one arrives at least every `patience`. Then frees rings, records and
-    /// buffers.
+    /// Shuts the driver down: no new operation starts, and those in flight are cancelled, except on the poll ring.
+    /// Waits for the last completion of each, as long as one arrives at least every `patience`. Then frees rings,
+    /// records and buffers.
     ///
     /// Completions that arrive meanwhile are added to `effects`.
     ///

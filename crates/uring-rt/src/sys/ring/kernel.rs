@@ -547,17 +547,13 @@ fn entry_of(sqe: &Sqe, is_fixed: bool, slot: Option<u16>) -> squeue::Entry {
         }
         // Offset -1 reads at the descriptor's position, like `read`.
         Opcode::ReadEvent { fd, to } => opcode::Read::new(Fd(fd), to.cast(), 8).offset(u64::MAX).build(),
-        Opcode::OpenAt { folder, path, flags, mode } => {
-            opcode::OpenAt::new(Fd(folder), path).flags(flags).mode(mode).build()
+        Opcode::OpenAt { dir, path, flags, mode } => {
+            opcode::OpenAt::new(Fd(dir), path).flags(flags).mode(mode).build()
         }
-        Opcode::RenameAt { folder, from, to } => {
-            opcode::RenameAt::new(Fd(folder), from, Fd(folder), to).build()
-        }
-        Opcode::LinkAt { folder, from, to } => opcode::LinkAt::new(Fd(folder), from, Fd(folder), to).build(),
-        Opcode::UnlinkAt { folder, path, flags } => {
-            opcode::UnlinkAt::new(Fd(folder), path).flags(flags).build()
-        }
-        Opcode::MkDirAt { folder, path, mode } => opcode::MkDirAt::new(Fd(folder), path).mode(mode).build(),
+        Opcode::RenameAt { dir, from, to } => opcode::RenameAt::new(Fd(dir), from, Fd(dir), to).build(),
+        Opcode::LinkAt { dir, from, to } => opcode::LinkAt::new(Fd(dir), from, Fd(dir), to).build(),
+        Opcode::UnlinkAt { dir, path, flags } => opcode::UnlinkAt::new(Fd(dir), path).flags(flags).build(),
+        Opcode::MkDirAt { dir, path, mode } => opcode::MkDirAt::new(Fd(dir), path).mode(mode).build(),
         Opcode::Statx { fd, path, mask, to } => {
             opcode::Statx::new(Fd(fd), path, to.cast()).flags(libc::AT_EMPTY_PATH).mask(mask).build()
         }

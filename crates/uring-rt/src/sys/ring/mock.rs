@@ -250,13 +250,13 @@ impl MockRing {
                 let more = if self.chance(self.adversary.fatigue) { 0 } else { FLAG_MORE };
                 Some((result?, FLAG_BUFFER | more | u32::from(buffer) << 16))
             }
-            Opcode::OpenAt { folder, path, flags, mode }
+            Opcode::OpenAt { dir, path, flags, mode }
                 if flags & libc::O_DIRECT != 0 && !self.adversary.has_direct_io =>
             {
                 // The kernel creates the file before it checks for direct I/O, and truncates it afterwards.
                 let flags = flags & !(libc::O_DIRECT | libc::O_TRUNC);
                 // SAFETY: promised to `push`.
-                let fd = unsafe { perform(&Opcode::OpenAt { folder, path, flags, mode }) }?;
+                let fd = unsafe { perform(&Opcode::OpenAt { dir, path, flags, mode }) }?;
                 if fd < 0 {
                     return Some((fd, 0));
                 }

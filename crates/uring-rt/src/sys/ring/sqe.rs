@@ -63,16 +63,16 @@ pub(crate) enum Opcode {
     Poll { fd: RawFd, events: i16 },
     /// Reads the eight bytes of an event counter, which resets it.
     ReadEvent { fd: RawFd, to: *mut u64 },
-    /// Opens a file, relative to a folder.
-    OpenAt { folder: RawFd, path: *const libc::c_char, flags: i32, mode: u32 },
-    /// Renames a file, relative to a folder.
-    RenameAt { folder: RawFd, from: *const libc::c_char, to: *const libc::c_char },
-    /// Creates a hard link, relative to a folder.
-    LinkAt { folder: RawFd, from: *const libc::c_char, to: *const libc::c_char },
-    /// Removes a file, or with `AT_REMOVEDIR` an empty folder, relative to a folder.
-    UnlinkAt { folder: RawFd, path: *const libc::c_char, flags: i32 },
-    /// Creates a folder, relative to another.
-    MkDirAt { folder: RawFd, path: *const libc::c_char, mode: u32 },
+    /// Opens a file, relative to a directory.
+    OpenAt { dir: RawFd, path: *const libc::c_char, flags: i32, mode: u32 },
+    /// Renames a file, relative to a directory.
+    RenameAt { dir: RawFd, from: *const libc::c_char, to: *const libc::c_char },
+    /// Creates a hard link, relative to a directory.
+    LinkAt { dir: RawFd, from: *const libc::c_char, to: *const libc::c_char },
+    /// Removes a file, or with `AT_REMOVEDIR` an empty directory, relative to a directory.
+    UnlinkAt { dir: RawFd, path: *const libc::c_char, flags: i32 },
+    /// Creates a directory, relative to another.
+    MkDirAt { dir: RawFd, path: *const libc::c_char, mode: u32 },
     /// Reads the metadata of the file at a path, or of an open file if the path is empty.
     Statx { fd: RawFd, path: *const libc::c_char, mask: u32, to: *mut libc::statx },
     /// Closes a descriptor that the operation owns.
@@ -300,43 +300,40 @@ impl Submission {
         Self::new(Opcode::ReadEvent { fd: fd.as_raw_fd(), to }, Erased::new(value))
     }
 
-    pub(crate) fn open_at(folder: &impl AsRawFd, path: CString, flags: i32, mode: u32) -> Self {
-        let op = Opcode::OpenAt { folder: folder.as_raw_fd(), path: path.as_ptr(), flags, mode };
+    pub(crate) fn open_at(dir: &impl AsRawFd, path: CString, flags: i32, mode: u32) -> Self {
+        let op = Opcode::OpenAt { dir: dir.as_raw_fd(), path: path.as_ptr(), flags, mode };
         Self::new(op, Erased::new(path))
     }
 
-    pub(crate) fn rename_at(folder: &impl AsRawFd, from: CString, to: CString) -> Self {
-        let op = Opcode::RenameAt { folder: folder.as_raw_fd(), from: from.as_ptr(), to: to.as_ptr() };
+    pub(crate) fn rename_at(dir: &impl AsRawFd, from: CString, to: CString) -> Self {
+        let op = Opcode::RenameAt { dir: dir.as_raw_fd(), from: from.as_ptr(), to: to.as_ptr() };
         Self::new(op, Erased::new((from, to)))
     }
 
-    pub(crate) fn link_at(folder: &impl AsRawFd, from: CString, to: CString) -> Self {
-        let op = Opcode::LinkAt { folder: folder.as_raw_fd(), from: from.as_ptr(), to: to.as_ptr() };
+    pub(crate) fn link_at(dir: &impl AsRawFd, from: CString, to: CString) -> Self {
+        let op = Opcode::LinkAt { dir: dir.as_raw_fd(), from: from.as_ptr(), to: to.as_ptr() };
         Self::new(op, Erased::new((from, to)))
     }
 
-    pub(crate) fn unlink_at(folder: &impl AsRawFd, path: CString) -> Self {
-        Self::remove_at(folder, path, 0)
+    pub(crate) fn unlink_at(dir: &impl AsRawFd, path: CString) -> Self {
+        Self::remove_at(dir, path, 0)
     }
 
-    pub(crate) fn remove_dir_at(folder: &impl AsRawFd, path: CString) -> Self {
-        Self::remove_at(folder, path, libc::AT_REMOVEDIR)
+    pub(crate) fn remove_dir_at(dir: &impl AsRawFd, path: CString) -> Self {
+        Self::remove_at(dir, path, libc::AT_REMOVEDIR)
     }
 
-    fn remove_at(folder: &impl AsRawFd, path: CString, flags: i32) -> Self {
-        let op = Opcode::UnlinkAt { folder: folder.as_raw_fd(), path: path.as_ptr(), flags };
+    fn remove_at(dir: &impl AsRawFd, path: CString, flags: i32) -> Self {
+        let op = Opcode::UnlinkAt { dir: dir.as_raw_fd(), path: path.as_ptr(), flags };
         Self::new(op, Erased::new(path))
     }
 
-    pub(crate) fn mk_dir_at(folder: &impl AsRawFd, path: CString, mode: u32) -> Self {
-        Self::new(
-            Opcode::MkDirAt { folder: folder.as_raw_fd(), path: path.as_ptr(), mode },
-            Erased::new(path),
-        )
+    pub(crate) fn mk_dir_at(dir: &impl AsRawFd, path: CString, mode: u32) -> Self {
+        Self::new(Opcode::MkDirAt { dir: dir.as_raw_fd(), path: path.as_ptr(), mode }, Erased::new(path))
     }
 
-    /// Reads the metadata of the file at `path` in the folder `fd`, or of `fd` itself if `path` is empty. The outcome
-    /// is a [`Stat`].
+    /// Reads the metadata of the file at `path` in the directory `fd`, or of `fd` itself if `path` is empty. The
+    /// outcome is a [`Stat`].
     pub(crate) fn statx(fd: &impl AsRawFd, path: CString) -> Self {
         let mut stat = Box::new(Stat::default());
         let to = std::ptr::from_mut(&mut stat.raw);

@@ -61,17 +61,13 @@ pub(crate) unsafe fn perform_short(op: &Opcode, bytes_max: u32) -> Option<i32> {
                 }
                 call(|| libc::read(fd, to.cast(), 8))
             }
-            Opcode::OpenAt { folder, path, flags, mode } => {
-                call(|| libc::openat(folder, path, flags, mode) as isize)
+            Opcode::OpenAt { dir, path, flags, mode } => {
+                call(|| libc::openat(dir, path, flags, mode) as isize)
             }
-            Opcode::RenameAt { folder, from, to } => {
-                call(|| libc::renameat(folder, from, folder, to) as isize)
-            }
-            Opcode::LinkAt { folder, from, to } => {
-                call(|| libc::linkat(folder, from, folder, to, 0) as isize)
-            }
-            Opcode::UnlinkAt { folder, path, flags } => call(|| libc::unlinkat(folder, path, flags) as isize),
-            Opcode::MkDirAt { folder, path, mode } => call(|| libc::mkdirat(folder, path, mode) as isize),
+            Opcode::RenameAt { dir, from, to } => call(|| libc::renameat(dir, from, dir, to) as isize),
+            Opcode::LinkAt { dir, from, to } => call(|| libc::linkat(dir, from, dir, to, 0) as isize),
+            Opcode::UnlinkAt { dir, path, flags } => call(|| libc::unlinkat(dir, path, flags) as isize),
+            Opcode::MkDirAt { dir, path, mode } => call(|| libc::mkdirat(dir, path, mode) as isize),
             Opcode::Statx { fd, path, mask, to } => {
                 call(|| libc::statx(fd, path, libc::AT_EMPTY_PATH, mask, to) as isize)
             }

@@ -46,7 +46,8 @@ impl TaskMemoryPool {
     ///
     /// # Safety
     ///
-    /// The block came from [`Self::take`] of any thread with the layout that this is the size of, and is not used again.
+    /// The block came from [`Self::take`] of any thread with the layout that this is the size of, and is not used
+    /// again.
     #[inline]
     pub(super) unsafe fn put(&self, block: NonNull<u8>, size: &Size) {
         match self.free.get(size.steps) {

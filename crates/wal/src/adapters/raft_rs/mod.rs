@@ -26,8 +26,9 @@ use self::durable::Core;
 /// The application stores its snapshots, and passes the newest to `open`. Its metadata has the membership. Before the
 /// first one, pass a snapshot at index 0 with the initial voters.
 ///
-/// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on an
-/// `AsyncWal` all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the hard state.
+/// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on
+/// an `AsyncWal` all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the
+/// hard state.
 ///
 /// ```
 /// use raft::{Config, RawNode, eraftpb::Snapshot};
@@ -76,7 +77,8 @@ struct Wanted {
 }
 
 impl<D: Disk> RaftRsStore<Wal<D>> {
-    /// Takes over `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries after it are pruned.
+    /// Takes over `wal`, and removes the entries that `snapshot` covers or replaces. Fails if entries after it are
+    /// pruned.
     pub fn open(wal: Wal<D>, snapshot: Snapshot) -> raft::Result<Self> {
         complete(Core::open(wal, snapshot, false)).map(Self::new)
     }

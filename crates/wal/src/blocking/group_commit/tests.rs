@@ -29,8 +29,8 @@ const POLICIES: [CommitPolicy; 4] = [
     CommitPolicy::NoSync,
 ];
 
-/// The schedules to run: 32, or 400 in the long mode, or the number in `SAMESTEP_WAL_SCHEDULES`. Most defects that these
-/// scripts found appeared within the first hundred, so `.ci/run` sets the variable to 150.
+/// The schedules to run: 32, or 400 in the long mode, or the number in `SAMESTEP_WAL_SCHEDULES`. Most defects that
+/// these scripts found appeared within the first hundred, so `.ci/run` sets the variable to 150.
 #[expect(clippy::disallowed_methods, reason = "how long to search is the caller's affair")]
 fn schedules() -> std::ops::Range<u64> {
     let count = std::env::var("SAMESTEP_WAL_SCHEDULES").ok().and_then(|count| count.parse().ok());

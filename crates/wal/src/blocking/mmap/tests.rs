@@ -59,8 +59,8 @@ fn segment(dir: &Path, number: u64) -> PathBuf {
 
 #[test]
 fn mapping_grants_no_permission() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path().join("log");
     let wal = log(&dir);
     let first = segment(&dir, 1);
     fs::set_permissions(&first, fs::Permissions::from_mode(0o640)).unwrap();
@@ -72,8 +72,8 @@ fn mapping_grants_no_permission() {
 /// All ways of reading return the same entries. Only sealed segments are mapped, and their files are read-only.
 #[test]
 fn mapped_segments_are_read_alike() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path().join("log");
     let mut wal = log(&dir);
     let before = sequential(&mut wal, 1).0;
     // SAFETY: nobody else knows the directory.
@@ -107,8 +107,8 @@ fn mapped_segments_are_read_alike() {
 /// Damage is found before a segment is mapped, even in dead entries. The file's mode then stays unchanged.
 #[test]
 fn a_damaged_segment_is_not_mapped() {
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let directory = tempfile::tempdir().unwrap();
+    let dir = directory.path().join("log");
     let mut wal = log(&dir);
     let mut bytes = fs::read(segment(&dir, 2)).unwrap();
     let at = bytes.windows(50).position(|window| *window == payload(200, 50)[..]).unwrap();

@@ -1,4 +1,4 @@
-//! The temporary folder of an export.
+//! The temporary directory of an export.
 
 use std::fs::{self, File, TryLockError};
 use std::io;
@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use crate::cli::Failed;
 use crate::op::FileName;
 
-/// A folder next to the destination, used by this process only. It starts empty: files of a killed export are removed.
-/// Dropping this removes the folder, unless it was renamed to the destination.
+/// A directory next to the destination, used by this process only. It starts empty: files of a killed export are
+/// removed. Dropping this removes the directory, unless it was renamed to the destination.
 #[derive(Debug)]
 pub(super) struct Partial {
     path: PathBuf,
@@ -32,10 +32,10 @@ impl Partial {
         let lock = File::open(&path).map_err(failed)?;
         let is_busy = match lock.try_lock() {
             Err(TryLockError::WouldBlock) => true,
-            // Some network file systems cannot lock folders.
+            // Some network file systems cannot lock directories.
             Ok(()) | Err(TryLockError::Error(_)) => false,
         };
-        // Another export may just have finished and renamed its folder.
+        // Another export may just have finished and renamed its directory.
         let is_same =
             fs::metadata(&path).is_ok_and(|now| lock.metadata().is_ok_and(|it| it.ino() == now.ino()));
         if is_busy || !is_same {
@@ -53,7 +53,7 @@ impl Partial {
         &self.path
     }
 
-    /// Renames the folder to the destination.
+    /// Renames the directory to the destination.
     pub(super) fn rename(mut self, dest: &Path) -> Result<(), Failed> {
         fs::rename(&self.path, dest).map_err(|source| Failed::Path { path: dest.to_owned(), source })?;
         self.is_named = true;
@@ -64,7 +64,7 @@ impl Partial {
 impl Drop for Partial {
     fn drop(&mut self) {
         if !self.is_named {
-            // If this fails, the next export removes the folder.
+            // If this fails, the next export removes the directory.
             let _removed = fs::remove_dir_all(&self.path);
         }
     }

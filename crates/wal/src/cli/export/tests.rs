@@ -233,7 +233,7 @@ impl Disk for Moving<'_> {
     fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
         self.step();
         match op {
-            // Like a folder that is only read.
+            // Like a directory that is only read.
             Op::Lock | Op::SyncParent | Op::SyncDir | Op::SyncData { .. } => Ok(0),
             Op::List { .. } | Op::Open { .. } | Op::ReadAt { .. } | Op::Close { .. } => {
                 self.files.perform(op)

@@ -63,8 +63,8 @@ const PIECES: [usize; 6] = [1, 7, 40, 333, 4096, 1 << 20];
 
 #[test]
 fn a_closed_segment_is_read_in_pieces_of_any_size() {
-    let folder = tempfile::tempdir().unwrap();
-    let image = append(folder.path(), 100, true);
+    let directory = tempfile::tempdir().unwrap();
+    let image = append(directory.path(), 100, true);
     for piece in PIECES {
         assert_eq!(contents(walk(&image, piece).unwrap()), contents(look(&image).unwrap()));
     }
@@ -72,9 +72,9 @@ fn a_closed_segment_is_read_in_pieces_of_any_size() {
 
 #[test]
 fn a_log_that_went_on_after_it_was_closed_is_left_to_a_closer_look() {
-    let folder = tempfile::tempdir().unwrap();
-    append(folder.path(), 20, true);
-    let image = append(folder.path(), 20, false);
+    let directory = tempfile::tempdir().unwrap();
+    append(directory.path(), 20, true);
+    let image = append(directory.path(), 20, false);
     for piece in PIECES {
         assert!(walk(&image, piece).is_none());
     }
@@ -82,8 +82,8 @@ fn a_log_that_went_on_after_it_was_closed_is_left_to_a_closer_look() {
 
 #[test]
 fn no_change_of_a_byte_goes_unnoticed() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut image = append(folder.path(), 30, true);
+    let directory = tempfile::tempdir().unwrap();
+    let mut image = append(directory.path(), 30, true);
     let end = nonzero_len(&image.segment);
     for at in (to_usize(BLOCK_END)..end + 100).chain([image.segment.len() - 1]) {
         image.segment[at] ^= 0x10;
@@ -96,8 +96,8 @@ fn no_change_of_a_byte_goes_unnoticed() {
 
 #[test]
 fn a_segment_that_is_cut_short_is_left_to_a_closer_look() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut image = append(folder.path(), 30, true);
+    let directory = tempfile::tempdir().unwrap();
+    let mut image = append(directory.path(), 30, true);
     let end = to_usize(image.meta.durable.get() - image.header.base_lsn.get());
     while image.segment.len() > to_usize(BLOCK_END) {
         image.segment.truncate(image.segment.len() - if image.segment.len() > end + 50 { 977 } else { 1 });

@@ -6,14 +6,14 @@ use samestep_wal::{Index, Options, Wal};
 
 use super::{log, run};
 
-/// Shells complete the names of folders with a slash.
+/// Shells complete the names of directories with a slash.
 #[test]
 fn a_slash_behind_the_name_changes_nothing() {
     let _alone = crate::alone();
-    let (folder, dir) = log(true);
+    let (temp, dir) = log(true);
     for name in ["copy/", "./other//"] {
         assert!(run(&dir, &["export", "log/", name]).starts_with("exit 0"), "{name}");
-        let (copy, _) = Wal::open(folder.path().join(name), Options::default()).unwrap();
+        let (copy, _) = Wal::open(temp.path().join(name), Options::default()).unwrap();
         assert_eq!(copy.last_index(), Some(Index::new(12)));
         copy.close().unwrap();
         assert!(run(&dir, &["export", "log", name]).contains("exists already"));
@@ -21,15 +21,15 @@ fn a_slash_behind_the_name_changes_nothing() {
     for name in ["", "/", ".", "log/.."] {
         assert!(run(&dir, &["export", "log", name]).starts_with("exit 1"), "{name}");
     }
-    let left: Vec<_> = fs::read_dir(folder.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+    let left: Vec<_> = fs::read_dir(temp.path()).unwrap().map(|entry| entry.unwrap().file_name()).collect();
     assert_eq!(left.len(), 3, "{left:?}");
 }
 
 #[test]
 fn what_a_killed_export_left_is_removed() {
     let _alone = crate::alone();
-    let (folder, dir) = log(true);
-    let partial = folder.path().join("copy.partial");
+    let (temp, dir) = log(true);
+    let partial = temp.path().join("copy.partial");
     fs::create_dir(&partial).unwrap();
     for name in ["LOCK", "seg-00000000000000000077.wal", "seg-00000000000000000002.wal"] {
         fs::write(partial.join(name), b"half").unwrap();
@@ -41,7 +41,7 @@ fn what_a_killed_export_left_is_removed() {
     assert!(refused.starts_with("exit 1") && refused.contains("another export"), "{refused}");
     assert_eq!(fs::read_dir(&partial).unwrap().count(), 3);
     drop(other);
-    // The folder has a file of the user.
+    // The directory has a file of the user.
     fs::write(partial.join("notes.txt"), b"mine").unwrap();
     let refused = run(&dir, &["export", "log", "copy"]);
     assert!(refused.starts_with("exit 1") && refused.contains("notes.txt"), "{refused}");
@@ -49,7 +49,7 @@ fn what_a_killed_export_left_is_removed() {
     fs::remove_file(partial.join("notes.txt")).unwrap();
     assert!(run(&dir, &["export", "log", "copy"]).starts_with("exit 0"));
     assert!(!partial.exists());
-    let (copy, report) = Wal::open(folder.path().join("copy"), Options::default()).unwrap();
+    let (copy, report) = Wal::open(temp.path().join("copy"), Options::default()).unwrap();
     assert_eq!((report.segment_count, copy.last_index()), (2, Some(Index::new(12))));
 }
 
@@ -58,16 +58,16 @@ fn what_a_killed_export_left_is_removed() {
 #[cfg(target_os = "linux")]
 fn an_export_takes_the_memory_of_one_segment() {
     let _alone = crate::alone();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let options = crate::public::small().segment_bytes(64 << 20).commit(samestep_wal::CommitPolicy::NoSync);
-    let (wal, _) = Wal::open(folder.path().join("log"), options).unwrap();
+    let (wal, _) = Wal::open(dir.path().join("log"), options).unwrap();
     for _ in 0..62 {
         wal.append(&vec![7; 1 << 20]).unwrap();
     }
     wal.close().unwrap();
     let out = std::process::Command::new("sh")
         .args(["-c", "ulimit -v 131072 && exec \"$0\" export log copy", env!("CARGO_BIN_EXE_samestep-wal")])
-        .current_dir(folder.path())
+        .current_dir(dir.path())
         .output()
         .unwrap();
     assert!(out.status.success(), "{}", String::from_utf8_lossy(&out.stderr));

@@ -11,7 +11,7 @@ use super::{fingerprint, flip, log, look, run, segment};
 #[test]
 fn rot_is_found_named_and_repaired_by_cutting() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     // The payload of the first entry in segment 3.
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
     look(
@@ -93,13 +93,13 @@ fn rot_is_found_named_and_repaired_by_cutting() {
     assert_eq!(wal.state(1).unwrap().payload, b"vote");
 }
 
-/// The damage is before the first entry, among those that were pruned. The repair keeps no entry, and the next index does
-/// not go back.
+/// The damage is before the first entry, among those that were pruned. The repair keeps no entry, and the next index
+/// does not go back.
 #[test]
 fn a_damaged_pruned_entry_leaves_an_empty_log() {
     let _alone = crate::alone();
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("log");
     let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
     for number in 1..=9 {
         wal.append(format!("entry {number}").as_bytes()).unwrap();
@@ -145,7 +145,7 @@ int fdatasync(int fd) {
 #[cfg(target_os = "linux")]
 fn a_log_stays_locked_until_its_repair_is_complete() {
     let _alone = crate::alone();
-    let (folder, dir) = log(true);
+    let (temp, dir) = log(true);
     let (wal, _) = Wal::open(&dir, Options::default()).unwrap();
     let newest = StateRecord { index: Index::new(12), aux: 3, payload: b"newest vote".to_vec() };
     wal.put_state(1, &newest).unwrap();
@@ -153,11 +153,8 @@ fn a_log_stays_locked_until_its_repair_is_complete() {
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
     let output = Command::new(env!("CARGO_BIN_EXE_samestep-wal"))
         .args(["repair", "log", "--loss-budget", "4096", "--accept-damage", "--apply"])
-        .current_dir(folder.path())
-        .env(
-            "LD_PRELOAD",
-            samestep_test_support::c::compile_preload(folder.path(), "trace_locks", TRACE_LOCKS),
-        )
+        .current_dir(temp.path())
+        .env("LD_PRELOAD", samestep_test_support::c::compile_preload(temp.path(), "trace_locks", TRACE_LOCKS))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
@@ -175,7 +172,7 @@ fn a_log_stays_locked_until_its_repair_is_complete() {
 #[test]
 fn a_reader_that_has_gone_changes_nothing_else() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
     let code = |args: &[&str]| {
         let (reader, writer) = std::io::pipe().unwrap();
@@ -193,7 +190,7 @@ fn a_reader_that_has_gone_changes_nothing_else() {
 #[test]
 fn a_missing_segment_is_found_and_repaired() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     fs::remove_file(segment(&dir, 3)).unwrap();
     look(
         &dir,
@@ -233,7 +230,7 @@ fn a_missing_segment_is_found_and_repaired() {
 #[test]
 fn what_cannot_be_repaired_is_refused() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     fs::remove_file(segment(&dir, 2)).unwrap();
     look(
         &dir,
@@ -243,7 +240,7 @@ fn what_cannot_be_repaired_is_refused() {
             ! samestep-wal: no sound segment is left before segment 2: restore the log from a backup or a replica, or drop 192 bytes with --keep newest
         "#]],
     );
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
     look(
         &dir,
@@ -259,7 +256,7 @@ fn what_cannot_be_repaired_is_refused() {
 #[test]
 fn rot_in_an_old_segment_is_repaired_at_either_side() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(true);
+    let (_dir, dir) = log(true);
     // The payload of entry 7, the third in segment 2, after a state.
     flip(&segment(&dir, 2), 4096 + 48 + 48 + 48 + 40 + 3);
     look(
@@ -332,8 +329,8 @@ fn rot_in_an_old_segment_is_repaired_at_either_side() {
 #[test]
 fn what_follows_the_last_damage_can_be_kept() {
     let _alone = crate::alone();
-    let folder = tempfile::tempdir().unwrap();
-    let dir = folder.path().join("log");
+    let temp = tempfile::tempdir().unwrap();
+    let dir = temp.path().join("log");
     let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
     for start in [1, 4, 7, 10] {
         for number in start..start + 3 {
@@ -366,7 +363,7 @@ fn what_follows_the_last_damage_can_be_kept() {
 #[test]
 fn an_ambiguous_tail_is_dropped_within_the_budget() {
     let _alone = crate::alone();
-    let (_folder, dir) = log(false);
+    let (_dir, dir) = log(false);
     let path = segment(&dir, 3);
     let mut bytes = fs::read(&path).unwrap();
     let end = bytes.iter().rposition(|&byte| byte != 0).unwrap() + 1;

@@ -6,16 +6,16 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 use super::{flip, log, run, segment};
-use crate::folders::USER;
+use crate::dirs::USER;
 
 /// Removes the permission from each file in turn. The message names the file and the next step, and reports no damage.
 #[test]
 fn a_file_that_cannot_be_read_is_not_damaged() {
     let _alone = crate::alone();
-    let (folder, dir) = log(true);
-    fs::set_permissions(folder.path(), Permissions::from_mode(0o755)).unwrap();
+    let (temp, dir) = log(true);
+    fs::set_permissions(temp.path(), Permissions::from_mode(0o755)).unwrap();
     // The other user may have no access to the target directory.
-    let program = folder.path().join("samestep-wal");
+    let program = temp.path().join("samestep-wal");
     fs::copy(env!("CARGO_BIN_EXE_samestep-wal"), &program).unwrap();
     let files: Vec<fs::DirEntry> = fs::read_dir(&dir).unwrap().collect::<Result<_, _>>().unwrap();
     let user = chown(&dir, Some(USER), Some(USER)).is_ok().then_some(USER);
@@ -32,7 +32,7 @@ fn a_file_that_cannot_be_read_is_not_damaged() {
         fs::set_permissions(file.path(), Permissions::from_mode(0o000)).unwrap();
         for command in ["inspect", "verify", "dump"] {
             let mut run = Command::new(&program);
-            run.args([command, "log"]).current_dir(folder.path());
+            run.args([command, "log"]).current_dir(temp.path());
             if let Some(user) = user {
                 run.uid(user).gid(user);
             }
@@ -48,13 +48,13 @@ fn a_file_that_cannot_be_read_is_not_damaged() {
 #[test]
 fn copies_of_a_private_segment_are_private() {
     let _alone = crate::alone();
-    let (folder, dir) = log(true);
+    let (temp, dir) = log(true);
     fs::set_permissions(segment(&dir, 3), Permissions::from_mode(0o600)).unwrap();
     assert!(run(&dir, &["export", "log", "copy"]).starts_with("exit 0"));
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
     let repair = ["repair", "log", "--loss-budget", "4096", "--accept-damage", "--apply"];
     assert!(run(&dir, &repair).starts_with("exit 0"));
-    for copy in [folder.path().join("copy"), dir.join("quarantine/1")] {
+    for copy in [temp.path().join("copy"), dir.join("quarantine/1")] {
         for path in [segment(&copy, 3), copy] {
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
         }

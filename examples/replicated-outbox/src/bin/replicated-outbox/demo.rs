@@ -23,7 +23,7 @@ pub(crate) struct DemoArgs {
     /// Runtime of the nodes and the client
     #[arg(long, value_enum, default_value_t = RuntimeName::Tokio)]
     runtime: RuntimeName,
-    /// Folder in which a temporary folder for the logs is created [default: the system's temporary folder]
+    /// Directory in which a temporary directory for the logs is created [default: the system's temporary directory]
     #[arg(long)]
     pub(crate) dir: Option<PathBuf>,
 }
@@ -147,8 +147,8 @@ mod tests {
     /// The client fails on one of the last events, when it is already asked to end.
     #[test]
     fn the_error_of_the_client_is_reported_at_once() {
-        let folder = tempfile::tempdir().expect("there is a temporary folder");
-        let world = TokioProviders::new(folder.path(), 0);
+        let dir = tempfile::tempdir().expect("there is a temporary folder");
+        let world = TokioProviders::new(dir.path(), 0);
         let failure = "event 7 was lost".to_owned();
         let progress = Progress { failure, is_ending: true, ..Progress::default() };
         let progress = Rc::new(RefCell::new(progress));

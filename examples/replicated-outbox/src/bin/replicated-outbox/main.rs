@@ -53,7 +53,7 @@ struct NodeArgs {
     /// Number of the node, from 1
     #[arg(long)]
     id: u64,
-    /// Folder for its log and snapshots
+    /// Directory for its log and snapshots
     #[arg(long)]
     dir: PathBuf,
     /// Addresses of all nodes, in the order of their numbers

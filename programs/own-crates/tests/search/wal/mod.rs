@@ -1,5 +1,5 @@
-//! Threads append to one `Wal` in every way, while another one prunes, rotates and stores a state record. Seeds vary the
-//! commit policy, and half of them have disks that fail and fill up.
+//! Threads append to one `Wal` in every way, while another one prunes, rotates and stores a state record. Seeds vary
+//! the commit policy, and half of them have disks that fail and fill up.
 
 mod model;
 

@@ -185,7 +185,8 @@ impl Ptr<u8> {
             return f(&[]);
         }
         let length = length.min(TRANSFER_BYTES_MAX);
-        // SAFETY: see the module's documentation. A thread that changes the bytes while `f` waits has a race of its own.
+        // SAFETY: see the module's documentation. A thread that changes the bytes while `f` waits has a race of its
+        // own.
         f(unsafe { std::slice::from_raw_parts(self.raw(length, libc::PROT_READ)?, length) })
     }
 

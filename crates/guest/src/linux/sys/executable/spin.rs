@@ -1,8 +1,8 @@
 //! Loops that wait for another thread without a system call or a site, such as some of Go's runtime.
 //!
 //! A timer of the machine makes the thread take single steps. If its registers and all memory that it writes return
-//! to an earlier state, it would never leave the loop. It then runs on to the least state of that cycle, and sleeps there.
-//! So the moment of the timer makes no difference. A thread that computes has no cycle, and notices nothing.
+//! to an earlier state, it would never leave the loop. It then runs on to the least state of that cycle, and sleeps
+//! there. So the moment of the timer makes no difference. A thread that computes has no cycle, and notices nothing.
 
 use std::cell::Cell;
 use std::collections::BTreeSet;

@@ -28,7 +28,8 @@ struct Range {
     used: usize,
 }
 
-/// In the range that no block is small enough for. Only the thread with the baton uses it. It has no lock, because a thread can be preempted at a lock.
+/// In the range that no block is small enough for. Only the thread with the baton uses it. It has no lock, because a
+/// thread can be preempted at a lock.
 const HEAP: *mut Heap = BASE as *mut Heap;
 
 /// Set once, while the process has one thread.

@@ -34,7 +34,8 @@ impl Turn {
 
 /// Returns in a child. The calling process becomes the parent of all processes of the node, and reaps them.
 ///
-/// If one dies in the kernel, the others would wait for their turn without end. So the supervisor ends, and they with it.
+/// If one dies in the kernel, the others would wait for their turn without end. So the supervisor ends, and they with
+/// it.
 pub(in crate::linux::sys) fn supervise() -> io::Result<()> {
     setpgid(None, None)?;
     if clone(0, getpid()).map_err(io::Error::from_raw_os_error)? {

@@ -62,7 +62,8 @@ impl SalvageOptions {
 ///
 /// The pier at `from` may be damaged in any way, and is not changed. Events keep their numbers. The events come from
 /// every data file of the log: those of the epochs, the one directly in `.urb/log`, and older ones that Vere 2.x moved
-/// to the folder `chop`. Snapshots and rocks are copied unchanged. If an epoch has no `epoc.txt`, the file is created.
+/// to the directory `chop`. Snapshots and rocks are copied unchanged. If an epoch has no `epoc.txt`, the file is
+/// created.
 ///
 /// The result lists all losses. `verify` reports them too when it checks the new pier.
 ///
@@ -120,14 +121,14 @@ pub fn salvage_with(
 
 struct Work<'a> {
     from: &'a Path,
-    /// The folder that becomes `.urb`.
+    /// The directory that becomes `.urb`.
     building: &'a Path,
     options: SalvageOptions,
     guard: &'a WriteGuard,
     salvaged: Salvaged,
 }
 
-/// The folders of each epoch. Usually one.
+/// The directories of each epoch. Usually one.
 type EpochDirs = BTreeMap<u64, Vec<PathBuf>>;
 
 impl Work<'_> {
@@ -355,7 +356,7 @@ impl Work<'_> {
     }
 }
 
-/// The folders of epochs by number, including those that an interrupted chop has moved aside.
+/// The directories of epochs by number, including those that an interrupted chop has moved aside.
 fn epoch_dirs(log_dir: &Path) -> Result<EpochDirs, MaintainError> {
     let mut epochs = EpochDirs::new();
     for epoch in at(log_dir, Layout::VERE.epochs_in(log_dir))? {

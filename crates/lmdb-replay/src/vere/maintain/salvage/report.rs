@@ -46,8 +46,8 @@ pub struct SalvagedEpoch {
     pub copied: u64,
     /// Number of events that were found only outside the B-tree, on old or disconnected pages of the file, and copied.
     pub recovered: u64,
-    /// Events that the file should have and that were not found in any file, as ranges. Each range has its first and its last
-    /// event.
+    /// Events that the file should have and that were not found in any file, as ranges. Each range has its first and
+    /// its last event.
     pub missing: Vec<(u64, u64)>,
     /// Events that were found only outside the B-tree, and with different values. None of the values was copied.
     pub conflicts: Vec<u64>,

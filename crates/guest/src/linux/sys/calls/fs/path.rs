@@ -28,8 +28,8 @@ pub(crate) struct Path {
 #[derive(Clone)]
 pub(crate) struct Resolved {
     pub(crate) path: Vec<u8>,
-    /// In a function, only absolute paths reach the image. The working directory is the root, and they keep their own `etc` or
-    /// `sys` there.
+    /// In a function, only absolute paths reach the image. The working directory is the root, and they keep their own
+    /// `etc` or `sys` there.
     is_absolute: bool,
 }
 

@@ -1,4 +1,4 @@
-//! A folder that is held by its descriptor. It stays the same folder even if its path is renamed or the process
+//! A directory that is held by its descriptor. It stays the same directory even if its path is renamed or the process
 //! changes its working directory.
 
 use std::fs::{File, TryLockError};
@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use rustix::fs::{Access, AtFlags, Dir, Mode, OFlags};
 
-/// An open folder. Clones share the descriptor.
+/// An open directory. Clones share the descriptor.
 #[derive(Clone, Debug)]
-pub(crate) struct Folder(Arc<File>);
+pub(crate) struct Directory(Arc<File>);
 
-impl Folder {
+impl Directory {
     pub(crate) fn open(path: &Path) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
         let path = if path.as_os_str().is_empty() { Path::new(".") } else { path };
@@ -43,19 +43,19 @@ impl Folder {
         Ok(retry(|| rustix::fs::unlinkat(&*self.0, name, AtFlags::empty()))?)
     }
 
-    /// The names in the folder, in any order.
+    /// The names in the directory, in any order.
     pub(crate) fn names(&self) -> io::Result<Vec<String>> {
         let entries = Dir::read_from(&*self.0)?;
         let names = entries.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned()));
         names.filter(|name| !matches!(name.as_deref(), Ok("." | ".."))).collect()
     }
 
-    /// Makes the names in the folder durable, if the file system supports that.
+    /// Makes the names in the directory durable, if the file system supports that.
     pub(crate) fn sync(&self) -> io::Result<()> {
         super::ignore_unsupported_fsync(self.0.sync_all())
     }
 
-    /// The parent folder.
+    /// The parent directory.
     pub(crate) fn parent(&self) -> io::Result<Self> {
         self.reopen("..")
     }
@@ -80,37 +80,37 @@ impl Folder {
     }
 }
 
-/// An exclusive lock on a log. It locks the file `LOCK`, and also the folder, which is not removed by mistake.
+/// An exclusive lock on a log. It locks the file `LOCK`, and also the directory, which is not removed by mistake.
 ///
 /// Dropping it unlocks explicitly, instead of only closing the descriptors. If this program starts another process at
 /// the same time, that process holds copies of them until its `exec`.
 #[derive(Debug)]
-pub(crate) struct FolderLock {
+pub(crate) struct DirectoryLock {
     file: File,
-    folder: Option<File>,
+    directory: Option<File>,
 }
 
-impl FolderLock {
-    /// Locks the folder. If it is locked, fails at once with [`io::ErrorKind::WouldBlock`].
-    pub(crate) fn take(folder: &Folder, name: &str) -> io::Result<Self> {
-        let file = folder.open_or_create(name)?;
+impl DirectoryLock {
+    /// Locks the directory. If it is locked, fails at once with [`io::ErrorKind::WouldBlock`].
+    pub(crate) fn take(directory: &Directory, name: &str) -> io::Result<Self> {
+        let file = directory.open_or_create(name)?;
         take(&file)?;
-        let mut lock = Self { file, folder: None };
+        let mut lock = Self { file, directory: None };
         // Use a separate descriptor, because readers share the other one.
-        let own = folder.open_with(".", OFlags::RDONLY | OFlags::DIRECTORY)?;
+        let own = directory.open_with(".", OFlags::RDONLY | OFlags::DIRECTORY)?;
         match take(&own) {
-            Ok(()) => lock.folder = Some(own),
+            Ok(()) => lock.directory = Some(own),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Err(error),
-            // Some network file systems cannot lock folders. There, only `LOCK` protects the log.
+            // Some network file systems cannot lock directories. There, only `LOCK` protects the log.
             Err(_) => {}
         }
         Ok(lock)
     }
 }
 
-impl Drop for FolderLock {
+impl Drop for DirectoryLock {
     fn drop(&mut self) {
-        for file in [Some(&self.file), self.folder.as_ref()].into_iter().flatten() {
+        for file in [Some(&self.file), self.directory.as_ref()].into_iter().flatten() {
             // Closing the last descriptor also unlocks, so a failure here has little effect.
             let _unlocked = file.unlock();
         }
@@ -125,10 +125,10 @@ impl Drop for FolderLock {
 /// moment, that opening fails with [`OpenError::Locked`](crate::OpenError::Locked).
 pub fn is_in_use(dir: &Path) -> io::Result<bool> {
     let name = crate::op::FileName::Lock.to_string();
-    let folder = match File::open(dir) {
-        Ok(folder) => Some(folder),
+    let directory = match File::open(dir) {
+        Ok(directory) => Some(directory),
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
-        // The folder may be searchable but not readable.
+        // The directory may be searchable but not readable.
         Err(error) if error.kind() == io::ErrorKind::PermissionDenied => None,
         Err(error) => return Err(error),
     };
@@ -137,7 +137,7 @@ pub fn is_in_use(dir: &Path) -> io::Result<bool> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => None,
         Err(error) => return Err(error),
     };
-    for (file, must_lock) in [(file.as_ref(), true), (folder.as_ref(), false)] {
+    for (file, must_lock) in [(file.as_ref(), true), (directory.as_ref(), false)] {
         let Some(file) = file else { continue };
         match file.try_lock_shared() {
             Ok(()) => file.unlock()?,
@@ -167,27 +167,27 @@ fn retry<T>(mut call: impl FnMut() -> rustix::io::Result<T>) -> rustix::io::Resu
     }
 }
 
-/// A folder that is opened at its first use, and stays open.
+/// A directory that is opened at its first use, and stays open.
 #[derive(Clone, Debug)]
-pub(crate) struct LazyFolder {
+pub(crate) struct LazyDirectory {
     path: PathBuf,
-    folder: Option<Folder>,
+    directory: Option<Directory>,
 }
 
-impl LazyFolder {
+impl LazyDirectory {
     pub(crate) fn new(path: PathBuf) -> Self {
-        Self { path, folder: None }
+        Self { path, directory: None }
     }
 
     pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 
-    pub(crate) fn get(&mut self) -> io::Result<&Folder> {
-        if self.folder.is_none() {
-            self.folder = Some(Folder::open(&self.path)?);
+    pub(crate) fn get(&mut self) -> io::Result<&Directory> {
+        if self.directory.is_none() {
+            self.directory = Some(Directory::open(&self.path)?);
         }
-        self.folder.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
+        self.directory.as_ref().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 }
 
@@ -195,27 +195,27 @@ impl LazyFolder {
 mod tests {
     #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-    use super::{Folder, FolderLock, is_in_use};
+    use super::{Directory, DirectoryLock, is_in_use};
 
-    /// `/proc` does not support a barrier for folders, like some network file systems.
+    /// `/proc` does not support a barrier for directories, like some network file systems.
     #[test]
     #[cfg(target_os = "linux")]
-    fn folders_without_a_barrier_are_in_order() {
-        let folder = Folder::open("/proc".as_ref()).unwrap();
-        assert!(folder.0.sync_all().is_err());
-        folder.sync().unwrap();
+    fn directories_without_a_barrier_are_in_order() {
+        let directory = Directory::open("/proc".as_ref()).unwrap();
+        assert!(directory.0.sync_all().is_err());
+        directory.sync().unwrap();
     }
 
     /// A process that is being started holds copies of all descriptors. They must not keep a log locked.
     #[test]
     fn copies_of_descriptors_do_not_keep_the_lock() {
         let dir = tempfile::tempdir().unwrap();
-        let folder = Folder::open(dir.path()).unwrap();
-        let lock = FolderLock::take(&folder, "LOCK").unwrap();
-        let _copies = (lock.file.try_clone().unwrap(), lock.folder.as_ref().unwrap().try_clone().unwrap());
+        let directory = Directory::open(dir.path()).unwrap();
+        let lock = DirectoryLock::take(&directory, "LOCK").unwrap();
+        let _copies = (lock.file.try_clone().unwrap(), lock.directory.as_ref().unwrap().try_clone().unwrap());
         assert!(is_in_use(dir.path()).unwrap());
         drop(lock);
         assert!(!is_in_use(dir.path()).unwrap());
-        FolderLock::take(&folder, "LOCK").unwrap();
+        DirectoryLock::take(&directory, "LOCK").unwrap();
     }
 }

@@ -1,4 +1,4 @@
-//! The folder of an open log: renamed, shared, owned by another user, or no longer the working directory.
+//! The directory of an open log: renamed, shared, owned by another user, or no longer the working directory.
 #![expect(clippy::disallowed_methods, reason = "the environment sets the task of a child process")]
 
 use std::fs::{self, Permissions};
@@ -82,7 +82,7 @@ fn child_main() {
 }
 
 #[test]
-fn a_log_stays_in_its_folder_when_the_process_leaves() {
+fn a_log_stays_in_its_dir_when_the_process_leaves() {
     child::enter(child_main);
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
@@ -97,10 +97,10 @@ fn a_log_stays_in_its_folder_when_the_process_leaves() {
     assert_holds(&dir.path().join("one/log"), 1, 21, COUNT + 1);
 }
 
-/// The folder is renamed while the log is open, as with `mv log old; mv backup log`. Writes, reads and removals stay in
-/// `old`.
+/// The directory is renamed while the log is open, as with `mv log old; mv backup log`. Writes, reads and removals stay
+/// in `old`.
 #[test]
-fn a_log_stays_in_its_folder_when_that_is_renamed() {
+fn a_log_stays_in_its_dir_when_that_is_renamed() {
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
     let (log, old, backup) = (dir.path().join("log"), dir.path().join("old"), dir.path().join("backup"));
@@ -173,7 +173,7 @@ fn files_that_cannot_be_written_are_refused_at_opening() {
     for file in &files {
         set(file, 0o600);
     }
-    // The parent folder can be searched but not listed, like many home folders.
+    // The parent directory can be searched but not listed, like many home directories.
     fs::set_permissions(dir.path(), Permissions::from_mode(0o711)).unwrap();
     run_child(dir.path(), "may write", user);
     assert_holds(&log, 1, 1, COUNT + 2);

@@ -1,5 +1,5 @@
-//! Folders that a storage provider cannot sync, because they belong to other users or the file system does not support
-//! it, and files that it cannot remove.
+//! Directories that a storage provider cannot sync, because they belong to other users or the file system does not
+//! support it, and files that it cannot remove.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -10,7 +10,7 @@ use samestep_wal::{AsyncWal, CommitPolicy, Index, OpenError, PruneError};
 
 use crate::public::small;
 
-/// Refuses to sync folders, either those above `a/log` or all, and to remove files.
+/// Refuses to sync directories, either those above `a/log` or all, and to remove files.
 #[derive(Clone)]
 struct Refusing<S> {
     inner: S,
@@ -89,14 +89,14 @@ fn open_twice(kind: ErrorKind, refuses_all: bool, from: u64) -> Result<(), OpenE
 }
 
 #[test]
-fn a_log_opens_below_a_folder_that_cannot_be_read() {
+fn a_log_opens_below_a_dir_that_cannot_be_read() {
     open_twice(ErrorKind::PermissionDenied, false, 2).unwrap();
     // The name of a new log would not be durable.
     assert!(matches!(open_twice(ErrorKind::PermissionDenied, false, 1), Err(OpenError::Disk(_))));
 }
 
 #[test]
-fn a_log_opens_where_folders_have_no_barrier() {
+fn a_log_opens_where_dirs_have_no_barrier() {
     open_twice(ErrorKind::InvalidInput, true, 1).unwrap();
     assert!(matches!(open_twice(ErrorKind::Other, true, 2), Err(OpenError::Disk(_))));
 }

@@ -1,4 +1,4 @@
-//! The exact bytes of the log's folder.
+//! The exact bytes of the log's directory.
 
 use std::fs;
 use std::path::Path;
@@ -11,13 +11,13 @@ use super::{append, names, put_hard_state, rotating_every};
 use crate::scenario::Scenario;
 
 /// Runs one history twice with the same log id.
-pub(crate) const FOLDER_BYTES: Scenario = Scenario {
+pub(crate) const DIR_BYTES: Scenario = Scenario {
     name: "wal/folder-bytes",
     about: "two logs with the same id and history have byte-identical folders, by SHA-256 of every file",
-    run: folder_bytes,
+    run: dir_bytes,
 };
 
-fn folder_bytes(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn dir_bytes(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let one = digest_of_one_history(&context.scratch().join("one"))?;
     let two = digest_of_one_history(&context.scratch().join("elsewhere/two"))?;
     if one != two {

@@ -1,4 +1,4 @@
-//! Folders must have no dependency cycles and few modules.
+//! Directories must have no dependency cycles and few modules.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::slice;
@@ -7,11 +7,11 @@ use crate::tidy::Violation;
 use crate::tidy::modules::{ItemPath, Mention, Modules};
 use crate::tidy::tree::{CrateKind, Tree};
 
-/// No folder may depend on itself through its siblings. A folder may have at most [`FOLDER_MODULES_MAX`] modules, and
-/// the root of a crate [`ROOT_MODULES_MAX`].
+/// No directory may depend on itself through its siblings. A directory may have at most [`DIR_MODULES_MAX`] modules,
+/// and the root of a crate [`ROOT_MODULES_MAX`].
 ///
-/// Test modules, and modules that only re-export items under old names, do not count. Files in the same folder may use
-/// each other: they belong to one idea.
+/// Test modules, and modules that only re-export items under old names, do not count. Files in the same directory may
+/// use each other: they belong to one idea.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let crates = tree.packages().iter().flat_map(|package| &package.crates);
     let roots: BTreeSet<_> =
@@ -33,7 +33,7 @@ fn too_many(modules: &Modules) -> Vec<Violation> {
         }
     }
     let is_over = |(path, count): &(&[String], usize)| {
-        *count > if path.is_empty() { ROOT_MODULES_MAX } else { FOLDER_MODULES_MAX }
+        *count > if path.is_empty() { ROOT_MODULES_MAX } else { DIR_MODULES_MAX }
     };
     children
         .into_iter()
@@ -41,14 +41,14 @@ fn too_many(modules: &Modules) -> Vec<Violation> {
         .map(|(path, count)| {
             let what = format!(
                 "this folder has {count} modules, but the limit is {ROOT_MODULES_MAX} at a crate's root and \
-                 {FOLDER_MODULES_MAX} elsewhere: move those of one idea into a folder"
+                 {DIR_MODULES_MAX} elsewhere: move those of one idea into a folder"
             );
             Violation::new(&modules.files()[path].file, 1, what)
         })
         .collect()
 }
 
-/// A violation for each cycle of siblings that includes a folder. It is reported at the dependency with the fewest
+/// A violation for each cycle of siblings that includes a directory. It is reported at the dependency with the fewest
 /// paths, which is the easiest to remove.
 fn circles(modules: &Modules) -> Vec<Violation> {
     let mut arrows: Arrows<'_> = BTreeMap::new();
@@ -60,21 +60,20 @@ fn circles(modules: &Modules) -> Vec<Violation> {
             arrows.entry(arrow).or_default().push(mention);
         }
     }
-    let is_folder = |parent: &[String], name: &String| {
+    let is_dir = |parent: &[String], name: &String| {
         let mut paths = modules.files().keys();
         paths.any(|path| {
             path.len() > parent.len() + 1 && path.starts_with(parent) && path[parent.len()] == *name
         })
     };
-    let touches_folder =
-        |arrow: &Arrow| is_folder(&arrow.parent, &arrow.from) || is_folder(&arrow.parent, &arrow.to);
+    let touches_dir = |arrow: &Arrow| is_dir(&arrow.parent, &arrow.from) || is_dir(&arrow.parent, &arrow.to);
     let mut violations = Vec::new();
-    for (arrow, mentions) in arrows.iter().filter(|(arrow, _)| touches_folder(arrow)) {
+    for (arrow, mentions) in arrows.iter().filter(|(arrow, _)| touches_dir(arrow)) {
         let Some(way) = shortest_way(&arrows, &arrow.parent, &arrow.to, &arrow.from) else { continue };
         let is_cheapest = way
             .windows(2)
             .map(|ends| Arrow { parent: arrow.parent.clone(), from: ends[0].clone(), to: ends[1].clone() })
-            .filter(touches_folder)
+            .filter(touches_dir)
             .all(|other| (mentions.len(), arrow) <= (arrows[&other].len(), &other));
         if is_cheapest {
             let what = format!(
@@ -122,4 +121,4 @@ fn shortest_way(arrows: &Arrows<'_>, parent: &ItemPath, from: &String, to: &Stri
 }
 
 const ROOT_MODULES_MAX: usize = 15;
-const FOLDER_MODULES_MAX: usize = 16;
+const DIR_MODULES_MAX: usize = 16;
