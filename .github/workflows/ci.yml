@@ -20,7 +20,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     env:
-      # Nothing may be skipped here; what has a job of its own is named.
+      # A skip is a failure, except for steps that have their own job.
       SAMESTEP_REQUIRE: all
       # A hosted runner has no piers, and refuses mounts to an ordinary user.
       SAMESTEP_OPTIONAL: piers,mount
@@ -91,7 +91,7 @@ jobs:
       - run: apt-get update && apt-get install --yes --no-install-recommends qemu-system-x86 e2fsprogs
       - run: cargo xtask vm-test
 
-  # The guide as a book, and how many public items are documented: all.
+  # The guide as a book, and documentation coverage.
   docs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
@@ -116,7 +116,7 @@ jobs:
       - run: cargo test --workspace
       - run: cargo xtask determinism
 
-  # Each crate as a stranger gets it from the registry: packaged, unpacked and built, in the order of their edges.
+  # Each crate as a user gets it from the registry: packaged, unpacked and built, in dependency order.
   publish:
     runs-on: ubuntu-latest
     timeout-minutes: 30
@@ -125,7 +125,7 @@ jobs:
       - run: rustup toolchain install stable --profile minimal && rustup default stable
       - run: cargo publish --workspace --dry-run
 
-  # The oldest compiler that we promise; the manifest has the same number, once, and this job reads it there.
+  # The minimum supported Rust version, read from the manifest.
   msrv:
     runs-on: ubuntu-latest
     timeout-minutes: 30

@@ -1,4 +1,4 @@
-# What takes too long for each change: exhaustive tests, lanes and benches. Run it by hand before a release.
+# Checks that take too long for each change: exhaustive tests, lanes and benches. Run it by hand before a release.
 name: Long
 
 on:
@@ -16,7 +16,7 @@ concurrency:
 env:
   CARGO_TERM_COLOR: always
   SAMESTEP_LONG: 1
-  # Nothing may be skipped here; what has a job of its own is named.
+  # A skip is a failure, except for steps that have their own job.
   SAMESTEP_REQUIRE: all
 
 jobs:
@@ -45,7 +45,7 @@ jobs:
           path: target/determinism
           if-no-files-found: ignore
 
-  # The long lanes in other builds: under both sanitizers, and as several compilers' settings make them.
+  # The long lanes in other builds: under both sanitizers, and with several compiler settings.
   lanes:
     runs-on: ubuntu-latest
     timeout-minutes: 180
@@ -60,7 +60,7 @@ jobs:
       - run: sudo apt-get update && sudo apt-get install --yes qemu-user gcc-aarch64-linux-gnu libc6-dev-arm64-cross
       - run: cargo xtask determinism ${{ matrix.mode }}
 
-  # New seeds for the lanes that do something else with each.
+  # New seeds for the lanes whose behaviour depends on the seed.
   soak:
     runs-on: ubuntu-latest
     timeout-minutes: 90

@@ -7,7 +7,7 @@
 #   sbatch --dependency="afterany:${array%%;*}" docs/scale-out/slurm-merge.sbatch
 #
 # On a system with several clusters, `--parsable` prints the job number, a semicolon and the name of the cluster.
-# Submit the array in the folder of `determinism.lock`. $OUT must be on a file system that all nodes can write. To
+# Submit the array in the directory of `determinism.lock`. $OUT must be on a file system that all nodes can write. To
 # change the size of the array, use `sbatch --array=1-16`: the tasks read it.
 #SBATCH --job-name=determinism
 #SBATCH --array=1-4
@@ -15,7 +15,7 @@
 #SBATCH --time=00:30:00
 set -euo pipefail
 
-: "${LANES:?the lane binary}" "${OUT:?a folder for the reports}"
+: "${LANES:?the lane binary}" "${OUT:?a directory for the reports}"
 mkdir -p "$OUT"
 shard=$SLURM_ARRAY_TASK_ID/$SLURM_ARRAY_TASK_COUNT
 echo "shard $shard on $(hostname)"
