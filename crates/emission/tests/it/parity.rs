@@ -1,6 +1,6 @@
 //! SevenDB tests on our outbox.
 //!
-//! The constants of each scenario are those of the SevenDB test with its name; docs/emission-parity.md has the table.
+//! The constants of each scenario are those of the SevenDB test with its name.
 
 use samestep_emission::{
     Answer, Applied, LineVersion, Numbering, Output, OverflowPolicy, Receiver, Rejected, Relay, Restart, Seq,
