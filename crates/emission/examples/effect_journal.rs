@@ -41,13 +41,13 @@ fn main() -> Result<(), Box<dyn Error>> {
 
 /// Where a client dies.
 #[derive(Clone, Copy, Debug)]
-enum Death {
+enum CrashPoint {
     BeforeTheJournal,
     InTheMiddleOfALine,
     BeforeTheAcknowledgement,
 }
 
-fn describe(died: Option<Death>) -> String {
+fn describe(died: Option<CrashPoint>) -> String {
     died.map_or_else(String::new, |death| format!("  (died: {death:?})"))
 }
 
@@ -57,8 +57,9 @@ fn run_client(
     server: &mut Server,
     journal: &mut Vec<u8>,
     life: usize,
-) -> Result<Option<Death>, Box<dyn Error>> {
-    let deaths = [Death::BeforeTheJournal, Death::InTheMiddleOfALine, Death::BeforeTheAcknowledgement];
+) -> Result<Option<CrashPoint>, Box<dyn Error>> {
+    let deaths =
+        [CrashPoint::BeforeTheJournal, CrashPoint::InTheMiddleOfALine, CrashPoint::BeforeTheAcknowledgement];
     let death = deaths.get(life).copied();
     let mut state = State::read(journal)?;
     // An incomplete line does not count.
@@ -76,12 +77,12 @@ fn run_client(
         let amount: u64 = std::str::from_utf8(delivery.payload)?.parse()?;
         processed += 1;
         let dies = death.filter(|_| processed == 3);
-        if matches!(dies, Some(Death::BeforeTheJournal)) {
+        if matches!(dies, Some(CrashPoint::BeforeTheJournal)) {
             return Ok(dies);
         }
         state.balance += amount;
         let entry = format!("{token} {}\n", state.balance);
-        if matches!(dies, Some(Death::InTheMiddleOfALine)) {
+        if matches!(dies, Some(CrashPoint::InTheMiddleOfALine)) {
             journal.extend_from_slice(&entry.as_bytes()[..entry.len() - 1]);
             return Ok(dies);
         }

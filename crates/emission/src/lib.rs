@@ -1,3 +1,17 @@
+//! State machines for ordered, at-least-once delivery from a replicated log.
+//!
+//! | Entry point | Runs on | Purpose |
+//! |---|---|---|
+//! | [`Outbox`] | every replica | applies each committed [`Change`], and keeps the pending events |
+//! | [`Relay`] | the leader | delivers and resends them |
+//! | [`Receiver`] | the client | removes duplicates |
+//! | [`backlog::Backlog`] | every replica | replaces `Outbox` if payloads must stay on disk; see [`backlog`] |
+//! | [`TranscriptWriter`] | tests | hashes deliveries, to compare runs |
+//!
+//! The program below uses the first three. [`compat`] has the names of version 0.1.0.
+//!
+//! # Overview
+//!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 
@@ -29,18 +43,18 @@ mod receiver;
 mod transcript;
 
 pub mod backlog;
-
-mod old_names;
+pub mod compat;
 
 pub use change::{Change, DecodeError, EncodeError, Origin, OverflowPolicy, Target};
+#[doc(no_inline)]
+#[expect(deprecated, reason = "this exports the deprecated names themselves")]
+pub use compat::{
+    Canonicalizer, Notifier, NotifierOptions, NotifierOptionsError, Refused, Reign, StallPolicy,
+};
 pub use ids::client::{CLIENT_BYTES_MAX, ClientId, ClientIdError, TOKEN_BYTES, Token};
 pub use ids::fingerprint::{Fingerprint, ParseFingerprintError};
 pub use ids::number::{Epoch, NodeId, ProducerId, Seq, SubscriptionId, Term, Tick};
 pub use limits::{Limits, LimitsError, PAYLOAD_BYTES_LIMIT};
-#[expect(deprecated, reason = "this exports the deprecated names themselves")]
-pub use old_names::{
-    Canonicalizer, Notifier, NotifierOptions, NotifierOptionsError, Refused, Reign, StallPolicy,
-};
 pub use outbox::error::{ApplyError, Full, Rejected, TryApplyError};
 pub use outbox::subscription::{PendingEvent, Subscription};
 pub use outbox::{Applied, LeaderEpoch, Outbox, ProducerInfo, ReplayError, RestoreError};

@@ -1,4 +1,4 @@
-//! The client's side: at-least-once delivery becomes exactly-once processing.
+//! The client's side: at-least-once delivery becomes exactly-once processing, by deduplication.
 
 use crate::ids::client::ClientId;
 use crate::ids::number::{Seq, SubscriptionId, Term};
@@ -6,13 +6,13 @@ use crate::relay::reconnect::{Answer, Position, Reconnect, Restart};
 use crate::relay::token::ResumeToken;
 use crate::relay::{Delivery, DeliveryKind};
 
-/// Decides what a client does with each delivery.
+/// Removes duplicates and detects gaps at the client. Each delivery gets a [`Verdict`].
 ///
 /// Store the effects of each event and its [`ResumeToken`] in one atomic step. After a crash, [`resume`](Self::resume)
 /// from the stored token. Then each event is processed once, however often it is sent.
 ///
 /// 1. After connecting, send [`token`](Self::token), and pass the answer to [`handle_resumed`](Self::handle_resumed).
-/// 2. Pass each delivery to [`handle_delivery`](Self::handle_delivery), and do what the returned [`Verdict`] says.
+/// 2. Pass each delivery to [`handle_delivery`](Self::handle_delivery), and act on the returned [`Verdict`].
 ///    Confirm it with [`confirm_with_token`](Self::confirm_with_token).
 /// 3. Send the acknowledgements that [`poll_ack`](Self::poll_ack) returns.
 ///
@@ -55,7 +55,7 @@ enum State {
     Gone,
 }
 
-/// What the client must do with a delivery. This enum is exhaustive.
+/// The action that the client must take for a delivery. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Process the event. Store its effects and its token or [`Position`] in one atomic step, then confirm it.

@@ -20,9 +20,9 @@ pub(crate) struct Window {
     pub(crate) gaps: BTreeMap<u64, u64>,
 }
 
-/// The fate of the event with a number.
+/// The status of the event with a number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum NumberStatus {
     NotEmitted,
     Emitted,
     /// The number is below the window, so it is unknown whether its event was emitted.
@@ -33,13 +33,13 @@ pub(crate) enum Fate {
 
 impl Window {
     #[inline]
-    pub(crate) fn fate(&self, number: u64) -> Fate {
+    pub(crate) fn status(&self, number: u64) -> NumberStatus {
         if number > self.last || self.gap_around(number).is_some() {
-            Fate::NotEmitted
+            NumberStatus::NotEmitted
         } else if number > self.forgotten {
-            Fate::Emitted
+            NumberStatus::Emitted
         } else {
-            Fate::Forgotten
+            NumberStatus::Forgotten
         }
     }
 

@@ -57,7 +57,7 @@ impl<'a> WireReader<'a> {
             let byte = self.byte()?;
             let bits = u64::from(byte & 0x7f);
             let shift = 7 * position;
-            // The tenth byte has room for one bit.
+            // The tenth byte has space for one bit.
             if position == NUMBER_BYTES_MAX - 1 && bits > 1 {
                 return Err(WireError::Number);
             }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_length_is_bounded_before_it_is_believed() {
+    fn lengths_are_bounds_checked() {
         let mut out = Vec::new();
         put_bytes(&mut out, b"abc");
         assert_eq!(WireReader::new(&out).bytes(3), Ok(&b"abc"[..]));

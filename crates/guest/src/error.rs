@@ -161,8 +161,8 @@ struct Threads<'a>(&'a [WaitingThread]);
 
 impl fmt::Display for Threads<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, thread) in self.0.iter().enumerate() {
-            write!(f, "{}{thread}", if place == 0 { "" } else { "; " })?;
+        for (index, thread) in self.0.iter().enumerate() {
+            write!(f, "{}{thread}", if index == 0 { "" } else { "; " })?;
         }
         Ok(())
     }

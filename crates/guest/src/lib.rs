@@ -1,3 +1,13 @@
+//! Deterministic simulation of Linux programs, at the level of system calls.
+//!
+//! | Entry point | Purpose |
+//! |---|---|
+//! | [`Program::new`], [`run`] | run a function of the test binary |
+//! | [`Program::executable`] | runs an executable |
+//! | [`check_support`] | checks whether this host can run programs |
+//!
+//! A failed run returns a [`RunError`].
+//!
 #![doc = include_str!("../README.md")]
 
 mod error;
@@ -9,7 +19,7 @@ mod linux;
 #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 use linux as platform;
 #[cfg(not(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu")))]
-#[path = "elsewhere.rs"]
+#[path = "unsupported.rs"]
 mod platform;
 
 pub use error::{RunError, Unsupported, WaitingThread};

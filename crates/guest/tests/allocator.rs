@@ -27,10 +27,10 @@ unsafe impl Sync for Bump {}
 // SAFETY: the blocks are aligned, and do not overlap.
 unsafe impl GlobalAlloc for Bump {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let room = layout.size() + layout.align();
-        let offset = self.used.fetch_add(room, Ordering::Relaxed);
+        let capacity = layout.size() + layout.align();
+        let offset = self.used.fetch_add(capacity, Ordering::Relaxed);
         let start = self.bytes.get().cast::<u8>().wrapping_add(offset);
-        if offset + room > BYTES {
+        if offset + capacity > BYTES {
             std::ptr::null_mut()
         } else {
             start.wrapping_add(start.align_offset(layout.align()))

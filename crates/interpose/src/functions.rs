@@ -175,7 +175,7 @@ unsafe extern "C" fn pthread_create(
     argument: *mut c_void,
 ) -> c_int {
     let new = NewThread { thread, attributes, start, argument };
-    // SAFETY: the caller of pthread_create promised that they fit, and no hook has created the thread.
+    // SAFETY: the caller of pthread_create guaranteed that they fit, and no hook has created the thread.
     hooks::create_thread(&new).unwrap_or_else(|| unsafe { new.create(start, argument) })
 }
 

@@ -59,7 +59,7 @@ impl Hooks {
 /// If eight other tables of hooks are registered already.
 pub fn register(hooks: &'static Hooks) {
     functions::link();
-    let is_there = TABLE.iter().any(|place| ptr::eq(*place.get_or_init(|| hooks), hooks));
+    let is_there = TABLE.iter().any(|slot| ptr::eq(*slot.get_or_init(|| hooks), hooks));
     assert!(is_there, "cannot register more than {HOOKS_MAX} tables of hooks: combine some of them");
 }
 

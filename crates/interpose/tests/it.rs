@@ -49,7 +49,7 @@ fn on_thread<T: Send + 'static>(answers: [Option<i64>; 2], f: fn() -> T) -> T {
 }
 
 #[test]
-fn the_first_table_with_an_answer_gives_it() {
+fn the_first_hook_that_answers_wins() {
     let show = || {
         #[expect(clippy::disallowed_methods, reason = "the call that is answered")]
         SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap()

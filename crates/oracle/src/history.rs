@@ -36,7 +36,7 @@ struct Shared<S: Specification> {
     specification: Rc<S>,
     calls: BTreeMap<CallId, Call<S>>,
     /// Number of invocations and returns so far. Gives their order.
-    moments: u64,
+    events: u64,
 }
 
 /// Identifies a call of a history. Ids ascend in the order in which calls began.
@@ -69,7 +69,7 @@ pub(crate) struct Returned<S: Specification> {
 impl<S: Specification> History<S> {
     /// Creates an empty history of an object that behaves like `specification`.
     pub fn new(specification: S) -> Self {
-        let shared = Shared { specification: Rc::new(specification), calls: BTreeMap::new(), moments: 0 };
+        let shared = Shared { specification: Rc::new(specification), calls: BTreeMap::new(), events: 0 };
         Self { shared: Rc::new(RefCell::new(shared)) }
     }
 
@@ -79,8 +79,8 @@ impl<S: Specification> History<S> {
         let client = client.into();
         let began = now();
         let mut shared = self.shared.borrow_mut();
-        let invoked = shared.moments;
-        shared.moments += 1;
+        let invoked = shared.events;
+        shared.events += 1;
         let id = CallId(invoked);
         shared.calls.insert(id, Call { id, client, operation, invoked, began, returned: None });
         OpenCall { history: self.clone(), id }
@@ -139,8 +139,8 @@ impl<S: Specification> OpenCall<S> {
     pub fn returned(self, outcome: S::Outcome) {
         let ended = now();
         let mut shared = self.history.shared.borrow_mut();
-        let moment = shared.moments;
-        shared.moments += 1;
+        let moment = shared.events;
+        shared.events += 1;
         if let Some(call) = shared.calls.get_mut(&self.id) {
             call.returned = Some(Returned { moment, ended, outcome });
         }
@@ -241,6 +241,16 @@ impl fmt::Display for Seconds {
 ///
 /// Each key is a separate register, and its history is checked alone. That is enough: a history is linearizable if and
 /// only if the history of each object is (Herlihy and Wing, theorem 1).
+///
+/// ```
+/// use samestep_oracle::{KvHistory, RegisterOutcome};
+///
+/// let history = KvHistory::new();
+/// history.put("a", "stock", 7).returned(RegisterOutcome::Done);
+/// history.get("b", "stock").returned(RegisterOutcome::Value(None));
+/// let (key, _verdict) = history.check().expect("the read is stale");
+/// assert_eq!(key, "stock");
+/// ```
 pub struct KvHistory<K, V: Clone + Ord + fmt::Debug> {
     keys: Rc<RefCell<BTreeMap<K, History<Register<V>>>>>,
 }

@@ -1,3 +1,12 @@
+//! Correctness checks for concurrent and replicated systems.
+//!
+//! | Entry point | Checks |
+//! |---|---|
+//! | [`History`] | that one object is linearizable, by its [`Specification`] |
+//! | [`KvHistory`] | that a key-value store is linearizable |
+//! | [`LogAgreement`] | that replicas commit the same entries |
+//! | [`ReplicaHashes`] | that replicas have the same state after the same entry |
+//!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use crate::history::Call;
-use crate::search::{Asked, Goal, Window, search};
+use crate::search::{CallView, Goal, Window, search};
 use crate::specification::Specification;
 
 /// The verdict on a history. This enum is exhaustive.
@@ -64,7 +64,7 @@ impl<S: Specification> Explanation<S> {
 
     /// The longest valid order of [`Self::calls`] that the search found. It lacks at least one call that returned.
     pub fn longest_order(&self) -> impl Iterator<Item = &Call<S>> {
-        self.longest.1.iter().map(|&place| &self.calls[place])
+        self.longest.1.iter().map(|&index| &self.calls[index])
     }
 }
 
@@ -72,14 +72,14 @@ impl<S: Specification> fmt::Display for Explanation<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "not linearizable: no order of these calls explains their outcomes")?;
         write!(f, "  before these calls, the state was")?;
-        for (place, state) in self.states_before.iter().take(STATES_SHOWN_MAX).enumerate() {
-            write!(f, "{} {state:?}", if place == 0 { "" } else { " or" })?;
+        for (index, state) in self.states_before.iter().take(STATES_SHOWN_MAX).enumerate() {
+            write!(f, "{} {state:?}", if index == 0 { "" } else { " or" })?;
         }
         let more = self.states_before.len().saturating_sub(STATES_SHOWN_MAX);
         writeln!(f, "{}", if more == 0 { String::new() } else { format!(" or {more} others") })?;
-        for (place, call) in self.calls.iter().enumerate() {
+        for (index, call) in self.calls.iter().enumerate() {
             let mark =
-                if place == self.culprit { "    <- no order is possible since this return" } else { "" };
+                if index == self.culprit { "    <- no order is possible since this return" } else { "" };
             writeln!(f, "  {call}{mark}")?;
         }
         let order: Vec<String> = self.longest_order().map(|call| call.id.to_string()).collect();
@@ -100,11 +100,10 @@ pub(crate) fn check<S: Specification>(specification: &S, calls: &[&Call<S>], ste
     let mut steps = steps_max;
     let mut states = BTreeSet::from([specification.initial()]);
     for window in windows(calls) {
-        let asked: Vec<_> = window.iter().map(|call| asked(call, u64::MAX)).collect();
-        let is_last = asked.iter().any(|asked| asked.returned.is_none());
+        let view: Vec<_> = window.iter().map(|call| view(call, u64::MAX)).collect();
+        let is_last = view.iter().any(|view| view.returned.is_none());
         let goal = if is_last { Goal::Any } else { Goal::AllFinals };
-        let Some(found) =
-            search(&Window { specification, calls: &asked, initial: &states }, goal, &mut steps)
+        let Some(found) = search(&Window { specification, calls: &view, initial: &states }, goal, &mut steps)
         else {
             return Verdict::Undecided { steps_max };
         };
@@ -138,9 +137,9 @@ fn windows<'a, 'b, S: Specification>(calls: &'a [&'b Call<S>]) -> impl Iterator<
 }
 
 /// The call as it was known at moment `until`: a later return does not count.
-fn asked<S: Specification>(call: &Call<S>, until: u64) -> Asked<'_, S> {
+fn view<S: Specification>(call: &Call<S>, until: u64) -> CallView<'_, S> {
     let returned = call.returned.as_ref().map(|returned| returned.moment);
-    Asked { call, returned: returned.filter(|moment| *moment <= until) }
+    CallView { call, returned: returned.filter(|moment| *moment <= until) }
 }
 
 /// Reduces `window`, whose calls have no valid order, to the calls that cause this.
@@ -150,28 +149,28 @@ fn explain<S: Specification>(
     initial: &BTreeSet<S::State>,
     steps_max: u64,
 ) -> Option<Explanation<S>> {
-    let find = |calls: &[Asked<'_, S>]| {
+    let find = |calls: &[CallView<'_, S>]| {
         search(&Window { specification, calls, initial }, Goal::Any, &mut steps_max.clone())
     };
-    let has_none = |calls: &[Asked<'_, S>]| find(calls).is_some_and(|found| found.finals.is_empty());
-    let known = |until: u64| -> Vec<Asked<'_, S>> {
-        window.iter().filter(|call| call.invoked <= until).map(|call| asked(call, until)).collect()
+    let has_no_order = |calls: &[CallView<'_, S>]| find(calls).is_some_and(|found| found.finals.is_empty());
+    let known = |until: u64| -> Vec<CallView<'_, S>> {
+        window.iter().filter(|call| call.invoked <= until).map(|call| view(call, until)).collect()
     };
 
     // If a history has an order, so has each of its beginnings. So bisection finds the first moment without one.
     let mut returns: Vec<u64> =
         window.iter().filter_map(|call| Some(call.returned.as_ref()?.moment)).collect();
     returns.sort_unstable();
-    let first = returns.partition_point(|&until| !has_none(&known(until)));
+    let first = returns.partition_point(|&until| !has_no_order(&known(until)));
     let culprit = *returns.get(first)?;
     let mut calls = known(culprit);
 
     Reduction { specification, initial, culprit, steps: steps_max, proof: 0 }.run(&mut calls);
     let longest = find(&calls)?.longest?;
-    let culprit = calls.iter().position(|asked| asked.returned == Some(culprit))?;
-    let shown = calls.iter().map(|asked| {
-        let mut call = asked.call.clone();
-        if asked.returned.is_none() {
+    let culprit = calls.iter().position(|view| view.returned == Some(culprit))?;
+    let shown = calls.iter().map(|view| {
+        let mut call = view.call.clone();
+        if view.returned.is_none() {
             call.returned = None;
         }
         call
@@ -195,56 +194,56 @@ struct Reduction<'a, S: Specification> {
 }
 
 impl<S: Specification> Reduction<'_, S> {
-    fn run(&mut self, calls: &mut Vec<Asked<'_, S>>) {
+    fn run(&mut self, calls: &mut Vec<CallView<'_, S>>) {
         // Few reads matter, so whole ranges of them are removed. The empty range comes first, to measure the search.
         let mut ranges = vec![0..calls.len(), 0..0];
         while self.steps > 0
             && let Some(range) = ranges.pop()
         {
-            let fewer = calls.iter().enumerate().filter_map(|(place, asked)| {
-                let is_removed = range.contains(&place) && self.is_read(asked);
-                (!is_removed).then_some(*asked)
+            let fewer = calls.iter().enumerate().filter_map(|(index, view)| {
+                let is_removed = range.contains(&index) && self.is_read(view);
+                (!is_removed).then_some(*view)
             });
             let fewer: Vec<_> = fewer.collect();
-            if self.has_none(&fewer, range.end) {
+            if self.has_no_order(&fewer, range.end) {
                 *calls = fewer;
             } else if range.len() > 1 {
                 let middle = range.start + range.len() / 2;
                 ranges.extend([range.start..middle, middle..range.end]);
             }
         }
-        for place in (0..calls.len()).rev() {
-            let asked = calls[place];
-            let has_outcome = asked.returned.is_some_and(|moment| moment != self.culprit);
-            if !has_outcome || self.is_read(&asked) || self.steps == 0 {
+        for index in (0..calls.len()).rev() {
+            let view = calls[index];
+            let has_outcome = view.returned.is_some_and(|moment| moment != self.culprit);
+            if !has_outcome || self.is_read(&view) || self.steps == 0 {
                 continue;
             }
-            calls[place].returned = None;
-            if !self.has_none(calls, place) {
-                calls[place] = asked;
+            calls[index].returned = None;
+            if !self.has_no_order(calls, index) {
+                calls[index] = view;
             }
         }
     }
 
     /// Whether the call is a read that can be removed.
-    fn is_read(&self, asked: &Asked<'_, S>) -> bool {
-        let outcome = asked.returned.and_then(|_| asked.call.outcome());
-        asked.returned != Some(self.culprit) && self.specification.is_read(&asked.call.operation, outcome)
+    fn is_read(&self, view: &CallView<'_, S>) -> bool {
+        let outcome = view.returned.and_then(|_| view.call.outcome());
+        view.returned != Some(self.culprit) && self.specification.is_read(&view.call.operation, outcome)
     }
 
     /// Whether `calls` are known to have no order. Leaves steps for `others` further searches.
-    fn has_none(&mut self, calls: &[Asked<'_, S>], others: usize) -> bool {
+    fn has_no_order(&mut self, calls: &[CallView<'_, S>], others: usize) -> bool {
         let share = self.steps / (others as u64 + 1);
         let steps_max = share.max(self.proof.saturating_mul(4)).min(self.steps);
         let mut left = steps_max;
         let window = Window { specification: self.specification, calls, initial: self.initial };
         let found = search(&window, Goal::Any, &mut left);
         self.steps -= steps_max - left;
-        let has_none = found.is_some_and(|found| found.finals.is_empty());
-        if has_none {
+        let has_no_order = found.is_some_and(|found| found.finals.is_empty());
+        if has_no_order {
             self.proof = steps_max - left;
         }
-        has_none
+        has_no_order
     }
 }
 

@@ -5,6 +5,14 @@ use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64;
 
 /// Checks that all replicas have the same state after each entry, by comparing hashes of their states.
+///
+/// ```
+/// use samestep_oracle::{ReplicaHashes, state_hash};
+///
+/// let mut hashes = ReplicaHashes::new();
+/// assert!(hashes.applied("a", 1, state_hash(b"x=1")).is_ok());
+/// assert!(hashes.applied("b", 1, state_hash(b"x=2")).is_err());
+/// ```
 #[derive(Clone, Debug, Default)]
 pub struct ReplicaHashes {
     /// The hash after each index, and the replica that reported it first.

@@ -11,27 +11,27 @@ use crate::specification::Specification;
 /// A window of a history: its calls, sorted by invocation, and its possible initial states.
 pub(crate) struct Window<'a, S: Specification> {
     pub(crate) specification: &'a S,
-    pub(crate) calls: &'a [Asked<'a, S>],
+    pub(crate) calls: &'a [CallView<'a, S>],
     pub(crate) initial: &'a BTreeSet<S::State>,
 }
 
 /// A call, and whether the search may know its return.
-pub(crate) struct Asked<'a, S: Specification> {
+pub(crate) struct CallView<'a, S: Specification> {
     pub(crate) call: &'a Call<S>,
     /// The moment of the return. With `None`, the call may take effect at any time after its invocation, or not at all.
     pub(crate) returned: Option<u64>,
 }
 
-impl<S: Specification> Clone for Asked<'_, S> {
+impl<S: Specification> Clone for CallView<'_, S> {
     fn clone(&self) -> Self {
         *self
     }
 }
 
-impl<S: Specification> Copy for Asked<'_, S> {}
+impl<S: Specification> Copy for CallView<'_, S> {}
 
 /// The result of a search.
-pub(crate) struct Found<S: Specification> {
+pub(crate) struct SearchResult<S: Specification> {
     /// The possible states at the end of the window. With [`Goal::Any`] at most one is found. Empty if no order exists.
     pub(crate) finals: BTreeSet<S::State>,
     /// The longest order that was found: its initial state, and the indices of its calls.
@@ -52,8 +52,8 @@ pub(crate) fn search<S: Specification>(
     window: &Window<'_, S>,
     goal: Goal,
     steps: &mut u64,
-) -> Option<Found<S>> {
-    let mut found = Found { finals: BTreeSet::new(), longest: None };
+) -> Option<SearchResult<S>> {
+    let mut found = SearchResult { finals: BTreeSet::new(), longest: None };
     for initial in window.initial {
         Search::new(window, initial.clone()).run(goal, steps, &mut found)?;
         if goal == Goal::Any && !found.finals.is_empty() {
@@ -68,10 +68,10 @@ struct Search<'a, S: Specification> {
     initial: S::State,
     state: S::State,
     /// The invocations and returns of calls that are not in `order` yet.
-    moments: Moments,
+    events: EventList,
     /// The calls in order, each with the state before it.
     order: Vec<(usize, S::State)>,
-    /// Number of calls with which both `order` and [`Found::longest`] begin.
+    /// Number of calls with which both `order` and [`SearchResult::longest`] begin.
     shared: usize,
     chosen: Box<[u64]>,
     tried: BTreeSet<(Box<[u64]>, S::State)>,
@@ -81,11 +81,11 @@ struct Search<'a, S: Specification> {
 
 impl<'a, S: Specification> Search<'a, S> {
     fn new(window: &'a Window<'a, S>, initial: S::State) -> Self {
-        let returned = |asked: &&Asked<'_, S>| asked.returned.is_some();
+        let returned = |view: &&CallView<'_, S>| view.returned.is_some();
         Self {
             state: initial.clone(),
             initial,
-            moments: Moments::of(window.calls),
+            events: EventList::of(window.calls),
             order: Vec::new(),
             shared: 0,
             chosen: vec![0; window.calls.len().div_ceil(64)].into(),
@@ -95,23 +95,23 @@ impl<'a, S: Specification> Search<'a, S> {
         }
     }
 
-    fn run(mut self, goal: Goal, steps: &mut u64, found: &mut Found<S>) -> Option<()> {
+    fn run(mut self, goal: Goal, steps: &mut u64, found: &mut SearchResult<S>) -> Option<()> {
         self.note(found);
-        let mut at = self.moments.first();
+        let mut at = self.events.first();
         loop {
             if self.missing == 0 && goal == Goal::Any {
                 return Some(());
             }
             *steps = steps.checked_sub(1)?;
-            match self.moments.what(at) {
-                What::Invoked(place) if self.take(place) => {
+            match self.events.kind(at) {
+                EventKind::Invoked(index) if self.take(index) => {
                     self.note(found);
-                    at = self.moments.first();
+                    at = self.events.first();
                 }
-                What::Invoked(_) => at = self.moments.after(at),
+                EventKind::Invoked(_) => at = self.events.after(at),
                 // A call outside of `order` has returned here, so no later call can come before it. Backtrack.
-                What::Returned | What::End => match self.give_back() {
-                    Some(place) => at = self.moments.after(self.moments.invocation(place)),
+                EventKind::Returned | EventKind::End => match self.backtrack() {
+                    Some(index) => at = self.events.after(self.events.invocation(index)),
                     None => return Some(()),
                 },
             }
@@ -119,34 +119,34 @@ impl<'a, S: Specification> Search<'a, S> {
     }
 
     /// Appends a call to `order`, if the object allows it and the combination is new.
-    fn take(&mut self, place: usize) -> bool {
-        let Asked { call, returned } = &self.window.calls[place];
+    fn take(&mut self, index: usize) -> bool {
+        let CallView { call, returned } = &self.window.calls[index];
         let outcome = returned.and_then(|_| call.outcome());
         let Some(state) = self.window.specification.step(&self.state, &call.operation, outcome) else {
             return false;
         };
-        self.chosen[place / 64] ^= 1 << (place % 64);
+        self.chosen[index / 64] ^= 1 << (index % 64);
         if !self.tried.insert((packed(&self.chosen), state.clone())) {
-            self.chosen[place / 64] ^= 1 << (place % 64);
+            self.chosen[index / 64] ^= 1 << (index % 64);
             return false;
         }
-        self.order.push((place, std::mem::replace(&mut self.state, state)));
-        self.moments.lift(place);
+        self.order.push((index, std::mem::replace(&mut self.state, state)));
+        self.events.lift(index);
         self.missing -= usize::from(returned.is_some());
         true
     }
 
-    fn give_back(&mut self) -> Option<usize> {
-        let (place, state) = self.order.pop()?;
+    fn backtrack(&mut self) -> Option<usize> {
+        let (index, state) = self.order.pop()?;
         self.shared = self.shared.min(self.order.len());
         self.state = state;
-        self.chosen[place / 64] ^= 1 << (place % 64);
-        self.moments.unlift(place);
-        self.missing += usize::from(self.window.calls[place].returned.is_some());
-        Some(place)
+        self.chosen[index / 64] ^= 1 << (index % 64);
+        self.events.unlift(index);
+        self.missing += usize::from(self.window.calls[index].returned.is_some());
+        Some(index)
     }
 
-    fn note(&mut self, found: &mut Found<S>) {
+    fn note(&mut self, found: &mut SearchResult<S>) {
         if self.missing == 0 {
             found.finals.insert(self.state.clone());
         }
@@ -157,7 +157,7 @@ impl<'a, S: Specification> Search<'a, S> {
             }
             // In a long window, each call makes the order longer, so only the new end is copied.
             longest.truncate(self.shared);
-            longest.extend(self.order[self.shared..].iter().map(|(place, _)| *place));
+            longest.extend(self.order[self.shared..].iter().map(|(index, _)| *index));
             self.shared = self.order.len();
         }
     }
@@ -179,43 +179,43 @@ pub(crate) fn packed(chosen: &[u64]) -> Box<[u64]> {
 const PLAIN_WORDS_MAX: usize = 4;
 
 /// Invocations and returns in the order in which they happened. A doubly linked ring; index 0 is its end.
-struct Moments {
-    what: Vec<What>,
+struct EventList {
+    kind: Vec<EventKind>,
     next: Vec<usize>,
     previous: Vec<usize>,
     /// For each call, the indices of its invocation and return.
-    places: Vec<(usize, Option<usize>)>,
+    links: Vec<(usize, Option<usize>)>,
 }
 
 #[derive(Clone, Copy)]
-enum What {
+enum EventKind {
     Invoked(usize),
     Returned,
     End,
 }
 
-impl Moments {
-    fn of<S: Specification>(calls: &[Asked<'_, S>]) -> Self {
-        let invoked = calls.iter().enumerate().map(|(place, asked)| (asked.call.invoked, place, false));
+impl EventList {
+    fn of<S: Specification>(calls: &[CallView<'_, S>]) -> Self {
+        let invoked = calls.iter().enumerate().map(|(index, view)| (view.call.invoked, index, false));
         let returned = calls.iter().enumerate();
-        let returned = returned.filter_map(|(place, asked)| Some((asked.returned?, place, true)));
-        let mut moments: Vec<_> = invoked.chain(returned).collect();
-        moments.sort_unstable();
-        let mut places = vec![(0, None); calls.len()];
-        let mut what = vec![What::End];
-        for (at, (_, place, is_return)) in (1..).zip(&moments) {
+        let returned = returned.filter_map(|(index, view)| Some((view.returned?, index, true)));
+        let mut events: Vec<_> = invoked.chain(returned).collect();
+        events.sort_unstable();
+        let mut links = vec![(0, None); calls.len()];
+        let mut kind = vec![EventKind::End];
+        for (at, (_, index, is_return)) in (1..).zip(&events) {
             if *is_return {
-                places[*place].1 = Some(at);
-                what.push(What::Returned);
+                links[*index].1 = Some(at);
+                kind.push(EventKind::Returned);
             } else {
-                places[*place].0 = at;
-                what.push(What::Invoked(*place));
+                links[*index].0 = at;
+                kind.push(EventKind::Invoked(*index));
             }
         }
-        let count = what.len();
+        let count = kind.len();
         let next = (1..=count).map(|at| at % count).collect();
         let previous = (0..count).map(|at| (at + count - 1) % count).collect();
-        Self { what, next, previous, places }
+        Self { kind, next, previous, links }
     }
 
     fn first(&self) -> usize {
@@ -226,16 +226,16 @@ impl Moments {
         self.next[at]
     }
 
-    fn what(&self, at: usize) -> What {
-        self.what[at]
+    fn kind(&self, at: usize) -> EventKind {
+        self.kind[at]
     }
 
-    fn invocation(&self, place: usize) -> usize {
-        self.places[place].0
+    fn invocation(&self, index: usize) -> usize {
+        self.links[index].0
     }
 
-    fn lift(&mut self, place: usize) {
-        let (invoked, returned) = self.places[place];
+    fn lift(&mut self, index: usize) {
+        let (invoked, returned) = self.links[index];
         self.unlink(invoked);
         if let Some(returned) = returned {
             self.unlink(returned);
@@ -243,8 +243,8 @@ impl Moments {
     }
 
     /// Reverts [`Self::lift`]. Calls must be reverted in reverse order.
-    fn unlift(&mut self, place: usize) {
-        let (invoked, returned) = self.places[place];
+    fn unlift(&mut self, index: usize) {
+        let (invoked, returned) = self.links[index];
         if let Some(returned) = returned {
             self.link(returned);
         }

@@ -24,12 +24,12 @@ type Calls = Vec<(u64, Option<u64>, Op<u8>, Option<Out<u8>>)>;
 /// Tries all orders of all subsets that contain every returned call. This is the definition, without optimization.
 fn has_order(calls: &Calls) -> bool {
     fn extend(calls: &Calls, used: &mut Vec<usize>, state: Option<u8>) -> bool {
-        let rest: Vec<usize> = (0..calls.len()).filter(|place| !used.contains(place)).collect();
-        if rest.iter().all(|&place| calls[place].1.is_none()) {
+        let rest: Vec<usize> = (0..calls.len()).filter(|index| !used.contains(index)).collect();
+        if rest.iter().all(|&index| calls[index].1.is_none()) {
             return true;
         }
-        rest.iter().any(|&place| {
-            let (invoked, _, operation, outcome) = &calls[place];
+        rest.iter().any(|&index| {
+            let (invoked, _, operation, outcome) = &calls[index];
             let comes_too_early =
                 rest.iter().any(|&other| calls[other].1.is_some_and(|returned| returned < *invoked));
             if comes_too_early {
@@ -38,7 +38,7 @@ fn has_order(calls: &Calls) -> bool {
             let Some(state) = Register::new().step(&state, operation, outcome.as_ref()) else {
                 return false;
             };
-            used.push(place);
+            used.push(index);
             let found = extend(calls, used, state);
             used.pop();
             found
@@ -72,23 +72,23 @@ fn some_history(random: &mut Random) -> (History<Register<u8>>, Calls) {
             }
             None => {}
             Some((_, call)) if draw(8) == 0 => drop(call),
-            Some((place, call)) => {
-                let operation = &calls[place].2;
-                let honest = match operation {
+            Some((index, call)) => {
+                let operation = &calls[index].2;
+                let correct = match operation {
                     Op::Read => Out::Value(state),
                     Op::Write(_) => Out::Done,
                     Op::CompareAndSet { expected, .. } if *expected == state => Out::Done,
                     Op::CompareAndSet { .. } => Out::Mismatch,
                 };
-                let told = match operation {
+                let reported = match operation {
                     Op::Read if lies && draw(4) == 0 => {
                         Out::Value(draw(3).checked_sub(1).map(|n| u8::try_from(n).unwrap()))
                     }
-                    _ => honest.clone(),
+                    _ => correct.clone(),
                 };
-                state = Register::new().step(&state, operation, Some(&honest)).unwrap();
-                (calls[place].1, calls[place].3) = (Some(moment), Some(told.clone()));
-                call.returned(told);
+                state = Register::new().step(&state, operation, Some(&correct)).unwrap();
+                (calls[index].1, calls[index].3) = (Some(moment), Some(reported.clone()));
+                call.returned(reported);
                 moment += 1;
             }
         }
@@ -97,7 +97,7 @@ fn some_history(random: &mut Random) -> (History<Register<u8>>, Calls) {
 }
 
 #[test]
-fn verdicts_are_those_of_all_orders_tried() {
+fn verdicts_match_a_brute_force_search() {
     let mut random = Random(4);
     let mut violations = 0;
     for _ in 0..4_000 {
@@ -144,7 +144,7 @@ fn verdicts_are_those_of_all_orders_tried() {
 
 /// A thousand calls before and after do not lengthen the explanation.
 #[test]
-fn an_explanation_is_the_stale_read_and_what_it_missed() {
+fn an_explanation_has_the_stale_read_and_the_missed_write() {
     let history = History::new(Register::new());
     let write = |value: u32| history.invoke("w", Op::Write(Some(value))).returned(Out::Done);
     let read = |value: u32| history.invoke("r", Op::Read).returned(Out::Value(Some(value)));
@@ -174,7 +174,7 @@ fn an_explanation_is_the_stale_read_and_what_it_missed() {
 }
 
 #[test]
-fn writes_whose_outcome_nobody_knows_may_come_late() {
+fn writes_with_unknown_outcome_may_take_effect_late() {
     let history = History::new(Register::new());
     history.invoke("a", Op::Write(Some(1))).returned(Out::Done);
     drop(history.invoke("b", Op::Write(Some(2))));
@@ -238,7 +238,7 @@ fn an_explanation_takes_no_more_steps_than_a_check_may() {
 
 /// A search keeps one set per step. So a set must not grow with the number of calls.
 #[test]
-fn a_set_of_calls_is_short_and_stands_for_no_other() {
+fn packed_call_sets_are_short_and_unique() {
     let mut chosen = vec![0_u64; 200];
     let mut keys = std::collections::BTreeSet::from([packed(&chosen)]);
     // The first call is lost, and all others are chosen in turn.
@@ -253,7 +253,7 @@ fn a_set_of_calls_is_short_and_stands_for_no_other() {
 }
 
 #[test]
-fn a_refused_call_never_happened_and_a_hard_history_is_given_up() {
+fn refused_calls_are_ignored_and_the_step_limit_ends_a_search() {
     let history = History::new(Register::new());
     history.invoke("a", Op::Write(Some(1))).refused();
     history.invoke("b", Op::Read).returned(Out::Value(None));

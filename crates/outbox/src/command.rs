@@ -31,7 +31,7 @@ pub(crate) enum Command {
         name: String,
     },
     RetireProducer(u64),
-    /// Changes nothing. Once it is applied, so is everything that was confirmed before it.
+    /// A read barrier, which changes nothing. Once it is applied, so is everything that was confirmed before it.
     Barrier,
 }
 
@@ -39,7 +39,7 @@ pub(crate) enum Command {
 #[derive(Clone, Copy, Debug)]
 #[cfg_attr(feature = "openraft", derive(serde::Serialize, serde::Deserialize))]
 pub(crate) struct Issuer {
-    /// Random at each opening.
+    /// Random, and new each time that the outbox is opened.
     pub(crate) nonce: u64,
     pub(crate) backlog_bytes_max: u64,
 }
@@ -50,7 +50,7 @@ pub(crate) struct Request {
     pub(crate) command: Command,
     pub(crate) reply: oneshot::Sender<Result<Published, Error>>,
     /// Its share of the memory for requests.
-    pub(crate) _room: OwnedSemaphorePermit,
+    pub(crate) _permit: OwnedSemaphorePermit,
 }
 
 /// All commands other than a duplicate publish give [`Published::New`].

@@ -1,3 +1,10 @@
+//! Durable publish and subscribe, embedded in a tokio program or replicated by Raft.
+//!
+//! Start with [`Outbox::open`], [`Outbox::publish`] and [`Outbox::subscribe`], which returns a [`Subscription`].
+//! [`Outbox::open_with`] takes [`Options`].
+//!
+//! # Overview
+//!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 

@@ -2,7 +2,7 @@
 
 use crate::error::Error;
 
-/// The settings of an outbox. Each may differ from one opening to the next.
+/// The settings of an outbox. They may change each time that it is opened.
 #[derive(Clone, Debug)]
 pub struct Options {
     pub(crate) backlog_bytes_max: u64,
@@ -29,7 +29,7 @@ impl Options {
     /// GiB.
     ///
     /// The backlog is the log from the oldest unacknowledged event on, so one stalled subscriber can block all topics.
-    /// An event counts with its topic, its payload and 96 bytes. The disk needs room for this limit and four segments,
+    /// An event counts with its topic, its payload and 96 bytes. The disk needs space for this limit and four segments,
     /// and on a node of a cluster for a Raft log of a few more.
     pub fn backlog_bytes_max(self, backlog_bytes_max: u64) -> Self {
         Self { backlog_bytes_max, ..self }
@@ -41,12 +41,13 @@ impl Options {
     }
 
     /// Sets the size of a log file, and the amount of log between two snapshots. Default: 16 MiB. Range: 8 KiB to 4
-    /// GiB, a multiple of 8. Larger segments free space later, and opening reads one into memory.
+    /// GiB, a multiple of 8. Larger segments free space later, and recovery reads one into memory.
     pub fn segment_bytes(self, segment_bytes: u64) -> Self {
         Self { segment_bytes, ..self }
     }
 
-    /// Makes the outbox a node of `cluster`. Default: it is embedded. A directory keeps the role of its first opening.
+    /// Makes the outbox a node of `cluster`. Default: it is embedded. A directory keeps the role with which it was
+    /// created.
     #[cfg(feature = "openraft")]
     pub fn cluster(self, cluster: crate::cluster::options::Cluster) -> Self {
         Self { cluster: Some(cluster), ..self }

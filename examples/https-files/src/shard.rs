@@ -88,8 +88,8 @@ async fn serve(shard: Shard, socket: OwnedFd, root: PathBuf, config: Arc<ServerC
     accept_all(&listener, &connections, &stop).await;
     // From here on the kernel refuses new connections, while the current ones end.
     listener.close().await?;
-    if world.time().timeout(STOP_PATIENCE, connections.close()).await.is_err() {
-        eprintln!("stopped after {STOP_PATIENCE:?} before some clients had received their responses");
+    if world.time().timeout(SHUTDOWN_TIMEOUT, connections.close()).await.is_err() {
+        eprintln!("stopped after {SHUTDOWN_TIMEOUT:?} before some clients had received their responses");
     }
     Ok(())
 }
@@ -110,4 +110,4 @@ async fn accept_all(listener: &UringListener, connections: &Connections, stop: &
 }
 
 /// How long clients may take to receive the rest of their responses.
-const STOP_PATIENCE: Duration = Duration::from_secs(10);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);

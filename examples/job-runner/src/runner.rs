@@ -58,12 +58,12 @@ async fn run_all(world: &UringProviders, options: Options) -> io::Result<Rc<Coun
     let counts = Rc::new(Counts::default());
     let stop = Stop { starting: CancelToken::new(), running: CancelToken::new() };
     watch_signals(world, Rc::clone(&counts), stop.clone())?;
-    let (command, places, open) =
+    let (command, permits, open) =
         (Rc::new(options.command), Semaphore::new(options.jobs.into()), Gate::new());
     let mut lines = Lines::new(world.process().stdin()?);
     let outcome = loop {
-        // A place is taken before the next name is read, so each name that is read starts a job at once.
-        let Some(place) = stop.starting.run(places.acquire(1)).await else { break Ok(()) };
+        // A permit is taken before the next name is read, so each name that is read starts a job at once.
+        let Some(permit) = stop.starting.run(permits.acquire(1)).await else { break Ok(()) };
         let file = match stop.starting.run(lines.next()).await {
             Some(Ok(Some(file))) => OsString::from_vec(file),
             Some(Err(error)) => break Err(error),
@@ -84,7 +84,7 @@ async fn run_all(world: &UringProviders, options: Options) -> io::Result<Rc<Coun
             if let Err(error) = printed {
                 eprintln!("{name}: {error}");
             }
-            drop((place, pass));
+            drop((permit, pass));
         }));
     };
     open.close().await;

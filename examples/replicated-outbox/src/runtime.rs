@@ -14,7 +14,7 @@ use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 
 use crate::service::Result;
-use crate::service::script::{self, Script, Stage, Told};
+use crate::service::script::{self, Script, ScriptOutput, Stage};
 use crate::service::server::{self, Settings};
 
 /// A runtime.
@@ -78,13 +78,18 @@ impl Program for Server<'_> {
 }
 
 /// Runs [`script::perform`] on `runtime`, with the client's files below `root`.
-pub fn perform(runtime: RuntimeName, root: &Path, stage: &mut dyn Stage, script: &Script) -> Result<Told> {
+pub fn perform(
+    runtime: RuntimeName,
+    root: &Path,
+    stage: &mut dyn Stage,
+    script: &Script,
+) -> Result<ScriptOutput> {
     struct Client<'a>(&'a mut dyn Stage, &'a Script);
 
     impl Program for Client<'_> {
-        type Output = Result<Told>;
+        type Output = Result<ScriptOutput>;
 
-        async fn run<P: Providers>(self, world: P) -> Result<Told> {
+        async fn run<P: Providers>(self, world: P) -> Result<ScriptOutput> {
             script::perform(&world, self.0, self.1).await
         }
     }
@@ -139,7 +144,7 @@ fn run_on_uring<T: Program>(runtime: RuntimeName, _: &Path, _: u64, _: T) -> Res
 
 /// The runtime that this machine can use in place of `runtime`, and the reason if it is another one.
 #[cfg(target_os = "linux")]
-pub fn look(runtime: RuntimeName) -> (RuntimeName, Option<String>) {
+pub fn available(runtime: RuntimeName) -> (RuntimeName, Option<String>) {
     use samestep_uring_rt::{DriverChoice, Runtime};
 
     if runtime != RuntimeName::Uring {
@@ -154,7 +159,7 @@ pub fn look(runtime: RuntimeName) -> (RuntimeName, Option<String>) {
 
 /// The runtime that this machine can use in place of `runtime`, and the reason if it is another one.
 #[cfg(not(target_os = "linux"))]
-pub fn look(runtime: RuntimeName) -> (RuntimeName, Option<String>) {
+pub fn available(runtime: RuntimeName) -> (RuntimeName, Option<String>) {
     (runtime, None)
 }
 

@@ -22,7 +22,7 @@ fn three_leaders_are_killed_on_the_threads_of_uring_rt() {
 
 /// The program kills three leaders and reports that no event was lost or duplicated.
 fn check(runtime: &str) {
-    let scratch = tempfile::tempdir().expect("there is a temporary folder");
+    let scratch = tempfile::tempdir().expect("there is a temporary directory");
     let output = Command::new(env!("CARGO_BIN_EXE_replicated-outbox"))
         .args(["--kills", "3", "--runtime", runtime, "--dir"])
         .arg(scratch.path())

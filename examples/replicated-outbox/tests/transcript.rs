@@ -6,7 +6,7 @@ use std::process::Command;
 /// from the script's description, not taken from the program.
 #[test]
 fn one_script_gives_one_transcript_in_all_worlds() {
-    let scratch = tempfile::tempdir().expect("there is a temporary folder");
+    let scratch = tempfile::tempdir().expect("there is a temporary directory");
     let output = Command::new(env!("CARGO_BIN_EXE_replicated-outbox"))
         .args(["--transcript", "1", "--dir"])
         .arg(scratch.path())

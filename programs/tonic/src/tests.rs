@@ -13,7 +13,7 @@ use crate::proto::leases_client::LeasesClient;
 
 #[tokio::main]
 async fn workers() {
-    // The time-out of a call leaves its connection open. Only pings notice that the server's end is gone.
+    // The timeout of a call leaves its connection open. Only pings notice that the server's end is gone.
     let server = Endpoint::from_static("http://server:80").keep_alive_while_idle(true);
     let server = server.http2_keep_alive_interval(TIMEOUT).keep_alive_timeout(TIMEOUT);
     let client = LeasesClient::new(server.connect_lazy());

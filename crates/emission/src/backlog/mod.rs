@@ -30,7 +30,7 @@ use samestep_replay_traits::Index;
 
 use crate::change::{DecodeError, Origin};
 use crate::ids::number::ProducerId;
-use crate::window::{Fate, Window};
+use crate::window::{NumberStatus, Window};
 
 mod record;
 mod refusal;
@@ -117,16 +117,18 @@ impl Backlog {
         out: &mut Vec<Vec<u8>>,
     ) -> Result<Published, Refusal> {
         if let Some(Origin { producer, number }) = origin {
-            match self.producers.get(&producer).unwrap_or(&Window::default()).fate(number) {
-                Fate::NotEmitted => {}
-                Fate::Emitted => return Ok(Published::Duplicate),
-                Fate::Forgotten | Fate::PossiblyLost => return Err(Refusal::Forgotten { producer, number }),
+            match self.producers.get(&producer).unwrap_or(&Window::default()).status(number) {
+                NumberStatus::NotEmitted => {}
+                NumberStatus::Emitted => return Ok(Published::Duplicate),
+                NumberStatus::Forgotten | NumberStatus::PossiblyLost => {
+                    return Err(Refusal::Forgotten { producer, number });
+                }
             }
             let count = self.producers.len() + usize::from(!self.producers.contains_key(&producer));
             Refusal::check_count("producers", count, PRODUCERS_MAX)?;
         }
         let events = events.into_iter();
-        self.check_room(events.clone(), bytes_max)?;
+        self.check_capacity(events.clone(), bytes_max)?;
         let mut events = events.peekable();
         while let Some((topic, payload)) = events.next() {
             let head = self.topics.get(topic).map(|topic| topic.head).unwrap_or_default();
@@ -284,7 +286,7 @@ impl Backlog {
         Ok(self.cursor(topic, name))
     }
 
-    fn check_room<'a>(
+    fn check_capacity<'a>(
         &self,
         events: impl Iterator<Item = (&'a str, &'a [u8])>,
         bytes_max: u64,

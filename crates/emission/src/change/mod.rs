@@ -126,8 +126,8 @@ pub struct Origin {
 /// because a client acknowledges too slowly. This enum is exhaustive.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum OverflowPolicy {
-    /// The event is rejected for all subscriptions, even those with room. Its producer must wait and propose it again.
-    /// This is the default.
+    /// The event is rejected for all subscriptions, even those that are not full. Its producer must wait and propose it
+    /// again. This is the default.
     #[default]
     Suspend,
     /// The oldest pending events are removed until the limit is met. The payload of the last removed event becomes the

@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_number_is_no_fingerprint() {
+    fn non_decimal_text_fails_to_parse() {
         for text in ["", " 1", "+1", "01", "1 ", "0x1", "18446744073709551616", "-0", "c1:77"] {
             assert_eq!(text.parse::<Fingerprint>(), Err(ParseFingerprintError), "{text:?}");
         }

@@ -75,7 +75,7 @@ impl Seq {
     ///
     /// # Panics
     ///
-    /// At `u64::MAX`. No log gets there, and a restored outbox leaves room for 2^62 events.
+    /// At `u64::MAX`. No log gets there, and a restored outbox leaves space for 2^62 events.
     pub(crate) const fn next(self) -> Self {
         Self(self.0 + 1)
     }

@@ -12,7 +12,7 @@ use crate::ids::number::{Epoch, Seq, SubscriptionId};
 use crate::limits::Limits;
 use crate::outbox::error::{Full, Rejected};
 use crate::outbox::subscription::{Subscription, Waiting, len_of};
-use crate::window::{Fate, Window};
+use crate::window::{NumberStatus, Window};
 
 impl Outbox {
     pub(super) fn emit(
@@ -65,13 +65,13 @@ impl Outbox {
         self.check_len(payload)?;
         Ok(match target {
             Target::Subscription(subscription) => {
-                let pressure = self.judge(&[subscription], payload.len() as u64)?;
+                let pressure = self.check_limits(&[subscription], payload.len() as u64)?;
                 let event = self.accept(commit, [0, subscription.get()], origin, payload);
                 Applied::Emitted { subscription, seq: self.push(subscription, event, pressure) }
             }
             Target::Topic(fingerprint) => {
                 let ids = self.subscribers(fingerprint);
-                let pressure = self.judge(&ids, payload.len() as u64)?;
+                let pressure = self.check_limits(&ids, payload.len() as u64)?;
                 let event = self.accept(commit, [1, fingerprint.get()], origin, payload);
                 if self.is_upgraded() {
                     self.shared.insert(commit, payload.len() as u64, ids.len() as u64);
@@ -92,11 +92,11 @@ impl Outbox {
             let is_full = self.producers.len() as u64 >= u64::from(self.limits.producers_max);
             return if is_full { Err(Rejected::Full(Full::Producers)) } else { Ok(false) };
         };
-        match known.fate(number) {
-            Fate::NotEmitted => Ok(false),
-            Fate::Emitted => Ok(true),
-            Fate::Forgotten => Err(Rejected::Forgotten { producer, number }),
-            Fate::PossiblyLost => Err(Rejected::NeedsUpgrade { producer, number }),
+        match known.status(number) {
+            NumberStatus::NotEmitted => Ok(false),
+            NumberStatus::Emitted => Ok(true),
+            NumberStatus::Forgotten => Err(Rejected::Forgotten { producer, number }),
+            NumberStatus::PossiblyLost => Err(Rejected::NeedsUpgrade { producer, number }),
         }
     }
 
@@ -128,7 +128,7 @@ impl Outbox {
 
     /// Checks whether an event of `bytes` fits into all of `ids`, and whether the total limits are reached. Changes
     /// nothing.
-    fn judge(&self, ids: &[SubscriptionId], bytes: u64) -> Result<Pressure, Rejected> {
+    fn check_limits(&self, ids: &[SubscriptionId], bytes: u64) -> Result<Pressure, Rejected> {
         let limits = &self.limits;
         for &subscription in ids {
             let state = self.at(subscription)?;
@@ -147,7 +147,7 @@ impl Outbox {
         if self.check_totals(self.entries + count, total).is_ok() || (count == 0 && self.is_upgraded()) {
             return Ok(Pressure::None);
         }
-        // The totals after all `Coalesce` and `Evict` subscriptions among `ids` have made room.
+        // The totals after all `Coalesce` and `Evict` subscriptions among `ids` have dropped events.
         let (mut entries, mut holders, mut yielding) = (self.entries, 0_u64, Vec::new());
         for &subscription in ids {
             let state = self.at(subscription)?;
@@ -180,7 +180,7 @@ impl Outbox {
         }
     }
 
-    /// Appends `event` and returns its position. [`Self::judge`] must have found room for it.
+    /// Appends `event` and returns its position. [`Self::check_limits`] must have found capacity for it.
     #[inline]
     fn push(&mut self, id: SubscriptionId, event: Waiting, pressure: Pressure) -> Seq {
         let (limits, is_upgraded) = (self.limits, self.is_upgraded());
@@ -240,7 +240,7 @@ enum Bound {
     Bytes,
 }
 
-/// Whether a limit of the whole outbox is reached. If so, `Coalesce` and `Evict` subscriptions make room.
+/// Whether a limit of the whole outbox is reached. If so, `Coalesce` and `Evict` subscriptions drop events.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Pressure {
     None,

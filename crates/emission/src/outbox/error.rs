@@ -39,7 +39,7 @@ pub enum Rejected {
         /// The existing subscription.
         by: SubscriptionId,
     },
-    /// A limit is reached. Make room as [`Full`] says, then propose the change again.
+    /// A limit is reached. Free capacity as [`Full`] says, then propose the change again.
     #[error("{0}")]
     Full(Full),
     /// The event came before the first epoch. The leader must first propose a
@@ -129,7 +129,7 @@ pub enum Rejected {
 
 /// The limit that is reached. This enum is exhaustive.
 ///
-/// Acknowledgements make room for pending events and bytes, and so does a [`Change::Evict`].
+/// Acknowledgements free capacity for pending events and bytes, and so does a [`Change::Evict`].
 ///
 /// [`Change::Evict`]: crate::Change::Evict
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -148,7 +148,7 @@ pub enum Full {
          wait for acknowledgements"
     )]
     SubscriptionEntries {
-        /// The first subscription without room for the event.
+        /// The first subscription without capacity for the event.
         subscription: SubscriptionId,
     },
     /// The event or snapshot would exceed [`Limits::subscription_bytes_max`](crate::Limits::subscription_bytes_max).
@@ -157,7 +157,7 @@ pub enum Full {
          for acknowledgements"
     )]
     SubscriptionBytes {
-        /// The first subscription without room for the event or snapshot.
+        /// The first subscription without capacity for the event or snapshot.
         subscription: SubscriptionId,
     },
     /// The event would exceed [`Limits::entries_max`](crate::Limits::entries_max).

@@ -17,7 +17,7 @@ use crate::outbox::history::History;
 use crate::outbox::producer::Producer;
 use crate::outbox::shared::SharedPayloads;
 use crate::outbox::subscription::Subscription;
-use crate::window::Fate;
+use crate::window::NumberStatus;
 
 mod emit;
 pub(crate) mod history;
@@ -242,7 +242,7 @@ impl Outbox {
     }
 
     /// Like [`Self::apply`], but returns a rejection as an error. Use it if you proposed `change` yourself and expect
-    /// it to succeed. A replica that follows the log must go on after a rejection: use [`Self::apply`] there.
+    /// it to succeed. A replica that follows the log must continue after a rejection: use [`Self::apply`] there.
     ///
     /// # Errors
     ///
@@ -326,7 +326,8 @@ impl Outbox {
     /// [window](Self::not_emitted), the answer is `false` even for an emitted event.
     pub fn has_emitted(&self, origin: Origin) -> bool {
         let producer = self.producers.get(&origin.producer);
-        origin.number > 0 && producer.is_some_and(|producer| producer.fate(origin.number) == Fate::Emitted)
+        origin.number > 0
+            && producer.is_some_and(|producer| producer.status(origin.number) == NumberStatus::Emitted)
     }
 
     /// The gaps below [`Self::producer`], in ascending order: numbers whose events were rejected or never arrived.

@@ -7,7 +7,7 @@ use samestep_replay_traits::Index;
 
 use super::producer_v1::ProducerV1;
 use crate::ids::number::ProducerId;
-use crate::window::{Fate, Window};
+use crate::window::{NumberStatus, Window};
 
 /// A producer that an outbox remembers. [`Outbox::producers`](crate::Outbox::producers) lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,10 +41,10 @@ impl Producer {
     }
 
     #[inline]
-    pub(super) fn fate(&self, number: u64) -> Fate {
+    pub(super) fn status(&self, number: u64) -> NumberStatus {
         match self {
-            Self::V1(producer) => producer.fate(number),
-            Self::V2(window) => window.fate(number),
+            Self::V1(producer) => producer.status(number),
+            Self::V2(window) => window.status(number),
         }
     }
 
@@ -58,7 +58,7 @@ impl Producer {
         old.into_iter().flat_map(ProducerV1::gaps).chain(new)
     }
 
-    /// Records that log entry `commit` emitted event `number`, whose fate was [`Fate::NotEmitted`].
+    /// Records that log entry `commit` emitted event `number`, whose status was [`NumberStatus::NotEmitted`].
     #[inline]
     pub(super) fn handle_emitted(&mut self, number: u64, commit: Index) {
         match self {

@@ -4,7 +4,7 @@
 
 use std::ops::RangeInclusive;
 
-use crate::window::Fate;
+use crate::window::NumberStatus;
 
 /// The emitted numbers of one producer: all up to `last`, except those in `missing`.
 ///
@@ -90,15 +90,15 @@ impl ProducerV1 {
     }
 
     #[inline]
-    pub(super) fn fate(&self, number: u64) -> Fate {
+    pub(super) fn status(&self, number: u64) -> NumberStatus {
         if number > self.last || self.position(number).is_ok() {
-            Fate::NotEmitted
+            NumberStatus::NotEmitted
         } else if number <= self.forgotten {
-            Fate::Forgotten
+            NumberStatus::Forgotten
         } else if number <= self.dropped {
-            Fate::PossiblyLost
+            NumberStatus::PossiblyLost
         } else {
-            Fate::Emitted
+            NumberStatus::Emitted
         }
     }
 
@@ -109,7 +109,7 @@ impl ProducerV1 {
             self.last = number;
             return;
         }
-        self.take_out(number);
+        self.remove_missing(number);
         if number > self.last {
             self.skip_to(number);
             self.last = number;
@@ -119,13 +119,13 @@ impl ProducerV1 {
 
     /// Records that event `number` was rejected. An event that was emitted before stays emitted.
     pub(super) fn handle_rejected(&mut self, number: u64) {
-        if self.fate(number) != Fate::NotEmitted {
+        if self.status(number) != NumberStatus::NotEmitted {
             return;
         }
         let cause = Cause::Rejected;
         let at = match self.position(number) {
             Ok(at) if self.missing[at].cause == cause => return,
-            Ok(_) => self.take_out(number),
+            Ok(_) => self.remove_missing(number),
             Err(at) => at,
         };
         self.missing.insert(at, Missing { first: number, last: number, cause });
@@ -142,7 +142,7 @@ impl ProducerV1 {
     }
 
     /// Removes `number` from its range. Returns the index of the range after it.
-    fn take_out(&mut self, number: u64) -> usize {
+    fn remove_missing(&mut self, number: u64) -> usize {
         let at = match self.position(number) {
             Ok(at) => at,
             Err(at) => return at,
@@ -203,31 +203,33 @@ impl ProducerV1 {
     }
 }
 
-/// Ranges of skipped numbers to keep. Numbers up to the newest dropped range are [`Fate::PossiblyLost`].
+/// Ranges of skipped numbers to keep. Numbers up to the newest dropped range are [`NumberStatus::PossiblyLost`].
 const SKIPPED_MAX: usize = 64;
-/// Ranges of rejected numbers to keep. Numbers up to the newest dropped range are answered with [`Fate::Forgotten`].
+/// Ranges of rejected numbers to keep. Numbers up to the newest dropped range are answered with
+/// [`NumberStatus::Forgotten`].
 const REJECTED_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use super::{Fate, ProducerV1, REJECTED_MAX, SKIPPED_MAX};
+    use super::{NumberStatus, ProducerV1, REJECTED_MAX, SKIPPED_MAX};
 
     /// Compares with a set of all numbers, in an order that a small generator draws.
     #[test]
-    fn what_is_missing_is_known_exactly() {
+    fn missing_numbers_are_tracked_exactly() {
         let mut draws = 1_u64;
         for _ in 0..200 {
             let (mut producer, mut emitted) = (ProducerV1::default(), BTreeSet::new());
             for _ in 0..60 {
                 draws = draws.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
                 let (number, is_rejected) = (1 + (draws >> 40) % 40, (draws >> 33) & 1 == 0);
-                let expected = if emitted.contains(&number) { Fate::Emitted } else { Fate::NotEmitted };
-                assert_eq!(producer.fate(number), expected, "{number} of {producer:?}");
+                let expected =
+                    if emitted.contains(&number) { NumberStatus::Emitted } else { NumberStatus::NotEmitted };
+                assert_eq!(producer.status(number), expected, "{number} of {producer:?}");
                 if is_rejected && producer.last() > 0 {
                     producer.handle_rejected(number);
-                } else if expected == Fate::NotEmitted {
+                } else if expected == NumberStatus::NotEmitted {
                     producer.handle_emitted(number);
                     emitted.insert(number);
                 }
@@ -251,9 +253,9 @@ mod tests {
         let mut producer = ProducerV1::default();
         (1..10_000).for_each(|number| producer.handle_emitted(number * 1000));
         assert!(producer.missing().len() <= SKIPPED_MAX + 1);
-        assert!((2..9_935).all(|number| producer.fate(number * 1000) == Fate::PossiblyLost));
-        assert!((9_935..10_000).all(|number| producer.fate(number * 1000) == Fate::Emitted));
-        assert_eq!(producer.fate(9_998_999), Fate::NotEmitted);
+        assert!((2..9_935).all(|number| producer.status(number * 1000) == NumberStatus::PossiblyLost));
+        assert!((9_935..10_000).all(|number| producer.status(number * 1000) == NumberStatus::Emitted));
+        assert_eq!(producer.status(9_998_999), NumberStatus::NotEmitted);
     }
 
     #[test]
@@ -266,19 +268,22 @@ mod tests {
             producer.handle_emitted(2 * number + 1);
         }
         assert_eq!(producer.missing().len(), REJECTED_MAX);
-        assert_eq!(producer.fate(2), Fate::Forgotten);
-        assert_eq!(producer.fate(2 * count), Fate::NotEmitted);
-        assert!((1..=count).all(|number| producer.fate(2 * number) != Fate::Emitted));
+        assert_eq!(producer.status(2), NumberStatus::Forgotten);
+        assert_eq!(producer.status(2 * count), NumberStatus::NotEmitted);
+        assert!((1..=count).all(|number| producer.status(2 * number) != NumberStatus::Emitted));
     }
 
     #[test]
-    fn the_last_number_of_all_can_be_emitted_and_rejected() {
+    fn the_maximum_number_can_be_emitted_and_rejected() {
         let mut producer = ProducerV1::default();
         producer.handle_emitted(1);
         producer.handle_rejected(u64::MAX);
         producer.handle_emitted(5);
-        assert_eq!(producer.fate(u64::MAX), Fate::NotEmitted);
+        assert_eq!(producer.status(u64::MAX), NumberStatus::NotEmitted);
         producer.handle_emitted(u64::MAX);
-        assert_eq!((producer.fate(u64::MAX), producer.fate(4)), (Fate::Emitted, Fate::NotEmitted));
+        assert_eq!(
+            (producer.status(u64::MAX), producer.status(4)),
+            (NumberStatus::Emitted, NumberStatus::NotEmitted)
+        );
     }
 }

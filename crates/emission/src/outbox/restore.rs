@@ -232,8 +232,8 @@ fn read_subscription(
         next = offset + 1;
     }
     // Later positions must not overflow.
-    let room = u64::MAX - subscription.floor.get();
-    check("floor", room > 1 << 62)?;
+    let headroom = u64::MAX - subscription.floor.get();
+    check("floor", headroom > 1 << 62)?;
     Ok(subscription)
 }
 

@@ -1,4 +1,4 @@
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 use samestep_replay_traits::Index;
 
@@ -15,7 +15,7 @@ fn apply(outbox: &mut Outbox, change: &Change<'_>) -> Applied {
 
 /// On a follower no relay drains the list of changes. Subscriptions that come and go must not accumulate in it.
 #[test]
-fn what_nobody_looks_at_does_not_pile_up() {
+fn changed_subscriptions_stay_bounded_without_a_relay() {
     let mut outbox = Outbox::new();
     apply(&mut outbox, &Change::StartEpoch { term: Term::new(1), node: NodeId::new(1) });
     let (fingerprint, token) = (Fingerprint::new(1), Token::new([0; 16]));

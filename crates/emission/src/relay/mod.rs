@@ -56,7 +56,7 @@ pub struct Relay {
     marks: VecDeque<(Index, Tick)>,
     /// Number of connections so far.
     connections: u64,
-    has_looked: bool,
+    has_polled: bool,
     metrics: Metrics,
 }
 
@@ -125,7 +125,7 @@ impl Relay {
             deadlines: Deadlines::default(),
             marks: VecDeque::new(),
             connections: 0,
-            has_looked: false,
+            has_polled: false,
             metrics: Metrics::default(),
         })
     }
@@ -272,7 +272,7 @@ impl Relay {
             }
             return None;
         }
-        self.look_at_changes(outbox, now);
+        self.apply_outbox_changes(outbox, now);
         while let Some(id) = self.removed.pop_front() {
             if self.streams.remove(&id).is_some_and(|stream| stream.is_connected) {
                 self.metrics.connected -= 1;
@@ -373,7 +373,7 @@ impl Relay {
     }
 
     /// Updates the streams with the changes of the outbox since the last call.
-    fn look_at_changes(&mut self, outbox: &mut Outbox, now: Tick) {
+    fn apply_outbox_changes(&mut self, outbox: &mut Outbox, now: Tick) {
         if self.marks.back().is_none_or(|(index, _)| *index < outbox.applied()) {
             match self.marks.back_mut() {
                 Some((index, tick)) if *tick == now => *index = outbox.applied(),
@@ -384,8 +384,8 @@ impl Relay {
             }
         }
         let watches_stalls = self.options.stall_ticks.is_some();
-        if !self.has_looked {
-            self.has_looked = true;
+        if !self.has_polled {
+            self.has_polled = true;
             if watches_stalls {
                 let waiting = outbox.subscriptions().filter(|(_, found)| found.has_backlog());
                 for (id, found) in waiting {
@@ -404,7 +404,7 @@ impl Relay {
                 None if watches_stalls => streams.entry(id).or_insert_with(|| detached(subscription, now)),
                 None => return,
             };
-            if stream.see(subscription.acked(), subscription.has_backlog(), now) {
+            if stream.observe(subscription.acked(), subscription.has_backlog(), now) {
                 metrics.acks += 1;
                 metrics.ack_lag_entries.record(subscription.pending_entries());
             }

@@ -96,7 +96,7 @@ mod tests {
 
     /// An outbox without limits has `u64::MAX` as its limits.
     #[test]
-    fn the_largest_limit_is_text_too() {
+    fn the_largest_limit_can_be_encoded() {
         let metrics = Metrics { pending_bytes_max: u64::MAX, sends: u64::MAX, ..Metrics::default() };
         let text = metrics.to_open_metrics();
         assert!(text.contains("samestep_emission_pending_bytes_max 9223372036854775807\n"), "{text}");

@@ -123,7 +123,7 @@ impl Stream {
 
     /// Records the acknowledged position, and whether events are pending. Returns whether the position advanced.
     #[inline]
-    pub(super) fn see(&mut self, acked: Seq, is_pending: bool, now: Tick) -> bool {
+    pub(super) fn observe(&mut self, acked: Seq, is_pending: bool, now: Tick) -> bool {
         let has_progress = acked > self.acked;
         let since = if has_progress { now } else { self.pending_since.unwrap_or(now) };
         self.pending_since = is_pending.then_some(since);

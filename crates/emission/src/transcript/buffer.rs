@@ -94,7 +94,7 @@ mod tests {
     use super::LineBuffer;
 
     #[test]
-    fn pieces_of_all_lengths_stand_one_behind_the_other() {
+    fn pieces_of_all_lengths_are_concatenated() {
         let text: Vec<u8> = (0..=255).collect();
         for len in 0..=140 {
             let mut buffer = LineBuffer::default();

@@ -109,9 +109,9 @@ mod tests {
         bytes.iter().map(each).collect()
     }
 
-    /// Each byte at each place of texts of each length up to some.
+    /// Each byte at each offset of texts of each length up to some.
     #[test]
-    fn every_byte_is_found_at_every_place() {
+    fn every_byte_is_found_at_every_offset() {
         for len in 1..=140 {
             for at in 0..len {
                 for byte in [b'\\', b'|', b'=', b'\n', 0x1f, 0x20, 0x7e, 0x7f, 0x80, 0xff] {

@@ -69,12 +69,12 @@ mod tests {
     }
 
     #[test]
-    fn as_the_standard_library_writes_them() {
+    fn decimals_match_the_standard_library() {
         let powers = (0..20).map(|exponent| 10_u64.pow(exponent));
         powers.flat_map(|power| [power - 1, power, power + 1]).for_each(check);
         [42, 100, u64::MAX].into_iter().for_each(check);
         (0..20_000).for_each(check);
-        // Each group of four digits in each place.
+        // Each group of four digits in each position.
         (0..10_000).for_each(|four| check(four * 10_000 + 9_999 - four));
         (0..10_000).for_each(|four| check((four + 1) * 1_000_000_007_919));
     }

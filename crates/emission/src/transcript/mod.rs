@@ -54,7 +54,7 @@ pub enum Numbering {
     /// The event's position in its subscription. This is the default. SevenDB calls it commit-index mode.
     #[default]
     Own,
-    /// The line's place in the transcript, from 1. `FirstPlaces(n)` writes only the first `n` emissions, and omits the
+    /// The line number in the transcript, from 1. `FirstPlaces(n)` writes only the first `n` emissions, and omits the
     /// others. SevenDB calls this positional-first-N mode.
     FirstPlaces(u64),
 }
@@ -206,7 +206,7 @@ impl TranscriptWriter {
     fn put_rest(&mut self, emission: &Emission<'_>, is_sorted: bool, put: impl Fn(&mut LineBuffer, &[u8])) {
         put(&mut self.buffer, emission.event);
         for place in 0..emission.fields.len() {
-            let (key, value) = emission.fields[self.place(place, is_sorted)];
+            let (key, value) = emission.fields[self.field_index(place, is_sorted)];
             self.buffer.put_byte(b'|');
             put(&mut self.buffer, key);
             self.buffer.put_byte(b'=');
@@ -223,7 +223,7 @@ impl TranscriptWriter {
     }
 
     #[inline]
-    fn place(&self, place: usize, is_sorted: bool) -> usize {
+    fn field_index(&self, place: usize, is_sorted: bool) -> usize {
         if is_sorted { place } else { self.order[place] as usize }
     }
 

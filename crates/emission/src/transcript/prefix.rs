@@ -18,7 +18,7 @@ pub(super) struct Prefixes {
 #[derive(Clone, Debug)]
 struct Prefix {
     of: Stream,
-    bytes: [u8; ROOM_BYTES],
+    bytes: [u8; CAPACITY_BYTES],
     /// 0 if the slot is empty.
     len: usize,
 }
@@ -26,7 +26,7 @@ struct Prefix {
 impl Prefixes {
     pub(super) fn new(version: LineVersion) -> Self {
         let of = (Fingerprint::default(), SubscriptionId::new(0), Epoch::new(0));
-        let empty = Prefix { of, bytes: [0; ROOM_BYTES], len: 0 };
+        let empty = Prefix { of, bytes: [0; CAPACITY_BYTES], len: 0 };
         Self { version, slots: (0..SLOTS).map(|_| empty.clone()).collect() }
     }
 
@@ -53,27 +53,27 @@ fn make(version: LineVersion, stream: Stream) -> Prefix {
     let (fingerprint, subscription, epoch) = stream;
     let mut head = [0; HEAD_BYTES];
     let numbers = [fingerprint.get(), subscription.get(), epoch.get()];
-    let (mut len, told) = match version {
+    let (mut len, numbers) = match version {
         LineVersion::V1 => (0, &numbers[..1]),
         LineVersion::V2 => {
             put_chunk(&mut head, 0, b"v2|");
             (3, &numbers[..])
         }
     };
-    for &number in told {
+    for &number in numbers {
         len = put_decimal(&mut head, len, number);
         put_chunk(&mut head, len, b"|");
         len += 1;
     }
-    let mut bytes = [0; ROOM_BYTES];
-    bytes.copy_from_slice(&head[..ROOM_BYTES]);
+    let mut bytes = [0; CAPACITY_BYTES];
+    bytes.copy_from_slice(&head[..CAPACITY_BYTES]);
     Prefix { of: stream, bytes, len }
 }
 
 /// Maximum length of a prefix.
 const BYTES_MAX: usize = 3 + 3 * (DIGITS_MAX + 1);
-const ROOM_BYTES: usize = 3 * CHUNK_BYTES;
-const _: () = assert!(BYTES_MAX <= ROOM_BYTES);
+const CAPACITY_BYTES: usize = 3 * CHUNK_BYTES;
+const _: () = assert!(BYTES_MAX <= CAPACITY_BYTES);
 /// Most prefixes fit into one chunk.
 const CHUNK_BYTES: usize = 32;
 /// Number of cached prefixes.

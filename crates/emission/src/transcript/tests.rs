@@ -1,4 +1,4 @@
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 use std::collections::BTreeMap;
 
@@ -46,9 +46,9 @@ fn v1_goldens() {
     }
 }
 
-/// The same event twice, and ten different ones, numbered by their places.
+/// The same event twice, and ten different ones, numbered by line.
 #[test]
-fn v1_goldens_by_place() {
+fn v1_goldens_by_line_number() {
     let mut lines = TranscriptWriter::new(LineVersion::V1, Numbering::FirstPlaces(2));
     let twice = Emission {
         fingerprint: Fingerprint::new(424_242),
@@ -72,7 +72,7 @@ fn v1_goldens_by_place() {
 }
 
 #[test]
-fn fields_are_sorted_by_key_and_stand_once() {
+fn fields_are_sorted_and_duplicate_keys_rejected() {
     let shuffled = emission(9, b"SET", &[(b"b", b"2"), (b"a", b"1"), (b"ab", b"3")]);
     assert_eq!(line(LineVersion::V1, &shuffled), "77|9|SET|a=1|ab=3|b=2");
     assert_eq!(line(LineVersion::V2, &shuffled), "v2|77|5|3|9|SET|a=1|ab=3|b=2");

@@ -60,7 +60,7 @@ fn coalescing_keeps_the_newest_and_turns_the_rest_into_a_snapshot() {
 }
 
 #[test]
-fn coalescing_makes_room_for_bytes_even_if_nothing_is_left_but_the_snapshot() {
+fn coalescing_frees_bytes_until_only_the_snapshot_is_left() {
     let (mut log, id) = log(OverflowPolicy::Coalesce);
     log.emit(id, "aaaaaaaaaaaaaaaaaaaa");
     log.emit(id, "bbbbbbbbbbbbbbbbbbbb");
@@ -70,7 +70,7 @@ fn coalescing_makes_room_for_bytes_even_if_nothing_is_left_but_the_snapshot() {
 }
 
 #[test]
-fn eviction_drops_everything_and_goes_on() {
+fn eviction_drops_all_pending_events_and_accepts_the_new_one() {
     let (mut log, id) = log(OverflowPolicy::Evict);
     (1..=3).for_each(|at| assert_eq!(log.emit(id, "x"), at));
     assert_eq!(log.emit(id, "y"), 4);
@@ -114,7 +114,7 @@ fn all_subscriptions_together_are_bounded() {
 }
 
 #[test]
-fn the_global_bounds_refuse_what_only_waits() {
+fn total_limits_reject_events_of_suspend_subscriptions() {
     let mut log = Log::new();
     log.configure(Limits { entries_max: 3, ..small() });
     let (one, two) = (log.subscribe("c", 1), log.subscribe("d", 1));
@@ -170,7 +170,7 @@ fn lowered_limits_drop_nothing() {
 
 /// A client that never returns is reported before its topic rejects events.
 #[test]
-fn a_subscription_that_will_refuse_events_is_seen_before() {
+fn a_nearly_full_subscription_is_reported() {
     let mut log = Log::new();
     log.configure(Limits::default().subscription_entries_max(10));
     let gone = log.subscribe("gone", 7);

@@ -1,5 +1,4 @@
-//! A test for each defect of SevenDB's emission that this crate must not have. Each test fails if the defect is
-//! present.
+//! Invariants of failover, reconnecting, limits and ordering, each in a short scenario.
 
 use std::collections::BTreeMap;
 
@@ -12,7 +11,7 @@ use crate::log::{Log, TOKEN, deliveries, events, options, relay};
 
 /// W10: a second subscriber of one command evicts the first and takes its events.
 #[test]
-fn w10_a_new_subscriber_takes_nothing_from_others() {
+fn a_new_subscriber_takes_no_events_from_others() {
     let mut log = Log::new();
     let first = log.subscribe("a", 7);
     log.emit(first, "for a");
@@ -33,7 +32,7 @@ fn w10_a_new_subscriber_takes_nothing_from_others() {
 
 /// W14: entries are dropped if a queue is not drained. Here, applying is a call that returns when the entry is applied.
 #[test]
-fn w14_applying_drops_nothing_however_much_waits() {
+fn applying_drops_no_event_under_a_large_backlog() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit_many(id, 5000);
@@ -44,7 +43,7 @@ fn w14_applying_drops_nothing_however_much_waits() {
 /// W15: the leader writes the outbox with a second record, which a failover loses. Here one entry is enough: a follower
 /// that has applied it has the event.
 #[test]
-fn w15_one_entry_makes_the_event_wait_on_every_replica() {
+fn one_entry_makes_the_event_pending_on_every_replica() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit(id, "x");
@@ -58,7 +57,7 @@ fn w15_one_entry_makes_the_event_wait_on_every_replica() {
 
 /// W16: a new leader's epoch may be lower, so that its own events compare as already sent.
 #[test]
-fn w16_a_new_leaders_events_come_behind_the_old_ones() {
+fn a_new_leaders_events_follow_the_old_ones() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit(id, "old");
@@ -87,7 +86,7 @@ fn w16_a_new_leaders_events_come_behind_the_old_ones() {
 
 /// W18: numbers that a process counts by itself complete another process's request. Here, numbers belong to a producer.
 #[test]
-fn w18_producers_do_not_answer_for_one_another() {
+fn event_numbers_are_per_producer() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     assert!(matches!(log.produce(id, 1, 1), Ok(Applied::Emitted { .. })));
@@ -98,7 +97,7 @@ fn w18_producers_do_not_answer_for_one_another() {
 
 /// W19: snapshots without the outbox, and counters that restart.
 #[test]
-fn w19_a_snapshot_has_the_outbox_and_positions_go_on() {
+fn a_snapshot_keeps_pending_events_and_positions() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit_many(id, 3);
@@ -113,7 +112,7 @@ fn w19_a_snapshot_has_the_outbox_and_positions_go_on() {
 /// E1: never NOT_FOUND, INVALID after lost acknowledgements, any future position accepted, overflow, the bucket
 /// ignored.
 #[test]
-fn e1_the_reconnect_table_has_no_holes() {
+fn the_reconnect_table_covers_every_position() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit_many(id, 9);
@@ -136,7 +135,7 @@ fn e1_the_reconnect_table_has_no_holes() {
 
 /// E2: an acknowledgement of an event that was never emitted purges everything and breaks all later ones.
 #[test]
-fn e2_what_was_not_emitted_cannot_be_acknowledged() {
+fn unemitted_events_cannot_be_acknowledged() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit_many(id, 2);
@@ -147,7 +146,7 @@ fn e2_what_was_not_emitted_cannot_be_acknowledged() {
 
 /// E3: a rebind on one node only.
 #[test]
-fn e3_a_rebind_reaches_every_replica() {
+fn a_rebind_reaches_every_replica() {
     let mut log = Log::new();
     let id = log.subscribe("old", 7);
     log.emit_many(id, 2);
@@ -164,7 +163,7 @@ fn e3_a_rebind_reaches_every_replica() {
 
 /// E4: clients in the order of a hash map. Two runs with many subscriptions have one order, which is that of the log.
 #[test]
-fn e4_the_order_of_deliveries_is_that_of_the_log() {
+fn deliveries_follow_log_order() {
     let run = || {
         let mut log = Log::new();
         let ids: Vec<_> = (0..20).map(|at| log.subscribe(&format!("c{at}"), 7)).collect();
@@ -186,7 +185,7 @@ fn e4_the_order_of_deliveries_is_that_of_the_log() {
 
 /// E5: unbounded and never freed. After all clients have left, the snapshot is as small as before.
 #[test]
-fn e5_the_outbox_is_bounded_and_frees_what_nobody_wants() {
+fn the_outbox_is_bounded_and_frees_unneeded_events() {
     let mut log = Log::new();
     log.configure(Limits { subscription_entries_max: 10, ..Limits::default() });
     let empty = log.outbox.snapshot().len();
@@ -208,7 +207,7 @@ fn e5_the_outbox_is_bounded_and_frees_what_nobody_wants() {
 
 /// E6: a late purge moves the watermark back.
 #[test]
-fn e6_watermarks_never_go_back() {
+fn watermarks_are_monotonic() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit_many(id, 6);
@@ -223,7 +222,7 @@ fn e6_watermarks_never_go_back() {
 
 /// E7: every entry is applied twice, which inserts purged events again.
 #[test]
-fn e7_an_entry_is_applied_once() {
+fn an_entry_is_applied_once() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit(id, "x");
@@ -236,7 +235,7 @@ fn e7_an_entry_is_applied_once() {
 /// E8: two nodes deliver at a time. Each relay has a term and compares it with the outbox's epoch. A client that has
 /// heard of the new leader ignores the old one, whose outbox may be outdated.
 #[test]
-fn e8_a_deposed_leader_is_not_heard() {
+fn a_deposed_leader_is_fenced() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.emit(id, "x");
@@ -261,7 +260,7 @@ fn e8_a_deposed_leader_is_not_heard() {
 
 /// E9: the value is read again after the write, so two quick writes send the second value twice.
 #[test]
-fn e9_an_event_is_what_was_logged() {
+fn an_event_keeps_its_logged_payload() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     log.publish(7, "first").unwrap();
@@ -271,7 +270,7 @@ fn e9_an_event_is_what_was_logged() {
 
 /// E10: bytes that are not valid text are replaced.
 #[test]
-fn e10_payloads_are_bytes() {
+fn payloads_are_bytes() {
     let mut log = Log::new();
     let id = log.subscribe("a", 7);
     let payload: Vec<u8> = (0..=255).collect();
@@ -283,7 +282,7 @@ fn e10_payloads_are_bytes() {
 /// E11: lines that confuse events. `v2_lines_can_be_read_back` in the crate proves that no two do. Here are the two of
 /// SevenDB's lines that do.
 #[test]
-fn e11_lines_tell_clients_and_epochs_apart() {
+fn lines_distinguish_clients_and_epochs() {
     use samestep_emission::{LineVersion, Numbering, TranscriptWriter};
     let mut log = Log::new();
     let ids = [log.subscribe("a", 7), log.subscribe("b", 7)];
@@ -306,7 +305,7 @@ fn e11_lines_tell_clients_and_epochs_apart() {
 
 /// E14: keys with spaces, and argument lists that share a fingerprint.
 #[test]
-fn e14_argument_lists_do_not_share_a_fingerprint() {
+fn argument_lists_do_not_share_a_fingerprint() {
     let lists: [&[&[u8]]; 6] = [
         &[b"GET", b"a b"],
         &[b"GET", b"a", b"b"],

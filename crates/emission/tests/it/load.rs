@@ -74,7 +74,7 @@ fn snapshots_keep_the_window() {
     log.ack(id, 4).unwrap();
     assert_eq!(deliveries(&mut relay, &mut log, 0), events(&[(92, "*92")]));
 
-    // A snapshot that could not be sent takes no room in the window.
+    // A snapshot that could not be sent takes no capacity in the window.
     relay.handle_send_failure(relay.connection(id).unwrap(), Seq::new(92), Tick::new(0));
     log.emit(id, "101");
     assert_eq!(deliveries(&mut relay, &mut log, 100), events(&[(93, "*93")]));
@@ -157,7 +157,7 @@ fn a_coalesced_payload_stays_shared() {
 }
 
 #[test]
-fn a_total_limit_evicts_only_if_that_makes_room() {
+fn a_total_limit_evicts_only_if_the_event_then_fits() {
     let mut log = Log::new();
     log.configure(small_total());
     let (lossy, strict) = (log.subscribe_as("a", 7, OverflowPolicy::Evict), log.subscribe("b", 7));

@@ -216,14 +216,14 @@ pub(crate) fn deliveries(relay: &mut Relay, log: &mut Log, tick: u64) -> Vec<(u6
     let mut all = Vec::new();
     while let Some(output) = relay.poll(&mut log.outbox, Tick::new(tick)) {
         match output {
-            Output::Deliver(delivery) => all.push(told(&delivery)),
+            Output::Deliver(delivery) => all.push(summary(&delivery)),
             other => panic!("no delivery: {other:?}"),
         }
     }
     all
 }
 
-pub(crate) fn told(delivery: &Delivery<'_>) -> (u64, String) {
+pub(crate) fn summary(delivery: &Delivery<'_>) -> (u64, String) {
     let mark = if delivery.kind == DeliveryKind::Snapshot { "*" } else { "" };
     (delivery.seq.get(), format!("{mark}{}", text(delivery.payload)))
 }

@@ -1,13 +1,13 @@
 //! Public behaviour of the outbox, its relay and its receivers.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 mod backlog;
 mod bounds;
+mod compat;
 mod defects;
 mod load;
 mod log;
 mod model;
-mod old_names;
 mod outbox;
 mod parity;
 mod producers;

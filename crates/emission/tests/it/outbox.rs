@@ -67,7 +67,7 @@ fn subscribing_twice_with_one_token_is_one_subscription() {
 }
 
 #[test]
-fn a_subscription_that_ended_is_unknown_for_ever() {
+fn a_removed_subscription_stays_unknown() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit(id, "a");
@@ -92,7 +92,7 @@ fn a_subscription_that_ended_is_unknown_for_ever() {
 }
 
 #[test]
-fn acknowledgements_are_checked_against_what_was_emitted() {
+fn acknowledgements_are_checked_against_emitted_events() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     let refused = |through, emitted| {
@@ -244,7 +244,7 @@ fn later_events_do_not_make_an_event_a_duplicate() {
 
 /// A duplicate that is rejected for another reason was still emitted.
 #[test]
-fn a_rejected_duplicate_is_emitted_no_second_time() {
+fn a_rejected_duplicate_is_not_emitted_again() {
     let mut log = Log::without_upgrade();
     let id = log.subscribe("c", 7);
     log.produce(id, 5, 1).unwrap();
@@ -280,9 +280,9 @@ fn an_entry_is_applied_once() {
     assert_eq!(log.outbox, before);
 }
 
-/// An entry that is not a record takes its place in the log and has no other effect.
+/// An entry that is not a record uses up its index and has no other effect.
 #[test]
-fn what_is_no_record_is_refused_and_the_log_goes_on() {
+fn a_malformed_entry_is_rejected_and_later_ones_apply() {
     let mut log = Log::new();
     let refused = log.outbox.apply_entry(Index::new(3), b"").unwrap();
     assert_eq!(refused, Err(Rejected::Undecodable(DecodeError::Short)));
@@ -292,7 +292,7 @@ fn what_is_no_record_is_refused_and_the_log_goes_on() {
 }
 
 #[test]
-fn one_call_tells_a_rejection_from_an_entry_that_was_applied_before() {
+fn try_apply_distinguishes_a_rejection_from_a_repeated_entry() {
     let mut outbox = Outbox::new();
     let change = Change::StartEpoch { term: Term::new(1), node: NodeId::new(1) };
     assert_eq!(outbox.try_apply(Index::new(1), &change), Ok(Applied::EpochStarted { epoch: Epoch::new(1) }));

@@ -251,7 +251,7 @@ fn two_clients_of_one_topic_see_one_sequence() {
     }
     while let Some(Output::Deliver(delivery)) = relay.poll(&mut log.outbox, Tick::new(0)) {
         let at = usize::from(delivery.subscription == ids[1]);
-        seen[at].push(crate::log::told(&delivery));
+        seen[at].push(crate::log::summary(&delivery));
     }
     assert_eq!(seen[0], events(&[(1, "1"), (2, "2"), (3, "3")]));
     assert_eq!(seen[0], seen[1]);

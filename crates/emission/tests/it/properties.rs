@@ -125,13 +125,13 @@ struct Emitted(BTreeMap<(SubscriptionId, Seq), (Epoch, Vec<u8>)>);
 
 impl Emitted {
     /// Records pending events that are new.
-    fn look(&mut self, outbox: &Outbox) {
+    fn record(&mut self, outbox: &Outbox) {
         for (id, subscription) in outbox.subscriptions() {
             for seq in subscription.floor().get() + 1..=subscription.emitted().get() {
                 let event = subscription.event(Seq::new(seq)).unwrap();
-                let told = (event.epoch, event.payload.to_vec());
-                let known = self.0.entry((id, event.seq)).or_insert_with(|| told.clone());
-                assert_eq!(*known, told, "event {seq} of {id} is another one now");
+                let content = (event.epoch, event.payload.to_vec());
+                let known = self.0.entry((id, event.seq)).or_insert_with(|| content.clone());
+                assert_eq!(*known, content, "event {seq} of {id} is another one now");
             }
         }
     }
@@ -169,7 +169,7 @@ proptest! {
             let before = outbox.clone();
             let answer = outbox.apply(Index::new(at as u64 + 1), &step.change()).unwrap();
             check_invariants(&outbox);
-            emitted.look(&outbox);
+            emitted.record(&outbox);
             for (id, subscription) in outbox.subscriptions() {
                 if let Some(earlier) = before.subscription(id) {
                     prop_assert!(subscription.acked() >= earlier.acked());
@@ -240,9 +240,9 @@ proptest! {
         }
     }
 
-    /// Every request has an answer, and a receiver that follows it gets exactly the promised deliveries.
+    /// Every request has an answer, and a receiver that follows it gets exactly the guaranteed deliveries.
     #[test]
-    fn the_reconnect_table_is_total_and_a_receiver_can_live_by_it(
+    fn the_reconnect_table_is_total_and_matches_the_deliveries(
         steps in history(),
         subscription in 0..7_u64,
         client in 0..3_usize,
@@ -253,7 +253,7 @@ proptest! {
         let mut emitted = Emitted::default();
         for (at, step) in steps.iter().enumerate() {
             let _answer = outbox.apply(Index::new(at as u64 + 1), &step.change()).unwrap();
-            emitted.look(&outbox);
+            emitted.record(&outbox);
         }
         let id = SubscriptionId::new(subscription);
         let client = ClientId::new(CLIENTS[client]).unwrap();

@@ -5,7 +5,7 @@ use samestep_emission::{
 };
 
 #[test]
-fn everything_can_move_between_threads() {
+fn public_types_can_move_between_threads() {
     fn check<T: Send + Sync>() {}
     check::<Outbox>();
     check::<Relay>();

@@ -31,7 +31,7 @@ fn answers(count: u64, build: impl Fn(&mut Log, samestep_emission::SubscriptionI
 }
 
 #[test]
-fn everything_emitted_and_not_gone_is_ok() {
+fn every_retained_position_is_ok() {
     let all = answers(5, |log, id| log.emit_many(id, 3));
     assert_eq!(all, [ok(1), ok(2), ok(3), ok(4), invalid(1, Restart::Beginning)]);
 }
@@ -48,7 +48,7 @@ fn lost_acknowledgements_are_no_error() {
 }
 
 #[test]
-fn behind_a_snapshot_is_stale_and_starts_with_it() {
+fn a_position_before_the_snapshot_is_stale_and_restarts_from_it() {
     let all = answers(6, |log, id| {
         log.emit_many(id, 4);
         log.compact(id, 2, "S").unwrap();
@@ -58,7 +58,7 @@ fn behind_a_snapshot_is_stale_and_starts_with_it() {
 }
 
 #[test]
-fn positions_near_the_end_of_numbers_are_from_the_future() {
+fn positions_near_u64_max_are_invalid() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit(id, "x");
@@ -88,7 +88,7 @@ fn an_epoch_that_is_not_the_events_own_is_invalid() {
 /// A property test found this: the table accepts position 0 with an epoch that has begun, and the receiver then
 /// reported a gap after every reconnect.
 #[test]
-fn whoever_has_no_event_takes_one_of_any_epoch() {
+fn a_client_without_events_accepts_any_epoch() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit(id, "x");
@@ -166,7 +166,7 @@ fn a_receiver_processes_each_event_once_and_in_order() {
 }
 
 #[test]
-fn a_receiver_listens_to_no_leader_that_was_deposed() {
+fn a_receiver_ignores_deposed_leaders() {
     let log = Log::new();
     let id = samestep_emission::SubscriptionId::new(1);
     let mut receiver = receiver(&log, id, 0);
@@ -222,7 +222,7 @@ fn losses_and_divergence_are_the_clients_decision() {
 
 #[test]
 #[should_panic(expected = "needs a delivery with the verdict `Process` or `Replace`")]
-fn what_was_not_offered_cannot_be_confirmed() {
+fn an_unoffered_delivery_cannot_be_confirmed() {
     let log = Log::new();
     let id = samestep_emission::SubscriptionId::new(1);
     let mut receiver = receiver(&log, id, 0);
@@ -232,7 +232,7 @@ fn what_was_not_offered_cannot_be_confirmed() {
 
 /// After a snapshot was proposed, a client that needs one gets it by reconnecting.
 #[test]
-fn a_wanted_snapshot_is_given_after_a_compaction() {
+fn a_needed_snapshot_is_delivered_after_a_compaction() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit_many(id, 3);

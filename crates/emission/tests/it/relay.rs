@@ -24,7 +24,7 @@ fn connected(count: u64) -> (Log, samestep_emission::SubscriptionId, Relay) {
 }
 
 #[test]
-fn events_are_handed_out_in_order_and_once() {
+fn events_are_delivered_in_order_and_once() {
     let (mut log, id, mut relay) = connected(3);
     assert_eq!(deliveries(&mut relay, &mut log, 0), events(&[(1, "e1"), (2, "e2"), (3, "e3")]));
     assert_eq!(deliveries(&mut relay, &mut log, 0), []);
@@ -36,7 +36,7 @@ fn events_are_handed_out_in_order_and_once() {
 }
 
 #[test]
-fn nobody_gets_anything_before_connecting_or_after_disconnecting() {
+fn only_connected_clients_get_deliveries() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit(id, "a");
@@ -52,7 +52,7 @@ fn nobody_gets_anything_before_connecting_or_after_disconnecting() {
 }
 
 #[test]
-fn the_window_bounds_what_is_under_way() {
+fn the_window_bounds_the_events_in_flight() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     (1..=5).for_each(|at| assert_eq!(log.emit(id, "x"), at));
@@ -75,7 +75,7 @@ fn subscriptions_may_end_while_they_are_ready() {
     log.emit(other, "d1");
     relay.handle_reconnect(&log.outbox, &log.request(other, "d", 0), Tick::new(0)).unwrap();
     let Some(Output::Deliver(first)) = relay.poll(&mut log.outbox, Tick::new(0)) else {
-        panic!("nothing is handed out")
+        panic!("nothing is delivered")
     };
     assert_eq!((first.subscription, first.seq), (id, Seq::new(1)));
     log.append(&Change::Unsubscribe { subscription: id, token: TOKEN }).unwrap();
@@ -86,7 +86,7 @@ fn subscriptions_may_end_while_they_are_ready() {
 
 /// More subscriptions end between two polls than the outbox lists as changed. The relay notices all of them.
 #[test]
-fn however_many_subscriptions_end_none_stays_connected() {
+fn mass_removal_disconnects_every_subscription() {
     let mut log = Log::new();
     let ids: Vec<_> = (0..3000).map(|at| (at, log.subscribe(&format!("c{at}"), 7))).collect();
     let stays = log.subscribe("stays", 8);
@@ -115,7 +115,7 @@ fn however_many_subscriptions_end_none_stays_connected() {
 
 /// All events in flight are sent again in order, after 1, 2, 4 and 8 ticks and then every 8. Progress resets the time.
 #[test]
-fn what_is_not_acknowledged_is_sent_again_with_growing_delays() {
+fn unacknowledged_events_are_resent_with_backoff() {
     let (mut log, id, mut relay) = connected(2);
     let mut sent_at = Vec::new();
     for tick in 0..=40 {
@@ -157,7 +157,7 @@ fn the_next_deadline_is_never_too_late() {
 
 /// A deadline beyond the last tick never comes. It must not fire at once or in a loop.
 #[test]
-fn time_may_end() {
+fn deadlines_near_the_last_tick_do_not_overflow() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit(id, "a");
@@ -170,7 +170,7 @@ fn time_may_end() {
 }
 
 #[test]
-fn a_failed_send_is_tried_again_later_and_in_order() {
+fn a_failed_send_is_retried_later_and_in_order() {
     let (mut log, id, mut relay) = connected(3);
     let Some(Output::Deliver(first)) = relay.poll(&mut log.outbox, Tick::new(0)) else {
         panic!("nothing to send")
@@ -186,7 +186,7 @@ fn a_failed_send_is_tried_again_later_and_in_order() {
 
 /// A connection fails with three events in flight, and the server reports each of them, in any order.
 #[test]
-fn events_that_fail_together_wait_as_long_as_one() {
+fn simultaneous_send_failures_back_off_once() {
     for failed in [[1, 2, 3], [3, 2, 1], [2, 3, 1]] {
         let (mut log, id, mut relay) = connected(3);
         assert_eq!(deliveries(&mut relay, &mut log, 0).len(), 3);
@@ -202,7 +202,7 @@ fn events_that_fail_together_wait_as_long_as_one() {
 
 /// The events of a held stream are gone before they are due again. The client still gets later events.
 #[test]
-fn a_failed_send_of_an_event_that_is_gone_holds_nothing_back() {
+fn a_failed_send_of_a_dropped_event_delays_nothing() {
     let (mut log, id, mut relay) = connected(1);
     assert_eq!(deliveries(&mut relay, &mut log, 0), events(&[(1, "e1")]));
     log.ack(id, 1).unwrap();
@@ -221,7 +221,7 @@ fn a_failed_send_of_an_event_that_is_gone_holds_nothing_back() {
 }
 
 #[test]
-fn failures_in_a_row_wait_longer_each_time() {
+fn consecutive_failures_increase_the_backoff() {
     let (mut log, id, mut relay) = connected(1);
     let mut tried_at = Vec::new();
     for tick in 0..=20 {
@@ -235,7 +235,7 @@ fn failures_in_a_row_wait_longer_each_time() {
 }
 
 #[test]
-fn clients_take_turns() {
+fn clients_are_served_round_robin() {
     let mut log = Log::new();
     let ids = [log.subscribe("a", 7), log.subscribe("b", 7)];
     for payload in ["x", "y"] {
@@ -249,7 +249,7 @@ fn clients_take_turns() {
 }
 
 #[test]
-fn only_the_leader_of_the_current_epoch_hands_out() {
+fn only_the_leader_of_the_current_epoch_delivers() {
     let (mut log, id, mut old) = connected(1);
     // Elected, but its epoch is not applied yet.
     let mut new = Relay::new(Term::new(2), options()).unwrap();
@@ -264,7 +264,7 @@ fn only_the_leader_of_the_current_epoch_hands_out() {
 }
 
 #[test]
-fn acknowledgements_become_records_if_they_can_be_right() {
+fn only_valid_acknowledgements_become_records() {
     let (log, id, mut relay) = connected(2);
     let mut ack = |through| relay.handle_ack(&log.outbox, id, Seq::new(through));
     let record = Change::Acknowledge { subscription: id, through: Seq::new(2) };
@@ -327,7 +327,7 @@ fn a_snapshot_for_a_client_that_lost_its_state_is_freed_after_it() {
 
 /// A client connects again after its acknowledgement was lost. Then the next one is lost, too.
 #[test]
-fn what_a_client_has_processed_is_sent_again_if_it_is_not_acknowledged() {
+fn processed_but_unacknowledged_events_are_resent() {
     let (mut log, id, mut relay) = connected(2);
     assert_eq!(deliveries(&mut relay, &mut log, 0).len(), 2);
     relay.handle_reconnect(&log.outbox, &log.request(id, "c", 2), Tick::new(10)).unwrap();
@@ -376,7 +376,7 @@ fn events_after_evicted_ones_are_sent_again() {
 }
 
 #[test]
-fn a_connected_client_is_told_when_events_it_never_got_are_gone() {
+fn a_connected_client_is_notified_of_dropped_events() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     log.emit_many(id, 4);
@@ -497,7 +497,7 @@ fn idle_subscriptions_have_no_deadline() {
 
 /// A client reconnects before the server notices the end of its old connection.
 #[test]
-fn an_old_connection_says_nothing_about_a_newer_one() {
+fn an_old_connection_does_not_affect_a_newer_one() {
     let (mut log, id, mut relay) = connected(2);
     let old = relay.connection(id).unwrap();
     assert_eq!(deliveries(&mut relay, &mut log, 0).len(), 2);
@@ -564,7 +564,7 @@ fn an_event_after_a_long_pause_is_not_stalled_at_once() {
 
 /// An event on which its client fails is found by its attempts and set aside. The client continues after it.
 #[test]
-fn a_poisonous_event_can_be_set_aside() {
+fn a_poison_event_can_be_evicted() {
     let mut log = Log::new();
     let id = log.subscribe("c", 7);
     for payload in ["good", "poison", "better"] {
@@ -603,7 +603,7 @@ fn a_poisonous_event_can_be_set_aside() {
 }
 
 #[test]
-fn what_was_not_sent_is_no_attempt() {
+fn an_unsent_delivery_does_not_count_as_an_attempt() {
     let (mut log, id, mut relay) = connected(3);
     let attempts = |relay: &Relay| [1, 2, 3].map(|seq| relay.attempts(id, Seq::new(seq)));
     assert_eq!(attempts(&relay), [0, 0, 0]);

@@ -1,4 +1,4 @@
-//! Snapshots: canonical, complete, and rejected if damaged.
+//! Snapshots: canonical, complete, and rejected if corrupt.
 
 use samestep_emission::{Applied, Change, DecodeError, Limits, Outbox, OverflowPolicy, RestoreError, Token};
 use xxhash_rust::xxh64::xxh64;
@@ -41,7 +41,7 @@ fn filled(mut log: Log) -> Log {
 
 /// The bytes of the smallest snapshot, written by hand from the description of the format.
 #[test]
-fn the_empty_outbox_by_hand() {
+fn the_empty_snapshot_has_the_specified_bytes() {
     let mut expected = b"samestep outbox\x01".to_vec();
     expected.extend([0, 0, 0, 0, 1]);
     // Limits: 2^20, 2^16, 2^24, 2^30, 2^16, 2^24, 2^20.
@@ -71,7 +71,7 @@ fn restoring_gives_the_same_outbox_and_the_same_bytes() {
 
 /// Version 1 stores only the highest number of each producer. All lower ones count as emitted.
 #[test]
-fn version_1_is_read_and_goes_on() {
+fn version_1_is_restored_and_accepts_more_entries() {
     let mut log = Log::without_upgrade();
     let id = log.subscribe("c", 7);
     for number in 1..=3 {
@@ -119,13 +119,13 @@ fn shared_events_reserve_memory_once() {
 }
 
 #[test]
-fn damage_anywhere_is_found() {
+fn corruption_at_any_offset_is_detected() {
     let bytes = rich().outbox.snapshot();
     for at in 0..bytes.len() {
         for bit in 0..8 {
-            let mut damaged = bytes.clone();
-            damaged[at] ^= 1 << bit;
-            assert!(Outbox::restore(&damaged).is_err(), "bit {bit} of byte {at}");
+            let mut corrupt = bytes.clone();
+            corrupt[at] ^= 1 << bit;
+            assert!(Outbox::restore(&corrupt).is_err(), "bit {bit} of byte {at}");
         }
         assert!(Outbox::restore(&bytes[..at]).is_err(), "cut at {at}");
     }
@@ -133,7 +133,7 @@ fn damage_anywhere_is_found() {
     assert_eq!(Outbox::restore(&[0; 40]), Err(RestoreError::Magic));
 }
 
-/// A damaged snapshot with a correct checksum is either rejected, or a valid snapshot of another outbox. In the second
+/// A corrupt snapshot with a correct checksum is either rejected, or a valid snapshot of another outbox. In the second
 /// case, encoding it gives the same bytes.
 #[test]
 fn forged_snapshots_are_refused_or_sound() {
@@ -161,7 +161,7 @@ fn forge(bytes: &[u8]) {
 }
 
 #[test]
-fn a_restored_outbox_goes_on_with_the_log() {
+fn a_restored_outbox_continues_with_the_log() {
     let mut log = rich();
     let restored = Outbox::restore(&log.outbox.snapshot()).unwrap();
     let id = log.subscribe("late", 9);

@@ -86,7 +86,7 @@ mod tests {
     use super::SharedProcessor;
 
     #[test]
-    fn a_thread_gets_its_processors_back() {
+    fn thread_affinity_is_restored() {
         let processors = || sched_getaffinity(None).unwrap();
         let before = processors();
         let first = SharedProcessor::new();

@@ -11,7 +11,7 @@ use samestep_test_support::require;
 
 use crate::node::{lines, support};
 
-fn keep_books() -> io::Result<()> {
+fn use_files() -> io::Result<()> {
     fs::create_dir_all("books/2026")?;
     fs::write("books/2026/may", "pears\nplums\n")?;
     let mut file = OpenOptions::new().append(true).read(true).open("/books/2026/may")?;
@@ -42,11 +42,11 @@ fn keep_books() -> io::Result<()> {
 #[test]
 fn a_program_keeps_files() {
     require!(support());
-    let lines = lines(1, keep_books);
+    let lines = lines(1, use_files);
     assert_eq!(lines, ["/ /books/2026/june"]);
 }
 
-fn meet_errors() -> io::Result<()> {
+fn provoke_errors() -> io::Result<()> {
     fs::create_dir("shop")?;
     fs::write("till", "5")?;
     let errors = [
@@ -82,7 +82,7 @@ fn meet_errors() -> io::Result<()> {
 #[test]
 fn errors_of_files_are_those_of_linux() {
     require!(support());
-    lines(1, meet_errors);
+    lines(1, provoke_errors);
 }
 
 fn write_from_many_threads() {
@@ -124,7 +124,7 @@ fn look_after_the_cut() {
 }
 
 #[test]
-fn a_power_cut_leaves_what_was_synced() {
+fn a_power_cut_keeps_synced_data() {
     require!(support());
     let world = MemoryWorld::new(1);
     world.block_on(|providers| Program::new(sell).run(providers)).unwrap();

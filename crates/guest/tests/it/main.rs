@@ -3,20 +3,20 @@
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 #![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the programs are ordinary ones")]
 
+mod cleanup;
 mod conformance;
 mod container;
-mod elsewhere;
-mod endings;
 mod executables;
 mod files;
 mod http;
-mod leftovers;
 mod node;
 mod preemption;
 mod raw;
+mod restricted;
 mod signals;
 mod start;
 mod std_sockets;
+mod termination;
 mod threads;
 mod time;
 mod tokio_sockets;

@@ -117,7 +117,7 @@ fn a_thread_that_spins_or_counts_stops_no_timer() {
 }
 
 #[test]
-fn a_thread_that_spins_for_ever_is_stuck() {
+fn a_thread_that_spins_forever_is_stuck() {
     fn spin() {
         thread::spawn(|| ()).join().unwrap();
         while !FLAG.load(SeqCst) {
@@ -133,7 +133,7 @@ fn a_thread_that_spins_for_ever_is_stuck() {
 }
 
 /// Runs `then` after the calling thread has long been the only one that runs. `helper` starts after one second.
-fn after_solitude(helper: fn(), then: fn()) {
+fn after_running_alone(helper: fn(), then: fn()) {
     let helper = thread::spawn(move || {
         thread::sleep(Duration::from_secs(1));
         helper();
@@ -146,7 +146,7 @@ fn after_solitude(helper: fn(), then: fn()) {
 #[test]
 fn a_thread_that_ran_alone_may_spin() {
     require!(support());
-    lines(1, || after_solitude(|| FLAG.store(true, SeqCst), || while !FLAG.fetch_or(false, SeqCst) {}));
+    lines(1, || after_running_alone(|| FLAG.store(true, SeqCst), || while !FLAG.fetch_or(false, SeqCst) {}));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn a_thread_that_ran_alone_is_preempted_again() {
     }
     require!(support());
     let main = || {
-        after_solitude(increment, || {
+        after_running_alone(increment, || {
             thread::sleep(Duration::from_millis(500));
             increment();
         });

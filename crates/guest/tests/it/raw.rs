@@ -190,7 +190,7 @@ pub(crate) fn fork() -> i32 {
 
 /// Starts a child by the call with this number. It exits with code 9, and touches no memory.
 pub(crate) fn fork_and_exit(mut number: i64) -> i64 {
-    // SAFETY: only the parent goes on after this code.
+    // SAFETY: only the parent continues after this code.
     unsafe {
         std::arch::asm!(
             "syscall; test rax, rax; jnz 2f; mov eax, {exit}; syscall; 2:",

@@ -55,7 +55,7 @@ fn serve_until_flag() {
 }
 
 #[test]
-fn a_service_ends_in_its_own_way() {
+fn a_service_shuts_down_gracefully() {
     require!(support());
     for service in [serve_with_tokio, serve_until_flag] {
         let (result, lines, seconds) = stop(Program::new(service));
@@ -84,7 +84,7 @@ fn ignore_the_request() {
 }
 
 #[test]
-fn a_program_that_does_not_stop_is_killed_after_its_grace() {
+fn a_program_is_killed_after_its_grace_period() {
     require!(support());
     let (result, _, seconds) = stop(Program::new(ignore_the_request));
     let error = result.unwrap_err();
@@ -134,7 +134,7 @@ fn start_a_child_by_fork() {
 }
 
 #[test]
-fn child_processes_are_refused_with_their_place() {
+fn child_processes_are_refused_with_their_call_site() {
     require!(support());
     for program in [start_a_child, start_a_child_by_fork] {
         let error = failure(program);

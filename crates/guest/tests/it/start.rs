@@ -15,7 +15,7 @@ fn print_arguments() {
 }
 
 #[test]
-fn a_program_gets_its_arguments_and_nothing_of_the_test() {
+fn a_program_gets_its_arguments_and_inherits_nothing() {
     require!(support());
     let program = Program::new(print_arguments).arg("--replica").arg("2").env("ZONE", "north");
     let (result, lines) = run(1, program);
@@ -38,7 +38,7 @@ fn the_limit_of_arguments_is_exact() {
 }
 
 #[test]
-fn texts_that_no_process_can_have_are_refused() {
+fn invalid_arguments_and_variables_are_refused() {
     require!(support());
     let program = || Program::new(print_arguments);
     let refused = [

@@ -69,7 +69,7 @@ fn two_programs_talk_over_the_network_of_the_node() {
     });
 }
 
-fn meet_errors() {
+fn provoke_errors() {
     let refused = TcpStream::connect("127.0.0.1:9").unwrap_err();
     assert_eq!(refused.kind(), ErrorKind::ConnectionRefused);
     let listener = TcpListener::bind("127.0.0.1:80").unwrap();
@@ -88,11 +88,11 @@ fn meet_errors() {
 #[test]
 fn errors_are_those_of_linux() {
     require!(support());
-    let lines = lines(1, meet_errors);
+    let lines = lines(1, provoke_errors);
     assert_eq!(lines, ["all errors"]);
 }
 
-/// Writes three parts at a time. The second is often cut, while the reader makes room.
+/// Writes three parts at a time. The second is often cut, while the reader frees space.
 fn write_in_parts() {
     let (mut near, mut far) = UnixStream::pair().unwrap();
     near.set_nonblocking(true).unwrap();
@@ -114,11 +114,11 @@ fn write_in_parts() {
         }
     }
     drop(near);
-    assert!(reader.join().unwrap() == sent, "bytes are not in their places");
+    assert!(reader.join().unwrap() == sent, "bytes are at wrong offsets");
 }
 
 #[test]
-fn parts_follow_each_other_without_a_gap() {
+fn vectored_writes_leave_no_gap() {
     require!(support());
     for seed in 0..size(3, 8) {
         lines(seed, write_in_parts);
@@ -140,7 +140,7 @@ fn send_datagrams() {
 }
 
 #[test]
-fn datagrams_keep_their_bounds() {
+fn datagrams_keep_their_boundaries() {
     require!(support());
     let lines = lines(1, send_datagrams);
     assert_eq!(lines, ["all datagrams"]);

@@ -40,7 +40,7 @@ fn the_seed_decides_a_race() {
 }
 
 /// Prints values that differ between processes as a rule: keys of hash maps, addresses, ids and clocks.
-fn look_around() {
+fn print_nondeterministic_values() {
     static LOCK: Mutex<()> = Mutex::new(());
     let map: HashMap<u32, u32> = (0..10).map(|number| (number, number)).collect();
     println!("{:?}", map.keys().collect::<Vec<_>>());
@@ -58,13 +58,13 @@ fn look_around() {
 }
 
 #[test]
-fn a_run_is_its_seed() {
+fn a_seed_determines_the_run() {
     require!(support());
-    let first = lines(1, look_around);
+    let first = lines(1, print_nondeterministic_values);
     for _ in 0..8 {
-        assert_eq!(lines(1, look_around), first);
+        assert_eq!(lines(1, print_nondeterministic_values), first);
     }
-    assert_ne!(lines(2, look_around)[0], first[0], "hash maps have other keys");
+    assert_ne!(lines(2, print_nondeterministic_values)[0], first[0], "hash maps have other keys");
 }
 
 /// Each kind of lock, with threads that wait for it.
@@ -120,7 +120,7 @@ fn use_the_heap() {
         assert!(vec![0_u8; round * 5000].chunks(5000).all(|chunk| chunk == [0; 5000]));
     }
     let intact =
-        |(place, block): (usize, &Vec<u8>)| block.first().is_none_or(|first| usize::from(*first) >= place);
+        |(index, block): (usize, &Vec<u8>)| block.first().is_none_or(|first| usize::from(*first) >= index);
     assert!(blocks.iter().enumerate().all(intact));
     assert!(Vec::<u8>::new().try_reserve_exact(1 << 40).is_err());
     println!("{}", blocks.iter().map(Vec::len).sum::<usize>());

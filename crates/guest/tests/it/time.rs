@@ -25,7 +25,7 @@ fn an_hour_passes_at_once() {
     assert_eq!(lines, ["3600s 3600s"]);
 }
 
-fn wait_in_vain() {
+fn wait_until_timeout() {
     let (lock, condition) = (Mutex::new(()), Condvar::new());
     let start = Instant::now();
     let (_guard, result) = condition.wait_timeout(lock.lock().unwrap(), Duration::from_millis(1500)).unwrap();
@@ -33,9 +33,9 @@ fn wait_in_vain() {
 }
 
 #[test]
-fn a_wait_ends_with_its_time_out() {
+fn a_wait_ends_at_its_timeout() {
     require!(support());
-    let lines = lines(1, wait_in_vain);
+    let lines = lines(1, wait_until_timeout);
     assert_eq!(lines, ["true 1.5s"]);
 }
 
@@ -57,7 +57,7 @@ fn a_timer_ends_at_a_time_of_the_wall_clock() {
     assert_eq!(lines, ["2s"]);
 }
 
-fn look_at_the_clock() {
+fn poll_the_clock() {
     let start = Instant::now();
     while start.elapsed() < Duration::from_millis(100) {}
     println!("late enough");
@@ -66,7 +66,7 @@ fn look_at_the_clock() {
 #[test]
 fn a_loop_around_a_clock_ends() {
     require!(support());
-    let lines = lines(1, look_at_the_clock);
+    let lines = lines(1, poll_the_clock);
     assert_eq!(lines, ["late enough"]);
 }
 

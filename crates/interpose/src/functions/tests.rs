@@ -29,7 +29,7 @@ fn ask() -> [i64; 3] {
 }
 
 #[test]
-fn each_function_that_tells_the_time_shows_the_same() {
+fn all_clock_functions_return_the_same_time() {
     register(&HOOKS);
     SHOWN.set(Some(7_123_456_789));
     assert_eq!(ask(), [7_123_456_789, 7_123_456_000, 7_000_000_000]);
@@ -44,7 +44,7 @@ fn each_function_that_tells_the_time_shows_the_same() {
 }
 
 #[test]
-fn no_random_bytes_need_no_buffer() {
+fn getrandom_of_zero_bytes_needs_no_buffer() {
     // SAFETY: nothing is written.
     assert_eq!(unsafe { getrandom(ptr::null_mut(), 0, 0) }, 0);
 }

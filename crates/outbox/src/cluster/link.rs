@@ -15,7 +15,7 @@ use crate::store::thread::StoreHandle;
 
 /// The credentials of this node, and its memory of the others.
 #[derive(Clone)]
-pub(super) struct Gate {
+pub(super) struct Authenticator {
     pub(super) hello: Hello,
     pub(super) secret: Arc<[u8]>,
     pub(super) store: StoreHandle,
@@ -27,7 +27,7 @@ pub(super) struct Gate {
 #[derive(Clone, Debug)]
 pub(super) struct Link(mpsc::Sender<(Call, oneshot::Sender<io::Result<Reply>>)>);
 
-impl Gate {
+impl Authenticator {
     /// Authenticates a connection. `expected` is the id of the peer, if this node has connected to it.
     pub(super) async fn admit(&self, stream: TcpStream, expected: Option<u64>) -> io::Result<Channel> {
         let (mut channel, peer) = Channel::open(stream, &self.secret, expected.is_some(), self.hello).await?;
@@ -51,7 +51,7 @@ impl Gate {
 
 impl Link {
     /// Connects at the first call, and again after a failure.
-    pub(super) fn new(gate: Gate, id: u64, address: String) -> Self {
+    pub(super) fn new(authenticator: Authenticator, id: u64, address: String) -> Self {
         let (sender, mut calls) = mpsc::channel::<(Call, oneshot::Sender<_>)>(1);
         tokio::spawn(async move {
             let (mut connection, mut was_refused) = (None, false);
@@ -68,7 +68,7 @@ impl Link {
                 let exchange = async {
                     let mut channel = match connection.take() {
                         Some(channel) => channel,
-                        None => gate.admit(TcpStream::connect(&address).await?, Some(id)).await?,
+                        None => authenticator.admit(TcpStream::connect(&address).await?, Some(id)).await?,
                     };
                     channel.send(&call).await?;
                     let reply = channel.receive().await?;

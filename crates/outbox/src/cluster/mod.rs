@@ -32,7 +32,7 @@ mod server;
 mod types;
 
 use channel::Hello;
-use link::Gate;
+use link::Authenticator;
 use machine::{Image, Machine, Progress};
 use network::Network;
 use options::Cluster;
@@ -84,8 +84,9 @@ impl Node {
         let (durable, covered) = watch::channel(progress.applied.map(|id| id.index));
         let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));
         let (snapshot_wanted, snapshot_requests) = watch::channel(());
-        let gate = Gate { hello, secret, store: store.clone(), stop };
-        let network = Network { gate: gate.clone(), snapshot_wanted: snapshot_wanted.clone() };
+        let authenticator = Authenticator { hello, secret, store: store.clone(), stop };
+        let network =
+            Network { authenticator: authenticator.clone(), snapshot_wanted: snapshot_wanted.clone() };
         let machine = Machine {
             store: store.clone(),
             segment_bytes,
@@ -113,7 +114,7 @@ impl Node {
             }
         }
 
-        let server = Server { raft, gate, leader_heard: watch::Sender::new(Instant::now()) };
+        let server = Server { raft, authenticator, leader_heard: watch::Sender::new(Instant::now()) };
         let forwarder = Forwarder::new(server.clone());
         let proposer =
             Proposer { node: id, issuer, serial: Serial::default(), store, forwarder, applied: outcomes };
@@ -149,7 +150,7 @@ impl Node {
             if forwarder.call(Call::SetMembers(members.clone())).await {
                 break;
             }
-            self.server.gate.store.call(Store::check_usable).await?;
+            self.server.authenticator.store.call(Store::check_usable).await?;
             if attempt.is_multiple_of(50) {
                 tracing::info!(?members, "waiting for a leader, or for new members to copy the backlog");
             }
@@ -176,7 +177,7 @@ impl Drop for Node {
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("id", &self.server.gate.hello.id).finish_non_exhaustive()
+        f.debug_struct("Node").field("id", &self.server.authenticator.hello.id).finish_non_exhaustive()
     }
 }
 
@@ -221,7 +222,7 @@ async fn supervise(
     mut snapshot_requests: watch::Receiver<()>,
     mut stops: mpsc::Receiver<Error>,
 ) {
-    let (raft, store, mut metrics) = (&server.raft, &server.gate.store, server.raft.metrics());
+    let (raft, store, mut metrics) = (&server.raft, &server.authenticator.store, server.raft.metrics());
     let mut ticks = tokio::time::interval(Duration::from_millis(500));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut failure = pin!(async {

@@ -17,12 +17,12 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::channel::invalid;
-use super::link::{Gate, Link};
+use super::link::{Authenticator, Link};
 use super::machine::Image;
 use super::types::{Call, Reply, Types};
 
 pub(super) struct Network {
-    pub(super) gate: Gate,
+    pub(super) authenticator: Authenticator,
     /// Asks for a new snapshot.
     pub(super) snapshot_wanted: watch::Sender<()>,
 }
@@ -38,8 +38,9 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
-        let network = Self { gate: self.gate.clone(), snapshot_wanted: self.snapshot_wanted.clone() };
-        Peer { link: Link::new(self.gate.clone(), id, node.addr.clone()), network }
+        let network =
+            Self { authenticator: self.authenticator.clone(), snapshot_wanted: self.snapshot_wanted.clone() };
+        Peer { link: Link::new(self.authenticator.clone(), id, node.addr.clone()), network }
     }
 }
 
@@ -106,7 +107,8 @@ impl Peer {
         let image = snapshot.into_inner();
         let backlog = Image::decode(&image)?.1;
         let (needed_from, end) = (backlog.needed_from(), backlog.next_index());
-        let held = self.network.gate.store.call(move |store| Ok((store.hold(needed_from), store.wal())));
+        let held =
+            self.network.authenticator.store.call(move |store| Ok((store.hold(needed_from), store.wal())));
         let (_hold, wal) = held.await.map_err(io::Error::other)?;
         let (needed_from, mut first, mut records) = (needed_from.get(), needed_from.get(), Vec::new());
         loop {

@@ -15,8 +15,8 @@ use super::Members;
 ///
 /// Peers authenticate each message with the secret (HMAC-SHA-256). They do not encrypt it.
 ///
-/// Never start a node from an empty or older directory under its old id: it has forgotten its promises. Peers detect
-/// the first case. Replace the node with [`Outbox::set_members`](crate::Outbox::set_members).
+/// Never start a node from an empty or older directory under its old id: it has lost its votes and log entries. Peers
+/// detect the first case. Replace the node with [`Outbox::set_members`](crate::Outbox::set_members).
 ///
 /// ```no_run
 /// use samestep_outbox::{Cluster, Options, Outbox};

@@ -14,14 +14,14 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Members;
-use super::link::{Gate, IDLE_TIMEOUT, Link};
+use super::link::{Authenticator, IDLE_TIMEOUT, Link};
 use super::machine::Image;
 use super::types::{Call, Raft, Reply};
 
 #[derive(Clone)]
 pub(super) struct Server {
     pub(super) raft: Raft,
-    pub(super) gate: Gate,
+    pub(super) authenticator: Authenticator,
     /// The time at which a leader was last heard, or at which the node started.
     pub(super) leader_heard: watch::Sender<Instant>,
 }
@@ -53,7 +53,7 @@ impl Server {
     }
 
     async fn serve(self, stream: TcpStream, stranger: OwnedSemaphorePermit) -> io::Result<()> {
-        let mut channel = timeout(HANDSHAKE_TIMEOUT, self.gate.admit(stream, None)).await??;
+        let mut channel = timeout(HANDSHAKE_TIMEOUT, self.authenticator.admit(stream, None)).await??;
         drop(stranger);
         loop {
             let call = timeout(IDLE_TIMEOUT, channel.receive()).await??;
@@ -64,7 +64,7 @@ impl Server {
 
     /// Returns `None` if the call failed. A failure of Raft or of the store also stops the node.
     async fn answer(&self, call: Call) -> Option<Reply> {
-        let (raft, store) = (&self.raft, &self.gate.store);
+        let (raft, store) = (&self.raft, &self.authenticator.store);
         Some(match call {
             Call::Append(request) => {
                 let response = raft.append_entries(request).await.ok()?;
@@ -137,10 +137,11 @@ impl Forwarder {
         };
         let reply = match leader {
             None => None,
-            Some((id, _)) if id == self.server.gate.hello.id => self.server.answer(call).await,
+            Some((id, _)) if id == self.server.authenticator.hello.id => self.server.answer(call).await,
             Some((id, address)) => {
                 self.link.take_if(|(old_id, old_address, _)| (*old_id, &*old_address) != (id, &address));
-                let connect = || (id, address.clone(), Link::new(self.server.gate.clone(), id, address));
+                let connect =
+                    || (id, address.clone(), Link::new(self.server.authenticator.clone(), id, address));
                 self.link.get_or_insert_with(connect).2.call(call).await.ok()
             }
         };

@@ -28,8 +28,24 @@ use subscription::Subscription;
 /// Each change is durable on return, and concurrent calls share syncs. If a future is dropped, its change happens
 /// wholly or not at all. Calls wait while 16 MiB of earlier ones are in flight.
 ///
-/// Dropping the last handle and subscription loses nothing, but the next opening recovers as after a crash. A node of a
+/// Dropping the last handle and subscription loses nothing, but the next `open` recovers as after a crash. A node of a
 /// cluster releases its directory a little later, so [close](Self::close) it to open it again.
+///
+/// ```
+/// # #[tokio::main]
+/// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+/// # let directory = tempfile::tempdir()?;
+/// let outbox = samestep_outbox::Outbox::open(directory.path()).await?;
+/// let mut orders = outbox.subscribe("billing", "orders").await?;
+/// outbox.publish("orders", "order 1").await?;
+///
+/// let event = orders.next().await.ok_or("the outbox is closed")??;
+/// assert_eq!(event.payload, "order 1");
+/// orders.ack(&event).await?;
+/// outbox.close().await?;
+/// # Ok(())
+/// # }
+/// ```
 #[derive(Clone, Debug)]
 pub struct Outbox(Arc<Inner>);
 
@@ -43,7 +59,7 @@ struct Inner {
     runtime: runtime::Handle,
     thread: StoreThread,
     /// The memory for requests, in bytes.
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
     backlog_bytes_max: u64,
     publish_bytes_max: usize,
 }
@@ -86,7 +102,7 @@ impl Outbox {
             wal: thread.handle.call(|store| Ok(store.wal())).await?,
             runtime: runtime::Handle::current(),
             thread,
-            room: Arc::new(Semaphore::new(ROOM_BYTES as usize)),
+            permits: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
             backlog_bytes_max,
             publish_bytes_max,
         })))
@@ -242,8 +258,8 @@ impl Outbox {
     ///
     /// If the outbox had failed, or is closed already.
     pub async fn close(self) -> Result<(), Error> {
-        let _all = self.0.room.acquire_many(ROOM_BYTES).await.map_err(|_| Error::Closed)?;
-        self.0.room.close();
+        let _all = self.0.permits.acquire_many(IN_FLIGHT_BYTES_MAX).await.map_err(|_| Error::Closed)?;
+        self.0.permits.close();
         #[cfg(feature = "openraft")]
         if let Some(node) = &self.0.node {
             node.stop().await;
@@ -272,9 +288,10 @@ impl Outbox {
     async fn submit(&self, command: Command) -> Result<Published, Error> {
         let send = async {
             let bytes = u32::try_from(command.bytes()).expect("a command must be within its limits");
-            let room = Arc::clone(&self.0.room).acquire_many_owned(bytes).await.map_err(|_| Error::Closed)?;
+            let permits =
+                Arc::clone(&self.0.permits).acquire_many_owned(bytes).await.map_err(|_| Error::Closed)?;
             let (reply, outcome) = oneshot::channel();
-            self.send(Request { command, reply, _room: room });
+            self.send(Request { command, reply, _permit: permits });
             outcome.await.unwrap_or(Err(Error::Closed))
         };
         #[cfg(feature = "openraft")]
@@ -303,5 +320,5 @@ fn own_names(name: &str, topic: &str) -> Result<(String, String), Refusal> {
     check_name(name).and(check_name(topic)).map(|()| (name.into(), topic.into()))
 }
 
-const ROOM_BYTES: u32 = 16 << 20;
+const IN_FLIGHT_BYTES_MAX: u32 = 16 << 20;
 const EVENTS_MAX: usize = 4096;

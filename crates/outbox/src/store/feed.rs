@@ -18,7 +18,7 @@ use crate::event::Event;
 pub(super) struct Feed {
     /// By topic and subscriber.
     mailboxes: BTreeMap<String, BTreeMap<String, Weak<Mailbox>>>,
-    room: Arc<Semaphore>,
+    permits: Arc<Semaphore>,
 }
 
 #[derive(Debug)]
@@ -56,7 +56,7 @@ pub(crate) enum Next {
 
 impl Default for Feed {
     fn default() -> Self {
-        Self { mailboxes: BTreeMap::new(), room: Arc::new(Semaphore::new(TOTAL_BYTES_MAX)) }
+        Self { mailboxes: BTreeMap::new(), permits: Arc::new(Semaphore::new(TOTAL_BYTES_MAX)) }
     }
 }
 
@@ -94,10 +94,10 @@ impl Feed {
                     let bytes =
                         u32::try_from(record.len() + EVENT_BYTES).expect("a record must be below 4 GiB");
                     if inbox.bytes < MAILBOX_BYTES_MAX
-                        && let Ok(room) = Arc::clone(&self.room).try_acquire_many_owned(bytes)
+                        && let Ok(permits) = Arc::clone(&self.permits).try_acquire_many_owned(bytes)
                     {
-                        inbox.bytes += room.num_permits();
-                        inbox.events.push_back((Event { payload, token: event.token, topic }, room));
+                        inbox.bytes += permits.num_permits();
+                        inbox.events.push_back((Event { payload, token: event.token, topic }, permits));
                     }
                 });
             }
@@ -150,8 +150,8 @@ impl Mailbox {
             return Next::End(error.clone());
         }
         while inbox.events.front().is_some_and(|(event, _)| event.token.seq() <= seq + 1) {
-            let (event, room) = inbox.events.pop_front().expect("checked above");
-            inbox.bytes -= room.num_permits();
+            let (event, permits) = inbox.events.pop_front().expect("checked above");
+            inbox.bytes -= permits.num_permits();
             if event.token.seq() > seq {
                 return Next::Event(event);
             }

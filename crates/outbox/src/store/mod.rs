@@ -101,7 +101,7 @@ impl Store {
         for (command, outcome) in commands.zip(&outcomes) {
             match (command, outcome) {
                 (Command::Unsubscribe { topic, .. }, _) => self.feed.refresh(topic, &self.backlog),
-                (Command::Publish { .. }, _) => self.note_fullness(outcome),
+                (Command::Publish { .. }, _) => self.warn_if_full(outcome),
                 _ => {}
             }
         }
@@ -166,7 +166,7 @@ impl Store {
         // If the snapshot fails, the next attempt waits for more progress.
         self.checkpoint = Checkpoint { next_index: self.checkpoint.next_index, ..new };
         if !self.is_replica {
-            // The log has the acknowledgements since the old snapshot. This makes room on a full disk.
+            // The log has the acknowledgements since the old snapshot. This frees space on a full disk.
             self.prune()?;
         }
         self.wal.sync().map_err(Error::log)?;
@@ -261,7 +261,7 @@ impl Store {
         Ok(metadata)
     }
 
-    fn note_fullness(&mut self, outcome: &Outcome) {
+    fn warn_if_full(&mut self, outcome: &Outcome) {
         let was_full = std::mem::replace(&mut self.is_full, matches!(outcome, Err(Refusal::Full { .. })));
         if let (Err(refusal), false, true) = (outcome, was_full, self.is_full) {
             tracing::warn!(%refusal, "backlog is full");

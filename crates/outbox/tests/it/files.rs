@@ -61,7 +61,7 @@ async fn a_restored_backup_refuses_the_token_of_a_lost_event() {
 }
 
 #[tokio::test]
-async fn files_that_do_not_fit_together_are_refused() {
+async fn mismatched_files_are_refused() {
     let root = tempdir().unwrap();
     let [old, new, other, broken] = ["old", "new", "other", "broken"].map(|name| root.path().join(name));
     process(&old, 1..=100).await;

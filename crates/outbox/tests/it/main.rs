@@ -1,5 +1,5 @@
 //! The embedded outbox, in real directories. `programs/outbox` tests HTTP, clusters, kills and simulated faults.
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 mod delivery;
 mod files;

@@ -113,10 +113,10 @@ fn files_are_served_to_many_clients() {
     let large = large(3_000_000);
     server.write("large", &large);
     server.write("index.html", "home");
-    server.write("folder/a b.txt", "text");
+    server.write("docs/a b.txt", "text");
     let mut clients: Vec<Client> = (0..20).map(|_| server.client()).collect();
     for client in &mut clients {
-        assert_eq!(client.get("/folder/a%20b.txt"), (200, b"text".to_vec()));
+        assert_eq!(client.get("/docs/a%20b.txt"), (200, b"text".to_vec()));
     }
     for client in clients.iter_mut().take(4) {
         let (status, body) = client.get("/large");
@@ -130,11 +130,11 @@ fn files_are_served_to_many_clients() {
     assert!(head.headers.contains("content-type: text/html"), "{}", head.headers);
     client.body(&head);
     let long = format!("/{}", "a".repeat(300));
-    for path in ["/missing", "/index.html/a", "/folder", &long] {
+    for path in ["/missing", "/index.html/a", "/docs", &long] {
         assert_eq!(client.get(path).0, 404, "{path}");
     }
     // The private key is in the directory above the served one.
-    for path in ["/../key.pem", "/%2e%2e/key.pem", "/folder/../../key.pem", "/%00", "/%f"] {
+    for path in ["/../key.pem", "/%2e%2e/key.pem", "/docs/../../key.pem", "/%00", "/%f"] {
         assert_eq!(client.get(path).0, 400, "{path}");
     }
     let head = client.request("POST", "/");
@@ -171,7 +171,7 @@ fn a_killed_server_can_be_restarted_at_once() {
 
 /// After a stop request, the server closes idle connections and finishes running responses.
 #[test]
-fn stopping_cuts_no_response() {
+fn shutdown_truncates_no_response() {
     let server = Server::start(1024);
     // Larger than the buffers of both ends.
     let large = large(40_000_000);
@@ -188,7 +188,7 @@ fn stopping_cuts_no_response() {
 
 /// A server without free descriptors closes idle connections and serves waiting clients.
 #[test]
-fn a_lack_of_descriptors_passes() {
+fn the_server_recovers_from_descriptor_exhaustion() {
     let server = Server::start(64);
     server.write("file", "text");
     let mut idle = Vec::new();

@@ -106,10 +106,10 @@ async fn read_snapshot<S: StorageProvider>(
         return Err(corrupt());
     }
     let mut message = || {
-        let (len, behind) = rest.split_first_chunk::<8>().ok_or_else(corrupt)?;
+        let (len, node_after) = rest.split_first_chunk::<8>().ok_or_else(corrupt)?;
         let len = usize::try_from(u64::from_le_bytes(*len)).map_err(|_| corrupt())?;
-        let (message, behind) = behind.split_at_checked(len).ok_or_else(corrupt)?;
-        rest = behind;
+        let (message, node_after) = node_after.split_at_checked(len).ok_or_else(corrupt)?;
+        rest = node_after;
         Ok::<_, DiskError>(message)
     };
     Ok((HardState::parse_from_bytes(message()?)?, Snapshot::parse_from_bytes(message()?)?))

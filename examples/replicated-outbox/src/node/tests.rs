@@ -1,6 +1,6 @@
 //! Tests of one node: the upgrade, and faults that simulated worlds have found.
 
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ use super::{Durability, Elections, Node, NodeOptions};
 /// A snapshot and the entry after it arrive together, both committed. The power fails when the snapshot is durable and
 /// the log after it is not. The node must not claim to have the entry.
 #[test]
-fn a_crash_behind_an_installed_snapshot_leaves_no_commit_without_its_entry() {
+fn a_crash_after_a_snapshot_install_keeps_committed_entries() {
     let world = MemoryWorld::new(1);
     let mut node = world.block_on(|providers| Node::open(providers.storage().clone(), options())).unwrap();
     let mut outbox = Outbox::new();

@@ -9,7 +9,7 @@ use samestep_emission::{ClientId, Delivery, Position, Receiver, ResumeToken, Res
 use samestep_provider_traits::{Providers, TimeProvider};
 
 use super::Result;
-use super::link::{Bell, Link};
+use super::link::{Link, Notify};
 use super::server::fingerprint;
 use super::wire::{Delivered, ToClient, ToNode};
 
@@ -35,7 +35,7 @@ pub struct Progress {
     /// Set by the caller: number of the last event to publish.
     pub allowed: u64,
     /// Set by the caller: the client ends after the events that have begun.
-    pub is_ending: bool,
+    pub is_stopping: bool,
 }
 
 impl Default for Progress {
@@ -50,7 +50,7 @@ impl Default for Progress {
             connections: 0,
             failure: String::new(),
             allowed: u64::MAX,
-            is_ending: false,
+            is_stopping: false,
         }
     }
 }
@@ -63,7 +63,7 @@ impl Progress {
 }
 
 /// Settings of the client.
-pub struct Conduct {
+pub struct ClientOptions {
     /// Minimum time between two events.
     pub gap: Duration,
     /// Delay before the client tries the next node.
@@ -74,7 +74,7 @@ pub struct Conduct {
     pub watch: Rc<dyn Fn(&Delivery<'_>)>,
 }
 
-impl Default for Conduct {
+impl Default for ClientOptions {
     fn default() -> Self {
         Self { gap: Duration::ZERO, retry: RETRY, duplicates: Duplicates::Dropped, watch: Rc::new(|_| {}) }
     }
@@ -93,17 +93,17 @@ pub enum Duplicates {
 pub async fn run<P: Providers>(
     world: P,
     nodes: Vec<SocketAddr>,
-    conduct: Conduct,
+    options: ClientOptions,
     progress: Rc<RefCell<Progress>>,
 ) -> Result<()> {
     let client = ClientId::new("shop")?;
     let mut receiver: Option<Receiver> = None;
-    let (mut next_node, news) = (0, Bell::default());
+    let (mut next_node, wakeup) = (0, Notify::default());
     loop {
         let address = nodes[next_node % nodes.len()];
         next_node += 1;
-        let link = Link::to(&world, address, &news);
-        let connected = converse(&world, &link, &news, &client, &mut receiver, &conduct, &progress).await;
+        let link = Link::to(&world, address, &wakeup);
+        let connected = converse(&world, &link, &wakeup, &client, &mut receiver, &options, &progress).await;
         link.close();
         let connected = connected.inspect_err(|error| progress.borrow_mut().failure = error.to_string())?;
         if let Some(receiver) = &mut receiver {
@@ -113,7 +113,7 @@ pub async fn run<P: Providers>(
         if connected == Ended::Done {
             return Ok(());
         }
-        world.time().sleep(conduct.retry).await;
+        world.time().sleep(options.retry).await;
     }
 }
 
@@ -122,37 +122,37 @@ enum Ended {
     /// Every event is processed.
     Done,
     /// This node does not lead, or is gone.
-    Elsewhere,
+    TryAnotherNode,
 }
 
 /// Communicates with one node as long as it answers.
 async fn converse<P: Providers>(
     world: &P,
     link: &Link,
-    news: &Bell,
+    wakeup: &Notify,
     client: &ClientId,
     receiver: &mut Option<Receiver>,
-    conduct: &Conduct,
+    options: &ClientOptions,
     progress: &Rc<RefCell<Progress>>,
 ) -> Result<Ended> {
     let time = world.time();
     let started = time.now();
     while !link.is_open() {
         if time.now() > started + CONNECT {
-            return Ok(Ended::Elsewhere);
+            return Ok(Ended::TryAnotherNode);
         }
-        let _either = time.timeout(LOOK, news.heard()).await;
+        let _either = time.timeout(POLL_INTERVAL, wakeup.notified()).await;
     }
     link.send(match receiver.as_ref().and_then(Receiver::token) {
         Some(token) => ToNode::Resume { client: client.clone(), token }.encode()?,
         None => ToNode::Subscribe { client: client.clone() }.encode()?,
     });
     let (mut heard_at, mut published_at, mut publishing) = (time.now(), Duration::ZERO, None);
-    while link.is_open() && time.now() < heard_at + PATIENCE {
+    while link.is_open() && time.now() < heard_at + RESPONSE_TIMEOUT {
         while let Some(frame) = link.take() {
             heard_at = time.now();
             match ToClient::decode(&frame)? {
-                ToClient::NotLeading => return Ok(Ended::Elsewhere),
+                ToClient::NotLeading => return Ok(Ended::TryAnotherNode),
                 ToClient::Status { .. } => {}
                 ToClient::Subscribed { subscription } => {
                     let token = ResumeToken::new(subscription, fingerprint(), Position::START);
@@ -163,7 +163,7 @@ async fn converse<P: Providers>(
                     let Some(receiver) = receiver else { continue };
                     match receiver.handle_resumed(answer, token) {
                         Resumption::Continue => {}
-                        Resumption::Mismatch => return Ok(Ended::Elsewhere),
+                        Resumption::Mismatch => return Ok(Ended::TryAnotherNode),
                         other => return Err(format!("the cluster has lost committed data: {other:?}").into()),
                     }
                     let mut progress = progress.borrow_mut();
@@ -176,16 +176,16 @@ async fn converse<P: Providers>(
                 }
                 ToClient::Deliver(delivered) => {
                     let Some(receiver) = receiver else { continue };
-                    process(receiver, &delivered, conduct, &mut progress.borrow_mut())?;
+                    process(receiver, &delivered, options, &mut progress.borrow_mut())?;
                 }
             }
         }
         let Some(receiver) = receiver.as_mut() else {
-            let _either = time.timeout(LOOK, news.heard()).await;
+            let _either = time.timeout(POLL_INTERVAL, wakeup.notified()).await;
             continue;
         };
         if receiver.needs_reconnect() && progress.borrow().leader.is_some() {
-            return Ok(Ended::Elsewhere);
+            return Ok(Ended::TryAnotherNode);
         }
         if let Some(through) = receiver.poll_ack() {
             let subscription = receiver.request().subscription;
@@ -193,15 +193,15 @@ async fn converse<P: Providers>(
         }
         {
             let mut progress = progress.borrow_mut();
-            if progress.is_ending && progress.is_done() {
+            if progress.is_stopping && progress.is_done() {
                 return Ok(Ended::Done);
             }
             // One event at a time: the next starts when this one is committed. An unanswered event is published
             // again.
             let is_due = progress.published < progress.begun
-                || !progress.is_ending
+                || !progress.is_stopping
                     && progress.begun < progress.allowed
-                    && time.now() >= published_at + conduct.gap;
+                    && time.now() >= published_at + options.gap;
             let number = progress.published + 1;
             if progress.leader.is_some() && is_due && publishing != Some(number) {
                 (publishing, published_at, progress.begun) = (Some(number), time.now(), number);
@@ -209,21 +209,21 @@ async fn converse<P: Providers>(
                 link.send(ToNode::Publish { producer: PRODUCER, number, payload }.encode()?);
             }
         }
-        let _either = time.timeout(LOOK, news.heard()).await;
+        let _either = time.timeout(POLL_INTERVAL, wakeup.notified()).await;
     }
-    Ok(Ended::Elsewhere)
+    Ok(Ended::TryAnotherNode)
 }
 
 /// Checks that each event is the successor of the last.
 fn process(
     receiver: &mut Receiver,
     delivered: &Delivered,
-    conduct: &Conduct,
+    options: &ClientOptions,
     progress: &mut Progress,
 ) -> Result<()> {
-    let delivery = &delivered.lend();
+    let delivery = &delivered.as_delivery();
     match receiver.handle_delivery(delivery) {
-        Verdict::Duplicate if conduct.duplicates == Duplicates::Dropped => progress.duplicates += 1,
+        Verdict::Duplicate if options.duplicates == Duplicates::Dropped => progress.duplicates += 1,
         Verdict::Process | Verdict::Duplicate => {
             let number = progress.processed + 1;
             if delivery.payload != payload(number) {
@@ -233,7 +233,7 @@ fn process(
                 );
             }
             progress.processed = number;
-            (conduct.watch)(delivery);
+            (options.watch)(delivery);
             receiver.confirm_with_token(delivery, delivered.token);
         }
         Verdict::Fenced => progress.fenced += 1,
@@ -254,6 +254,6 @@ const CONNECT: Duration = Duration::from_millis(200);
 /// Delay before the next node is tried.
 const RETRY: Duration = Duration::from_millis(2);
 /// Polling interval for conditions that depend only on time.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Time without any frame after which another node is tried.
-const PATIENCE: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);

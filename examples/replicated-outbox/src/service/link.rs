@@ -24,11 +24,11 @@ pub(crate) struct Link {
 #[derive(Default)]
 struct State {
     to_send: VecDeque<Vec<u8>>,
-    /// Rung when there is a frame to send or the connection has ended. Each connection has its own.
-    outgoing: Bell,
+    /// Notified when there is a frame to send or the connection has ended. Each connection has its own.
+    outgoing: Notify,
     came: VecDeque<Vec<u8>>,
-    /// Rung when a frame arrives, and when a connection starts or ends.
-    news: Bell,
+    /// Notified when a frame arrives, and when a connection starts or ends.
+    wakeup: Notify,
     is_open: bool,
     /// Number of the current connection. Tasks of an earlier connection compare it, and leave the current one alone.
     connection: u64,
@@ -45,28 +45,28 @@ impl State {
         if self.connection == connection {
             self.is_open = false;
         }
-        self.outgoing.ring();
-        self.news.ring();
+        self.outgoing.notify();
+        self.wakeup.notify();
     }
 }
 
 /// Wakes the task that waits for it, now or later. Clones share their state. At most one task waits.
 #[derive(Clone, Default)]
-pub(crate) struct Bell {
-    state: Rc<RefCell<BellState>>,
+pub(crate) struct Notify {
+    state: Rc<RefCell<NotifyState>>,
 }
 
 #[derive(Default)]
-struct BellState {
-    has_rung: bool,
+struct NotifyState {
+    is_notified: bool,
     waits: Option<Waker>,
 }
 
-impl Bell {
-    pub(crate) fn ring(&self) {
+impl Notify {
+    pub(crate) fn notify(&self) {
         let waits = {
             let mut state = self.state.borrow_mut();
-            state.has_rung = true;
+            state.is_notified = true;
             state.waits.take()
         };
         if let Some(waker) = waits {
@@ -74,11 +74,11 @@ impl Bell {
         }
     }
 
-    /// Waits until the bell has rung since the last call.
-    pub(crate) async fn heard(&self) {
+    /// Waits until [`Self::notify`] was called since the last call.
+    pub(crate) async fn notified(&self) {
         poll_fn(|cx| {
             let mut state = self.state.borrow_mut();
-            if std::mem::take(&mut state.has_rung) {
+            if std::mem::take(&mut state.is_notified) {
                 return Poll::Ready(());
             }
             state.waits = Some(cx.waker().clone());
@@ -89,17 +89,17 @@ impl Bell {
 }
 
 impl Link {
-    /// A link over `stream`, served by two tasks until it ends. `news` is rung when frames arrive.
-    pub(crate) fn over<P: Providers>(world: &P, stream: StreamOf<P>, news: &Bell) -> Self {
-        let link = Self::telling(news);
+    /// A link over `stream`, served by two tasks until it ends. `wakeup` is notified when frames arrive.
+    pub(crate) fn over<P: Providers>(world: &P, stream: StreamOf<P>, wakeup: &Notify) -> Self {
+        let link = Self::notifying(wakeup);
         link.serve(world, stream);
         link
     }
 
     /// A link to `address` that reconnects whenever the connection ends, until it is closed. Frames that were not
     /// sent by then are lost.
-    pub(crate) fn to<P: Providers>(world: &P, address: SocketAddr, news: &Bell) -> Self {
-        let link = Self::telling(news);
+    pub(crate) fn to<P: Providers>(world: &P, address: SocketAddr, wakeup: &Notify) -> Self {
+        let link = Self::notifying(wakeup);
         let (world_of_task, same) = (world.clone(), link.clone());
         drop(world.task().spawn("connect", async move {
             let time = world_of_task.time();
@@ -118,8 +118,8 @@ impl Link {
         link
     }
 
-    fn telling(news: &Bell) -> Self {
-        let state = State { news: news.clone(), ..State::default() };
+    fn notifying(wakeup: &Notify) -> Self {
+        let state = State { wakeup: wakeup.clone(), ..State::default() };
         Self { state: Rc::new(RefCell::new(state)) }
     }
 
@@ -128,7 +128,7 @@ impl Link {
         // If the peer is down or slow, the frame is dropped. The layers above send it again.
         if state.is_open && state.to_send.len() < QUEUE_FRAMES_MAX {
             state.to_send.push_back(frame);
-            state.outgoing.ring();
+            state.outgoing.notify();
         }
     }
 
@@ -155,13 +155,13 @@ impl Link {
 
     /// Serves a connection. Both ends send an empty frame now and then, so that each notices when the other is gone.
     fn serve<P: Providers>(&self, world: &P, stream: StreamOf<P>) {
-        let outgoing = Bell::default();
+        let outgoing = Notify::default();
         let connection = {
             let mut state = self.state.borrow_mut();
             state.connection += 1;
             state.is_open = !state.is_closed;
             state.outgoing = outgoing.clone();
-            state.news.ring();
+            state.wakeup.notify();
             state.connection
         };
         let (state, time, reader) = (Rc::clone(&self.state), world.time().clone(), stream.clone());
@@ -173,7 +173,7 @@ impl Link {
                 }
                 if !frame.is_empty() {
                     state.came.push_back(frame);
-                    state.news.ring();
+                    state.wakeup.notify();
                 }
             }
             state.borrow_mut().end(connection);
@@ -184,7 +184,7 @@ impl Link {
                 let next = state.borrow_mut().to_send.pop_front();
                 let frame = match next {
                     Some(frame) => frame,
-                    None if time.timeout(BEAT, outgoing.heard()).await.is_ok() => continue,
+                    None if time.timeout(HEARTBEAT_INTERVAL, outgoing.notified()).await.is_ok() => continue,
                     None => EMPTY_FRAME.to_vec(),
                 };
                 match time.timeout(SILENCE, stream.write_all(frame)).await {
@@ -211,7 +211,7 @@ async fn read_frame<S: TcpStream>(stream: &S) -> io::Result<Vec<u8>> {
 /// Delay before a lost connection is made again.
 const RETRY: Duration = Duration::from_millis(20);
 /// Idle time after which an empty frame is sent.
-const BEAT: Duration = Duration::from_millis(200);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(200);
 /// Time without any frame after which the other end counts as gone.
 const SILENCE: Duration = Duration::from_secs(1);
 const EMPTY_FRAME: [u8; 4] = [0; 4];

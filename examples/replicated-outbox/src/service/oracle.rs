@@ -97,7 +97,7 @@ impl Watch for Replica {
         state.compare(&self.name, outbox);
     }
 
-    fn rests(&self, outbox: &Outbox) {
+    fn idle(&self, outbox: &Outbox) {
         let state = &mut *self.oracle.state.borrow_mut();
         if outbox.applied().get() > state.log.length_of(&self.name) {
             state.skip_to(&self.name, outbox.applied().get());

@@ -14,8 +14,8 @@ use samestep_emission::{LineVersion, Numbering, TranscriptWriter};
 use samestep_provider_traits::{JoinHandle, Providers, TaskProvider, TimeProvider};
 
 use super::Result;
-use super::client::{self, Conduct, Progress};
-use super::link::{Bell, Link};
+use super::client::{self, ClientOptions, Progress};
+use super::link::{Link, Notify};
 use super::wire::{ToClient, ToNode};
 
 /// The environment of the nodes, as the script controls it.
@@ -31,19 +31,19 @@ pub trait Stage {
 /// The steps of a run, in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Script {
-    acts: Vec<Act>,
+    phases: Vec<Phase>,
 }
 
 /// Some events, followed by the death of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Act {
+struct Phase {
     events: u64,
-    dies: Dies,
+    victim: Victim,
 }
 
-/// The node that dies at the end of an act.
+/// The node that dies at the end of a phase.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Dies {
+enum Victim {
     /// The leader. It restarts after another node is elected.
     Leader,
     /// The node whose number is this much higher than the leader's, modulo 3: 1 or 2. It restarts at once.
@@ -51,43 +51,43 @@ enum Dies {
 }
 
 impl Script {
-    /// The script of `seed`. The leader dies in every other act, so at least twice.
+    /// The script of `seed`. The leader dies in every other phase, so at least twice.
     pub fn new(seed: u64) -> Self {
-        let mut lots = Lots(seed);
-        let act = |place: u64| {
-            let (events, follower) = (1 + lots.below(6), 1 + lots.below(2));
-            Act {
+        let mut rng = Rng(seed);
+        let phase = |index: u64| {
+            let (events, follower) = (1 + rng.below(6), 1 + rng.below(2));
+            Phase {
                 events,
-                dies: if place.is_multiple_of(2) { Dies::Leader } else { Dies::Follower(follower) },
+                victim: if index.is_multiple_of(2) { Victim::Leader } else { Victim::Follower(follower) },
             }
         };
-        Self { acts: (0..ACTS).map(act).collect() }
+        Self { phases: (0..PHASES).map(phase).collect() }
     }
 
     /// Two events, and then the death of the leader.
     pub fn shortest() -> Self {
-        Self { acts: vec![Act { events: 2, dies: Dies::Leader }] }
+        Self { phases: vec![Phase { events: 2, victim: Victim::Leader }] }
     }
 
     /// Number of published events.
     pub fn events(&self) -> u64 {
-        self.acts.iter().map(|act| act.events).sum()
+        self.phases.iter().map(|phase| phase.events).sum()
     }
 
     /// Number of killed nodes.
     pub fn deaths(&self) -> u64 {
-        self.acts.len() as u64
+        self.phases.len() as u64
     }
 
     /// Number of killed leaders.
     pub fn leaders(&self) -> u64 {
-        self.acts.iter().filter(|act| act.dies == Dies::Leader).count() as u64
+        self.phases.iter().filter(|phase| phase.victim == Victim::Leader).count() as u64
     }
 }
 
 /// The result of a script.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Told {
+pub struct ScriptOutput {
     /// The events that the client processed, in order: canonical lines of version 2, each with a line break.
     pub lines: Vec<u8>,
     /// Digest of the lines.
@@ -101,54 +101,58 @@ pub struct Told {
 /// # Errors
 ///
 /// If an event is lost, duplicated or out of order, or after five minutes without progress.
-pub async fn perform<P: Providers>(world: &P, stage: &mut dyn Stage, script: &Script) -> Result<Told> {
+pub async fn perform<P: Providers>(
+    world: &P,
+    stage: &mut dyn Stage,
+    script: &Script,
+) -> Result<ScriptOutput> {
     let lines = Rc::new(RefCell::new((TranscriptWriter::new(LineVersion::V2, Numbering::Own), Vec::new())));
-    let told = Rc::clone(&lines);
+    let shared_lines = Rc::clone(&lines);
     let watch = move |delivery: &samestep_emission::Delivery<'_>| {
-        let (canonical, text) = &mut *told.borrow_mut();
+        let (canonical, text) = &mut *shared_lines.borrow_mut();
         text.extend_from_slice(canonical.delivery(delivery).expect("all are numbered by themselves"));
         text.push(b'\n');
     };
-    let conduct = Conduct { retry: LOOK, watch: Rc::new(watch), ..Conduct::default() };
+    let options = ClientOptions { retry: POLL_INTERVAL, watch: Rc::new(watch), ..ClientOptions::default() };
     let progress = Rc::new(RefCell::new(Progress { allowed: 0, ..Progress::default() }));
-    let mut director = Director::new(world, &stage.addresses(), Rc::clone(&progress));
-    let mut leader = director.elect(&[1, 2, 3]).await?;
-    let running = client::run(world.clone(), stage.addresses(), conduct, Rc::clone(&progress));
+    let mut driver = Driver::new(world, &stage.addresses(), Rc::clone(&progress));
+    let mut leader = driver.elect(&[1, 2, 3]).await?;
+    let running = client::run(world.clone(), stage.addresses(), options, Rc::clone(&progress));
     let client =
         world.task().spawn("client", async move { running.await.map_err(|error| error.to_string()) });
-    for act in &script.acts {
-        let through = progress.borrow().allowed + act.events;
+    for phase in &script.phases {
+        let through = progress.borrow().allowed + phase.events;
         progress.borrow_mut().allowed = through;
-        director.wait(&client, |progress| progress.published == through).await?;
-        let behind = |steps: u64| (leader - 1 + steps) % NODES + 1;
-        match act.dies {
-            Dies::Follower(steps) => {
-                stage.kill(behind(steps))?;
-                stage.start(behind(steps))?;
+        driver.wait(&client, |progress| progress.published == through).await?;
+        let node_after = |steps: u64| (leader - 1 + steps) % NODES + 1;
+        match phase.victim {
+            Victim::Follower(steps) => {
+                stage.kill(node_after(steps))?;
+                stage.start(node_after(steps))?;
             }
-            Dies::Leader => {
+            Victim::Leader => {
                 stage.kill(leader)?;
-                let next = director.elect(&[behind(1), behind(2)]).await?;
+                let next = driver.elect(&[node_after(1), node_after(2)]).await?;
                 stage.start(leader)?;
                 leader = next;
             }
         }
     }
-    progress.borrow_mut().is_ending = true;
-    director.wait(&client, Progress::is_done).await?;
+    progress.borrow_mut().is_stopping = true;
+    driver.wait(&client, Progress::is_done).await?;
     client.await??;
     let (canonical, text) = &*lines.borrow();
     let duplicates = progress.borrow().duplicates;
-    Ok(Told { lines: text.clone(), digest: canonical.digest(), duplicates })
+    Ok(ScriptOutput { lines: text.clone(), digest: canonical.digest(), duplicates })
 }
 
 /// Starts elections, and waits for progress.
-struct Director<P> {
+struct Driver<P> {
     world: P,
     /// One link to each node.
     links: Vec<Link>,
-    /// Rung by all links.
-    news: Bell,
+    /// Notified by all links.
+    wakeup: Notify,
     progress: Rc<RefCell<Progress>>,
     /// Term of the last leader.
     term: u64,
@@ -156,17 +160,17 @@ struct Director<P> {
 
 /// The status of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Standing {
+struct NodeStatus {
     newest: (u64, u64),
     node: u64,
     serves: bool,
 }
 
-impl<P: Providers> Director<P> {
+impl<P: Providers> Driver<P> {
     fn new(world: &P, nodes: &[SocketAddr], progress: Rc<RefCell<Progress>>) -> Self {
-        let news = Bell::default();
-        let links = nodes.iter().map(|address| Link::to(world, *address, &news)).collect();
-        Self { world: world.clone(), links, news, progress, term: 0 }
+        let wakeup = Notify::default();
+        let links = nodes.iter().map(|address| Link::to(world, *address, &wakeup)).collect();
+        Self { world: world.clone(), links, wakeup, progress, term: 0 }
     }
 
     /// Makes one of `nodes` the leader, while the others are down, and returns it.
@@ -178,72 +182,76 @@ impl<P: Providers> Director<P> {
     async fn elect(&mut self, nodes: &[u64]) -> Result<u64> {
         let time = self.world.time().clone();
         // The delay doubles, so that an election can end on a machine of any speed.
-        let (mut ask_at, mut delay) = (time.now(), LOOK);
-        let deadline = time.now() + STUCK;
+        let (mut ask_at, mut delay) = (time.now(), POLL_INTERVAL);
+        let deadline = time.now() + PROGRESS_TIMEOUT;
         while time.now() < deadline {
-            let standings = self.ask(nodes).await?;
-            if let Some(leader) = standings.iter().find(|standing| standing.serves) {
+            let statuses = self.ask(nodes).await?;
+            if let Some(leader) = statuses.iter().find(|status| status.serves) {
                 self.term = leader.newest.0;
                 return Ok(leader.node);
             }
-            let is_open = standings.len() == nodes.len()
-                && standings.iter().all(|standing| standing.newest.0 <= self.term);
-            let best = standings.iter().max().filter(|_| is_open);
+            let is_open =
+                statuses.len() == nodes.len() && statuses.iter().all(|status| status.newest.0 <= self.term);
+            let best = statuses.iter().max().filter(|_| is_open);
             if let Some(best) = best.filter(|_| time.now() >= ask_at) {
                 let (newest_term, newest_index) = best.newest;
                 self.link(best.node).send(ToNode::Campaign { newest_term, newest_index }.encode()?);
                 ask_at = time.now() + delay;
                 delay *= 2;
             }
-            time.sleep(LOOK).await;
+            time.sleep(POLL_INTERVAL).await;
         }
-        Err(format!("none of {nodes:?} leads after {STUCK:?}").into())
+        Err(format!("none of {nodes:?} leads after {PROGRESS_TIMEOUT:?}").into())
     }
 
     /// The status of the nodes that answer in time.
-    async fn ask(&self, nodes: &[u64]) -> Result<Vec<Standing>> {
+    async fn ask(&self, nodes: &[u64]) -> Result<Vec<NodeStatus>> {
         let time = self.world.time();
-        let deadline = time.now() + PATIENCE;
+        let deadline = time.now() + RESPONSE_TIMEOUT;
         for &node in nodes {
             // Answers to earlier requests.
             while self.link(node).take().is_some() {}
             self.link(node).send(ToNode::Status.encode()?);
         }
-        let mut standings: Vec<Standing> = Vec::new();
-        while standings.len() < nodes.len() && time.now() < deadline {
+        let mut statuses: Vec<NodeStatus> = Vec::new();
+        while statuses.len() < nodes.len() && time.now() < deadline {
             for &node in nodes {
                 while let Some(frame) = self.link(node).take() {
                     if let ToClient::Status { newest_term, newest_index, serves } = ToClient::decode(&frame)?
                     {
-                        standings.retain(|standing| standing.node != node);
-                        standings.push(Standing { newest: (newest_term, newest_index), node, serves });
+                        statuses.retain(|status| status.node != node);
+                        statuses.push(NodeStatus { newest: (newest_term, newest_index), node, serves });
                     }
                 }
             }
-            let _either = time.timeout(LOOK, self.news.heard()).await;
-            if standings.len() < nodes.len() && !nodes.iter().all(|&node| self.link(node).is_open()) {
+            let _either = time.timeout(POLL_INTERVAL, self.wakeup.notified()).await;
+            if statuses.len() < nodes.len() && !nodes.iter().all(|&node| self.link(node).is_open()) {
                 break;
             }
         }
-        Ok(standings)
+        Ok(statuses)
     }
 
-    /// Waits until `holds` returns true. Fails if the client has failed, or after [`STUCK`].
+    /// Waits until `condition` returns true. Fails if the client has failed, or after [`PROGRESS_TIMEOUT`].
     async fn wait(
         &self,
         client: &impl JoinHandle<std::result::Result<(), String>>,
-        holds: impl Fn(&Progress) -> bool,
+        condition: impl Fn(&Progress) -> bool,
     ) -> Result<()> {
         let time = self.world.time();
-        let deadline = time.now() + STUCK;
-        while !holds(&self.progress.borrow()) {
+        let deadline = time.now() + PROGRESS_TIMEOUT;
+        while !condition(&self.progress.borrow()) {
             if client.is_finished() {
                 return Err(format!("the client failed: {}", self.progress.borrow().failure).into());
             }
             if time.now() > deadline {
-                return Err(format!("still waiting after {STUCK:?}: {:?}", self.progress.borrow()).into());
+                return Err(format!(
+                    "still waiting after {PROGRESS_TIMEOUT:?}: {:?}",
+                    self.progress.borrow()
+                )
+                .into());
             }
-            time.sleep(LOOK).await;
+            time.sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
@@ -253,16 +261,16 @@ impl<P: Providers> Director<P> {
     }
 }
 
-impl<P> Drop for Director<P> {
+impl<P> Drop for Driver<P> {
     fn drop(&mut self) {
         self.links.iter().for_each(Link::close);
     }
 }
 
 /// SplitMix64: Steele, Lea and Flood, "Fast splittable pseudorandom number generators", 2014.
-struct Lots(u64);
+struct Rng(u64);
 
-impl Lots {
+impl Rng {
     /// A number below `bound`, which must be small.
     fn below(&mut self, bound: u64) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -272,10 +280,10 @@ impl Lots {
     }
 }
 
-const ACTS: u64 = 4;
+const PHASES: u64 = 4;
 const NODES: u64 = 3;
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Maximum time to wait for an answer.
-const PATIENCE: Duration = Duration::from_millis(200);
-const STUCK: Duration = Duration::from_secs(300);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(200);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(300);

@@ -14,7 +14,7 @@ use samestep_provider_traits::{NetworkProvider, Providers, TaskProvider, TcpList
 use samestep_wal::TailModel;
 
 use super::Result;
-use super::link::{Bell, Link};
+use super::link::{Link, Notify};
 use super::wire::{Delivered, ToClient, ToNode};
 use crate::node::{Durability, Elections, Node, NodeOptions};
 
@@ -50,14 +50,14 @@ pub trait Watch {
     /// The node applied this entry, which resulted in this state.
     fn applied(&self, index: u64, entry: &[u8], outbox: &Outbox);
     /// The node has applied all available entries, has just started, or has installed a snapshot.
-    fn rests(&self, outbox: &Outbox);
+    fn idle(&self, outbox: &Outbox);
 }
 
 struct Unwatched;
 
 impl Watch for Unwatched {
     fn applied(&self, _: u64, _: &[u8], _: &Outbox) {}
-    fn rests(&self, _: &Outbox) {}
+    fn idle(&self, _: &Outbox) {}
 }
 
 /// Serves without end, or until the disk fails.
@@ -81,22 +81,22 @@ pub async fn serve<P: Providers>(
     let options =
         NodeOptions { id, voters, snapshot_entries, elections, checks_quorum, tail, relay, durability };
     let node = Node::open(world.storage().clone(), options).await?;
-    watch.rests(node.outbox());
+    watch.idle(node.outbox());
     let at = nodes.get(usize::try_from(id - 1)?).ok_or("no node has this number")?;
     let listener = world.network().bind(*at).await?;
-    let (news, arrived) = (Bell::default(), Rc::new(RefCell::new(Vec::new())));
-    let (acceptor, links, tell) = (world.clone(), Rc::clone(&arrived), news.clone());
+    let (wakeup, arrived) = (Notify::default(), Rc::new(RefCell::new(Vec::new())));
+    let (acceptor, links, notify) = (world.clone(), Rc::clone(&arrived), wakeup.clone());
     drop(world.task().spawn("accept", async move {
         loop {
             match listener.accept().await {
-                Ok((stream, _)) => links.borrow_mut().push(Link::over(&acceptor, stream, &tell)),
+                Ok((stream, _)) => links.borrow_mut().push(Link::over(&acceptor, stream, &notify)),
                 // The connection was gone before it was accepted, or too many files are open. Try again later.
                 Err(_) => acceptor.time().sleep(TICK).await,
             }
         }
     }));
     let others = (1..).zip(&nodes).filter(|(other, _)| *other != id);
-    let peers = others.map(|(other, address)| (other, Link::to(&world, *address, &news))).collect();
+    let peers = others.map(|(other, address)| (other, Link::to(&world, *address, &wakeup))).collect();
     let mut server = Server {
         node,
         watch,
@@ -121,10 +121,10 @@ pub async fn serve<P: Providers>(
         server.persist().await?;
         server.apply()?;
         server.node.compact().await?;
-        server.hand_out();
-        server.tell();
+        server.deliver();
+        server.reply_to_committed();
         let wait = next_tick.saturating_sub(world.time().now());
-        let _either = world.time().timeout(wait, news.heard()).await;
+        let _either = world.time().timeout(wait, wakeup.notified()).await;
     }
 }
 
@@ -243,11 +243,11 @@ impl<S: samestep_provider_traits::StorageProvider> Server<S> {
                 _ => break,
             }
         }
-        self.watch.rests(self.node.outbox());
+        self.watch.idle(self.node.outbox());
         Ok(())
     }
 
-    fn hand_out(&mut self) {
+    fn deliver(&mut self) {
         let now = Tick::new(self.tick);
         let Some((relay, outbox)) = self.node.relay() else { return };
         // The relay of a new term does not know the clients of the last one. They would wait for events forever.
@@ -278,7 +278,7 @@ impl<S: samestep_provider_traits::StorageProvider> Server<S> {
     }
 
     /// Answers clients whose records are committed.
-    fn tell(&mut self) {
+    fn reply_to_committed(&mut self) {
         let outbox = self.node.outbox();
         self.subscribing.retain(|(link, client)| match outbox.find(client, fingerprint()) {
             Some(subscription) => {

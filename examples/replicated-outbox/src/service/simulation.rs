@@ -15,7 +15,7 @@ use samestep_provider_traits::TaskProvider;
 use samestep_sim::{Chaos, FaultFamily, SimContext, Test, current_sim_seed};
 
 use super::Result;
-use super::client::{self, Conduct, Duplicates, Progress};
+use super::client::{self, ClientOptions, Duplicates, Progress};
 use super::oracle::Oracle;
 use super::server::{self, Settings};
 use crate::node::{Durability, Elections};
@@ -98,8 +98,10 @@ pub(super) fn define_members(
     });
     let _servers = servers.restarts(RESTART);
 
-    let (seen, told) = (Rc::clone(&progress), Rc::clone(&lines));
-    test.client("shop", move |context| shop(context, mistake, open_secs, Rc::clone(&seen), Rc::clone(&told)));
+    let (seen, shared_lines) = (Rc::clone(&progress), Rc::clone(&lines));
+    test.client("shop", move |context| {
+        shop(context, mistake, open_secs, Rc::clone(&seen), Rc::clone(&shared_lines))
+    });
 
     let audited = oracle.clone();
     test.finally("every node has everything", move |context| async move {
@@ -159,20 +161,20 @@ async fn shop(
     progress: Rc<RefCell<Progress>>,
     lines: Rc<RefCell<TranscriptWriter>>,
 ) -> Result<()> {
-    let ending = (Rc::clone(&progress), context.clone());
+    let stopper = (Rc::clone(&progress), context.clone());
     drop(context.task().spawn("closing time", async move {
-        ending.1.sleep(Duration::from_secs(open_secs)).await;
-        ending.0.borrow_mut().is_ending = true;
+        stopper.1.sleep(Duration::from_secs(open_secs)).await;
+        stopper.0.borrow_mut().is_stopping = true;
     }));
-    let conduct = Conduct {
+    let options = ClientOptions {
         gap: GAP,
         duplicates: if mistake == Mistake::Doubled { Duplicates::Processed } else { Duplicates::Dropped },
         watch: Rc::new(move |delivery| {
             lines.borrow_mut().delivery(delivery);
         }),
-        ..Conduct::default()
+        ..ClientOptions::default()
     };
-    client::run(context.providers(), addresses(&context), conduct, progress).await
+    client::run(context.providers(), addresses(&context), options, progress).await
 }
 
 fn addresses(context: &SimContext) -> Vec<SocketAddr> {

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use samestep_sim::{Down, NetworkFaults, NodeId, PartitionStrategy, SimWorld, WeakSimWorld, WorldConfig};
 
 use super::Result;
-use super::script::{Script, Stage, Told, perform};
+use super::script::{Script, ScriptOutput, Stage, perform};
 use super::server::{self, Settings};
 use crate::node::Elections;
 
@@ -22,7 +22,7 @@ pub fn directed() -> Settings {
 /// # Errors
 ///
 /// A message that says what failed.
-pub fn perform_simulated(config: WorldConfig, script: &Script) -> Result<Told> {
+pub fn perform_simulated(config: WorldConfig, script: &Script) -> Result<ScriptOutput> {
     let world = SimWorld::with_config(config);
     let node = |number: u64| world.add_node(&format!("node {number}"), ip(number));
     let nodes: Vec<NodeId> = (1..=NODES).map(node).collect();

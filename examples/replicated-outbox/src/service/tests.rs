@@ -20,7 +20,7 @@ use crate::service::wire::ToNode;
 /// Nothing is lost or doubled in 16 worlds, or 64 in the long mode. Every fault that the nodes must survive does occur:
 /// each kind of fault, duplicates, new leaders, snapshots from leaders.
 #[test]
-fn nothing_is_lost_or_doubled_in_simulation() {
+fn no_event_is_lost_or_duplicated_in_simulation() {
     let seeds = size(16, 64);
     let runs = Runs::default();
     let check = Check::new().seeds(seeds).without_regressions().ignore_environment();
@@ -98,9 +98,9 @@ fn a_script_gives_one_transcript_in_every_simulated_world() {
     let mut duplicates = BTreeSet::new();
     for seed in 0..size(2, 30) {
         let script = Script::new(seed);
-        let honest =
+        let fault_free =
             perform_simulated(WorldConfig::new(seed), &script).unwrap_or_else(|error| panic!("{error}"));
-        let text = String::from_utf8_lossy(&honest.lines).into_owned();
+        let text = String::from_utf8_lossy(&fault_free.lines).into_owned();
         assert_eq!(text.lines().count() as u64, script.events(), "{text}");
         for (seq, line) in (1_u64..).zip(text.lines()) {
             assert!(line.ends_with(&format!("|{seq}|DATA|delta=order {seq}")), "{line}");
@@ -108,11 +108,11 @@ fn a_script_gives_one_transcript_in_every_simulated_world() {
         let last = text.lines().last().and_then(|line| line.split('|').nth(3));
         assert_eq!(last, Some(&*(1 + script.leaders()).to_string()), "{text}");
         for world in 0..4 {
-            let told = perform_simulated(troubled(100 * seed + world), &script);
-            let told = told.unwrap_or_else(|error| panic!("script {seed}, world {world}: {error}"));
-            assert_eq!(String::from_utf8_lossy(&told.lines), text, "script {seed}, world {world}");
-            assert_eq!(told.digest, honest.digest);
-            duplicates.insert(told.duplicates);
+            let output = perform_simulated(troubled(100 * seed + world), &script);
+            let output = output.unwrap_or_else(|error| panic!("script {seed}, world {world}: {error}"));
+            assert_eq!(String::from_utf8_lossy(&output.lines), text, "script {seed}, world {world}");
+            assert_eq!(output.digest, fault_free.digest);
+            duplicates.insert(output.duplicates);
         }
     }
     assert!(duplicates.len() > 1, "all worlds had the same number of duplicates: {duplicates:?}");
@@ -120,7 +120,7 @@ fn a_script_gives_one_transcript_in_every_simulated_world() {
 
 /// Another program connects to a node by mistake. The node closes that connection, and answers others.
 #[test]
-fn a_node_survives_a_frame_that_it_does_not_know() {
+fn a_node_survives_an_unknown_frame() {
     let world = SimWorld::with_config(WorldConfig::new(1));
     let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
     let (node, client) = (world.add_node("node", ip(1)), world.add_node("client", ip(2)));

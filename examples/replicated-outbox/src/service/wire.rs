@@ -207,7 +207,7 @@ impl Delivered {
         }
     }
 
-    pub(crate) fn lend(&self) -> Delivery<'_> {
+    pub(crate) fn as_delivery(&self) -> Delivery<'_> {
         Delivery {
             subscription: self.subscription,
             fingerprint: self.fingerprint,

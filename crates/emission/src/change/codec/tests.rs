@@ -1,4 +1,4 @@
-#![expect(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
+#![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
 use proptest::prelude::*;
 
@@ -87,7 +87,7 @@ fn vectors() {
 }
 
 #[test]
-fn what_is_refused() {
+fn malformed_records_are_rejected() {
     let cases: [(&[u8], DecodeError); 9] = [
         (&[], DecodeError::Short),
         (&[0, 1], DecodeError::Version { found: 0 }),
@@ -111,7 +111,7 @@ fn what_is_refused() {
 }
 
 #[test]
-fn what_cannot_be_encoded() {
+fn invalid_changes_fail_to_encode() {
     let emit = |origin, payload| Change::Emit { target: Target::Topic(Fingerprint::new(1)), origin, payload };
     let long = vec![0; (16 << 20) + 1];
     let numberless = Some(Origin { producer: ProducerId::new(1), number: 0 });
@@ -142,7 +142,7 @@ proptest! {
     }
 
     #[test]
-    fn records_come_back(numbers in any::<[u64; 4]>(), payload in proptest::collection::vec(any::<u8>(), 0..300)) {
+    fn records_round_trip(numbers in any::<[u64; 4]>(), payload in proptest::collection::vec(any::<u8>(), 0..300)) {
         let [subscription, producer, number, through] = numbers;
         let origin = Some(Origin { producer: ProducerId::new(producer), number: number.max(1) });
         let subscription = SubscriptionId::new(subscription);

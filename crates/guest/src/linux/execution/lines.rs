@@ -69,7 +69,7 @@ mod tests {
     }
 
     #[test]
-    fn colours_are_taken_away_and_nothing_else() {
+    fn only_colour_codes_are_stripped() {
         let traced = "\u{1b}[2m0.5s\u{1b}[0m \u{1b}[1;32m INFO\u{1b}[0m sold [1m] of 2m";
         assert_eq!(without_colours(traced), "0.5s  INFO sold [1m] of 2m");
         for other in ["\u{1b}[2Jcleared", "\u{1b}[", "\u{1b}[31", "\u{1b}[\u{fc}m"] {
@@ -78,7 +78,7 @@ mod tests {
     }
 
     #[test]
-    fn a_line_without_an_end_is_cut() {
+    fn an_unterminated_line_is_cut() {
         let mut lines = Lines::default();
         let half = vec![b'x'; LINE_BYTES_MAX / 2];
         let lengths =

@@ -17,7 +17,7 @@ use crate::error::RunError;
 use crate::linux::launcher::Process;
 use crate::linux::patch::Table;
 use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
-use crate::linux::wire::{Answer, Code, Decision, Ending, Reply, Step, Turn};
+use crate::linux::wire::{Answer, Code, Decision, ExitReason, Reply, Step, Turn};
 use crate::settings::{Main, OnLine, Settings, Stop};
 use reporter::Reporter;
 use stopping::{Raced, Stopping};
@@ -48,7 +48,7 @@ pub(crate) async fn execute<P: Providers>(
     let mut process =
         Process::start(&start, table).map_err(|error| reporter.fail(RunError::Process(error)))?;
     let mut rarity = None;
-    let ending = loop {
+    let exit_reason = loop {
         let Ok(turn) = process.receive() else {
             let status = process.kill().map_err(RunError::Process)?;
             let of_child = status.code().map(|code| code - SIGNAL_EXIT_CODES).filter(|signal| *signal > 0);
@@ -96,14 +96,14 @@ pub(crate) async fn execute<P: Providers>(
                 ))
             }
             Step::Describe(_) => continue,
-            Step::End(ending) => break ending,
+            Step::End(exit_reason) => break exit_reason,
         };
         process.send(&reply).map_err(RunError::Process)?;
     };
     node.finish();
     drop(process);
-    let is_stopped = matches!(ending, Ending::Signal(SIGTERM)) && stopping.has_begun();
-    reporter.verdict(if is_stopped { Ending::Exited(0) } else { ending })
+    let is_stopped = matches!(exit_reason, ExitReason::Signal(SIGTERM)) && stopping.has_begun();
+    reporter.verdict(if is_stopped { ExitReason::Exited(0) } else { exit_reason })
 }
 
 const SIGTERM: u8 = 15;

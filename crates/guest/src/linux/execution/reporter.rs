@@ -11,7 +11,7 @@ use super::inputs;
 use super::lines::{Lines, without_colours};
 use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic};
 use crate::error::{RunError, WaitingThread};
-use crate::linux::wire::{BlockedThread, Ending, Errno, Report, Stack, Step, Stream};
+use crate::linux::wire::{BlockedThread, Errno, ExitReason, Report, Stack, Step, Stream};
 use crate::settings::{Main, OnLine, Settings};
 
 pub(super) struct Reporter<P: Providers> {
@@ -123,9 +123,9 @@ impl<P: Providers> Reporter<P> {
             message: "its message went to the program's own panic hook".to_owned(),
         }));
         // The error of a program that fails has the text of its panics.
-        let is_survived = matches!(step, Step::Wait { .. } | Step::End(Ending::Exited(0)));
+        let is_survived = matches!(step, Step::Wait { .. } | Step::End(ExitReason::Exited(0)));
         if is_survived || self.restarts || self.fails_on_panic {
-            panics.into_iter().try_for_each(|panic| self.judge(panic))?;
+            panics.into_iter().try_for_each(|panic| self.handle_panic(panic))?;
         }
         Ok(())
     }
@@ -141,15 +141,15 @@ impl<P: Providers> Reporter<P> {
         });
     }
 
-    pub(super) fn verdict(mut self, ending: Ending) -> Result<(), RunError> {
+    pub(super) fn verdict(mut self, exit_reason: ExitReason) -> Result<(), RunError> {
         let errors = self.errors();
-        if matches!(ending, Ending::Exited(1..) | Ending::Signal(_)) {
+        if matches!(exit_reason, ExitReason::Exited(1..) | ExitReason::Signal(_)) {
             self.main_panics.clear();
         }
-        Err(match ending {
-            Ending::Exited(0) => return Ok(()),
-            Ending::Exited(code) => RunError::Exited { code, errors },
-            Ending::Signal(signal) => {
+        Err(match exit_reason {
+            ExitReason::Exited(0) => return Ok(()),
+            ExitReason::Exited(code) => RunError::Exited { code, errors },
+            ExitReason::Signal(signal) => {
                 let error = RunError::Signal { signal: signal.into(), errors };
                 if self.restarts {
                     self.providers
@@ -158,10 +158,10 @@ impl<P: Providers> Reporter<P> {
                 error
             }
             // On Linux the process would hang, and no supervisor would restart it.
-            Ending::Deadlock(threads) => {
+            ExitReason::Deadlock(threads) => {
                 self.fail_if_hidden(RunError::Deadlock { threads: waiting_threads(threads) })
             }
-            Ending::NotImplemented { call, stack } => self.fail(match call_site(&stack) {
+            ExitReason::NotImplemented { call, stack } => self.fail(match call_site(&stack) {
                 // The standard library prepares a child process, such as by a socket to it.
                 CallSite { operation, caller }
                     if operation.starts_with("process::") && self.executable.is_none() =>
@@ -170,13 +170,13 @@ impl<P: Providers> Reporter<P> {
                 }
                 CallSite { caller, .. } => RunError::NotImplemented { call, caller },
             }),
-            Ending::ChildProcess { call, stack } => {
+            ExitReason::ChildProcess { call, stack } => {
                 self.fail(RunError::ChildProcess { call, caller: call_site(&stack).caller })
             }
-            Ending::NotExecutable(reason) => {
+            ExitReason::NotExecutable(reason) => {
                 self.fail(RunError::Executable { path: self.executable.clone().unwrap_or_default(), reason })
             }
-            Ending::Stuck { stack } => {
+            ExitReason::Stuck { stack } => {
                 self.fail(RunError::Stuck { caller: call_site(&stack).caller, limit: self.compute_limit })
             }
         })
@@ -245,7 +245,7 @@ impl<P: Providers> Reporter<P> {
         }
     }
 
-    fn judge(&mut self, panic: Panic) -> Result<(), RunError> {
+    fn handle_panic(&mut self, panic: Panic) -> Result<(), RunError> {
         if self.fails_on_panic {
             let Panic { thread, location, message } = panic;
             return Err(self.fail(RunError::Panicked {

@@ -263,7 +263,7 @@ mod tests {
     }
 
     #[test]
-    fn published_crates_are_passed_over() {
+    fn frames_of_published_crates_are_skipped() {
         assert_eq!(site(&[PARK, SETTLE]), ("park::park".into(), "settle at ./src/shop.rs:12:5".into()));
     }
 

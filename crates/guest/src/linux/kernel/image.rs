@@ -72,7 +72,7 @@ impl Kernel {
         }
         let below: Vec<_> =
             self.node.shares_below(path).map(String::from_utf8_lossy).map(String::from).collect();
-        let mut names = match self.invented_entry(path) {
+        let mut names = match self.synthetic_entry(path) {
             Some(Entry::Directory(names)) => names,
             None if !below.is_empty() => Vec::new(),
             other => return other,
@@ -81,7 +81,7 @@ impl Kernel {
         Some(Entry::Directory(names))
     }
 
-    fn invented_entry(&mut self, path: &[u8]) -> Option<Entry> {
+    fn synthetic_entry(&mut self, path: &[u8]) -> Option<Entry> {
         let name = &self.node.name;
         Some(match str::from_utf8(path).ok()? {
             "/dev" => Entry::directory([

@@ -143,7 +143,7 @@ impl Kernel {
         for device in [Device::Null, Device::Output(Stream::Stdout), Device::Output(Stream::Stderr)] {
             let access = if device == Device::Null { libc::O_RDWR } else { libc::O_WRONLY };
             let file = kernel.node.files.open_device(device, access);
-            kernel.install(file, 0).expect("a new process must have room for three descriptors");
+            kernel.install(file, 0).expect("a new process must have capacity for three descriptors");
         }
         kernel
     }
@@ -334,7 +334,7 @@ impl Kernel {
         Next::Sleep { deadline }
     }
 
-    /// Whether the first process would go on after a signal that asks it to end.
+    /// Whether the first process would continue after a signal that asks it to end.
     fn handles_end(&self) -> bool {
         self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_end())
             || self.node.files.has_signal_files(PROCESS_ID)

@@ -31,7 +31,7 @@ impl Kernel {
     }
 
     /// Makes the running thread ready if a thread of higher priority is. Returns whether it did.
-    pub(crate) fn give_way(&mut self, thread: ThreadId) -> bool {
+    pub(crate) fn yield_if_outranked(&mut self, thread: ThreadId) -> bool {
         let is_outranked = self.is_outranked(thread);
         if is_outranked {
             self.threads.preempt(thread);

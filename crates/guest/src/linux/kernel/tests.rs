@@ -60,7 +60,7 @@ fn a_thread_is_preempted_at_the_call_that_is_decided() {
 }
 
 #[test]
-fn a_wake_up_reaches_as_many_waiters_as_it_says() {
+fn a_wake_up_wakes_the_requested_number_of_waiters() {
     let mut kernel = kernel(1);
     for _ in 0..4 {
         kernel.add_thread(None);
@@ -130,10 +130,10 @@ fn the_end_of_a_thread_wakes_its_joiner() {
 }
 
 #[test]
-fn a_loop_that_waits_by_looking_sleeps_longer_and_longer() {
+fn a_polling_loop_backs_off_exponentially() {
     let mut kernel = kernel(1);
     let pauses: Vec<Duration> = (0..64 * 12).filter_map(|_| kernel.note_idle_call()).collect();
-    let doubled = (0..12).map(|place| Duration::from_micros(1 << u32::min(place, 10)));
+    let doubled = (0..12).map(|index| Duration::from_micros(1 << u32::min(index, 10)));
     assert_eq!(pauses, doubled.collect::<Vec<_>>());
     kernel.wake_futex(8.into(), u32::MAX, 1);
     assert_eq!(
@@ -190,7 +190,7 @@ fn a_thread_does_not_wait_before_it_has_handled_its_signal() {
 }
 
 #[test]
-fn a_blocked_signal_waits_until_it_is_free() {
+fn a_blocked_signal_is_pending_until_unblocked() {
     let mut kernel = kernel(1);
     let thread = kernel.add_thread(None);
     kernel.process.signals.set_action(TERM, handler(0));
@@ -227,7 +227,7 @@ fn ignored_signals_have_no_effect_but_the_last_one() {
 }
 
 #[test]
-fn a_handler_may_be_for_one_signal() {
+fn a_one_shot_handler_is_reset() {
     let mut kernel = kernel(1);
     let thread = kernel.add_thread(None);
     kernel.process.signals.set_action(TERM, handler(libc::SA_RESETHAND.cast_unsigned().into()));
@@ -271,7 +271,7 @@ fn a_clock_that_ran_ahead_never_goes_back() {
 }
 
 #[test]
-fn a_long_contest_needs_decisions_for_few_of_its_allocations() {
+fn long_contention_needs_decisions_for_few_allocations() {
     let mut kernel = kernel(1);
     let first = kernel.add_thread(None);
     kernel.add_thread(None);

@@ -41,7 +41,7 @@ impl<P: Providers> Task<P> {
         }
     }
 
-    /// Lets the task go on until it ends by itself.
+    /// Lets the task continue until it ends by itself.
     pub(super) fn detach(mut self) {
         self.handle = None;
     }

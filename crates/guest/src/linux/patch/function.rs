@@ -13,7 +13,7 @@ use super::{Group, Kind, Site, polling};
 #[derive(Debug)]
 pub(super) struct Found<'a> {
     pub(super) kind: Kind,
-    /// The instruction of the site, and those after it that make room for a jump.
+    /// The instruction of the site, and those after it that make space for a jump.
     pub(super) instructions: Vec<Instruction>,
     /// The bytes of `instructions`.
     pub(super) code: &'a [u8],
@@ -45,7 +45,7 @@ impl<'a> Function<'a> {
 
     /// The site at the start of the function.
     pub(super) fn entry(&self) -> Found<'a> {
-        self.found(Kind::Function, 0, self.room(0, self.instructions.len()))
+        self.found(Kind::Function, 0, self.displaced_count(0, self.instructions.len()))
     }
 
     pub(super) fn sites(&self, group: Group) -> Vec<Found<'a>> {
@@ -71,7 +71,9 @@ impl<'a> Function<'a> {
             let Some(kind) = *kind else { continue };
             match (group, matches!(kind, Kind::Counter | Kind::CounterAndCpu | Kind::Random)) {
                 (Group::Machine, true) => sites.push(self.found(kind, index, 1)),
-                (Group::Threads, false) => sites.push(self.found(kind, index, self.room(index, next_site))),
+                (Group::Threads, false) => {
+                    sites.push(self.found(kind, index, self.displaced_count(index, next_site)));
+                }
                 _ => {}
             }
             next_site = index;
@@ -80,8 +82,8 @@ impl<'a> Function<'a> {
         sites
     }
 
-    /// The number of instructions from `start` on, and before `end`, that a jump replaces. 1 if there is no room.
-    fn room(&self, start: usize, end: usize) -> usize {
+    /// The number of instructions from `start` on, and before `end`, that a jump replaces. 1 if there is no space.
+    fn displaced_count(&self, start: usize, end: usize) -> usize {
         let mut length = 0;
         for (index, instruction) in self.instructions[start..end].iter().enumerate() {
             // A function may begin with anything but a jump target, wherever its jumps lead.

@@ -78,7 +78,7 @@ pub(crate) enum Group {
     Threads,
 }
 
-/// The place of a table. Its distances are the same in each process of the file.
+/// The location of a table. Its distances are the same in each process of the file.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Layout {
     /// The test binary, whose code the kernel runs too.

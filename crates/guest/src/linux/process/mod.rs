@@ -1,9 +1,10 @@
-//! A running program: its kernel, its link to the node, and the baton that its threads hand on.
+//! A running program: its kernel, its link to the node, and the parkers of its threads.
 //!
-//! All functions here are called by the thread that has the baton, while its own system calls are the machine's.
+//! All functions here are called by the running thread, which owns the process, while its own system calls are the
+//! machine's.
 
-mod baton;
 mod page_cache;
+mod parker;
 mod preemption;
 mod scheduler;
 mod signals;
@@ -15,10 +16,10 @@ use std::sync::Arc;
 
 use crate::linux::kernel::{self, Effect, Files, Kernel, PROCESS_ID, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::wire::{
-    BlockedThread, Decision, Ending, Link, Reply, Report, Stack, Start, Step, Stream, Turn,
+    BlockedThread, Decision, ExitReason, Link, Reply, Report, Stack, Start, Step, Stream, Turn,
 };
-use baton::{Baton, Order};
 pub(crate) use page_cache::{PAGE_BYTES, PageCache, PageCaches};
+use parker::{Parker, WakeReason};
 pub(crate) use preemption::{
     choose_strategy, decide_preemption, end_round, preempt_at_site, rank, stall, visit_site,
 };
@@ -34,9 +35,9 @@ struct Process {
     page_caches: PageCaches,
     link: Link,
     machine: Machine,
-    batons: BTreeMap<ThreadId, Arc<Baton<Held>>>,
+    parkers: BTreeMap<ThreadId, Arc<Parker<ProcessRef>>>,
     /// The order for the fiber that runs next.
-    order: Order,
+    wake_reason: WakeReason,
     /// The machine's id of a thread that is about to leave the machine.
     leaving: Option<u32>,
     reports: Vec<Report>,
@@ -75,15 +76,15 @@ pub(crate) enum Threads {
     },
 }
 
-/// The process, in the hands of one thread. It lives until the node kills it.
-type Held = &'static mut Process;
+/// The process, owned by the running thread. It lives until the node kills it.
+type ProcessRef = &'static mut Process;
 
 thread_local! {
-    /// Set in the thread that has the baton.
-    static PROCESS: Cell<Option<Held>> = const { Cell::new(None) };
+    /// Set in the running thread.
+    static PROCESS: Cell<Option<ProcessRef>> = const { Cell::new(None) };
 }
 
-/// Begins the process. The calling thread has the baton until it calls [`add_first_thread`].
+/// Begins the process. The calling thread owns it until it calls [`add_first_thread`].
 pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
     let environment =
         start.environment.iter().map(|(name, value)| [&name[..], b"=", value].concat()).collect();
@@ -102,8 +103,8 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         page_caches: PageCaches::default(),
         link,
         machine,
-        batons: BTreeMap::new(),
-        order: Order::Run,
+        parkers: BTreeMap::new(),
+        wake_reason: WakeReason::Run,
         leaving: None,
         reports: Vec::new(),
         output_bytes: 0,
@@ -122,8 +123,8 @@ fn with<R>(f: impl FnOnce(&mut Process) -> R) -> R {
     result
 }
 
-fn take_process() -> Held {
-    PROCESS.take().expect("the calling thread must have the baton")
+fn take_process() -> ProcessRef {
+    PROCESS.take().expect("the calling thread must own the process")
 }
 
 /// Calls `f` with the simulated kernel, and wakes the threads whose files became ready.
@@ -172,30 +173,30 @@ pub(crate) fn write(stream: Stream, more: &[u8]) {
 }
 
 /// Ends the program.
-pub(crate) fn end(ending: Ending) -> ! {
-    with(|process| process.end(ending))
+pub(crate) fn end(exit_reason: ExitReason) -> ! {
+    with(|process| process.end(exit_reason))
 }
 
 /// Ends the program because the kernel lacks a call.
 pub(crate) fn end_not_implemented(call: String) -> ! {
-    end(Ending::NotImplemented { call, stack: stack() })
+    end(ExitReason::NotImplemented { call, stack: stack() })
 }
 
 /// Ends a function because it would begin another process.
 pub(crate) fn end_child_process(call: String) -> ! {
-    end(Ending::ChildProcess { call, stack: stack() })
+    end(ExitReason::ChildProcess { call, stack: stack() })
 }
 
 /// Ends the program because it computed beyond its limit without a system call.
 pub(crate) fn end_stuck() -> ! {
-    end(Ending::Stuck { stack: stack() })
+    end(ExitReason::Stuck { stack: stack() })
 }
 
 /// Waits to be killed. The node does that after the last turn, or when it drops the program.
 fn halt() -> ! {
     // Not `thread::park`, which needs thread-locals that an ending thread no longer has.
-    Baton::<()>::new().take();
-    unreachable!("nobody has this baton")
+    Parker::<()>::new().park();
+    unreachable!("no other thread has this parker")
 }
 
 impl Process {
@@ -206,7 +207,7 @@ impl Process {
             Reply::Signal(signal, answer) => {
                 self.kernel.handle_answer(answer);
                 if self.kernel.signal_process(PROCESS_ID, signal, None, None) == Effect::Ends {
-                    self.end(Ending::Signal(signal));
+                    self.end(ExitReason::Signal(signal));
                 }
             }
             Reply::Describe => return false,
@@ -232,9 +233,9 @@ impl Process {
         }
     }
 
-    fn end(&mut self, ending: Ending) -> ! {
+    fn end(&mut self, exit_reason: ExitReason) -> ! {
         self.kernel.node.files.reset_connections();
-        self.send(Step::End(ending));
+        self.send(Step::End(exit_reason));
         halt()
     }
 

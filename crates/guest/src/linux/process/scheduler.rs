@@ -1,4 +1,4 @@
-//! The passing of the baton between threads, and of turns to the node.
+//! Context switches between threads, and turns of the node.
 
 use std::cell::Cell;
 use std::mem::take;
@@ -8,12 +8,13 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use super::baton::{Baton, Order};
+use super::parker::{Parker, WakeReason};
 use super::{
-    Held, PROCESS, Process, Threads, end, handle_signals, report, stack, take_process, with, with_kernel,
+    PROCESS, Process, ProcessRef, Threads, end, handle_signals, report, stack, take_process, with,
+    with_kernel,
 };
 use crate::linux::kernel::{FutexWord, Next, ThreadId, Wait, Wakeup};
-use crate::linux::wire::{BlockedThread, Ending, Report, Stack, Step};
+use crate::linux::wire::{BlockedThread, ExitReason, Report, Stack, Step};
 
 thread_local! {
     static CURRENT: Cell<Option<ThreadId>> = const { Cell::new(None) };
@@ -34,27 +35,27 @@ pub(crate) fn current() -> ThreadId {
 /// A thread of the process that no thread of the machine has [entered](enter) yet.
 pub(crate) struct NewThread {
     pub(crate) id: ThreadId,
-    baton: Arc<Baton<Held>>,
+    parker: Arc<Parker<ProcessRef>>,
 }
 
-/// Adds the program's first thread, and gives it the baton.
+/// Adds the program's first thread, and unparks it.
 pub(crate) fn add_first_thread() -> NewThread {
     let first = add_thread();
     with_kernel(|kernel| {
         "main".clone_into(&mut kernel.thread(first.id).name);
         assert_eq!(kernel.choose(), Next::Run(first.id), "the only thread must run first");
     });
-    give_baton(first.id, Order::Run);
+    unpark(first.id, WakeReason::Run);
     first
 }
 
 /// Adds a thread that can run.
 pub(crate) fn add_thread() -> NewThread {
-    let (creator, baton) = (CURRENT.get(), Arc::new(Baton::new()));
+    let (creator, parker) = (CURRENT.get(), Arc::new(Parker::new()));
     with(|process| {
         let id = process.kernel.add_thread(creator);
-        process.batons.insert(id, Arc::clone(&baton));
-        NewThread { id, baton }
+        process.parkers.insert(id, Arc::clone(&parker));
+        NewThread { id, parker }
     })
 }
 
@@ -62,14 +63,14 @@ pub(crate) fn add_thread() -> NewThread {
 pub(crate) fn remove_thread(thread: ThreadId) {
     with(|process| {
         process.kernel.end_thread(thread, &(0..0));
-        process.batons.remove(&thread);
+        process.parkers.remove(&thread);
     });
 }
 
 /// Makes the calling thread of the machine the thread of the process, and blocks until the kernel chooses it.
-pub(crate) fn enter(NewThread { id, baton }: NewThread) {
+pub(crate) fn enter(NewThread { id, parker }: NewThread) {
     CURRENT.set(Some(id));
-    await_run(id, take_baton(&baton));
+    await_run(id, park(&parker));
 }
 
 /// Ends the calling thread, whose `descriptor` is the C library's. The caller must leave the machine right after it;
@@ -81,8 +82,8 @@ pub(crate) fn leave(machine_id: u32, descriptor: &Range<u64>) {
         process.leaving = Some(machine_id);
     });
     let next = choose(me);
-    with(|process| process.batons.remove(&me));
-    give_baton(next, Order::Run);
+    with(|process| process.parkers.remove(&me));
+    unpark(next, WakeReason::Run);
 }
 
 /// Makes the calling fiber, which the kernel has chosen for the first time, this thread.
@@ -96,7 +97,7 @@ pub(crate) fn leave_fiber() -> ThreadId {
     let me = current();
     with_kernel(|kernel| kernel.end_thread(me, &(0..0)));
     let next = choose(me);
-    with(|process| process.order = Order::Run);
+    with(|process| process.wake_reason = WakeReason::Run);
     next
 }
 
@@ -139,7 +140,7 @@ pub(crate) fn maybe_preempt() {
     if is_preempted {
         report_preemption();
         preempt();
-    } else if may_give_way && with(|process| process.kernel.give_way(current())) {
+    } else if may_give_way && with(|process| process.kernel.yield_if_outranked(current())) {
         report_preemption();
         switch(current());
     }
@@ -208,11 +209,11 @@ pub(super) fn report_preemption() {
     }
 }
 
-/// Hands the baton to the thread that the kernel chooses, and blocks until it comes back.
+/// Switches to the thread that the kernel chooses, and blocks until the caller is chosen again.
 pub(super) fn switch(me: ThreadId) {
     let next = choose(me);
     if next != me {
-        await_run(me, hand_over(me, next, Order::Run));
+        await_run(me, switch_to(me, next, WakeReason::Run));
     }
 }
 
@@ -222,40 +223,40 @@ fn choose(me: ThreadId) -> ThreadId {
         match with(|process| process.decided_kernel().choose()) {
             Next::Run(thread) => return thread,
             Next::Sleep { deadline } => give_turn(me, deadline),
-            Next::Deadlock => end(Ending::Deadlock(describe_all(me))),
+            Next::Deadlock => end(ExitReason::Deadlock(describe_all(me))),
         }
     }
 }
 
-fn give_baton(thread: ThreadId, order: Order) {
+fn unpark(thread: ThreadId, wake_reason: WakeReason) {
     let process = take_process();
-    process.baton(thread).give(order, process);
+    process.parker(thread).unpark(wake_reason, process);
 }
 
-fn take_baton(baton: &Baton<Held>) -> Order {
-    let (order, process) = baton.take();
+fn park(parker: &Parker<ProcessRef>) -> WakeReason {
+    let (wake_reason, process) = parker.park();
     PROCESS.set(Some(process));
-    order
+    wake_reason
 }
 
-/// Gives another thread an order, and blocks until the calling one gets its next.
-fn hand_over(me: ThreadId, thread: ThreadId, order: Order) -> Order {
+/// Wakes another thread, and blocks until the calling one is woken.
+fn switch_to(me: ThreadId, thread: ThreadId, wake_reason: WakeReason) -> WakeReason {
     if let Threads::Fibers { switch } = with(|process| process.machine.threads) {
-        with(|process| process.order = order);
+        with(|process| process.wake_reason = wake_reason);
         switch(thread);
         CURRENT.set(Some(me));
-        return with(|process| process.order);
+        return with(|process| process.wake_reason);
     }
-    let mine = with(|process| process.baton(me));
-    give_baton(thread, order);
-    take_baton(&mine)
+    let mine = with(|process| process.parker(me));
+    unpark(thread, wake_reason);
+    park(&mine)
 }
 
-/// Follows orders until the calling thread may run.
-fn await_run(me: ThreadId, mut order: Order) {
-    while let Order::Describe { reporter, lock } = order {
+/// Handles wake-ups until the calling thread may run.
+fn await_run(me: ThreadId, mut wake_reason: WakeReason) {
+    while let WakeReason::Describe { reporter, lock } = wake_reason {
         describe(me, lock, true);
-        order = hand_over(me, reporter, Order::Run);
+        wake_reason = switch_to(me, reporter, WakeReason::Run);
     }
     resume();
 }
@@ -288,15 +289,15 @@ fn describe_all(me: ThreadId) -> Vec<BlockedThread> {
         if thread == me || !records_stacks {
             describe(thread, lock, records_stacks);
         } else {
-            hand_over(me, thread, Order::Describe { reporter: me, lock });
+            switch_to(me, thread, WakeReason::Describe { reporter: me, lock });
         }
     }
     with(|process| take(&mut process.blocked))
 }
 
 impl Process {
-    fn baton(&self, thread: ThreadId) -> Arc<Baton<Held>> {
-        Arc::clone(self.batons.get(&thread).expect("a thread must have its baton until it ends"))
+    fn parker(&self, thread: ThreadId) -> Arc<Parker<ProcessRef>> {
+        Arc::clone(self.parkers.get(&thread).expect("a thread must have its parker until it ends"))
     }
 
     fn work(&mut self) -> Option<Duration> {

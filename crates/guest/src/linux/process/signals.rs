@@ -2,12 +2,12 @@
 
 use super::{Threads, current, end, with, with_kernel};
 use crate::linux::kernel::{Effect, ThreadId};
-use crate::linux::wire::Ending;
+use crate::linux::wire::ExitReason;
 
 /// The next step of a call that a signal has interrupted, if the call can be restarted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Resumption {
-    /// The handlers have run, and the call goes on.
+    /// The handlers have run, and the call continues.
     Continue,
     /// The call returns, and the program makes it again after the handler.
     Restart,
@@ -57,6 +57,6 @@ pub(crate) fn set_signal_mask(mask: u64) {
 /// Sends a signal to a thread of the process, or to whichever does not block it.
 pub(crate) fn send_signal(signal: u8, thread: Option<ThreadId>) {
     if with_kernel(|kernel| kernel.send_signal(signal, thread)) == Effect::Ends {
-        end(Ending::Signal(signal));
+        end(ExitReason::Signal(signal));
     }
 }

@@ -55,7 +55,7 @@ fn linker_variables() -> Option<&'static mut [u64]> {
     // SAFETY: the name ends with a zero byte.
     let start = unsafe { libc::dlsym(libc::RTLD_DEFAULT, c"_rtld_global_ro".as_ptr()) };
     let (mut object, mut symbol) = (MaybeUninit::uninit(), ptr::null_mut());
-    // SAFETY: both results have room.
+    // SAFETY: both result buffers are large enough.
     unsafe { libc::dladdr1(start, object.as_mut_ptr(), &raw mut symbol, RTLD_DL_SYMENT) };
     // SAFETY: with this flag, the result is null or a symbol.
     let bytes = unsafe { symbol.cast::<libc::Elf64_Sym>().as_ref() }?.st_size as usize;

@@ -12,7 +12,7 @@ use super::registers::Registers;
 use super::{calls, sites, stack};
 use crate::linux::kernel::SignalAction;
 use crate::linux::process;
-use crate::linux::wire::{Ending, Report, Stream};
+use crate::linux::wire::{ExitReason, Report, Stream};
 
 std::arch::global_asm!(
     ".pushsection .text.samestep_guest_return,\"ax\",@progbits",
@@ -123,7 +123,7 @@ pub(super) fn in_kernel_without_call<R>(f: impl FnOnce() -> R) -> R {
 pub(super) unsafe fn answer_direct_call(number: i64, given: &[u64]) -> i64 {
     let mut arguments = [0; 6];
     arguments[..given.len()].copy_from_slice(given);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     let result = in_kernel(|| unsafe { calls::answer(number, &arguments) });
     let Some(error) = i32::try_from(-result).ok().filter(|error| (1..4096).contains(error)) else {
         return result;
@@ -274,7 +274,7 @@ extern "C" fn on_crash(signal: i32, _: *mut libc::siginfo_t, context: *mut libc:
                 let bytes = format!("thread '{name}' has overflowed its stack\n").into_bytes();
                 process::report(Report::Output { stream: Stream::Stderr, bytes });
             }
-            process::end(Ending::Signal(signal.to_le_bytes()[0]))
+            process::end(ExitReason::Signal(signal.to_le_bytes()[0]))
         });
     }
     if has_overflowed {

@@ -28,7 +28,7 @@ impl Entry {
     /// They are the [`Self::offsets`] of an entry of this binary.
     pub(super) unsafe fn run(offsets: [u64; 2]) -> u8 {
         let [run, main] = offsets.map(address_of);
-        // SAFETY: the caller's promise: this is the address of a `run::<T>`.
+        // SAFETY: the caller guarantees that this is the address of a `run::<T>`.
         let run = unsafe { std::mem::transmute::<usize, fn(usize) -> u8>(run) };
         run(main)
     }

@@ -71,6 +71,6 @@ pub(super) fn set_table_address(address: usize) {
 ///
 /// The process has a table. The caller reads a group only after the test process has written it.
 pub(super) unsafe fn table() -> &'static [u8] {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     unsafe { slice::from_raw_parts(table_address() as *const u8, TABLE_BYTES) }
 }

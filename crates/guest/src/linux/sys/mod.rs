@@ -7,7 +7,7 @@
 //! - [`executable`] starts executables, which run on the fibers and processes of [`machine`].
 //!
 //! A thread of the program is either *in the program* or *in the kernel*. In the program its system calls are trapped
-//! and its heap is the fixed one. In the kernel both are the machine's. Only the thread that has the baton of
+//! and its heap is the fixed one. In the kernel both are the machine's. Only the thread that owns the
 //! [`process`](crate::linux::process) leaves the kernel, so nothing here runs twice at a time.
 
 #![expect(clippy::cast_possible_truncation, reason = "registers and addresses both have 64 bits here")]

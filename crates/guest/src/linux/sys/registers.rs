@@ -15,7 +15,7 @@ impl Registers {
     ///
     /// Linux passed `context` to a handler that still runs, and nothing else uses it.
     pub(super) unsafe fn of<'a>(context: *mut libc::ucontext_t) -> &'a mut Self {
-        // SAFETY: the caller's promise.
+        // SAFETY: the caller guarantees this.
         let registers = unsafe { &raw mut (*context).uc_mcontext.gregs };
         // SAFETY: the types have the same layout.
         unsafe { &mut *registers.cast() }

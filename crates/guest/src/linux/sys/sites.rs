@@ -36,7 +36,7 @@ pub(super) fn patch(group: Group) {
         let code = table.wrapping_add_signed(site.offset as isize);
         // A breakpoint on the second instruction of a site would corrupt the jump.
         let may_jump = !is_debugged || site.kind == Kind::Function || site.length == site.moved_length;
-        if group == Group::Threads && has_room(site) && may_jump {
+        if group == Group::Threads && fits_jump(site) && may_jump {
             let distance = (table + stub_offset).wrapping_sub(code + stub::JUMP_BYTES);
             // SAFETY: the scan has found that the stub can replace these bytes. No call is among them, so no frame of
             // this thread returns there.
@@ -66,7 +66,7 @@ pub(super) fn handle_trap(registers: &mut Registers) -> bool {
         }
     } else if let Some((index, site)) = find_site(Group::Threads, at) {
         registers.set_instruction_pointer(stub_address(index));
-        if site.kind == Kind::Atomic && !has_room(site) && dispatch::is_in_program() {
+        if site.kind == Kind::Atomic && !fits_jump(site) && dispatch::is_in_program() {
             restore_if_hot(index, site);
         }
     } else if let Some((_, site)) = find_site(Group::Machine, at) {
@@ -121,7 +121,7 @@ fn before_operation(index: usize, site: Site, registers: &mut Registers) {
         let mut caller = 0;
         if site.kind == Kind::Function {
             let slot = ptr::with_exposed_provenance_mut::<usize>(registers.stack_pointer());
-            // SAFETY: at the start of a function, its return address is on top of the stack. The trap goes on there.
+            // SAFETY: at the start of a function, its return address is on top of the stack. The trap continues there.
             caller = unsafe { slot.replace(stub_address(index) + stub::BYTES - 1) };
         } else {
             resume = stub::STEP;
@@ -148,7 +148,7 @@ fn after_operation(
     registers.set_instruction_pointer(resume);
 }
 
-/// A site without room for a jump traps at each visit. After many, it gets its instruction back.
+/// A site without space for a jump traps at each visit. After many, it gets its instruction back.
 fn restore_if_hot(index: usize, site: Site) {
     dispatch::in_kernel_without_call(|| {
         if process::with_kernel(|kernel| kernel.count_trap(index)) == TRAPS_MAX {
@@ -197,7 +197,7 @@ fn records(group: Group) -> &'static [Record] {
     patch::records(unsafe { image::table() }, group)
 }
 
-fn has_room(site: Site) -> bool {
+fn fits_jump(site: Site) -> bool {
     usize::from(site.moved_length) >= stub::JUMP_BYTES
 }
 

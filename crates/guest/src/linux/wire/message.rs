@@ -95,12 +95,12 @@ pub(crate) enum Step {
     /// The process needs decisions about threads. Time does not advance meanwhile.
     Decide(Decision),
     /// The program has ended.
-    End(Ending),
+    End(ExitReason),
 }
 
 /// The way in which a program ended.
 #[derive(Debug, Serialize, Deserialize)]
-pub(crate) enum Ending {
+pub(crate) enum ExitReason {
     Exited(u8),
     /// This signal ended the program: one that it sent itself, or a crash.
     Signal(u8),
@@ -199,7 +199,7 @@ pub(crate) enum Report {
     },
     /// A process has mapped this file of the machine as code.
     Loaded(Vec<u8>),
-    /// A process has crashed. Unless it is the first one, the program goes on.
+    /// A process has crashed. Unless it is the first one, the program continues.
     Crashed {
         process: String,
         is_first: bool,

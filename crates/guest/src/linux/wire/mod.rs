@@ -14,7 +14,7 @@ mod strategy;
 pub(crate) use decision::Decision;
 pub(crate) use link::{Link, PipeEnds};
 pub(crate) use message::{
-    Answer, BlockedThread, Clocks, Code, Ending, Event, MappedCode, NodeConfig, Reply, Report, Stack,
+    Answer, BlockedThread, Clocks, Code, Event, ExitReason, MappedCode, NodeConfig, Reply, Report, Stack,
     StackCopy, Start, Step, Stream, Turn,
 };
 pub(crate) use network::{Ends, Handle, Operation, Outcome};

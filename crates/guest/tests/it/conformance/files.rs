@@ -76,7 +76,7 @@ fn lengths_and_inodes(report: &mut Report, directory: &Path) {
     let [log, older] = ["log", "older"].map(|name| directory.join(name));
     let mut file = File::options().read(true).append(true).create(true).open(&log).unwrap();
     file.write_all(b"pears").unwrap();
-    report.add("write to a place, opened to append", file.write_at(b"figs", 0));
+    report.add("write at an offset, opened to append", file.write_at(b"figs", 0));
     report.add("all of it", fs::read_to_string(&log));
     report.add("shorter", file.set_len(3));
     report.add("longer", file.set_len(6));

@@ -147,8 +147,8 @@ fn control_messages(report: &mut Report, _: &Path) {
     report.add("two messages", call!(SYS_sendmmsg, fd(&sender), &mut messages, 2).map(|_| messages[1][7]));
     let (mut bytes, mut control) = ([0; 3], [0; 16]);
     let buffer = output(&mut bytes);
-    for room in [16, 8, 16] {
-        let mut header = message(&buffer, &mut control[..room]);
+    for capacity in [16, 8, 16] {
+        let mut header = message(&buffer, &mut control[..capacity]);
         report.add(
             "received",
             call!(SYS_recvmsg, fd(&receiver), &mut header).map(|count| (count, header[5], header[6])),

@@ -66,13 +66,13 @@ fn passed_files(report: &mut Report, _: &Path) {
     }
     near.write_all(b"rest").unwrap();
     drop(writer);
-    for room in [24, 0] {
+    for capacity in [24, 0] {
         let (mut bytes, mut control) = ([0; 16], [0_i32; 6]);
         let vector = output(&mut bytes);
-        let mut message = [0, 0, (&vector).value(), 1, (&mut control).value(), room, 0];
+        let mut message = [0, 0, (&vector).value(), 1, (&mut control).value(), capacity, 0];
         let count = call!(SYS_recvmsg, fd(&far), &mut message);
         report.add("receive", count.map(|count| (count, message[5], message[6], control[..4].to_vec())));
-        if room > 0 {
+        if capacity > 0 {
             owned::<File>(Ok(control[4].into())).write_all(b"through it").unwrap();
         }
     }
@@ -87,8 +87,8 @@ fn packets(report: &mut Report, _: &Path) {
         near.write_all(text.as_bytes()).unwrap();
     }
     drop(near);
-    for room in [16, 3, 16, 16] {
-        let mut bytes = vec![0; room];
+    for capacity in [16, 3, 16, 16] {
+        let mut bytes = vec![0; capacity];
         report.add("packet", far.read(&mut bytes).map(|count| bytes[..count].to_vec()));
     }
 }

@@ -132,7 +132,7 @@ fn unix_streams(report: &mut Report, directory: &Path) {
     drop(listener);
     let mut events = Vec::with_capacity(1);
     epoll::wait(&epoll, rustix::buffer::spare_capacity(&mut events), Some(&Timespec::default())).unwrap();
-    report.fact("events that nobody asked for", events.first().map(|event| event.flags));
+    report.fact("unrequested events", events.first().map(|event| event.flags));
     report.add("never accepted", client.read(&mut [0]));
     report.add("after the reset", client.read(&mut [0]));
 }

@@ -9,7 +9,7 @@ use clap::Args;
 use samestep_provider_traits::{JoinHandle, Providers, TaskProvider, TimeProvider};
 use samestep_replicated_outbox::runtime::{self, Program, RuntimeName};
 use samestep_replicated_outbox::service::Result;
-use samestep_replicated_outbox::service::client::{self, Conduct, Progress};
+use samestep_replicated_outbox::service::client::{self, ClientOptions, Progress};
 use samestep_replicated_outbox::service::script::Stage;
 
 use crate::processes::{ElectionsName, Nodes};
@@ -33,21 +33,21 @@ pub(crate) fn run(args: &DemoArgs) -> Result<()> {
         Some(dir) => tempfile::tempdir_in(dir)?,
         None => tempfile::tempdir()?,
     };
-    let (runtime, why) = runtime::look(args.runtime);
+    let (runtime, why) = runtime::available(args.runtime);
     if let Some(why) = why {
         println!("{why}\nGoing on with {runtime}.\n");
     }
-    let show = Show { dir: scratch.path(), kills: args.kills, runtime };
+    let show = Demo { dir: scratch.path(), kills: args.kills, runtime };
     runtime::run(runtime, &scratch.path().join("client"), 0, show)?
 }
 
-struct Show<'a> {
+struct Demo<'a> {
     dir: &'a Path,
     kills: u64,
     runtime: RuntimeName,
 }
 
-impl Program for Show<'_> {
+impl Program for Demo<'_> {
     type Output = Result<()>;
 
     async fn run<P: Providers>(self, world: P) -> Result<()> {
@@ -55,12 +55,13 @@ impl Program for Show<'_> {
     }
 }
 
-async fn show<P: Providers>(world: P, Show { dir, kills, runtime }: Show<'_>) -> Result<()> {
+async fn show<P: Providers>(world: P, Demo { dir, kills, runtime }: Demo<'_>) -> Result<()> {
     let time = world.time();
     let mut nodes = Nodes::start(dir, runtime, ElectionsName::ByTime)?;
     println!("three nodes on {runtime} at {:?}, a log on each disk", nodes.addresses());
     let progress = Rc::new(RefCell::new(Progress::default()));
-    let running = client::run(world.clone(), nodes.addresses(), Conduct::default(), Rc::clone(&progress));
+    let running =
+        client::run(world.clone(), nodes.addresses(), ClientOptions::default(), Rc::clone(&progress));
     let client =
         world.task().spawn("client", async move { running.await.map_err(|error| error.to_string()) });
     let started = time.now();
@@ -93,7 +94,7 @@ async fn show<P: Providers>(world: P, Show { dir, kills, runtime }: Show<'_>) ->
             now.processed, now.duplicates
         );
     }
-    progress.borrow_mut().is_ending = true;
+    progress.borrow_mut().is_stopping = true;
     wait(&world, &client, &progress, Progress::is_done).await?;
     client.await??;
     let took = time.now().saturating_sub(started).as_secs_f64();
@@ -109,20 +110,20 @@ async fn show<P: Providers>(world: P, Show { dir, kills, runtime }: Show<'_>) ->
     if now.processed == now.published { Ok(()) } else { Err("not everything was processed".into()) }
 }
 
-/// Waits until `holds` returns true. Fails if the client has failed, or after [`STUCK`].
+/// Waits until `condition` returns true. Fails if the client has failed, or after [`PROGRESS_TIMEOUT`].
 async fn wait<P: Providers>(
     world: &P,
     client: &impl JoinHandle<std::result::Result<(), String>>,
     progress: &Rc<RefCell<Progress>>,
-    holds: impl Fn(&Progress) -> bool,
+    condition: impl Fn(&Progress) -> bool,
 ) -> Result<()> {
-    let deadline = world.time().now() + STUCK;
-    while !holds(&progress.borrow()) {
+    let deadline = world.time().now() + PROGRESS_TIMEOUT;
+    while !condition(&progress.borrow()) {
         if client.is_finished() {
             return Err(format!("the client failed: {}", progress.borrow().failure).into());
         }
         if world.time().now() > deadline {
-            return Err(format!("still waiting after {STUCK:?}: {:?}", progress.borrow()).into());
+            return Err(format!("still waiting after {PROGRESS_TIMEOUT:?}: {:?}", progress.borrow()).into());
         }
         world.time().sleep(Duration::from_millis(2)).await;
     }
@@ -132,7 +133,7 @@ async fn wait<P: Providers>(
 /// Minimum number of events processed between two kills.
 const EVENTS_BETWEEN: u64 = 10;
 /// An election takes half a second, on a busy machine longer.
-const STUCK: Duration = Duration::from_secs(300);
+const PROGRESS_TIMEOUT: Duration = Duration::from_secs(300);
 
 #[cfg(test)]
 mod tests {
@@ -147,10 +148,10 @@ mod tests {
     /// The client fails on one of the last events, when it is already asked to end.
     #[test]
     fn the_error_of_the_client_is_reported_at_once() {
-        let dir = tempfile::tempdir().expect("there is a temporary folder");
+        let dir = tempfile::tempdir().expect("there is a temporary directory");
         let world = TokioProviders::new(dir.path(), 0);
         let failure = "event 7 was lost".to_owned();
-        let progress = Progress { failure, is_ending: true, ..Progress::default() };
+        let progress = Progress { failure, is_stopping: true, ..Progress::default() };
         let progress = Rc::new(RefCell::new(progress));
         let outcome = TokioRuntime::new().expect("the runtime starts").block_on(async {
             let client = world.task().spawn("client", async { Err(String::new()) });

@@ -45,7 +45,7 @@ pub(crate) fn run(args: &SimulateArgs, seeds: usize) -> Result<()> {
         Some(Planted::Doubled) => Mistake::Doubled,
     };
     let runs = Runs::default();
-    if names_one_run() {
+    if is_single_run_selected() {
         Check::new().run(|test| define(test, mistake, FAULT_SECS, &runs));
         return Ok(());
     }
@@ -94,7 +94,7 @@ pub(crate) fn run(args: &SimulateArgs, seeds: usize) -> Result<()> {
 
 /// A failure report names the variables that replay the run or draw it again.
 #[expect(clippy::disallowed_methods, reason = "the user selects the run")]
-fn names_one_run() -> bool {
+fn is_single_run_selected() -> bool {
     ["SIM_REPLAY", "SIM_SEED"].iter().any(|name| std::env::var_os(name).is_some())
 }
 

@@ -5,7 +5,7 @@ use std::path::Path;
 use clap::Args;
 use samestep_replicated_outbox::runtime::{self, RuntimeName};
 use samestep_replicated_outbox::service::Result;
-use samestep_replicated_outbox::service::script::{Script, Told};
+use samestep_replicated_outbox::service::script::{Script, ScriptOutput};
 use samestep_replicated_outbox::service::stage::{perform_simulated, troubled};
 use samestep_sim::WorldConfig;
 
@@ -34,13 +34,13 @@ pub(crate) fn run(dir: Option<&Path>, seed: u64) -> Result<()> {
     );
     let first = perform_simulated(WorldConfig::new(seed), &script)?;
     print!("\n{}\n", String::from_utf8_lossy(&first.lines));
-    tell("simulated, honest network", &first, &first)?;
+    report("simulated, no faults", &first, &first)?;
     for world in 1..=3 {
-        let told = perform_simulated(troubled(world), &script)?;
-        tell(&format!("simulated, network troubles of seed {world}"), &first, &told)?;
+        let output = perform_simulated(troubled(world), &script)?;
+        report(&format!("simulated, network faults of seed {world}"), &first, &output)?;
     }
     for wanted in [RuntimeName::Tokio, RuntimeName::Uring] {
-        let (runtime, why) = runtime::look(wanted);
+        let (runtime, why) = runtime::available(wanted);
         if let Some(why) = why {
             println!("{why}");
         }
@@ -49,18 +49,18 @@ pub(crate) fn run(dir: Option<&Path>, seed: u64) -> Result<()> {
             None => tempfile::tempdir()?,
         };
         let mut nodes = Nodes::start(scratch.path(), runtime, ElectionsName::OnDemand)?;
-        let told = runtime::perform(runtime, &scratch.path().join("client"), &mut nodes, &script)?;
-        tell(&format!("three processes on {runtime}, SIGKILL"), &first, &told)?;
+        let output = runtime::perform(runtime, &scratch.path().join("client"), &mut nodes, &script)?;
+        report(&format!("three processes on {runtime}, SIGKILL"), &first, &output)?;
     }
     println!("\none transcript");
     Ok(())
 }
 
-fn tell(world: &str, first: &Told, told: &Told) -> Result<()> {
-    println!("{:016x}  {world}; {} duplicates dropped", told.digest, told.duplicates);
-    if told.lines == first.lines {
+fn report(world: &str, first: &ScriptOutput, output: &ScriptOutput) -> Result<()> {
+    println!("{:016x}  {world}; {} duplicates dropped", output.digest, output.duplicates);
+    if output.lines == first.lines {
         return Ok(());
     }
-    let text = String::from_utf8_lossy(&told.lines);
+    let text = String::from_utf8_lossy(&output.lines);
     Err(format!("{world}: the transcript differs:\n{text}").into())
 }

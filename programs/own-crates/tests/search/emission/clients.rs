@@ -40,7 +40,8 @@ pub(super) async fn subscribe(node: SimContext, shared: Rc<Shared>) -> Fallible 
         let token = receiver.token().unwrap();
         socket.send(broker, Message::Resume { subscriber, connection: current, token }).await;
         let (mut heard_at, mut is_answered) = (node.time().now(), false);
-        while node.time().now() < heard_at + PATIENCE && !(is_answered && receiver.needs_reconnect()) {
+        while node.time().now() < heard_at + RESPONSE_TIMEOUT && !(is_answered && receiver.needs_reconnect())
+        {
             match socket.receive().await.map(|(_, message)| message) {
                 Some(Message::Answer { connection, answer, token })
                     if connection == current && !is_answered =>
@@ -102,4 +103,4 @@ fn is_next(receiver: &mut Receiver, delivery: &Delivery<'_>, policy: OverflowPol
 
 const IN_FLIGHT_MAX: usize = 4;
 /// Time without a heartbeat after which a subscriber reconnects.
-const PATIENCE: Duration = Duration::from_millis(700);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(700);

@@ -77,7 +77,7 @@ impl Model {
             assert!(is_whole || self.splits.contains(&(index + 1)), "the batch of record {id} is incomplete");
             assert!(newest.insert(id / WRITER_IDS, *id) < Some(*id), "record {id} is out of order");
         }
-        // Opening makes the recovered records durable.
+        // Recovery makes the recovered records durable.
         (self.durable, self.state.confirmed) = (found, state);
     }
 }

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn owners_exclude_each_other_where_their_ranges_meet() {
+    fn overlapping_ranges_of_two_owners_conflict() {
         let mut table = LockTable::default();
         assert_eq!(table.take(7, lock(ONE, 10..20, true)), Ok(()));
         assert_eq!(table.take(7, lock(TWO, 19..30, false)), Err(libc::EAGAIN));

@@ -183,7 +183,7 @@ impl Files {
         }
     }
 
-    /// The status of a file. That of a named file is from the time of its opening.
+    /// The status of a file. That of a named file is from the time when it was opened.
     pub(crate) fn stat(&self, id: FileId) -> Stat {
         let (file_type, mode, inode) = match &self.open[&id].kind {
             Kind::Named(file) => return file.stat,

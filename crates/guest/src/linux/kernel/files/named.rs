@@ -11,7 +11,7 @@ use crate::linux::wire::{Errno, FileType, Handle, Stat};
 pub(crate) struct NamedFile {
     /// The path with which it was opened, or the one that the program gave it since.
     pub(crate) path: Vec<u8>,
-    /// The status at the time of the opening.
+    /// The status when the file was opened.
     pub(crate) stat: Stat,
     /// The access mode and the status flags of open(2).
     pub(crate) flags: i32,

@@ -19,7 +19,7 @@ pub(super) struct PipeEnd {
     pub(super) inode: u64,
     /// The access mode of open(2).
     pub(super) access: i32,
-    /// If the other side was closed at the opening: the number of its ends that were opened until then.
+    /// If the other side was closed when this end was opened: the number of its ends that were opened until then.
     alone_since: Option<u64>,
 }
 
@@ -85,12 +85,12 @@ impl Files {
         if pipe.readers.is_empty() {
             return Err(libc::EPIPE);
         }
-        let room = pipe.room();
+        let free_space = pipe.free_space();
         let needed = if bytes.len() <= libc::PIPE_BUF { bytes.len() } else { 1 };
-        if room < needed {
+        if free_space < needed {
             return Err(libc::EAGAIN);
         }
-        let count = bytes.len().min(room);
+        let count = bytes.len().min(free_space);
         pipe.bytes.extend(&bytes[..count]);
         pipe.readers.clone().into_iter().for_each(|reader| self.touch(reader));
         Ok(count)
@@ -129,7 +129,7 @@ impl Pipe {
     pub(super) fn readiness(&self, end: &PipeEnd) -> u32 {
         let has_hung_up = self.writers.is_empty() && self.has_met_other_side(end);
         let reading = ready::when(!self.bytes.is_empty(), ready::IN) | ready::when(has_hung_up, ready::HUP);
-        let writing = ready::when(self.room() >= libc::PIPE_BUF, ready::OUT)
+        let writing = ready::when(self.free_space() >= libc::PIPE_BUF, ready::OUT)
             | ready::when(self.readers.is_empty(), ready::OUT | ready::ERR);
         ready::when(end.access != libc::O_WRONLY, reading)
             | ready::when(end.access != libc::O_RDONLY, writing)
@@ -139,7 +139,7 @@ impl Pipe {
         end.alone_since != Some(self.opened[if end.access == libc::O_RDONLY { WRITERS } else { READERS }])
     }
 
-    fn room(&self) -> usize {
+    fn free_space(&self) -> usize {
         PIPE_BYTES - self.bytes.len()
     }
 }

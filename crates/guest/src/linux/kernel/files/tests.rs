@@ -54,7 +54,7 @@ fn bind(files: &mut Files, socket: FileId) -> Handle {
 }
 
 #[test]
-fn a_small_write_to_a_pipe_is_whole() {
+fn a_small_write_to_a_pipe_is_atomic() {
     let mut files = files();
     let [reader, writer] = files.open_pipe();
     assert_eq!(files.write(writer, &vec![0; 65_000]), Ok(65_000));
@@ -67,7 +67,7 @@ fn a_small_write_to_a_pipe_is_whole() {
 }
 
 #[test]
-fn an_interest_is_reported_by_level_by_edge_or_once() {
+fn epoll_reports_level_triggered_edge_triggered_and_oneshot() {
     for (mode, expected) in [(0, [1, 1, 1]), (EDGE, [1, 0, 1]), (ONE_SHOT, [1, 0, 0])] {
         let mut files = files();
         let (epoll, counter) = (files.open_epoll(), files.open_event(1, false));
@@ -99,7 +99,7 @@ fn a_short_buffer_starves_no_interest() {
 }
 
 #[test]
-fn epoll_instances_nest_but_not_in_a_circle() {
+fn epoll_instances_nest_without_cycles() {
     let mut files = files();
     let (outer, inner, counter) = (files.open_epoll(), files.open_epoll(), files.open_event(0, false));
     watch(&mut files, outer, inner, IN_DATA).unwrap();
@@ -114,7 +114,7 @@ fn epoll_instances_nest_but_not_in_a_circle() {
 }
 
 #[test]
-fn a_timer_counts_the_times_that_it_expired() {
+fn a_timer_counts_its_expirations() {
     let mut files = files();
     let timer = files.open_timer(libc::CLOCK_MONOTONIC);
     let [one, two, seven] = [1, 2, 7].map(Duration::from_secs);
@@ -131,7 +131,7 @@ fn a_timer_counts_the_times_that_it_expired() {
 }
 
 #[test]
-fn a_stream_ends_half_by_half() {
+fn a_stream_supports_half_close() {
     let mut files = files();
     let (socket, handle) = connection(&mut files);
     assert_eq!(files.readiness(socket), ready::OUT);
@@ -210,7 +210,7 @@ fn connections_of_a_closed_listener_are_reset() {
 }
 
 #[test]
-fn a_connected_datagram_socket_hears_its_peer_alone() {
+fn a_connected_datagram_socket_receives_only_from_its_peer() {
     let mut files = files();
     let socket = files.open_socket(Family::V4, false);
     let port = bind(&mut files, socket);

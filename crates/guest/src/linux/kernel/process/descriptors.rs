@@ -48,8 +48,8 @@ impl Descriptors {
         self.used.get_mut(&number).ok_or(libc::EBADF)
     }
 
-    /// Fails with `EMFILE` if there is no room for `count` more.
-    pub(crate) fn check_room(&self, count: usize) -> Result<(), Errno> {
+    /// Fails with `EMFILE` if there is no space for `count` more.
+    pub(crate) fn check_capacity(&self, count: usize) -> Result<(), Errno> {
         let free = self.holes.range(..self.limit).copied().chain(self.end..self.limit);
         if free.take(count).count() < count { Err(libc::EMFILE) } else { Ok(()) }
     }
@@ -117,7 +117,7 @@ mod tests {
         for number in 0..DESCRIPTORS_MAX - 1 {
             assert_eq!(descriptors.add(FILE, 0), Ok(number));
         }
-        assert_eq!(descriptors.check_room(1), Err(libc::EMFILE));
+        assert_eq!(descriptors.check_capacity(1), Err(libc::EMFILE));
         assert_eq!(descriptors.add(FILE, 0), Err(libc::EMFILE));
     }
 }

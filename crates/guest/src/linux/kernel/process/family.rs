@@ -5,7 +5,7 @@ use std::mem::{replace, take};
 use super::signals::{Origin, SIGCHLD};
 use super::{Memory, Process, SignalAction};
 use crate::linux::kernel::{FileId, Kernel, PROCESS_ID, ThreadId};
-use crate::linux::wire::{Ending, Errno};
+use crate::linux::wire::{Errno, ExitReason};
 
 /// The way in which a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +32,7 @@ impl Exit {
     }
 }
 
-impl From<Exit> for Ending {
+impl From<Exit> for ExitReason {
     fn from(exit: Exit) -> Self {
         match exit {
             Exit::Code(code) => Self::Exited(code),

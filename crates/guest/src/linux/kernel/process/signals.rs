@@ -142,7 +142,7 @@ impl Kernel {
             return Vec::new();
         }
         self.process.signals.deferred &= mask;
-        self.show_signals(self.process.id);
+        self.update_signalfds(self.process.id);
         (1..=64).filter(|signal| free & bit(*signal) != 0).collect()
     }
 
@@ -177,7 +177,7 @@ impl Kernel {
                     self.threads.interrupt(waiter);
                 }
             }
-            self.show_signals(id);
+            self.update_signalfds(id);
             return Effect::None;
         };
         let is_harmless =
@@ -204,7 +204,7 @@ impl Kernel {
         let signals = &mut self.thread(thread).signals;
         let signal = signals.next().filter(|_| !signals.is_killed)?;
         signals.pending &= !bit(signal);
-        self.show_signals(self.process.id);
+        self.update_signalfds(self.process.id);
         let action = self.process.signals.action(signal);
         if action.has(libc::SA_RESETHAND) {
             self.process.signals.actions.remove(&signal);
@@ -222,12 +222,12 @@ impl Kernel {
         let signal = lowest(self.pending_signals(thread) & set)?;
         self.thread(thread).signals.pending &= !bit(signal);
         self.process.signals.deferred &= !bit(signal);
-        self.show_signals(self.process.id);
+        self.update_signalfds(self.process.id);
         Some((signal, self.process.signals.take_origin(signal)))
     }
 
     /// Updates the readiness of a process's signalfds.
-    pub(crate) fn show_signals(&mut self, id: u32) {
+    pub(crate) fn update_signalfds(&mut self, id: u32) {
         if self.node.files.has_signal_files(id) {
             let deferred = self.existing_process(id).signals.deferred;
             self.node.files.set_pending_signals(id, deferred | self.threads.pending_signals(id));

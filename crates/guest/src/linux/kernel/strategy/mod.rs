@@ -41,7 +41,7 @@ pub(crate) struct Plan {
     pub(crate) skipped: u16,
     /// Whether the node must decide about a preemption here.
     pub(crate) is_candidate: bool,
-    /// Whether the thread has run so many atomic operations that it may be spinning.
+    /// Whether the thread has run enough atomic operations to suggest that it spins.
     pub(crate) ends_round: bool,
 }
 
@@ -60,7 +60,7 @@ pub(super) struct Strategies {
     pub(super) spins: Spins,
     /// Decisions about the next candidates.
     pub(super) decisions: VecDeque<u64>,
-    /// Number of traps per site that has no room for a jump.
+    /// Number of traps per site that has no space for a jump.
     pub(super) traps: BTreeMap<usize, u32>,
 }
 

@@ -23,7 +23,7 @@ fn without_odds_no_visit_is_due() {
 }
 
 #[test]
-fn a_preempted_thread_runs_last_but_nobody_starves() {
+fn a_preempted_thread_runs_last_without_starving() {
     let ready @ [low, high, middle] = [0, 1, 2].map(ThreadId);
     let mut priorities = Priorities::default();
     for (thread, rank) in [(low, 1), (high, 9), (middle, 5)] {

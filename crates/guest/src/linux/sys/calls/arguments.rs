@@ -1,7 +1,7 @@
 //! The types of the arguments of system calls, and the program's memory that they point to.
 //!
 //! A pointer comes only from a register of a call, or from a structure that such a pointer leads to. The program has
-//! promised that it is valid for that call, and no other thread runs while the kernel uses it. A bad pointer of an
+//! guaranteed that it is valid for that call, and no other thread runs while the kernel uses it. A bad pointer of an
 //! executable gets `EFAULT`. So does a null pointer of a function, and another bad one ends it with SIGSEGV.
 
 use std::fmt;
@@ -204,9 +204,9 @@ impl Ptr<u8> {
         f(unsafe { std::slice::from_raw_parts_mut(self.raw(length, libc::PROT_WRITE)?, length) })
     }
 
-    /// Copies the front of `bytes` to a buffer of `room` bytes, and returns their number.
-    pub(crate) fn write_bytes(self, bytes: &[u8], room: usize) -> Result<usize, Errno> {
-        self.with_buffer(bytes.len().min(room), |buffer| {
+    /// Copies the front of `bytes` to a buffer of `capacity` bytes, and returns their number.
+    pub(crate) fn write_bytes(self, bytes: &[u8], capacity: usize) -> Result<usize, Errno> {
+        self.with_buffer(bytes.len().min(capacity), |buffer| {
             buffer.copy_from_slice(&bytes[..buffer.len()]);
             Ok(buffer.len())
         })
@@ -268,7 +268,7 @@ pub(crate) trait Buffers {
     /// Calls `f` with all bytes.
     fn gather<R>(&self, f: impl FnOnce(&[u8]) -> Result<R, Errno>) -> Result<R, Errno>;
 
-    /// Fills the buffers from the front, and returns the number of bytes that had room.
+    /// Fills the buffers from the front, and returns the number of bytes that fit.
     fn scatter(&self, bytes: &[u8]) -> Result<usize, Errno>;
 
     /// Lets `f` fill the buffers from the front. It returns the number of bytes.

@@ -142,7 +142,7 @@ pub(super) fn install_pair(
 ) -> Result<(), Errno> {
     let ends = ends.optional().ok_or(libc::EFAULT)?;
     with_kernel(|kernel| {
-        kernel.process.descriptors.check_room(2)?;
+        kernel.process.descriptors.check_capacity(2)?;
         let [one, other] = open(&mut kernel.node.files);
         ends.write([kernel.install(one, flags.0)?, kernel.install(other, flags.0)?])
     })

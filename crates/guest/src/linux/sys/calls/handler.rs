@@ -65,7 +65,7 @@ macro_rules! handler {
             #[allow(unused_variables, reason = "some calls have no argument")]
             unsafe fn call(self, registers: &[u64; 6], line: Option<&mut String>) -> Answer {
                 $(
-                    // SAFETY: the caller's promise.
+                    // SAFETY: the caller guarantees this.
                     let $name = unsafe { $type::from_register(registers[$index]) };
                 )*
                 if let Some(line) = line {

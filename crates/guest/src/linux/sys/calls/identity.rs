@@ -46,8 +46,8 @@ pub(super) fn capget(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno>
 }
 
 /// The user has no supplementary group.
-pub(super) fn getgroups(room: i32, _groups: Ptr<u32>) -> Result<u32, Errno> {
-    if room < 0 { Err(libc::EINVAL) } else { Ok(0) }
+pub(super) fn getgroups(capacity: i32, _groups: Ptr<u32>) -> Result<u32, Errno> {
+    if capacity < 0 { Err(libc::EINVAL) } else { Ok(0) }
 }
 
 /// `struct utsname` has six texts: system, host, release, version, processor and domain.

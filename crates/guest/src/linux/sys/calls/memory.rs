@@ -10,7 +10,7 @@ use super::refuse;
 use super::waiting::holding;
 use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
 use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
-use crate::linux::sys::machine::memory::{self as machine, Request, pages, pass_on};
+use crate::linux::sys::machine::memory::{self as machine, Request, forward_to_host, pages};
 use crate::linux::sys::machine::runs_executable;
 use crate::linux::wire::{Errno, Handle, Report};
 
@@ -123,7 +123,9 @@ pub(super) fn madvise(address: Ptr<u8>, length: u64, advice: i32) -> Result<(), 
 pub(super) fn msync(address: Ptr<u8>, length: u64, flags: Flags) -> Result<(), Errno> {
     machine::check_mapped(address.address(), length)?;
     // SAFETY: this only checks the arguments, as the memory has no file of the machine to write to.
-    unsafe { pass_on(libc::SYS_msync, &[address.address(), length, flags.0.cast_unsigned().into()]) }?;
+    unsafe {
+        forward_to_host(libc::SYS_msync, &[address.address(), length, flags.0.cast_unsigned().into()])
+    }?;
     let synced = |mapping: &Mapping| mapping.is_shared && flags.has(libc::MS_SYNC);
     let files: Vec<FileId> = mappings(address, length).into_iter().filter(synced).map(|it| it.file).collect();
     // Another thread may unmap the files meanwhile.

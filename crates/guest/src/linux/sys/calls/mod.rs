@@ -43,10 +43,10 @@ pub(super) static TRACES: AtomicBool = AtomicBool::new(false);
 ///
 /// # Safety
 ///
-/// The program made this call with these registers. Its thread has the baton, and is in the kernel.
+/// The program made this call with these registers. Its thread owns the process, and is in the kernel.
 pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
     let mut line = TRACES.load(Ordering::Relaxed).then(String::new);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     let answer = unsafe { table::answer(number, registers, line.as_mut()) };
     let answer = answer.unwrap_or_else(|| process::end_not_implemented(names::of_call(number)));
     if let Some(arguments) = line {

@@ -80,14 +80,14 @@ pub(super) fn epoll_ctl(
 pub(super) fn epoll_wait(
     epoll: Fd,
     events: Ptr<libc::epoll_event>,
-    room: i32,
+    capacity: i32,
     millis: i32,
 ) -> Result<usize, Errno> {
-    let room = usize::try_from(room).ok().filter(|room| *room > 0).ok_or(libc::EINVAL)?;
+    let capacity = usize::try_from(capacity).ok().filter(|capacity| *capacity > 0).ok_or(libc::EINVAL)?;
     let (epoll, deadline) = (epoll.file()?, after_millis(millis));
     let result = holding(epoll, || {
         until_ready(&[(epoll, ready::IN)], deadline, OnSignal::Fails, |kernel| {
-            let found = kernel.node.files.take_epoll_events(epoll, room)?;
+            let found = kernel.node.files.take_epoll_events(epoll, capacity)?;
             for (index, &(conditions, data)) in found.iter().enumerate() {
                 events.at(index).write(libc::epoll_event { events: conditions, u64: data })?;
             }
@@ -100,11 +100,11 @@ pub(super) fn epoll_wait(
 pub(super) fn epoll_pwait(
     epoll: Fd,
     events: Ptr<libc::epoll_event>,
-    room: i32,
+    capacity: i32,
     millis: i32,
     mask: Ptr<u64>,
 ) -> Result<usize, Errno> {
-    with_mask(mask, || epoll_wait(epoll, events, room, millis))
+    with_mask(mask, || epoll_wait(epoll, events, capacity, millis))
 }
 
 fn poll_until(files: Ptr<libc::pollfd>, count: usize, deadline: Option<Duration>) -> Result<usize, Errno> {

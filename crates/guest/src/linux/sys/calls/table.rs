@@ -18,7 +18,7 @@ macro_rules! table {
         /// The program made this call with these registers.
         pub(super) unsafe fn answer(number: i64, registers: &[u64; 6], line: Option<&mut String>) -> Option<Answer> {
             Some(match number {
-                // SAFETY: the caller's promise, and each line names the handler of its call.
+                // SAFETY: the caller guarantees this, and each line names the handler of its call.
                 $($(libc::$number => unsafe { Handler::call($module::$handler, registers, line) },)*)*
                 $($(libc::$absent)|* $(if $condition())? => Err(libc::$errno),)*
                 _ => return None,
@@ -280,7 +280,7 @@ table! {
         SYS_userfaultfd, SYS_perf_event_open, SYS_bpf, SYS_fanotify_init, SYS_name_to_handle_at,
         SYS_landlock_create_ruleset, SYS_keyctl,
     }
-    // A function that makes one of the next calls is refused, so that its author hears of it. A server has a fallback.
+    // A function that makes one of the next calls is refused, so that its author notices. A server has a fallback.
     const ENOSYS if runs_executable {
         SYS_timer_create, SYS_mincore, SYS_fchmodat2,
     }

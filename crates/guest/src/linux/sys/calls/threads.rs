@@ -2,7 +2,7 @@
 
 use super::arguments::{Flags, Ptr, Text};
 use super::refuse;
-use super::time::{after, when_shown};
+use super::time::{after, to_monotonic};
 use crate::linux::kernel::{FutexWord, PROCESSORS, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, runs_executable};
@@ -40,7 +40,7 @@ pub(super) fn futex(
     }
     let clock =
         if operation.has(libc::FUTEX_CLOCK_REALTIME) { libc::CLOCK_REALTIME } else { libc::CLOCK_MONOTONIC };
-    let deadline = |time| if command == libc::FUTEX_WAIT { after(time) } else { when_shown(clock, time) };
+    let deadline = |time| if command == libc::FUTEX_WAIT { after(time) } else { to_monotonic(clock, time) };
     let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(deadline);
     let is_shared = !operation.has(libc::FUTEX_PRIVATE_FLAG);
     match process::wait(Wait::Futex { word: identify(word), bits, is_shared }, deadline) {
@@ -170,7 +170,7 @@ pub(super) fn getpriority(_which: i32, thread: u32) -> Result<i32, Errno> {
     with_thread(thread, |thread| 20 - thread.nice)
 }
 
-/// The nice value promises no order of threads, so the schedule does not use it.
+/// The nice value guarantees no order of threads, so the schedule does not use it.
 pub(super) fn setpriority(_which: i32, thread: u32, nice: i32) -> Result<(), Errno> {
     let nice = nice.clamp(-20, 19);
     with_thread(thread, |thread| if nice < thread.nice { Err(libc::EACCES) } else { Ok(()) })??;

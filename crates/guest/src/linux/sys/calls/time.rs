@@ -39,7 +39,7 @@ pub(super) fn clock_nanosleep(
 ) -> Result<(), Errno> {
     let (time, is_absolute) = (time.duration()?, flags.has(libc::TIMER_ABSTIME));
     let relative = || after(with_kernel(|kernel| kernel.sleep_time(process::current(), time)));
-    let deadline = if is_absolute { when_shown(known(clock)?, time) } else { relative() };
+    let deadline = if is_absolute { to_monotonic(known(clock)?, time) } else { relative() };
     if process::wait(Wait::Time, Some(deadline)) != Wakeup::Interrupted {
         return Ok(());
     }
@@ -63,7 +63,7 @@ pub(super) fn timerfd_settime(
 ) -> Result<(), Errno> {
     let (file, interval, first) = (fd.file()?, new.duration()?, new.at(1).duration()?);
     let clock = with_files(|files| files.timer(file))?.clock;
-    let deadline = if flags.has(libc::TFD_TIMER_ABSTIME) { when_shown(clock, first) } else { after(first) };
+    let deadline = if flags.has(libc::TFD_TIMER_ABSTIME) { to_monotonic(clock, first) } else { after(first) };
     let before = with_files(|files| files.set_timer(file, (!first.is_zero()).then_some(deadline), interval))?;
     old.write_optional(itimerspec(before))
 }
@@ -125,7 +125,7 @@ pub(super) fn times(times: Ptr<[u64; 4]>) -> Result<u64, Errno> {
 /// The time that a clock of the program shows. A loop that only reads clocks lets time pass.
 pub(in crate::linux::sys) fn read_clock(clock: i32) -> Duration {
     process::note_idle_call();
-    shown(clock)
+    read_program_clock(clock)
 }
 
 /// The node's monotonic time.
@@ -143,11 +143,11 @@ pub(super) fn after_millis(millis: i32) -> Option<Duration> {
 }
 
 /// The node's monotonic time when a clock of the program shows `time`.
-pub(super) fn when_shown(clock: i32, time: Duration) -> Duration {
-    after(time.saturating_sub(shown(clock)))
+pub(super) fn to_monotonic(clock: i32, time: Duration) -> Duration {
+    after(time.saturating_sub(read_program_clock(clock)))
 }
 
-fn shown(clock: i32) -> Duration {
+fn read_program_clock(clock: i32) -> Duration {
     with_kernel(|kernel| match clock {
         libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_REALTIME_ALARM | libc::CLOCK_TAI => {
             kernel.clocks().wall

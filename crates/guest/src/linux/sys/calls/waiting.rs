@@ -14,9 +14,9 @@ use crate::linux::wire::{Errno, Handle, Operation, Outcome};
 pub(super) enum OnSignal {
     /// The call fails with `EINTR`.
     Fails,
-    /// The wait goes on if the handler has `SA_RESTART`.
+    /// The wait continues if the handler has `SA_RESTART`.
     MayRestart,
-    /// The wait goes on.
+    /// The wait continues.
     Continues,
 }
 

@@ -15,7 +15,7 @@ use super::{calls, heap, image, sites};
 use crate::linux::kernel::{Next, ThreadId};
 use crate::linux::patch::{EXECUTABLE_TABLE, Group, TABLE_BYTES};
 use crate::linux::process::{self, Machine, Threads, with_kernel};
-use crate::linux::wire::{Code, Ending, Link, Start};
+use crate::linux::wire::{Code, ExitReason, Link, Start};
 
 /// The state that all processes share, besides the kernel.
 struct Program {
@@ -41,7 +41,7 @@ pub(super) fn run(mut link: Link, start: &Start, table: Option<OwnedFd>) -> ! {
         Machine { threads: Threads::Fibers { switch }, stack: context::copy_stack, set_free_visits };
     process::start(link, start, machine);
     if let Err(reason) = prepared {
-        process::end(Ending::NotExecutable(reason));
+        process::end(ExitReason::NotExecutable(reason));
     }
     let (path, table) = (path.clone(), table.map(IntoRawFd::into_raw_fd));
     let program =
@@ -88,7 +88,7 @@ fn begin_thread(id: ThreadId) -> ! {
     if !program().has_started.replace(true)
         && let Err(reason) = calls::execute_first(&program().path)
     {
-        process::end(Ending::NotExecutable(reason));
+        process::end(ExitReason::NotExecutable(reason));
     }
     trap::return_to_program()
 }

@@ -36,7 +36,7 @@ pub(super) fn install() {
     }
 }
 
-/// Delivers the signals of the running thread, and lets it go on. It is in the kernel.
+/// Delivers the signals of the running thread, and lets it continue. It is in the kernel.
 pub(super) fn return_to_program() -> ! {
     // A handler would come between an atomic operation and the trap that follows it.
     if sites::PENDING.get().is_none() {
@@ -128,7 +128,7 @@ fn registers<'a>() -> &'a mut Registers {
     unsafe { &mut (*context::CURRENT.get()).user.registers }
 }
 
-/// Lets the running thread go on with its context.
+/// Lets the running thread continue with its context.
 fn resume() -> ! {
     let (context, thread_pointer) = (context::CURRENT.get(), context::with(|context| context.thread_pointer));
     dispatch::leave_kernel();

@@ -137,7 +137,7 @@ fn family_of(address: IpAddr) -> c_int {
 ///
 /// `text` ends with a zero byte, or is null.
 unsafe fn text(text: *const c_char) -> Option<String> {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     (!text.is_null()).then(|| unsafe { CStr::from_ptr(text) }.to_string_lossy().into_owned())
 }
 

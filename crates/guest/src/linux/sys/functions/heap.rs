@@ -180,7 +180,7 @@ fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
 ///
 /// The block is of the program's heap, and unused.
 unsafe fn free_own(block: *mut c_void) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     let free = || unsafe { heap::free(block.cast()) };
     if dispatch::is_in_program() { dispatch::in_kernel_briefly(free) } else { free() }
 }

@@ -76,6 +76,6 @@ unsafe extern "C-unwind" fn start_thread(pending: *mut c_void) -> *mut c_void {
     // SAFETY: `create_thread` made it for this thread.
     let Pending { thread, start, argument } = *unsafe { Box::from_raw(pending.cast::<Pending>()) };
     threads::enter(thread);
-    // SAFETY: the caller of pthread_create promised that they fit.
+    // SAFETY: the caller of pthread_create guaranteed that they fit.
     unsafe { start(argument) }
 }

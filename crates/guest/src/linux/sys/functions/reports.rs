@@ -1,4 +1,4 @@
-//! Panics and checks of the program, which its node must hear of even if the program goes on.
+//! Panics and checks of the program, which its node must learn of even if the program continues.
 
 use std::cell::Cell;
 use std::{panic, thread};

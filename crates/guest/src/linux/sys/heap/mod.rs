@@ -12,7 +12,7 @@ use std::ptr;
 
 use super::dispatch;
 use crate::linux::process;
-use crate::linux::wire::{Ending, Report, Stream};
+use crate::linux::wire::{ExitReason, Report, Stream};
 pub(super) use redirect::take_over_global_allocator;
 
 /// The process's own memory from [`BASE`]. Each power of two has its own range, so a block's address determines its
@@ -28,7 +28,7 @@ struct Range {
     used: usize,
 }
 
-/// In the range that no block is small enough for. Only the thread with the baton uses it. It has no lock, because a
+/// In the range that no block is small enough for. Only the running thread uses it. It has no lock, because a
 /// thread can be preempted at a lock.
 const HEAP: *mut Heap = BASE as *mut Heap;
 
@@ -74,12 +74,12 @@ pub(super) fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
     let Some(bytes) = bytes.max(alignment).max(BLOCK_BYTES_MIN).checked_next_power_of_two() else {
         return (ptr::null_mut(), false);
     };
-    let place = bytes.trailing_zeros() as usize;
-    if place >= RANGES {
+    let index = bytes.trailing_zeros() as usize;
+    if index >= RANGES {
         return (ptr::null_mut(), false);
     }
-    // SAFETY: the thread has the baton, and keeps it until the function returns.
-    let range = unsafe { &mut (*HEAP).ranges[place] };
+    // SAFETY: this is the running thread, and no other runs until the function returns.
+    let range = unsafe { &mut (*HEAP).ranges[index] };
     if range.free != 0 {
         let block = ptr::with_exposed_provenance_mut(range.free);
         // SAFETY: the block is free, and has this size.
@@ -90,7 +90,7 @@ pub(super) fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
     if range.used + bytes > RANGE_BYTES {
         return (ptr::null_mut(), false);
     }
-    let block = BASE + place * RANGE_BYTES + range.used;
+    let block = BASE + index * RANGE_BYTES + range.used;
     range.used += bytes;
     (ptr::with_exposed_provenance_mut(block), true)
 }
@@ -115,7 +115,7 @@ pub(super) unsafe fn free(block: *mut u8) {
         // SAFETY: the block is unused. Its pages read as zeros from now on.
         unsafe { libc::syscall(libc::SYS_madvise, block, bytes, libc::MADV_DONTNEED) };
     }
-    // SAFETY: the thread has the baton, and keeps it until the function returns.
+    // SAFETY: this is the running thread, and no other runs until the function returns.
     let range = unsafe { &mut (*HEAP).ranges[bytes.trailing_zeros() as usize] };
     // SAFETY: the block is unused, and has this size.
     unsafe { poison::fill(block, bytes, range.free) };
@@ -126,7 +126,7 @@ pub(super) unsafe fn free(block: *mut u8) {
 fn abort(reason: &str) -> ! {
     dispatch::in_kernel_without_call(|| {
         process::report(Report::Output { stream: Stream::Stderr, bytes: format!("{reason}\n").into_bytes() });
-        process::end(Ending::Signal(libc::SIGABRT.to_le_bytes()[0]))
+        process::end(ExitReason::Signal(libc::SIGABRT.to_le_bytes()[0]))
     })
 }
 
@@ -135,7 +135,7 @@ const BASE: usize = 0x2000_0000_0000;
 const RANGE_BYTES: usize = 1 << 35;
 /// For blocks of up to [`RANGE_BYTES`].
 const RANGES: usize = 36;
-/// The alignment that the C library promises.
+/// The alignment that the C library guarantees.
 const BLOCK_BYTES_MIN: usize = 16;
 /// The C library maps blocks from this size on. Without a setting, it would no longer raise its threshold by itself.
 const LIBC_MAPPED_BYTES_MIN: i32 = 1 << 22;

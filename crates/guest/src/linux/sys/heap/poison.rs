@@ -11,7 +11,7 @@ use std::slice;
 ///
 /// The block is unused, is aligned to 16 bytes, and has at least as many.
 pub(super) unsafe fn fill(block: *mut u8, bytes: usize, next: usize) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     unsafe { block.write_bytes(BYTE, bytes.min(BYTES_MAX)) };
     // SAFETY: as above.
     unsafe { header(block).write([next ^ WORD, check(block, next)]) };
@@ -23,7 +23,7 @@ pub(super) unsafe fn fill(block: *mut u8, bytes: usize, next: usize) {
 ///
 /// The block has at least 16 bytes, and is aligned to them.
 pub(super) unsafe fn is_free(block: *mut u8) -> bool {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     let [link, stored] = unsafe { header(block).read() };
     stored == check(block, link ^ WORD)
 }
@@ -35,7 +35,7 @@ pub(super) unsafe fn is_free(block: *mut u8) -> bool {
 /// [`fill`] was called with the same block and size, and the block is still unused.
 pub(super) unsafe fn take(block: *mut u8, bytes: usize) -> Option<usize> {
     static POISON: [u8; BYTES_MAX] = [BYTE; BYTES_MAX];
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     let [link, stored] = unsafe { header(block).replace([WORD; 2]) };
     // SAFETY: as above.
     let poisoned = unsafe { slice::from_raw_parts(block, bytes.min(BYTES_MAX)) };

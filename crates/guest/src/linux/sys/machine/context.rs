@@ -9,7 +9,7 @@ use crate::linux::kernel::Region;
 use crate::linux::sys::registers::Registers;
 use crate::linux::wire::{MappedCode, Stack, StackCopy};
 
-/// The state with which a thread goes on in the program.
+/// The state with which a thread continues in the program.
 #[derive(Clone, Copy, Default)]
 #[repr(C)]
 pub(in crate::linux::sys) struct Context {

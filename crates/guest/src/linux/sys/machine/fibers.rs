@@ -10,7 +10,7 @@ use std::rc::Rc;
 
 use super::context::{self, Context, SignalStack, VECTOR_BYTES_MAX};
 use super::hosts::{self, Turn};
-use super::memory::pass_on;
+use super::memory::forward_to_host;
 use crate::linux::kernel::ThreadId;
 use crate::linux::sys::registers::PAGE_BYTES;
 use crate::linux::wire::Errno;
@@ -166,10 +166,12 @@ impl Host {
         let protection = (libc::PROT_READ | libc::PROT_WRITE) as u64;
         let flags = (libc::MAP_PRIVATE | libc::MAP_ANONYMOUS | libc::MAP_NORESERVE) as u64;
         // SAFETY: Linux chooses free addresses.
-        let stack = unsafe { pass_on(libc::SYS_mmap, &[0, STACK_BYTES as u64, protection, flags, u64::MAX]) };
+        let stack =
+            unsafe { forward_to_host(libc::SYS_mmap, &[0, STACK_BYTES as u64, protection, flags, u64::MAX]) };
         let stack = stack.map_err(|_| libc::EAGAIN)?;
         // SAFETY: the first page of the new mapping is its guard.
-        unsafe { pass_on(libc::SYS_mprotect, &[stack, PAGE_BYTES as u64]) }.map_err(|_| libc::EAGAIN)?;
+        unsafe { forward_to_host(libc::SYS_mprotect, &[stack, PAGE_BYTES as u64]) }
+            .map_err(|_| libc::EAGAIN)?;
         Ok(stack as usize)
     }
 }
@@ -233,7 +235,7 @@ fn run_without_return() -> ! {
 ///
 /// Both hosts exist, and `own` does until its next turn.
 unsafe fn pass_turn(own: *const Turn, other: *const Turn) {
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     unsafe { &*other }.give();
     // SAFETY: as above.
     unsafe { &*own }.take();

@@ -8,10 +8,10 @@ use rustix::process::{
 };
 use rustix::thread::futex;
 
-use super::memory::pass_on;
+use super::memory::forward_to_host;
 use crate::linux::wire::Errno;
 
-/// The place at which a process waits for its turn. It is in the shared heap.
+/// The futex word on which a process waits for its turn. It is in the shared heap.
 #[derive(Default)]
 pub(super) struct Turn(AtomicU32);
 
@@ -63,7 +63,7 @@ pub(super) fn exit(code: i32) -> ! {
 fn clone(flags: i32, supervisor: Pid) -> Result<bool, Errno> {
     let flags = flags | libc::CLONE_FILES | libc::SIGCHLD;
     // SAFETY: the process has one thread.
-    let is_child = unsafe { pass_on(libc::SYS_clone, &[flags.cast_unsigned().into()]) }? == 0;
+    let is_child = unsafe { forward_to_host(libc::SYS_clone, &[flags.cast_unsigned().into()]) }? == 0;
     if is_child
         && (set_parent_process_death_signal(Some(Signal::KILL)).is_err() || getppid() != Some(supervisor))
     {

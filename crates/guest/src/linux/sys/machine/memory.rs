@@ -49,7 +49,7 @@ impl Request {
 ///
 /// The kernel keeps `memory` as long as a thread of this process makes calls.
 pub(in crate::linux::sys) unsafe fn manage(memory: &Memory) {
-    // SAFETY: the copy is never dropped, and the caller promises that the original outlives its uses.
+    // SAFETY: the copy is never dropped, and the caller guarantees that the original outlives its uses.
     SPACE.set(Some(ManuallyDrop::new(unsafe { ptr::read(memory) })));
     IS_MANAGED.set(true);
 }
@@ -86,8 +86,8 @@ pub(in crate::linux::sys) unsafe fn map(mut request: Request, source: Option<Sou
     let call = |Request { address, length, protection, flags, descriptor, offset }| {
         let [protection, flags, descriptor] =
             [protection, flags, descriptor].map(|it| it.cast_unsigned().into());
-        // SAFETY: the caller's promise.
-        unsafe { pass_on(libc::SYS_mmap, &[address, length, protection, flags, descriptor, offset]) }
+        // SAFETY: the caller guarantees this.
+        unsafe { forward_to_host(libc::SYS_mmap, &[address, length, protection, flags, descriptor, offset]) }
     };
     if !is_managed() {
         return call(request);
@@ -119,8 +119,8 @@ pub(in crate::linux::sys) unsafe fn map(mut request: Request, source: Option<Sou
 /// The program asked for this, or is being replaced.
 pub(in crate::linux::sys) unsafe fn unmap(address: u64, length: u64) -> Result<(), Errno> {
     let range = is_managed().then(|| allowed(address, length).map_err(|_| libc::EINVAL)).transpose()?;
-    // SAFETY: the caller's promise.
-    unsafe { pass_on(libc::SYS_munmap, &[address, length]) }?;
+    // SAFETY: the caller guarantees this.
+    unsafe { forward_to_host(libc::SYS_munmap, &[address, length]) }?;
     range.inspect(|range| drop(with(|space| space.remove(range))));
     Ok(())
 }
@@ -136,8 +136,8 @@ pub(in crate::linux::sys) unsafe fn remap(
 ) -> Result<u64, Errno> {
     let call = |flags: i32, target| {
         let arguments = [old.start, old.end - old.start, length, flags.cast_unsigned().into(), target];
-        // SAFETY: the caller's promise.
-        unsafe { pass_on(libc::SYS_mremap, &arguments) }
+        // SAFETY: the caller guarantees this.
+        unsafe { forward_to_host(libc::SYS_mremap, &arguments) }
     };
     if !is_managed() {
         return call(flags, target);
@@ -174,8 +174,8 @@ pub(in crate::linux::sys) unsafe fn remap(
 /// The program asked for this, or is being loaded.
 pub(in crate::linux::sys) unsafe fn protect(address: u64, length: u64, protection: i32) -> Result<(), Errno> {
     check_mapped(address, length)?;
-    // SAFETY: the caller's promise.
-    unsafe { pass_on(libc::SYS_mprotect, &[address, length, protection.cast_unsigned().into()]) }?;
+    // SAFETY: the caller guarantees this.
+    unsafe { forward_to_host(libc::SYS_mprotect, &[address, length, protection.cast_unsigned().into()]) }?;
     if is_managed() {
         with(|space| space.protect(&pages(address, length), protection));
     }
@@ -196,8 +196,8 @@ pub(in crate::linux::sys) unsafe fn advise(address: u64, length: u64, advice: i3
         0..=libc::MADV_PAGEOUT => return Ok(()),
         _ => return Err(libc::EINVAL),
     };
-    // SAFETY: the caller's promise.
-    unsafe { pass_on(libc::SYS_madvise, &[address, length, advice.cast_unsigned().into()]) }.map(drop)
+    // SAFETY: the caller guarantees this.
+    unsafe { forward_to_host(libc::SYS_madvise, &[address, length, advice.cast_unsigned().into()]) }.map(drop)
 }
 
 /// Moves the end of the heap if it can, and returns the end.
@@ -207,15 +207,15 @@ pub(in crate::linux::sys) unsafe fn advise(address: u64, length: u64, advice: i3
 /// The program made this call of brk(2).
 pub(in crate::linux::sys) unsafe fn set_break(end: u64) -> Result<u64, Errno> {
     if !is_managed() {
-        // SAFETY: the caller's promise.
-        return unsafe { pass_on(libc::SYS_brk, &[end]) };
+        // SAFETY: the caller guarantees this.
+        return unsafe { forward_to_host(libc::SYS_brk, &[end]) };
     }
     let before = with(|space| space.program_break);
     let (old, new) = (pages(0, before).end, pages(0, end).end);
     let is_moved = AddressSpace::HEAP.contains(&end)
         && if new > old {
             let request = Request::zeros(old..new, libc::PROT_READ | libc::PROT_WRITE);
-            // SAFETY: the caller's promise.
+            // SAFETY: the caller guarantees this.
             unsafe { map(Request { flags: request.flags | libc::MAP_FIXED_NOREPLACE, ..request }, None) }
                 .is_ok()
         } else {
@@ -243,10 +243,10 @@ pub(in crate::linux::sys) fn pages(start: u64, length: u64) -> Range<u64> {
 /// # Safety
 ///
 /// It concerns the memory or the signal handlers of this process alone, and leaves the kernel's own intact.
-pub(in crate::linux::sys) unsafe fn pass_on(number: i64, given: &[u64]) -> Result<u64, Errno> {
+pub(in crate::linux::sys) unsafe fn forward_to_host(number: i64, given: &[u64]) -> Result<u64, Errno> {
     let mut all = [0; 6];
     all[..given.len()].copy_from_slice(given);
-    // SAFETY: the caller's promise.
+    // SAFETY: the caller guarantees this.
     match unsafe { libc::syscall(number, all[0], all[1], all[2], all[3], all[4], all[5]) } {
         -1 => Err(Error::last_os_error().raw_os_error().unwrap_or(libc::EIO)),
         result => Ok(result.cast_unsigned()),

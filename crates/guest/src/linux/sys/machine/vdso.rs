@@ -5,7 +5,7 @@
 use std::time::Duration;
 use std::{io, ptr};
 
-use super::memory::pass_on;
+use super::memory::forward_to_host;
 use crate::linux::kernel::AddressSpace;
 use crate::linux::sys::registers::PAGE_BYTES;
 
@@ -98,14 +98,16 @@ pub(in crate::linux::sys) fn map() -> io::Result<()> {
     let [data, code] =
         [libc::PROT_WRITE, libc::PROT_EXEC].map(|it| (libc::PROT_READ | it).cast_unsigned().into());
     // SAFETY: the flags refuse a range that is in use.
-    unsafe { pass_on(libc::SYS_mmap, &[ADDRESS, 2 * page, data, flags.cast_unsigned().into(), u64::MAX]) }
-        .map_err(io::Error::from_raw_os_error)?;
+    unsafe {
+        forward_to_host(libc::SYS_mmap, &[ADDRESS, 2 * page, data, flags.cast_unsigned().into(), u64::MAX])
+    }
+    .map_err(io::Error::from_raw_os_error)?;
     // SAFETY: the page was just mapped.
     unsafe {
         ptr::with_exposed_provenance_mut::<[u8; CODE_BYTES]>(ADDRESS as usize).write(samestep_guest_vdso);
     };
     // SAFETY: as above.
-    unsafe { pass_on(libc::SYS_mprotect, &[ADDRESS, page, code]) }
+    unsafe { forward_to_host(libc::SYS_mprotect, &[ADDRESS, page, code]) }
         .map(drop)
         .map_err(io::Error::from_raw_os_error)
 }

@@ -1,4 +1,4 @@
-//! The opening of connections: listen(2), connect(2) and accept(2).
+//! Connection setup: listen(2), connect(2) and accept(2).
 
 use std::collections::VecDeque;
 use std::mem::replace;
@@ -15,7 +15,7 @@ pub(super) struct Listener {
     /// Connections that wait for accept(2). Each is a socket with one reference.
     arrived: VecDeque<FileId>,
     backlog: usize,
-    /// Sockets of this kernel that connect when the backlog has room.
+    /// Sockets of this kernel that connect when the backlog has space.
     waiting: VecDeque<FileId>,
 }
 
@@ -203,7 +203,7 @@ impl Files {
         self.fill_backlog(listener);
     }
 
-    /// Connects waiting sockets while the backlog has room, and asks the node for more.
+    /// Connects waiting sockets while the backlog has space, and asks the node for more.
     fn fill_backlog(&mut self, listener: FileId) {
         while !self.listener(listener).is_full()
             && let Some(client) = self.listener(listener).waiting.pop_front()

@@ -168,10 +168,10 @@ impl Files {
         bytes: Vec<u8>,
     ) {
         let is_remote = !self.network.is_local(source.ip());
-        let room = self.find_socket(id).map_or(0, |socket| socket.options.receive_bytes());
+        let capacity = self.find_socket(id).map_or(0, |socket| socket.options.receive_bytes());
         // A full queue drops the datagram. The node has done so for those that come from it.
         if let Ok(own) = self.datagrams(id)
-            && (is_remote || own.queued_bytes < room)
+            && (is_remote || own.queued_bytes < capacity)
         {
             own.push(Datagram { source: Address::Internet(source), header: Some(header), bytes });
             self.touch(id);
@@ -235,8 +235,8 @@ impl Files {
 
     fn send_unix(&mut self, id: FileId, bytes: &[u8], receiver: FileId) -> Result<(), Errno> {
         let socket = self.existing_socket(id);
-        let (source, room) = (socket.address(), socket.options.send_bytes());
-        if bytes.len() > room {
+        let (source, capacity) = (socket.address(), socket.options.send_bytes());
+        if bytes.len() > capacity {
             return Err(libc::EMSGSIZE);
         }
         let Ok(other) = self.datagrams(receiver) else {
@@ -250,7 +250,7 @@ impl Files {
         if other.is_read_shut {
             return Err(libc::EPIPE);
         }
-        if other.queued_bytes >= room {
+        if other.queued_bytes >= capacity {
             other.blocked_senders.insert(id);
             self.datagrams(id)?.is_blocked = true;
             return Err(libc::EAGAIN);

@@ -64,7 +64,7 @@ impl Options {
             (IPPROTO_TCP, libc::TCP_KEEPCNT) => (Range::Within(1, 127), 9),
             (IPPROTO_TCP, libc::TCP_USER_TIMEOUT) => (Range::Within(0, i32::MAX), 0),
             // With `IP_FREEBIND`, a bind to a foreign address still fails, so the program notices. The options from
-            // `IPV6_DONTFRAG` on concern the size, timing and route of packets. No value promises a program anything.
+            // `IPV6_DONTFRAG` on concern the size, timing and route of packets. No value gives a program a guarantee.
             (
                 SOL_SOCKET,
                 libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE | libc::SO_BROADCAST,

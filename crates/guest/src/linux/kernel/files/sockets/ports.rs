@@ -136,15 +136,15 @@ impl Files {
         willing.nth(index)
     }
 
-    /// Asks the node for the next connection or datagram, if a socket of the port has room for it.
+    /// Asks the node for the next connection or datagram, if a socket of the port has space for it.
     pub(super) fn request_arrival(&mut self, handle: Handle) {
         let Some(port) = self.network.ports.all.get(&handle) else { return };
-        let has_room = |id: &FileId| match self.find_socket(*id).map(|socket| &socket.state) {
+        let has_space = |id: &FileId| match self.find_socket(*id).map(|socket| &socket.state) {
             Some(State::Listening(listener)) => listener.wants_remote(),
             Some(State::Datagrams(datagrams)) => datagrams.wants_remote(),
             _ => false,
         };
-        if port.request.is_some() || !port.sockets.iter().any(has_room) {
+        if port.request.is_some() || !port.sockets.iter().any(has_space) {
             return;
         }
         let request = if port.is_stream {

@@ -87,8 +87,8 @@ impl Connection {
     /// Reads the next bytes, up to the end of the next message. The rest of a packet is dropped.
     fn take(&mut self, buffer: &mut [u8], is_peek: bool, has_boundaries: bool) -> Received {
         let limit = self.messages.front().map_or(usize::MAX, |message| message.bytes.end - self.taken);
-        let room = buffer.len().min(limit);
-        let count = take_bytes(&mut self.received, &mut buffer[..room], is_peek);
+        let free_space = buffer.len().min(limit);
+        let count = take_bytes(&mut self.received, &mut buffer[..free_space], is_peek);
         let length = if has_boundaries && !self.messages.is_empty() { limit } else { count };
         let mut files = Vec::new();
         if !is_peek {
@@ -131,7 +131,7 @@ impl Files {
         buffer: &mut [u8],
         is_peek: bool,
     ) -> Result<Received, Errno> {
-        // As on Linux, a writer hears of new room only if it had none.
+        // As on Linux, a writer is notified of free space only if it had none.
         let was_full = match self.connection(id).peer {
             Peer::Local(peer) => self.find_socket(peer).is_some_and(|writer| self.is_full(writer)),
             _ => false,
@@ -172,7 +172,7 @@ impl Files {
     }
 
     pub(super) fn write_stream(&mut self, id: FileId, bytes: &[u8]) -> Result<usize, Errno> {
-        let room = self.find_socket(id).map_or(0, |socket| self.room(socket));
+        let free_space = self.find_socket(id).map_or(0, |socket| self.free_space(socket));
         let socket = self.existing_socket(id);
         let Socket { state: State::Connected(connection), error, family, options, .. } = socket else {
             return Err(libc::ENOTCONN);
@@ -183,7 +183,7 @@ impl Files {
         if !connection.can_write {
             return Err(libc::EPIPE);
         }
-        let count = bytes.len().min(room);
+        let count = bytes.len().min(free_space);
         let is_packet = options.has_boundaries && !bytes.is_empty();
         if is_packet && bytes.len() > options.send_bytes() {
             return Err(libc::EMSGSIZE);
@@ -196,7 +196,7 @@ impl Files {
                 remote.unsent += count;
                 let handle = remote.handle;
                 self.requests.send(handle, &bytes[..count]);
-                self.set_full(id, count == room);
+                self.set_full(id, count == free_space);
             }
             &mut Peer::Local(peer) => {
                 self.connection(peer).received.extend(&bytes[..count]);
@@ -292,7 +292,7 @@ impl Files {
         self.network.full_connections > 0
     }
 
-    /// Asks the node for the next bytes of a connection, if it has room for them.
+    /// Asks the node for the next bytes of a connection, if it has space for them.
     pub(super) fn request_bytes(&mut self, id: FileId) {
         let Socket { state: State::Connected(connection), options, .. } = self.existing_socket(id) else {
             return;
@@ -343,23 +343,23 @@ impl Files {
 
     pub(super) fn stream_readiness(&self, socket: &Socket, connection: &Connection) -> u32 {
         let has_ended = connection.end.is_some() || !connection.can_read;
-        let has_room = match &connection.peer {
+        let has_space = match &connection.peer {
             Peer::Remote(remote) => !remote.is_full,
             _ => !self.is_full(socket),
         };
         ready::when(!connection.received.is_empty(), ready::IN)
             | ready::when(has_ended, ready::IN | ready::RDHUP)
-            | ready::when(has_room || !connection.can_write, ready::OUT)
+            | ready::when(has_space || !connection.can_write, ready::OUT)
             | ready::when(has_ended && !connection.can_write, ready::HUP)
     }
 
-    /// Whether a write may have to wait. A packet needs room for all its bytes.
+    /// Whether a write may have to wait. A packet needs space for all its bytes.
     fn is_full(&self, socket: &Socket) -> bool {
-        self.room(socket) < if socket.options.has_boundaries { socket.options.send_bytes() } else { 1 }
+        self.free_space(socket) < if socket.options.has_boundaries { socket.options.send_bytes() } else { 1 }
     }
 
     /// Bytes that a write can take now.
-    fn room(&self, socket: &Socket) -> usize {
+    fn free_space(&self, socket: &Socket) -> usize {
         let State::Connected(connection) = &socket.state else { return 0 };
         let own = socket.options.send_bytes();
         match &connection.peer {
@@ -399,4 +399,4 @@ impl Files {
 }
 
 const KEEP_ALIVE_WARNING: &str = "only the simulator's keep-alive ended a read whose peer was gone; on Linux it waits \
-    for ever. Set a time-out or SO_KEEPALIVE, and test it with `Program::linux_keep_alive`";
+    forever. Set a timeout or SO_KEEPALIVE, and test it with `Program::linux_keep_alive`";

@@ -128,7 +128,7 @@ pub(crate) fn seek(file: FileId, distance: i64, whence: i32) -> Result<u64, Errn
     set_position(file, position).map(|()| position)
 }
 
-/// The present status of any open file. That of a directory is from the time of its opening.
+/// The present status of any open file. That of a directory is from the time when it was opened.
 pub(crate) fn stat(file: FileId) -> Result<Stat, Errno> {
     match snapshot(file).map(|named| named.contents) {
         Ok(Contents::Disk(handle)) => ask_file(handle, FileRequest::Stat).and_then(into_stat),
@@ -237,7 +237,7 @@ fn with_cache<R>(
     with_page_caches(|caches, _| caches.get(file.stat.inode).map(f)).transpose().map_err(errno)
 }
 
-/// `O_DIRECT` needs whole sectors. It promises no durability, so it changes nothing else.
+/// `O_DIRECT` needs whole sectors. It guarantees no durability, so it changes nothing else.
 fn check_alignment(file: &NamedFile, buffers: &[IoVec], offset: Option<u64>) -> Result<(), Errno> {
     let mut numbers = buffers.iter().flat_map(|part| [part.base.address(), part.length as u64]).chain(offset);
     let is_refused =

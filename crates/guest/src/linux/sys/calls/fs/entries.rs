@@ -66,13 +66,18 @@ pub(crate) fn symlinkat(target: Text, directory: Fd, path: Text) -> Result<(), E
     create(&Path::at(directory, path)?, &NewEntry::Symlink { target })
 }
 
-pub(crate) fn readlink(path: Text, buffer: Ptr<u8>, room: usize) -> Result<usize, Errno> {
-    readlinkat(Fd::CWD, path, buffer, room)
+pub(crate) fn readlink(path: Text, buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
+    readlinkat(Fd::CWD, path, buffer, capacity)
 }
 
-pub(crate) fn readlinkat(directory: Fd, path: Text, buffer: Ptr<u8>, room: usize) -> Result<usize, Errno> {
+pub(crate) fn readlinkat(
+    directory: Fd,
+    path: Text,
+    buffer: Ptr<u8>,
+    capacity: usize,
+) -> Result<usize, Errno> {
     let path = Path::at(directory, path)?;
-    buffer.write_bytes(&path.resolve(Follow::unless(!path.names_directory()), Resolved::read_link)?, room)
+    buffer.write_bytes(&path.resolve(Follow::unless(!path.names_directory()), Resolved::read_link)?, capacity)
 }
 
 pub(crate) fn unlink(path: Text) -> Result<(), Errno> {

@@ -1,4 +1,4 @@
-//! The opening of files, and the calls on directories.
+//! open(2), and the calls on directories.
 
 use std::fs::File;
 use std::sync::Arc;
@@ -32,13 +32,13 @@ pub(crate) fn openat(directory: Fd, path: Text, flags: Flags, mode: Mode) -> Res
         return Err(libc::EOPNOTSUPP);
     }
     let path = Path::at(directory, path)?;
-    with_kernel(|kernel| kernel.process.descriptors.check_room(1))?;
+    with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
     let file = open_file(&path, flags, mode).inspect_err(|errno| report_failure(&path, *errno))?;
     with_kernel(|kernel| kernel.install(file, flags.0))
 }
 
 /// Records have 8 bytes each for a number and a position, a length, a type, and the name.
-pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, room: usize) -> Result<usize, Errno> {
+pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
     let file = fd.file()?;
     holding(file, || {
         let entries = entries(file)?;
@@ -47,11 +47,11 @@ pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, room: usize) -> Result<usize, 
             for (name, file_type) in entries.iter().skip(*position as usize) {
                 let length = (RECORD_HEAD_BYTES + name.len() + 1).next_multiple_of(8);
                 let end = records.len() + length;
-                if end > room {
+                if end > capacity {
                     return if records.is_empty() {
                         Err(libc::EINVAL)
                     } else {
-                        buffer.write_bytes(&records, room)
+                        buffer.write_bytes(&records, capacity)
                     };
                 }
                 *position += 1;
@@ -62,15 +62,15 @@ pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, room: usize) -> Result<usize, 
                 records.extend_from_slice(name);
                 records.resize(end, 0);
             }
-            buffer.write_bytes(&records, room)
+            buffer.write_bytes(&records, capacity)
         })
     })
 }
 
-pub(crate) fn getcwd(buffer: Ptr<u8>, room: usize) -> Result<usize, Errno> {
+pub(crate) fn getcwd(buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
     let mut path = Resolved::of_open_file(with_kernel(|kernel| kernel.process.directory.clone())).absolute();
     path.push(0);
-    if room < path.len() { Err(libc::ERANGE) } else { buffer.write_bytes(&path, room) }
+    if capacity < path.len() { Err(libc::ERANGE) } else { buffer.write_bytes(&path, capacity) }
 }
 
 pub(crate) fn chdir(path: Text) -> Result<(), Errno> {
@@ -250,9 +250,9 @@ fn add_checked(
     contents: Contents,
     is_permitted: bool,
 ) -> Result<FileId, Errno> {
-    const OF_OPENING: i32 =
+    const CREATION_FLAGS: i32 =
         libc::O_CREAT | libc::O_EXCL | libc::O_NOCTTY | libc::O_TRUNC | libc::O_CLOEXEC | libc::O_NONBLOCK;
-    let status = flags.0 & !OF_OPENING | LARGE_FILE;
+    let status = flags.0 & !CREATION_FLAGS | LARGE_FILE;
     let file = NamedFile { path: path.path.clone(), stat, flags: status, contents, position: 0 };
     let refusal = match stat.file_type {
         FileType::Directory if flags.has(libc::O_ACCMODE | libc::O_CREAT) => Some(libc::EISDIR),

@@ -241,7 +241,7 @@ impl Resolved {
         self.is_in_image() && matches!(self.image_entry(), Ok((Entry::Shared(..), _)))
     }
 
-    /// The descriptor for which this path in `/proc` stands.
+    /// The descriptor named by this path in `/proc`.
     fn descriptor(&self) -> Option<Fd> {
         match self.is_in_image().then(|| self.image_entry())? {
             Ok((Entry::Descriptor(number), _)) => Some(Fd(number)),

@@ -21,10 +21,10 @@ pub(super) fn read(address: Ptr<u8>, length: u32, family: Family) -> Result<Addr
     }
 }
 
-/// Writes a `struct sockaddr`, cut to `room` bytes, unless `address` is null. Returns its whole length.
+/// Writes a `struct sockaddr`, cut to `capacity` bytes, unless `address` is null. Returns its whole length.
 pub(super) fn write(
     address: Ptr<u8>,
-    room: u32,
+    capacity: u32,
     value: Option<&Address>,
     family: Family,
 ) -> Result<u32, Errno> {
@@ -36,7 +36,7 @@ pub(super) fn write(
     };
     address
         .optional()
-        .map_or(Ok(0), |address| address.write_bytes(&bytes, room as usize).map(|_| bytes.len() as u32))
+        .map_or(Ok(0), |address| address.write_bytes(&bytes, capacity as usize).map(|_| bytes.len() as u32))
 }
 
 /// Like [`write()`], for the calls that read and write the length at an address of its own.
@@ -83,7 +83,7 @@ fn decode(bytes: &[u8]) -> Result<Address, Errno> {
     match i32::from(u16::from_ne_bytes(*family)) {
         libc::AF_UNIX => {
             // The names of files end at a zero byte. Others begin with one.
-            let end = rest.iter().skip(1).position(|byte| *byte == 0).map(|place| place + 1);
+            let end = rest.iter().skip(1).position(|byte| *byte == 0).map(|index| index + 1);
             let end = end.filter(|_| rest.first() != Some(&0));
             Ok(Address::Unix(rest[..end.unwrap_or(rest.len())].to_owned()))
         }
@@ -132,7 +132,7 @@ mod tests {
     use super::{Address, decode, encode};
 
     #[test]
-    fn addresses_survive_the_way() {
+    fn addresses_round_trip() {
         let internet = ["10.0.0.1:80", "[2001:db8::1]:65535", "0.0.0.0:0"]
             .map(|address| Address::Internet(address.parse().unwrap()));
         let unix = [&b""[..], b"/run/shop", b"\0abstract\0name"].map(|name| Address::Unix(name.to_owned()));
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn a_mapped_address_is_of_the_older_family() {
+    fn an_ipv4_mapped_address_decodes_as_ipv4() {
         let mapped = encode(&Address::Internet("[::ffff:10.0.0.1]:80".parse().unwrap()));
         assert_eq!(decode(&mapped), Ok(Address::Internet("10.0.0.1:80".parse().unwrap())));
     }

@@ -128,7 +128,7 @@ pub(crate) fn recvmmsg(
     timeout: Ptr<libc::timespec>,
 ) -> Result<usize, Errno> {
     if timeout.optional().is_some() {
-        refuse("recvmmsg", "a time-out");
+        refuse("recvmmsg", "a timeout");
     }
     for_each_message(messages, count, |index, message| {
         let later = if index > 0 && flags.has(libc::MSG_WAITFORONE) { libc::MSG_DONTWAIT } else { 0 };
@@ -231,10 +231,10 @@ fn receive_all(file: FileId, buffers: &[IoVec], flags: Flags) -> Result<Received
     Ok(Received { count: buffers.scatter(&bytes[..count])?, length: count, ..Received::default() })
 }
 
-/// Gives received files descriptors, as many as a control buffer of `room` bytes can name. Closes the others.
-fn install_files(files: &[FileId], room: usize, flags: Flags) -> Vec<[u8; 4]> {
+/// Gives received files descriptors, as many as a control buffer of `capacity` bytes can name. Closes the others.
+fn install_files(files: &[FileId], capacity: usize, flags: Flags) -> Vec<[u8; 4]> {
     let (named, others) =
-        files.split_at(files.len().min(room.saturating_sub(CONTROL_HEAD_BYTES) / size_of::<i32>()));
+        files.split_at(files.len().min(capacity.saturating_sub(CONTROL_HEAD_BYTES) / size_of::<i32>()));
     release(others);
     let install = |file: &FileId| {
         with_kernel(|kernel| kernel.add_descriptor(*file, flags.has(libc::MSG_CMSG_CLOEXEC)).ok())

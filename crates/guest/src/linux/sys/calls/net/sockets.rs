@@ -75,7 +75,7 @@ pub(crate) fn accept4(fd: Fd, address: Ptr<u8>, length: Ptr<u32>, flags: Flags) 
     let flags = flags.only(COMMON_FLAGS)?;
     with_socket(fd, |file, family, _| {
         receive(file, Flags::default(), |kernel| {
-            kernel.process.descriptors.check_room(1)?;
+            kernel.process.descriptors.check_capacity(1)?;
             let accepted = kernel.node.files.accept(file)?;
             let (peer, number) =
                 (kernel.node.files.peer_address(accepted)?, kernel.install(accepted, flags.0)?);

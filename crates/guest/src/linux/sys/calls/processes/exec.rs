@@ -30,8 +30,9 @@ impl From<Errno> for Refusal {
 
 pub(crate) fn execve(path: Text, arguments: Ptr<Text>, environment: Ptr<Text>) -> Result<(), Errno> {
     require_executable("execve");
-    let mut room = TEXTS_BYTES_MAX;
-    let (arguments, environment) = (read_texts(arguments, &mut room)?, read_texts(environment, &mut room)?);
+    let mut capacity = TEXTS_BYTES_MAX;
+    let (arguments, environment) =
+        (read_texts(arguments, &mut capacity)?, read_texts(environment, &mut capacity)?);
     execute(Launch { path: path.read()?, arguments, environment }).map_err(|Refusal(errno, _)| errno)
 }
 
@@ -152,13 +153,13 @@ fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {
     Refusal(errno, format!("its {role} {:?} cannot be run: {reason}", String::from_utf8_lossy(path)))
 }
 
-/// The texts of an array that ends with a null pointer. They take some of `room`.
-fn read_texts(array: Ptr<Text>, room: &mut usize) -> Result<Vec<Vec<u8>>, Errno> {
+/// The texts of an array that ends with a null pointer. They take some of `capacity`.
+fn read_texts(array: Ptr<Text>, capacity: &mut usize) -> Result<Vec<Vec<u8>>, Errno> {
     let mut texts = Vec::new();
     while let Some(text) = array.at(texts.len()).read_optional()?.filter(|text| text.0.optional().is_some()) {
         let text =
             text.read().map_err(|errno| if errno == libc::ENAMETOOLONG { libc::E2BIG } else { errno })?;
-        *room = room.checked_sub(text.len() + 9).ok_or(libc::E2BIG)?;
+        *capacity = capacity.checked_sub(text.len() + 9).ok_or(libc::E2BIG)?;
         texts.push(text);
     }
     Ok(texts)

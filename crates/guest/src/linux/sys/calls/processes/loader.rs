@@ -38,7 +38,7 @@ pub(super) struct Elf {
 impl Elf {
     /// The error says why the file cannot be run.
     pub(super) fn parse(file: Arc<File>, source: Source) -> Result<Self, String> {
-        // SAFETY: if somebody truncates the file meanwhile, this process ends, as one that runs the file would.
+        // SAFETY: if another process truncates the file meanwhile, this process ends, as one that runs the file would.
         let bytes = unsafe { Mmap::map(&*file) }.map_err(|error| error.to_string())?;
         let truncated = |_| format!("the ELF file is truncated or corrupt: it has {} bytes", bytes.len());
         match bytes[..] {

@@ -28,7 +28,7 @@ unsafe impl Plain for UserContext {}
 // SAFETY: as above.
 unsafe impl Plain for SignalStack {}
 
-/// Makes the running thread go on in the handlers of its signals. Returns `false` if it was killed.
+/// Makes the running thread continue in the handlers of its signals. Returns `false` if it was killed.
 pub(in crate::linux::sys::calls) fn deliver_signals() -> bool {
     let me = process::current();
     loop {

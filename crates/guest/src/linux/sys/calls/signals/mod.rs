@@ -14,9 +14,9 @@ use crate::linux::kernel::{
 };
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::machine::context::{self, SignalStack};
-use crate::linux::sys::machine::memory::pass_on;
+use crate::linux::sys::machine::memory::forward_to_host;
 use crate::linux::sys::machine::runs_executable;
-use crate::linux::wire::{Ending, Errno, Report};
+use crate::linux::wire::{Errno, ExitReason, Report};
 pub(in crate::linux::sys) use delivery::deliver_fault;
 pub(super) use delivery::{SIGSEGV, crash, deliver_signals, rt_sigreturn};
 pub(in crate::linux::sys) use info::SignalInfo;
@@ -32,7 +32,7 @@ pub(super) fn rt_sigaction(signal: i32, new: Ptr<SignalAction>, old: Ptr<SignalA
         libc::SIGSEGV | libc::SIGBUS | libc::SIGFPE | libc::SIGTRAP => {
             let arguments = [number.into(), new.address(), old.address(), size_of::<u64>() as u64];
             // SAFETY: the program made this call for itself.
-            return unsafe { pass_on(libc::SYS_rt_sigaction, &arguments) }.map(drop);
+            return unsafe { forward_to_host(libc::SYS_rt_sigaction, &arguments) }.map(drop);
         }
         _ => {}
     }
@@ -96,16 +96,17 @@ pub(super) fn signalfd4(fd: Fd, set: Ptr<u64>, _bytes: usize, flags: Flags) -> R
         let file = fd.file()?;
         with_files(|files| files.signal_set(file).map(|old| *old = set)).map(|()| fd.0)?
     };
-    with_kernel(|kernel| kernel.show_signals(process));
+    with_kernel(|kernel| kernel.update_signalfds(process));
     Ok(descriptor)
 }
 
 /// Reads from a signalfd with this set of signals.
 pub(super) fn read_signals(file: FileId, set: u64, buffers: &[IoVec]) -> Result<usize, Errno> {
-    let room =
-        Some(buffers.length() / size_of::<SignalInfo>()).filter(|room| *room > 0).ok_or(libc::EINVAL)?;
+    let capacity = Some(buffers.length() / size_of::<SignalInfo>())
+        .filter(|capacity| *capacity > 0)
+        .ok_or(libc::EINVAL)?;
     receive(file, Flags::default(), |kernel| {
-        let accepted = std::iter::from_fn(|| kernel.accept_signal(process::current(), set)).take(room);
+        let accepted = std::iter::from_fn(|| kernel.accept_signal(process::current(), set)).take(capacity);
         let records: Vec<u8> = accepted.flat_map(|(signal, origin)| info::record(signal, origin)).collect();
         if records.is_empty() { Err(libc::EAGAIN) } else { buffers.scatter(&records) }
     })
@@ -115,7 +116,7 @@ pub(super) fn sigaltstack(new: Ptr<SignalStack>, old: Ptr<SignalStack>) -> Resul
     if !runs_executable() {
         // Handlers of crashes run on the kernel's own signal stack, which Linux restores when this call returns.
         // SAFETY: the program made this call for itself.
-        return unsafe { pass_on(libc::SYS_sigaltstack, &[new.address(), old.address()]) }.map(drop);
+        return unsafe { forward_to_host(libc::SYS_sigaltstack, &[new.address(), old.address()]) }.map(drop);
     }
     let stack_pointer = context::with(|context| context.user.registers.get(libc::REG_RSP));
     with_kernel(|kernel| {
@@ -210,7 +211,7 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
         });
     }
     if effect == Effect::Ends {
-        process::end(Ending::Signal(signal));
+        process::end(ExitReason::Signal(signal));
     }
     Ok(())
 }

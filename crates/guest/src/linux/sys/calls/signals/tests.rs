@@ -40,7 +40,7 @@ fn work() {
 }
 
 #[test]
-fn a_signal_harms_no_call_at_any_time() {
+fn a_signal_at_any_time_corrupts_no_call() {
     require!(check_support().map_err(|error| Capability::Guest.missing(error)));
     for polls in 0..40 {
         let mut left = polls;
@@ -72,7 +72,7 @@ fn wait_with_a_mask() {
         unsafe { libc::sigsuspend(&raw const none) }
     };
     let poll = || {
-        // SAFETY: there are no files and no time-out, and the mask is initialised.
+        // SAFETY: there are no files and no timeout, and the mask is initialised.
         unsafe { libc::ppoll(ptr::null_mut(), 0, ptr::null(), &raw const none) }
     };
     for (expected, wait) in [(1, &suspend as &dyn Fn() -> i32), (2, &poll)] {
@@ -87,7 +87,7 @@ fn wait_with_a_mask() {
     // SAFETY: the signal is handled.
     assert_eq!(unsafe { libc::raise(libc::SIGTERM) }, 0);
     let mut output = libc::pollfd { fd: 1, events: libc::POLLOUT, revents: 0 };
-    // SAFETY: there is one file and no time-out, and the mask is initialised.
+    // SAFETY: there is one file and no timeout, and the mask is initialised.
     assert_eq!(unsafe { libc::ppoll(&raw mut output, 1, ptr::null(), &raw const none) }, 1);
     // SAFETY: ignoring a signal has no conditions.
     assert_ne!(unsafe { libc::signal(libc::SIGTERM, libc::SIG_IGN) }, libc::SIG_ERR);

@@ -9,7 +9,7 @@ use samestep_emission::{
 };
 
 #[test]
-fn old_names_lead_to_the_new_ones() {
+fn old_names_are_aliases_of_the_new_ones() {
     let options = NotifierOptions { window_entries: 0, ..NotifierOptions::default() };
     let refused: Result<Notifier, NotifierOptionsError> = Notifier::new(Term::new(1), options);
     assert_eq!(refused.map(|relay| relay.term()), Err(NotifierOptionsError { name: "window_entries" }));
@@ -25,7 +25,7 @@ fn old_names_lead_to_the_new_ones() {
 
 /// The old calls name a subscription instead of a connection: they mean its newest connection.
 #[test]
-fn a_server_of_version_0_1_0_sends_what_it_sent() {
+fn a_server_of_version_0_1_0_sends_the_same_deliveries() {
     let topic = Fingerprint::new(7);
     let (token, stall) = (Token::new([1; 16]), Suspend);
     let mut outbox = Outbox::new();

@@ -1,4 +1,4 @@
-//! Names from version 0.1.0. Programs that use them still compile.
+//! Names from version 0.1.0. The crate root re-exports them, so programs that use them still compile.
 
 use crate::{LeaderEpoch, Relay, RelayOptions, RelayOptionsError, TranscriptWriter};
 

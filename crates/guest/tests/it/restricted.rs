@@ -1,4 +1,4 @@
-//! Other tests of this binary once more, in places that allow less: as an ordinary user, and in a container.
+//! Other tests of this binary once more, with fewer privileges: as an ordinary user, and in a container.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -19,18 +19,18 @@ use crate::node::support;
 const SAMPLE: [&str; 8] = [
     "executables::a_pipeline_runs_in_the_time_of_its_node",
     "executables::a_seed_decides_addresses_clocks_and_random_bytes",
-    "endings::a_crash_of_the_process_is_a_signal",
-    "endings::a_loop_without_system_calls_is_named",
-    "files::a_power_cut_leaves_what_was_synced",
-    "signals::a_service_ends_in_its_own_way",
-    "start::a_program_gets_its_arguments_and_nothing_of_the_test",
-    "threads::a_run_is_its_seed",
+    "termination::a_crash_of_the_process_is_a_signal",
+    "termination::a_loop_without_system_calls_is_named",
+    "files::a_power_cut_keeps_synced_data",
+    "signals::a_service_shuts_down_gracefully",
+    "start::a_program_gets_its_arguments_and_inherits_nothing",
+    "threads::a_seed_determines_the_run",
 ];
 
-/// Runs the [`SAMPLE`]. The long mode runs all tests but those of this module and of [`leftovers`](crate::leftovers).
+/// Runs the [`SAMPLE`]. The long mode runs all tests but those of this module and of [`cleanup`](crate::cleanup).
 fn check_others(mut command: Command) {
     let expected = if is_long() {
-        command.args(["--skip", "elsewhere::", "--skip", "leftovers::"]);
+        command.args(["--skip", "restricted::", "--skip", "cleanup::"]);
         "test result: ok".to_owned()
     } else {
         command.arg("--exact").args(SAMPLE);
@@ -81,7 +81,7 @@ fn run_under<const N: usize>(rules: impl Fn() -> [SeccompFilter; N], check: impl
 }
 
 #[test]
-fn programs_run_under_the_rules_of_docker() {
+fn programs_run_under_dockers_seccomp_rules() {
     require!(support());
     run_under(docker::rules, || check_others(Command::new("/proc/self/exe")));
 }
@@ -98,7 +98,7 @@ fn without_dispatch() -> [SeccompFilter; 1] {
 }
 
 #[test]
-fn a_kernel_without_the_mechanism_is_named_in_one_line() {
+fn missing_syscall_user_dispatch_is_reported_in_one_line() {
     run_under(without_dispatch, || {
         let unsupported = samestep_guest::check_support().unwrap_err().to_string();
         assert!(unsupported.contains("Linux 5.11 or newer"), "{unsupported}");

@@ -17,8 +17,8 @@ use samestep_memory_providers::MemoryWorld;
 use samestep_test_support::{child, require, size, wait_until};
 use signal_hook::consts::SIGINT;
 
-use crate::elsewhere::copy_binary;
 use crate::node::support;
+use crate::restricted::copy_binary;
 
 /// Set in the process that this test starts and ends. The value is the way in which it ends.
 const WAY: &str = "SAMESTEP_GUEST_TEST_END";

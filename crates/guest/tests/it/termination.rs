@@ -29,7 +29,7 @@ fn the_text_of_a_panic_is_in_the_error() {
 fn a_panic_prints_a_backtrace_on_request() {
     require!(support());
     let error = run(1, Program::new(panic_in_main).env("RUST_BACKTRACE", "1")).0.unwrap_err().to_string();
-    assert!(error.contains("stack backtrace:") && error.contains("endings::panic_in_main"), "{error}");
+    assert!(error.contains("stack backtrace:") && error.contains("termination::panic_in_main"), "{error}");
 }
 
 fn survive_a_panic() {
@@ -49,7 +49,7 @@ fn a_survived_panic_fails_only_on_request() {
         run(1, Program::new(main)).0.unwrap();
         let error = run(1, Program::new(main).fail_on_panic()).0.unwrap_err();
         let RunError::Panicked { thread, location, .. } = &error else { panic!("{error:?}") };
-        assert!(thread == "cook" && location.contains("endings.rs:"), "{error:?}");
+        assert!(thread == "cook" && location.contains("termination.rs:"), "{error:?}");
     }
 }
 
@@ -100,7 +100,7 @@ fn an_abort_is_a_signal() {
     assert!(matches!(&error, RunError::Signal { signal: 6, errors } if errors == "giving up\n"), "{error:?}");
 }
 
-fn recurse_for_ever() {
+fn recurse_forever() {
     fn recurse(depth: u64) -> u64 {
         let frame = std::hint::black_box([depth; 512]);
         if depth == u64::MAX { 0 } else { recurse(depth + 1) + frame[1] }
@@ -111,7 +111,7 @@ fn recurse_for_ever() {
 #[test]
 fn a_crash_of_the_process_is_a_signal() {
     require!(support());
-    let error = failure(recurse_for_ever);
+    let error = failure(recurse_forever);
     assert!(matches!(error, RunError::Signal { signal: 11, .. }), "{error:?}");
     assert!(error.to_string().contains("overflowed its stack"), "{error}");
 }
@@ -139,7 +139,7 @@ fn a_deadlock_names_threads_and_locks() {
     let found: Vec<_> =
         threads.iter().map(|thread| (&*thread.thread, &*thread.operation, thread.lock)).collect();
     assert_eq!(found, [("main", "mutex::lock", 1), ("clerk", "mutex::lock", 2)]);
-    assert!(threads.iter().all(|thread| thread.caller.contains("tests/it/endings.rs:")), "{threads:#?}");
+    assert!(threads.iter().all(|thread| thread.caller.contains("tests/it/termination.rs:")), "{threads:#?}");
 }
 
 fn change_the_root() {
