@@ -29,7 +29,7 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
         case!(creation_says_whether_a_file_must_be_there),
         case!(lengths_are_set),
         case!(allocated_bytes_are_zeros),
-        case!(dirs_are_made_and_listed_in_order),
+        case!(folders_are_made_and_listed_in_order),
         case!(a_rename_replaces),
         case!(a_removed_file_lives_while_it_is_open),
         case!(what_is_missing_is_not_found),
@@ -57,11 +57,15 @@ pub fn append_cases<H: Harness>() -> Vec<Case<H>> {
 /// The test cases for [`StorageProvider::remove_dir`], for implementations that have this method.
 pub fn folder_removal_cases<H: Harness>() -> Vec<Case<H>> {
     vec![
-        case!(an_empty_dir_is_removed),
-        case!(a_dir_with_entries_is_not_removed),
-        case!(a_dir_replaces_an_empty_one),
-        power_cut!(a_synced_removal_of_a_dir_survives, remove_dir_and_sync, the_dir_is_gone),
-        power_cut!(an_unsynced_removal_of_a_dir_is_whole, remove_folder, the_dir_is_there_or_gone),
+        case!(an_empty_folder_is_removed),
+        case!(a_folder_with_entries_is_not_removed),
+        case!(a_folder_replaces_an_empty_one),
+        power_cut!(a_synced_removal_of_a_folder_survives, remove_dir_and_sync, the_dir_is_gone),
+        power_cut!(
+            an_unsynced_removal_of_a_folder_is_whole,
+            remove_dir_without_sync,
+            the_dir_is_there_or_gone
+        ),
     ]
 }
 
@@ -326,7 +330,7 @@ async fn no_file_is_both_direct_and_for_appending<P: Providers>(world: P) {
     assert_eq!(refused.kind(), ErrorKind::Unsupported, "{refused}");
 }
 
-async fn dirs_are_made_and_listed_in_order<P: Providers>(world: P) {
+async fn folders_are_made_and_listed_in_order<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b/c")).await.unwrap();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
@@ -369,7 +373,7 @@ async fn a_removed_file_lives_while_it_is_open<P: Providers>(world: P) {
     assert_eq!(contents(&file).await, b"abc");
 }
 
-async fn an_empty_dir_is_removed<P: Providers>(world: P) {
+async fn an_empty_folder_is_removed<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
     write(&new_file(&world, "a/b/f").await, b"abc", 0).await;
@@ -382,7 +386,7 @@ async fn an_empty_dir_is_removed<P: Providers>(world: P) {
     assert_eq!(contents_at(&world, "a/b").await.unwrap(), b"file");
 }
 
-async fn a_dir_with_entries_is_not_removed<P: Providers>(world: P) {
+async fn a_folder_with_entries_is_not_removed<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
     drop(new_file(&world, "f").await);
@@ -392,7 +396,7 @@ async fn a_dir_with_entries_is_not_removed<P: Providers>(world: P) {
     assert_eq!(storage.list(Path::new("a")).await.unwrap().len(), 1);
 }
 
-async fn a_dir_replaces_an_empty_one<P: Providers>(world: P) {
+async fn a_folder_replaces_an_empty_one<P: Providers>(world: P) {
     let storage = world.storage();
     for dir in ["full", "empty"] {
         storage.create_dir_all(Path::new(dir)).await.unwrap();
@@ -491,8 +495,9 @@ async fn write_and_sync<P: Providers>(world: P) {
 }
 
 async fn synced_bytes_are_there<P: Providers>(world: P) {
-    let bytes =
-        contents_at(&world, "d/f").await.expect("the name of a file is lost, although its folder was synced");
+    let bytes = contents_at(&world, "d/f")
+        .await
+        .expect("the entry of a file is lost, although its directory was synced");
     assert!(bytes.len() >= 6, "synced bytes are lost: the file has only \"{}\"", bytes.escape_ascii());
     assert_eq!(bytes[..6].to_ascii_lowercase(), b"synced");
 }
@@ -533,7 +538,7 @@ async fn dropped_write_is_there_or_was_not_seen<P: Providers>(world: P) {
     assert!(file.iter().all(|byte| *byte == b'x'));
 }
 
-async fn remove_folder<P: Providers>(world: P) {
+async fn remove_dir_without_sync<P: Providers>(world: P) {
     let storage = world.storage();
     storage.create_dir_all(Path::new("a/b")).await.unwrap();
     let file = new_file(&world, "a/b/f").await;
@@ -549,7 +554,7 @@ async fn remove_folder<P: Providers>(world: P) {
 }
 
 async fn remove_dir_and_sync<P: Providers>(world: P) {
-    remove_folder(world.clone()).await;
+    remove_dir_without_sync(world.clone()).await;
     world.storage().sync_dir(Path::new("a")).await.unwrap();
 }
 
