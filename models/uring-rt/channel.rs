@@ -63,7 +63,7 @@ fn both_ends_of_a_channel_are_woken() {
 
 /// A waiting receiver is woken when the sender is dropped, and first gets the values that were sent before.
 #[test]
-fn the_end_of_a_channel_is_behind_what_was_sent() {
+fn channel_ends_after_all_sent_values() {
     explore(|| {
         let (mut producer, mut consumer) = spsc::queue(1);
         let sending = thread::spawn(move || {
@@ -84,7 +84,7 @@ fn the_end_of_a_channel_is_behind_what_was_sent() {
 
 /// A sender that waits for room is woken when the receiver is dropped.
 #[test]
-fn a_sender_is_told_that_the_receiver_has_gone() {
+fn sender_is_woken_when_the_receiver_is_dropped() {
     explore(|| {
         let (mut producer, consumer) = spsc::queue(1);
         producer.push(0).unwrap();

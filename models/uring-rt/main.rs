@@ -81,7 +81,7 @@ impl Bell {
 
 /// A queue between two threads keeps the order, loses nothing, and returns a value that does not fit.
 #[test]
-fn a_queue_between_threads_is_a_queue() {
+fn spsc_queue_keeps_order_and_loses_nothing() {
     explore(|| {
         let (mut producer, mut consumer) = spsc::queue(1);
         let putting = thread::spawn(move || {
@@ -109,7 +109,7 @@ fn a_queue_between_threads_is_a_queue() {
 
 /// Values that are left in a queue when both ends are gone are dropped once.
 #[test]
-fn a_queue_drops_what_is_left() {
+fn queue_drops_remaining_values() {
     explore(|| {
         let (mut producer, mut consumer) = spsc::queue(2);
         let values = std::sync::Arc::new(());
@@ -125,7 +125,7 @@ fn a_queue_drops_what_is_left() {
 
 /// A thread that found its queue empty and sleeps is woken by the next push.
 #[test]
-fn who_sleeps_on_a_queue_is_woken() {
+fn sleeping_consumer_is_woken() {
     explore(|| {
         let (mut producer, mut consumer) = spsc::queue(2);
         let (sleeper, bell) = (Arc::new(Sleeper::new()), Arc::new(Bell::new()));

@@ -70,7 +70,7 @@ impl Task {
 /// Two wakers on other threads are dropped, and one of them is cloned before, while the task's thread drops its
 /// reference.
 #[test]
-fn the_last_one_frees() {
+fn last_reference_frees_the_task() {
     explore(|| {
         let task = Task::new();
         task.retain();
@@ -98,7 +98,7 @@ fn the_last_one_frees() {
 
 /// Two threads clone the borrowed waker during a poll. Exactly one is reported as the first.
 #[test]
-fn one_of_the_first_wakers_is_the_first() {
+fn exactly_one_concurrent_waker_clone_is_the_first() {
     explore(|| {
         let task = Task::new();
         let wakers: Vec<_> = (0..2)

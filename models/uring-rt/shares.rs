@@ -8,7 +8,7 @@ use crate::explore;
 
 /// Bookings of two threads do not overlap or begin in the past. Returned time is booked only once.
 #[test]
-fn bookings_of_threads_do_not_overlap() {
+fn reservations_of_threads_do_not_overlap() {
     explore(|| {
         let budget = Arc::new(Budget::new());
         let other = {
@@ -34,7 +34,7 @@ fn bookings_of_threads_do_not_overlap() {
 
 /// In any interleaving, the cost in flight stays within the limit, and is zero after both threads have ended.
 #[test]
-fn no_more_is_under_way_than_may_be() {
+fn cost_in_flight_stays_within_the_limit() {
     explore(|| {
         let budget = Arc::new(Budget::new());
         let work = |budget: &Budget| {

@@ -127,7 +127,7 @@ fn a_wake_of_an_ending_shard_leaks_nothing() {
 /// A task ends while it is woken. If its reference reached the stack, it is found there. A waker that knows of the end
 /// does not wake the shard.
 #[test]
-fn a_task_that_is_over_is_woken_in_vain() {
+fn waking_a_finished_task_has_no_effect() {
     explore(|| {
         let shard = Shard::new();
         let waker = {

@@ -75,7 +75,7 @@ fn now<T>(future: impl Future<Output = T>) -> T {
 }
 
 #[test]
-fn permits_go_to_those_who_came_first() {
+fn permits_are_granted_in_fifo_order() {
     let semaphore = Semaphore::new(3);
     let mut held = now(semaphore.acquire(3)).unwrap();
     let large = Polled::waiting(semaphore.acquire(2));
@@ -93,7 +93,7 @@ fn permits_go_to_those_who_came_first() {
 
 /// If a waiting task is dropped, its place and its granted permits go to the next one.
 #[test]
-fn who_gives_up_waiting_for_permits_takes_none() {
+fn cancelled_acquire_passes_its_permits_on() {
     let semaphore = Semaphore::new(1);
     let held = now(semaphore.acquire(1)).unwrap();
     let large = Polled::waiting(semaphore.acquire(2));
@@ -119,7 +119,7 @@ fn a_closed_semaphore_gives_no_permits() {
 }
 
 #[test]
-fn forgotten_permits_are_gone_and_added_ones_are_there() {
+fn forget_removes_permits_and_add_creates_them() {
     let semaphore = Semaphore::new(1);
     semaphore.try_acquire(1).unwrap().forget();
     assert_eq!(semaphore.available(), 0);
@@ -130,7 +130,7 @@ fn forgotten_permits_are_gone_and_added_ones_are_there() {
 }
 
 #[test]
-fn a_mutex_goes_from_one_to_the_next() {
+fn mutex_is_handed_to_the_next_waiter() {
     let mutex = Mutex::new(0);
     let mut first = now(mutex.lock());
     let second = Polled::waiting(async { *mutex.lock().await += 10 });
@@ -143,7 +143,7 @@ fn a_mutex_goes_from_one_to_the_next() {
 }
 
 #[test]
-fn writers_wait_for_readers_and_readers_for_writers_before_them() {
+fn rw_lock_is_granted_in_fifo_order() {
     let lock = RwLock::new(1);
     let (one, two) = (now(lock.read()), now(lock.read()));
     let mut writer = Polled::waiting(async { *lock.write().await = 2 });
@@ -158,7 +158,7 @@ fn writers_wait_for_readers_and_readers_for_writers_before_them() {
 }
 
 #[test]
-fn a_gate_closes_behind_the_last() {
+fn gate_close_waits_for_the_last_pass() {
     let gate = Gate::new();
     let (one, two) = (gate.enter().unwrap(), gate.enter().unwrap());
     let mut closing = Polled::waiting(gate.close());
@@ -171,7 +171,7 @@ fn a_gate_closes_behind_the_last() {
 }
 
 #[test]
-fn a_signal_passes_one_and_is_kept_once() {
+fn notify_wakes_one_waiter_and_stores_at_most_one_signal() {
     let notify = Notify::new();
     notify.notify_one();
     notify.notify_one();
@@ -192,7 +192,7 @@ fn a_signal_passes_one_and_is_kept_once() {
 }
 
 #[test]
-fn a_value_is_made_once_and_by_the_next_if_the_first_gives_up() {
+fn once_cell_runs_the_next_initializer_if_the_first_is_cancelled() {
     let cell = OnceCell::new();
     let first = Polled::waiting(cell.get_or_init(std::future::pending::<u8>));
     let second = Polled::waiting(cell.get_or_try_init(|| async { Err::<u8, _>("failed") }));
@@ -205,7 +205,7 @@ fn a_value_is_made_once_and_by_the_next_if_the_first_gives_up() {
 }
 
 #[test]
-fn a_barrier_lets_groups_through() {
+fn barrier_releases_full_groups() {
     let barrier = Barrier::new(3);
     for _ in 0..2 {
         let one = Polled::waiting(barrier.wait());
@@ -220,7 +220,7 @@ fn a_barrier_lets_groups_through() {
 }
 
 #[test]
-fn children_are_cancelled_with_their_parent_and_not_it_with_them() {
+fn cancellation_propagates_to_children_but_not_to_the_parent() {
     let parent = CancelToken::new();
     let (child, other) = (parent.child(), parent.child());
     let grandchild = child.child();
@@ -240,7 +240,7 @@ fn children_are_cancelled_with_their_parent_and_not_it_with_them() {
 
 /// A token keeps no dropped children.
 #[test]
-fn children_that_are_gone_are_not_kept() {
+fn token_releases_dropped_children() {
     let parent = CancelToken::new();
     for _ in 0..10_000 {
         drop(parent.child());
@@ -262,7 +262,7 @@ fn a_token_reaches_the_children_of_a_dropped_child() {
 
 /// The list of children is searched for dropped ones only after it has grown, however many live.
 #[test]
-fn a_short_lived_child_costs_the_same_beside_many() {
+fn short_lived_child_has_amortized_constant_cost() {
     for live in 1..200 {
         let parent = CancelToken::new();
         let _children: Vec<_> = (0..live).map(|_| parent.child()).collect();
@@ -277,7 +277,7 @@ fn a_short_lived_child_costs_the_same_beside_many() {
 }
 
 #[test]
-fn who_watches_sees_the_newest() {
+fn watch_receiver_sees_the_newest_value() {
     let (sender, mut receiver) = watch(0);
     sender.send(1);
     assert_eq!(sender.send(2), 1);
@@ -302,7 +302,7 @@ fn who_watches_sees_the_newest() {
 }
 
 #[test]
-fn everybody_gets_every_value_or_is_told() {
+fn broadcast_delivers_every_value_or_reports_lag() {
     let (sender, mut slow) = broadcast(2);
     let mut quick = sender.subscribe();
     {
@@ -349,7 +349,7 @@ fn a_channel_keeps_order_and_its_bound() {
 }
 
 #[test]
-fn a_channel_without_receiver_gives_values_back() {
+fn send_without_receiver_returns_the_value() {
     let (sender, receiver) = channel(1);
     sender.try_send(1).unwrap();
     let waiting = Polled::waiting(sender.send(2));
@@ -363,7 +363,7 @@ fn a_channel_without_receiver_gives_values_back() {
 
 /// If a send is dropped after it got a permit, the permit goes to the next one.
 #[test]
-fn a_dropped_send_sends_nothing_and_takes_no_room() {
+fn dropped_send_sends_nothing_and_releases_its_permit() {
     let (sender, mut receiver) = channel(1);
     sender.try_send(1).unwrap();
     let first = Polled::waiting(sender.send(2));

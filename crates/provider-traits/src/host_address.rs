@@ -50,7 +50,7 @@ mod tests {
     use super::{HostAddress, parse_ip};
 
     #[test]
-    fn hosts_and_ports_are_told_apart() {
+    fn address_is_split_into_host_and_port() {
         let check = |text: &str, expected: Option<(&str, u16)>| {
             let parsed = HostAddress::parse(text).ok();
             let parsed = parsed.as_ref().map(|address| (address.host.as_str(), address.port));

@@ -293,7 +293,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shutdown_stays_given() {
+    fn shutdown_request_is_permanent() {
         let shutdown = Shutdown::new();
         let mut early = pin!(shutdown.requested());
         let mut cx = Context::from_waker(Waker::noop());
@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn a_future_that_waits_keeps_one_waker_and_takes_it_along() {
+    fn waiting_future_registers_one_waker_and_removes_it_on_drop() {
         let shutdown = Shutdown::new();
         {
             let mut waiting = pin!(shutdown.requested());

@@ -100,7 +100,7 @@ mod tests {
     }
 
     #[test]
-    fn separators_breaks_and_foreign_bytes_are_escaped() {
+    fn separators_line_breaks_and_non_ascii_bytes_are_escaped() {
         check(&Event::new("e").bytes("v", b"a|b=c\\d\n\xff~"), "e|v=a\\x7cb\\x3dc\\x5cd\\x0a\\xff~");
         check(&Event::new("a|b").field("k=", "\u{fc}"), "a\\x7cb|k\\x3d=\\xc3\\xbc");
     }

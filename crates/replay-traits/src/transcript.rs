@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn text_is_the_lines_each_with_a_break() {
+    fn text_ends_each_line_with_a_newline() {
         let transcript = transcript(&["a", "", "b"]);
         assert_eq!(transcript.text(), "a\n\nb\n");
         assert_eq!(transcript.line_count(), 3);
@@ -156,7 +156,7 @@ mod tests {
 
     /// The digest depends on where lines end.
     #[test]
-    fn lines_do_not_run_together() {
+    fn digest_depends_on_line_boundaries() {
         let digests =
             [&["ab"][..], &["a", "b"], &["", "ab"], &["ab", ""]].map(|lines| transcript(lines).digest());
         for (at, digest) in digests.iter().enumerate() {
@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn digest_rolls_and_asking_does_not_disturb_it() {
+    fn reading_the_rolling_digest_does_not_change_it() {
         let mut rolled = transcript(&["a"]);
         let _ = rolled.digest();
         rolled.line("b");

@@ -213,7 +213,7 @@ mod tests {
 
     /// If a sleep begins after its deadline, it still ends after sleeps with earlier deadlines.
     #[test]
-    fn a_late_sleep_overtakes_nobody() {
+    fn late_sleep_does_not_overtake_earlier_ones() {
         TokioRuntime::new().unwrap().block_on(async {
             let time = TokioTimeProvider::new();
             let ended = Rc::new(RefCell::new(Vec::new()));
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sleep_without_end_is_no_panic() {
+    fn infinite_sleep_does_not_panic() {
         let time = TokioTimeProvider::new();
         TokioRuntime::new().unwrap().block_on(async {
             let forever = time.sleep(Duration::MAX);

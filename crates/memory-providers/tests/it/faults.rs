@@ -16,7 +16,7 @@ async fn contents(world: MemoryProviders, path: &str) -> io::Result<Vec<u8>> {
 }
 
 #[test]
-fn a_power_cut_loses_what_was_not_synced() {
+fn power_cut_loses_unsynced_data() {
     let world = MemoryWorld::new(1);
     world.block_on(|world| async move {
         let kept = create(&world, "kept").await;
@@ -96,7 +96,7 @@ fn a_sync_of_one_dir_loses_no_renamed_file() {
 
 /// The name of the outer new directory is not synced, and that of the inner one only in the second case.
 #[test]
-fn a_file_that_is_moved_to_a_new_dir_keeps_a_name() {
+fn file_moved_to_a_new_dir_keeps_a_directory_entry() {
     for is_inner_synced in [false, true] {
         let world = MemoryWorld::new(1);
         world.block_on(|world| async move {
@@ -118,7 +118,7 @@ fn a_file_that_is_moved_to_a_new_dir_keeps_a_name() {
 }
 
 #[test]
-fn a_full_disk_stores_what_fits_and_recovers() {
+fn full_disk_writes_short_and_recovers() {
     let world = MemoryWorld::new(1);
     world.disk().set_capacity(10);
     world.block_on(|world| async move {
@@ -149,7 +149,7 @@ fn a_file_longer_than_memory_is_refused() {
 }
 
 #[test]
-fn a_removed_file_gives_its_room_back_when_it_is_closed_and_the_removal_durable() {
+fn removed_file_frees_its_space_after_close_and_directory_sync() {
     let world = MemoryWorld::new(1);
     world.disk().set_capacity(10);
     world.block_on(|world| async move {
@@ -183,7 +183,7 @@ fn a_failed_sync_makes_nothing_durable_and_stays_failed() {
 }
 
 #[test]
-fn the_operation_that_was_asked_to_fails_and_those_around_it_do_not() {
+fn injected_fault_fails_only_the_chosen_operation() {
     let world = MemoryWorld::new(1);
     let disk = world.disk().clone();
     world.block_on(|world| async move {

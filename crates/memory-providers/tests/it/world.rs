@@ -13,7 +13,7 @@ use samestep_provider_traits::{
 };
 
 #[test]
-fn time_jumps_and_stands_still_otherwise() {
+fn time_advances_only_by_jumps_to_timers() {
     let world = MemoryWorld::new(1);
     world.block_on(|world| async move {
         let year = Duration::from_secs(365 * 86_400);
@@ -28,7 +28,7 @@ fn time_jumps_and_stands_still_otherwise() {
 
 #[test]
 #[should_panic(expected = "the waiting tasks: the program, reader, writer")]
-fn a_deadlock_is_reported_with_the_names_of_those_who_wait() {
+fn deadlock_report_names_the_waiting_tasks() {
     let _ = MemoryWorld::new(1).block_on(|world| async move {
         drop(world.task().spawn("reader", pending::<()>()));
         world.task().spawn("writer", pending::<()>()).await
@@ -46,7 +46,7 @@ fn a_sleep_until_the_end_of_time_never_ends() {
 }
 
 #[test]
-fn writes_of_a_file_for_appending_go_to_its_end() {
+fn append_mode_writes_go_to_the_end() {
     MemoryWorld::new(1).block_on(|world| async move {
         let options = OpenOptions::read_write().create().append();
         let one = world.storage().open(Path::new("log"), options).await.unwrap();
@@ -88,7 +88,7 @@ fn a_dir_cannot_be_opened_as_a_file() {
 }
 
 #[test]
-fn a_listener_on_all_addresses_gets_connections_to_each() {
+fn wildcard_listener_accepts_on_every_address() {
     MemoryWorld::new(1).block_on(|world| async move {
         for (all, one) in [("0.0.0.0:80", "127.0.0.1:80"), ("[::]:80", "[::1]:80")] {
             let listener = world.network().bind(all.parse().unwrap()).await.unwrap();
@@ -140,7 +140,7 @@ fn several_tasks_can_wait_at_one_socket() {
 }
 
 #[test]
-fn a_socket_on_all_addresses_takes_its_port_on_each() {
+fn wildcard_socket_reserves_its_port_on_every_address() {
     MemoryWorld::new(1).block_on(|world| async move {
         let [all, one, other]: [SocketAddr; 3] =
             ["0.0.0.0:80", "127.0.0.1:80", "127.0.0.2:80"].map(|address| address.parse().unwrap());
@@ -154,7 +154,7 @@ fn a_socket_on_all_addresses_takes_its_port_on_each() {
 }
 
 #[test]
-fn an_answer_comes_from_the_address_that_was_asked() {
+fn reply_comes_from_the_destination_of_the_request() {
     MemoryWorld::new(1).block_on(|world| async move {
         for (all, one) in [("0.0.0.0:53", "127.0.0.1:53"), ("[::]:53", "[::1]:53")] {
             let server = world.network().bind_udp(all.parse().unwrap()).await.unwrap();
@@ -168,7 +168,7 @@ fn an_answer_comes_from_the_address_that_was_asked() {
 }
 
 #[test]
-fn a_socket_on_all_ipv6_addresses_gets_answers_from_ipv4() {
+fn ipv6_wildcard_socket_receives_ipv4_replies() {
     MemoryWorld::new(1).block_on(|world| async move {
         let server = world.network().bind_udp("127.0.0.1:53".parse().unwrap()).await.unwrap();
         let client = world.network().bind_udp("[::]:0".parse().unwrap()).await.unwrap();
@@ -180,7 +180,7 @@ fn a_socket_on_all_ipv6_addresses_gets_answers_from_ipv4() {
 }
 
 #[test]
-fn tasks_go_on_in_the_next_program() {
+fn tasks_resume_in_the_next_block_on() {
     let world = MemoryWorld::new(1);
     let (tasks, time) = (world.providers().task().clone(), world.providers().time().clone());
     let task = tasks.spawn("slow", async move {

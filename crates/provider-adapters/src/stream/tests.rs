@@ -143,7 +143,7 @@ fn written(peer: &RefCell<Peer>) -> String {
 }
 
 #[test]
-fn a_write_takes_what_there_is_room_for() {
+fn write_accepts_up_to_the_free_capacity() {
     let (mut stream, peer) = scripted(0, 4);
     // One buffer is being sent and the other is full, so there is no room.
     assert_eq!(over(stream.poll_write(&mut cx(), b"abcdef")), Ok(4));
@@ -200,7 +200,7 @@ fn slices_are_taken_in_order() {
 }
 
 #[test]
-fn a_shutdown_comes_behind_all_that_was_taken() {
+fn shutdown_follows_all_buffered_bytes() {
     let (mut stream, peer) = scripted(1, 8);
     assert_eq!(over(stream.poll_write(&mut cx(), b"abc")), Ok(3));
     assert!(stream.poll_shutdown(&mut cx()).is_pending());
@@ -214,7 +214,7 @@ fn a_shutdown_comes_behind_all_that_was_taken() {
 }
 
 #[test]
-fn an_error_is_told_by_the_next_poll_and_by_all_later_ones() {
+fn error_is_returned_by_all_later_polls() {
     let (mut stream, peer) = scripted(1, 4);
     assert_eq!(over(stream.poll_write(&mut cx(), b"abcd")), Ok(4));
     assert_eq!(over(stream.poll_write(&mut cx(), b"efgh")), Ok(4));
@@ -230,7 +230,7 @@ fn an_error_is_told_by_the_next_poll_and_by_all_later_ones() {
 }
 
 #[test]
-fn an_error_that_a_reader_met_is_told_to_the_writer() {
+fn send_error_during_a_read_is_returned_to_the_writer() {
     let (mut stream, peer) = scripted(0, 4);
     assert_eq!(over(stream.poll_write(&mut cx(), b"abcd")), Ok(4));
     peer.borrow_mut().write_failure = Some(ErrorKind::ConnectionReset);
@@ -241,7 +241,7 @@ fn an_error_that_a_reader_met_is_told_to_the_writer() {
 
 /// A request is sent even if the writer waits for the answer without flushing.
 #[test]
-fn a_reader_helps_to_send() {
+fn read_also_sends_buffered_bytes() {
     let (mut stream, peer) = scripted(0, 8);
     assert_eq!(over(stream.poll_write(&mut cx(), b"abc")), Ok(3));
     peer.borrow_mut().window = 2;
@@ -264,7 +264,7 @@ impl Wake for Wakes {
 
 /// A pending writer may have stopped waiting. The reader sends in its place, and wakes it in case it still waits.
 #[test]
-fn a_reader_sends_in_the_place_of_a_writer_that_gave_up() {
+fn reader_sends_for_a_cancelled_writer() {
     let (mut stream, peer) = scripted(0, 2);
     let (writer, reader) = (Arc::new(Wakes::default()), Arc::new(Wakes::default()));
     let (writer_waker, reader_waker) = (Waker::from(Arc::clone(&writer)), Waker::from(Arc::clone(&reader)));
@@ -286,7 +286,7 @@ fn a_reader_sends_in_the_place_of_a_writer_that_gave_up() {
 }
 
 #[test]
-fn what_was_received_is_given_out_in_parts() {
+fn received_bytes_can_be_read_in_parts() {
     let (mut stream, peer) = scripted(0, 8);
     assert!(stream.poll_fill(&mut cx()).is_pending());
     peer.borrow_mut().to_read.extend([Ok(b"abc".to_vec()), Ok(b"de".to_vec()), Ok(Vec::new())]);
@@ -299,7 +299,7 @@ fn what_was_received_is_given_out_in_parts() {
 }
 
 #[test]
-fn a_read_that_fails_may_be_repeated() {
+fn failed_read_can_be_retried() {
     let (mut stream, peer) = scripted(0, 8);
     let script = [Err(ErrorKind::ConnectionReset.into()), Ok(b"a".to_vec())];
     peer.borrow_mut().to_read.extend(script);
@@ -309,7 +309,7 @@ fn a_read_that_fails_may_be_repeated() {
 
 /// Two tasks take turns.
 #[test]
-fn the_same_buffers_are_sent_again() {
+fn send_buffers_are_reused() {
     let (mut stream, peer) = scripted(1000, 8);
     for _ in 0..50 {
         assert_eq!(over(stream.poll_write(&mut cx(), b"abc")), Ok(3));
@@ -319,7 +319,7 @@ fn the_same_buffers_are_sent_again() {
 }
 
 #[test]
-fn the_same_buffer_is_read_into_again() {
+fn read_buffer_is_reused() {
     let (mut stream, peer) = scripted(0, 8);
     for _ in 0..50 {
         peer.borrow_mut().to_read.push_back(Ok(b"abcdefgh".to_vec()));

@@ -147,7 +147,7 @@ fn accepted_bytes_arrive_after_a_drop() {
 }
 
 #[test]
-fn a_write_to_a_peer_that_is_gone_fails_in_the_end() {
+fn write_to_a_closed_peer_eventually_fails() {
     run(|world| async move {
         let (mut near, far) = pair(&world, 1000).await;
         drop(far);

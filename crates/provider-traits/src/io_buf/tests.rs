@@ -3,7 +3,7 @@ use std::io;
 use super::{AlignedBuf, IoBuf, IoBufMut};
 
 #[test]
-fn a_vector_is_as_long_as_what_was_read_into_it() {
+fn read_sets_the_length_of_a_vector() {
     let mut buf = Vec::with_capacity(8);
     let room = buf.bytes_total();
     assert_eq!(buf.fill_from(b"abc"), 3);
@@ -21,7 +21,7 @@ fn a_fixed_buffer_keeps_its_length() {
 }
 
 #[test]
-fn room_that_was_not_initialised_is_zeroed_before_it_is_lent() {
+fn spare_capacity_is_zeroed_before_it_is_lent() {
     let mut buf = Vec::with_capacity(16);
     buf.extend_from_slice(b"ab");
     let room = buf.bytes_total();
@@ -43,13 +43,13 @@ fn a_failed_fill_leaves_the_length() {
 
 #[test]
 #[should_panic(expected = "the closure returned that it wrote")]
-fn a_fill_that_tells_too_much_is_refused() {
+fn fill_that_reports_more_than_the_capacity_panics() {
     let mut buf = Vec::with_capacity(4);
     let _ = buf.fill_with(|bytes| Ok(bytes.len() + 1));
 }
 
 #[test]
-fn a_slice_reads_and_fills_its_part_alone() {
+fn slice_reads_and_fills_only_its_range() {
     let mut part = b"abcdef".to_vec().slice(1..4);
     assert_eq!(part.as_bytes(), b"bcd");
     assert_eq!(part.fill_from(b"XYZW"), 3);
@@ -61,7 +61,7 @@ fn a_slice_reads_and_fills_its_part_alone() {
 }
 
 #[test]
-fn a_slice_grows_into_room_behind_what_is_initialised() {
+fn slice_grows_into_spare_capacity() {
     let mut buf = Vec::with_capacity(8);
     buf.extend_from_slice(b"ab");
     let mut part = buf.slice_mut(2..8);
@@ -80,12 +80,12 @@ fn a_slice_that_would_leave_a_gap_is_refused() {
 
 #[test]
 #[should_panic(expected = "the buffer has 3 initialised bytes")]
-fn a_slice_behind_the_end_is_refused() {
+fn slice_past_the_end_is_refused() {
     let _ = b"abc".to_vec().slice(1..4);
 }
 
 #[test]
-fn aligned_memory_is_aligned_zeroed_and_its_own() {
+fn aligned_buffer_is_aligned_zeroed_and_unshared() {
     for alignment_bytes in [1, 512, 4096, 1 << 20] {
         let mut buf = AlignedBuf::zeroed(1000, alignment_bytes);
         assert_eq!(buf.stable_ptr().addr() % alignment_bytes, 0);

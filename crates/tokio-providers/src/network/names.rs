@@ -55,7 +55,7 @@ mod tests {
     use super::is_well_formed;
 
     #[test]
-    fn names_are_told_from_other_text() {
+    fn malformed_host_names_are_rejected() {
         let long_label = "a".repeat(64);
         let long_name = ["a".repeat(63).as_str(); 4].join(".");
         let check = |host: &str, expected| assert_eq!(is_well_formed(host), expected, "{host:?}");

@@ -198,7 +198,7 @@ mod tests {
 
     /// A call that is polled with a different waker each time, as by a set of futures, keeps one entry.
     #[test]
-    fn a_call_has_one_place_and_leaves_it() {
+    fn call_registers_one_waker_and_removes_it() {
         let shared = Shared::new(());
         {
             let never = || shared.when_ready(Direction::In, |(), _| Poll::<io::Result<()>>::Pending);

@@ -268,7 +268,7 @@ mod tests {
     use super::{Disk, FILL_BYTES, Root};
 
     #[test]
-    fn zeros_fill_the_room_behind_the_end_alone() {
+    fn zero_fill_writes_only_past_the_end() {
         let root = tempfile::tempdir().unwrap();
         let dir = Root::new(root.path().to_owned());
         let (disk, _) = Disk::open(&dir, Path::new("f"), OpenOptions::read_write().create_new()).unwrap();

@@ -154,7 +154,7 @@ mod tests {
     /// `/proc` cannot sync directories, like some network file systems.
     #[test]
     #[cfg(target_os = "linux")]
-    fn dirs_without_a_barrier_are_in_order() {
+    fn sync_dir_succeeds_without_directory_fsync_support() {
         assert!(std::fs::File::open("/proc").unwrap().sync_all().is_err());
         TokioRuntime::new().unwrap().block_on(async {
             TokioStorageProvider::new("/proc").sync_dir(Path::new("")).await.unwrap();
@@ -163,7 +163,7 @@ mod tests {
 
     /// A child process that is being started holds copies of all descriptors. They must not keep the lock.
     #[test]
-    fn copies_of_descriptors_do_not_keep_a_lock() {
+    fn duplicated_descriptors_do_not_keep_a_lock() {
         let root = tempfile::tempdir().unwrap();
         TokioRuntime::new().unwrap().block_on(async {
             let storage = TokioStorageProvider::new(root.path());

@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn refused_direct_files_are_neither_created_nor_emptied() {
+    fn refused_direct_open_neither_creates_nor_truncates() {
         let dir = tempfile::tempdir().unwrap();
         let root = Root::new(dir.path().to_owned());
         let (create, new) = (OFlags::CREATE, OFlags::CREATE | OFlags::EXCL);

@@ -57,7 +57,7 @@ fn a_close_frees_the_port_although_an_accept_waits() {
 
 /// Each connection and datagram wakes one waiting call, and none is missed.
 #[test]
-fn several_may_wait_for_connections_and_datagrams() {
+fn several_tasks_can_wait_for_connections_and_datagrams() {
     run(|world| async move {
         let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let accepts: Vec<_> = (0..4).map(|_| world.task().spawn("accept", listener.accept())).collect();
@@ -116,7 +116,7 @@ fn a_busy_reader_lets_others_run() {
 
 /// A loop that polls for bytes without waiting lets other tasks run, and receives their bytes.
 #[test]
-fn looks_for_bytes_find_them() {
+fn reads_polled_once_find_arrived_bytes() {
     run(|world| async move {
         let (near, far) = pair(&world).await;
         let writer = world.task().spawn("writer", async move { far.write_all("x").await.0 });

@@ -233,7 +233,7 @@ fn a_server_that_ignores_the_signal_leaves_time_for_the_checks() {
 }
 
 #[test]
-fn a_client_out_of_time_is_stopped() {
+fn timed_out_client_is_stopped() {
     let limit = Duration::from_secs(3600);
     for phase in [Phase::Setup, Phase::Run, Phase::Check] {
         let report = run(|runner| {
@@ -247,7 +247,7 @@ fn a_client_out_of_time_is_stopped() {
 }
 
 #[test]
-fn nobody_runs_if_one_cannot_be_set_up() {
+fn no_member_runs_if_one_setup_fails() {
     for odd in [Odd::Fails, Odd::Panics] {
         let report = run(|runner| {
             runner.servers(1, |_| Odd::Panics(Phase::Run)).clients(2, move |_| odd(Phase::Setup))

@@ -10,7 +10,7 @@ use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 use crate::world::run;
 
 #[test]
-fn more_than_one_copy_is_written_and_read() {
+fn data_larger_than_the_copy_limit_round_trips() {
     run(|world| async move {
         let options = OpenOptions::read_write().create_new();
         let file = world.storage().open(Path::new("f"), options).await.unwrap();
@@ -26,7 +26,7 @@ fn more_than_one_copy_is_written_and_read() {
 }
 
 #[test]
-fn what_a_reader_may_not_do_is_denied() {
+fn read_only_file_denies_changes() {
     run(|world| async move {
         let options = OpenOptions::read_only().create();
         let file = world.storage().open(Path::new("f"), options).await.unwrap();
@@ -40,7 +40,7 @@ fn what_a_reader_may_not_do_is_denied() {
 }
 
 #[test]
-fn a_dir_is_no_file() {
+fn directory_cannot_be_opened_as_a_file() {
     run(|world| async move {
         world.storage().create_dir_all(Path::new("d")).await.unwrap();
         for options in [OpenOptions::read_only(), OpenOptions::read_write()] {
@@ -90,7 +90,7 @@ fn direct_files_demand_their_alignment() {
 /// Space is really taken from the device.
 #[test]
 #[cfg(target_os = "linux")]
-fn allocated_room_is_taken() {
+fn allocate_reserves_disk_blocks() {
     use std::os::unix::fs::MetadataExt;
 
     let root = tempfile::tempdir().unwrap();

@@ -151,7 +151,7 @@ mod tests {
 
     /// Buckets follow each other without gap or overlap, to the end of the range.
     #[test]
-    fn buckets_meet() {
+    fn buckets_have_no_gaps_or_overlaps() {
         let mut first = 0;
         for bucket in 0..BUCKETS - 1 {
             let last = last_of(bucket);
@@ -164,14 +164,14 @@ mod tests {
     }
 
     #[test]
-    fn nothing_has_no_quantiles() {
+    fn empty_histogram_has_no_quantiles() {
         let none = Histogram::new();
         assert_eq!([none.count(), none.sum_ns(), none.max_ns(), none.quantile_ns(0.5)], [0; 4]);
         assert_eq!(none.below_power(36), 0);
     }
 
     #[test]
-    fn one_is_every_quantile() {
+    fn single_sample_is_every_quantile() {
         let mut one = Histogram::new();
         one.record(1_000_003);
         for part in [0.0, 0.5, 1.0, f64::NAN, -1.0, 7.0] {
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn durations_beyond_the_range_are_not_below_it() {
+    fn out_of_range_durations_are_not_underreported() {
         let mut long = Histogram::new();
         long.record(1 << 36);
         long.record(u64::MAX);

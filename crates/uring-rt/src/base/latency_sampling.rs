@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn every_so_many_are_drawn() {
+    fn every_nth_operation_is_sampled() {
         let mut sampler = Sampler::new(NonZeroU32::new(3).unwrap());
         let drawn: Vec<bool> = (0..7).map(|_| sampler.draw().is_some()).collect();
         assert_eq!(drawn, [true, false, false, true, false, false, true]);
@@ -159,7 +159,7 @@ mod tests {
 
     /// The measured task is recognized by its address.
     #[test]
-    fn one_task_is_looked_at_at_a_time() {
+    fn one_task_is_sampled_at_a_time() {
         let delays = Delays::new(NonZeroU32::MIN);
         delays.woken(16);
         delays.woken(32);

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn generations_start_over_below_the_reserved_keys() {
+    fn generations_wrap_below_the_reserved_keys() {
         let mut slots = Slots::new();
         let key = slots.insert(());
         slots.remove(key);
@@ -194,7 +194,7 @@ mod tests {
     proptest! {
         /// Compares inserts and removals with those of a map. At the end, every key ever returned is tried.
         #[test]
-        fn slots_are_a_map_with_keys_of_its_own(script in prop::collection::vec((any::<bool>(), any::<usize>()), 0..200)) {
+        fn slots_behave_like_a_map(script in prop::collection::vec((any::<bool>(), any::<usize>()), 0..200)) {
             let (mut slots, mut model, mut given) = (Slots::new(), BTreeMap::new(), Vec::new());
             for (number, (is_insert, which)) in script.into_iter().enumerate() {
                 if is_insert || given.is_empty() {

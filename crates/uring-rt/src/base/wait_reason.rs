@@ -108,7 +108,7 @@ mod tests {
     use super::WaitsOn;
 
     #[test]
-    fn numbers_come_back() {
+    fn wait_reasons_round_trip_through_numbers() {
         for (number, on) in (0..).zip(WaitsOn::ALL) {
             assert_eq!((on as u8, WaitsOn::of_number(number)), (number, on));
         }

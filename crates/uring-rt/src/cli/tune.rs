@@ -194,7 +194,7 @@ mod tests {
 
     /// A device that takes 10 us per operation and 1 ns per byte.
     #[test]
-    fn two_lengths_tell_what_bytes_and_requests_cost() {
+    fn two_request_sizes_give_the_cost_per_byte_and_per_request() {
         let (per_s, bytes_per_s) = line(10_000 + 4096, 10_000 + (1 << 20));
         assert_eq!((per_s, bytes_per_s), (100_000, 1_000_000_000));
         // Measurements that contradict each other still give valid properties.
@@ -204,13 +204,13 @@ mod tests {
 
     /// The same device.
     #[test]
-    fn a_part_is_within_the_goal() {
+    fn part_size_meets_the_latency_goal() {
         let bytes = |goal| part_bytes((100_000, 1_000_000_000), Duration::from_micros(goal));
         assert_eq!([1, 50, 75, 76, 1_000_000].map(bytes), [32 << 10, 32 << 10, 32 << 10, 64 << 10, 1 << 20]);
     }
 
     #[test]
-    fn a_file_that_cannot_be_written_is_named() {
+    fn write_error_names_the_output_file() {
         let error = write_to(Path::new("/dev/null/properties"), "").unwrap_err().to_string();
         assert!(error.starts_with("cannot write /dev/null/properties, so the properties are"), "{error}");
     }

@@ -316,7 +316,7 @@ mod tests {
     };
 
     #[test]
-    fn what_is_written_is_read() {
+    fn properties_round_trip_through_text() {
         let here = std::path::Path::new(".");
         let slow = DeviceProperties { reads_per_s: 100, ..DISK };
         let written = IoProperties::new().folder(here, DISK).unwrap().device((7, 1), slow);
@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn folders_with_any_name_are_read_again() {
+    fn any_directory_name_round_trips() {
         let root = tempfile::tempdir().unwrap();
         for name in [&b"with space"[..], b"[a]", b"disk #1", b"disk ", b"disk\n", b"di\rsk", b"disk\xff"] {
             let folder = root.path().join(OsStr::from_bytes(name));
@@ -367,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_wrong_is_told() {
+    fn parse_errors_name_the_cause() {
         let whole = IoProperties::new().device((7, 1), DISK).to_string();
         for (text, told) in [
             (

@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn requests_are_read() {
+    fn valid_requests_are_parsed() {
         check("GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n", &page("/metrics"));
         check("GET /metrics?name[]=x HTTP/1.1\r\nhOST: a\r\nAccept: */*\r\n\r\nrest", &page("/metrics"));
         check("GET http://a:1/tasks HTTP/1.1\r\nHost: a:1\r\n\r\n", &page("/tasks"));
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn all_else_is_refused() {
+    fn invalid_requests_are_refused() {
         for (status, request) in [
             (Status::MethodNotAllowed, "POST /metrics HTTP/1.1\r\nHost: a\r\n\r\n"),
             (Status::MethodNotAllowed, "get /metrics HTTP/1.1\r\nHost: a\r\n\r\n"),
@@ -168,7 +168,7 @@ mod tests {
     }
 
     #[test]
-    fn a_head_without_end_is_refused_when_it_is_too_long() {
+    fn oversized_request_head_is_refused() {
         let mut request = b"GET / HTTP/1.1\r\nHost: ".to_vec();
         request.resize(HEAD_BYTES_MAX - 1, b'a');
         assert_eq!(parse(&request), Parsed::Incomplete);
@@ -181,7 +181,7 @@ mod tests {
     proptest! {
         /// No input panics, and the result for a complete request does not change when more bytes arrive.
         #[test]
-        fn any_bytes_are_read(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+        fn arbitrary_bytes_do_not_panic_the_parser(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
             for end in 0..bytes.len() {
                 let before = parse(&bytes[..end]);
                 if before != Parsed::Incomplete {
@@ -193,7 +193,7 @@ mod tests {
 
         /// A request that arrives in pieces is complete with its last byte, and not before.
         #[test]
-        fn requests_come_in_pieces(end in 1..42_usize) {
+        fn fragmented_request_completes_with_its_last_byte(end in 1..42_usize) {
             let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";
             let begin = &request.as_bytes()[..end];
             prop_assert_eq!(parse(begin), if end == 42 { page("/metrics") } else { Parsed::Incomplete });

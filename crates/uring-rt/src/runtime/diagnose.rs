@@ -126,7 +126,7 @@ mod tests {
     }
 
     #[test]
-    fn each_cause_is_told_from_the_others() {
+    fn each_cause_gets_its_own_error() {
         for errno in [libc::EPERM, libc::ENOSYS] {
             let filtered = explained(errno, "0\n", "2", None);
             assert!(filtered.starts_with("a seccomp filter denies io_uring"), "{filtered}");

@@ -622,7 +622,7 @@ mod tests {
 
     /// Spinning would use up the quota of the control group, and then its shards would be throttled.
     #[test]
-    fn nobody_looks_around_under_a_quota() {
+    fn spinning_is_disabled_under_a_cpu_quota() {
         let builder = Runtime::builder().spin_before_park(Duration::from_micros(50));
         let spin = |millis: Option<u32>| {
             let (spin, choice) = builder.spin_under(millis.map(Quota::of_millis), 2);

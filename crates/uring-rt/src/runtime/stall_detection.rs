@@ -378,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loop_that_turns_or_sleeps_is_no_stall() {
+    fn running_or_sleeping_loop_is_not_a_stall() {
         assert_eq!(found(Some), [], "it turns each time");
         assert_eq!(found(|at| Some(at / 10)), [], "and now and then");
         assert_eq!(found(|_| None), []);
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn a_loop_that_stands_still_is_told_of_and_again_when_it_has_doubled() {
+    fn stall_is_reported_again_when_its_duration_doubles() {
         assert_eq!(found(|_| Some(7)), [(10, 10, true), (20, 20, false), (40, 40, false), (80, 80, false)]);
         // The loop turned at 50 ms, so a new stall begins.
         let two = found(|at| Some(at / 50));
@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn too_many_reports_are_counted_and_left_out() {
+    fn excess_reports_are_suppressed_and_counted() {
         let mut vigil = Vigil::new(ms(10), 2);
         let mut reports = Vec::new();
         // A stall of 10 ms every 20 ms, for longer than a minute.

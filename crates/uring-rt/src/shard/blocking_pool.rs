@@ -200,7 +200,7 @@ mod tests {
     /// A host whose name servers do not answer can keep all threads busy. Callers give up and try again meanwhile.
     /// Their old look-ups must not delay those of other names.
     #[test]
-    fn a_lookup_that_nobody_awaits_is_left_out() {
+    fn cancelled_lookup_is_skipped() {
         let (pool, runs) = (BlockingPool::new(1), Arc::new(AtomicU32::new(0)));
         let mut cx = Context::from_waker(Waker::noop());
         let (release, released) = mpsc::channel::<()>();

@@ -433,7 +433,7 @@ mod tests {
     }
 
     #[test]
-    fn turns_are_shared_as_the_shares_say() {
+    fn turns_are_divided_by_shares() {
         let queues = queues();
         let among = [100, 300].map(|shares| queues.add("worker", ROOT_GROUP, shares, None));
         for queue in among {
@@ -458,7 +458,7 @@ mod tests {
 
     /// A group has one share as a whole, regardless of the number of its queues.
     #[test]
-    fn a_group_is_one_to_its_siblings() {
+    fn group_competes_as_one_node() {
         let queues = queues();
         let group = queues.add("group", ROOT_GROUP, 100, None);
         let among = [(group, 100), (group, 100), (ROOT_GROUP, 300)]
@@ -475,7 +475,7 @@ mod tests {
 
     /// A queue that was idle for long does not catch up.
     #[test]
-    fn idle_time_is_not_saved_up() {
+    fn idle_time_earns_no_credit() {
         let queues = queues();
         let late = queues.add("late", ROOT_GROUP, 1000, None);
         queues.push(task(&queues, DEFAULT_QUEUE));

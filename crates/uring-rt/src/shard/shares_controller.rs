@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_ahead_has_the_least() {
+    fn work_ahead_of_schedule_gets_minimum_shares() {
         assert_eq!(shares(|tenth| u64::from(tenth) * 100), [10; 13], "just in time");
         assert_eq!(shares(|tenth| u64::from(tenth) * 200), [10; 13]);
     }
@@ -261,7 +261,7 @@ mod tests {
     /// Calculated by hand: one tenth late at the first call is 4 * 0.1 + 16 * 0.1 * 0.1 = 0.56 of the range; then the
     /// most.
     #[test]
-    fn who_does_nothing_has_the_most_soon() {
+    fn stalled_work_soon_gets_maximum_shares() {
         let shares = shares(|_| 0);
         assert_eq!(shares[0], 10);
         assert!(shares[1].abs_diff(10 + 560) <= 1, "{shares:?}");
@@ -270,7 +270,7 @@ mod tests {
 
     /// A constant lag raises the shares further and further, until it is paid off.
     #[test]
-    fn a_lag_that_stays_is_a_debt() {
+    fn constant_lag_keeps_raising_shares() {
         let late = shares(|tenth| u64::from(tenth.min(10) * 100).saturating_sub(50));
         assert!(late[1..10].windows(2).all(|two| two[0] < two[1]), "{late:?}");
         let mended = shares(|tenth| if tenth < 5 { 0 } else { 1000 });
@@ -302,7 +302,7 @@ mod tests {
     }
 
     #[test]
-    fn odd_numbers_do_no_harm() {
+    fn extreme_inputs_are_handled() {
         for (total, within) in [(0, Duration::ZERO), (u64::MAX, Duration::MAX), (1, Duration::from_nanos(1))]
         {
             let work = DeadlineWork::new(total);
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn a_backlog_is_answered_in_proportion() {
+    fn shares_are_proportional_to_the_backlog() {
         let backlog = Rc::new(Cell::new(0));
         let mut controller = BacklogController::new(100, 10..=110, {
             let backlog = Rc::clone(&backlog);
@@ -331,7 +331,7 @@ mod tests {
 
     /// A controller is called when it is due, and not before. A queue has one at a time.
     #[test]
-    fn controllers_are_asked_when_they_are_due() {
+    fn controllers_are_called_when_due() {
         struct Counting(Rc<Cell<u32>>);
         impl SharesController for Counting {
             fn period(&self) -> Duration {

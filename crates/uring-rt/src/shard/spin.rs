@@ -43,7 +43,7 @@ mod tests {
     use super::Spin;
 
     #[test]
-    fn it_looks_around_while_idle_times_are_short() {
+    fn spins_while_idle_times_are_short() {
         let spin = Spin::new(1000);
         assert_eq!(spin.lasts_ns(), Some(1000), "until it knows better");
         (0..100).for_each(|_| spin.note(800));
@@ -61,7 +61,7 @@ mod tests {
     }
 
     #[test]
-    fn it_never_looks_around_unless_asked_to() {
+    fn never_spins_unless_enabled() {
         let spin = Spin::new(0);
         spin.note(0);
         assert_eq!((spin.lasts_ns(), spin.is_wanted()), (None, false));

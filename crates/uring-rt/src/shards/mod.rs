@@ -741,7 +741,7 @@ mod tests {
 
     /// A new caller can take the room before the caller that was woken for it runs. That one stays the first to wait.
     #[test]
-    fn a_caller_that_finds_no_room_again_keeps_its_place() {
+    fn caller_keeps_its_position_if_the_inbox_is_full_again() {
         let peer = Peer::new(1);
         let [first, second] = [(); 2].map(|()| Arc::new(Woken::default()));
         let mut places = [None, None];

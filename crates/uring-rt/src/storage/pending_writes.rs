@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_waits_for_what_began_before_and_not_for_what_began_after() {
+    fn sync_waits_only_for_earlier_writes() {
         let writes = Writes::default();
         let before = writes.begin();
         let mut settle = pin!(writes.settle());
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn a_second_sync_waits_for_what_the_first_does_not() {
+    fn second_sync_waits_for_writes_after_the_first() {
         let writes = Writes::default();
         let one = writes.begin();
         let mut first = pin!(writes.settle());

@@ -9,7 +9,7 @@ use crate::{DriverChoice, Runtime};
 
 /// A child process that is being started holds copies of all descriptors. They must not keep a lock.
 #[test]
-fn copies_of_descriptors_do_not_keep_a_lock() {
+fn duplicated_descriptors_do_not_keep_a_lock() {
     let dir = tempfile::tempdir().unwrap();
     let runtime = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
     let world = runtime.providers(dir.path(), 7).unwrap();

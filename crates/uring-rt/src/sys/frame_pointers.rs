@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_frame_ends_it() {
+    fn invalid_frame_ends_the_walk() {
         let words = [7, at(4), 0x5000, 7, at(6), 0x6000, 0, 0];
         // Below the stack pointer, at the end of the stack, at its last word, not aligned, and not on the stack at all.
         for frame in [at(0), at(8), at(7), at(1) + 1, 0, usize::MAX, 0x5000] {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deep_stack_is_cut() {
+    fn deep_stack_is_truncated() {
         let words: Vec<usize> =
             (0..1000).map(|word| if word % 2 == 0 { at(word + 2) } else { 0x5000 + word }).collect();
         assert_eq!(frames(registers(at(0), at(0)), &words).len(), FRAMES_MAX);
@@ -115,7 +115,7 @@ mod tests {
     proptest! {
         /// For any stack and registers, no read is outside of the stack: `read` would panic.
         #[test]
-        fn any_words_are_walked(
+        fn walk_never_reads_outside_the_stack(
             words in prop::collection::vec(prop_oneof![0..200_usize, any::<usize>(), (0..60_usize).prop_map(at)], 1..60),
             frame in prop_oneof![any::<usize>(), (0..60_usize).prop_map(at)],
             stack in prop_oneof![any::<usize>(), (0..60_usize).prop_map(at)],

@@ -58,7 +58,7 @@ fn a_failed_sync_makes_all_later_ones_fail() {
 
 /// If one of several concurrent syncs fails, all of them must fail.
 #[test]
-fn syncs_at_the_same_time_all_fail() {
+fn concurrent_syncs_fail_together() {
     on_file("fdatasync", libc::EIO, |world, file| async move {
         let syncs: Vec<_> = (0..5)
             .map(|_| {
@@ -74,7 +74,7 @@ fn syncs_at_the_same_time_all_fail() {
 
 /// If a write fails after its future was dropped, the next sync returns the error, once.
 #[test]
-fn a_dropped_writes_error_is_told_by_the_next_sync() {
+fn next_sync_returns_the_error_of_a_dropped_write() {
     on_file("write", libc::EIO, |world, file| async move {
         let freed = Rc::new(Cell::new(0));
         {
@@ -90,7 +90,7 @@ fn a_dropped_writes_error_is_told_by_the_next_sync() {
 
 /// A full disk or quota is reported as `StorageFull`, and the call can be repeated.
 #[test]
-fn a_full_disk_is_told_as_such() {
+fn full_disk_returns_storage_full() {
     for error in [libc::ENOSPC, libc::EDQUOT] {
         on_file("write", error, |_, file| async move {
             let (outcome, buf) = file.write_at(vec![5; 10], 0).await;
@@ -115,7 +115,7 @@ fn a_sync_that_is_always_cancelled_fails() {
 
 /// On a file system without `fallocate`, zeros are appended to the file.
 #[test]
-fn a_file_is_made_longer_without_fallocate() {
+fn file_is_extended_without_fallocate() {
     on_file("fallocate", libc::EOPNOTSUPP, |_, file| async move {
         file.write_all_at("text", 0).await.0.unwrap();
         file.allocate(100_000).await.unwrap();
@@ -129,7 +129,7 @@ fn a_file_is_made_longer_without_fallocate() {
 
 /// This also works for direct files, whose end may not be aligned for a direct write.
 #[test]
-fn a_direct_file_is_made_longer_without_fallocate() {
+fn direct_file_is_extended_without_fallocate() {
     // Here, direct reads are short only at the end of the file.
     let failing = Some(("fallocate", libc::EOPNOTSUPP));
     let adversary = Adversary { failing, file_shortness: 0, ..Adversary::new(4) };
@@ -147,7 +147,7 @@ fn a_direct_file_is_made_longer_without_fallocate() {
 }
 
 #[test]
-fn refused_direct_files_are_neither_created_nor_emptied() {
+fn refused_direct_open_neither_creates_nor_truncates() {
     let dir = tempfile::tempdir().unwrap();
     let (runtime, _) = runtime(Adversary { has_direct_io: false, ..Adversary::new(7) }, HANG_TIMEOUT);
     let world = runtime.providers(dir.path(), 7).unwrap();
@@ -170,7 +170,7 @@ fn refused_direct_files_are_neither_created_nor_emptied() {
 
 /// If the kernel lost a completion, the program would wait for it without end. It panics with the reason instead.
 #[test]
-fn a_lost_completion_ends_the_program() {
+fn lost_completion_panics() {
     let adversary = Adversary { has_lost_completion: true, ..Adversary::new(5) };
     let program = || {
         world(adversary, |world| async move {
@@ -202,7 +202,7 @@ fn a_send_is_copied_if_no_memory_can_be_locked() {
 
 /// Slow name lookups do not delay other blocking operations.
 #[test]
-fn slow_names_do_not_hold_up_dirs() {
+fn slow_name_lookups_do_not_delay_directory_operations() {
     let (runtime, _) = runtime(Adversary::new(1), HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();

@@ -33,7 +33,7 @@ pub(super) fn prompt() -> Adversary {
 
 /// If reads run one after the other, each costs one call of `enter` on one ring.
 #[test]
-fn a_read_alone_costs_one_enter() {
+fn sequential_read_costs_one_enter() {
     const READS: usize = 50;
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
@@ -106,7 +106,7 @@ fn timers(log: &[Seen]) -> usize {
 
 /// The timer that asks a running task to yield is set only while a latency-sensitive queue has a ready task.
 #[test]
-fn the_preempt_timer_runs_only_for_a_queue_that_waits_and_matters() {
+fn preempt_timer_runs_only_for_a_ready_latency_sensitive_queue() {
     let root = tempfile::tempdir().unwrap();
     let (runtime, [_, latency]) = runtime(prompt(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
@@ -260,7 +260,7 @@ fn a_task_that_wakes_an_urgent_one_is_asked_to_yield() {
 
 /// The ring truncates a file if it can; otherwise a thread does. The result is the same.
 #[test]
-fn files_are_cut_on_the_ring_if_it_can() {
+fn truncate_runs_on_the_ring_if_supported() {
     for can_truncate in [true, false] {
         let root = tempfile::tempdir().unwrap();
         let (runtime, [main, _]) = runtime(Adversary { can_truncate, ..prompt() }, HANG_TIMEOUT);
@@ -280,7 +280,7 @@ fn files_are_cut_on_the_ring_if_it_can() {
 /// Operations of a latency-sensitive task are submitted before tasks of other queues run. Otherwise they would start
 /// only after those tasks yield. This holds for sockets and files.
 #[test]
-fn what_an_urgent_task_waits_for_is_submitted_before_others_run() {
+fn urgent_operations_are_submitted_before_other_queues_run() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
     let (runtime, [main, latency]) = runtime(prompt(), HANG_TIMEOUT);
@@ -318,7 +318,7 @@ fn what_an_urgent_task_waits_for_is_submitted_before_others_run() {
 
 /// The loop checks timers and rings after every 64 polls, even if tasks are always ready.
 #[test]
-fn the_loop_looks_around_after_64_polls() {
+fn loop_checks_for_events_after_64_polls() {
     const YIELDS: u64 = 6400;
     let root = tempfile::tempdir().unwrap();
     let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
@@ -358,7 +358,7 @@ fn shutdown_ends_tasks_that_were_never_polled() {
 /// Closing a file waits for the reads in flight, even if no task polls them. If all reads have ended, it returns at
 /// once, even if no task has taken their results.
 #[test]
-fn close_waits_for_shared_read_index_and_for_no_others() {
+fn close_waits_only_for_reads_in_flight() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
     // Half of the completions are late.

@@ -234,7 +234,7 @@ proptest! {
     /// Every operation is finished or dropped at any time, in any order. Each buffer is freed once the runtime is gone,
     /// and never before the kernel has finished with it.
     #[test]
-    fn every_operation_gives_back_what_it_owned(steps in steps(), seed in any::<u64>()) {
+    fn every_operation_releases_its_buffers(steps in steps(), seed in any::<u64>()) {
         let root = tempfile::tempdir().unwrap();
         let freed = Rc::new(Cell::new(0));
         let (runtime, _) = runtime(Adversary::new(seed), HANG_TIMEOUT);
@@ -392,7 +392,7 @@ fn a_dropped_stream_is_closed_though_a_cancellation_is_missed() {
 /// If no operation completes, the shutdown gives up in time. It reports the number in flight, and frees none of their
 /// buffers.
 #[test]
-fn what_cannot_be_drained_is_leaked_and_said() {
+fn undrained_operations_are_leaked_and_reported() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [1; 4096]).unwrap();
     let freed = Rc::new(Cell::new(0));

@@ -55,7 +55,7 @@ fn pushed(log: &Log, name: &'static str) -> usize {
 }
 
 #[test]
-fn what_is_longer_than_the_device_takes_goes_in_parts() {
+fn transfers_above_the_device_limit_are_split() {
     for seed in 0..5 {
         on_file(disk(seed), |_, file, part, [main, poll]| async move {
             let len = 3 * part + 4096;
@@ -74,7 +74,7 @@ fn what_is_longer_than_the_device_takes_goes_in_parts() {
 
 /// The kernel completes these writes within the system call. On Linux 6.1 such a polled write never completes.
 #[test]
-fn writes_behind_the_end_and_to_parts_of_blocks_are_not_polled() {
+fn extending_and_partial_block_writes_are_not_polled() {
     on_file(disk(7), |_, file, _, [main, poll]| async move {
         let polled = async |offset: u64, len: usize| {
             main.borrow_mut().clear();
@@ -112,7 +112,7 @@ fn a_shard_that_polls_does_not_sleep() {
 
 /// If the device or its file system refuses a polled operation, the main ring does it, and no further one is polled.
 #[test]
-fn what_the_poll_ring_refuses_goes_to_the_main_one() {
+fn refused_polled_operation_falls_back_to_the_main_ring() {
     for (seed, name) in [(1, "read"), (2, "write")] {
         let refuses = Adversary { failing: Some((name, libc::EOPNOTSUPP)), ..disk(seed) };
         on_file(refuses, |_, file, part, [main, poll]| async move {
@@ -145,7 +145,7 @@ fn a_device_that_is_busy_stays_polled() {
 /// If the future of a split write is dropped, all its parts are written before the next sync ends. Its buffer lives
 /// until then; otherwise the ring would write freed memory.
 #[test]
-fn a_dropped_write_in_parts_still_lands() {
+fn dropped_split_write_still_completes() {
     for seed in 0..10 {
         on_file(disk(seed), |world, file, part, _| async move {
             let len = 4 * part;

@@ -101,7 +101,7 @@ fn waiting(runtime: &Runtime) -> u64 {
 
 /// Long requests are split and their results combined, on the main ring and on the poll ring.
 #[test]
-fn long_requests_go_in_parts_and_come_back_as_one() {
+fn long_requests_are_split_and_their_results_combined() {
     for seed in 0..6 {
         let polling = if seed % 2 == 0 { UNPOLLED } else { PollChoice::Always };
         let ended = on_file((seed, polling), SHALLOW, |_, file, [main, poll]| async move {
@@ -134,7 +134,7 @@ fn long_requests_go_in_parts_and_come_back_as_one() {
 
 /// The number of parts in flight stays within the latency goal, and all requests complete.
 #[test]
-fn what_is_under_way_is_bounded() {
+fn parts_in_flight_are_bounded() {
     for seed in 0..4 {
         let ended = on_file((seed, UNPOLLED), SHALLOW, |world, file, [main, _]| async move {
             let write = |at: u64| {
@@ -164,7 +164,7 @@ fn what_is_under_way_is_bounded() {
 
 /// A request that is dropped before its turn is never submitted. Its buffer is free at once, and a sync ignores it.
 #[test]
-fn a_request_that_is_given_up_before_its_turn_never_began() {
+fn request_dropped_before_its_turn_is_never_submitted() {
     let ended = on_file((3, UNPOLLED), STUCK, |_, file, [main, _]| async move {
         file.write_all_at(filled(4096, 1), 0).await.0.unwrap();
         let (bytes, buf) = shared(4096);
@@ -192,7 +192,7 @@ fn a_request_that_is_given_up_before_its_turn_never_began() {
 /// If a write is dropped after some of its parts were submitted, the kernel owns the buffer until those have ended. A
 /// sync waits for them.
 #[test]
-fn a_request_that_is_given_up_halfway_leaves_what_began() {
+fn request_dropped_halfway_completes_its_submitted_parts() {
     for seed in 0..10 {
         let ended = on_file((seed, UNPOLLED), SHALLOW, |world, file, [main, _]| async move {
             let (bytes, buf) = shared(20 * PART);
@@ -245,7 +245,7 @@ fn a_part_that_fails_fails_the_write() {
 
 /// A shutdown cancels the requests that wait for their turn.
 #[test]
-fn a_runtime_that_ends_waits_for_no_turn() {
+fn shutdown_cancels_queued_requests() {
     let ended = on_file((4, UNPOLLED), STUCK, |_, file, _| async move {
         file.write_all_at(filled(4096, 1), 0).await.0.unwrap();
     });
@@ -267,7 +267,7 @@ fn a_runtime_that_ends_waits_for_no_turn() {
 /// The class of a request is its task's queue, or the queue that the file names. Latency-sensitive requests overtake
 /// earlier ones.
 #[test]
-fn a_class_that_matters_goes_first() {
+fn latency_sensitive_class_goes_first() {
     let ended = on_file((8, UNPOLLED), SHALLOW, |world, file, [main, _]| async move {
         let tasks = world.task().clone();
         let matters = Latency::Matters(Duration::from_millis(100));
@@ -332,7 +332,7 @@ fn a_write_with_a_sync_waits_for_its_turn() {
 
 /// If too many requests wait, the next one fails and returns its buffer.
 #[test]
-fn as_many_wait_as_may() {
+fn request_beyond_the_queue_limit_fails() {
     let ended = on_file((10, UNPOLLED), STUCK, |_, file, _| async move {
         file.write_all_at(filled(4096, 1), 0).await.0.unwrap();
         let (bytes, _) = shared(4096);

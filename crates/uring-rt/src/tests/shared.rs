@@ -46,7 +46,7 @@ fn on_file<Fut: Future<Output = ()>>(
 
 /// Concurrent reads of overlapping ranges take fewer operations than there are reads.
 #[test]
-fn reads_of_the_same_bytes_are_one() {
+fn concurrent_reads_of_the_same_bytes_are_merged() {
     for seed in 0..4 {
         on_file(whole(seed), |world, file, log| async move {
             let (all, others) = (0..4096, [0..4096, 100..200, 4095..4096, 7..7, 0..1]);
@@ -80,7 +80,7 @@ fn reads_of_the_same_bytes_are_one() {
 
 /// A read that begins after a change sees it, even if an older read of the same bytes is still in flight.
 #[test]
-fn what_was_changed_meanwhile_is_read_anew() {
+fn read_after_a_write_does_not_join_an_older_read() {
     for seed in 0..20 {
         on_file(whole(seed), |world, file, log| async move {
             let mut cx = Context::from_waker(Waker::noop());
@@ -102,7 +102,7 @@ fn what_was_changed_meanwhile_is_read_anew() {
 
 /// If a shared read fails, each of its callers gets the error.
 #[test]
-fn a_failure_is_told_to_all() {
+fn failed_shared_read_returns_the_error_to_all_callers() {
     let failing = Adversary { failing: Some(("read", libc::EIO)), ..whole(3) };
     on_file(failing, |world, file, log| async move {
         let tasks: Vec<_> = (0..3)
@@ -123,7 +123,7 @@ proptest! {
 
     /// If some callers of a shared read are cancelled, at any time and in any order, the others still get their bytes.
     #[test]
-    fn who_gives_up_leaves_the_read_to_the_others(
+    fn cancelled_caller_does_not_cancel_a_shared_read(
         seed in any::<u64>(),
         readers in prop::collection::vec((0_u64..6000, 0_u64..5000, prop::option::of(0_usize..8)), 1..20),
     ) {
@@ -166,7 +166,7 @@ const STREAMING: Streaming = Streaming { chunk_bytes: 1000, chunks_max: 3 };
 
 /// A sealed file has all its bytes, both through the writer's handle and when opened again, and cannot be written.
 #[test]
-fn a_sealed_file_is_whole() {
+fn sealed_file_is_complete() {
     for seed in 0..4 {
         let ended = world(whole(seed), |world| async move {
             let (storage, path) = (world.storage(), Path::new("d/f"));
@@ -204,7 +204,7 @@ fn a_sealed_file_is_whole() {
 
 /// A file does not appear before all its data is durable. An abandoned one does not block later ones.
 #[test]
-fn a_file_that_was_not_sealed_is_not_there() {
+fn unsealed_file_is_not_visible() {
     for name in ["write", "fdatasync", "link", "none"] {
         let failing = Adversary { failing: Some((name, libc::EIO)), ..whole(1) };
         let ended = world(failing, |world| async move {
@@ -235,7 +235,7 @@ fn a_file_that_was_not_sealed_is_not_there() {
 
 /// A crash while a file is sealed can leave its first name. The next writer does not write into that file.
 #[test]
-fn a_leftover_name_of_a_complete_file_is_removed() {
+fn leftover_link_to_a_sealed_file_is_removed() {
     let ended = world(whole(1), |world| async move {
         let storage = world.storage();
         let [path, leftover, renamed] = ["f", "f.unsealed", "g"].map(Path::new);

@@ -63,7 +63,7 @@ async fn check(file: &UringFile, len: usize, ranges: Vec<Range<u64>>, merging: M
 
 /// Each case has ranges, the longest merged read, the widest gap to read over, and the expected number of reads.
 #[test]
-fn neighbours_are_read_at_once() {
+fn adjacent_ranges_are_merged() {
     type Case = (&'static [Range<u64>], usize, usize, usize);
     let cases: [Case; 8] = [
         (&[0..100, 100..200, 200..300], 4096, 0, 1),
@@ -87,7 +87,7 @@ fn neighbours_are_read_at_once() {
 
 /// An iterator that repeats one range without end is not read to its end before the first result.
 #[test]
-fn a_range_can_be_read_again_and_again() {
+fn repeated_range_is_consumed_lazily() {
     on_file(Adversary::new(5), OpenOptions::read_only(), 100, |file, _| async move {
         let asked = Rc::new(Cell::new(0));
         let ranges = {
@@ -109,7 +109,7 @@ proptest! {
 
     /// Any ranges, in any order, empty or past the end, return the bytes of the file.
     #[test]
-    fn many_reads_give_the_bytes_of_the_file(
+    fn read_many_returns_the_bytes_of_the_file(
         seed in any::<u64>(),
         len in 0_usize..40_000,
         ranges in prop::collection::vec((0_u64..45_000, 0_u64..9000), 0..20),
@@ -128,7 +128,7 @@ proptest! {
 
     /// A file that was written as a stream reads back the same, and has none of its earlier content.
     #[test]
-    fn a_stream_comes_out_as_it_went_in(
+    fn file_stream_round_trips(
         seed in any::<u64>(),
         len in 0_usize..60_000,
         piece in 1_usize..9000,
@@ -176,7 +176,7 @@ fn a_reader_reads_ahead() {
 
 /// If a read fails, each of its ranges gets the error, and the other ranges are still returned.
 #[test]
-fn a_failed_read_is_told_in_its_place() {
+fn failed_read_fails_only_its_own_ranges() {
     let failing = Adversary { failing: Some(("read", libc::EIO)), ..Adversary::new(3) };
     on_file(failing, OpenOptions::read_only(), 9000, |file, _| async move {
         let merging = Merging { joined_bytes_max: 4096, gap_bytes_max: 0, reads_max: 2 };
@@ -194,7 +194,7 @@ fn a_failed_read_is_told_in_its_place() {
 
 /// If a write-behind fails, the next call returns the error, and `finish` fails.
 #[test]
-fn a_failed_write_behind_is_told() {
+fn failed_write_behind_fails_the_next_call() {
     let failing = Adversary { failing: Some(("write", libc::EIO)), ..Adversary::new(4) };
     on_file(failing, OpenOptions::read_write(), 0, |file, _| async move {
         let streaming = Streaming { chunk_bytes: 100, chunks_max: 4 };

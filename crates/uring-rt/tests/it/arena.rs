@@ -22,7 +22,7 @@ fn is_registered(machine: Machine, runtime: &Runtime) -> bool {
 }
 
 #[test]
-fn what_is_written_from_the_arena_is_read_into_it() {
+fn arena_buffers_round_trip_through_a_file() {
     for machine in machines() {
         let runtime = machine.runtime();
         let root = require!(direct_root());
@@ -57,7 +57,7 @@ fn what_is_written_from_the_arena_is_read_into_it() {
 
 /// Heap buffers and those of another shard's arena are not used as registered memory.
 #[test]
-fn other_memory_goes_the_usual_way() {
+fn foreign_buffers_are_not_used_as_registered_memory() {
     require!(kernel::io_uring());
     let (one, other) = (Machine::Ring.runtime(), Machine::Ring.runtime());
     let root = require!(direct_root());
@@ -73,7 +73,7 @@ fn other_memory_goes_the_usual_way() {
 }
 
 #[test]
-fn a_full_arena_gives_buffers_of_the_heap() {
+fn full_arena_falls_back_to_the_heap() {
     require!(kernel::io_uring());
     let runtime = Machine::Ring.build(|builder| builder.dma_arena(16 * 1024, HugePages::None));
     let buffers: Vec<_> = (0..3).map(|_| runtime.alloc_dma(8192)).collect();
@@ -88,7 +88,7 @@ fn a_full_arena_gives_buffers_of_the_heap() {
 }
 
 #[test]
-fn an_arena_is_made_when_it_is_needed_and_not_if_unwanted() {
+fn arena_is_created_lazily_unless_disabled() {
     require!(kernel::io_uring());
     let runtime = Machine::Ring.runtime();
     assert_eq!(
@@ -106,7 +106,7 @@ fn an_arena_is_made_when_it_is_needed_and_not_if_unwanted() {
 
 /// Streams and `read_many` of direct files take their buffers from the arena.
 #[test]
-fn streams_of_direct_files_go_by_way_of_the_arena() {
+fn streams_of_direct_files_use_the_arena() {
     require!(kernel::io_uring());
     let runtime = Machine::Ring.runtime();
     let root = require!(direct_root());

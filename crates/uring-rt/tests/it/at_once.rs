@@ -24,7 +24,7 @@ use crate::machine::{Machine, is_full, machines, until};
 
 /// Reads of cached bytes return the content of the file, also at its end and beyond it.
 #[test]
-fn cached_bytes_are_read_as_others() {
+fn cached_reads_return_the_content_of_the_file() {
     for machine in machines() {
         let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
@@ -51,7 +51,7 @@ fn cached_bytes_are_read_as_others() {
 
 /// A task that reads cached bytes in a loop does not keep timers from firing.
 #[test]
-fn reads_that_never_wait_leave_others_their_turn() {
+fn cached_reads_do_not_starve_timers() {
     for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create_new();

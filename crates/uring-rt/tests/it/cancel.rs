@@ -148,7 +148,7 @@ pub(crate) async fn pause(time: &impl TimeProvider, sent: u64, given_up: &Cell<u
 
 /// If a listener is dropped after a cancelled accept, connections that were not accepted are reset.
 #[test]
-fn connections_that_nobody_takes_are_reset() {
+fn unaccepted_connections_are_reset() {
     for machine in machines() {
         machine.with_runtime(async |world, runtime| {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
@@ -168,7 +168,7 @@ fn connections_that_nobody_takes_are_reset() {
 
 /// A shutdown does not wait for peers or timers.
 #[test]
-fn a_runtime_ends_soon_whatever_is_under_way() {
+fn shutdown_does_not_wait_for_peers_or_timers() {
     for machine in machines() {
         let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
@@ -192,7 +192,7 @@ fn a_runtime_ends_soon_whatever_is_under_way() {
 
 /// A read at the end of a stream sets the buffer's length to zero.
 #[test]
-fn a_read_at_the_end_leaves_nothing_in_its_buffer() {
+fn read_at_eof_empties_its_buffer() {
     for machine in machines() {
         machine.world(|world| async move {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
@@ -213,7 +213,7 @@ fn a_read_at_the_end_leaves_nothing_in_its_buffer() {
 /// More completions arrive than the queue holds while a task computes. The kernel keeps the others, and the event loop
 /// fetches them even if it never sleeps.
 #[test]
-fn what_finds_the_queue_full_comes_all_the_same() {
+fn completion_queue_overflow_loses_nothing() {
     require!(kernel::io_uring());
     let runtime = Machine::OneRing.build(|builder| builder.ring_entries(1));
     let root = tempfile::tempdir().unwrap();

@@ -12,7 +12,7 @@ fn name_of(driver: Machine) -> &'static str {
 }
 
 #[test]
-fn info_tells_the_driver_and_each_choice() {
+fn info_prints_the_driver_and_each_feature() {
     let run = |arguments: &[&str]| {
         Command::new(env!("CARGO_BIN_EXE_samestep-uring")).args(arguments).output().unwrap()
     };
@@ -35,7 +35,7 @@ fn info_tells_the_driver_and_each_choice() {
 
 /// As with `info | head -1`: the text is lost, and nothing else happens.
 #[test]
-fn a_reader_that_has_gone_is_no_failure() {
+fn closed_stdout_is_not_an_error() {
     let (reader, writer) = std::io::pipe().unwrap();
     drop(reader);
     let output = Command::new(env!("CARGO_BIN_EXE_samestep-uring"))
@@ -49,7 +49,7 @@ fn a_reader_that_has_gone_is_no_failure() {
 
 /// A short soak test on each driver reports no leak, and removes its directory.
 #[test]
-fn a_soak_ends_flat() {
+fn soak_reports_no_leak() {
     for driver in drivers() {
         let root = tempfile::tempdir().unwrap();
         let output = Command::new(env!("CARGO_BIN_EXE_samestep-uring"))
@@ -107,7 +107,7 @@ fn a_device_is_tuned_and_then_scheduled() {
 
 /// A file that is too large for the disk, a missing directory, and incomplete properties are refused.
 #[test]
-fn what_cannot_be_measured_is_refused() {
+fn invalid_measurement_arguments_are_refused() {
     let root = tempfile::tempdir().unwrap();
     // The second one has 2^64 bytes and a few more.
     for size in ["1000000000000", "17592186044420"] {

@@ -44,7 +44,7 @@ fn counts(dropped: &[AtomicUsize; 2]) -> [usize; 2] {
 }
 
 #[test]
-fn a_sharded_value_is_made_used_and_dropped_at_home() {
+fn sharded_value_is_created_used_and_dropped_on_its_shard() {
     for builder in builders() {
         let dropped: Arc<[AtomicUsize; 2]> = Arc::default();
         let counted = Arc::clone(&dropped);
@@ -135,7 +135,7 @@ fn a_sharded_value_is_on_all_shards_or_on_none() {
 
 /// A handle can be sent to any thread. Its value stays on its shard.
 #[test]
-fn a_value_at_home_is_used_and_dropped_at_home() {
+fn shard_ptr_value_is_used_and_dropped_on_its_shard() {
     for builder in builders() {
         let dropped: Arc<[AtomicUsize; 2]> = Arc::default();
         let counted = Arc::clone(&dropped);
@@ -204,7 +204,7 @@ fn a_service_group_bounds_its_calls_and_no_others() {
 
 /// If a call is cancelled while it waits for room, or just after it got it, the room goes to the next caller.
 #[test]
-fn room_that_nobody_takes_any_more_is_the_next_ones() {
+fn cancelled_call_passes_its_permit_on() {
     for builder in builders() {
         let ended = run_shards(1, &builder, |shard| async move {
             let world = shard.providers("/", 1).unwrap();
@@ -237,7 +237,7 @@ fn room_that_nobody_takes_any_more_is_the_next_ones() {
 }
 
 #[test]
-fn a_mesh_carries_everything_from_everybody_to_everybody() {
+fn mesh_delivers_between_all_peers() {
     const EACH: usize = 500;
     for builder in builders() {
         let mesh = Mesh::new(3, 4);
@@ -271,7 +271,7 @@ fn a_mesh_carries_everything_from_everybody_to_everybody() {
 }
 
 #[test]
-fn a_mesh_tells_what_is_full_and_who_is_gone() {
+fn mesh_reports_full_channels_and_closed_peers() {
     let mesh = Mesh::new(2, 1);
     let (mut senders, _receivers) = mesh.join(0).unwrap();
     let (_, other) = mesh.join(1).unwrap();
@@ -317,7 +317,7 @@ fn a_sleeping_shard_is_woken() {
 
 /// If a shard spins before it sleeps, a call that comes soon finds it awake.
 #[test]
-fn a_shard_that_looks_around_need_not_be_woken() {
+fn spinning_shard_needs_no_wake_up() {
     for builder in builders() {
         let builder = builder.spin_before_park(HANG_TIMEOUT);
         let info = builder.clone().build().unwrap().info();

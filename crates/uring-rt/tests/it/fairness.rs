@@ -283,7 +283,7 @@ fn calls_from_shards_start_in_batches() {
 
 /// Opens of pipes block all threads of the threads driver. It must add a thread though the shard never sleeps.
 #[test]
-fn a_busy_shard_opens_a_file_behind_blocked_opens() {
+fn busy_shard_opens_a_file_despite_blocked_opens() {
     for machine in drivers() {
         let (runtime, root) = (machine.runtime(), tempfile::tempdir().unwrap());
         let world = runtime.providers(root.path(), 1).unwrap();
@@ -325,7 +325,7 @@ fn a_frequent_signal_hides_no_other() {
 
 /// With a slack, an idle shard wakes up once per multiple of it, and no timer fires early.
 #[test]
-fn timer_slack_joins_wake_ups() {
+fn timer_slack_coalesces_wake_ups() {
     const SLACK: Duration = Duration::from_millis(50);
     for machine in drivers() {
         let runtime = machine.build(|builder| builder.timer_slack(SLACK));

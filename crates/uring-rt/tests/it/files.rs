@@ -18,7 +18,7 @@ use samestep_uring_rt::{Streaming, UringFile};
 use crate::machine::{Machine, direct_root, machines, until};
 
 #[test]
-fn a_second_name_is_the_same_file() {
+fn hard_link_is_the_same_file() {
     for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
@@ -52,7 +52,7 @@ fn a_dir_is_removed_when_it_is_empty() {
 }
 
 #[test]
-fn what_is_deallocated_reads_as_zeros() {
+fn punched_hole_reads_as_zeros() {
     for machine in machines() {
         machine.world(|world| async move {
             // Not every file system can punch holes, but that of files in memory can.
@@ -89,7 +89,7 @@ fn kernel_workers() -> usize {
 }
 
 #[test]
-fn the_kernel_makes_no_more_threads_than_it_may() {
+fn kernel_workers_stay_within_the_limit() {
     require!(kernel::io_uring());
     let runtime = Machine::Ring.build(|builder| builder.kernel_workers(2));
     let info = runtime.info();
@@ -120,7 +120,7 @@ fn the_kernel_makes_no_more_threads_than_it_may() {
 /// Reads and writes reach the right file even if a descriptor is reused. Closed files leave no entry in the ring's file
 /// table. When the table is full, further files work without it.
 #[test]
-fn many_direct_files_are_told_apart() {
+fn reused_descriptors_reach_the_right_registered_file() {
     for machine in machines() {
         let root = require!(direct_root());
         let runtime = machine.runtime();
@@ -305,7 +305,7 @@ fn a_range_is_copied_from_file_to_file() {
 
 /// If a copy's future is dropped, the next sync waits for the copy, and returns its error.
 #[test]
-fn a_copy_that_is_given_up_is_synced() {
+fn sync_waits_for_a_dropped_copy() {
     for machine in machines() {
         machine.world(|world| async move {
             let storage = world.storage();
@@ -332,7 +332,7 @@ fn a_copy_that_is_given_up_is_synced() {
 }
 
 #[test]
-fn a_file_without_a_name_is_gone_when_it_is_closed() {
+fn unnamed_file_is_deleted_on_close() {
     let root = tempfile::tempdir().unwrap();
     require!(kernel::unnamed_files(root.path()));
     for options in [OpenOptions::read_only(), OpenOptions::read_only().direct()] {
@@ -363,7 +363,7 @@ fn a_file_without_a_name_is_gone_when_it_is_closed() {
 
 /// Some file systems, such as `/proc` and some network file systems, cannot sync directories.
 #[test]
-fn dirs_without_a_barrier_are_in_order() {
+fn sync_dir_succeeds_without_directory_fsync_support() {
     assert!(fs::File::open("/proc").unwrap().sync_all().is_err());
     for machine in machines() {
         let runtime = machine.runtime();
@@ -374,7 +374,7 @@ fn dirs_without_a_barrier_are_in_order() {
 }
 
 #[test]
-fn writes_of_a_file_for_appending_go_to_its_end() {
+fn append_mode_writes_go_to_the_end() {
     for machine in machines() {
         machine.world(|world| async move {
             let (storage, path) = (world.storage(), Path::new("log"));

@@ -11,7 +11,7 @@ use crate::machine::{builders, machines};
 
 /// Offsets and lengths beyond the largest possible file. The kernel gives some of them a special meaning.
 #[test]
-fn offsets_beyond_the_largest_are_refused() {
+fn offsets_above_the_maximum_are_refused() {
     for machine in machines() {
         machine.world(|world| async move {
             let options = OpenOptions::read_write().create();

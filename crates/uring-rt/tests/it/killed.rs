@@ -20,8 +20,8 @@ const HOLDS: &str = "SAMESTEP_TEST_HOLDS";
 /// The kernel releases the sockets of a ring slightly after the process has ended. A restarted process can still bind
 /// them.
 #[test]
-fn who_is_started_again_has_its_addresses() {
-    const TEST: &str = "killed::who_is_started_again_has_its_addresses";
+fn restarted_process_can_bind_its_addresses() {
+    const TEST: &str = "killed::restarted_process_can_bind_its_addresses";
     require!(kernel::io_uring());
     if is_to_be_killed() {
         Machine::Ring.world(hold_addresses);
@@ -46,7 +46,7 @@ fn who_is_started_again_has_its_addresses() {
 
 /// An address that is really in use causes an error, after retries of one second.
 #[test]
-fn an_address_in_use_is_tried_for_a_second() {
+fn bind_retries_an_address_in_use_for_a_second() {
     require!(kernel::io_uring());
     Machine::Ring.world(|world| async move {
         let listener = world.network().bind(ANY_PORT.parse().unwrap()).await.unwrap();

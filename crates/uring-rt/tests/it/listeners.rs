@@ -122,7 +122,7 @@ fn an_idle_shard_accepts_a_backlog_by_direct_calls() {
 
 /// Without `reuse_port`, an address belongs to one listener.
 #[test]
-fn an_address_is_shared_only_by_those_who_say_so() {
+fn address_is_shared_only_with_reuse_port() {
     for machine in machines() {
         machine.world(|world| async move {
             let first = world.network().bind(ANY_PORT).await.unwrap();
@@ -135,7 +135,7 @@ fn an_address_is_shared_only_by_those_who_say_so() {
 }
 
 #[test]
-fn sockets_and_files_that_were_made_elsewhere_are_served() {
+fn adopted_sockets_and_files_work() {
     for machine in machines() {
         machine.world(|world| async move {
             let network = world.network();

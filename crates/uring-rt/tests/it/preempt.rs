@@ -73,7 +73,7 @@ async fn check_events_are_seen(machine: Machine, world: UringProviders) {
 
 /// A patient queue sets one timer, even if a more urgent queue sets its own again and again.
 #[test]
-fn timers_of_a_patient_queue_do_not_pile_up() {
+fn preempt_timers_of_a_less_urgent_queue_do_not_accumulate() {
     const ROUNDS: usize = 50;
     require!(kernel::io_uring());
     let runtime = Machine::Ring.runtime();

@@ -14,7 +14,7 @@ use crate::machine::{is_full, machines, until};
 
 /// Each receiver gets each signal that it catches, and a cancelled `recv` loses none.
 #[test]
-fn signals_come_to_all_who_catch_them() {
+fn signal_reaches_every_receiver() {
     for machine in machines() {
         machine.world(|world| async move {
             let process = world.process();
@@ -41,7 +41,7 @@ mod libc_signal {
 
 /// A program may catch only the signals that its configuration lists, and that can be none.
 #[test]
-fn no_signal_is_waited_for_without_using_the_processor() {
+fn empty_signal_set_waits_without_spinning() {
     for machine in machines() {
         machine.world(|world| async move {
             let mut none = world.process().signals(&[]).unwrap();
@@ -57,7 +57,7 @@ fn no_signal_is_waited_for_without_using_the_processor() {
 }
 
 #[test]
-fn a_child_is_talked_to_and_waited_for() {
+fn child_is_piped_to_and_awaited() {
     for machine in machines() {
         machine.world(|world| async move {
             let mut command = Command::new("cat");
@@ -133,7 +133,7 @@ fn a_child_is_killed_and_one_that_is_dropped_leaves_no_zombie() {
 }
 
 #[test]
-fn work_that_blocks_runs_beside_the_shard() {
+fn blocking_job_does_not_block_the_shard() {
     for machine in machines() {
         machine.world(|world| async move {
             let (send, receive) = std::sync::mpsc::channel();

@@ -37,7 +37,7 @@ async fn file(world: &UringProviders, name: &str) -> UringFile {
 /// A sleeping shard wakes up when the turn of a request comes, even if no operation has ended. Nothing else in this
 /// test would wake it.
 #[test]
-fn turns_come_by_the_clock() {
+fn sleeping_shard_wakes_for_a_queued_request() {
     for driver in drivers() {
         let root = require!(direct_root());
         let known = IoProperties::new().folder(root.path(), SLOW).unwrap();
@@ -73,7 +73,7 @@ fn turns_come_by_the_clock() {
 
 /// Two shards share a device, and together do no more than one could.
 #[test]
-fn shards_have_a_device_together() {
+fn shards_share_the_rate_of_a_device() {
     const READS: u32 = 6;
     let root = require!(direct_root());
     let known = IoProperties::new().folder(root.path(), SLOW).unwrap();

@@ -14,7 +14,7 @@ use samestep_uring_rt::{CallError, run_shards, shard_channel};
 use crate::machine::{builders, machines, run_on_one};
 
 #[test]
-fn calls_come_back_from_every_shard() {
+fn calls_return_from_every_shard() {
     for builder in builders() {
         let sums = run_shards(3, &builder, |shard| async move {
             let mut sum = 0;
@@ -38,7 +38,7 @@ fn calls_come_back_from_every_shard() {
 }
 
 #[test]
-fn a_call_that_panics_leaves_its_shard_alone() {
+fn panicking_call_does_not_end_its_shard() {
     for builder in builders() {
         let ended = run_on_one(0, 2, &builder, |shard| async move {
             let error = shard.submit_to(1, || async { panic!("on purpose") }).await;
@@ -106,7 +106,7 @@ fn a_channel_carries_everything_in_order_and_ends() {
 }
 
 #[test]
-fn a_channel_gives_back_what_it_cannot_send() {
+fn failed_channel_send_returns_the_value() {
     let (mut sender, receiver) = shard_channel(1);
     sender.try_send(1).unwrap();
     assert_eq!(sender.try_send(2), Err(2), "full");
@@ -117,7 +117,7 @@ fn a_channel_gives_back_what_it_cannot_send() {
 
 /// If a program panics, `run_shards` panics after all shards have ended.
 #[test]
-fn a_program_that_panics_ends_all_and_goes_on_as_a_panic() {
+fn panic_of_a_program_resumes_after_all_shards_end() {
     for builder in builders() {
         let unwound = std::panic::catch_unwind(|| {
             run_shards(2, &builder, |shard| async move {
@@ -178,7 +178,7 @@ fn wakers_outlive_task_runtime_and_thread() {
 /// If the program of a shard panics, the others are notified at once, so that they can end, too. This also works for
 /// tasks that cancel the wait, or begin it later.
 #[test]
-fn the_others_learn_of_a_shard_that_failed() {
+fn other_shards_are_notified_of_a_failed_shard() {
     for builder in builders() {
         let ended = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
             run_shards(3, &builder, |shard| async move {
@@ -200,7 +200,7 @@ fn the_others_learn_of_a_shard_that_failed() {
 
 /// The others are also notified if a program returns early, for example with an error.
 #[test]
-fn the_others_learn_of_a_shard_that_ended() {
+fn other_shards_are_notified_of_an_ended_shard() {
     for builder in builders() {
         let ended = run_shards(2, &builder, |shard| async move {
             if shard.number() == 1 {

@@ -13,7 +13,7 @@ use crate::cancel::pause;
 use crate::machine::{Machine, machines};
 
 #[test]
-fn bytes_come_in_order_and_the_end_is_told() {
+fn bytes_arrive_in_order_and_eof_is_reported() {
     for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
@@ -50,7 +50,7 @@ fn bytes_come_in_order_and_the_end_is_told() {
 }
 
 #[test]
-fn paths_that_are_none_are_refused() {
+fn invalid_socket_paths_are_refused() {
     Machine::Threads.world(|world| async move {
         let long = "x".repeat(108);
         for path in ["", &long, "a\0b"] {
@@ -66,7 +66,7 @@ fn paths_that_are_none_are_refused() {
 
 /// The kernel does not support zero-copy sends on Unix sockets.
 #[test]
-fn what_tcp_sends_without_a_copy_is_copied() {
+fn zero_copy_setting_falls_back_to_copying() {
     require!(kernel::io_uring());
     let runtime = Machine::Ring.build(|builder| builder.zero_copy_sends(Some(1)));
     let root = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ fn what_tcp_sends_without_a_copy_is_copied() {
 
 /// Cancelled accepts and reads lose nothing while a client connects and writes.
 #[test]
-fn accepts_and_reads_given_up_lose_nothing() {
+fn cancelled_accepts_and_reads_lose_nothing() {
     for machine in machines() {
         let given_up_min = machine.repetitions() / size(2, 5);
         machine.world(|world| async move {
@@ -139,7 +139,7 @@ fn datagram(number: u32) -> Vec<u8> {
 }
 
 #[test]
-fn datagrams_come_whole_and_in_order() {
+fn datagrams_arrive_whole_and_in_order() {
     for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
@@ -181,7 +181,7 @@ fn datagrams_come_whole_and_in_order() {
 }
 
 #[test]
-fn datagrams_know_where_they_go() {
+fn datagrams_reach_their_destination() {
     for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
@@ -214,7 +214,7 @@ fn datagrams_know_where_they_go() {
 
 /// A datagram that is longer than the system's default limit is reported as lost, and the next one is received.
 #[test]
-fn a_datagram_that_was_cut_is_told() {
+fn truncated_datagram_is_reported() {
     for machine in machines() {
         machine.world(|world| async move {
             let root = tempfile::tempdir().unwrap();
@@ -238,7 +238,7 @@ fn a_datagram_that_was_cut_is_told() {
 
 /// Cancelled receives lose no datagram.
 #[test]
-fn receives_of_datagrams_given_up_lose_nothing() {
+fn cancelled_datagram_receives_lose_nothing() {
     for machine in machines() {
         let given_up_min = machine.repetitions() / size(2, 10);
         machine.world(|world| async move {

@@ -142,7 +142,7 @@ impl Wake for Woken {
 
 /// A write that another handle starts during a close fails. It does not reach the socket that is opened next.
 #[test]
-fn a_write_during_a_close_goes_nowhere() {
+fn write_during_a_close_fails() {
     for machine in machines() {
         machine.world(|world| async move {
             let (near, _far) = world.network().unix_pair().unwrap();
@@ -244,7 +244,7 @@ fn a_connection_that_was_reset_is_shut_down_without_error() {
 
 /// A read that is polled once finds bytes that have arrived, and a loop of such reads lets other tasks run.
 #[test]
-fn a_look_for_bytes_finds_those_that_arrived() {
+fn read_polled_once_finds_arrived_bytes() {
     for machine in machines() {
         machine.world(|world| async move {
             let (near, far) = world.network().unix_pair().unwrap();
@@ -284,7 +284,7 @@ fn a_busy_shard_still_receives() {
 
 /// A sleep that a timer ends is a wait that succeeded, and no call to repeat.
 #[test]
-fn sleeps_are_no_retries() {
+fn timer_wake_ups_are_not_counted_as_retries() {
     for machine in machines() {
         let runtime = machine.runtime();
         let world = runtime.providers("/", 1).unwrap();

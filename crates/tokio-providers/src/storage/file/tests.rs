@@ -212,7 +212,7 @@ fn after_a_failed_sync_all_later_ones_fail() {
 }
 
 #[test]
-fn a_failed_sync_that_nobody_saw_fails_the_later_ones() {
+fn dropped_sync_that_fails_makes_later_syncs_fail() {
     run(async {
         let (file, _, gates) = Scripted::open([], [ErrorKind::StorageFull]);
         assert!(is_pending(pin!(file.sync_data())).await);
@@ -223,7 +223,7 @@ fn a_failed_sync_that_nobody_saw_fails_the_later_ones() {
 
 /// The kernel reports a failure to one of two syncs, and success to the other.
 #[test]
-fn a_sync_beside_a_failing_one_fails_too() {
+fn sync_concurrent_with_a_failing_one_fails_too() {
     run(async {
         let (file, _, gates) = Scripted::open([], [ErrorKind::StorageFull]);
         let syncs = Rc::new(file);

@@ -106,7 +106,7 @@ fn check_shares(given: &[u64], expected_percent: &[u64], slowness: u64) {
 }
 
 #[test]
-fn classes_have_the_device_as_their_shares_say() {
+fn classes_divide_the_device_by_their_shares() {
     for slowness in [1, 3] {
         let load = |queue, shares, transfer| Load {
             class: bulk(queue),
@@ -122,7 +122,7 @@ fn classes_have_the_device_as_their_shares_say() {
 
 /// A group gets its share as a whole, and its classes divide it.
 #[test]
-fn a_group_of_classes_is_one_to_its_siblings() {
+fn group_of_classes_competes_as_one_node() {
     let group = standing(9, 500);
     let load = |queue, shares, above: &[NodeShares]| Load {
         class: bulk(queue),
@@ -160,7 +160,7 @@ fn an_idle_device_is_given_work_at_once() {
 
 /// After any idle time, as much starts at once as without it.
 #[test]
-fn idle_time_is_not_saved_up() {
+fn idle_time_earns_no_credit() {
     for idle_ns in [0, 1_000, 1_000_000_000_000] {
         let mut queue: DeviceQueue<u32> = DeviceQueue::new(known(DISK), 1000);
         let begin_ns = 1_000_000_000;
@@ -176,7 +176,7 @@ fn idle_time_is_not_saved_up() {
 
 /// An idle class saves up no turns. When it makes requests again, it gets its share and no more.
 #[test]
-fn a_class_that_was_idle_does_not_make_up_for_it() {
+fn idle_class_does_not_catch_up() {
     let mut queue = DeviceQueue::new(known(DISK), 10_000);
     let mut now_ns = 0;
     let mut give = |queue: &mut DeviceQueue<u32>, parts: usize| {
@@ -208,7 +208,7 @@ fn a_class_that_was_idle_does_not_make_up_for_it() {
 
 /// An urgent request starts while bulk requests have to wait.
 #[test]
-fn what_matters_goes_while_others_wait() {
+fn urgent_request_starts_while_bulk_requests_wait() {
     let mut queue = DeviceQueue::new(known(DISK), 1000);
     for whole in 0..10 {
         put(&mut queue, 0, bulk(1), read(64), whole);
@@ -222,7 +222,7 @@ fn what_matters_goes_while_others_wait() {
 
 /// This also holds if one bulk part is longer than the goal.
 #[test]
-fn no_part_of_others_holds_up_what_matters() {
+fn long_bulk_part_does_not_delay_an_urgent_request() {
     let mut queue =
         DeviceQueue::new(known(DeviceProperties { latency_goal: Duration::from_micros(20), ..DISK }), 10);
     put(&mut queue, 0, bulk(1), read(64), 1);
@@ -234,7 +234,7 @@ fn no_part_of_others_holds_up_what_matters() {
 
 /// A long request is submitted in parts, each once, and other classes get turns in between.
 #[test]
-fn long_requests_go_in_parts_with_others_between() {
+fn long_requests_are_split_and_interleaved() {
     let mut queue = DeviceQueue::new(known(DISK), 1000);
     put(&mut queue, 0, bulk(1), read(1000), 1);
     put(&mut queue, 0, bulk(2), read(64), 2);
@@ -257,7 +257,7 @@ fn long_requests_go_in_parts_with_others_between() {
 
 /// A cancelled request returns the parts that were not submitted, and frees its place.
 #[test]
-fn a_cancelled_request_leaves_its_place() {
+fn cancelled_request_leaves_the_queue() {
     let mut queue = DeviceQueue::new(known(DISK), 2);
     let long = put(&mut queue, 0, bulk(1), read(256), 5);
     let other = put(&mut queue, 0, bulk(1), read(4), 6);
@@ -276,7 +276,7 @@ fn a_cancelled_request_leaves_its_place() {
 
 /// Time that was booked for a cancelled request is free for other shards.
 #[test]
-fn time_that_is_not_needed_is_given_back() {
+fn unused_reservation_is_released() {
     let device = known(DISK);
     let [mut one, mut other]: [DeviceQueue<u32>; 2] =
         [(), ()].map(|()| DeviceQueue::new(Arc::clone(&device), 10));
@@ -291,7 +291,7 @@ fn time_that_is_not_needed_is_given_back() {
 
 /// All shards share the limit on parts in flight. A shard with none in flight may always start one.
 #[test]
-fn shards_share_what_is_under_way() {
+fn shards_share_the_in_flight_limit() {
     let device = known(DISK);
     let mut queues: Vec<DeviceQueue<u32>> =
         (0..4).map(|_| DeviceQueue::new(Arc::clone(&device), 10)).collect();

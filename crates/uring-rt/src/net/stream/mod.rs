@@ -331,7 +331,7 @@ mod tests {
 
     /// Neither end delays small writes. An accepted socket inherits this from the listener.
     #[test]
-    fn both_ends_send_at_once() {
+    fn both_ends_set_tcp_nodelay() {
         check_both_ends(DriverChoice::Threads);
         require!(kernel::io_uring());
         check_both_ends(DriverChoice::Ring);

@@ -91,7 +91,7 @@ mod tests {
     use super::CpuSet;
 
     #[test]
-    fn sets_are_read_and_written_as_the_system_does() {
+    fn cpu_sets_use_the_kernel_list_format() {
         for (text, cpus) in
             [("0-3,8\n", vec![0, 1, 2, 3, 8]), ("5", vec![5]), ("", vec![]), ("7,0-1", vec![0, 1, 7])]
         {

@@ -51,7 +51,7 @@ fn server() -> Tree {
 }
 
 #[test]
-fn second_threads_of_cores_come_last_or_next() {
+fn smt_siblings_come_last_if_spread_and_next_if_packed() {
     let machine = machine(&laptop(), "0-7", None);
     assert_eq!(seats(&machine, &Placement::Spread, 8), [0, 1, 2, 3, 4, 5, 6, 7]);
     assert_eq!(seats(&machine, &Placement::Pack, 8), [0, 4, 1, 5, 2, 6, 3, 7]);
@@ -59,7 +59,7 @@ fn second_threads_of_cores_come_last_or_next() {
 }
 
 #[test]
-fn nodes_take_turns_or_are_filled() {
+fn numa_nodes_alternate_if_spread_and_fill_if_packed() {
     let machine = machine(&server(), "0-7", None);
     // Nodes 0 and 1 alternate: first cores, second cores, and then the second threads in the same order.
     assert_eq!(seats(&machine, &Placement::Spread, 8), [0, 1, 2, 3, 4, 5, 6, 7]);
@@ -72,7 +72,7 @@ fn nodes_take_turns_or_are_filled() {
 
 /// Two clusters with a gap between their numbers, offline processors, and no information about nodes.
 #[test]
-fn gaps_and_what_is_offline_do_no_harm() {
+fn numbering_gaps_and_offline_cpus_are_handled() {
     let cpus: Vec<_> = [0, 1, 3, 8, 9, 11].map(|cpu| (cpu, i32::from(cpu >= 8))).to_vec();
     let texts: Vec<String> = cpus.iter().map(|(cpu, _)| cpu.to_string()).collect();
     let cpus: Vec<_> =
@@ -86,7 +86,7 @@ fn gaps_and_what_is_offline_do_no_harm() {
 }
 
 #[test]
-fn a_system_that_tells_nothing_is_flat() {
+fn missing_topology_is_treated_as_flat() {
     let machine = machine(&Tree::new(), "2,5", None);
     assert_eq!(seats(&machine, &Placement::Spread, 3), [2, 5, 2]);
     assert_eq!(machine.shards(), 2);
@@ -95,7 +95,7 @@ fn a_system_that_tells_nothing_is_flat() {
 }
 
 #[test]
-fn what_may_not_be_used_is_refused() {
+fn unusable_cpus_are_refused() {
     let machine = machine(&laptop(), "0-3", None);
     assert_eq!(machine.place(&Placement::Unbound, 2).unwrap(), [None, None]);
     assert_eq!(seats(&machine, &Placement::Fixed(3), 2), [3, 3]);
@@ -126,7 +126,7 @@ fn a_quota_bounds_the_shards() {
 }
 
 #[test]
-fn the_least_quota_of_all_groups_counts() {
+fn smallest_cgroup_quota_applies() {
     let quota = |groups: &str, files: &[(&str, &str)]| {
         let files = files.iter().map(|(path, text)| ((*path).to_owned(), (*text).to_owned()));
         let own = ("/proc/self/cgroup".to_owned(), groups.to_owned());
@@ -154,7 +154,7 @@ fn the_least_quota_of_all_groups_counts() {
 }
 
 #[test]
-fn a_machine_is_drawn() {
+fn machine_displays_its_topology() {
     let drawn = machine(&server(), "0-5", Some("250000 100000")).to_string();
     let expected = "node 0\n  package 0\n    core: cpu 0 cpu 4\n    core: cpu 2 cpu 6 (not usable)\n\
                     node 1\n  package 1\n    core: cpu 1 cpu 5\n    core: cpu 3 cpu 7 (not usable)\n\

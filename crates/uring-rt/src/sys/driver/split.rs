@@ -142,7 +142,7 @@ mod tests {
 
     /// Ten bytes in parts of four, four and two.
     #[test]
-    fn the_outcome_is_that_of_one_operation() {
+    fn parts_combine_into_one_result() {
         let read = Opcode::Read { fd: 0, to: std::ptr::null_mut(), len: 10, offset: 0 };
         let write = Opcode::Write { fd: 0, from: std::ptr::null(), len: 10, offset: 0 };
         for op in [read, write] {

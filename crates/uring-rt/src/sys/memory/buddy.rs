@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_cut_small_comes_together_again() {
+    fn freed_buddies_coalesce() {
         let mut blocks = BuddyAllocator::new(16);
         let small: Vec<Block> = (0..16).map(|_| blocks.take(1).unwrap()).collect();
         assert_eq!((blocks.take(1), blocks.bytes_free()), (None, 0));
@@ -158,7 +158,7 @@ mod tests {
 
     /// All of a region can be taken, also if its length is not a power of two.
     #[test]
-    fn every_page_can_be_had() {
+    fn every_page_can_be_allocated() {
         for pages in 0..70 {
             let mut blocks = BuddyAllocator::new(pages);
             let taken = std::iter::from_fn(|| blocks.take(PAGE_BYTES)).count();

@@ -291,7 +291,7 @@ mod tests {
     use super::{DmaArena, HugePages, Spares};
 
     #[test]
-    fn large_buffers_of_the_heap_are_used_again() {
+    fn large_heap_buffers_are_reused() {
         let spares = Rc::new(Spares::default());
         let mut one = spares.take(1 << 20, 4096);
         one.fill(7);
@@ -312,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn buffers_are_of_the_arena_and_go_back_to_it() {
+    fn buffers_come_from_the_arena_and_return_to_it() {
         let arena = DmaArena::new(64 << 10, HugePages::None).unwrap();
         let mut one = arena.take(5000).unwrap();
         assert_eq!((one.len(), &one[..], arena.bytes_taken()), (5000, &[0; 5000][..], 8192));
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn huge_pages_are_used_or_said_not_to_be() {
+    fn arena_reports_whether_it_uses_huge_pages() {
         for wanted in [HugePages::Reserved, HugePages::WherePossible] {
             let arena = DmaArena::new(1, wanted).unwrap();
             assert_eq!(arena.bytes(), 2 << 20);

@@ -90,7 +90,7 @@ mod tests {
     use super::Erased;
 
     #[test]
-    fn small_and_large_values_come_out_as_they_went_in() {
+    fn inline_and_boxed_values_round_trip() {
         assert_eq!(Erased::new(vec![1_u8, 2]).take::<Vec<u8>>(), [1, 2]);
         assert_eq!(Erased::new([7_u64; 9]).take::<[u64; 9]>(), [7; 9]);
         assert_eq!(Erased::new(5_u128).take::<u128>(), 5, "aligned wider than a word");
@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_taken_is_dropped_once() {
+    fn untaken_value_is_dropped_once() {
         let shared = Rc::new(());
         drop(Erased::new(Rc::clone(&shared)));
         drop(Erased::new((Rc::clone(&shared), [0_usize; 9])));

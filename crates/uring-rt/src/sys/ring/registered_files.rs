@@ -60,7 +60,7 @@ mod tests {
     use super::FileSlots;
 
     #[test]
-    fn slots_are_taken_and_given() {
+    fn slots_are_allocated_and_freed() {
         let mut slots = FileSlots::new(2);
         assert_eq!((slots.take(70), slots.take(3), slots.take(4)), (Some(0), Some(1), None));
         assert_eq!((slots.of(70), slots.of(3), slots.of(4), slots.of(-1)), (Some(0), Some(1), None, None));

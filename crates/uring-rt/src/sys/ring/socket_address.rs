@@ -193,7 +193,7 @@ mod tests {
     use super::Address;
 
     #[test]
-    fn addresses_come_back() {
+    fn ip_addresses_round_trip() {
         for text in ["127.0.0.1:80", "255.1.2.3:65535", "[::1]:443", "[fe80::1%3]:9"] {
             let address = text.parse().unwrap();
             assert_eq!(Address::new(address).get(), Some(address));
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn paths_come_back() {
+    fn unix_paths_round_trip() {
         let longest = "x".repeat(107);
         for path in ["s", "/run/s", &longest] {
             let address = Address::unix(Path::new(path)).unwrap();
@@ -217,7 +217,7 @@ mod tests {
 
     /// The bytes of `struct sockaddr_in` as ip(7) gives them: port and address in network order.
     #[test]
-    fn the_layout_is_the_kernels() {
+    fn layout_matches_sockaddr_in() {
         let address = Address::new("1.2.3.4:258".parse().unwrap());
         let (at, len) = address.as_raw();
         // SAFETY: the address lives, and `len` of its bytes are initialised.

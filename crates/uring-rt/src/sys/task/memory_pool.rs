@@ -142,7 +142,7 @@ mod tests {
     use super::{COUNT_MAX, Size, TaskMemoryPool, free};
 
     #[test]
-    fn a_block_is_used_again_by_what_is_of_its_size() {
+    fn block_is_reused_within_its_size_class() {
         let blocks = TaskMemoryPool::new();
         let layout = |bytes, align| Layout::from_size_align(bytes, align).unwrap();
         let one = blocks.take(layout(100, 8));
@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn only_so_much_is_kept() {
+    fn pool_size_is_bounded() {
         let (blocks, layout) = (TaskMemoryPool::new(), Layout::from_size_align(1000, 8).unwrap());
         let taken: Vec<_> = (0..COUNT_MAX + 10).map(|_| blocks.take(layout)).collect();
         for block in taken {

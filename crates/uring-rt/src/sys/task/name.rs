@@ -59,7 +59,7 @@ mod tests {
     use super::Name;
 
     #[test]
-    fn names_are_kept_and_cut_between_characters() {
+    fn long_names_are_truncated_at_a_char_boundary() {
         let long = "abcdefghijklmnopqrstuvwxyz";
         for len in 0..=long.len() {
             assert_eq!(Name::new(&long[..len]).as_str(), &long[..len.min(23)]);

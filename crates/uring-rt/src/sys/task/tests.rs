@@ -67,7 +67,7 @@ fn a_waker_keeps_no_future() {
 
 /// Without a handle, the output is dropped at once, whether the handle was dropped before the end or after it.
 #[test]
-fn an_output_that_nobody_wants_is_dropped() {
+fn output_of_a_detached_task_is_dropped() {
     let (before, join, drops) = task(ready);
     drop(join);
     assert_eq!(before.run(), Run::Ended);
@@ -92,7 +92,7 @@ fn an_output_that_nobody_wants_is_dropped() {
 
 /// If a task is ended from outside, its handle reports that.
 #[test]
-fn a_task_that_is_ended_says_so() {
+fn handle_reports_a_task_ended_from_outside() {
     let (task, mut join, drops) = task(waits);
     task.end(JoinError::Cancelled);
     assert_eq!(drops.get(), 1);

@@ -147,7 +147,7 @@ fn check_histogram(family: &Family) -> Result<(), String> {
 
 /// The parser rejects malformed pages.
 #[test]
-fn the_reader_reads_no_garbage() {
+fn parser_rejects_malformed_pages() {
     let good = "# HELP a_total A.\n# TYPE a_total counter\na_total{b=\"c\\\"\\n\"} 1\na_total{b=\"d\"} 2\n";
     let labels = vec![("b".to_owned(), "c\"\n".to_owned())];
     assert_eq!(read(good).unwrap()[&("a_total".to_owned(), labels)], "1");

@@ -59,7 +59,7 @@ fn every_operation_is_counted_under_its_kind() {
 }
 
 #[test]
-fn of_every_tenth_a_tenth_is_counted() {
+fn sampling_one_in_ten_counts_a_tenth() {
     for stats in sampled(10, |world| reads(world, 500)) {
         let counted: u64 = stats.latencies.iter().map(|of| of.latency.count()).sum();
         // The sampler also picks operations of the runtime itself, which are not reported.
@@ -68,7 +68,7 @@ fn of_every_tenth_a_tenth_is_counted() {
 }
 
 #[test]
-fn nothing_is_counted_unless_asked_for() {
+fn sampling_is_off_by_default() {
     for stats in sampled(0, |world| reads(world, 5)) {
         assert!(stats.latencies.is_empty());
         assert!(stats.queues.iter().all(|queue| queue.delay.is_none()));
@@ -109,7 +109,7 @@ fn a_receive_lasts_until_the_peer_writes() {
 
 /// If a task is ready while another one runs, the time until its poll is the delay of its queue.
 #[test]
-fn a_delay_is_from_being_woken_to_being_polled() {
+fn task_delay_lasts_from_wake_to_poll() {
     let all = sampled(1, |world| async move {
         let tasks = world.task().clone();
         let [late, other] = ["late", "other"]
@@ -136,7 +136,7 @@ fn a_delay_is_from_being_woken_to_being_polled() {
 
 /// Submissions and completions are counted per ring, and the totals are the sums of all rings.
 #[test]
-fn rings_are_counted_apart() {
+fn rings_are_counted_separately() {
     for stats in sampled(0, |world| async move {
         let tasks = world.task().clone();
         let matters = Latency::Matters(Duration::from_secs(1));
@@ -168,7 +168,7 @@ fn rings_are_counted_apart() {
 
 /// Counters do not decrease when the runtime ends.
 #[test]
-fn counters_do_not_go_back_when_the_runtime_ends() {
+fn counters_do_not_decrease_at_shutdown() {
     for builder in builders() {
         let root = tempfile::tempdir().unwrap();
         let runtime = builder.build().unwrap();

@@ -123,7 +123,7 @@ fn all_shards_are_on_one_page() {
 }
 
 #[test]
-fn what_is_no_request_for_a_page_is_refused() {
+fn invalid_http_requests_are_refused() {
     served(
         HANG_TIMEOUT,
         |_| {},
@@ -153,7 +153,7 @@ fn what_is_no_request_for_a_page_is_refused() {
 
 /// Clients that send nothing, or one byte at a time, are disconnected, and do not keep others from the page.
 #[test]
-fn slow_clients_are_let_go() {
+fn slow_clients_are_disconnected() {
     served(
         Duration::from_millis(100),
         |_| {},
@@ -185,7 +185,7 @@ fn slow_clients_are_let_go() {
 
 /// A client that does not read its answer is disconnected, and its task ends.
 #[test]
-fn a_client_that_reads_nothing_is_let_go() {
+fn client_that_reads_nothing_is_disconnected() {
     // A page that is longer than all socket buffers.
     const QUEUES: usize = 1000;
     const NAME_BYTES: usize = 2000;
@@ -212,7 +212,7 @@ fn a_client_that_reads_nothing_is_let_go() {
 
 /// A shard that does not respond is reported as not up, and does not delay the page.
 #[test]
-fn a_shard_that_does_not_answer_is_told_apart() {
+fn unresponsive_shard_is_reported_as_down() {
     for builder in builders() {
         let (stop, for_stop) = mpsc::channel::<()>();
         let for_stop = std::sync::Arc::new(std::sync::Mutex::new(for_stop));

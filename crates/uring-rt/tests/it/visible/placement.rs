@@ -73,13 +73,13 @@ fn children_of_a_pinned_shard_run_on_all_processors() {
 }
 
 #[test]
-fn there_are_as_many_shards_as_may_be_kept_busy() {
+fn shard_count_matches_the_usable_cpus() {
     let shards = Machine::here().unwrap().shards();
     assert_eq!(run_on_all(&builder(), |shard| async move { shard.count() }).unwrap(), vec![shards; shards]);
 }
 
 #[test]
-fn a_processor_that_may_not_be_used_starts_nothing() {
+fn unusable_cpu_starts_no_shard() {
     let builder = builder().placement(Placement::Fixed(1024));
     let refused = run_shards(2, &builder, |_| async { unreachable!("nothing starts") });
     let Err(ShardsError::Start(StartError::NoSuchCpu { cpu, usable })) = refused else {
@@ -90,7 +90,7 @@ fn a_processor_that_may_not_be_used_starts_nothing() {
 
 /// A single runtime reports its processor.
 #[test]
-fn a_runtime_tells_its_processor() {
+fn runtime_reports_its_cpu() {
     let (cpu, builder) = (here().iter().next().unwrap(), builder());
     #[expect(clippy::disallowed_methods, reason = "a thread that is pinned stays so")]
     let thread = std::thread::spawn(move || {

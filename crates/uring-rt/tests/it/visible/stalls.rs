@@ -47,7 +47,7 @@ fn detection(task: &'static str) -> (StallDetection, mpsc::Receiver<StallReport>
 }
 
 #[test]
-fn a_task_that_computes_for_long_is_told_with_its_stack() {
+fn stalled_task_is_reported_with_its_stack() {
     for builder in builders() {
         let root = tempfile::tempdir().unwrap();
         let (detection, reports, stop) = detection("spins");
@@ -77,7 +77,7 @@ fn a_task_that_computes_for_long_is_told_with_its_stack() {
 
 /// The future of `block_on` is reported, too, and continues after the signal.
 #[test]
-fn a_program_that_computes_for_long_is_told() {
+fn stalled_block_on_future_is_reported() {
     for builder in builders() {
         let (detection, reports, stop) = detection("program");
         let runtime: Runtime = builder.stall_detection(detection).build().unwrap();

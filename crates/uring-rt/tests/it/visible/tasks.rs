@@ -50,7 +50,7 @@ fn loopback() -> SocketAddr {
 }
 
 #[test]
-fn sockets_timers_and_tasks_are_told() {
+fn waits_for_sockets_timers_and_tasks_are_listed() {
     for machine in machines() {
         let root = tempfile::tempdir().unwrap();
         let runtime = machine.runtime();
@@ -98,7 +98,7 @@ fn sockets_timers_and_tasks_are_told() {
 
 /// Each way to wait within a shard has its own description.
 #[test]
-fn locks_signals_and_channels_are_told() {
+fn waits_for_locks_signals_and_channels_are_listed() {
     let runtime = crate::machine::Machine::Threads.runtime();
     let root = tempfile::tempdir().unwrap();
     let (world, reader) = (runtime.providers(root.path(), 1).unwrap(), runtime.stats_reader());
@@ -152,7 +152,7 @@ fn locks_signals_and_channels_are_told() {
 
 /// The list has only the reasons of the last poll.
 #[test]
-fn a_note_is_of_the_last_poll() {
+fn wait_reason_is_from_the_last_poll() {
     let runtime = crate::machine::Machine::Threads.runtime();
     let root = tempfile::tempdir().unwrap();
     let (world, reader) = (runtime.providers(root.path(), 1).unwrap(), runtime.stats_reader());
