@@ -1,14 +1,14 @@
-//! A bounded channel between two threads that wait for each other: the queue, and a bell at each end.
+//! A bounded channel between two threads that wait for each other: the queue, and a doorbell at each end.
 
 use std::task::{Wake, Waker};
 
 use loom::thread;
 
 use crate::spsc::{self, Consumer, Producer};
-use crate::{Bell, explore};
+use crate::{EventFd, explore};
 
-/// Wakes a thread through its bell.
-struct Sleeping(Bell);
+/// Wakes a thread through its eventfd.
+struct Sleeping(EventFd);
 
 impl Wake for Sleeping {
     fn wake(self: std::sync::Arc<Self>) {
@@ -20,24 +20,24 @@ impl Wake for Sleeping {
 fn until<End, T>(
     end: &mut End,
     announce: fn(&End, &Waker),
-    mut look: impl FnMut(&mut End) -> Option<T>,
+    mut check: impl FnMut(&mut End) -> Option<T>,
 ) -> T {
-    let thread = std::sync::Arc::new(Sleeping(Bell::new()));
+    let thread = std::sync::Arc::new(Sleeping(EventFd::new()));
     let waker = Waker::from(std::sync::Arc::clone(&thread));
     loop {
-        if let Some(found) = look(end) {
+        if let Some(found) = check(end) {
             return found;
         }
         announce(end, &waker);
-        if let Some(found) = look(end) {
+        if let Some(found) = check(end) {
             return found;
         }
-        // If the bell were never rung, this would wait forever, which loom reports.
+        // If the eventfd were never signalled, this would wait forever, which loom reports.
         thread.0.wait();
     }
 }
 
-/// All values arrive in order through a channel with room for one, and both ends sleep in between.
+/// All values arrive in order through a channel with a capacity of one, and both ends sleep in between.
 #[test]
 fn both_ends_of_a_channel_are_woken() {
     explore(|| {
@@ -45,7 +45,7 @@ fn both_ends_of_a_channel_are_woken() {
         let sending = thread::spawn(move || {
             for number in 0..2 {
                 let mut value = Some(number);
-                until(&mut producer, Producer::await_room, |producer| {
+                until(&mut producer, Producer::await_capacity, |producer| {
                     value = producer.push(value.take()?).err();
                     value.is_none().then(|| producer.ring())
                 });
@@ -82,14 +82,14 @@ fn channel_ends_after_all_sent_values() {
     });
 }
 
-/// A sender that waits for room is woken when the receiver is dropped.
+/// A sender that waits for capacity is woken when the receiver is dropped.
 #[test]
 fn sender_is_woken_when_the_receiver_is_dropped() {
     explore(|| {
         let (mut producer, consumer) = spsc::queue(1);
         producer.push(0).unwrap();
         let receiving = thread::spawn(move || consumer.close());
-        until(&mut producer, Producer::await_room, |producer| {
+        until(&mut producer, Producer::await_capacity, |producer| {
             assert_eq!(producer.push(1), Err(1), "nothing is taken out");
             producer.is_closed().then_some(())
         });

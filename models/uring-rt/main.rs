@@ -54,13 +54,13 @@ fn explore(model: impl Fn() + Sync + Send + 'static) {
     builder.check(model);
 }
 
-/// The event counter of a shard, reduced to the part that the shard uses. Any thread may ring it, and one thread waits.
-struct Bell {
+/// The eventfd of a shard, reduced to the part that the shard uses. Any thread may signal it, and one thread waits.
+struct EventFd {
     has_rung: Mutex<bool>,
     rung: Condvar,
 }
 
-impl Bell {
+impl EventFd {
     fn new() -> Self {
         Self { has_rung: Mutex::new(false), rung: Condvar::new() }
     }
@@ -128,7 +128,7 @@ fn queue_drops_remaining_values() {
 fn sleeping_consumer_is_woken() {
     explore(|| {
         let (mut producer, mut consumer) = spsc::queue(2);
-        let (sleeper, bell) = (Arc::new(Sleeper::new()), Arc::new(Bell::new()));
+        let (sleeper, bell) = (Arc::new(Sleeper::new()), Arc::new(EventFd::new()));
         let putting = {
             let (sleeper, bell) = (Arc::clone(&sleeper), Arc::clone(&bell));
             thread::spawn(move || {
@@ -146,7 +146,7 @@ fn sleeping_consumer_is_woken() {
                 assert_eq!(number, taken);
                 taken += 1;
             } else {
-                sleeper.fall_asleep();
+                sleeper.prepare_sleep();
                 if consumer.is_empty() {
                     // Without a wake-up this would wait forever, which loom reports.
                     bell.wait();

@@ -29,7 +29,7 @@ impl Task {
 
     /// Clones a waker.
     fn retain(&self) {
-        self.look();
+        self.check();
         if self.refs.retain() {
             self.kept.fetch_add(1, Ordering::Relaxed);
         }
@@ -37,21 +37,21 @@ impl Task {
 
     /// Drops a waker.
     fn release(&self) {
-        self.look();
+        self.check();
         if self.refs.release() {
             self.free();
         }
     }
 
     /// Drops the reference of the task's own thread.
-    fn let_go(&self) {
-        self.look();
+    fn release_local(&self) {
+        self.check();
         if self.refs.is_last() || self.refs.release() {
             self.free();
         }
     }
 
-    fn look(&self) {
+    fn check(&self) {
         self.memory.with(|memory| {
             // SAFETY: loom fails if another thread writes it at the same time.
             assert_eq!(unsafe { *memory }, 0, "used after it was freed");
@@ -87,7 +87,7 @@ fn last_reference_frees_the_task() {
                 })
             })
             .collect();
-        task.let_go();
+        task.release_local();
         for waker in wakers {
             waker.join().unwrap();
         }
@@ -113,7 +113,7 @@ fn exactly_one_concurrent_waker_clone_is_the_first() {
         for waker in wakers {
             waker.join().unwrap();
         }
-        task.let_go();
+        task.release_local();
         assert_eq!((task.freed.load(Ordering::Relaxed), task.kept.load(Ordering::Relaxed)), (1, 1));
     });
 }

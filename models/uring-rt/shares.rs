@@ -6,7 +6,7 @@ use loom::thread;
 use crate::device_budget::Budget;
 use crate::explore;
 
-/// Bookings of two threads do not overlap or begin in the past. Returned time is booked only once.
+/// Reservations of two threads do not overlap or begin in the past. Returned time is reserved only once.
 #[test]
 fn reservations_of_threads_do_not_overlap() {
     explore(|| {
@@ -14,13 +14,13 @@ fn reservations_of_threads_do_not_overlap() {
         let other = {
             let budget = Arc::clone(&budget);
             thread::spawn(move || {
-                let kept = budget.book(100, 7);
-                let back = budget.book(100, 5);
-                budget.unbook(100, back, 5);
+                let kept = budget.reserve(100, 7);
+                let back = budget.reserve(100, 5);
+                budget.unreserve(100, back, 5);
                 kept
             })
         };
-        let mine = [3, 4].map(|cost| (budget.book(100, cost), cost));
+        let mine = [3, 4].map(|cost| (budget.reserve(100, cost), cost));
         let theirs = (other.join().unwrap(), 7);
         let mut all = [mine[0], mine[1], theirs];
         all.sort_unstable();
@@ -52,7 +52,7 @@ fn cost_in_flight_stays_within_the_limit() {
         other.join().unwrap();
         assert_eq!(budget.in_flight_ns(), 0);
         assert!(budget.enter(50, 10), "a cost above the limit may enter alone");
-        budget.enter_anyway(1);
+        budget.force_enter(1);
         budget.leave(50);
         assert!(!budget.enter(10, 10) && budget.enter(9, 10));
     });

@@ -9,14 +9,14 @@ use loom::thread;
 use crate::flags::Flags;
 use crate::sleeper::Sleeper;
 use crate::treiber_stack::{Node, Stack};
-use crate::{Bell, explore};
+use crate::{EventFd, explore};
 
 /// The part of a task that wakers use.
 struct Task {
     flags: Flags,
     link: AtomicPtr<Task>,
     /// Data that wakers write for the task.
-    news: AtomicUsize,
+    updates: AtomicUsize,
     /// References that the stack has released.
     released: AtomicUsize,
 }
@@ -31,7 +31,7 @@ unsafe impl Node for Task {
 struct Shard {
     woken: Stack<Task>,
     sleeper: Sleeper,
-    bell: Bell,
+    bell: EventFd,
     task: Task,
 }
 
@@ -40,15 +40,15 @@ impl Shard {
         let task = Task {
             flags: Flags::new(),
             link: AtomicPtr::new(std::ptr::null_mut()),
-            news: AtomicUsize::new(0),
+            updates: AtomicUsize::new(0),
             released: AtomicUsize::new(0),
         };
-        Arc::new(Self { woken: Stack::new(), sleeper: Sleeper::new(), bell: Bell::new(), task })
+        Arc::new(Self { woken: Stack::new(), sleeper: Sleeper::new(), bell: EventFd::new(), task })
     }
 
     /// Does the same as `Waker::wake` on another thread.
     fn wake(&self) {
-        if !self.task.flags.summon() {
+        if !self.task.flags.notify() {
             return;
         }
         // SAFETY: the task lives as long as the shard, and is in no stack: the flag that was just set is cleared after
@@ -76,7 +76,7 @@ fn no_wake_is_lost() {
             .map(|_| {
                 let shard = Arc::clone(&shard);
                 thread::spawn(move || {
-                    shard.task.news.fetch_add(1, Ordering::Relaxed);
+                    shard.task.updates.fetch_add(1, Ordering::Relaxed);
                     shard.wake();
                 })
             })
@@ -85,14 +85,14 @@ fn no_wake_is_lost() {
         while seen < 2 {
             let mut is_polled = false;
             shard.woken.take(|_| {
-                shard.task.flags.answer();
+                shard.task.flags.acknowledge();
                 is_polled = true;
             });
             if is_polled {
-                seen = shard.task.news.load(Ordering::Relaxed);
+                seen = shard.task.updates.load(Ordering::Relaxed);
                 continue;
             }
-            shard.sleeper.fall_asleep();
+            shard.sleeper.prepare_sleep();
             if shard.woken.is_empty() {
                 // Without a wake-up this would wait forever, which loom reports.
                 shard.bell.wait();
@@ -138,14 +138,14 @@ fn waking_a_finished_task_has_no_effect() {
         let mut taken = 0;
         let take = |taken: &mut i32| {
             shard.woken.take(|_| {
-                shard.task.flags.answer();
+                shard.task.flags.acknowledge();
                 *taken += 1;
             });
         };
         take(&mut taken);
         waker.join().unwrap();
         take(&mut taken);
-        assert!(taken <= 1 && !shard.task.flags.is_summoned());
+        assert!(taken <= 1 && !shard.task.flags.is_notified());
         // After the join, this thread has seen the end.
         shard.wake();
         assert!(shard.woken.is_empty());

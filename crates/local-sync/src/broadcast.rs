@@ -14,7 +14,7 @@ use crate::wait_reason::WaitReason;
 pub fn broadcast<T: Clone>(capacity: usize) -> (BroadcastSender<T>, BroadcastReceiver<T>) {
     let shared = Rc::new(Shared {
         capacity: capacity.max(1),
-        kept: RefCell::default(),
+        retained: RefCell::default(),
         senders: Cell::new(1),
         sent: WaitList::with_reason(WaitReason::Broadcast),
     });
@@ -36,19 +36,19 @@ pub struct BroadcastReceiver<T> {
 #[derive(Debug)]
 struct Shared<T> {
     capacity: usize,
-    kept: RefCell<Kept<T>>,
+    retained: RefCell<Retained<T>>,
     senders: Cell<usize>,
     sent: WaitList,
 }
 
 #[derive(Debug)]
-struct Kept<T> {
+struct Retained<T> {
     values: VecDeque<T>,
     /// The number of the first value.
     first: u64,
 }
 
-impl<T> Default for Kept<T> {
+impl<T> Default for Retained<T> {
     fn default() -> Self {
         Self { values: VecDeque::new(), first: 0 }
     }
@@ -75,11 +75,11 @@ impl<T: Clone> BroadcastSender<T> {
     /// receivers that did not get that value yet miss it.
     pub fn send(&self, value: T) {
         let dropped = {
-            let mut kept = self.0.kept.borrow_mut();
-            let is_full = kept.values.len() == self.0.capacity;
-            let dropped = if is_full { kept.values.pop_front() } else { None };
-            kept.first += u64::from(is_full);
-            kept.values.push_back(value);
+            let mut retained = self.0.retained.borrow_mut();
+            let is_full = retained.values.len() == self.0.capacity;
+            let dropped = if is_full { retained.values.pop_front() } else { None };
+            retained.first += u64::from(is_full);
+            retained.values.push_back(value);
             dropped
         };
         // After the borrow has ended, because dropping the value may run any code.
@@ -89,7 +89,7 @@ impl<T: Clone> BroadcastSender<T> {
 
     /// Creates a receiver for all values that are sent from now on.
     pub fn subscribe(&self) -> BroadcastReceiver<T> {
-        BroadcastReceiver { shared: Rc::clone(&self.0), next: self.0.kept.borrow().end() }
+        BroadcastReceiver { shared: Rc::clone(&self.0), next: self.0.retained.borrow().end() }
     }
 }
 
@@ -117,15 +117,15 @@ impl<T: Clone> BroadcastReceiver<T> {
 }
 
 fn take<T: Clone>(shared: &Shared<T>, next: &mut u64) -> Option<Result<T, RecvError>> {
-    let kept = shared.kept.borrow();
-    if *next < kept.first {
-        let missed = kept.first - *next;
-        *next = kept.first;
+    let retained = shared.retained.borrow();
+    if *next < retained.first {
+        let missed = retained.first - *next;
+        *next = retained.first;
         return Some(Err(RecvError::Lagged { missed }));
     }
-    let place = usize::try_from(*next - kept.first)
+    let index = usize::try_from(*next - retained.first)
         .expect("the number of values in the channel must fit into a usize");
-    match kept.values.get(place) {
+    match retained.values.get(index) {
         Some(value) => {
             *next += 1;
             Some(Ok(value.clone()))
@@ -134,7 +134,7 @@ fn take<T: Clone>(shared: &Shared<T>, next: &mut u64) -> Option<Result<T, RecvEr
     }
 }
 
-impl<T> Kept<T> {
+impl<T> Retained<T> {
     fn end(&self) -> u64 {
         self.first + self.values.len() as u64
     }

@@ -32,8 +32,8 @@ impl Default for Token {
 impl Token {
     fn add_child(&self, child: &Rc<Self>) {
         let mut children = self.children.borrow_mut();
-        // Remove dropped children, so that a token with many short-lived children stays small. Then make room for as
-        // many children as are left, so that the next removal is far away.
+        // Remove dropped children, so that a token with many short-lived children stays small. Then reserve capacity
+        // for as many children as are left, so that the next removal is far away.
         if children.len() == children.capacity() {
             children.retain(|child| child.strong_count() > 0);
             let left = children.len();

@@ -9,6 +9,8 @@ use crate::wait_list::WaitList;
 use crate::wait_reason::WaitReason;
 
 /// Creates a channel between tasks of one thread. It holds up to `capacity` values. A capacity of 0 counts as 1.
+///
+/// The [front page](crate) has an example.
 pub fn channel<T>(capacity: usize) -> (LocalSender<T>, LocalReceiver<T>) {
     make(capacity.max(1))
 }
@@ -20,7 +22,7 @@ pub fn unbounded_channel<T>() -> (LocalSender<T>, LocalReceiver<T>) {
 
 fn make<T>(capacity: usize) -> (LocalSender<T>, LocalReceiver<T>) {
     let shared = Rc::new(Shared {
-        room: PermitQueue::new(capacity, WaitReason::ChannelCapacity),
+        free: PermitQueue::new(capacity, WaitReason::ChannelCapacity),
         values: RefCell::default(),
         senders: Cell::new(1),
         sent: WaitList::with_reason(WaitReason::ChannelValue),
@@ -39,8 +41,8 @@ pub struct LocalReceiver<T>(Rc<Shared<T>>);
 
 #[derive(Debug)]
 struct Shared<T> {
-    /// One permit for each free place.
-    room: PermitQueue,
+    /// One permit for each free slot.
+    free: PermitQueue,
     values: RefCell<VecDeque<T>>,
     senders: Cell<usize>,
     sent: WaitList,
@@ -67,7 +69,7 @@ impl<T> LocalSender<T> {
     /// Returns the value if the receiver was dropped.
     pub async fn send(&self, value: T) -> Result<(), T> {
         // The receiver may have been dropped after the permit was granted.
-        if self.0.room.acquire(1).await.is_err() || self.0.room.is_closed() {
+        if self.0.free.acquire(1).await.is_err() || self.0.free.is_closed() {
             return Err(value);
         }
         self.0.put(value);
@@ -80,7 +82,7 @@ impl<T> LocalSender<T> {
     ///
     /// [`TrySendError`], which contains the value.
     pub fn try_send(&self, value: T) -> Result<(), TrySendError<T>> {
-        match self.0.room.try_acquire(1) {
+        match self.0.free.try_acquire(1) {
             Ok(true) => {
                 self.0.put(value);
                 Ok(())
@@ -92,7 +94,7 @@ impl<T> LocalSender<T> {
 
     /// Whether the receiver was dropped.
     pub fn is_closed(&self) -> bool {
-        self.0.room.is_closed()
+        self.0.free.is_closed()
     }
 }
 
@@ -128,7 +130,7 @@ impl<T> Shared<T> {
 
     fn take(&self) -> Option<T> {
         let value = self.values.borrow_mut().pop_front()?;
-        self.room.release(1);
+        self.free.release(1);
         Some(value)
     }
 }
@@ -152,7 +154,7 @@ impl<T> Drop for LocalSender<T> {
 
 impl<T> Drop for LocalReceiver<T> {
     fn drop(&mut self) {
-        self.0.room.close();
+        self.0.free.close();
         let values = self.0.values.take();
         // After the borrow has ended, because dropping the values may run any code.
         drop(values);

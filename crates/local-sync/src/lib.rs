@@ -1,3 +1,12 @@
+//! Synchronization between tasks of one thread.
+//!
+//! | To | Start with | See also |
+//! |---|---|---|
+//! | send values between tasks | [`channel()`] | [`unbounded_channel`], [`broadcast()`], [`watch()`] |
+//! | lock a value across an `await` | [`Mutex`] | [`RwLock`], [`OnceCell`] |
+//! | limit the number of concurrent tasks | [`Semaphore`] | [`Gate`], to shut down after the last user |
+//! | wait for a condition | [`WaitList`] | [`Notify`], [`Barrier`], [`CancelToken`] |
+//!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 

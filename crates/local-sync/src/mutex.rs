@@ -11,6 +11,17 @@ use crate::wait_reason::WaitReason;
 ///
 /// If a task panics while it has the guard, the mutex is unlocked as usual. The mutex is not poisoned, so the value may
 /// be inconsistent.
+///
+/// ```
+/// use samestep_local_sync::Mutex;
+///
+/// let counter = Mutex::new(0);
+/// let mut guard = counter.try_lock().unwrap(); // in a task: `counter.lock().await`
+/// *guard += 1;
+/// assert!(counter.try_lock().is_none());
+/// drop(guard);
+/// assert_eq!(counter.into_inner(), 1);
+/// ```
 pub struct Mutex<T> {
     queue: PermitQueue,
     value: RefCell<T>,

@@ -19,16 +19,16 @@ struct State {
     /// The waiting tasks by ticket. Tickets ascend.
     waiting: BTreeMap<u64, Waker>,
     /// The notified tasks that were not polled since.
-    told: BTreeMap<u64, Told>,
+    notified: BTreeMap<u64, NotifiedBy>,
     next_ticket: u64,
     /// A signal was sent when no task waited. The next task takes it.
     is_kept: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Told {
-    Alone,
-    WithAll,
+enum NotifiedBy {
+    One,
+    All,
 }
 
 impl Notify {
@@ -42,8 +42,8 @@ impl Notify {
     ///
     /// If this future is dropped after `notify_one` chose it, the next task is notified.
     pub async fn notified(&self) {
-        let mut place = Notified { notify: self, ticket: None };
-        poll_fn(|cx| place.poll(cx)).await;
+        let mut waiter = Notified { notify: self, ticket: None };
+        poll_fn(|cx| waiter.poll(cx)).await;
     }
 
     /// Notifies the task that has waited longest. If no task waits, the next call of [`Self::notified`] returns
@@ -53,7 +53,7 @@ impl Notify {
             let state = &mut *self.0.borrow_mut();
             let first = state.waiting.pop_first();
             match &first {
-                Some((ticket, _)) => _ = state.told.insert(*ticket, Told::Alone),
+                Some((ticket, _)) => _ = state.notified.insert(*ticket, NotifiedBy::One),
                 None => state.is_kept = true,
             }
             first.map(|(_, waker)| waker)
@@ -66,7 +66,7 @@ impl Notify {
         let wakers = {
             let state = &mut *self.0.borrow_mut();
             let waiting = std::mem::take(&mut state.waiting);
-            state.told.extend(waiting.keys().map(|ticket| (*ticket, Told::WithAll)));
+            state.notified.extend(waiting.keys().map(|ticket| (*ticket, NotifiedBy::All)));
             waiting
         };
         wakers.into_values().for_each(Waker::wake);
@@ -91,7 +91,7 @@ impl Notified<'_> {
                     state.next_ticket += 1;
                     state.waiting.insert(state.next_ticket - 1, waker)
                 }
-                Some(ticket) if state.told.remove(&ticket).is_some() => {
+                Some(ticket) if state.notified.remove(&ticket).is_some() => {
                     self.ticket = None;
                     return Poll::Ready(());
                 }
@@ -108,12 +108,12 @@ impl Notified<'_> {
 impl Drop for Notified<'_> {
     fn drop(&mut self) {
         let Some(ticket) = self.ticket else { return };
-        let (waker, told) = {
+        let (waker, notified) = {
             let state = &mut *self.notify.0.borrow_mut();
-            (state.waiting.remove(&ticket), state.told.remove(&ticket))
+            (state.waiting.remove(&ticket), state.notified.remove(&ticket))
         };
         drop(waker);
-        if told == Some(Told::Alone) {
+        if notified == Some(NotifiedBy::One) {
             self.notify.notify_one();
         }
     }

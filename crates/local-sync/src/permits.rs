@@ -50,8 +50,8 @@ impl PermitQueue {
 
     /// Waits for `count` permits, in FIFO order. If this future is dropped before it completes, it takes none.
     pub(super) async fn acquire(&self, count: usize) -> Result<(), Closed> {
-        let mut place = Acquiring { queue: self, ticket: None };
-        poll_fn(|cx| place.poll(count, cx)).await
+        let mut waiter = Acquiring { queue: self, ticket: None };
+        poll_fn(|cx| waiter.poll(count, cx)).await
     }
 
     /// Takes `count` permits, if they are available and no other task waits.

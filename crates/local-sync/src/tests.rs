@@ -91,7 +91,7 @@ fn permits_are_granted_in_fifo_order() {
     assert_eq!(semaphore.available(), 3);
 }
 
-/// If a waiting task is dropped, its place and its granted permits go to the next one.
+/// If a waiting task is dropped, its position and its granted permits go to the next one.
 #[test]
 fn cancelled_acquire_passes_its_permits_on() {
     let semaphore = Semaphore::new(1);
@@ -225,15 +225,15 @@ fn cancellation_propagates_to_children_but_not_to_the_parent() {
     let (child, other) = (parent.child(), parent.child());
     let grandchild = child.child();
     let waiting = Polled::waiting(grandchild.cancelled());
-    let mut alone = Polled::waiting(other.cancelled());
+    let mut unrelated = Polled::waiting(other.cancelled());
     child.cancel();
     waiting.woken();
     assert!(!parent.is_cancelled());
-    alone.still_waits();
+    unrelated.still_waits();
     let running = Polled::waiting(other.run(std::future::pending::<()>()));
     assert_eq!(now(other.run(async { 5 })), Some(5));
     parent.cancel();
-    alone.woken();
+    unrelated.woken();
     assert_eq!(running.woken(), None);
     assert!(parent.child().is_cancelled(), "the child of a cancelled token is cancelled");
 }
@@ -332,7 +332,7 @@ fn a_channel_keeps_order_and_its_bound() {
     let second = Polled::waiting(sender.send(2));
     let mut third = Polled::waiting(sender.send(3));
     assert_eq!(receiver.try_recv(), Some(1));
-    assert_eq!(sender.try_send(9), Err(TrySendError::Full(9)), "the free place belongs to the second task");
+    assert_eq!(sender.try_send(9), Err(TrySendError::Full(9)), "the free slot belongs to the second task");
     second.woken().unwrap();
     third.still_waits();
     assert_eq!(now(receiver.recv()), Some(2));
@@ -379,26 +379,26 @@ fn dropped_send_sends_nothing_and_releases_its_permit() {
 fn wakers_are_called_when_nothing_is_borrowed() {
     thread_local! {
         static AGAIN: RefCell<Option<Rc<Semaphore>>> = const { RefCell::new(None) };
-        static LOOKED: Cell<u32> = const { Cell::new(0) };
+        static REENTRIES: Cell<u32> = const { Cell::new(0) };
     }
-    struct Looks;
-    impl Wake for Looks {
+    struct ReentrantWaker;
+    impl Wake for ReentrantWaker {
         fn wake(self: Arc<Self>) {
             AGAIN.with_borrow(|semaphore| {
                 let semaphore = semaphore.as_ref().unwrap();
                 assert!(semaphore.try_acquire(1).is_err());
                 semaphore.add(1);
             });
-            LOOKED.set(LOOKED.get() + 1);
+            REENTRIES.set(REENTRIES.get() + 1);
         }
     }
     let semaphore = Rc::new(Semaphore::new(0));
     AGAIN.set(Some(Rc::clone(&semaphore)));
     let mut waiting = Box::pin(semaphore.acquire(1));
-    let waker = Waker::from(Arc::new(Looks));
+    let waker = Waker::from(Arc::new(ReentrantWaker));
     assert!(waiting.as_mut().poll(&mut Context::from_waker(&waker)).is_pending());
     semaphore.add(1);
-    assert_eq!((LOOKED.get(), semaphore.available()), (1, 1));
+    assert_eq!((REENTRIES.get(), semaphore.available()), (1, 1));
     drop(waiting);
     assert_eq!(semaphore.available(), 2, "the permits that the dropped task did not use");
 }

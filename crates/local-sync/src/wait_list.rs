@@ -91,15 +91,15 @@ impl WaitList {
         first.into_iter().chain(others).for_each(Waker::wake);
     }
 
-    /// Waits until `look` returns `Some`, and returns the value. Calls `look` immediately, and again after each
+    /// Waits until `check` returns `Some`, and returns the value. Calls `check` immediately, and again after each
     /// [`Self::notify`].
-    pub async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
-        if let Some(found) = look() {
+    pub async fn until<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
+        if let Some(found) = check() {
             return found;
         }
         let waiting = Waiting { list: self, index: self.slots.borrow_mut().insert() };
         poll_fn(|cx| {
-            if let Some(found) = look() {
+            if let Some(found) = check() {
                 return Poll::Ready(found);
             }
             let waker = cx.waker().clone();

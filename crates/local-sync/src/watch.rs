@@ -50,7 +50,7 @@ impl<T> WatchSender<T> {
     /// If a [`Ref`] that `borrow` returned still exists.
     pub fn send(&self, value: T) -> T {
         let before = self.0.value.replace(value);
-        self.tell();
+        self.notify();
         before
     }
 
@@ -61,7 +61,7 @@ impl<T> WatchSender<T> {
     /// If a [`Ref`] that `borrow` returned still exists.
     pub fn modify(&self, change: impl FnOnce(&mut T)) {
         change(&mut self.0.value.borrow_mut());
-        self.tell();
+        self.notify();
     }
 
     /// Reads the current value. Drop the [`Ref`] before the next `await`: while it exists, [`Self::send`] and
@@ -75,7 +75,7 @@ impl<T> WatchSender<T> {
         WatchReceiver { shared: Rc::clone(&self.0), seen: self.0.version.get() }
     }
 
-    fn tell(&self) {
+    fn notify(&self) {
         self.0.version.set(self.0.version.get() + 1);
         self.0.changed.notify();
     }
@@ -98,14 +98,14 @@ impl<T> WatchReceiver<T> {
     /// [`SenderGone`] if the value did not change and the sender was dropped.
     pub async fn changed(&mut self) -> Result<(), SenderGone> {
         let (shared, seen) = (&self.shared, self.seen);
-        let look = || {
+        let check = || {
             let version = shared.version.get();
             if version != seen {
                 return Some(Ok(version));
             }
             shared.is_over.get().then_some(Err(SenderGone))
         };
-        self.seen = shared.changed.until(look).await?;
+        self.seen = shared.changed.until(check).await?;
         Ok(())
     }
 

@@ -1,3 +1,8 @@
+//! The provider traits in memory, for tests.
+//!
+//! - [`MemoryWorld`] runs a program and cuts the power, as the example below shows.
+//! - [`MemoryDisk`] injects storage faults.
+//!
 #![doc = include_str!("../README.md")]
 //!
 //! # Model
@@ -9,7 +14,7 @@
 //! - **Storage** tracks which data is durable. [`MemoryWorld::power_cut`] drops everything that was not synced, the
 //!   worst case that the traits allow. [`MemoryDisk`] can run full, and can fail at a chosen operation.
 //!
-//! # What this crate does not do
+//! # Limits of this crate
 //!
 //! It does not wait for other threads: if only another thread could wake a task, [`MemoryWorld::block_on`] panics.
 //! Its operations take no time and complete in order. For latencies and reordering, use samestep-sim.
@@ -37,7 +42,7 @@ use executor::Executor;
 
 /// One node in memory: an executor with a clock, a network and a disk.
 ///
-/// Dropping the world drops the remaining tasks, oldest first.
+/// Dropping the world drops the remaining tasks, oldest first. The [front page](crate) has an example.
 pub struct MemoryWorld {
     seed: u64,
     executor: Executor,

@@ -105,6 +105,25 @@ impl<S> Write for OnThread<S> {
 impl<S> Unpin for OnThread<S> {}
 
 /// Runs hyper's tasks on a [`TaskProvider`]. Each task has the name `hyper`.
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use hyper::rt::{Executor, Timer};
+/// use samestep_provider_adapters::{HyperExecutor, HyperTimer};
+/// use samestep_provider_traits::Providers;
+/// use samestep_tokio_providers::{TokioProviders, TokioRuntime};
+///
+/// let world = TokioProviders::new(".", 7);
+/// let executor = HyperExecutor::new(world.task().clone());
+/// let timer = HyperTimer::new(world.time().clone());
+/// // hyper's connection builders take both, and call them like this.
+/// TokioRuntime::new()?.block_on(async {
+///     executor.execute(async { println!("in a task") });
+///     timer.sleep(Duration::from_millis(1)).await;
+/// });
+/// # Ok::<_, std::io::Error>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct HyperExecutor<T> {
     tasks: T,

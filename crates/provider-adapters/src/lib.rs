@@ -1,9 +1,14 @@
+//! Adapters from the provider traits to tokio, futures, hyper and axum. Each adapter is a Cargo feature.
+//!
+#![cfg_attr(
+    any(feature = "futures-io", feature = "hyper", feature = "tokio-io"),
+    doc = "- [`PollStream`] gives a connection the stream traits of tokio, futures or hyper."
+)]
+#![cfg_attr(feature = "hyper", doc = "- [`HyperExecutor`] and [`HyperTimer`] run hyper's tasks and timers.")]
+#![cfg_attr(feature = "serve", doc = "- [`serve()`] serves an axum `Router`, or any other tower service.")]
+//!
 // The README's program needs the feature, and is a doc test.
 #![cfg_attr(feature = "tokio-io", doc = include_str!("../README.md"))]
-#![cfg_attr(
-    not(feature = "tokio-io"),
-    doc = "Adapts samestep-provider-traits to other async ecosystems. Each adapter is a feature."
-)]
 //!
 //! # Limits of this crate
 //!

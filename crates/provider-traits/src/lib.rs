@@ -1,9 +1,15 @@
+//! Traits for time, tasks, randomness, network and storage.
+//!
+//! - To write a program, take a generic [`Providers`], as the example below does. It leads to [`TimeProvider`],
+//!   [`TaskProvider`], [`RandomProvider`], [`NetworkProvider`] and [`StorageProvider`].
+#![cfg_attr(
+    feature = "contract",
+    doc = " - To test an implementation of the traits, run the suites of [`contract`]."
+)]
+//!
 #![doc = include_str!("../README.md")]
 //!
 //! # Rules that hold for every call
-//!
-//! A program takes one bundle, [`Providers`]. It has [time](TimeProvider), [tasks](TaskProvider),
-//! [randomness](RandomProvider), [network](NetworkProvider) and [storage](StorageProvider). For all of them:
 //!
 //! - **One thread.** Futures and handles need not be `Send`. To use several threads, give each its own providers.
 //! - **Lazy.** A call begins when its future is first polled. A future that is never polled does nothing.
@@ -53,6 +59,8 @@ pub use time::{Elapsed, TimeProvider};
 pub type BufResult<T, B> = (std::io::Result<T>, B);
 
 /// Everything that a program may ask of its environment. Clones are cheap and share one environment.
+///
+/// The [front page](crate) has an example.
 pub trait Providers: Clone + 'static {
     /// Clocks and timers.
     type Time: TimeProvider;
@@ -89,8 +97,8 @@ pub trait Providers: Clone + 'static {
         true
     }
 
-    /// Reports where a program waits. `describe` returns one sentence per place. samestep-guest calls this method when
-    /// a program that it runs waits or is preempted. A simulator calls `describe` only when it explains a failure.
+    /// Reports where a program waits. `describe` returns one sentence per call site. samestep-guest calls this method
+    /// when a program that it runs waits or is preempted. A simulator calls `describe` only when it explains a failure.
     /// By default the method does nothing.
     fn print_waits(&self, describe: &mut dyn FnMut() -> Vec<String>) {
         let _ = describe;

@@ -126,7 +126,7 @@ pub trait TcpListener: 'static {
 /// read, they are lost and the peer sees a reset.
 pub trait TcpStream: Clone + 'static {
     /// Receives at least one byte into the front of `buf`, and at most its [`bytes_total`](IoBufMut::bytes_total).
-    /// Returns the number of bytes. 0 means the end of the stream, or a buffer without room.
+    /// Returns the number of bytes. 0 means the end of the stream, or a buffer without capacity.
     ///
     /// If the future is dropped, no bytes are lost: the next call returns them, in order.
     ///

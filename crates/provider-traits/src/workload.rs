@@ -44,7 +44,7 @@ pub trait Workload<P: Providers>: 'static {
     }
 }
 
-/// The environment of one member: its providers, its place in the topology, and the shutdown signal.
+/// The environment of one member: its providers, its position in the topology, and the shutdown signal.
 #[derive(Clone, Debug)]
 pub struct WorkloadContext<P> {
     providers: P,
@@ -107,11 +107,11 @@ impl Topology {
     ) -> Self {
         let servers = (0..servers).map(|number| (Role::Server, number));
         let clients = (0..clients).map(|number| (Role::Client, number));
-        let members = servers.chain(clients).enumerate().map(|(place, (role, number))| Member {
+        let members = servers.chain(clients).enumerate().map(|(index, (role, number))| Member {
             name: format!("{role}-{number}"),
             role,
             number,
-            address: address(place),
+            address: address(index),
         });
         Self { members: members.collect() }
     }
@@ -224,19 +224,19 @@ impl Shutdown {
 
     /// Waits until the signal is set.
     pub fn requested(&self) -> impl Future<Output = ()> + use<> {
-        let place = {
+        let waiter = {
             let mut state = self.state.borrow_mut();
             state.next_waiting += 1;
-            Place { state: Rc::clone(&self.state), number: state.next_waiting }
+            Waiter { state: Rc::clone(&self.state), number: state.next_waiting }
         };
         poll_fn(move |cx| {
             let waker = cx.waker().clone();
             let replaced = {
-                let mut state = place.state.borrow_mut();
+                let mut state = waiter.state.borrow_mut();
                 if state.is_requested {
                     return Poll::Ready(());
                 }
-                state.waiting.insert(place.number, waker)
+                state.waiting.insert(waiter.number, waker)
             };
             // Outside the borrow, as above.
             drop(replaced);
@@ -246,12 +246,12 @@ impl Shutdown {
 }
 
 /// The entry of a waiting future, removed when the future is dropped.
-struct Place {
+struct Waiter {
     state: Rc<RefCell<State>>,
     number: u64,
 }
 
-impl Drop for Place {
+impl Drop for Waiter {
     fn drop(&mut self) {
         let waker = self.state.borrow_mut().waiting.remove(&self.number);
         // Outside the borrow, as above.
@@ -277,7 +277,7 @@ mod tests {
 
     #[test]
     fn servers_come_first_and_each_role_counts_from_zero() {
-        let address = |place| SocketAddr::from(([10, 0, 0, 1], 9000 + u16::try_from(place).unwrap()));
+        let address = |index| SocketAddr::from(([10, 0, 0, 1], 9000 + u16::try_from(index).unwrap()));
         let topology = Topology::client_server(2, 1, address);
         let seen: Vec<_> =
             topology.members().iter().map(|m| (m.name(), m.role(), m.address().port())).collect();
@@ -309,7 +309,7 @@ mod tests {
         {
             let mut waiting = pin!(shutdown.requested());
             for _ in 0..3 {
-                let waker = Waker::from(Arc::new(Unequal));
+                let waker = Waker::from(Arc::new(DistinctWaker));
                 assert_eq!(waiting.as_mut().poll(&mut Context::from_waker(&waker)), Poll::Pending);
             }
             assert_eq!(shutdown.state.borrow().waiting.len(), 1);
@@ -321,7 +321,7 @@ mod tests {
     fn a_waker_that_is_replaced_may_use_the_signal() {
         let mut waiting = pin!(SIGNAL.with(Shutdown::requested));
         for _ in 0..2 {
-            let waker = Waker::from(Arc::new(Uses));
+            let waker = Waker::from(Arc::new(ReentrantWaker));
             assert_eq!(waiting.as_mut().poll(&mut Context::from_waker(&waker)), Poll::Pending);
         }
     }
@@ -331,22 +331,22 @@ mod tests {
     }
 
     /// Uses the signal when the last waker is dropped, as the future of a task can.
-    struct Uses;
+    struct ReentrantWaker;
 
-    impl Wake for Uses {
+    impl Wake for ReentrantWaker {
         fn wake(self: Arc<Self>) {}
     }
 
-    impl Drop for Uses {
+    impl Drop for ReentrantWaker {
         fn drop(&mut self) {
             assert!(!SIGNAL.with(Shutdown::is_requested));
         }
     }
 
     /// Each is in an `Arc` of its own, so that their wakers differ.
-    struct Unequal;
+    struct DistinctWaker;
 
-    impl Wake for Unequal {
+    impl Wake for DistinctWaker {
         fn wake(self: Arc<Self>) {}
     }
 }

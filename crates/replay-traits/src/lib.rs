@@ -1,16 +1,10 @@
+//! Interfaces for replay and determinism checks.
+//!
+//! - [`Transcript`] collects each [`Event`] as a canonical line, with a rolling [`Digest`], as the example below shows.
+//! - [`Lane`] is a named scenario that turns a [`Seed`] into a transcript, the same in every run.
+//! - [`ReplaySource`] lends each [`Record`] of a log from oldest to newest, without copying.
+//!
 #![doc = include_str!("../README.md")]
-//!
-//! # Contents
-//!
-//! - [`Record`] and [`ReplaySource`]: numbered payloads, lent from oldest to newest without copying.
-//! - [`Event`], [`Transcript`] and [`Digest`]: the events of a program as canonical lines, with a rolling digest.
-//! - [`Lane`]: a named scenario that turns a [`Seed`] into a transcript, the same in every run.
-//!
-//! # What this crate does not do
-//!
-//! It has no log and no runner. Logs implement [`ReplaySource`]. samestep-lane-runner runs a [`Lane`] many times and
-//! compares its transcripts.
-
 #![forbid(unsafe_code)]
 
 pub mod contract;

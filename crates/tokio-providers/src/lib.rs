@@ -1,3 +1,8 @@
+//! The provider traits on tokio.
+//!
+//! - [`TokioRuntime`] runs a program with [`TokioProviders`], as the example below shows.
+//! - [`TokioRunner`] runs the servers and clients of a workload on loopback sockets.
+//!
 #![doc = include_str!("../README.md")]
 //!
 //! # Limits of this crate

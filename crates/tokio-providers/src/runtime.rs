@@ -9,7 +9,7 @@ use tokio::task::LocalSet;
 /// A tokio runtime on the calling thread, with timers, sockets, and tasks that need not be `Send`.
 ///
 /// The runtime consists of `Builder::new_current_thread().enable_io().enable_time()` and a `LocalSet`. A program that
-/// already has both can use the providers without this type.
+/// already has both can use the providers without this type. The [front page](crate) has an example.
 #[derive(Debug)]
 pub struct TokioRuntime {
     // Declared before the runtime: tasks must be dropped while the runtime still exists.

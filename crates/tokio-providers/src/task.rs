@@ -48,7 +48,7 @@ fn spawn_named<T: 'static>(
     mut future: Pin<Box<dyn Future<Output = T>>>,
 ) -> tokio::task::JoinHandle<T> {
     tokio::task::spawn_local(poll_fn(move |cx| {
-        let _names_the_panic = NamesThePanic { task: &name };
+        let _names_the_panic = PanicReporter { task: &name };
         future.as_mut().poll(cx)
     }))
 }
@@ -86,11 +86,11 @@ impl<T> fmt::Debug for TokioJoinHandle<T> {
 }
 
 /// Prints the task's name if it panics. Tokio keeps the panic in the join handle, which may be dropped.
-struct NamesThePanic<'a> {
+struct PanicReporter<'a> {
     task: &'a str,
 }
 
-impl Drop for NamesThePanic<'_> {
+impl Drop for PanicReporter<'_> {
     fn drop(&mut self) {
         if std::thread::panicking() {
             eprintln!("task {:?} has panicked", self.task);

@@ -98,7 +98,7 @@ struct Sleepers {
 
 #[derive(Debug, Default)]
 struct SleeperList {
-    /// By deadline, then by start. A sleep whose entry is gone is over.
+    /// By deadline, then by start. A sleep whose entry is gone has ended.
     waiting: BTreeMap<(Duration, u64), Waker>,
     begun_count: u64,
 }

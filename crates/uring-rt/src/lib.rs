@@ -1,3 +1,16 @@
+//! A thread-per-core async runtime on io_uring.
+//!
+//! | To | Start with |
+//! |---|---|
+//! | run one shard on the current thread | [`Runtime`] |
+//! | run several shards, each on its own thread | [`run_shards`] |
+//! | divide CPU time between task queues | [`UringTasks`] |
+//! | keep one value on every shard | [`Sharded`] |
+//!
+//! Sockets, files and timers come from [`UringProviders`], through the traits of [`samestep_provider_traits`].
+//!
+//! # Overview
+//!
 #![doc = include_str!("../README.md")]
 #![cfg(target_os = "linux")]
 #![deny(unsafe_code)]
@@ -77,14 +90,23 @@ pub use storage::{
 pub use sys::DmaBuffer;
 pub use sys::RingStats;
 
-/// The old name of [`ShardPtr`].
-#[deprecated(note = "renamed to `ShardPtr`")]
-pub type AtHome<T> = ShardPtr<T>;
+#[doc(no_inline)]
+#[expect(deprecated, reason = "the old names stay usable at their old paths")]
+pub use compat::{AtHome, Submitted, TaskRun};
 
-/// The old name of [`RemoteCall`].
-#[deprecated(note = "renamed to `RemoteCall`")]
-pub type Submitted<T> = RemoteCall<T>;
+/// Deprecated names, kept for compatibility. They are also exported at the crate root.
+pub mod compat {
+    use crate::{CompletionMode, RemoteCall, ShardPtr};
 
-/// The old name of [`CompletionMode`].
-#[deprecated(note = "renamed to `CompletionMode`")]
-pub type TaskRun = CompletionMode;
+    /// The old name of [`ShardPtr`].
+    #[deprecated(note = "renamed to `ShardPtr`")]
+    pub type AtHome<T> = ShardPtr<T>;
+
+    /// The old name of [`RemoteCall`].
+    #[deprecated(note = "renamed to `RemoteCall`")]
+    pub type Submitted<T> = RemoteCall<T>;
+
+    /// The old name of [`CompletionMode`].
+    #[deprecated(note = "renamed to `CompletionMode`")]
+    pub type TaskRun = CompletionMode;
+}

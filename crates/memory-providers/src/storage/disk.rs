@@ -19,6 +19,18 @@ use crate::MemoryTimeProvider;
 ///
 /// A write to a full disk stores only the bytes that fit. After a failed sync, unsynced data stays unsynced, and all
 /// later syncs of that open file fail. A power cut drops all unsynced data.
+///
+/// ```
+/// use std::{io::ErrorKind, path::Path};
+///
+/// use samestep_memory_providers::MemoryWorld;
+/// use samestep_provider_traits::{Providers, StorageProvider};
+///
+/// let world = MemoryWorld::new(1);
+/// world.disk().fail_after(0, ErrorKind::StorageFull);
+/// let created = world.block_on(|world| world.storage().create_dir_all(Path::new("data")));
+/// assert_eq!(created.unwrap_err().kind(), ErrorKind::StorageFull);
+/// ```
 #[derive(Clone)]
 pub struct MemoryDisk {
     state: Rc<RefCell<State>>,
@@ -80,7 +92,7 @@ impl MemoryDisk {
     }
 
     /// Runs `operate`, which changes nothing that a power cut could lose.
-    pub(super) fn look<T>(&self, operate: impl FnOnce(&mut Tree) -> io::Result<T>) -> io::Result<T> {
+    pub(super) fn inspect<T>(&self, operate: impl FnOnce(&mut Tree) -> io::Result<T>) -> io::Result<T> {
         let tree = &mut self.state.borrow_mut().tree;
         tree.now = self.clock.as_ref().map_or(tree.now, TimeProvider::wall_clock);
         operate(tree)
@@ -103,7 +115,7 @@ impl MemoryDisk {
             None => {}
         }
         drop(state);
-        self.look(operate)
+        self.inspect(operate)
     }
 
     pub(super) fn unlock(&self, node: NodeId) {

@@ -37,11 +37,11 @@ impl MemoryFile {
             let message = "files in memory have no direct I/O: open the file without `OpenOptions::direct`";
             return Err(io::Error::new(ErrorKind::Unsupported, message));
         }
-        let found = disk.look(|tree| tree.find(path));
+        let found = disk.inspect(|tree| tree.find(path));
         let node = match (found, options.creation()) {
             (Ok(_), Creation::New) => return Err(ErrorKind::AlreadyExists.into()),
             (Ok(node), Creation::Never | Creation::IfMissing) => {
-                disk.look(|tree| tree.permit_open(node, options))?;
+                disk.inspect(|tree| tree.permit_open(node, options))?;
                 node
             }
             (Ok(node), Creation::Empty) => {
@@ -102,7 +102,7 @@ impl Open {
 
     fn read<B: IoBufMut>(&self, buf: &mut B, offset: u64) -> io::Result<usize> {
         self.check()?;
-        self.disk.look(|tree| {
+        self.disk.inspect(|tree| {
             let bytes = tree.bytes(self.node);
             let start = usize::try_from(offset).unwrap_or(usize::MAX).min(bytes.len());
             Ok(buf.fill_from(&bytes[start..]))
@@ -137,7 +137,7 @@ impl Open {
     }
 
     fn metadata(&self) -> io::Result<Metadata> {
-        self.disk.look(|tree| Ok(tree.metadata(self.node)))
+        self.disk.inspect(|tree| Ok(tree.metadata(self.node)))
     }
 }
 

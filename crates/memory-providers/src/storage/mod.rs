@@ -77,11 +77,11 @@ impl StorageProvider for MemoryStorageProvider {
     }
 
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<> {
-        self.at(path, |disk, path| disk.look(|tree| tree.list(path)))
+        self.at(path, |disk, path| disk.inspect(|tree| tree.list(path)))
     }
 
     fn metadata(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<> {
-        self.at(path, |disk, path| disk.look(|tree| Ok(tree.metadata(tree.find(path)?))))
+        self.at(path, |disk, path| disk.inspect(|tree| Ok(tree.metadata(tree.find(path)?))))
     }
 
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -91,7 +91,7 @@ impl StorageProvider for MemoryStorageProvider {
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<MemoryLock>> + use<> {
         self.at(path, |disk, path| {
             let node = disk.change(|tree| tree.find_or_create(path))?;
-            disk.look(|tree| tree.lock(node))?;
+            disk.inspect(|tree| tree.lock(node))?;
             Ok(MemoryLock { disk: disk.clone(), node, path: path.to_owned() })
         })
     }
@@ -110,7 +110,7 @@ impl StorageProvider for MemoryStorageProvider {
     }
 
     fn read_link(&self, path: &Path) -> impl Future<Output = io::Result<PathBuf>> + use<> {
-        self.at(path, |disk, path| disk.look(|tree| tree.read_link(path)))
+        self.at(path, |disk, path| disk.inspect(|tree| tree.read_link(path)))
     }
 
     fn exchange(&self, a: &Path, b: &Path) -> impl Future<Output = io::Result<()>> + use<> {
@@ -137,7 +137,7 @@ impl StorageProvider for MemoryStorageProvider {
         contents: Option<Vec<u8>>,
         mode: u32,
     ) -> impl Future<Output = io::Result<()>> + use<> {
-        self.at(path, move |disk, path| disk.look(|tree| tree.preload(path, contents.as_deref(), mode)))
+        self.at(path, move |disk, path| disk.inspect(|tree| tree.preload(path, contents.as_deref(), mode)))
     }
 }
 

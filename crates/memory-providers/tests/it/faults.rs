@@ -94,7 +94,7 @@ fn a_sync_of_one_dir_loses_no_renamed_file() {
     }
 }
 
-/// The name of the outer new directory is not synced, and that of the inner one only in the second case.
+/// The entry of the outer new directory is not synced, and that of the inner one only in the second case.
 #[test]
 fn file_moved_to_a_new_dir_keeps_a_directory_entry() {
     for is_inner_synced in [false, true] {
@@ -126,7 +126,7 @@ fn full_disk_writes_short_and_recovers() {
         assert_eq!(file.write_at(vec![1; 8], 0).await.0.unwrap(), 8);
         assert_eq!(file.write_at(vec![2; 8], 8).await.0.unwrap(), 2);
         assert_eq!(file.write_at(vec![2; 8], 10).await.0.unwrap_err().kind(), ErrorKind::StorageFull);
-        assert_eq!(file.write_at(vec![3; 8], 0).await.0.unwrap(), 8, "bytes that are there need no room");
+        assert_eq!(file.write_at(vec![3; 8], 0).await.0.unwrap(), 8, "overwriting needs no free space");
         assert_eq!(file.allocate(11).await.unwrap_err().kind(), ErrorKind::StorageFull);
         assert_eq!(world.storage().space().await.unwrap().available, 0);
         file.set_len(1).await.unwrap();

@@ -193,8 +193,8 @@ fn tasks_resume_in_the_next_block_on() {
 
 #[test]
 fn dropping_a_world_drops_its_tasks_oldest_first() {
-    struct Tell(u32, Rc<RefCell<Vec<u32>>>);
-    impl Drop for Tell {
+    struct DropRecorder(u32, Rc<RefCell<Vec<u32>>>);
+    impl Drop for DropRecorder {
         fn drop(&mut self) {
             self.1.borrow_mut().push(self.0);
         }
@@ -204,11 +204,11 @@ fn dropping_a_world_drops_its_tasks_oldest_first() {
         let dropped = Rc::clone(&dropped);
         async move {
             for number in 0..3 {
-                let tell = Tell(number, Rc::clone(&dropped));
+                let recorder = DropRecorder(number, Rc::clone(&dropped));
                 let held = world.clone();
                 drop(world.task().spawn("holder", async move {
                     pending::<()>().await;
-                    drop((tell, held));
+                    drop((recorder, held));
                 }));
             }
             world.task().yield_now().await;

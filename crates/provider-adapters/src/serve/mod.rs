@@ -46,6 +46,37 @@ type BoxError = Box<dyn Error + Send + Sync>;
 ///
 /// If the extra thread cannot be started, or the listener has failed permanently. After a lack of descriptors or
 /// memory, the server accepts again 100 ms later. An error of one connection ends only that connection.
+///
+/// # Example
+///
+/// ```
+/// use samestep_provider_adapters::serve;
+/// use samestep_provider_traits::{NetworkProvider, Providers, TimeProvider};
+/// use samestep_tokio_providers::{TokioProviders, TokioRuntime};
+/// # use std::task::{Context, Poll};
+/// # #[derive(Clone)]
+/// # struct Hello;
+/// # impl<R> tower_service::Service<R> for Hello {
+/// #     type Response = hyper::Response<String>;
+/// #     type Error = std::convert::Infallible;
+/// #     type Future = std::future::Ready<Result<Self::Response, Self::Error>>;
+/// #     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+/// #         Poll::Ready(Ok(()))
+/// #     }
+/// #     fn call(&mut self, _: R) -> Self::Future {
+/// #         std::future::ready(Ok(hyper::Response::new("hello".to_owned())))
+/// #     }
+/// # }
+/// # let router = Hello;
+///
+/// let world = TokioProviders::new(".", 7);
+/// TokioRuntime::new()?.block_on(async {
+///     let listener = world.network().bind_to("127.0.0.1:0").await?;
+///     let shutdown = world.time().sleep(std::time::Duration::from_millis(1));
+///     serve(&world, listener, router, shutdown).await
+/// })?;
+/// # Ok::<_, std::io::Error>(())
+/// ```
 pub async fn serve<P, S, B>(
     world: &P,
     listener: impl TcpListener,
@@ -83,7 +114,7 @@ where
             }
         }
     };
-    let failure = unless(accept_all, tokio.enter(shutdown)).await;
+    let failure = unless_interrupted(accept_all, tokio.enter(shutdown)).await;
     let closed = listener.close().await;
     stop.send_replace(true);
     stop.closed().await;
@@ -124,7 +155,7 @@ where
                 self.time.sleep(UPGRADE_GRACE).await;
             };
             // The box keeps this future out of connections that are never upgraded.
-            Box::pin(unless(relay, grace)).await;
+            Box::pin(unless_interrupted(relay, grace)).await;
         }
     }
 
@@ -143,7 +174,7 @@ where
         });
         let mut connection = pin!(self.builder.serve_connection_with_upgrades(TokioIo::new(socket), service));
         let served = async {
-            if let Some(ended) = unless(connection.as_mut(), stopped).await {
+            if let Some(ended) = unless_interrupted(connection.as_mut(), stopped).await {
                 return ended;
             }
             connection.as_mut().graceful_shutdown();
@@ -156,12 +187,15 @@ where
                 std::future::pending::<()>().await;
             }
         };
-        unless(served, silence).await.unwrap_or(Ok(()))
+        unless_interrupted(served, silence).await.unwrap_or(Ok(()))
     }
 }
 
 /// Runs `future`, unless `interruption` completes first.
-async fn unless<T>(future: impl Future<Output = T>, interruption: impl Future<Output = ()>) -> Option<T> {
+async fn unless_interrupted<T>(
+    future: impl Future<Output = T>,
+    interruption: impl Future<Output = ()>,
+) -> Option<T> {
     let (mut future, mut interruption) = (pin!(future), pin!(interruption));
     poll_fn(|cx| match future.as_mut().poll(cx) {
         Poll::Ready(output) => Poll::Ready(Some(output)),

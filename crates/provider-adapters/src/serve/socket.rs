@@ -15,7 +15,7 @@ use send_wrapper::SendWrapper;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, copy, duplex, split};
 use tokio::sync::oneshot;
 
-use super::unless;
+use super::unless_interrupted;
 use crate::PollStream;
 
 /// A connection. The task of the connection has one handle, and hyper has the other.
@@ -77,7 +77,7 @@ impl<S: TcpStream> Socket<S> {
                 let _ = to_handler.shutdown().await;
                 pending::<()>().await;
             };
-            unless(outbound, inbound).await;
+            unless_interrupted(outbound, inbound).await;
         })
     }
 }

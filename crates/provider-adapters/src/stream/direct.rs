@@ -102,12 +102,12 @@ impl<S> DirectWriting<S> {
         }
         self.check()?;
         (self.send)(stream, cx, slices)
-            .map_err(|error| self.failure.insert(Box::new(Failure::new(error))).tell())
+            .map_err(|error| self.failure.insert(Box::new(Failure::new(error))).report())
     }
 
     /// Returns the error of an earlier send.
     pub(super) fn check(&mut self) -> io::Result<()> {
-        self.failure.as_mut().map_or(Ok(()), |failure| Err(failure.tell()))
+        self.failure.as_mut().map_or(Ok(()), |failure| Err(failure.report()))
     }
 
     pub(super) fn poll_shutdown(&mut self, stream: &S, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -28,8 +28,9 @@ use writing::Writing;
 /// Otherwise bytes are copied through buffers of this value, one for reading and two for writing:
 ///
 /// - Reading receives ahead, up to the size of its buffer.
-/// - Writing copies bytes while there is room, and starts to send them immediately. Later polls send the rest, also
-///   polls for reading. **Flush** before you drop the value: if bytes are left, the drop resets the connection.
+/// - Writing copies bytes while the buffer has capacity, and starts to send them immediately. Later polls send the
+///   rest, also polls for reading. **Flush** before you drop the value: if bytes are left, the drop resets the
+///   connection.
 ///
 /// A dropped read loses no byte. After a send has failed, each write, flush and shutdown fails.
 pub struct PollStream<S> {
@@ -89,14 +90,14 @@ impl<S> PollStream<S> {
     /// Bytes that were received and not yet consumed. Empty at the end of the stream.
     pub(crate) fn poll_fill(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<&[u8]>> {
         if let Mode::Buffered(writing) = &mut self.writing {
-            writing.help(cx);
+            writing.send_for_writer(cx);
         }
         let filled = match &mut self.reading {
             Mode::Direct(reading) => reading.poll_fill(&self.stream, cx),
             Mode::Buffered(reading) => reading.poll_fill(cx),
         };
         if let (Poll::Ready(_), Mode::Buffered(writing)) = (&filled, &mut self.writing) {
-            writing.reader_went_on();
+            writing.clear_reader();
         }
         filled
     }
@@ -121,7 +122,7 @@ impl<S> PollStream<S> {
         Poll::Ready(())
     }
 
-    /// Takes bytes while there is room. Returns their number, which is at least one unless `bytes` is empty.
+    /// Takes bytes while the buffer has capacity. Returns their number, which is at least one unless `bytes` is empty.
     pub(crate) fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_write_vectored(cx, &[io::IoSlice::new(bytes)])
     }

@@ -145,7 +145,7 @@ fn written(peer: &RefCell<Peer>) -> String {
 #[test]
 fn write_accepts_up_to_the_free_capacity() {
     let (mut stream, peer) = scripted(0, 4);
-    // One buffer is being sent and the other is full, so there is no room.
+    // One buffer is being sent and the other is full, so no capacity is left.
     assert_eq!(over(stream.poll_write(&mut cx(), b"abcdef")), Ok(4));
     assert_eq!(over(stream.poll_write(&mut cx(), b"ef")), Ok(2));
     assert_eq!(over(stream.poll_write(&mut cx(), b"ghij")), Ok(2));
@@ -262,7 +262,7 @@ impl Wake for Wakes {
     }
 }
 
-/// A pending writer may have stopped waiting. The reader sends in its place, and wakes it in case it still waits.
+/// A pending writer may have stopped waiting. The reader sends for it, and wakes it in case it still waits.
 #[test]
 fn reader_sends_for_a_cancelled_writer() {
     let (mut stream, peer) = scripted(0, 2);
@@ -279,7 +279,7 @@ fn reader_sends_for_a_cancelled_writer() {
     assert_eq!((writer.0.load(Ordering::Relaxed), reader.0.load(Ordering::Relaxed)), (1, 1));
     assert!(stream.poll_fill(&mut reader_cx).is_pending());
     assert_eq!(written(&peer), "ab");
-    assert_eq!(writer.0.load(Ordering::Relaxed), 2, "there is room, for which the writer may still wait");
+    assert_eq!(writer.0.load(Ordering::Relaxed), 2, "there is capacity, for which the writer may still wait");
     peer.borrow_mut().allow(2);
     assert!(stream.poll_fill(&mut reader_cx).is_pending());
     assert_eq!(written(&peer), "abcd");

@@ -32,7 +32,7 @@ pub(super) struct Writing {
 enum Shutdown {
     /// Not requested yet. Holds the function that starts it.
     Ahead(Option<Box<dyn FnOnce() -> ShutdownFuture>>),
-    Underway(ShutdownFuture),
+    InFlight(ShutdownFuture),
     Done,
 }
 
@@ -48,13 +48,13 @@ pub(super) struct Failure {
 
 impl Writing {
     pub(super) fn new<S: TcpStream>(stream: &S, buffer_bytes: usize) -> Self {
-        let (writer, ender, resetter) = (stream.clone(), stream.clone(), stream.clone());
+        let (writer, closer, resetter) = (stream.clone(), stream.clone(), stream.clone());
         Self {
             write_all: operation(move |buf| writer.write_all(buf)),
             taken: Vec::with_capacity(buffer_bytes),
             spare: Some(Vec::with_capacity(buffer_bytes)),
             buffer_bytes,
-            shutdown: Shutdown::Ahead(Some(Box::new(move || Box::pin(ender.shutdown())))),
+            shutdown: Shutdown::Ahead(Some(Box::new(move || Box::pin(closer.shutdown())))),
             reset: Box::new(move || Box::pin(resetter.clone().reset())),
             failure: None,
             writer: None,
@@ -62,7 +62,7 @@ impl Writing {
         }
     }
 
-    /// Copies as much of `slices` as there is room for.
+    /// Copies as much of `slices` as fits.
     pub(super) fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -72,17 +72,17 @@ impl Writing {
             if !matches!(writing.shutdown, Shutdown::Ahead(_)) {
                 return Poll::Ready(Err(already_shut_down()));
             }
-            if writing.poll_send(cx)?.is_pending() && writing.room() == 0 {
+            if writing.poll_send(cx)?.is_pending() && writing.free_bytes() == 0 {
                 return Poll::Pending;
             }
             let before = writing.taken.len();
             for slice in slices {
-                let count = slice.len().min(writing.room());
+                let count = slice.len().min(writing.free_bytes());
                 writing.taken.extend_from_slice(&slice[..count]);
             }
             let count = writing.taken.len() - before;
             // An operation begins when it is polled. If it fails at once, this call reports the error.
-            let _underway = writing.poll_send(cx)?;
+            let _in_flight = writing.poll_send(cx)?;
             Poll::Ready(Ok(count))
         })
     }
@@ -98,9 +98,9 @@ impl Writing {
                 match &mut writing.shutdown {
                     Shutdown::Ahead(begin) => {
                         let begin = begin.take().expect("the shutdown must begin only once");
-                        writing.shutdown = Shutdown::Underway(begin());
+                        writing.shutdown = Shutdown::InFlight(begin());
                     }
-                    Shutdown::Underway(shutdown) => {
+                    Shutdown::InFlight(shutdown) => {
                         let outcome = ready!(shutdown.as_mut().poll(cx));
                         writing.shutdown = Shutdown::Done;
                         return Poll::Ready(outcome);
@@ -112,21 +112,21 @@ impl Writing {
     }
 
     /// Continues to send during a poll for reading. The reader is woken when more can be sent, until
-    /// [`Self::reader_went_on`]. An error is reported by the next poll for writing.
-    pub(super) fn help(&mut self, cx: &mut Context<'_>) {
+    /// [`Self::clear_reader`]. An error is reported by the next poll for writing.
+    pub(super) fn send_for_writer(&mut self, cx: &mut Context<'_>) {
         if self.failure.is_some() {
             return;
         }
         keep(&mut self.reader, cx.waker());
-        let room_before = self.room();
+        let free_before = self.free_bytes();
         let polled = with_both(cx, self.writer.clone(), |cx| self.poll_sent(cx));
-        if polled.is_ready() || self.room() > room_before {
+        if polled.is_ready() || self.free_bytes() > free_before {
             self.writer.take().into_iter().for_each(Waker::wake);
         }
     }
 
     /// The reader no longer waits.
-    pub(super) fn reader_went_on(&mut self) {
+    pub(super) fn clear_reader(&mut self) {
         self.reader = None;
     }
 
@@ -151,7 +151,7 @@ impl Writing {
         if self.failure.is_none() {
             ready!(self.poll_sent(cx));
         }
-        Poll::Ready(self.failure.as_mut().map_or(Ok(()), |failure| Err(failure.tell())))
+        Poll::Ready(self.failure.as_mut().map_or(Ok(()), |failure| Err(failure.report())))
     }
 
     /// Sends until all copied bytes are sent, or until sending fails.
@@ -175,7 +175,7 @@ impl Writing {
         }
     }
 
-    fn room(&self) -> usize {
+    fn free_bytes(&self) -> usize {
         self.buffer_bytes - self.taken.len()
     }
 }
@@ -195,10 +195,10 @@ pub(super) fn already_shut_down() -> io::Error {
     io::Error::new(io::ErrorKind::BrokenPipe, message)
 }
 
-fn keep(place: &mut Option<Waker>, waker: &Waker) {
-    match place {
+fn keep(slot: &mut Option<Waker>, waker: &Waker) {
+    match slot {
         Some(kept) => kept.clone_from(waker),
-        None => *place = Some(waker.clone()),
+        None => *slot = Some(waker.clone()),
     }
 }
 
@@ -207,16 +207,16 @@ fn with_both<T>(cx: &mut Context<'_>, other: Option<Waker>, poll: impl FnOnce(&m
     match other.filter(|other| !other.will_wake(cx.waker())) {
         None => poll(cx),
         Some(other) => {
-            let both = Waker::from(Arc::new(Both(cx.waker().clone(), other)));
+            let both = Waker::from(Arc::new(WakeBoth(cx.waker().clone(), other)));
             poll(&mut Context::from_waker(&both))
         }
     }
 }
 
 /// Wakes a writer and a reader.
-struct Both(Waker, Waker);
+struct WakeBoth(Waker, Waker);
 
-impl Wake for Both {
+impl Wake for WakeBoth {
     fn wake(self: Arc<Self>) {
         self.wake_by_ref();
     }
@@ -232,7 +232,7 @@ impl Failure {
         Self { kind: error.kind(), message: error.to_string(), first: Some(error) }
     }
 
-    pub(super) fn tell(&mut self) -> io::Error {
+    pub(super) fn report(&mut self) -> io::Error {
         self.first.take().unwrap_or_else(|| io::Error::new(self.kind, self.message.clone()))
     }
 }

@@ -14,11 +14,11 @@ use crate::world::{pair, run};
 
 type Stream = PollStream<TokioTcpStream>;
 
-/// Sends `sent` and receives to the end, as one task, in random turns and pieces.
+/// Sends `sent` and receives to the end, as one task, in random turns and chunks.
 async fn exchange(mut stream: Stream, sent: Vec<u8>, random: SeededRandom) -> Vec<u8> {
     let mut received = Vec::new();
     let (mut sent_count, mut is_closed, mut has_ended) = (0, false, false);
-    let mut piece = vec![0; 5000];
+    let mut chunk = vec![0; 5000];
     poll_fn(|cx| {
         // Repeats while either direction makes progress. Pending only if both are.
         loop {
@@ -35,9 +35,9 @@ async fn exchange(mut stream: Stream, sent: Vec<u8>, random: SeededRandom) -> Ve
                 }
             }
             if !has_ended {
-                let room = random.random_range(1..piece.len());
-                if let Poll::Ready(count) = Pin::new(&mut stream).poll_read(cx, &mut piece[..room])? {
-                    received.extend_from_slice(&piece[..count]);
+                let len = random.random_range(1..chunk.len());
+                if let Poll::Ready(count) = Pin::new(&mut stream).poll_read(cx, &mut chunk[..len])? {
+                    received.extend_from_slice(&chunk[..count]);
                     has_ended = count == 0;
                     moved = true;
                 }

@@ -11,16 +11,16 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 
 use crate::world::{pair, run};
 
-/// Writes `bytes` in pieces of random lengths, and drops some of the calls after one poll.
+/// Writes `bytes` in chunks of random lengths, and drops some of the calls after one poll.
 async fn send(mut writer: impl AsyncWrite + Unpin, bytes: &[u8], random: &SeededRandom) {
     let mut rest = bytes;
     while !rest.is_empty() {
-        let piece = &rest[..random.random_range(1..10_000).min(rest.len())];
+        let chunk = &rest[..random.random_range(1..10_000).min(rest.len())];
         let count = if random.random_bool(0.5) {
-            writer.write(piece).await.unwrap()
+            writer.write(chunk).await.unwrap()
         } else {
             // A completed call reports the bytes that it took. A pending call took none.
-            match poll_once(pin!(writer.write(piece))).await {
+            match poll_once(pin!(writer.write(chunk))).await {
                 Poll::Ready(count) => count.unwrap(),
                 Poll::Pending => {
                     tokio::task::yield_now().await;
@@ -36,15 +36,15 @@ async fn send(mut writer: impl AsyncWrite + Unpin, bytes: &[u8], random: &Seeded
     writer.shutdown().await.unwrap();
 }
 
-/// Reads to the end in pieces of random lengths, and drops some of the calls after one poll.
+/// Reads to the end in chunks of random lengths, and drops some of the calls after one poll.
 async fn receive(mut reader: impl AsyncRead + Unpin, random: &SeededRandom) -> Vec<u8> {
     let mut received = Vec::new();
     loop {
-        let mut piece = vec![0; random.random_range(1..10_000)];
+        let mut chunk = vec![0; random.random_range(1..10_000)];
         let count = if random.random_bool(0.5) {
-            reader.read(&mut piece).await.unwrap()
+            reader.read(&mut chunk).await.unwrap()
         } else {
-            match poll_once(pin!(reader.read(&mut piece))).await {
+            match poll_once(pin!(reader.read(&mut chunk))).await {
                 Poll::Ready(count) => count.unwrap(),
                 Poll::Pending => {
                     tokio::task::yield_now().await;
@@ -55,7 +55,7 @@ async fn receive(mut reader: impl AsyncRead + Unpin, random: &SeededRandom) -> V
         if count == 0 {
             return received;
         }
-        received.extend_from_slice(&piece[..count]);
+        received.extend_from_slice(&chunk[..count]);
     }
 }
 

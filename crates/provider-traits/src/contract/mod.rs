@@ -2,11 +2,21 @@
 //!
 //! An implementation provides a [`Harness`] and calls [`check`] with the cases of each suite:
 //!
-//! ```text
-//! #[test]
-//! fn storage_keeps_the_contract() {
-//!     contract::check(&MyHarness, &contract::storage::cases());
+//! ```
+//! use samestep_memory_providers::{MemoryProviders, MemoryWorld};
+//! use samestep_provider_traits::contract::{self, Harness};
+//!
+//! struct InMemory;
+//!
+//! impl Harness for InMemory {
+//!     type Providers = MemoryProviders;
+//!
+//!     fn run<Fut: Future<Output = ()> + 'static>(&self, test: impl FnOnce(MemoryProviders) -> Fut) {
+//!         MemoryWorld::new(1).block_on(test);
+//!     }
 //! }
+//!
+//! contract::check(&InMemory, &contract::time::cases());
 //! ```
 //!
 //! A case is an async function over [`Providers`], and each runs in a fresh environment. If a case needs a feature
@@ -142,11 +152,11 @@ const SETTLE: Duration = Duration::from_millis(3);
 
 /// Longer than any operation of the suites takes, even on an overloaded machine. A call that hangs fails its own case
 /// instead of the whole run.
-const PATIENCE: Duration = Duration::from_secs(300);
+const HANG_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Awaits `future` for at most [`PATIENCE`].
-async fn soon<P: Providers, F: Future>(world: &P, what: &str, future: F) -> F::Output {
-    match world.time().timeout(PATIENCE, future).await {
+/// Awaits `future` for at most [`HANG_TIMEOUT`].
+async fn bounded<P: Providers, F: Future>(world: &P, what: &str, future: F) -> F::Output {
+    match world.time().timeout(HANG_TIMEOUT, future).await {
         Ok(output) => output,
         Err(elapsed) => panic!("{what}: {elapsed}"),
     }

@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
-use super::{Case, Harness, Outcome, case, poll_once, settle, soon};
+use super::{Case, Harness, Outcome, bounded, case, poll_once, settle};
 use crate::{
     GuardedBuf, IoBuf, NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
     UdpSocket,
@@ -54,32 +54,32 @@ type Listener<P> = <<P as Providers>::Network as NetworkProvider>::TcpListener;
 type Stream<P> = <<P as Providers>::Network as NetworkProvider>::TcpStream;
 
 async fn listen<P: Providers>(world: &P) -> (Listener<P>, SocketAddr) {
-    let listener = soon(world, "bind", world.network().bind(ANY_PORT)).await.unwrap();
+    let listener = bounded(world, "bind", world.network().bind(ANY_PORT)).await.unwrap();
     let address = listener.local_addr().unwrap();
     assert_ne!(address.port(), 0, "a socket that was bound to port 0 must report the port that it got");
     (listener, address)
 }
 
 async fn connect<P: Providers>(world: &P, address: SocketAddr) -> Stream<P> {
-    soon(world, "connect", world.network().connect(address)).await.unwrap()
+    bounded(world, "connect", world.network().connect(address)).await.unwrap()
 }
 
 /// The connecting and the accepted end of one connection.
 async fn pair<P: Providers>(world: &P) -> (Stream<P>, Stream<P>) {
     let (listener, address) = listen(world).await;
     let near = connect(world, address).await;
-    let (far, _) = soon(world, "accept", listener.accept()).await.unwrap();
+    let (far, _) = bounded(world, "accept", listener.accept()).await.unwrap();
     (near, far)
 }
 
 async fn write<P: Providers>(world: &P, stream: &Stream<P>, bytes: &[u8]) {
-    let (outcome, buf) = soon(world, "write", stream.write_all(bytes.to_vec())).await;
+    let (outcome, buf) = bounded(world, "write", stream.write_all(bytes.to_vec())).await;
     outcome.unwrap();
     assert_eq!(buf, bytes, "a write changed its buffer");
 }
 
 async fn read_exact<P: Providers>(world: &P, stream: &Stream<P>, len: usize) -> Vec<u8> {
-    let (outcome, buf) = soon(world, "read", stream.read_exact(vec![0; len].into_boxed_slice())).await;
+    let (outcome, buf) = bounded(world, "read", stream.read_exact(vec![0; len].into_boxed_slice())).await;
     outcome.unwrap();
     buf.into_vec()
 }
@@ -88,7 +88,7 @@ async fn read_exact<P: Providers>(world: &P, stream: &Stream<P>, len: usize) -> 
 async fn read_to_end<P: Providers>(world: &P, stream: &Stream<P>) -> Vec<u8> {
     let mut all = Vec::new();
     loop {
-        let (count, buf) = soon(world, "read", stream.read(Vec::with_capacity(4096))).await;
+        let (count, buf) = bounded(world, "read", stream.read(Vec::with_capacity(4096))).await;
         assert_eq!(count.as_ref().ok(), Some(&buf.len()));
         if buf.is_empty() {
             return all;
@@ -100,7 +100,7 @@ async fn read_to_end<P: Providers>(world: &P, stream: &Stream<P>) -> Vec<u8> {
 async fn both_ends_know_their_addresses<P: Providers>(world: P) {
     let (listener, address) = listen(&world).await;
     let near = connect(&world, address).await;
-    let (far, peer) = soon(&world, "accept", listener.accept()).await.unwrap();
+    let (far, peer) = bounded(&world, "accept", listener.accept()).await.unwrap();
     assert_eq!(near.peer_addr().unwrap(), address);
     assert_eq!(far.local_addr().unwrap(), address);
     assert_eq!(near.local_addr().unwrap(), peer);
@@ -135,7 +135,7 @@ async fn bytes_arrive_in_order_both_ways_at_once<P: Providers>(world: P) {
         .collect();
     for task in tasks {
         assert!(
-            soon(&world, "a transfer", task).await.unwrap(),
+            bounded(&world, "a transfer", task).await.unwrap(),
             "the received bytes differ from the sent ones"
         );
     }
@@ -166,16 +166,16 @@ async fn a_closed_stream_ends_at_its_peer<P: Providers>(world: P) {
     let (near, far) = pair(&world).await;
     write(&world, &near, b"sent").await;
     let clone = near.clone();
-    soon(&world, "close", near.close()).await.unwrap();
+    bounded(&world, "close", near.close()).await.unwrap();
     assert_eq!(read_to_end(&world, &far).await, b"sent");
-    let (outcome, _) = soon(&world, "write", clone.write(vec![1])).await;
+    let (outcome, _) = bounded(&world, "write", clone.write(vec![1])).await;
     outcome.expect_err("a write succeeded on a clone of a closed stream");
 }
 
 /// Reads until an error, which must be a reset.
 async fn expect_reset<P: Providers>(world: &P, stream: &Stream<P>) {
     loop {
-        match soon(world, "read", stream.read(Vec::with_capacity(1 << 16))).await.0 {
+        match bounded(world, "read", stream.read(Vec::with_capacity(1 << 16))).await.0 {
             Ok(count) => assert_ne!(count, 0, "the peer saw the end of the stream instead of a reset"),
             Err(error) => break assert_eq!(error.kind(), ErrorKind::ConnectionReset),
         }
@@ -187,7 +187,7 @@ async fn a_reset_is_an_error_at_the_peer<P: Providers>(world: P) {
         let (near, far) = pair(&world).await;
         write(&world, &near, sent).await;
         let _clone = near.clone();
-        soon(&world, "reset", near.reset()).await.unwrap();
+        bounded(&world, "reset", near.reset()).await.unwrap();
         expect_reset(&world, &far).await;
     }
 }
@@ -201,10 +201,10 @@ async fn a_reset_ends_the_calls_of_other_handles<P: Providers>(world: P) {
         while writer.write(vec![0; 1 << 20]).await.0.is_ok() {}
     });
     settle(&world).await;
-    soon(&world, "reset", near.reset()).await.unwrap();
-    let (read, _) = soon(&world, "a read during a reset", reading).await.unwrap();
+    bounded(&world, "reset", near.reset()).await.unwrap();
+    let (read, _) = bounded(&world, "a read during a reset", reading).await.unwrap();
     read.expect_err("a read succeeded during a reset");
-    soon(&world, "a write during a reset", writing).await.unwrap();
+    bounded(&world, "a write during a reset", writing).await.unwrap();
     expect_reset(&world, &far).await;
 }
 
@@ -226,14 +226,14 @@ async fn polled_calls_keep_the_order_of_bytes<P: Providers>(world: P) {
             rest.drain(..count);
         }
     });
-    let (mut received, mut room) = (Vec::new(), Vec::with_capacity(30_000));
+    let (mut received, mut buf) = (Vec::new(), Vec::with_capacity(30_000));
     loop {
-        let polled = poll_fn(|cx| match far.poll_recv(cx, &mut room) {
-            Some(polled) => polled.map(|count| received.extend_from_slice(&room[..count.unwrap()])),
+        let polled = poll_fn(|cx| match far.poll_recv(cx, &mut buf) {
+            Some(polled) => polled.map(|count| received.extend_from_slice(&buf[..count.unwrap()])),
             None => Poll::Ready(()),
         });
-        soon(&world, "poll_recv", polled).await;
-        let (count, bytes) = soon(&world, "read", far.read(Vec::with_capacity(3000))).await;
+        bounded(&world, "poll_recv", polled).await;
+        let (count, bytes) = bounded(&world, "read", far.read(Vec::with_capacity(3000))).await;
         if count.unwrap() == 0 {
             break;
         }
@@ -246,7 +246,7 @@ async fn polled_calls_keep_the_order_of_bytes<P: Providers>(world: P) {
 async fn writes_after_a_shutdown_fail_and_give_the_buffer_back<P: Providers>(world: P) {
     let (near, _far) = pair(&world).await;
     near.shutdown().await.unwrap();
-    let (outcome, buf) = soon(&world, "write", near.write(b"kept".to_vec())).await;
+    let (outcome, buf) = bounded(&world, "write", near.write(b"kept".to_vec())).await;
     assert_eq!(outcome.unwrap_err().kind(), ErrorKind::BrokenPipe);
     assert_eq!(buf, b"kept");
 }
@@ -255,7 +255,7 @@ async fn writes_to_a_closed_peer_fail_in_the_end<P: Providers>(world: P) {
     let (near, far) = pair(&world).await;
     drop(far);
     for _ in 0..1000 {
-        let (outcome, _) = soon(&world, "write", near.write(vec![0; 1024])).await;
+        let (outcome, _) = bounded(&world, "write", near.write(vec![0; 1024])).await;
         if let Err(error) = outcome {
             let expected = [ErrorKind::BrokenPipe, ErrorKind::ConnectionReset, ErrorKind::ConnectionAborted];
             assert!(expected.contains(&error.kind()), "{error}");
@@ -269,10 +269,10 @@ async fn writes_to_a_closed_peer_fail_in_the_end<P: Providers>(world: P) {
 async fn a_read_into_no_room_reads_nothing<P: Providers>(world: P) {
     let (near, far) = pair(&world).await;
     write(&world, &near, b"x").await;
-    let (count, _) = soon(&world, "read", far.read(Vec::new())).await;
+    let (count, _) = bounded(&world, "read", far.read(Vec::new())).await;
     assert_eq!(count.unwrap(), 0);
     assert_eq!(read_exact(&world, &far, 1).await, b"x");
-    let (count, _) = soon(&world, "write", far.write(Vec::new())).await;
+    let (count, _) = bounded(&world, "write", far.write(Vec::new())).await;
     assert_eq!(count.unwrap(), 0);
 }
 
@@ -280,32 +280,32 @@ async fn a_read_of_too_little_tells_so<P: Providers>(world: P) {
     let (near, far) = pair(&world).await;
     write(&world, &near, b"abc").await;
     near.shutdown().await.unwrap();
-    let (outcome, buf) = soon(&world, "read", far.read_exact(vec![0; 5])).await;
+    let (outcome, buf) = bounded(&world, "read", far.read_exact(vec![0; 5])).await;
     assert_eq!(outcome.unwrap_err().kind(), ErrorKind::UnexpectedEof);
     assert_eq!(&buf[..3], b"abc");
 }
 
 async fn nobody_listening_refuses<P: Providers>(world: P) {
     let (listener, address) = listen(&world).await;
-    soon(&world, "close", listener.close()).await.unwrap();
-    let refused = soon(&world, "connect", world.network().connect(address)).await;
+    bounded(&world, "close", listener.close()).await.unwrap();
+    let refused = bounded(&world, "connect", world.network().connect(address)).await;
     assert_eq!(refused.map(|_| ()).unwrap_err().kind(), ErrorKind::ConnectionRefused);
 }
 
 async fn a_taken_port_is_in_use_until_it_is_closed<P: Providers>(world: P) {
     let (listener, address) = listen(&world).await;
-    let again = soon(&world, "bind", world.network().bind(address)).await;
+    let again = bounded(&world, "bind", world.network().bind(address)).await;
     assert_eq!(again.map(|_| ()).unwrap_err().kind(), ErrorKind::AddrInUse);
-    soon(&world, "close", listener.close()).await.unwrap();
-    let again = soon(&world, "bind", world.network().bind(address)).await.unwrap();
+    bounded(&world, "close", listener.close()).await.unwrap();
+    let again = bounded(&world, "bind", world.network().bind(address)).await.unwrap();
     assert_eq!(again.local_addr().unwrap(), address);
 
-    let socket = soon(&world, "bind_udp", world.network().bind_udp(ANY_PORT)).await.unwrap();
+    let socket = bounded(&world, "bind_udp", world.network().bind_udp(ANY_PORT)).await.unwrap();
     let address = socket.local_addr().unwrap();
-    let again = soon(&world, "bind_udp", world.network().bind_udp(address)).await;
+    let again = bounded(&world, "bind_udp", world.network().bind_udp(address)).await;
     assert_eq!(again.map(|_| ()).unwrap_err().kind(), ErrorKind::AddrInUse);
-    soon(&world, "close", socket.close()).await.unwrap();
-    soon(&world, "bind_udp", world.network().bind_udp(address)).await.unwrap();
+    bounded(&world, "close", socket.close()).await.unwrap();
+    bounded(&world, "bind_udp", world.network().bind_udp(address)).await.unwrap();
 }
 
 async fn connections_wait_to_be_accepted<P: Providers>(world: P) {
@@ -317,7 +317,7 @@ async fn connections_wait_to_be_accepted<P: Providers>(world: P) {
         near.push(stream);
     }
     for (number, near) in (0..100).zip(&near) {
-        let (far, peer) = soon(&world, "accept", listener.accept()).await.unwrap();
+        let (far, peer) = bounded(&world, "accept", listener.accept()).await.unwrap();
         assert_eq!(
             peer,
             near.local_addr().unwrap(),
@@ -347,8 +347,8 @@ async fn a_dropped_accept_loses_no_connection<P: Providers>(world: P) {
             settle(&world).await;
             drop(dropped);
         }
-        let (far, _) = soon(&world, "accept", listener.accept()).await.unwrap();
-        let near = soon(&world, "connect", connecting).await.unwrap();
+        let (far, _) = bounded(&world, "accept", listener.accept()).await.unwrap();
+        let near = bounded(&world, "connect", connecting).await.unwrap();
         write(&world, &near, &[number]).await;
         assert_eq!(read_exact(&world, &far, 1).await, [number]);
     }
@@ -386,7 +386,7 @@ async fn a_dropped_read_with_bytes_under_way_loses_no_byte<P: Providers>(world: 
         settle(&world).await;
         drop(dropped);
         // A buffer smaller than the bytes that may already be received.
-        let (count, buf) = soon(&world, "read", far.read(Vec::with_capacity(2))).await;
+        let (count, buf) = bounded(&world, "read", far.read(Vec::with_capacity(2))).await;
         assert_eq!(count.unwrap(), buf.len());
         received.extend(&buf);
         received.extend(read_exact(&world, &far, sent.len() - received.len()).await);
@@ -410,8 +410,8 @@ async fn a_dropped_write_sends_a_prefix_of_its_own_bytes<P: Providers>(world: P)
         drop(dropped);
         world.task().yield_now().await;
     }
-    soon(&world, "shutdown", near.shutdown()).await.unwrap();
-    let received = soon(&world, "the reader", reader).await.unwrap();
+    bounded(&world, "shutdown", near.shutdown()).await.unwrap();
+    let received = bounded(&world, "the reader", reader).await.unwrap();
     assert!(received.is_sorted(), "the bytes of concurrent writes were mixed");
     assert!(!received.contains(&GuardedBuf::POISON), "a buffer was freed while its write was in flight");
     let most = received.chunk_by(|one, other| one == other).map(<[u8]>::len).max().unwrap_or(0);
@@ -422,7 +422,7 @@ async fn a_dropped_write_sends_a_prefix_of_its_own_bytes<P: Providers>(world: P)
             settle(&world).await;
         }
     };
-    soon(&world, "a buffer was never freed", all_freed).await;
+    bounded(&world, "a buffer was never freed", all_freed).await;
 }
 
 async fn a_written_buffer_is_left_alone<P: Providers>(world: P) {
@@ -435,11 +435,11 @@ async fn a_written_buffer_is_left_alone<P: Providers>(world: P) {
     for number in 1..=10 {
         assert!(buf.as_bytes().iter().all(|byte| *byte == number), "a write changed its buffer");
         let outcome;
-        (outcome, buf) = soon(&world, "write", near.write_all(buf)).await;
+        (outcome, buf) = bounded(&world, "write", near.write_all(buf)).await;
         outcome.unwrap();
         buf.fill(number + 1);
     }
-    let received = soon(&world, "the reader", reader).await.unwrap();
+    let received = bounded(&world, "the reader", reader).await.unwrap();
     for (number, chunk) in (1..=10).zip(received.chunks(10_000)) {
         assert!(
             chunk.iter().all(|byte| *byte == number),
@@ -451,15 +451,15 @@ async fn a_written_buffer_is_left_alone<P: Providers>(world: P) {
 async fn names_are_looked_up<P: Providers>(world: P) {
     let network = world.network();
     for (host, port) in [("127.0.0.1", 80), ("::1", 443), ("10.1.2.3", 0)] {
-        let found = soon(&world, "lookup", network.lookup(host, port)).await.unwrap();
+        let found = bounded(&world, "lookup", network.lookup(host, port)).await.unwrap();
         assert_eq!(found, [SocketAddr::new(host.parse().unwrap(), port)]);
     }
-    let found = soon(&world, "lookup", network.lookup("localhost", 7)).await.unwrap();
+    let found = bounded(&world, "lookup", network.lookup("localhost", 7)).await.unwrap();
     assert!(!found.is_empty());
     assert!(found.iter().all(|address| address.ip().is_loopback() && address.port() == 7), "{found:?}");
     for host in ["", "two words", "a\0b"] {
         assert!(
-            soon(&world, "lookup", network.lookup(host, 80)).await.is_err(),
+            bounded(&world, "lookup", network.lookup(host, 80)).await.is_err(),
             "the lookup of {host:?} succeeded, but that is not a host name"
         );
     }
@@ -468,19 +468,19 @@ async fn names_are_looked_up<P: Providers>(world: P) {
 async fn names_are_bound_and_connected<P: Providers>(world: P) {
     let network = world.network();
     for host in ["localhost", "127.0.0.1"] {
-        let listener = soon(&world, "bind", network.bind_to(&format!("{host}:0"))).await.unwrap();
+        let listener = bounded(&world, "bind", network.bind_to(&format!("{host}:0"))).await.unwrap();
         let address = format!("{host}:{}", listener.local_addr().unwrap().port());
-        let near = soon(&world, "connect", network.connect_to(&address)).await.unwrap();
-        let (far, _) = soon(&world, "accept", listener.accept()).await.unwrap();
+        let near = bounded(&world, "connect", network.connect_to(&address)).await.unwrap();
+        let (far, _) = bounded(&world, "accept", listener.accept()).await.unwrap();
         write(&world, &near, b"by name").await;
         assert_eq!(read_exact(&world, &far, 7).await, b"by name");
         listener.close().await.unwrap();
-        let refused = soon(&world, "connect", network.connect_to(&address)).await.map(|_| ());
+        let refused = bounded(&world, "connect", network.connect_to(&address)).await.map(|_| ());
         assert_eq!(refused.unwrap_err().kind(), ErrorKind::ConnectionRefused, "{address}");
     }
     for address in ["", "localhost", ":80", "::1:80", "localhost:http"] {
-        let bound = soon(&world, "bind", network.bind_to(address)).await.map(|_| ());
-        let connected = soon(&world, "connect", network.connect_to(address)).await.map(|_| ());
+        let bound = bounded(&world, "bind", network.bind_to(address)).await.map(|_| ());
+        let connected = bounded(&world, "connect", network.connect_to(address)).await.map(|_| ());
         for outcome in [bound, connected] {
             assert_eq!(outcome.unwrap_err().kind(), ErrorKind::InvalidInput, "{address:?}");
         }
@@ -492,11 +492,11 @@ async fn datagrams_keep_their_bounds_and_senders<P: Providers>(world: P) {
     let two = world.network().bind_udp(ANY_PORT).await.unwrap();
     let (from, to) = (one.local_addr().unwrap(), two.local_addr().unwrap());
     for datagram in [&b"a"[..], b"", b"three"] {
-        let (count, buf) = soon(&world, "send", one.send_to(datagram.to_vec(), to)).await;
+        let (count, buf) = bounded(&world, "send", one.send_to(datagram.to_vec(), to)).await;
         assert_eq!((count.unwrap(), &*buf), (datagram.len(), datagram));
     }
     for datagram in [&b"a"[..], b"", b"three"] {
-        let (outcome, buf) = soon(&world, "receive", two.recv_from(Vec::with_capacity(64))).await;
+        let (outcome, buf) = bounded(&world, "receive", two.recv_from(Vec::with_capacity(64))).await;
         assert_eq!((outcome.unwrap(), &*buf), ((datagram.len(), from), datagram));
     }
 }
@@ -507,9 +507,9 @@ async fn a_long_datagram_is_cut<P: Providers>(world: P) {
     for datagram in ["a long one", "next"] {
         socket.send_to(datagram, address).await.0.unwrap();
     }
-    let (outcome, buf) = soon(&world, "receive", socket.recv_from(vec![0; 6].into_boxed_slice())).await;
+    let (outcome, buf) = bounded(&world, "receive", socket.recv_from(vec![0; 6].into_boxed_slice())).await;
     assert_eq!((outcome.unwrap().0, &*buf), (6, &b"a long"[..]));
-    let (outcome, buf) = soon(&world, "receive", socket.recv_from(vec![0; 6].into_boxed_slice())).await;
+    let (outcome, buf) = bounded(&world, "receive", socket.recv_from(vec![0; 6].into_boxed_slice())).await;
     let count = outcome.unwrap().0;
     assert_eq!(&buf[..count], b"next", "the rest of a datagram was received as one of its own");
 }
@@ -532,7 +532,7 @@ async fn a_dropped_receive_loses_no_datagram<P: Providers>(world: P) {
             settle(&world).await;
             drop(dropped);
         }
-        let (outcome, buf) = soon(&world, "receive", two.recv_from(Vec::with_capacity(64))).await;
+        let (outcome, buf) = bounded(&world, "receive", two.recv_from(Vec::with_capacity(64))).await;
         assert_eq!((outcome.unwrap().0, buf), (1, vec![number]));
     }
     let idle = world.time().timeout(Duration::from_millis(2), two.recv_from(vec![0; 64])).await;

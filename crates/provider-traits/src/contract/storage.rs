@@ -7,7 +7,7 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use super::{Case, Harness, Outcome, case, poll_once, settle, soon};
+use super::{Case, Harness, Outcome, bounded, case, poll_once, settle};
 use crate::{
     AlignedBuf, DirEntry, File, FileKind, GuardedBuf, IoBufMut, OpenOptions, Providers, StorageProvider,
     TaskProvider,
@@ -82,7 +82,7 @@ use power_cut;
 
 async fn new_file<P: Providers>(world: &P, path: &str) -> <P::Storage as StorageProvider>::File {
     let options = OpenOptions::read_write().create_new();
-    soon(world, "open", world.storage().open(Path::new(path), options)).await.unwrap()
+    bounded(world, "open", world.storage().open(Path::new(path), options)).await.unwrap()
 }
 
 async fn write<F: File>(file: &F, bytes: &[u8], offset: u64) {
@@ -168,7 +168,7 @@ async fn many_writes_may_be_under_way<P: Providers>(world: P) {
         })
         .collect();
     for writer in writers {
-        soon(&world, "a writer", writer).await.unwrap().unwrap();
+        bounded(&world, "a writer", writer).await.unwrap().unwrap();
     }
     let read = contents(&file).await;
     assert_eq!(read.len(), 16_000);
@@ -564,9 +564,9 @@ async fn the_dir_is_gone<P: Providers>(world: P) {
 }
 
 async fn the_dir_is_there_or_gone<P: Providers>(world: P) {
-    let places = [contents_at(&world, "c/f").await, contents_at(&world, "a/b/f").await];
+    let candidates = [contents_at(&world, "c/f").await, contents_at(&world, "a/b/f").await];
     assert_eq!(
-        places.iter().flatten().collect::<Vec<_>>(),
+        candidates.iter().flatten().collect::<Vec<_>>(),
         [b"abc"],
         "after a rename, the file must have either the old or the new name"
     );

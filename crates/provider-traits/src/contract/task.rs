@@ -4,7 +4,7 @@ use std::cell::{Cell, RefCell};
 use std::future::pending;
 use std::rc::Rc;
 
-use super::{Case, Harness, Outcome, case, settle, soon};
+use super::{Case, Harness, Outcome, bounded, case, settle};
 use crate::{JoinError, JoinHandle, Providers, TaskProvider};
 
 /// The test cases for tasks. Pass them to [`check`](super::check).
@@ -27,7 +27,7 @@ pub fn cases<H: Harness>() -> Vec<Case<H>> {
 async fn a_task_gives_its_output<P: Providers>(world: P) {
     // A type that is neither `Send` nor `Clone`.
     let task = world.task().spawn("output", async { Rc::new(Cell::new(5)) });
-    assert_eq!(soon(&world, "the task", task).await.unwrap().get(), 5);
+    assert_eq!(bounded(&world, "the task", task).await.unwrap().get(), 5);
 }
 
 async fn a_task_is_not_polled_inside_spawn<P: Providers>(world: P) {
@@ -38,7 +38,7 @@ async fn a_task_is_not_polled_inside_spawn<P: Providers>(world: P) {
     };
     assert!(!ran.get(), "the task ran before `spawn` returned");
     assert!(!task.is_finished());
-    soon(&world, "the task", task).await.unwrap();
+    bounded(&world, "the task", task).await.unwrap();
     assert!(ran.get());
 }
 
@@ -60,7 +60,7 @@ async fn a_task_may_spawn_and_join<P: Providers>(world: P) {
             inner.await.unwrap() + 1
         })
     };
-    assert_eq!(soon(&world, "the task", task).await, Ok(21));
+    assert_eq!(bounded(&world, "the task", task).await, Ok(21));
 }
 
 async fn tasks_take_turns_at_yields<P: Providers>(world: P) {
@@ -77,7 +77,7 @@ async fn tasks_take_turns_at_yields<P: Providers>(world: P) {
         })
         .collect();
     for task in tasks {
-        soon(&world, "a taker", task).await.unwrap();
+        bounded(&world, "a taker", task).await.unwrap();
     }
     for round in turns.borrow().chunks(2) {
         assert!(
@@ -94,7 +94,7 @@ async fn tasks_wake_each_other<P: Providers>(world: P) {
     world.task().yield_now().await;
     shutdown.request();
     for waiter in waiters {
-        soon(&world, "a waiter", waiter).await.unwrap();
+        bounded(&world, "a waiter", waiter).await.unwrap();
     }
 }
 
@@ -109,7 +109,7 @@ async fn an_aborted_task_is_dropped_before_its_join_ends<P: Providers>(world: P)
     };
     settle(&world).await;
     task.abort();
-    assert_eq!(soon(&world, "the task", task).await, Err(JoinError::Cancelled));
+    assert_eq!(bounded(&world, "the task", task).await, Err(JoinError::Cancelled));
     assert_eq!(Rc::strong_count(&held), 1, "the future of the aborted task was not dropped");
 }
 
@@ -120,7 +120,7 @@ async fn an_abort_before_the_first_poll_drops_the_task<P: Providers>(world: P) {
         world.task().spawn("never", async move { ran.set(true) })
     };
     task.abort();
-    assert_eq!(soon(&world, "the task", task).await, Err(JoinError::Cancelled));
+    assert_eq!(bounded(&world, "the task", task).await, Err(JoinError::Cancelled));
     assert!(!ran.get(), "an aborted task ran");
     assert_eq!(Rc::strong_count(&ran), 1, "the future of the aborted task was not dropped");
 }
@@ -130,22 +130,22 @@ async fn an_abort_after_the_end_changes_nothing<P: Providers>(world: P) {
     settle(&world).await;
     assert!(task.is_finished());
     task.abort();
-    assert_eq!(soon(&world, "the task", task).await, Ok(3));
+    assert_eq!(bounded(&world, "the task", task).await, Ok(3));
 }
 
 async fn a_panic_ends_in_its_join_handle<P: Providers>(world: P) {
     let task = world.task().spawn("panics", async { panic!("boom {}", 7) });
-    match soon(&world, "the task", task).await {
+    match bounded(&world, "the task", task).await {
         Err(JoinError::Panicked { message }) => assert_eq!(message, "boom 7"),
         other => panic!("the join handle must return the task's panic, not {other:?}"),
     }
     let task = world.task().spawn("after", async { 1 });
-    assert_eq!(soon(&world, "the task after", task).await, Ok(1));
+    assert_eq!(bounded(&world, "the task after", task).await, Ok(1));
 }
 
 async fn a_panic_that_nobody_joins_leaves_the_others_alone<P: Providers>(world: P) {
     drop(world.task().spawn("panics", async { panic!("nobody sees this") }));
     settle(&world).await;
     let task = world.task().spawn("after", async { 1 });
-    assert_eq!(soon(&world, "the task after", task).await, Ok(1));
+    assert_eq!(bounded(&world, "the task after", task).await, Ok(1));
 }

@@ -6,7 +6,7 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::{Case, Harness, Outcome, PATIENCE, case, soon};
+use super::{Case, HANG_TIMEOUT, Harness, Outcome, bounded, case};
 use crate::{JoinHandle, Providers, TaskProvider, TimeProvider};
 
 /// The test cases for clocks and timers. Pass them to [`check`](super::check).
@@ -45,12 +45,12 @@ async fn a_sleep_is_never_short<P: Providers>(world: P) {
 }
 
 async fn a_sleep_of_zero_ends<P: Providers>(world: P) {
-    soon(&world, "sleep", world.time().sleep(Duration::ZERO)).await;
+    bounded(&world, "sleep", world.time().sleep(Duration::ZERO)).await;
 }
 
 async fn a_deadline_that_passed_ends_at_once<P: Providers>(world: P) {
     world.time().sleep(Duration::from_millis(1)).await;
-    soon(&world, "sleep_until", world.time().sleep_until(Duration::ZERO)).await;
+    bounded(&world, "sleep_until", world.time().sleep_until(Duration::ZERO)).await;
     let deadline = world.time().now() + Duration::from_millis(2);
     world.time().sleep_until(deadline).await;
     assert!(world.time().now() >= deadline, "`sleep_until` returned before the deadline");
@@ -76,7 +76,7 @@ async fn sleeps_end_in_the_order_of_their_deadlines<P: Providers>(world: P) {
             })
             .collect();
         for task in tasks {
-            soon(&world, "a sleeper", task).await.unwrap();
+            bounded(&world, "a sleeper", task).await.unwrap();
         }
         began_in_time = last_began.get() < start + Duration::from_millis(10);
         assert!(
@@ -104,7 +104,7 @@ async fn a_future_in_time_gives_its_output<P: Providers>(world: P) {
         time.sleep(Duration::from_millis(1)).await;
         7
     };
-    assert_eq!(world.time().timeout(PATIENCE, slow).await, Ok(7));
+    assert_eq!(world.time().timeout(HANG_TIMEOUT, slow).await, Ok(7));
 }
 
 async fn a_future_that_is_ready_beats_a_limit_of_zero<P: Providers>(world: P) {
@@ -133,10 +133,10 @@ async fn a_dropped_sleep_wakes_nobody<P: Providers>(world: P) {
     let task = world.task().spawn("impatient", async move {
         let _ = time.timeout(Duration::from_millis(1), time.sleep(Duration::from_secs(3600))).await;
     });
-    soon(&world, "the task", task).await.unwrap();
+    bounded(&world, "the task", task).await.unwrap();
     let mut idle = world.task().spawn("idle", pending::<()>());
     world.time().sleep(Duration::from_millis(2)).await;
     assert!(!idle.is_finished());
     idle.abort();
-    soon(&world, "the aborted task", &mut idle).await.unwrap_err();
+    bounded(&world, "the aborted task", &mut idle).await.unwrap_err();
 }

@@ -111,7 +111,7 @@ pub unsafe trait IoBufMut: IoBuf {
         let count = fill(bytes)?;
         assert!(
             count <= total,
-            "the closure returned that it wrote {count} bytes, but the buffer has room for {total}"
+            "the closure returned that it wrote {count} bytes, but the buffer has a capacity of {total}"
         );
         // SAFETY: all bytes up to `total` are initialised, and `count` is at most that.
         unsafe { self.set_init(count) };

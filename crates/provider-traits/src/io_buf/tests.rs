@@ -5,11 +5,11 @@ use super::{AlignedBuf, IoBuf, IoBufMut};
 #[test]
 fn read_sets_the_length_of_a_vector() {
     let mut buf = Vec::with_capacity(8);
-    let room = buf.bytes_total();
+    let capacity = buf.bytes_total();
     assert_eq!(buf.fill_from(b"abc"), 3);
     assert_eq!(buf, b"abc");
     assert_eq!(buf.fill_from(b"z"), 1);
-    assert_eq!((buf.as_slice(), buf.bytes_total()), (&b"z"[..], room));
+    assert_eq!((buf.as_slice(), buf.bytes_total()), (&b"z"[..], capacity));
 }
 
 #[test]
@@ -24,9 +24,9 @@ fn a_fixed_buffer_keeps_its_length() {
 fn spare_capacity_is_zeroed_before_it_is_lent() {
     let mut buf = Vec::with_capacity(16);
     buf.extend_from_slice(b"ab");
-    let room = buf.bytes_total();
+    let capacity = buf.bytes_total();
     let count = buf.fill_with(|bytes| {
-        assert_eq!((bytes.len(), &bytes[..2]), (room, &b"ab"[..]));
+        assert_eq!((bytes.len(), &bytes[..2]), (capacity, &b"ab"[..]));
         assert!(bytes[2..].iter().all(|byte| *byte == 0));
         bytes[2] = b'c';
         Ok(3)

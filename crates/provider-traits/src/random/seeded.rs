@@ -21,7 +21,7 @@ impl SeededRandom {
     /// Creates the random stream of `seed`. All seeds are equally good.
     pub fn new(seed: u64) -> Self {
         let state =
-            std::array::from_fn(|place| mix(seed.wrapping_add(GOLDEN_RATIO.wrapping_mul(place as u64 + 1))));
+            std::array::from_fn(|index| mix(seed.wrapping_add(GOLDEN_RATIO.wrapping_mul(index as u64 + 1))));
         Self { seed, state: Rc::new(Cell::new(state)) }
     }
 }

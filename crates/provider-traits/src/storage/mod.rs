@@ -20,7 +20,8 @@ pub use entry::{Attributes, DirEntry, FileKind, Metadata, NewEntry};
 /// # Durability after a power cut
 ///
 /// - The bytes of a file are durable after [`File::sync_data`].
-/// - The name of a new file or directory is durable after [`Self::sync_dir`] of the directory that contains it.
+/// - The directory entry of a new file or directory is durable after [`Self::sync_dir`] of the directory that contains
+///   it.
 /// - A rename or removal is durable after `sync_dir` of each directory that it changed. Until then, a renamed file has
 ///   either the old or the new name, never neither and never part of a name.
 /// - Everything else may survive, in full or in part, or be lost.
@@ -49,7 +50,7 @@ pub trait StorageProvider: Clone + 'static {
         options: OpenOptions,
     ) -> impl Future<Output = io::Result<Self::File>> + use<Self>;
 
-    /// Creates the directory at `path` and its parents. Succeeds if the directory exists. The name of a new directory
+    /// Creates the directory at `path` and its parents. Succeeds if the directory exists. The entry of a new directory
     /// is durable after [`Self::sync_dir`] of the directory that contains it.
     fn create_dir_all(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 
@@ -78,7 +79,7 @@ pub trait StorageProvider: Clone + 'static {
     /// The metadata of the file or directory at `path`.
     fn metadata(&self, path: &Path) -> impl Future<Output = io::Result<Metadata>> + use<Self>;
 
-    /// Makes the names in the directory at `path` durable: all creations, renames and removals so far.
+    /// Makes the entries of the directory at `path` durable: all creations, renames and removals so far.
     fn sync_dir(&self, path: &Path) -> impl Future<Output = io::Result<()>> + use<Self>;
 
     /// Locks the file at `path`, which is created if it is missing. There is one holder at a time across all handles,
@@ -189,7 +190,7 @@ pub trait StorageProvider: Clone + 'static {
 /// await the first.
 pub trait File: Clone + 'static {
     /// Reads from `offset` into the front of `buf`, at most its [`bytes_total`](IoBufMut::bytes_total). Returns the
-    /// number of bytes, which may be less than asked for. 0 means the end of the file, or a buffer without room.
+    /// number of bytes, which may be less than asked for. 0 means the end of the file, or a buffer without capacity.
     ///
     /// # Errors
     ///

@@ -178,8 +178,8 @@ impl Drop for Call<'_> {
     fn drop(&mut self) {
         let waker = {
             let mut calls = self.waiting.lock();
-            let place = calls.wakers.iter().position(|(number, _)| *number == self.number);
-            place.map(|place| calls.wakers.remove(place))
+            let index = calls.wakers.iter().position(|(number, _)| *number == self.number);
+            index.map(|index| calls.wakers.remove(index))
         };
         // Outside the lock, as above.
         drop(waker);

@@ -94,17 +94,17 @@ impl TcpStream for TokioTcpStream {
     fn read<B: IoBufMut>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let socket = Rc::clone(&self.socket);
         async move {
-            let room = buf.bytes_total().min(READ_BYTES_MAX);
-            if room == 0 {
+            let capacity = buf.bytes_total().min(READ_BYTES_MAX);
+            if capacity == 0 {
                 return (Ok(0), buf);
             }
             // Limits the buffer, because its uninitialised bytes are zeroed before each attempt.
-            let mut part = buf.slice_mut(0..room);
+            let mut part = buf.slice_mut(0..capacity);
             let outcome = socket.when_ready(Direction::In, |socket, cx| {
                 loop {
                     ready!(socket.poll_read_ready(cx))?;
                     match part.fill_with(|bytes| socket.try_read(bytes)) {
-                        Err(error) if is_not_over(&error) => {}
+                        Err(error) if should_retry(&error) => {}
                         outcome => return Poll::Ready(outcome),
                     }
                 }
@@ -128,19 +128,19 @@ impl TcpStream for TokioTcpStream {
     }
 
     fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
-        let room = buf.bytes_total().min(READ_BYTES_MAX);
-        if room == 0 {
+        let capacity = buf.bytes_total().min(READ_BYTES_MAX);
+        if capacity == 0 {
             return Some(Poll::Ready(Ok(0)));
         }
         Some(self.socket.poll(Direction::In, cx, |socket, cx| {
             loop {
                 ready!(socket.poll_read_ready(cx))?;
                 // A copy of the received bytes costs less than zeroing all of `buf` for each attempt.
-                let mut bytes = Vec::with_capacity(room);
+                let mut bytes = Vec::with_capacity(capacity);
                 let receive =
                     || Ok(rustix::net::recv(socket, spare_capacity(&mut bytes), RecvFlags::empty())?);
                 match socket.try_io(Interest::READABLE, receive) {
-                    Err(error) if is_not_over(&error) => {}
+                    Err(error) if should_retry(&error) => {}
                     outcome => return Poll::Ready(outcome.map(|_| buf.fill_from(&bytes))),
                 }
             }
@@ -197,7 +197,7 @@ fn send(socket: &net::TcpStream, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -
             _ => socket.try_write_vectored(slices),
         };
         match sent {
-            Err(error) if is_not_over(&error) => {}
+            Err(error) if should_retry(&error) => {}
             outcome => return Poll::Ready(outcome),
         }
     }
@@ -212,7 +212,7 @@ fn as_send_error(error: io::Error) -> io::Error {
 }
 
 /// Whether to try again, perhaps after waiting until the socket is ready.
-fn is_not_over(error: &io::Error) -> bool {
+fn should_retry(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::WouldBlock | io::ErrorKind::Interrupted)
 }
 

@@ -140,16 +140,16 @@ impl TokioRunner {
     async fn run_on_runtime(self) -> io::Result<TokioReport> {
         let (servers, clients) = (self.servers.len(), self.clients.len());
         let ports = (0..servers + clients).map(|_| ReservedPort::take()).collect::<io::Result<Vec<_>>>()?;
-        let topology = Topology::client_server(servers, clients, |place| ports[place].address);
+        let topology = Topology::client_server(servers, clients, |index| ports[index].address);
         let world = TokioProviders::new(&self.root, self.seed);
         let shutdown = Shutdown::new();
         let mut members = Vec::with_capacity(ports.len());
-        for (place, workload) in self.servers.into_iter().chain(self.clients).enumerate() {
-            let name = topology.members()[place].name();
+        for (index, workload) in self.servers.into_iter().chain(self.clients).enumerate() {
+            let name = topology.members()[index].name();
             let root = self.root.join(name);
             std::fs::create_dir_all(&root)?;
             let providers = world.for_member(root, name);
-            let context = WorkloadContext::new(providers, topology.clone(), place, shutdown.clone());
+            let context = WorkloadContext::new(providers, topology.clone(), index, shutdown.clone());
             members.push(Running::new(workload, context));
         }
         let run = Run {

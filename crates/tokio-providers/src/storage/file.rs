@@ -10,8 +10,8 @@ use samestep_provider_traits::{
     Access, AlignedBuf, Alignment, BufResult, File, IoBuf, IoBufMut, Metadata, OpenOptions,
 };
 
-use super::medium::{Medium, SyncExtent};
-use super::underway::{Effect, Operation, Underway};
+use super::backend::{Backend, SyncExtent};
+use super::in_flight::{Effect, InFlight, Operation};
 
 /// An open file.
 ///
@@ -29,8 +29,8 @@ pub struct TokioFile {
 #[derive(Debug)]
 struct Open {
     /// `None` after a handle has closed the file.
-    medium: RefCell<Option<Arc<dyn Medium>>>,
-    underway: Underway,
+    backend: RefCell<Option<Arc<dyn Backend>>>,
+    in_flight: InFlight,
     /// Held during a sync, so that only one runs at a time. The kernel reports a failure to only one of several
     /// concurrent syncs and success to the others.
     earlier_syncs: Arc<Mutex<EarlierSyncs>>,
@@ -46,10 +46,10 @@ struct EarlierSyncs {
 }
 
 impl TokioFile {
-    pub(super) fn new(medium: Arc<dyn Medium>, options: OpenOptions, alignment: Alignment) -> Self {
+    pub(super) fn new(backend: Arc<dyn Backend>, options: OpenOptions, alignment: Alignment) -> Self {
         let open = Open {
-            medium: RefCell::new(Some(medium)),
-            underway: Underway::default(),
+            backend: RefCell::new(Some(backend)),
+            in_flight: InFlight::default(),
             earlier_syncs: Arc::default(),
             access: options.access(),
             is_direct: options.is_direct(),
@@ -60,13 +60,15 @@ impl TokioFile {
 
     async fn sync(self, extent: SyncExtent) -> io::Result<()> {
         let open = &self.open;
-        open.underway.earlier_changes().await;
-        open.underway.take_unseen_error()?;
+        open.in_flight.earlier_changes().await;
+        open.in_flight.take_unseen_error()?;
         let earlier_syncs = Arc::clone(&open.earlier_syncs);
-        let sync = open.begin(Effect::Look, move |medium| {
+        let sync = open.begin(Effect::Read, move |backend| {
             let mut earlier = earlier_syncs.lock().unwrap_or_else(PoisonError::into_inner);
             earlier.check()?;
-            medium.sync(extent).inspect_err(|error| earlier.failure = Some((error.kind(), error.to_string())))
+            backend
+                .sync(extent)
+                .inspect_err(|error| earlier.failure = Some((error.kind(), error.to_string())))
         })?;
         sync.await
     }
@@ -92,19 +94,19 @@ impl Open {
     fn begin<T: Send + 'static>(
         &self,
         effect: Effect,
-        work: impl FnOnce(&dyn Medium) -> io::Result<T> + Send + 'static,
+        work: impl FnOnce(&dyn Backend) -> io::Result<T> + Send + 'static,
     ) -> io::Result<Operation<T>> {
         if effect == Effect::Change && self.access == Access::Read {
             let message = "the file was opened read-only: open it with `OpenOptions::read_write`";
             return Err(io::Error::new(io::ErrorKind::PermissionDenied, message));
         }
-        let Some(medium) = self.medium.borrow().clone() else {
+        let Some(backend) = self.backend.borrow().clone() else {
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 "the file is closed: `close` was called on one of its handles",
             ));
         };
-        Ok(self.underway.begin(effect, move || work(&*medium)))
+        Ok(self.in_flight.begin(effect, move || work(&*backend)))
     }
 
     /// Checks the alignment that a direct file requires, also of the caller's buffer. The pool uses an aligned copy,
@@ -141,8 +143,8 @@ impl File for TokioFile {
             let len = buf.bytes_total();
             let begun = open.check_alignment(&buf, len, offset).and_then(|()| {
                 let mut block = open.block(len);
-                open.begin(Effect::Look, move |medium| {
-                    medium.read_at(&mut block, offset).map(|count| (count, block))
+                open.begin(Effect::Read, move |backend| {
+                    backend.read_at(&mut block, offset).map(|count| (count, block))
                 })
             });
             let outcome = match begun {
@@ -161,7 +163,7 @@ impl File for TokioFile {
                 let mut block = open.block(bytes.len());
                 let len = block.len();
                 block.copy_from_slice(&bytes[..len]);
-                open.begin(Effect::Change, move |medium| medium.write_at(&block, offset))
+                open.begin(Effect::Change, move |backend| backend.write_at(&block, offset))
             });
             let outcome = match begun {
                 Ok(write) => write.await,
@@ -184,33 +186,33 @@ impl File for TokioFile {
     /// existing holes stay.
     fn allocate(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
         let open = Rc::clone(&self.open);
-        async move { open.begin(Effect::Change, move |medium| medium.allocate(length))?.await }
+        async move { open.begin(Effect::Change, move |backend| backend.allocate(length))?.await }
     }
 
     fn set_len(&self, length: u64) -> impl Future<Output = io::Result<()>> + use<> {
         let open = Rc::clone(&self.open);
-        async move { open.begin(Effect::Change, move |medium| medium.set_len(length))?.await }
+        async move { open.begin(Effect::Change, move |backend| backend.set_len(length))?.await }
     }
 
     fn metadata(&self) -> impl Future<Output = io::Result<Metadata>> + use<> {
         let open = Rc::clone(&self.open);
-        async move { open.begin(Effect::Look, <dyn Medium>::metadata)?.await }
+        async move { open.begin(Effect::Read, <dyn Backend>::metadata)?.await }
     }
 
     /// Closes the file as the trait describes. Later calls on other handles fail with
     /// [`InvalidInput`](io::ErrorKind::InvalidInput). Errors of the operating system's `close` are not reported,
     /// because std does not return them.
     async fn close(self) -> io::Result<()> {
-        let medium = self.open.medium.take();
-        self.open.underway.all_earlier().await;
-        if let Some(medium) = medium {
+        let backend = self.open.backend.take();
+        self.open.in_flight.all_earlier().await;
+        if let Some(backend) = backend {
             super::on_pool(move || {
-                drop(medium);
+                drop(backend);
                 Ok(())
             })
             .await?;
         }
-        self.open.underway.take_unseen_error()
+        self.open.in_flight.take_unseen_error()
     }
 
     fn alignment(&self) -> Alignment {
@@ -225,9 +227,9 @@ impl File for TokioFile {
 impl Drop for Open {
     /// Closes the file now, so that it can be executed, unless the close may block.
     fn drop(&mut self) {
-        let Some(medium) = self.medium.take().filter(|medium| medium.may_close_block()) else { return };
+        let Some(backend) = self.backend.take().filter(|backend| backend.may_close_block()) else { return };
         if let Ok(runtime) = tokio::runtime::Handle::try_current() {
-            runtime.spawn_blocking(move || drop(medium));
+            runtime.spawn_blocking(move || drop(backend));
         }
     }
 }

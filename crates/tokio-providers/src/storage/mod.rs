@@ -1,9 +1,9 @@
 //! Files and directories.
 
+mod backend;
 mod file;
-mod medium;
+mod in_flight;
 mod root;
-mod underway;
 
 use std::fs::{File, TryLockError};
 use std::future::Future;
@@ -14,8 +14,8 @@ use std::sync::Arc;
 use rustix::fs::OFlags;
 use samestep_provider_traits::{DirEntry, Metadata, OpenOptions, Space, StorageProvider, relative_path};
 
+use backend::Disk;
 pub use file::TokioFile;
-use medium::Disk;
 use root::Root;
 
 /// The files below one directory. Operations run on tokio's blocking threads.

@@ -120,10 +120,10 @@ fn reads_polled_once_find_arrived_bytes() {
     run(|world| async move {
         let (near, far) = pair(&world).await;
         let writer = world.task().spawn("writer", async move { far.write_all("x").await.0 });
-        let mut looks = 0;
+        let mut polls = 0;
         while world.time().timeout(Duration::ZERO, near.read(vec![0; 1])).await.is_err() {
-            looks += 1;
-            assert!(looks < 1_000_000, "the byte is never found");
+            polls += 1;
+            assert!(polls < 1_000_000, "the byte is never found");
         }
         writer.await.unwrap().unwrap();
     });

@@ -88,14 +88,14 @@ impl<P: Providers> Workload<P> for Caller {
 }
 
 /// Ends in the given way.
-enum Odd {
+enum Faulty {
     Fails(Phase),
     Panics(Phase),
     RunsForever(Phase),
     Ends,
 }
 
-impl Odd {
+impl Faulty {
     async fn enter(&self, current: Phase) -> WorkloadResult {
         match self {
             Self::Fails(phase) if *phase == current => Err(std::io::Error::other(std::fmt::Error).into()),
@@ -106,7 +106,7 @@ impl Odd {
     }
 }
 
-impl<P: Providers> Workload<P> for Odd {
+impl<P: Providers> Workload<P> for Faulty {
     async fn setup(&mut self, _: &WorkloadContext<P>) -> WorkloadResult {
         self.enter(Phase::Setup).await
     }
@@ -121,9 +121,9 @@ impl<P: Providers> Workload<P> for Odd {
 }
 
 /// Ignores the shutdown request, and records when it is checked.
-struct Deaf(Rc<RefCell<Vec<String>>>);
+struct IgnoresShutdown(Rc<RefCell<Vec<String>>>);
 
-impl<P: Providers> Workload<P> for Deaf {
+impl<P: Providers> Workload<P> for IgnoresShutdown {
     async fn run(&mut self, _: &WorkloadContext<P>) -> WorkloadResult {
         pending().await
     }
@@ -161,7 +161,10 @@ fn three_clients_are_echoed() {
 #[test]
 fn a_failing_client_is_reported_with_the_cause() {
     let report = run(|runner| {
-        runner.servers(1, |_| Echo).clients(1, |_| Caller::default()).clients(1, |_| Odd::Fails(Phase::Run))
+        runner
+            .servers(1, |_| Echo)
+            .clients(1, |_| Caller::default())
+            .clients(1, |_| Faulty::Fails(Phase::Run))
     });
     assert!(!report.is_ok());
     let MemberOutcome::Failed { phase: Phase::Run, message } = outcome(&report, "client-1") else {
@@ -174,7 +177,7 @@ fn a_failing_client_is_reported_with_the_cause() {
 
 #[test]
 fn a_panicking_server_is_reported() {
-    let report = run(|runner| runner.servers(1, |_| Odd::Panics(Phase::Run)).clients(1, |_| Odd::Ends));
+    let report = run(|runner| runner.servers(1, |_| Faulty::Panics(Phase::Run)).clients(1, |_| Faulty::Ends));
     let message = "as it was made to".to_owned();
     assert_eq!(outcome(&report, "server-0"), MemberOutcome::Panicked { phase: Phase::Run, message });
     assert_eq!(outcome(&report, "client-0"), MemberOutcome::Ended);
@@ -186,7 +189,7 @@ fn a_panicking_server_is_reported() {
 fn a_server_that_ignores_the_signal_is_stopped_and_checked() {
     let checked = Rc::new(RefCell::new(Vec::new()));
     let report = run(|runner| {
-        let runner = runner.servers(2, |_| Deaf(Rc::clone(&checked))).clients(1, |_| Odd::Ends);
+        let runner = runner.servers(2, |_| IgnoresShutdown(Rc::clone(&checked))).clients(1, |_| Faulty::Ends);
         runner.grace(Duration::from_millis(20))
     });
     assert_eq!(outcome(&report, "server-1"), MemberOutcome::Stopped);
@@ -225,7 +228,7 @@ impl<P: Providers> Workload<P> for PausesClock {
 #[test]
 fn a_server_that_ignores_the_signal_leaves_time_for_the_checks() {
     let report = run(|runner| {
-        let runner = runner.servers(1, |_| PausesClock).servers(1, |_| Deaf(Rc::default()));
+        let runner = runner.servers(1, |_| PausesClock).servers(1, |_| IgnoresShutdown(Rc::default()));
         runner.clients(1, |_| ChecksSlowly).grace(2 * HANG_TIMEOUT)
     });
     assert_eq!(outcome(&report, "server-1"), MemberOutcome::Stopped);
@@ -238,7 +241,7 @@ fn timed_out_client_is_stopped() {
     for phase in [Phase::Setup, Phase::Run, Phase::Check] {
         let report = run(|runner| {
             let runner = runner.servers(1, |_| PausesClock).servers(1, |_| Echo);
-            runner.clients(1, move |_| Odd::RunsForever(phase)).time_limit(limit)
+            runner.clients(1, move |_| Faulty::RunsForever(phase)).time_limit(limit)
         });
         assert!((limit..2 * limit).contains(&report.elapsed()), "{report}");
         assert_eq!(outcome(&report, "client-0"), MemberOutcome::TimedOut { phase });
@@ -248,9 +251,9 @@ fn timed_out_client_is_stopped() {
 
 #[test]
 fn no_member_runs_if_one_setup_fails() {
-    for odd in [Odd::Fails, Odd::Panics] {
+    for odd in [Faulty::Fails, Faulty::Panics] {
         let report = run(|runner| {
-            runner.servers(1, |_| Odd::Panics(Phase::Run)).clients(2, move |_| odd(Phase::Setup))
+            runner.servers(1, |_| Faulty::Panics(Phase::Run)).clients(2, move |_| odd(Phase::Setup))
         });
         assert_eq!(outcome(&report, "server-0"), MemberOutcome::NotRun);
         assert!(!outcome(&report, "client-0").is_ok());
@@ -261,7 +264,7 @@ fn no_member_runs_if_one_setup_fails() {
 #[test]
 fn a_check_that_fails_is_reported() {
     let report = run(|runner| {
-        runner.servers(1, |_| Odd::Panics(Phase::Check)).clients(1, |_| Odd::Fails(Phase::Check))
+        runner.servers(1, |_| Faulty::Panics(Phase::Check)).clients(1, |_| Faulty::Fails(Phase::Check))
     });
     assert!(matches!(outcome(&report, "server-0"), MemberOutcome::Panicked { phase: Phase::Check, .. }));
     assert!(matches!(outcome(&report, "client-0"), MemberOutcome::Failed { phase: Phase::Check, .. }));

@@ -85,13 +85,13 @@ impl fmt::Display for ArenaInfo {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let used = if self.registration.is_used() { "yes" } else { "no" };
         write!(f, "{:<24}{used:<5}{}", "arena", self.registration)?;
-        let is_cut = self.bytes < self.wanted_bytes;
+        let is_truncated = self.bytes < self.wanted_bytes;
         match self.bytes / 1024 {
             0 => {}
-            kib if is_cut => write!(f, ", {kib} KiB of {} KiB", self.wanted_bytes / 1024)?,
+            kib if is_truncated => write!(f, ", {kib} KiB of {} KiB", self.wanted_bytes / 1024)?,
             kib => write!(f, ", {kib} KiB")?,
         }
-        let is_limited = self.bytes > 0 && is_cut || self.registration == Registration::NoLockedMemory;
+        let is_limited = self.bytes > 0 && is_truncated || self.registration == Registration::NoLockedMemory;
         let Some(limit) = self.memlock_bytes.filter(|_| is_limited) else { return Ok(()) };
         write!(
             f,

@@ -210,8 +210,8 @@ mod tests {
             #[expect(clippy::cast_precision_loss, clippy::cast_possible_truncation, clippy::cast_sign_loss,
                 reason = "few")]
             let rank = ((part * sorted.len() as f64).ceil() as usize).max(1);
-            let (exact, told) = (sorted[rank - 1], merged.quantile_ns(part));
-            prop_assert!(told >= exact && told - exact <= exact / 16, "{told} for {exact}");
+            let (exact, reported) = (sorted[rank - 1], merged.quantile_ns(part));
+            prop_assert!(reported >= exact && reported - exact <= exact / 16, "{reported} for {exact}");
             for bits in 4..=36 {
                 let below = sorted.iter().filter(|ns| **ns < 1 << bits).count() as u64;
                 prop_assert_eq!(merged.below_power(bits), below);

@@ -58,7 +58,7 @@ impl OperationKind {
 }
 
 /// The durations of operations of one kind, from the request until the runtime handled the completion. A duration
-/// includes the waits for room in a ring and for a turn at a scheduled device.
+/// includes the waits for a free entry in a ring and for a turn at a scheduled device.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct OperationLatency {

@@ -1,4 +1,4 @@
-//! The reasons to interrupt a running task, in one byte. Between two tasks the loop checks nothing else.
+//! The reasons to preempt a running task, in one byte. Between two tasks the loop checks nothing else.
 
 use std::cell::Cell;
 
@@ -6,15 +6,15 @@ use std::cell::Cell;
 #[derive(Debug, Default)]
 pub(crate) struct PreemptFlags(Cell<u8>);
 
-/// A reason to interrupt a task or to check the rings.
+/// A reason to preempt a task or to check the rings.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PreemptReason {
     /// A task became ready in a latency-sensitive queue.
-    UrgentNews = 1,
+    UrgentReady = 1,
     /// The running task was asked to yield. Stays set until the loop has checked for events.
     Preempted = 2,
     /// Operations may be in flight on the latency ring.
-    UrgentUnderWay = 4,
+    UrgentInFlight = 4,
 }
 
 impl PreemptFlags {

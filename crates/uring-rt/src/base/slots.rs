@@ -49,7 +49,7 @@ impl fmt::Debug for Key {
 /// The table. It grows as needed; its owner limits the number of values.
 #[derive(Debug)]
 pub(crate) struct Slots<T> {
-    places: Vec<Slot<T>>,
+    entries: Vec<Slot<T>>,
     free: Option<u32>,
     len: usize,
 }
@@ -69,7 +69,7 @@ enum State<T> {
 
 impl<T> Slots<T> {
     pub(crate) const fn new() -> Self {
-        Self { places: Vec::new(), free: None, len: 0 }
+        Self { entries: Vec::new(), free: None, len: 0 }
     }
 
     #[inline]
@@ -80,7 +80,7 @@ impl<T> Slots<T> {
             Some(index) => index,
             None => self.grow(),
         };
-        let slot = &mut self.places[index as usize];
+        let slot = &mut self.entries[index as usize];
         let State::Free(next) = slot.state else { unreachable!("a slot on the free list must be free") };
         self.free = next;
         slot.state = State::Full(value);
@@ -90,15 +90,15 @@ impl<T> Slots<T> {
     /// Adds a free slot. Called only if there is no other.
     #[cold]
     fn grow(&mut self) -> u32 {
-        let index = u32::try_from(self.places.len()).expect("a table must have fewer than 2^32 slots");
-        self.places.push(Slot { generation: 1, state: State::Free(None) });
+        let index = u32::try_from(self.entries.len()).expect("a table must have fewer than 2^32 slots");
+        self.entries.push(Slot { generation: 1, state: State::Free(None) });
         index
     }
 
     /// Removes and returns the value of `key`, or `None` if the key is stale.
     #[inline]
     pub(crate) fn remove(&mut self, key: Key) -> Option<T> {
-        let slot = self.places.get_mut(key.index() as usize)?;
+        let slot = self.entries.get_mut(key.index() as usize)?;
         if slot.generation != key.generation() || matches!(slot.state, State::Free(_)) {
             return None;
         }
@@ -115,7 +115,7 @@ impl<T> Slots<T> {
     /// already taken. Returns whether there was a value.
     #[inline]
     pub(crate) fn discard(&mut self, key: Key) -> bool {
-        let Some(slot) = self.places.get_mut(key.index() as usize) else { return false };
+        let Some(slot) = self.entries.get_mut(key.index() as usize) else { return false };
         if slot.generation != key.generation() || matches!(slot.state, State::Free(_)) {
             return false;
         }
@@ -128,14 +128,14 @@ impl<T> Slots<T> {
 
     #[inline]
     pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
-        match self.places.get_mut(key.index() as usize)? {
+        match self.entries.get_mut(key.index() as usize)? {
             Slot { generation, state: State::Full(value) } if *generation == key.generation() => Some(value),
             _ => None,
         }
     }
 
     pub(crate) fn get(&self, key: Key) -> Option<&T> {
-        match self.places.get(key.index() as usize)? {
+        match self.entries.get(key.index() as usize)? {
             Slot { generation, state: State::Full(value) } if *generation == key.generation() => Some(value),
             _ => None,
         }
@@ -147,7 +147,7 @@ impl<T> Slots<T> {
 
     /// The values with their keys, in the order of their slots.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Key, &T)> {
-        (0..).zip(&self.places).filter_map(|(index, slot)| match &slot.state {
+        (0..).zip(&self.entries).filter_map(|(index, slot)| match &slot.state {
             State::Full(value) => Some((Key::new(index, slot.generation), value)),
             State::Free(_) => None,
         })
@@ -184,7 +184,7 @@ mod tests {
         let mut slots = Slots::new();
         let key = slots.insert(());
         slots.remove(key);
-        slots.places[0].generation = GENERATION_MAX;
+        slots.entries[0].generation = GENERATION_MAX;
         let last = slots.insert(());
         assert_eq!(last.generation(), GENERATION_MAX);
         slots.remove(last);

@@ -9,7 +9,7 @@ use samestep_local_sync::WaitReason;
 pub(crate) enum WaitsOn {
     /// No reason was noted.
     #[default]
-    Untold,
+    Unknown,
     Semaphore,
     Mutex,
     RwLock,
@@ -21,9 +21,9 @@ pub(crate) enum WaitsOn {
     Broadcast,
     Cancellation,
     ChannelValue,
-    ChannelRoom,
+    ChannelCapacity,
     ShardChannelValue,
-    ShardChannelRoom,
+    ShardChannelCapacity,
     Call,
     Calls,
     BlockingPool,
@@ -32,7 +32,7 @@ pub(crate) enum WaitsOn {
 
 impl WaitsOn {
     const ALL: [Self; 19] = [
-        Self::Untold,
+        Self::Unknown,
         Self::Semaphore,
         Self::Mutex,
         Self::RwLock,
@@ -44,9 +44,9 @@ impl WaitsOn {
         Self::Broadcast,
         Self::Cancellation,
         Self::ChannelValue,
-        Self::ChannelRoom,
+        Self::ChannelCapacity,
         Self::ShardChannelValue,
-        Self::ShardChannelRoom,
+        Self::ShardChannelCapacity,
         Self::Call,
         Self::Calls,
         Self::BlockingPool,
@@ -60,7 +60,7 @@ impl WaitsOn {
     /// The reason for display, or `None` if no reason was noted.
     pub(crate) fn name(self) -> Option<&'static str> {
         Some(match self {
-            Self::Untold => return None,
+            Self::Unknown => return None,
             Self::Semaphore => "permits of a semaphore",
             Self::Mutex => "a mutex",
             Self::RwLock => "a read-write lock",
@@ -72,9 +72,9 @@ impl WaitsOn {
             Self::Broadcast => "a broadcast",
             Self::Cancellation => "a cancellation",
             Self::ChannelValue => "a value from a channel",
-            Self::ChannelRoom => "room in a channel",
+            Self::ChannelCapacity => "capacity in a channel",
             Self::ShardChannelValue => "a value from another shard",
-            Self::ShardChannelRoom => "room in a channel to another shard",
+            Self::ShardChannelCapacity => "capacity in a channel to another shard",
             Self::Call => "the result of a call to a shard",
             Self::Calls => "calls from other shards",
             Self::BlockingPool => "a blocking thread",
@@ -97,8 +97,8 @@ impl From<WaitReason> for WaitsOn {
             WaitReason::Broadcast => Self::Broadcast,
             WaitReason::Cancellation => Self::Cancellation,
             WaitReason::ChannelValue => Self::ChannelValue,
-            WaitReason::ChannelCapacity => Self::ChannelRoom,
-            _ => Self::Untold,
+            WaitReason::ChannelCapacity => Self::ChannelCapacity,
+            _ => Self::Unknown,
         }
     }
 }
@@ -112,6 +112,6 @@ mod tests {
         for (number, on) in (0..).zip(WaitsOn::ALL) {
             assert_eq!((on as u8, WaitsOn::of_number(number)), (number, on));
         }
-        assert_eq!(WaitsOn::of_number(200), WaitsOn::Untold);
+        assert_eq!(WaitsOn::of_number(200), WaitsOn::Unknown);
     }
 }

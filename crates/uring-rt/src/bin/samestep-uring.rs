@@ -1,4 +1,4 @@
-//! `samestep-uring`: shows what a runtime uses on this machine, and measures it.
+//! `samestep-uring`: shows the kernel features that a runtime uses on this machine, and measures the runtime.
 #![forbid(unsafe_code)]
 
 use std::process::ExitCode;

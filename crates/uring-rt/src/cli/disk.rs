@@ -32,26 +32,26 @@ pub(super) struct Work {
 
 /// The results of one [`Work`].
 #[derive(Debug, Default)]
-pub(super) struct Done {
+pub(super) struct LoadResult {
     pub(super) operations: u64,
     pub(super) bytes: u64,
-    pub(super) lasted: Duration,
+    pub(super) elapsed: Duration,
     /// The latency of each operation, in no order.
     pub(super) latencies: Vec<Duration>,
 }
 
 /// A load that is running.
-pub(super) struct Working {
+pub(super) struct RunningLoad {
     is_over: Rc<Cell<bool>>,
     began: Duration,
-    workers: Vec<UringJoinHandle<io::Result<Done>>>,
+    workers: Vec<UringJoinHandle<io::Result<LoadResult>>>,
 }
 
 /// Prints the current step of a command.
 pub(super) struct Progress {
     is_live: bool,
     began: Duration,
-    lasts: Duration,
+    duration: Duration,
 }
 
 impl Scratch {
@@ -61,10 +61,10 @@ impl Scratch {
     ///
     /// The directory cannot be created, or the file would take more than half of the free space.
     pub(super) fn new(dir: &Path, command: &str, bytes: u64) -> Result<Self, CommandError> {
-        let told = |error: io::Error| {
+        let with_context = |error: io::Error| {
             CommandError::new(format!("cannot create a file in {}: {error}", dir.display()))
         };
-        let space = rustix::fs::statvfs(dir).map_err(|errno| told(errno.into()))?;
+        let space = rustix::fs::statvfs(dir).map_err(|errno| with_context(errno.into()))?;
         let free = space.f_bavail.saturating_mul(space.f_frsize);
         if bytes > free / 2 {
             let (wanted, free) = (Bytes(bytes), Bytes(free));
@@ -75,7 +75,7 @@ impl Scratch {
             )));
         }
         let own = dir.join(format!("samestep-{command}.{}", monotonic().as_nanos()));
-        std::fs::create_dir(&own).map_err(told)?;
+        std::fs::create_dir(&own).map_err(with_context)?;
         Ok(Self { dir: own, bytes, is_gone: Cell::new(false) })
     }
 
@@ -111,9 +111,9 @@ impl Scratch {
         Ok(file)
     }
 
-    /// Removes the names of directory and file. Open descriptors stay valid, and the space is freed when this process
+    /// Unlinks the directory and the file. Open descriptors stay valid, and the space is freed when this process
     /// ends.
-    pub(super) fn hide(&self) -> io::Result<()> {
+    pub(super) fn unlink(&self) -> io::Result<()> {
         self.is_gone.set(true);
         std::fs::remove_dir_all(&self.dir)
     }
@@ -125,16 +125,16 @@ impl Scratch {
         file: &UringFile,
         queue: TaskQueue,
         work: Work,
-    ) -> Working {
+    ) -> RunningLoad {
         let is_over = Rc::new(Cell::new(false));
-        let places = (self.bytes / work.bytes as u64).max(1);
+        let blocks = (self.bytes / work.bytes as u64).max(1);
         let worker = |number: usize| {
             let random = world.random().fork(&format!("{work:?} {number}"));
             let (file, is_over, mut buf) = (file.clone(), Rc::clone(&is_over), noise(world, work.bytes));
             world.task().spawn_into(queue, "worker", async move {
-                let mut done = Done::default();
+                let mut done = LoadResult::default();
                 while !is_over.get() {
-                    let at = random.random_range(0..places) * work.bytes as u64;
+                    let at = random.random_range(0..blocks) * work.bytes as u64;
                     let began = monotonic();
                     let outcome;
                     (outcome, buf) = match work.direction {
@@ -151,25 +151,25 @@ impl Scratch {
             })
         };
         let workers = (0..work.depth).map(worker).collect();
-        Working { is_over, began: monotonic(), workers }
+        RunningLoad { is_over, began: monotonic(), workers }
     }
 }
 
 impl Drop for Scratch {
     fn drop(&mut self) {
         if !self.is_gone.get()
-            && let Err(error) = self.hide()
+            && let Err(error) = self.unlink()
         {
-            eprintln!("samestep-uring: could not remove the test folder {}: {error}", self.dir.display());
+            eprintln!("samestep-uring: could not remove the test directory {}: {error}", self.dir.display());
         }
     }
 }
 
-impl Working {
+impl RunningLoad {
     /// Stops the load and returns its results.
-    pub(super) async fn stop(self, work: Work) -> Result<Done, CommandError> {
+    pub(super) async fn stop(self, work: Work) -> Result<LoadResult, CommandError> {
         self.is_over.set(true);
-        let mut all = Done { lasted: monotonic() - self.began, ..Done::default() };
+        let mut all = LoadResult { elapsed: monotonic() - self.began, ..LoadResult::default() };
         for worker in self.workers {
             let done = worker.await.map_err(io::Error::other)??;
             all.latencies.extend(done.latencies);
@@ -180,10 +180,10 @@ impl Working {
     }
 }
 
-impl Done {
+impl LoadResult {
     /// Nanoseconds of device time per operation, at this queue depth.
     pub(super) fn each_ns(&self) -> u64 {
-        u64::try_from(self.lasted.as_nanos()).unwrap_or(u64::MAX) / self.operations.max(1)
+        u64::try_from(self.elapsed.as_nanos()).unwrap_or(u64::MAX) / self.operations.max(1)
     }
 
     pub(super) fn per_s(&self) -> u64 {
@@ -191,7 +191,7 @@ impl Done {
     }
 
     pub(super) fn bytes_per_s(&self) -> u64 {
-        let ns = self.lasted.as_nanos().max(1);
+        let ns = self.elapsed.as_nanos().max(1);
         u64::try_from(u128::from(self.bytes) * u128::from(SECOND_NS) / ns).unwrap_or(u64::MAX)
     }
 
@@ -205,15 +205,15 @@ impl Done {
 
 impl Progress {
     /// For a command that takes this long.
-    pub(super) fn new(lasts: Duration) -> Self {
-        Self { is_live: io::stderr().is_terminal(), began: monotonic(), lasts }
+    pub(super) fn new(duration: Duration) -> Self {
+        Self { is_live: io::stderr().is_terminal(), began: monotonic(), duration }
     }
 
     /// Prints the step that begins now.
-    pub(super) fn tell(&self, what: impl fmt::Display) {
-        let left = self.lasts.saturating_sub(monotonic() - self.began).as_secs();
+    pub(super) fn report(&self, step: impl fmt::Display) {
+        let left = self.duration.saturating_sub(monotonic() - self.began).as_secs();
         let (begin, end) = if self.is_live { ("\r\x1b[K", "") } else { ("", "\n") };
-        eprint!("{begin}{left:>5} s to go: {what}{end}");
+        eprint!("{begin}{left:>5} s to go: {step}{end}");
         let _ = io::stderr().flush();
     }
 }

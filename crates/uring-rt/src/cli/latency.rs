@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::ValueEnum;
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
 
-use super::disk::{Bytes, Done, MIB, Progress, Scratch, Work};
-use super::preempt::Stolen;
+use super::disk::{Bytes, LoadResult, MIB, Progress, Scratch, Work};
+use super::preempt::StealTime;
 use super::{CommandError, print};
 use crate::io_scheduler::Direction;
 use crate::{IoProperties, Latency, Runtime, Shares, TaskGroup, UringProviders};
@@ -15,7 +15,7 @@ use crate::{IoProperties, Latency, Runtime, Shares, TaskGroup, UringProviders};
 /// The arguments of the command.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    pub(super) lasts: Duration,
+    pub(super) duration: Duration,
     pub(super) dir: PathBuf,
     pub(super) size_mib: u64,
     pub(super) properties: PathBuf,
@@ -33,7 +33,7 @@ pub(super) enum Bulk {
 
 /// The other load on the disk during a measurement.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Beside {
+enum Background {
     Nothing,
     Bulk,
     ScheduledBulk,
@@ -42,8 +42,8 @@ enum Beside {
 /// The results of one phase: the short reads and the bulk load.
 #[derive(Debug)]
 struct Outcome {
-    short: Done,
-    bulk: Done,
+    short: LoadResult,
+    bulk: LoadResult,
 }
 
 /// Prints the latencies of short reads alone, beside an unscheduled bulk load, and beside a scheduled one. The three
@@ -58,21 +58,21 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
         dir.display()
     );
     let scratch = Scratch::new(&dir, "latency", bytes)?;
-    let (before, progress) = (Stolen::read(), Progress::new(plan.lasts));
-    let phases = [Beside::Nothing, Beside::Bulk, Beside::ScheduledBulk];
-    let each = plan.lasts / (plan.rounds.max(1) * 3);
+    let (before, progress) = (StealTime::read(), Progress::new(plan.duration));
+    let phases = [Background::Nothing, Background::Bulk, Background::ScheduledBulk];
+    let each = plan.duration / (plan.rounds.max(1) * 3);
     let mut outcomes: [Vec<Outcome>; 3] = phases.map(|_| Vec::new());
     for round in 1..=plan.rounds.max(1) {
-        for (beside, outcomes) in phases.into_iter().zip(&mut outcomes) {
-            progress.tell(format_args!("round {round}, {}", beside.name()));
-            let known = match beside {
-                Beside::ScheduledBulk => properties.clone(),
-                Beside::Nothing | Beside::Bulk => IoProperties::new(),
+        for (background, outcomes) in phases.into_iter().zip(&mut outcomes) {
+            progress.report(format_args!("round {round}, {}", background.name()));
+            let known = match background {
+                Background::ScheduledBulk => properties.clone(),
+                Background::Nothing | Background::Bulk => IoProperties::new(),
             };
             let runtime = Runtime::builder().io_properties(known).build()?;
             let world = runtime.providers(scratch.dir(), u64::from(round))?;
-            let outcome = runtime.block_on(measure(&world, &scratch, (beside, plan.bulk), each))?;
-            if beside == Beside::ScheduledBulk && runtime.stats().io_devices.is_empty() {
+            let outcome = runtime.block_on(measure(&world, &scratch, (background, plan.bulk), each))?;
+            if background == Background::ScheduledBulk && runtime.stats().io_devices.is_empty() {
                 let file = plan.properties.display();
                 return Err(CommandError::new(format!(
                     "{file} has no properties for the device of {}: measure that device with `samestep-uring tune`",
@@ -85,27 +85,27 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
     }
     drop(progress);
     print(format_args!("medians of {} rounds, with ratios to the first line:\n", plan.rounds.max(1)))?;
-    let alone = Told::of(&outcomes[0]);
-    for (beside, outcomes) in phases.into_iter().zip(&outcomes) {
-        print(format_args!("{:<22} {}\n", beside.name(), Told::of(outcomes).beside(&alone)))?;
+    let baseline = Summary::of(&outcomes[0]);
+    for (background, outcomes) in phases.into_iter().zip(&outcomes) {
+        print(format_args!("{:<22} {}\n", background.name(), Summary::of(outcomes).relative_to(&baseline)))?;
     }
     let load = std::fs::read_to_string("/proc/loadavg").unwrap_or_default();
-    print(format_args!("meanwhile {}; load average {}\n", Stolen::read().since(&before), load.trim()))
+    print(format_args!("meanwhile {}; load average {}\n", StealTime::read().since(&before), load.trim()))
 }
 
 async fn measure(
     world: &UringProviders,
     scratch: &Scratch,
-    (beside, bulk): (Beside, Bulk),
-    lasts: Duration,
+    (background, bulk): (Background, Bulk),
+    duration: Duration,
 ) -> Result<Outcome, CommandError> {
     let tasks = world.task();
     let file = scratch.open(world).await?;
     let matters = Latency::Matters(Duration::from_micros(500));
     let short_queue = tasks.create_queue("short", TaskGroup::ROOT, Shares::new(1000), matters);
     let bulk_queue = tasks.create_queue("bulk", TaskGroup::ROOT, Shares::new(100), Latency::NotImportant);
-    let bulks = match (beside, bulk) {
-        (Beside::Nothing, _) => &[],
+    let bulks = match (background, bulk) {
+        (Background::Nothing, _) => &[],
         (_, Bulk::Reads) => &BULKS[..1],
         (_, Bulk::Writes) => &BULKS[1..],
         (_, Bulk::Both) => &BULKS[..],
@@ -115,26 +115,26 @@ async fn measure(
     // The disk is busy before the first short read is measured.
     tasks.yield_now().await;
     let short = scratch.start(world, &file, short_queue, SHORT);
-    world.time().sleep(lasts).await;
-    let mut outcome = Outcome { short: short.stop(SHORT).await?, bulk: Done::default() };
+    world.time().sleep(duration).await;
+    let mut outcome = Outcome { short: short.stop(SHORT).await?, bulk: LoadResult::default() };
     for (work, load) in loads {
-        let Done { operations, bytes, lasted, .. } = load.stop(work).await?;
+        let LoadResult { operations, bytes, elapsed, .. } = load.stop(work).await?;
         outcome.bulk.operations += operations;
         outcome.bulk.bytes += bytes;
-        outcome.bulk.lasted = lasted;
+        outcome.bulk.elapsed = elapsed;
     }
     Ok(outcome)
 }
 
 /// The printed results of a phase: the medians of its rounds.
-struct Told {
+struct Summary {
     /// Latencies at p50, p99 and p99.9, in nanoseconds.
     ranks_ns: [u64; 3],
     per_s: u64,
     bulk_per_s: u64,
 }
 
-impl Told {
+impl Summary {
     fn of(rounds: &[Outcome]) -> Self {
         let median = |of: &dyn Fn(&Outcome) -> u64| {
             let mut all: Vec<u64> = rounds.iter().map(of).collect();
@@ -151,9 +151,9 @@ impl Told {
         }
     }
 
-    fn beside(&self, alone: &Self) -> String {
+    fn relative_to(&self, baseline: &Self) -> String {
         let [p50, p99, p999] = [0, 1, 2].map(|at| {
-            let (ns, of_ns) = (self.ranks_ns[at], alone.ranks_ns[at].max(1));
+            let (ns, of_ns) = (self.ranks_ns[at], baseline.ranks_ns[at].max(1));
             let hundredths = ns.saturating_mul(100) / of_ns;
             format!("{:?} ({}.{:02} x)", Duration::from_nanos(ns), hundredths / 100, hundredths % 100)
         });
@@ -162,7 +162,7 @@ impl Told {
     }
 }
 
-impl Beside {
+impl Background {
     fn name(self) -> &'static str {
         match self {
             Self::Nothing => "alone",

@@ -140,12 +140,12 @@ impl Worker {
     }
 
     /// Awaits `future`, and in one of five cases drops it after a short time.
-    async fn perhaps<F: Future>(&self, counts: &Counts, future: F) -> Option<F::Output> {
+    async fn maybe_cancel<F: Future>(&self, counts: &Counts, future: F) -> Option<F::Output> {
         if !self.random.random_bool(0.2) {
             return Some(future.await);
         }
-        let patience = self.random.random_range(Duration::ZERO..Duration::from_micros(300));
-        let outcome = self.world.time().timeout(patience, future).await.ok();
+        let timeout = self.random.random_range(Duration::ZERO..Duration::from_micros(300));
+        let outcome = self.world.time().timeout(timeout, future).await.ok();
         if outcome.is_none() {
             count(&counts.cancels);
         }
@@ -165,21 +165,21 @@ impl Worker {
                 match self.random.random_range(0..8_u8) {
                     0..4 => {
                         let written = file.write_all_at(vec![number; BLOCK_BYTES], offset);
-                        if let Some((outcome, _)) = self.perhaps(counts, written).await {
+                        if let Some((outcome, _)) = self.maybe_cancel(counts, written).await {
                             outcome?;
                             is_written[block] = true;
                         }
                     }
                     4..7 => {
                         let read = file.read_at(vec![0; BLOCK_BYTES], offset);
-                        let Some((outcome, bytes)) = self.perhaps(counts, read).await else { continue };
+                        let Some((outcome, bytes)) = self.maybe_cancel(counts, read).await else { continue };
                         let is_whole = outcome? == BLOCK_BYTES && bytes.iter().all(|byte| *byte == number);
                         if is_written[block] && !is_whole {
                             return Err(io::Error::other("a block differs from its last write"));
                         }
                     }
                     _ => {
-                        if let Some(outcome) = self.perhaps(counts, file.sync_data()).await {
+                        if let Some(outcome) = self.maybe_cancel(counts, file.sync_data()).await {
                             outcome?;
                         }
                     }
@@ -196,18 +196,18 @@ impl Worker {
     async fn use_sockets(&self, server: SocketAddr, counts: &Counts) -> io::Result<()> {
         while !self.is_over() {
             let connecting = self.world.network().connect(server);
-            let Some(stream) = self.perhaps(counts, connecting).await else { continue };
+            let Some(stream) = self.maybe_cancel(counts, connecting).await else { continue };
             let stream = stream?;
             for _ in 0..self.random.random_range(1..30_u32) {
                 let mut message = vec![0; self.random.random_range(1..6000_usize)];
                 self.random.fill_bytes(&mut message);
-                let talk = async {
+                let exchange = async {
                     stream.write_all(message.clone()).await.0?;
                     let (outcome, back) = stream.read_exact(vec![0; message.len()]).await;
                     outcome.map(|()| back)
                 };
                 // After a cancelled exchange, an unknown number of bytes is left on the connection.
-                let Some(back) = self.perhaps(counts, talk).await else { break };
+                let Some(back) = self.maybe_cancel(counts, exchange).await else { break };
                 if back? != message {
                     return Err(io::Error::other("a reply differs from the message that was sent"));
                 }
@@ -225,7 +225,7 @@ impl Worker {
         while !self.is_over() {
             let sleeps = self.random.random_range(Duration::ZERO..Duration::from_millis(3));
             let start = monotonic();
-            let slept = self.perhaps(counts, self.world.time().sleep(sleeps)).await;
+            let slept = self.maybe_cancel(counts, self.world.time().sleep(sleeps)).await;
             if slept.is_some() && monotonic() - start < sleeps {
                 return Err(io::Error::other("a timer fired early"));
             }
@@ -253,7 +253,7 @@ impl Worker {
             let target = self.random.random_range(0..self.shard.count());
             let number = self.random.next_u64();
             let call = self.shard.caller().submit_in(&group, target, move || async move { !number });
-            if let Some(answer) = self.perhaps(counts, call).await
+            if let Some(answer) = self.maybe_cancel(counts, call).await
                 && answer.map_err(io::Error::other)? != !number
             {
                 return Err(io::Error::other("a call returned the result of another call"));

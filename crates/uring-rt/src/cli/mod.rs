@@ -20,7 +20,7 @@ use crate::{
     StartError,
 };
 
-/// Shows what a runtime uses on this machine, and measures it.
+/// Shows the kernel features that a runtime uses on this machine, and measures the runtime.
 #[derive(Debug, Parser)]
 #[command(name = "samestep-uring", version, about)]
 struct Arguments {
@@ -53,7 +53,7 @@ enum Command {
         dir: PathBuf,
         /// How long to measure after the file is written: seconds, or a number with the unit s, m or h.
         #[arg(long = "for", value_parser = parse_duration, default_value = "30s")]
-        lasts: Duration,
+        duration: Duration,
         /// The size of the file. Make it larger than every cache between the program and the disk, or you measure the
         /// cache.
         #[arg(long, default_value_t = 1024)]
@@ -78,7 +78,7 @@ enum Command {
         properties: PathBuf,
         /// The total time of all measurements: seconds, or a number with the unit s, m or h.
         #[arg(long = "for", value_parser = parse_duration, default_value = "45s")]
-        lasts: Duration,
+        duration: Duration,
         /// How many times to repeat the three measurements.
         #[arg(long, default_value_t = 9)]
         rounds: u32,
@@ -96,7 +96,7 @@ enum Command {
     Soak {
         /// How long to run: seconds, or a number with the unit s, m or h.
         #[arg(long = "for", value_parser = parse_duration, default_value = "1h")]
-        lasts: Duration,
+        duration: Duration,
         /// The number of shards.
         #[arg(long, default_value_t = 2)]
         shards: usize,
@@ -136,14 +136,14 @@ pub fn run() -> ExitCode {
     let done = match Arguments::parse().command {
         Command::Info { driver } => info(driver.choice()),
         Command::Preempt { events } => preempt::run(events),
-        Command::Tune { dir, lasts, size_mib, out, driver } => {
-            tune::run(&tune::Plan { lasts, driver: driver.choice(), dir, size_mib, out })
+        Command::Tune { dir, duration, size_mib, out, driver } => {
+            tune::run(&tune::Plan { duration, driver: driver.choice(), dir, size_mib, out })
         }
-        Command::Latency { dir, properties, lasts, rounds, size_mib, bulk } => {
-            latency::run(&latency::Plan { lasts, dir, size_mib, properties, rounds, bulk })
+        Command::Latency { dir, properties, duration, rounds, size_mib, bulk } => {
+            latency::run(&latency::Plan { duration, dir, size_mib, properties, rounds, bulk })
         }
-        Command::Soak { lasts, shards, driver, seed, dir } => {
-            soak::run(&soak::Plan { lasts, shards, driver: driver.choice(), seed, dir })
+        Command::Soak { duration, shards, driver, seed, dir } => {
+            soak::run(&soak::Plan { duration, shards, driver: driver.choice(), seed, dir })
         }
     };
     match done {
@@ -163,9 +163,9 @@ fn info(driver: DriverChoice) -> Result<(), CommandError> {
     let machine = Machine::here()?;
     print(&machine)?;
     for (name, placement) in [("spread", Placement::Spread), ("pack", Placement::Pack)] {
-        let seats: Vec<String> =
+        let cpus: Vec<String> =
             machine.place(&placement, machine.shards())?.iter().flatten().map(u32::to_string).collect();
-        print(format_args!("{name:<10}on cpus {}, in this order\n", seats.join(" ")))?;
+        print(format_args!("{name:<10}on cpus {}, in this order\n", cpus.join(" ")))?;
     }
     Ok(())
 }
@@ -231,7 +231,7 @@ mod tests {
 
     #[test]
     fn durations_are_numbers_with_units() {
-        let seconds = |text| parse_duration(text).map(|lasts: Duration| lasts.as_secs());
+        let seconds = |text| parse_duration(text).map(|duration: Duration| duration.as_secs());
         assert_eq!(["90", "90s", "5m", "1h"].map(seconds), [Ok(90), Ok(90), Ok(300), Ok(3600)]);
         for text in ["", "m", "1d", "1.5h", "-1s", "0", "99999999999999999h"] {
             seconds(text).unwrap_err();

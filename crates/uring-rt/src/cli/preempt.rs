@@ -24,7 +24,7 @@ pub(super) fn run(events: usize) -> Result<(), CommandError> {
     let dir = std::env::current_dir()?;
     for (mode, name) in [(CompletionMode::Deferred, "deferred"), (CompletionMode::Cooperative, "cooperative")]
     {
-        let before = Stolen::read();
+        let before = StealTime::read();
         let runtime = Runtime::builder().task_run(mode).build()?;
         let world = runtime.providers(&dir, 1)?;
         let delays = runtime.block_on(on_events(world.clone(), events))?;
@@ -32,7 +32,7 @@ pub(super) fn run(events: usize) -> Result<(), CommandError> {
         let late = runtime.block_on(on_time(world.task(), events))?;
         print(format_args!("a turn that is due after {PERIOD:?}, {name} task run\n{late}"))?;
         runtime.shutdown()?;
-        print(format_args!("meanwhile {}\n", Stolen::read().since(&before)))?;
+        print(format_args!("meanwhile {}\n", StealTime::read().since(&before)))?;
     }
     // Without a latency ring, no event asks a task to yield.
     print("without a latency ring, no event asks a task to yield\n")
@@ -46,8 +46,8 @@ async fn on_events(world: UringProviders, events: usize) -> Result<Delays, Comma
     let mut peer = TcpStream::connect(listener.local_addr()?)?;
     peer.set_nodelay(true)?;
     let (stream, _) = listener.accept().await?;
-    let came = Rc::new(Cell::new(0));
-    let counted = Rc::clone(&came);
+    let received = Rc::new(Cell::new(0));
+    let counted = Rc::clone(&received);
     let reader = tasks.spawn_into(urgent, "reader", async move {
         let mut buf = vec![0; 1];
         for _ in 0..events {
@@ -87,7 +87,7 @@ async fn on_events(world: UringProviders, events: usize) -> Result<Delays, Comma
             .map_err(|_| CommandError::new("the thread that writes to the test socket ended early"))?;
         delays.push(seen.saturating_sub(written), switches() == lost);
         // Lets the reader take its byte and wait for the next one.
-        while came.get() <= number {
+        while received.get() <= number {
             tasks.yield_now().await;
         }
     }
@@ -119,7 +119,7 @@ async fn on_time(tasks: &UringTasks, events: usize) -> Result<Delays, CommandErr
 fn spin(tasks: &UringTasks) -> Result<(), CommandError> {
     let start = monotonic();
     while !tasks.needs_preempt() {
-        if monotonic() > start + GIVE_UP {
+        if monotonic() > start + TIMEOUT {
             return Err(CommandError::new("a running task was not asked to yield within 10 s"));
         }
     }
@@ -164,13 +164,13 @@ impl fmt::Display for Delays {
 
 /// How many times another thread has taken this thread's processor.
 fn switches() -> u64 {
-    let told = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
-    let line = told.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));
+    let status = std::fs::read_to_string("/proc/thread-self/status").unwrap_or_default();
+    let line = status.lines().find_map(|line| line.strip_prefix("nonvoluntary_ctxt_switches:"));
     line.and_then(|number| number.trim().parse().ok()).unwrap_or(0)
 }
 
 /// Processor time that this machine or this thread lost.
-pub(super) struct Stolen {
+pub(super) struct StealTime {
     /// Time that the hypervisor took, in ticks of all processors; see proc(5).
     steal_ticks: u64,
     all_ticks: u64,
@@ -178,7 +178,7 @@ pub(super) struct Stolen {
     switches: u64,
 }
 
-impl Stolen {
+impl StealTime {
     pub(super) fn read() -> Self {
         let stat = std::fs::read_to_string("/proc/stat").unwrap_or_default();
         let ticks = stat.lines().next().unwrap_or_default().split_whitespace().skip(1);
@@ -203,4 +203,4 @@ impl Stolen {
 }
 
 const PERIOD: Duration = Duration::from_millis(1);
-const GIVE_UP: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);

@@ -16,7 +16,7 @@ use crate::{DriverChoice, Runtime, Shard, ShardStats, Sharded, run_shards};
 /// The arguments of the command.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    pub(super) lasts: Duration,
+    pub(super) duration: Duration,
     pub(super) shards: usize,
     pub(super) driver: DriverChoice,
     pub(super) seed: u64,
@@ -33,7 +33,7 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
         let (plan, dir) = shared.clone();
         async move {
             match shard.number() {
-                0 => lead(shard, plan, &dir).await.map_err(|error| error.to_string()),
+                0 => coordinate(shard, plan, &dir).await.map_err(|error| error.to_string()),
                 _ => Ok(()),
             }
         }
@@ -46,31 +46,31 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
 }
 
 /// The shared state of each shard.
-type Site = (Shard, Counts);
+type ShardState = (Shard, Counts);
 
-async fn lead(shard: Shard, plan: Plan, dir: &Path) -> Result<(), CommandError> {
-    let sites = Sharded::start(&shard.caller(), |shard| async move { (shard, Counts::default()) }).await?;
-    let warm_up = (plan.lasts / 10).min(WARM_UP_MAX);
-    run_phase(&shard, &sites, &plan, dir, warm_up).await?;
-    let before = Level::measure(&shard, &sites, dir).await?;
+async fn coordinate(shard: Shard, plan: Plan, dir: &Path) -> Result<(), CommandError> {
+    let sharded = Sharded::start(&shard.caller(), |shard| async move { (shard, Counts::default()) }).await?;
+    let warm_up = (plan.duration / 10).min(WARM_UP_MAX);
+    run_phase(&shard, &sharded, &plan, dir, warm_up).await?;
+    let before = ResourceUsage::measure(&shard, &sharded, dir).await?;
     print(format_args!("after a warm-up of {warm_up:?}: {before}\n"))?;
-    run_phase(&shard, &sites, &plan, dir, plan.lasts - warm_up).await?;
-    let mut after = Level::measure(&shard, &sites, dir).await?;
+    run_phase(&shard, &sharded, &plan, dir, plan.duration - warm_up).await?;
+    let mut after = ResourceUsage::measure(&shard, &sharded, dir).await?;
     // On a busy machine, the last connections may take longer than one pause to close. A leak stays.
     for _ in 0..PAUSES_MAX {
         if after.is_flat(&before) {
             break;
         }
-        after = Level::measure(&shard, &sites, dir).await?;
+        after = ResourceUsage::measure(&shard, &sharded, dir).await?;
     }
-    print(format_args!("after {:?}: {after}\n", plan.lasts))?;
-    let counts = sites.map_reduce(|site| async move { site.1.read() }, [0; 5], add).await?;
+    print(format_args!("after {:?}: {after}\n", plan.duration))?;
+    let counts = sharded.map_reduce(|local| async move { local.1.read() }, [0; 5], add).await?;
     let [files, sockets, timers, calls, cancels] = counts;
     print(format_args!(
         "{files} file operations, {sockets} messages over sockets, {timers} timers, {calls} calls, \
          {cancels} cancelled\n"
     ))?;
-    sites.stop(|_| async {}).await?;
+    sharded.stop(|_| async {}).await?;
     after.expect_flat(&before)
 }
 
@@ -81,18 +81,18 @@ fn add(sum: [u64; 5], one: [u64; 5]) -> [u64; 5] {
 /// Runs the load on all shards, and prints a status line meanwhile.
 async fn run_phase(
     shard: &Shard,
-    sites: &Sharded<Site>,
+    sharded: &Sharded<ShardState>,
     plan: &Plan,
     dir: &Path,
-    lasts: Duration,
+    duration: Duration,
 ) -> Result<(), CommandError> {
     let world = shard.providers(dir, plan.seed)?;
     let is_over = Rc::new(Cell::new(false));
-    let telling = {
-        let (world, shard, sites, is_over) =
-            (world.clone(), shard.clone(), sites.clone(), Rc::clone(&is_over));
+    let reporter = {
+        let (world, shard, sharded, is_over) =
+            (world.clone(), shard.clone(), sharded.clone(), Rc::clone(&is_over));
         let dir = dir.to_owned();
-        world.clone().task().spawn("tells", async move {
+        world.clone().task().spawn("status", async move {
             let (start, is_live) = (monotonic(), std::io::stderr().is_terminal());
             let step = if is_live { Duration::from_secs(1) } else { Duration::from_secs(30) };
             while !is_over.get() {
@@ -101,10 +101,10 @@ async fn run_phase(
                 if elapsed.as_millis() % step.as_millis() >= 100 {
                     continue;
                 }
-                if let Ok(level) = Level::measure_now(&shard, &sites).await {
-                    let left = lasts.saturating_sub(elapsed).as_secs();
+                if let Ok(usage) = ResourceUsage::measure_now(&shard, &sharded).await {
+                    let left = duration.saturating_sub(elapsed).as_secs();
                     let end = if is_live { "\r" } else { "\n" };
-                    eprint!("{left:>5} s to go: {level}    {end}");
+                    eprint!("{left:>5} s to go: {usage}    {end}");
                     let _ = std::io::stderr().flush();
                 }
             }
@@ -112,14 +112,14 @@ async fn run_phase(
         })
     };
     let (dir, seed) = (dir.to_owned(), plan.seed);
-    let until = monotonic() + lasts;
-    let worked = sites.invoke_on_all(move |site| {
+    let until = monotonic() + duration;
+    let worked = sharded.invoke_on_all(move |local| {
         let dir = dir.clone();
-        async move { work(&site.0, &site.1, &dir, seed, until).await.map_err(|error| error.to_string()) }
+        async move { work(&local.0, &local.1, &dir, seed, until).await.map_err(|error| error.to_string()) }
     });
     let worked = worked.await;
     is_over.set(true);
-    telling.await.map_err(std::io::Error::other)?;
+    reporter.await.map_err(std::io::Error::other)?;
     for outcome in worked? {
         outcome.map_err(CommandError::new)?;
     }
@@ -128,7 +128,7 @@ async fn run_phase(
 
 /// The resources of the process.
 #[derive(Debug)]
-struct Level {
+struct ResourceUsage {
     resident_kib: u64,
     descriptors: usize,
     in_flight: usize,
@@ -138,19 +138,19 @@ struct Level {
     completions_unknown: u64,
 }
 
-impl Level {
+impl ResourceUsage {
     /// Measures after a pause in which the load settles.
-    async fn measure(shard: &Shard, sites: &Sharded<Site>, dir: &Path) -> Result<Self, CommandError> {
+    async fn measure(shard: &Shard, sharded: &Sharded<ShardState>, dir: &Path) -> Result<Self, CommandError> {
         let world = shard.providers(dir, 1)?;
         // A connection that the client dropped is closed when its peer closes it.
         world.time().sleep(QUIET).await;
-        Self::measure_now(shard, sites).await
+        Self::measure_now(shard, sharded).await
     }
 
-    async fn measure_now(_: &Shard, sites: &Sharded<Site>) -> Result<Self, CommandError> {
-        let stats: Vec<ShardStats> = sites.invoke_on_all(|site| async move { site.0.stats() }).await?;
-        let told = std::fs::read_to_string("/proc/self/status")?;
-        let resident = told.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+    async fn measure_now(_: &Shard, sharded: &Sharded<ShardState>) -> Result<Self, CommandError> {
+        let stats: Vec<ShardStats> = sharded.invoke_on_all(|local| async move { local.0.stats() }).await?;
+        let status = std::fs::read_to_string("/proc/self/status")?;
+        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let resident = resident.and_then(|line| line.split_whitespace().next()?.parse().ok());
         Ok(Self {
             resident_kib: resident.ok_or_else(|| {
@@ -187,7 +187,7 @@ impl Level {
     }
 }
 
-impl std::fmt::Display for Level {
+impl std::fmt::Display for ResourceUsage {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { resident_kib, descriptors, in_flight, tasks, timers, receive_buffers_out, .. } = self;
         write!(

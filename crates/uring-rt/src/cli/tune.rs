@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TimeProvider};
 
-use super::disk::{Bytes, Done, MIB, Progress, Scratch, Work};
+use super::disk::{Bytes, LoadResult, MIB, Progress, Scratch, Work};
 use super::{CommandError, print};
 use crate::io_scheduler::Direction;
 use crate::{
@@ -17,7 +17,7 @@ use crate::{
 /// The arguments of the command.
 #[derive(Clone, Debug)]
 pub(super) struct Plan {
-    pub(super) lasts: Duration,
+    pub(super) duration: Duration,
     pub(super) driver: DriverChoice,
     pub(super) dir: PathBuf,
     pub(super) size_mib: u64,
@@ -28,12 +28,12 @@ pub(super) struct Plan {
 #[derive(Debug)]
 struct Measured {
     /// 4 KiB reads, one at a time.
-    alone: Done,
+    alone: LoadResult,
     /// 4 KiB and 1 MiB operations several in flight: first reads, then writes.
-    short: [Done; 2],
-    long: [Done; 2],
+    short: [LoadResult; 2],
+    long: [LoadResult; 2],
     /// Reads of lengths in between, at a low queue depth.
-    steps: Vec<(usize, Done)>,
+    steps: Vec<(usize, LoadResult)>,
 }
 
 /// Measures the device, and prints or writes its properties.
@@ -44,13 +44,13 @@ pub(super) fn run(plan: &Plan) -> Result<(), CommandError> {
          the device distorts the result",
         Bytes(bytes),
         plan.dir.display(),
-        plan.lasts
+        plan.duration
     );
     let dir = std::path::absolute(&plan.dir)?;
     let scratch = Scratch::new(&dir, "tune", bytes)?;
     let runtime = Runtime::builder().driver(plan.driver).build()?;
     let world = runtime.providers(scratch.dir(), 1)?;
-    let measured = runtime.block_on(measure(&world, &scratch, plan.lasts))?;
+    let measured = runtime.block_on(measure(&world, &scratch, plan.duration))?;
     runtime.shutdown()?;
     drop(scratch);
     let properties = IoProperties::new().folder(&dir, measured.properties())?;
@@ -75,18 +75,18 @@ fn write_to(out: &Path, text: &str) -> Result<(), CommandError> {
 async fn measure(
     world: &UringProviders,
     scratch: &Scratch,
-    lasts: Duration,
+    duration: Duration,
 ) -> Result<Measured, CommandError> {
-    let progress = Progress::new(lasts);
-    progress.tell("writes the file");
+    let progress = Progress::new(duration);
+    progress.report("writes the file");
     let file = scratch.open(world).await?;
-    scratch.hide()?;
+    scratch.unlink()?;
     // Each of the five lengths in between gets half the time of the other measurements.
-    let each = lasts * 2 / u32::try_from(2 * 5 + STEPS_BYTES.len()).expect("few");
-    let one = async |direction, bytes, depth, lasts| {
+    let each = duration * 2 / u32::try_from(2 * 5 + STEPS_BYTES.len()).expect("few");
+    let one = async |direction, bytes, depth, duration| {
         let verb = if direction == Direction::Read { "reads" } else { "writes" };
-        progress.tell(format_args!("{verb} of {} KiB, {depth} at a time", bytes / 1024));
-        perform(world, scratch, &file, Work { direction, bytes, depth }, lasts).await
+        progress.report(format_args!("{verb} of {} KiB, {depth} at a time", bytes / 1024));
+        perform(world, scratch, &file, Work { direction, bytes, depth }, duration).await
     };
     let (read, write) = (Direction::Read, Direction::Write);
     let alone = one(read, SHORT_BYTES, 1, each).await?;
@@ -106,15 +106,15 @@ async fn perform(
     scratch: &Scratch,
     file: &UringFile,
     work: Work,
-    lasts: Duration,
-) -> Result<Done, CommandError> {
+    duration: Duration,
+) -> Result<LoadResult, CommandError> {
     let tasks = world.task();
     let queue = tasks.create_queue("tune", TaskGroup::ROOT, Shares::default(), Latency::NotImportant);
     let working = scratch.start(world, file, queue, work);
-    world.time().sleep(lasts).await;
+    world.time().sleep(duration).await;
     let done = working.stop(work).await?;
     if done.operations == 0 {
-        let message = format!("no operation completed within {lasts:?}: set a longer time with --for");
+        let message = format!("no operation completed within {duration:?}: set a longer time with --for");
         return Err(CommandError::new(message));
     }
     Ok(done)

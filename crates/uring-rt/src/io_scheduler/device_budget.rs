@@ -2,40 +2,41 @@
 //! flight.
 //!
 //! Both limits are in nanoseconds of device time. The rate uses a virtual clock as in the generic cell rate algorithm
-//! (ITU-T I.371). Each shard books time ahead with one atomic operation, so a shard gets no more by asking more often.
-//! The second limit protects a device that is slower than its configured properties.
+//! (ITU-T I.371). Each shard reserves time ahead with one atomic operation, so a shard gets no more by asking more
+//! often. The second limit protects a device that is slower than its configured properties.
 
 use crate::base::atomics::{AtomicU64, Ordering};
 
 /// The budget of one device. Neither number guards other memory, so relaxed ordering is enough.
 #[derive(Debug)]
 pub(crate) struct Budget {
-    /// The device's time is booked up to this point.
-    booked_until_ns: AtomicU64,
+    /// The device's time is reserved up to this point.
+    reserved_until_ns: AtomicU64,
     /// The cost of all operations in flight.
     in_flight_ns: AtomicU64,
 }
 
 impl Budget {
     pub(crate) fn new() -> Self {
-        Self { booked_until_ns: AtomicU64::new(0), in_flight_ns: AtomicU64::new(0) }
+        Self { reserved_until_ns: AtomicU64::new(0), in_flight_ns: AtomicU64::new(0) }
     }
 
-    /// Books time after all existing bookings, and not before now, so that unused time is not saved up. Returns the end
-    /// of the booking. Bookings never overlap.
-    pub(crate) fn book(&self, now_ns: u64, cost_ns: u64) -> u64 {
-        let behind = |booked_ns: u64| booked_ns.max(now_ns).saturating_add(cost_ns);
+    /// Reserves time after all existing reservations, and not before now, so that unused time is not saved up. Returns
+    /// the end of the reservation. Reservations never overlap.
+    pub(crate) fn reserve(&self, now_ns: u64, cost_ns: u64) -> u64 {
+        let end_after = |reserved_ns: u64| reserved_ns.max(now_ns).saturating_add(cost_ns);
         let (order, on_failure) = (Ordering::Relaxed, Ordering::Relaxed);
-        let booked = self.booked_until_ns.fetch_update(order, on_failure, |booked| Some(behind(booked)));
-        behind(booked.expect("the closure of `fetch_update` must return `Some`"))
+        let reserved =
+            self.reserved_until_ns.fetch_update(order, on_failure, |reserved| Some(end_after(reserved)));
+        end_after(reserved.expect("the closure of `fetch_update` must return `Some`"))
     }
 
-    /// Returns the end part of a booking, if it is still the last one and lies in the future. Otherwise the time is
+    /// Returns the end part of a reservation, if it is still the last one and lies in the future. Otherwise the time is
     /// lost: returning past time would save it up.
-    pub(crate) fn unbook(&self, now_ns: u64, end_ns: u64, cost_ns: u64) {
+    pub(crate) fn unreserve(&self, now_ns: u64, end_ns: u64, cost_ns: u64) {
         if end_ns.saturating_sub(cost_ns) >= now_ns {
             let (order, before_ns) = (Ordering::Relaxed, end_ns - cost_ns);
-            let _ = self.booked_until_ns.compare_exchange(end_ns, before_ns, order, order);
+            let _ = self.reserved_until_ns.compare_exchange(end_ns, before_ns, order, order);
         }
     }
 
@@ -49,7 +50,7 @@ impl Budget {
     }
 
     /// Like [`Self::enter`], without a limit.
-    pub(crate) fn enter_anyway(&self, cost_ns: u64) {
+    pub(crate) fn force_enter(&self, cost_ns: u64) {
         self.in_flight_ns.fetch_add(cost_ns, Ordering::Relaxed);
     }
 

@@ -119,7 +119,7 @@ pub enum PropertiesError {
         name: &'static str,
     },
     /// The directory of a section cannot be read.
-    #[error("section [{}] names a folder that could not be read: correct its path", folder.display())]
+    #[error("section [{}] names a directory that could not be read: correct its path", folder.display())]
     Folder {
         /// The path of the directory.
         folder: PathBuf,
@@ -154,7 +154,7 @@ impl IoProperties {
         let mut this = Self::new();
         let mut section: Option<Section> = None;
         for (number, line) in (1..).zip(text::lines(text)) {
-            let line = line.split_once('#').map_or(line, |(said, _)| said).trim();
+            let line = line.split_once('#').map_or(line, |(content, _)| content).trim();
             let wrong = |expected| PropertiesError::Line { line: number, found: line.to_owned(), expected };
             if line.is_empty() {
                 continue;
@@ -169,9 +169,9 @@ impl IoProperties {
             let section =
                 section.as_mut().ok_or_else(|| wrong("a section such as [8:0] before the first property"))?;
             let known = NAMES.iter().position(|known| *known == name.trim());
-            let place = known.ok_or_else(|| wrong("a property that `samestep-uring tune` writes"))?;
+            let index = known.ok_or_else(|| wrong("a property that `samestep-uring tune` writes"))?;
             let value = value.trim().parse().map_err(|_| wrong("`name = number`"))?;
-            if section.values[place].replace(value).is_some() {
+            if section.values[index].replace(value).is_some() {
                 return Err(wrong("each property only once per section"));
             }
         }
@@ -183,7 +183,7 @@ impl IoProperties {
         self.with(number, name_of(number), properties)
     }
 
-    /// Sets the properties of the device whose file system contains `folder`. Adds the device if it is new.
+    /// Sets the properties of the device whose file system contains `dir`. Adds the device if it is new.
     ///
     /// If the file format cannot contain the path, `Display` writes the number of the device instead. This concerns
     /// paths that are not UTF-8, contain a `#` or a line end, or end with a space.
@@ -191,9 +191,10 @@ impl IoProperties {
     /// # Errors
     ///
     /// If the directory cannot be read.
-    pub fn folder(self, folder: &Path, properties: DeviceProperties) -> io::Result<Self> {
-        let number = device_of(folder)?;
-        let name = section_name(folder).map_or_else(|| name_of(number), str::to_owned);
+    #[doc(alias = "directory")]
+    pub fn folder(self, dir: &Path, properties: DeviceProperties) -> io::Result<Self> {
+        let number = device_of(dir)?;
+        let name = section_name(dir).map_or_else(|| name_of(number), str::to_owned);
         Ok(self.with(number, name, properties))
     }
 
@@ -214,9 +215,9 @@ impl IoProperties {
 
     fn with_section(self, section: Option<Section>) -> Result<Self, PropertiesError> {
         let Some(Section { name, values }) = section else { return Ok(self) };
-        let value = |place: usize| {
-            let missing = || PropertiesError::Missing { section: name.clone(), name: NAMES[place] };
-            values[place].ok_or_else(missing)
+        let value = |index: usize| {
+            let missing = || PropertiesError::Missing { section: name.clone(), name: NAMES[index] };
+            values[index].ok_or_else(missing)
         };
         let properties = DeviceProperties {
             read_bytes_per_s: value(0)?,
@@ -229,9 +230,9 @@ impl IoProperties {
         if let Some(number) = number_of(&name) {
             return Ok(self.device(number, properties));
         }
-        let folder = PathBuf::from(&name);
-        let added = self.folder(&folder, properties);
-        added.map_err(|source| PropertiesError::Folder { folder, source })
+        let dir = PathBuf::from(&name);
+        let added = self.folder(&dir, properties);
+        added.map_err(|source| PropertiesError::Folder { folder: dir, source })
     }
 }
 
@@ -276,9 +277,9 @@ fn number_of(name: &str) -> Option<(u32, u32)> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// The path of `folder`, if a section with this name is parsed as the same directory.
-fn section_name(folder: &Path) -> Option<&str> {
-    let name = folder.to_str()?;
+/// The path of `dir`, if a section with this name is parsed as the same directory.
+fn section_name(dir: &Path) -> Option<&str> {
+    let name = dir.to_str()?;
     let is_kept = name == name.trim() && !name.contains(['#', '\n', '\r']) && number_of(name).is_none();
     is_kept.then_some(name)
 }
@@ -331,11 +332,11 @@ mod tests {
     fn any_directory_name_round_trips() {
         let root = tempfile::tempdir().unwrap();
         for name in [&b"with space"[..], b"[a]", b"disk #1", b"disk ", b"disk\n", b"di\rsk", b"disk\xff"] {
-            let folder = root.path().join(OsStr::from_bytes(name));
-            std::fs::create_dir(&folder).unwrap();
-            let written = IoProperties::new().folder(&folder, DISK).unwrap().to_string();
+            let dir = root.path().join(OsStr::from_bytes(name));
+            std::fs::create_dir(&dir).unwrap();
+            let written = IoProperties::new().folder(&dir, DISK).unwrap().to_string();
             let read = IoProperties::parse(&written).unwrap_or_else(|error| panic!("{error}: {written:?}"));
-            assert_eq!(read.properties(super::device_of(&folder).unwrap()), Some(DISK), "{written:?}");
+            assert_eq!(read.properties(super::device_of(&dir).unwrap()), Some(DISK), "{written:?}");
         }
     }
 
@@ -369,7 +370,7 @@ mod tests {
     #[test]
     fn parse_errors_name_the_cause() {
         let whole = IoProperties::new().device((7, 1), DISK).to_string();
-        for (text, told) in [
+        for (text, expected) in [
             (
                 whole.replace("80000", "many"),
                 "line 5 of the device properties: expected `name = number`, found \"writes_per_s = many\"",
@@ -399,10 +400,10 @@ mod tests {
             ),
             (
                 whole.replace("7:1", "/no/such"),
-                "section [/no/such] names a folder that could not be read: correct its path",
+                "section [/no/such] names a directory that could not be read: correct its path",
             ),
         ] {
-            assert_eq!(IoProperties::parse(&text).unwrap_err().to_string(), told);
+            assert_eq!(IoProperties::parse(&text).unwrap_err().to_string(), expected);
         }
         assert!(IoProperties::parse("# nothing\n").unwrap().devices.is_empty());
     }

@@ -28,8 +28,8 @@ pub(crate) struct DeviceQueue<W> {
     tree: FairTree<Key>,
     /// For each class, how many cancelled requests are still in the tree.
     stale: Vec<usize>,
-    /// Device time that this shard has booked and not used yet.
-    booking: Option<Booking>,
+    /// Device time that this shard has reserved and not used yet.
+    reservation: Option<Reservation>,
     /// The number and cost of this shard's parts in flight.
     in_flight: (u64, u64),
     due_ns: Option<u64>,
@@ -105,11 +105,11 @@ struct Request<W> {
     /// The next part to submit.
     next: u32,
     whole: W,
-    came_ns: u64,
+    arrived_ns: u64,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Booking {
+struct Reservation {
     end_ns: u64,
     cost_ns: u64,
 }
@@ -132,21 +132,21 @@ impl<W: Copy> DeviceQueue<W> {
             requests: Slots::new(),
             tree: FairTree::new(),
             stale: Vec::new(),
-            booking: None,
+            reservation: None,
             in_flight: (0, 0),
             due_ns: None,
             counters: Vec::new(),
         }
     }
 
-    /// Starts a request in one piece and returns its cost. Returns `None` if it has to wait, or if others already wait.
+    /// Starts a request unsplit and returns its cost. Returns `None` if it has to wait, or if others already wait.
     #[must_use]
     pub(crate) fn try_start(&mut self, now_ns: u64, class: Class, transfer: Transfer) -> Option<u64> {
         if self.requests.len() > 0 {
             return None;
         }
         let cost_ns = self.costs.of_transfer(transfer.direction, transfer.bytes);
-        if !self.is_time(now_ns, class.urgency, cost_ns) || !self.enter(class.urgency, cost_ns) {
+        if !self.rate_allows(now_ns, class.urgency, cost_ns) || !self.enter(class.urgency, cost_ns) {
             return None;
         }
         let counters = self.counters_of(class.queue);
@@ -155,7 +155,7 @@ impl<W: Copy> DeviceQueue<W> {
         Some(cost_ns)
     }
 
-    /// Adds a request that has to wait, to be submitted in parts of at most `part_bytes`. `lineage` has its class and
+    /// Adds a request that has to wait, to be submitted in parts of at most `part_bytes`. `ancestry` has its class and
     /// the groups above it.
     ///
     /// # Errors
@@ -165,7 +165,7 @@ impl<W: Copy> DeviceQueue<W> {
         &mut self,
         now_ns: u64,
         class: Class,
-        lineage: impl IntoIterator<Item = NodeShares>,
+        ancestry: impl IntoIterator<Item = NodeShares>,
         transfer: Transfer,
         part_bytes: u32,
         whole: W,
@@ -181,9 +181,9 @@ impl<W: Copy> DeviceQueue<W> {
         let counters = self.counters_of(class.queue);
         counters.requests += 1;
         counters.waiting += 1;
-        let request = Request { class, transfer, part_bytes, next: 0, whole, came_ns: now_ns };
+        let request = Request { class, transfer, part_bytes, next: 0, whole, arrived_ns: now_ns };
         let key = self.requests.insert(request);
-        self.tree.push(lineage, key);
+        self.tree.push(ancestry, key);
         Ok(key)
     }
 
@@ -202,7 +202,7 @@ impl<W: Copy> DeviceQueue<W> {
             let requests = &self.requests;
             self.tree.retain(class, |key| requests.get(*key).is_some());
         }
-        self.settle(now_ns);
+        self.unreserve_if_idle(now_ns);
         Some(Cancelled { whole: cancelled.whole, parts })
     }
 
@@ -230,13 +230,13 @@ impl<W: Copy> DeviceQueue<W> {
         let Transfer { direction, .. } = request.transfer;
         let bytes = request.bytes_of(next);
         let cost_ns = self.costs.of_transfer(direction, bytes);
-        if !self.is_time(now_ns, urgency, cost_ns) || !self.enter(urgency, cost_ns) {
+        if !self.rate_allows(now_ns, urgency, cost_ns) || !self.enter(urgency, cost_ns) {
             return None;
         }
         self.tree.charge(class, cost_ns);
         let request = self.requests.get_mut(key).expect("`front` must return only live keys");
         request.next += 1;
-        let (whole, waited_ns) = (request.whole, now_ns.saturating_sub(request.came_ns));
+        let (whole, waited_ns) = (request.whole, now_ns.saturating_sub(request.arrived_ns));
         let is_last = request.next == request.parts();
         let counters = self.counters_of(class);
         counters.count_part(direction, bytes);
@@ -246,7 +246,7 @@ impl<W: Copy> DeviceQueue<W> {
             counters.delay_ns += waited_ns;
             self.requests.remove(key);
             self.tree.pop(class);
-            self.settle(now_ns);
+            self.unreserve_if_idle(now_ns);
         }
         Some(Part { whole, number: next as usize, cost_ns })
     }
@@ -295,21 +295,21 @@ impl<W: Copy> DeviceQueue<W> {
     }
 
     /// Whether the rate allows this cost now. If not, sets `due_ns` to the time when it will.
-    fn is_time(&mut self, now_ns: u64, urgency: Urgency, cost_ns: u64) -> bool {
-        // A booking that ended in the past is dropped, so that idle time is not saved up.
-        let booking = self.booking.filter(|booking| booking.end_ns >= now_ns);
-        let have_ns = booking.map_or(0, |booking| booking.cost_ns);
-        let booking = match booking {
-            Some(booking) if have_ns >= cost_ns => booking,
+    fn rate_allows(&mut self, now_ns: u64, urgency: Urgency, cost_ns: u64) -> bool {
+        // A reservation that ended in the past is dropped, so that idle time is not saved up.
+        let reservation = self.reservation.filter(|reservation| reservation.end_ns >= now_ns);
+        let have_ns = reservation.map_or(0, |reservation| reservation.cost_ns);
+        let reservation = match reservation {
+            Some(reservation) if have_ns >= cost_ns => reservation,
             _ => {
-                let end_ns = self.device.budget.book(now_ns, cost_ns - have_ns);
-                Booking { end_ns, cost_ns }
+                let end_ns = self.device.budget.reserve(now_ns, cost_ns - have_ns);
+                Reservation { end_ns, cost_ns }
             }
         };
-        // A request that is longer than the limit may start when nothing is booked before it.
+        // A request that is longer than the limit may start when nothing is reserved before it.
         let ahead_ns = self.limit_ns(urgency).max(cost_ns);
-        let ready_ns = booking.end_ns.saturating_sub(ahead_ns);
-        self.booking = Some(booking);
+        let ready_ns = reservation.end_ns.saturating_sub(ahead_ns);
+        self.reservation = Some(reservation);
         if ready_ns > now_ns {
             self.due_ns = Some(ready_ns);
             return false;
@@ -317,7 +317,8 @@ impl<W: Copy> DeviceQueue<W> {
         true
     }
 
-    /// Tries to start a part of this cost. On success it counts as in flight, and its time is taken from the booking.
+    /// Tries to start a part of this cost. On success it counts as in flight, and its time is taken from the
+    /// reservation.
     fn enter(&mut self, urgency: Urgency, cost_ns: u64) -> bool {
         let limit_ns = self.limit_ns(urgency);
         let budget = &self.device.budget;
@@ -327,13 +328,14 @@ impl<W: Copy> DeviceQueue<W> {
                 return false;
             }
             // This shard is not notified when parts of other shards end. So it may always have one part in flight.
-            budget.enter_anyway(cost_ns);
+            budget.force_enter(cost_ns);
         }
         self.in_flight.0 += 1;
         self.in_flight.1 += cost_ns;
-        let booking = self.booking.take().expect("`is_time` must book the time before `enter` uses it");
-        let left_ns = booking.cost_ns - cost_ns;
-        self.booking = (left_ns > 0).then_some(Booking { cost_ns: left_ns, ..booking });
+        let reservation =
+            self.reservation.take().expect("`is_time` must book the time before `enter` uses it");
+        let left_ns = reservation.cost_ns - cost_ns;
+        self.reservation = (left_ns > 0).then_some(Reservation { cost_ns: left_ns, ..reservation });
         true
     }
 
@@ -344,12 +346,12 @@ impl<W: Copy> DeviceQueue<W> {
         }
     }
 
-    /// Returns the booked time if no request waits any more.
-    fn settle(&mut self, now_ns: u64) {
+    /// Returns the reserved time if no request waits any more.
+    fn unreserve_if_idle(&mut self, now_ns: u64) {
         if self.requests.len() == 0
-            && let Some(Booking { end_ns, cost_ns }) = self.booking.take()
+            && let Some(Reservation { end_ns, cost_ns }) = self.reservation.take()
         {
-            self.device.budget.unbook(now_ns, end_ns, cost_ns);
+            self.device.budget.unreserve(now_ns, end_ns, cost_ns);
         }
     }
 

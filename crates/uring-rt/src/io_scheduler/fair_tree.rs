@@ -39,12 +39,12 @@ impl<T> FairTree<T> {
         Self { nodes: vec![Node::new()] }
     }
 
-    /// Appends a request to its class. `lineage` has the class first, then its groups from the inside out, without the
+    /// Appends a request to its class. `ancestry` has the class first, then its groups from the inside out, without the
     /// root.
-    pub(super) fn push(&mut self, lineage: impl IntoIterator<Item = NodeShares>, request: T) {
+    pub(super) fn push(&mut self, ancestry: impl IntoIterator<Item = NodeShares>, request: T) {
         let mut class = None;
         let mut child = None;
-        for NodeShares { node, shares } in lineage {
+        for NodeShares { node, shares } in ancestry {
             assert_ne!(node, ROOT_GROUP, "`lineage` must not contain the root group");
             class.get_or_insert(node);
             if let Some(child) = child.replace(node) {
@@ -65,8 +65,8 @@ impl<T> FairTree<T> {
         let mut index = ROOT_GROUP;
         loop {
             let children = &self.nodes[index as usize].active_children;
-            let place = |child: &u32| (self.nodes[*child as usize].virtual_cost, *child);
-            let Some(child) = children.iter().copied().min_by_key(place) else { break };
+            let order = |child: &u32| (self.nodes[*child as usize].virtual_cost, *child);
+            let Some(child) = children.iter().copied().min_by_key(order) else { break };
             index = child;
         }
         self.nodes[index as usize].waiting.front().map(|request| (index, request))
@@ -75,14 +75,14 @@ impl<T> FairTree<T> {
     /// Removes the first request of a class.
     pub(super) fn pop(&mut self, class: u32) -> Option<T> {
         let request = self.node(class).waiting.pop_front();
-        self.settle(class);
+        self.deactivate_if_empty(class);
         request
     }
 
     /// Removes all requests of a class for which `are_kept` returns false.
     pub(super) fn retain(&mut self, class: u32, are_kept: impl FnMut(&T) -> bool) {
         self.node(class).waiting.retain(are_kept);
-        self.settle(class);
+        self.deactivate_if_empty(class);
     }
 
     /// The number of requests of a class.
@@ -127,7 +127,7 @@ impl<T> FairTree<T> {
     }
 
     /// Marks a class without requests as inactive, and then its groups if they have no active child left.
-    fn settle(&mut self, class: u32) {
+    fn deactivate_if_empty(&mut self, class: u32) {
         let mut index = class;
         while index != ROOT_GROUP {
             let node = &mut self.nodes[index as usize];

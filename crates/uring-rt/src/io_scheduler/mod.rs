@@ -50,7 +50,7 @@ pub(crate) struct Charge {
     cost_ns: u64,
 }
 
-/// The place of a request in the queue. The request may have left it since.
+/// The position of a request in the queue. The request may have left it since.
 pub(crate) struct WaitingRequest {
     schedule: Rc<DeviceScheduler>,
     request: Key,
@@ -112,7 +112,7 @@ impl IoScheduler {
         let known = self.known.borrow();
         let stats = |schedule: &Rc<DeviceScheduler>| {
             let mut queue = schedule.queue.borrow_mut();
-            schedule.tell_ended(&mut queue);
+            schedule.notify_ended(&mut queue);
             stats::of(schedule.number, &queue, &name_of)
         };
         known.iter().map(stats).collect()
@@ -120,10 +120,10 @@ impl IoScheduler {
 }
 
 impl DeviceScheduler {
-    /// Starts a read or write if it may go at once and in one piece.
+    /// Starts a read or write if it may go at once and unsplit.
     pub(crate) fn admit(self: &Rc<Self>, class: Class, transfer: Transfer) -> Option<Charge> {
         let mut queue = self.queue.borrow_mut();
-        self.tell_ended(&mut queue);
+        self.notify_ended(&mut queue);
         let cost_ns = queue.try_start(now_ns(), class, transfer)?;
         Some(Charge { schedule: Rc::clone(self), cost_ns })
     }
@@ -136,13 +136,13 @@ impl DeviceScheduler {
     pub(crate) fn wait(
         self: &Rc<Self>,
         class: Class,
-        lineage: Vec<NodeShares>,
+        ancestry: Vec<NodeShares>,
         transfer: Transfer,
         part_bytes: u32,
         whole: Key,
     ) -> WaitingRequest {
         let mut queue = self.queue.borrow_mut();
-        let request = queue.handle_request(now_ns(), class, lineage, transfer, part_bytes, whole);
+        let request = queue.handle_request(now_ns(), class, ancestry, transfer, part_bytes, whole);
         self.needs_poll.set(true);
         WaitingRequest {
             schedule: Rc::clone(self),
@@ -166,7 +166,7 @@ impl DeviceScheduler {
 
     fn poll_part(self: &Rc<Self>) -> Option<(Part<Key>, Charge)> {
         let mut queue = self.queue.borrow_mut();
-        self.tell_ended(&mut queue);
+        self.notify_ended(&mut queue);
         let part = queue.poll_part(now_ns())?;
         Some((part, Charge { schedule: Rc::clone(self), cost_ns: part.cost_ns }))
     }
@@ -175,7 +175,7 @@ impl DeviceScheduler {
         self.queue.borrow_mut().take_any()
     }
 
-    fn tell_ended(&self, queue: &mut DeviceQueue<Key>) {
+    fn notify_ended(&self, queue: &mut DeviceQueue<Key>) {
         let (parts, cost_ns) = self.ended.take();
         if parts > 0 {
             queue.handle_ended(parts, cost_ns);

@@ -61,7 +61,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Parsed {
     let mut fields = [httparse::EMPTY_HEADER; FIELDS_MAX];
     let mut request = httparse::Request::new(&mut fields);
     match request.parse(seen) {
-        Ok(httparse::Status::Complete(_)) => judge(&request).unwrap_or_else(Parsed::Refused),
+        Ok(httparse::Status::Complete(_)) => route(&request).unwrap_or_else(Parsed::Refused),
         Ok(httparse::Status::Partial) if seen.len() < HEAD_BYTES_MAX => Parsed::Incomplete,
         Ok(httparse::Status::Partial) | Err(httparse::Error::TooManyHeaders) => {
             Parsed::Refused(Status::HeadTooLarge)
@@ -86,7 +86,7 @@ pub(crate) fn answer(status: Status, text: &str, body: Body) -> Vec<u8> {
 }
 
 /// The requested page, or the status with which to refuse the request.
-fn judge(request: &httparse::Request<'_, '_>) -> Result<Parsed, Status> {
+fn route(request: &httparse::Request<'_, '_>) -> Result<Parsed, Status> {
     let hosts = request.headers.iter().filter(|field| field.name.eq_ignore_ascii_case("host")).count();
     if hosts > 1 || (hosts == 0 && request.version != Some(0)) {
         return Err(Status::BadRequest);
@@ -191,7 +191,7 @@ mod tests {
             }
         }
 
-        /// A request that arrives in pieces is complete with its last byte, and not before.
+        /// A request that arrives in fragments is complete with its last byte, and not before.
         #[test]
         fn fragmented_request_completes_with_its_last_byte(end in 1..42_usize) {
             let request = "GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n";

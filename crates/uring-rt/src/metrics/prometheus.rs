@@ -81,10 +81,10 @@ fn queues_by_name(queues: &[QueueStats]) -> Vec<QueueStats> {
 
 /// Adds each item to the first one with the same name.
 pub(crate) fn joined<T: Clone>(all: &[T], name: fn(&T) -> &str, add: fn(&mut T, &T)) -> Vec<T> {
-    let (mut joined, mut places) = (Vec::<T>::with_capacity(all.len()), BTreeMap::new());
+    let (mut joined, mut indices) = (Vec::<T>::with_capacity(all.len()), BTreeMap::new());
     for one in all {
-        let place = *places.entry(name(one)).or_insert(joined.len());
-        match joined.get_mut(place) {
+        let index = *indices.entry(name(one)).or_insert(joined.len());
+        match joined.get_mut(index) {
             Some(sum) => add(sum, one),
             None => joined.push(one.clone()),
         }
@@ -232,7 +232,7 @@ const OF_RINGS: [KindRow<RingStats>; 5] = [
     }),
     ("ring_completions_total", Kind::Counter, "Completions, by ring.", |ring| ring.completions.to_string()),
     ("ring_in_flight", Kind::Gauge, "Operations in flight, by ring.", |ring| ring.in_flight.to_string()),
-    ("ring_backlog", Kind::Gauge, "Submissions that wait for room.", |ring| ring.backlog.to_string()),
+    ("ring_backlog", Kind::Gauge, "Submissions that wait for a free entry.", |ring| ring.backlog.to_string()),
 ];
 
 const PREFIX: &str = "samestep_uring_";

@@ -33,7 +33,7 @@ use crate::sys::JoinRef;
 #[must_use = "an endpoint serves nothing by itself"]
 pub struct MetricsEndpoint {
     address: SocketAddr,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl MetricsEndpoint {
@@ -44,13 +44,14 @@ impl MetricsEndpoint {
 
     /// Creates an endpoint on `address`, for every client that can reach the address.
     pub fn at(address: SocketAddr) -> Self {
-        Self { address, patience: Duration::from_secs(5) }
+        Self { address, timeout: Duration::from_secs(5) }
     }
 
     /// Sets the time limit for receiving a request, for sending the answer, and for collecting the data of the other
     /// shards. Default: 5 s each.
-    pub fn patience(self, patience: Duration) -> Self {
-        Self { patience, ..self }
+    #[doc(alias = "timeout")]
+    pub fn patience(self, timeout: Duration) -> Self {
+        Self { timeout, ..self }
     }
 }
 
@@ -62,7 +63,7 @@ impl Runtime {
     ///
     /// If the server cannot listen on the address.
     pub async fn serve_metrics(&self, endpoint: &MetricsEndpoint) -> io::Result<MetricsServer> {
-        MetricsServer::start(Source::Alone(Rc::clone(self.core())), endpoint).await
+        MetricsServer::start(Source::Single(Rc::clone(self.core())), endpoint).await
     }
 }
 
@@ -96,8 +97,7 @@ impl MetricsServer {
             bind(Rc::clone(&core), |core| UringListener::bind(core, endpoint.address, ListenOptions::new()))
                 .await?;
         let address = listener.local_addr()?;
-        let server =
-            Rc::new(Server { time: UringTime(Rc::clone(&core)), source, patience: endpoint.patience });
+        let server = Rc::new(Server { time: UringTime(Rc::clone(&core)), source, timeout: endpoint.timeout });
         let accepts = core.spawn("metrics", core.queue_now(), server.accept(listener));
         Ok(Self { address, accepts })
     }
@@ -123,14 +123,14 @@ impl fmt::Debug for MetricsServer {
 
 /// The shards whose metrics are served.
 enum Source {
-    Alone(Rc<ShardCore>),
+    Single(Rc<ShardCore>),
     Shards(Shard),
 }
 
 impl Source {
     fn core(&self) -> &Rc<ShardCore> {
         match self {
-            Self::Alone(core) => core,
+            Self::Single(core) => core,
             Self::Shards(shard) => shard.core(),
         }
     }
@@ -139,14 +139,14 @@ impl Source {
 struct Server {
     time: UringTime,
     source: Source,
-    patience: Duration,
+    timeout: Duration,
 }
 
 impl Server {
     async fn accept(self: Rc<Self>, listener: UringListener) {
-        let places = Semaphore::new(CONNECTIONS_MAX);
+        let permits = Semaphore::new(CONNECTIONS_MAX);
         loop {
-            let place = places.acquire(1).await.expect("the semaphore must not be closed");
+            let permit = permits.acquire(1).await.expect("the semaphore must not be closed");
             let Ok((stream, _)) = listener.accept().await else {
                 // For example, the process has no free descriptor. Waiting connections stay in the kernel's queue.
                 self.time.sleep(ACCEPT_PAUSE).await;
@@ -157,13 +157,13 @@ impl Server {
             drop(core.spawn("metrics connection", core.queue_now(), async move {
                 // An error only means that the client did not take the answer in time.
                 let _ = server.serve(stream).await;
-                drop(place);
+                drop(permit);
             }));
         }
     }
 
     async fn serve(&self, stream: UringStream) -> io::Result<()> {
-        let request = self.time.timeout(self.patience, request(&stream)).await;
+        let request = self.time.timeout(self.timeout, request(&stream)).await;
         let (status, body) = match request {
             Err(_) => (Status::RequestTimeout, Body::Sent),
             Ok(None) => return Ok(()),
@@ -196,25 +196,25 @@ impl Server {
             }
             Ok(())
         };
-        self.time.timeout(self.patience, all).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+        self.time.timeout(self.timeout, all).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
     }
 
     async fn metrics(&self) -> String {
-        let told = self.gather(|shard, number| shard.caller().stats_of(number), ShardStats::of).await;
-        let names: Vec<String> = (0..told.len()).map(|number| number.to_string()).collect();
+        let replies = self.gather(|shard, number| shard.caller().stats_of(number), ShardStats::of).await;
+        let names: Vec<String> = (0..replies.len()).map(|number| number.to_string()).collect();
         let mut page = Page::default();
         page.family("up", Kind::Gauge, "Whether the shard answered in time.");
-        for (name, stats) in names.iter().zip(&told) {
+        for (name, stats) in names.iter().zip(&replies) {
             page.sample("up", &label("shard", name), u8::from(stats.is_some()));
         }
-        let shards = names.iter().zip(&told);
+        let shards = names.iter().zip(&replies);
         let shards = shards.filter_map(|(name, stats)| Some((name.as_str(), stats.as_ref()?)));
         page.into_text() + &prometheus_page(shards)
     }
 
     async fn tasks(&self) -> String {
-        let told = self.gather(|shard, number| shard.caller().tasks_of(number), TaskList::of).await;
-        let texts = told.iter().enumerate().map(|(number, tasks)| match tasks {
+        let replies = self.gather(|shard, number| shard.caller().tasks_of(number), TaskList::of).await;
+        let texts = replies.iter().enumerate().map(|(number, tasks)| match tasks {
             Some(tasks) => format!("shard {number}\n{tasks}\n"),
             None => format!("shard {number} did not answer in time\n\n"),
         });
@@ -225,33 +225,33 @@ impl Server {
     async fn gather<T>(
         &self,
         ask: impl Fn(&Shard, usize) -> RemoteCall<T>,
-        look: impl Fn(&ShardCore) -> T,
+        read_local: impl Fn(&ShardCore) -> T,
     ) -> Vec<Option<T>> {
         let shard = match &self.source {
-            Source::Alone(core) => return vec![Some(look(core))],
+            Source::Single(core) => return vec![Some(read_local(core))],
             Source::Shards(shard) => shard,
         };
-        let mut told: Vec<Option<T>> = (0..shard.count()).map(|_| None).collect();
-        let mut asked: Vec<(usize, RemoteCall<T>)> =
+        let mut replies: Vec<Option<T>> = (0..shard.count()).map(|_| None).collect();
+        let mut calls: Vec<(usize, RemoteCall<T>)> =
             (0..shard.count()).map(|number| (number, ask(shard, number))).collect();
         let all = poll_fn(|cx| {
-            asked.retain_mut(|(number, call)| match Pin::new(call).poll(cx) {
+            calls.retain_mut(|(number, call)| match Pin::new(call).poll(cx) {
                 Poll::Ready(outcome) => {
-                    told[*number] = outcome.ok();
+                    replies[*number] = outcome.ok();
                     false
                 }
                 Poll::Pending => true,
             });
-            if asked.is_empty() { Poll::Ready(()) } else { Poll::Pending }
+            if calls.is_empty() { Poll::Ready(()) } else { Poll::Pending }
         });
-        let _ = self.time.timeout(self.patience, all).await;
-        told
+        let _ = self.time.timeout(self.timeout, all).await;
+        replies
     }
 }
 
 /// Reads until the request is complete or refused. Returns `None` if the client disconnects first.
 async fn request(stream: &UringStream) -> Option<Parsed> {
-    let mut came = Vec::new();
+    let mut arrived = Vec::new();
     let mut buf = Vec::with_capacity(HEAD_BYTES_MAX);
     loop {
         let count;
@@ -259,8 +259,8 @@ async fn request(stream: &UringStream) -> Option<Parsed> {
         if count.ok()? == 0 {
             return None;
         }
-        came.extend_from_slice(&buf);
-        match parse(&came) {
+        arrived.extend_from_slice(&buf);
+        match parse(&arrived) {
             Parsed::Incomplete => {}
             parsed => return Some(parsed),
         }

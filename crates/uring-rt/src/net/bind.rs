@@ -10,8 +10,8 @@ use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
 
 /// How long to retry before the address counts as in use.
-const PATIENCE: Duration = Duration::from_secs(1);
-const BETWEEN: Duration = Duration::from_millis(5);
+const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
 /// Calls `bind`, and retries it for a while if the address is in use.
 ///
@@ -23,11 +23,11 @@ pub(crate) async fn bind<T>(
     bind: impl Fn(Rc<ShardCore>) -> io::Result<T>,
 ) -> io::Result<T> {
     let time = UringTime(Rc::clone(&core));
-    let deadline = time.now() + PATIENCE;
+    let deadline = time.now() + RETRY_TIMEOUT;
     loop {
         match bind(Rc::clone(&core)) {
             Err(error) if error.kind() == ErrorKind::AddrInUse && time.now() < deadline => {
-                time.sleep(BETWEEN).await;
+                time.sleep(RETRY_INTERVAL).await;
             }
             done => return done,
         }

@@ -12,7 +12,7 @@ use samestep_local_sync::WaitList;
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TimeProvider};
 
 use super::backoff::Backoff;
-use super::{cancelled, closed, is_passing, shut_down};
+use super::{cancelled, closed, is_transient, shut_down};
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
@@ -90,7 +90,7 @@ impl Datagrams {
         }
     }
 
-    /// Sends a datagram to a Unix socket. `poll` does not report the room of a receiver that is not connected.
+    /// Sends a datagram to a Unix socket. `poll` does not report free buffer space of a receiver that is not connected.
     pub(super) fn send_to_path<B: IoBuf>(
         &self,
         mut buf: B,
@@ -113,15 +113,15 @@ impl Datagrams {
         }
     }
 
-    /// Receives a datagram. `look` reads the sender from the message.
+    /// Receives a datagram. `decode` reads the sender from the message.
     pub(super) fn receive<B: IoBufMut, T>(
         &self,
         mut buf: B,
-        look: fn(&Message) -> io::Result<T>,
+        decode: fn(&Message) -> io::Result<T>,
     ) -> impl Future<Output = BufResult<(usize, T), B>> + use<B, T> {
         let state = Rc::clone(&self.0);
         async move {
-            let received = state.waiters.until(|| state.take(&mut buf, look)).await;
+            let received = state.waiters.until(|| state.take(&mut buf, decode)).await;
             (received, buf)
         }
     }
@@ -135,15 +135,15 @@ impl Datagrams {
         drop(self);
         let ended = state.waiters.until_true(|| state.receive.get().is_none());
         cancelled(&state.core, ended, || state.end_receive()).await;
-        // The rings look the socket up by its number when a send starts, so it stays open until then. If a receiver has
-        // no room, the socket is closed when its last send ends.
+        // The rings look the socket up by its number when a send starts, so it stays open until then. If a receiver is
+        // full, the socket is closed when its last send ends.
         let sent = state.waiters.until_true(|| state.sends.get() == 0);
-        let _ = UringTime(Rc::clone(&state.core)).timeout(SEND_PATIENCE, sent).await;
+        let _ = UringTime(Rc::clone(&state.core)).timeout(SEND_TIMEOUT, sent).await;
     }
 }
 
 impl State {
-    /// Sends by a direct call. Returns the submission if the socket has no room.
+    /// Sends by a direct call. Returns the submission if the send buffer is full.
     fn send_now<B: IoBuf>(&self, prepared: Submission) -> Result<BufResult<usize, B>, Submission> {
         let (count, (buf, _)) = prepared.try_now()?.take::<(B, Box<Message>)>();
         self.core.count_direct_call(buf.bytes_init());
@@ -153,24 +153,24 @@ impl State {
     fn take<B: IoBufMut, T>(
         self: &Rc<Self>,
         buf: &mut B,
-        look: fn(&Message) -> io::Result<T>,
+        decode: fn(&Message) -> io::Result<T>,
     ) -> Option<io::Result<(usize, T)>> {
         let is_idle =
             self.datagram.borrow().is_none() && self.receive.get().is_none() && !self.is_closed.get();
         if is_idle && let Err(error) = self.begin_receive() {
             return Some(Err(error));
         }
-        let came = self.datagram.take();
-        if let Some(came) = came {
-            return Some(came.and_then(|Datagram { bytes, message }| {
-                if message.is_cut() {
+        let datagram = self.datagram.take();
+        if let Some(datagram) = datagram {
+            return Some(datagram.and_then(|Datagram { bytes, message }| {
+                if message.is_truncated() {
                     let message = format!(
                         "a received datagram was dropped, because it has more than {} bytes: the peer must send less",
                         self.bytes_max
                     );
                     return Err(io::Error::new(ErrorKind::InvalidData, message));
                 }
-                let sender = look(&message)?;
+                let sender = decode(&message)?;
                 let count = buf.fill_from(&bytes);
                 self.spare.replace(Some((bytes, message)));
                 Ok((count, sender))
@@ -185,7 +185,7 @@ impl State {
         {
             let (bytes, message) = owned.into_filled_with();
             self.datagram.replace(Some(Ok(Datagram { bytes, message })));
-        } else if !is_passing(-result) {
+        } else if !is_transient(-result) {
             self.datagram.replace(Some(Err(io::Error::from_raw_os_error(-result))));
         }
     }
@@ -250,7 +250,7 @@ impl CompletionHandler for State {
     fn on_completion(self: Rc<Self>, completion: Completion) {
         if completion.tag == TAG_SEND {
             // If the future of the send was dropped before its end, the send is counted here.
-            if completion.owned.is_some() && !completion.was_told {
+            if completion.owned.is_some() && !completion.was_reported {
                 self.sends.set(self.sends.get() - 1);
             }
             if self.is_closed.get() {
@@ -280,4 +280,4 @@ impl Drop for Datagrams {
 const TAG_RECEIVE: Tag = 1;
 const TAG_SEND: Tag = 2;
 /// How long a close waits for sends in flight. Most end at the next turn of the event loop.
-const SEND_PATIENCE: Duration = Duration::from_millis(100);
+const SEND_TIMEOUT: Duration = Duration::from_millis(100);

@@ -15,7 +15,7 @@ use samestep_local_sync::WaitList;
 use samestep_provider_traits::TcpListener;
 
 use super::{
-    ListenOptions, UringStream, address_of, cancelled, closed, is_passing, local_addr, shut_down, socket,
+    ListenOptions, UringStream, address_of, cancelled, closed, is_transient, local_addr, shut_down, socket,
 };
 use crate::base::slots::Key;
 use crate::shard::ShardCore;
@@ -124,11 +124,11 @@ impl State {
         let fd = self.fd.borrow();
         let Some(fd) = fd.as_ref().filter(|_| !self.is_closed.get()) else { return Some(Err(closed())) };
         let has_connection = match self.waited.take() {
-            Some(result @ ..0) if !is_passing(-result) => {
+            Some(result @ ..0) if !is_transient(-result) => {
                 return Some(Err(io::Error::from_raw_os_error(-result)));
             }
             Some(_) => true,
-            None => self.wait.get().is_none() && self.is_worth_a_try(fd),
+            None => self.wait.get().is_none() && self.should_try_accept(fd),
         };
         if has_connection {
             match rustix::net::acceptfrom_with(fd, SocketFlags::CLOEXEC) {
@@ -156,7 +156,7 @@ impl State {
 
     /// Whether to call `accept4` without a wait. A call that finds nothing is expensive: it creates a socket first.
     #[inline]
-    fn is_worth_a_try(&self, fd: &OwnedFd) -> bool {
+    fn should_try_accept(&self, fd: &OwnedFd) -> bool {
         let (streak, parks) = (self.streak.get(), self.core.counters.parks.get());
         // A connection that woke the shard is mostly alone, and the next wait checks that for free.
         let is_alone =
@@ -232,6 +232,6 @@ impl fmt::Debug for UringListener {
 
 /// After this many connections without a wait, more are likely.
 const BURST_MIN: u32 = 16;
-/// An idle shard looks for a second connection after one in this many sleeps, to notice a burst. A prime does not lock
+/// An idle shard checks for a second connection after one in this many sleeps, to notice a burst. A prime does not lock
 /// onto a regular load.
 const PARKS_PER_CHECK: u64 = 7;

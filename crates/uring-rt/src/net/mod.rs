@@ -209,7 +209,7 @@ fn reset_on_close(fd: &OwnedFd) {
 }
 
 /// Whether a failed receive may be started again. These errors say nothing about the connection.
-fn is_passing(number: i32) -> bool {
+fn is_transient(number: i32) -> bool {
     [libc::ECANCELED, libc::EINTR].contains(&number)
 }
 
@@ -217,7 +217,7 @@ fn is_passing(number: i32) -> bool {
 /// may miss a cancellation that arrives while it retries an operation.
 async fn cancelled(core: &Rc<ShardCore>, ended: impl Future<Output = ()>, cancel: impl Fn()) {
     let (time, mut ended) = (UringTime(Rc::clone(core)), pin!(ended));
-    while time.timeout(CANCEL_AGAIN, ended.as_mut()).await.is_err() {
+    while time.timeout(CANCEL_RETRY, ended.as_mut()).await.is_err() {
         cancel();
     }
 }
@@ -232,4 +232,4 @@ fn shut_down() -> io::Error {
     io::Error::other("the operation failed, because its runtime was shut down")
 }
 
-const CANCEL_AGAIN: Duration = Duration::from_millis(10);
+const CANCEL_RETRY: Duration = Duration::from_millis(10);

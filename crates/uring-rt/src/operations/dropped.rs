@@ -10,10 +10,10 @@ use crate::sys::Effect;
 
 impl Drop for OpFuture {
     fn drop(&mut self) {
-        let State::UnderWay(key) = self.state else { return };
+        let State::InFlight(key) = self.state else { return };
         let mut driver = self.core.driver.borrow_mut();
         let mut effects: Vec<Effect> = driver.abandon(key, self.on_drop).into_iter().collect();
-        if let Some(cancelled) = self.place.take().and_then(WaitingRequest::leave) {
+        if let Some(cancelled) = self.queued.take().and_then(WaitingRequest::leave) {
             driver.drop_held(cancelled.whole, cancelled.parts, &mut effects);
         }
         drop(driver);

@@ -21,11 +21,11 @@ pub(crate) struct OpFuture {
     state: State,
     on_drop: OnDrop,
     /// The request at the device's scheduler, if the operation is scheduled.
-    place: Option<WaitingRequest>,
+    queued: Option<WaitingRequest>,
 }
 
 enum State {
-    UnderWay(Key),
+    InFlight(Key),
     /// The driver was shut down, so the operation was not started.
     Refused(Option<Outcome>),
     Over,
@@ -44,10 +44,10 @@ impl OpFuture {
     ) -> Self {
         let started = core.driver.borrow_mut().start(ring, prepared, owner, tag, AwaitMode::Awaited);
         let state = match started {
-            Ok(key) => State::UnderWay(key),
+            Ok(key) => State::InFlight(key),
             Err(Closed(outcome)) => State::Refused(Some(outcome)),
         };
-        Self { core: Rc::clone(core), state, on_drop, place: None }
+        Self { core: Rc::clone(core), state, on_drop, queued: None }
     }
 
     /// Starts a read or write on the poll ring, in parts, see [`Driver::start_polled`](crate::sys::Driver).
@@ -78,13 +78,13 @@ impl OpFuture {
         let mut driver = core.driver.borrow_mut();
         let held = driver.hold(ring, prepared, part_bytes, Some(owner), tag, AwaitMode::Awaited);
         drop(driver);
-        let place = held.as_ref().ok().map(|whole| {
-            let lineage = core.queues.lineage(class.queue);
-            schedule.wait(class, lineage, transfer, part_bytes, *whole)
+        let queued = held.as_ref().ok().map(|whole| {
+            let ancestry = core.queues.ancestry(class.queue);
+            schedule.wait(class, ancestry, transfer, part_bytes, *whole)
         });
         core.devices.start_due(&core.driver);
         let mut op = Self::of(core, held);
-        op.place = place;
+        op.queued = queued;
         op
     }
 
@@ -104,15 +104,15 @@ impl OpFuture {
     /// Creates a future that lets its operation continue if it is dropped.
     fn of(core: &Rc<ShardCore>, started: Result<Key, Closed>) -> Self {
         let state = match started {
-            Ok(key) => State::UnderWay(key),
+            Ok(key) => State::InFlight(key),
             Err(Closed(outcome)) => State::Refused(Some(outcome)),
         };
-        Self { core: Rc::clone(core), state, on_drop: OnDrop::Leave, place: None }
+        Self { core: Rc::clone(core), state, on_drop: OnDrop::Leave, queued: None }
     }
 
     /// The key of the operation while it is in flight.
     pub(crate) fn key(&self) -> Option<Key> {
-        if let State::UnderWay(key) = self.state { Some(key) } else { None }
+        if let State::InFlight(key) = self.state { Some(key) } else { None }
     }
 
     /// Whether the operation was started.
@@ -127,7 +127,7 @@ impl Future for OpFuture {
     #[inline]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
         let outcome = match &mut self.state {
-            State::UnderWay(key) => {
+            State::InFlight(key) => {
                 let key = *key;
                 std::task::ready!(self.core.driver.borrow_mut().poll(key, cx))
             }

@@ -10,7 +10,8 @@ use samestep_provider_traits::{BufResult, IoBuf, IoBufMut};
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::sys::{
-    Completion, CompletionHandler, OnDrop, RingId, Sink, Submission, TAG_UNTOLD, is_ready, unless_to_wait,
+    Completion, CompletionHandler, OnDrop, RingId, Sink, Submission, TAG_IGNORED, is_ready,
+    unless_would_block,
 };
 
 /// A byte stream over a pipe, a terminal or a file. Clones are handles to the same stream. Dropping the last one closes
@@ -47,7 +48,7 @@ impl CompletionHandler for Watched {
 /// Waits until `fd` is ready for one of these `poll` events.
 pub(super) async fn ready(core: &Rc<ShardCore>, fd: &Rc<Watched>, events: i16) -> io::Result<()> {
     let (poll, owner) = (Submission::poll(&**fd, events), Rc::clone(fd) as Rc<dyn CompletionHandler>);
-    OpFuture::start(core, RingId::Main, poll, Some(owner), TAG_UNTOLD, OnDrop::Cancel)
+    OpFuture::start(core, RingId::Main, poll, Some(owner), TAG_IGNORED, OnDrop::Cancel)
         .await
         .result()
         .map(drop)
@@ -70,7 +71,7 @@ impl UringPipe {
     }
 
     /// Waits for bytes, and reads as many as are available into the front of `buf`. Returns their number. 0 means that
-    /// the stream has ended, or that `buf` has no room.
+    /// the stream has ended, or that `buf` has no capacity.
     pub async fn read<B: IoBufMut>(&self, mut buf: B) -> BufResult<usize, B> {
         let count = self.end.transfer(libc::POLLIN, |fd| Sink::over(&mut buf, |sink| sink.read(fd))).await;
         (count, buf)
@@ -83,7 +84,8 @@ impl UringPipe {
     /// [`BrokenPipe`](ErrorKind::BrokenPipe) if the reading end is closed.
     pub async fn write<B: IoBuf>(&self, buf: B) -> BufResult<usize, B> {
         let bytes = &buf.as_bytes()[..buf.bytes_init().min(self.end.write_bytes_max)];
-        let count = self.end.transfer(libc::POLLOUT, |fd| unless_to_wait(rustix::io::write(fd, bytes))).await;
+        let count =
+            self.end.transfer(libc::POLLOUT, |fd| unless_would_block(rustix::io::write(fd, bytes))).await;
         (count, buf)
     }
 
@@ -117,7 +119,8 @@ impl End {
     ) -> io::Result<usize> {
         let mut is_to_try = self.core.may_call_directly();
         loop {
-            // Several tasks can wait for the same bytes or the same room, and the first of them may have taken all.
+            // Several tasks can wait for the same bytes or the same free space, and the first of them may have taken
+            // all.
             if is_to_try
                 && (!self.is_blocking || is_ready(self.fd.as_raw_fd(), events))
                 && let Some(count) = call(&self.fd.0)

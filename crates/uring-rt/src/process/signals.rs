@@ -52,24 +52,24 @@ impl Signal {
 pub struct UringSignals {
     core: Rc<ShardCore>,
     /// Becomes readable when a signal arrives.
-    news: Rc<Watched>,
-    /// The other end of `news`. If no end were open, `news` would be readable without a signal.
-    teller: UnixStream,
+    reader: Rc<Watched>,
+    /// The other end of `reader`. If no end were open, `reader` would be readable without a signal.
+    writer: UnixStream,
     caught: Vec<Caught>,
 }
 
 struct Caught {
     signal: Signal,
-    has_come: Arc<AtomicBool>,
+    is_pending: Arc<AtomicBool>,
     actions: [SigId; 2],
 }
 
 impl UringSignals {
     pub(super) fn new(core: &Rc<ShardCore>, signals: &[Signal]) -> io::Result<Self> {
-        let (news, teller) = UnixStream::pair()?;
-        news.set_nonblocking(true)?;
-        let news = Rc::new(Watched(news.into()));
-        let mut this = Self { core: Rc::clone(core), news, teller, caught: Vec::new() };
+        let (reader, writer) = UnixStream::pair()?;
+        reader.set_nonblocking(true)?;
+        let reader = Rc::new(Watched(reader.into()));
+        let mut this = Self { core: Rc::clone(core), reader, writer, caught: Vec::new() };
         for signal in signals {
             if signal_hook::consts::FORBIDDEN.contains(&signal.0) || !(1..=64).contains(&signal.0) {
                 let message = format!(
@@ -78,12 +78,12 @@ impl UringSignals {
                 );
                 return Err(io::Error::new(io::ErrorKind::InvalidInput, message));
             }
-            let has_come = Arc::new(AtomicBool::new(false));
+            let is_pending = Arc::new(AtomicBool::new(false));
             // The flag comes first, so that it is set when the socket becomes readable.
-            let flag = signal_hook::flag::register(signal.0, Arc::clone(&has_come))?;
-            let told = pipe::register(signal.0, this.teller.try_clone()?);
-            let told = told.inspect_err(|_| _ = unregister(flag))?;
-            this.caught.push(Caught { signal: *signal, has_come, actions: [flag, told] });
+            let flag = signal_hook::flag::register(signal.0, Arc::clone(&is_pending))?;
+            let action = pipe::register(signal.0, this.writer.try_clone()?);
+            let action = action.inspect_err(|_| _ = unregister(flag))?;
+            this.caught.push(Caught { signal: *signal, is_pending, actions: [flag, action] });
         }
         Ok(this)
     }
@@ -94,15 +94,16 @@ impl UringSignals {
         poll_fn(|cx| budget::poll_spend(cx)).await;
         loop {
             // Empties the socket before it reads the flags, so that it misses no signal.
-            while rustix::io::read(&self.news.0, &mut [0; 64]).is_ok_and(|count| count > 0) {}
-            let came = self.caught.iter().position(|caught| caught.has_come.swap(false, Ordering::AcqRel));
-            if let Some(index) = came {
+            while rustix::io::read(&self.reader.0, &mut [0; 64]).is_ok_and(|count| count > 0) {}
+            let pending =
+                self.caught.iter().position(|caught| caught.is_pending.swap(false, Ordering::AcqRel));
+            if let Some(index) = pending {
                 // The next call checks this signal last, so that a frequent one does not hide the others.
                 let signal = self.caught[index].signal;
                 self.caught.rotate_left(index + 1);
                 return signal;
             }
-            ready(&self.core, &self.news, libc::POLLIN)
+            ready(&self.core, &self.reader, libc::POLLIN)
                 .await
                 .expect("polling the signal socket must not fail while the runtime is open");
         }

@@ -9,13 +9,13 @@ use crate::error::StartError;
 
 /// Explains `source`, an error from creating a ring, by the settings of this machine.
 pub(crate) fn explain(source: io::Error) -> StartError {
-    let clues = Clues {
+    let settings = HostSettings {
         disabled: fs::read_to_string("/proc/sys/kernel/io_uring_disabled").unwrap_or_default(),
         status: fs::read_to_string("/proc/self/status").unwrap_or_default(),
         release: release(),
         memlock_bytes: getrlimit(Resource::Memlock).current,
     };
-    clues.explain(source)
+    settings.explain(source)
 }
 
 /// Returns an error if the kernel lacks operations that the oldest supported kernel has.
@@ -34,7 +34,7 @@ pub(crate) fn release() -> String {
 }
 
 /// The settings of the machine and the process that can explain an error.
-struct Clues {
+struct HostSettings {
     /// `/proc/sys/kernel/io_uring_disabled`.
     disabled: String,
     /// `/proc/self/status`.
@@ -43,7 +43,7 @@ struct Clues {
     memlock_bytes: Option<u64>,
 }
 
-impl Clues {
+impl HostSettings {
     fn explain(self, source: io::Error) -> StartError {
         match source.raw_os_error() {
             Some(libc::EPERM | libc::EACCES | libc::ENOSYS) => self.explain_denial(source),
@@ -101,17 +101,17 @@ const CAP_IPC_LOCK: u64 = 1 << 14;
 mod tests {
     use std::io;
 
-    use super::{Clues, StartError};
+    use super::{HostSettings, StartError};
 
     /// Returns the message for this error number on a machine with these settings.
     fn explained(errno: i32, disabled: &str, seccomp: &str, memlock_bytes: Option<u64>) -> String {
-        let clues = Clues {
+        let settings = HostSettings {
             disabled: disabled.into(),
             status: format!("Name:\tx\nSeccomp:\t{seccomp}\nSeccomp_filters:\t1\n"),
             release: "5.10.0-amd64".into(),
             memlock_bytes,
         };
-        clues.explain(io::Error::from_raw_os_error(errno)).to_string()
+        settings.explain(io::Error::from_raw_os_error(errno)).to_string()
     }
 
     #[test]
@@ -119,8 +119,8 @@ mod tests {
         for (release, is_too_old) in [("5.19.0", true), ("6.0.12", true), ("6.1.0-9", false), ("10.0", false)]
         {
             let (disabled, status) = Default::default();
-            let clues = Clues { disabled, status, release: release.into(), memlock_bytes: None };
-            let error = clues.explain(io::Error::from_raw_os_error(libc::EINVAL));
+            let settings = HostSettings { disabled, status, release: release.into(), memlock_bytes: None };
+            let error = settings.explain(io::Error::from_raw_os_error(libc::EINVAL));
             assert_eq!(matches!(error, StartError::TooOld { .. }), is_too_old, "{release}: {error}");
         }
     }

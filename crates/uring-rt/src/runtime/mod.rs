@@ -37,9 +37,28 @@ use crate::sys::{Arena, DmaBuffer, Driver, Heartbeat, KernelRing, Remote, Ring, 
 /// cancels all operations and waits for the last completion of each. Only then does it free the memory that the kernel
 /// might have written to. If some operations do not complete, it leaks that memory and prints a message to stderr.
 /// [`Self::shutdown`] returns a typed error instead.
+///
+/// # Example
+///
+/// ```
+/// use std::time::Duration;
+///
+/// use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
+/// use samestep_uring_rt::{DriverChoice, Runtime};
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let world = runtime.providers(".", 7)?;
+/// let answer = runtime.block_on(async {
+///     world.time().sleep(Duration::from_millis(1)).await;
+///     world.task().spawn("answer", async { 42 }).await
+/// })?;
+/// assert_eq!(answer, 42);
+/// runtime.shutdown()?;
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 pub struct Runtime {
     core: Rc<ShardCore>,
-    patience: Duration,
+    shutdown_timeout: Duration,
     /// Stops when the runtime is dropped.
     _watcher: Option<Watcher>,
 }
@@ -184,7 +203,7 @@ impl Runtime {
         main: Box<dyn Ring>,
         latency: Option<Box<dyn Ring>>,
         polling: Devices,
-        patience: Duration,
+        timeout: Duration,
     ) -> Self {
         let with_arena = |ring| (RingHandle::from(ring), Arena::new(64, 4).unwrap());
         let driver = Driver::new(with_arena(main), latency.map(with_arena)).unwrap();
@@ -203,7 +222,7 @@ impl Runtime {
         let remote = Arc::new(Remote::new().unwrap());
         let core = ShardCore::new(driver, remote, info, polling, dma, Some(2000), Duration::ZERO).unwrap();
         core.forbid_direct_calls();
-        Self { core, patience, _watcher: None }
+        Self { core, shutdown_timeout: timeout, _watcher: None }
     }
 
     pub(crate) fn core(&self) -> &Rc<ShardCore> {
@@ -217,13 +236,13 @@ impl Runtime {
     /// [`ShutdownError::StillInFlight`] if operations did not complete within [`RuntimeBuilder::shutdown_patience`].
     /// [`ShutdownError::Forked`] if the runtime belongs to the parent process.
     pub fn shutdown(self) -> Result<(), ShutdownError> {
-        self.core.shut_down(self.patience)
+        self.core.shut_down(self.shutdown_timeout)
     }
 }
 
 impl Drop for Runtime {
     fn drop(&mut self) {
-        if let Err(error) = self.core.shut_down(self.patience) {
+        if let Err(error) = self.core.shut_down(self.shutdown_timeout) {
             eprintln!("samestep-uring-rt: {error}");
         }
     }
@@ -292,7 +311,7 @@ impl RuntimeBuilder {
     /// Sets how long an idle shard spins before it sleeps. Default: zero, no spinning. Spinning saves the waking thread
     /// a system call. If most idle times are longer than `at_most`, the shard sleeps at once.
     ///
-    /// Use this only if each shard has a processor of its own. Spinning is disabled if the control group's CPU quota is
+    /// Use this only if each shard has a processor of its own. Spinning is disabled if the cgroup's CPU quota is
     /// less than the full time of the processors that the process may use. [`RuntimeInfo::choices`] shows whether it is
     /// disabled.
     pub fn spin_before_park(self, at_most: Duration) -> Self {
@@ -377,8 +396,9 @@ impl RuntimeBuilder {
 
     /// Sets how long a shutdown waits for the next operation to complete. After that time, it leaks the buffers of the
     /// remaining operations. Default: 30 s. The time is approximate.
-    pub fn shutdown_patience(self, patience: Duration) -> Self {
-        Self { shutdown_patience: patience, ..self }
+    #[doc(alias = "shutdown_timeout")]
+    pub fn shutdown_patience(self, timeout: Duration) -> Self {
+        Self { shutdown_patience: timeout, ..self }
     }
 
     /// Creates the runtime on this thread.
@@ -388,7 +408,7 @@ impl RuntimeBuilder {
     /// [`StartError`], if the driver is not available, the [placement](Self::placement) is not valid, or there is no
     /// memory for the [receive buffers](Self::receive_buffers). The error has the reason and the remedy.
     pub fn build(self) -> Result<Runtime, StartError> {
-        let cpu = self.seats(1)?.pop().flatten();
+        let cpu = self.cpus(1)?.pop().flatten();
         self.build_on(cpu)
     }
 
@@ -398,7 +418,7 @@ impl RuntimeBuilder {
     }
 
     /// The processors for `count` shards.
-    pub(crate) fn seats(&self, count: usize) -> Result<Vec<Option<u32>>, StartError> {
+    pub(crate) fn cpus(&self, count: usize) -> Result<Vec<Option<u32>>, StartError> {
         if self.placement == Placement::Unbound {
             return Ok(vec![None; count]);
         }
@@ -458,17 +478,17 @@ impl RuntimeBuilder {
         }
         let watcher = match self.stalls {
             Some(detection) => {
-                let pulse = Heartbeat::new(detection.signal_number())
+                let heartbeat = Heartbeat::new(detection.signal_number())
                     .map_err(refused("set up the signal of the stall detection"))?;
-                core.watch(&pulse);
+                core.watch(&heartbeat);
                 Some(
-                    Watcher::start(pulse, detection)
+                    Watcher::start(heartbeat, detection)
                         .map_err(refused("start the thread of the stall detection"))?,
                 )
             }
             None => None,
         };
-        Ok(Runtime { core, patience: self.shutdown_patience, _watcher: watcher })
+        Ok(Runtime { core, shutdown_timeout: self.shutdown_patience, _watcher: watcher })
     }
 
     /// Pins this thread to `cpu`, if there is one. Returns how long to spin before sleep, and why.
@@ -498,7 +518,7 @@ impl RuntimeBuilder {
         let unused = |reason| (Duration::ZERO, Choice::unused(Feature::SpinBeforePark, reason));
         match quota {
             Some(quota) if quota.is_less_than(cpus) => {
-                unused("the control group has a cpu quota, which spinning would use up")
+                unused("the cgroup has a cpu quota, which spinning would use up")
             }
             _ => (
                 self.spin_before_park,
@@ -513,7 +533,7 @@ impl RuntimeBuilder {
         loop {
             match self.ring_driver_of(entries, remote) {
                 // The kernel unlocks the memory of a closed ring with a delay.
-                Err(StartError::NoLockedMemory { .. }) if waited < UNLOCK_PATIENCE => {
+                Err(StartError::NoLockedMemory { .. }) if waited < UNLOCK_TIMEOUT => {
                     #[expect(
                         clippy::disallowed_methods,
                         reason = "the thread may block, as it runs no shard yet"
@@ -523,7 +543,7 @@ impl RuntimeBuilder {
                 }
                 Err(StartError::NoLockedMemory { .. }) if entries > RING_ENTRIES_MIN => {
                     // This holds for the rings of the last attempt, too.
-                    (entries, waited) = (entries / 2, UNLOCK_PATIENCE / 2);
+                    (entries, waited) = (entries / 2, UNLOCK_TIMEOUT / 2);
                 }
                 done => return done,
             }
@@ -539,7 +559,7 @@ impl RuntimeBuilder {
         let mode = self.task_run;
         let mut main = KernelRing::new(entries, mode, &mut choices).map_err(diagnose::explain)?;
         diagnose::check_operations(main.missing(&mut choices))?;
-        choices.push(main.reach_by(Arc::clone(remote)));
+        choices.push(main.enable_message_wakes(Arc::clone(remote)));
         let limit = main.limit_workers(self.workers_max.max(1));
         let workers_max = limit.is_used().then_some(self.workers_max.max(1));
         choices.push(limit);
@@ -609,7 +629,7 @@ impl RuntimeBuilder {
 }
 
 /// How long a new ring waits until the memory of closed rings is unlocked.
-const UNLOCK_PATIENCE: Duration = Duration::from_millis(200);
+const UNLOCK_TIMEOUT: Duration = Duration::from_millis(200);
 const UNLOCK_STEP: Duration = Duration::from_millis(2);
 /// The smallest ring that is tried.
 const RING_ENTRIES_MIN: u32 = 8;
@@ -620,7 +640,7 @@ mod tests {
 
     use super::{Quota, Runtime, placement};
 
-    /// Spinning would use up the quota of the control group, and then its shards would be throttled.
+    /// Spinning would use up the quota of the cgroup, and then its shards would be throttled.
     #[test]
     fn spinning_is_disabled_under_a_cpu_quota() {
         let builder = Runtime::builder().spin_before_park(Duration::from_micros(50));

@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::base::affinity::unpinned;
 use crate::base::clock::monotonic;
 use crate::runtime::proc_maps::Maps;
-use crate::sys::{Heartbeat, Moment, default_signal};
+use crate::sys::{Heartbeat, StallSample, default_signal};
 
 /// Settings for the detection of stalls. The event loop of a shard stalls while a task computes or blocks in a system
 /// call without yielding.
@@ -48,14 +48,14 @@ impl StallDetection {
         }
     }
 
-    /// Passes reports to `tell` instead of printing them. `tell` runs on the thread that checks for stalls: until
-    /// `tell` returns, no stall is detected, and the runtime's shutdown waits.
-    pub fn on_stall(self, tell: impl Fn(&StallReport) + Send + Sync + 'static) -> Self {
+    /// Passes reports to `callback` instead of printing them. `callback` runs on the thread that checks for stalls:
+    /// until `callback` returns, no stall is detected, and the runtime's shutdown waits.
+    pub fn on_stall(self, callback: impl Fn(&StallReport) + Send + Sync + 'static) -> Self {
         // Called only on the watching thread, so that a panic cannot unwind into the owner of the builder.
-        let tell = AssertUnwindSafe(tell);
+        let callback = AssertUnwindSafe(callback);
         let on_stall = move |report: &StallReport| {
-            let AssertUnwindSafe(tell) = &tell;
-            tell(report);
+            let AssertUnwindSafe(callback) = &callback;
+            callback(report);
         };
         Self { on_stall: Arc::new(on_stall), ..self }
     }
@@ -165,12 +165,12 @@ struct Stop {
 
 impl Watcher {
     /// Starts to watch a shard of this thread.
-    pub(crate) fn start(pulse: Arc<Heartbeat>, detection: StallDetection) -> io::Result<Self> {
+    pub(crate) fn start(heartbeat: Arc<Heartbeat>, detection: StallDetection) -> io::Result<Self> {
         #[expect(clippy::disallowed_methods, reason = "the name appears only in reports for people")]
         let shard = thread::current().name().unwrap_or("a shard").to_owned();
         let stop = Arc::new(Stop::default());
         let thread = thread::Builder::new().name("uring-rt stalls".into());
-        let watch = Watch { pulse, shard, stop: Arc::clone(&stop), detection };
+        let watch = Watch { heartbeat, shard, stop: Arc::clone(&stop), detection };
         #[expect(
             clippy::disallowed_methods,
             reason = "a blocked shard can be observed only from another thread"
@@ -199,7 +199,7 @@ impl Stop {
 }
 
 struct Watch {
-    pulse: Arc<Heartbeat>,
+    heartbeat: Arc<Heartbeat>,
     shard: String,
     stop: Arc<Stop>,
     detection: StallDetection,
@@ -208,43 +208,43 @@ struct Watch {
 impl Watch {
     fn run(&self) {
         let bound = self.detection.longer_than;
-        let mut vigil = Vigil::new(bound, self.detection.reports_per_minute);
+        let mut detector = StallDetector::new(bound, self.detection.reports_per_minute);
         while !self.stop.wait(bound / 2) {
-            let found = vigil.look(monotonic(), self.pulse.turns());
-            if matches!(found, Some(Finding { is_new: true, .. })) {
-                self.pulse.count_stall();
+            let found = detector.check(monotonic(), self.heartbeat.turns());
+            if matches!(found, Some(Stall { is_new: true, .. })) {
+                self.heartbeat.count_stall();
             }
-            if let Some(Finding { lasts, report: Some(suppressed), .. }) = found {
-                let Moment { task, frames } = self.ask();
+            if let Some(Stall { lasts, report: Some(suppressed), .. }) = found {
+                let StallSample { task, frames } = self.request_sample();
                 let (shard, stack) = (self.shard.clone(), resolve(&frames));
                 (self.detection.on_stall)(&StallReport { shard, lasts, task, stack, suppressed });
             }
         }
     }
 
-    fn ask(&self) -> Moment {
-        self.pulse.ask(self.detection.signal);
+    fn request_sample(&self) -> StallSample {
+        self.heartbeat.request_sample(self.detection.signal);
         for _ in 0..ANSWER_WAITS_MAX {
-            if let Some(moment) = self.pulse.answer() {
-                return moment;
+            if let Some(sample) = self.heartbeat.take_sample() {
+                return sample;
             }
             if self.stop.wait(ANSWER_WAIT) {
                 break;
             }
         }
-        Moment::default()
+        StallSample::default()
     }
 }
 
 /// Decides when a loop has stalled, and whether to report it. It has no clock of its own.
 #[derive(Debug)]
-struct Vigil {
+struct StallDetector {
     bound: Duration,
     reports_per_minute: u32,
     /// The last number of turns, and when it was first seen.
     seen: Option<(u64, Duration)>,
     /// The stall is reported when it has lasted this long. The time doubles with each report.
-    tell_after: Duration,
+    report_after: Duration,
     /// The start of the current minute, and the number of reports in it.
     minute: (Duration, u32),
     suppressed: u64,
@@ -252,7 +252,7 @@ struct Vigil {
 
 /// A stall that was found.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Finding {
+struct Stall {
     lasts: Duration,
     /// Whether this stall was not found before.
     is_new: bool,
@@ -260,15 +260,15 @@ struct Finding {
     report: Option<u64>,
 }
 
-impl Vigil {
+impl StallDetector {
     fn new(bound: Duration, reports_per_minute: u32) -> Self {
         let (seen, minute) = (None, (Duration::ZERO, 0));
-        Self { bound, reports_per_minute, seen, tell_after: bound, minute, suppressed: 0 }
+        Self { bound, reports_per_minute, seen, report_after: bound, minute, suppressed: 0 }
     }
 
     /// Checks the number of turns of the loop, which is `None` while it sleeps. A stall is reported when it has lasted
     /// longer than the bound, and again each time its length has doubled.
-    fn look(&mut self, now: Duration, turns: Option<u64>) -> Option<Finding> {
+    fn check(&mut self, now: Duration, turns: Option<u64>) -> Option<Stall> {
         let Some(turns) = turns else {
             self.seen = None;
             return None;
@@ -277,25 +277,25 @@ impl Vigil {
             Some((seen, since)) if seen == turns => since,
             _ => {
                 self.seen = Some((turns, now));
-                self.tell_after = self.bound;
+                self.report_after = self.bound;
                 return None;
             }
         };
         let lasts = now.saturating_sub(since);
-        if lasts < self.tell_after {
+        if lasts < self.report_after {
             return None;
         }
-        let is_new = self.tell_after == self.bound;
-        self.tell_after = lasts.saturating_mul(2);
+        let is_new = self.report_after == self.bound;
+        self.report_after = lasts.saturating_mul(2);
         if now.saturating_sub(self.minute.0) >= MINUTE {
             self.minute = (now, 0);
         }
         if self.minute.1 >= self.reports_per_minute {
             self.suppressed += 1;
-            return Some(Finding { lasts, is_new, report: None });
+            return Some(Stall { lasts, is_new, report: None });
         }
         self.minute.1 += 1;
-        Some(Finding { lasts, is_new, report: Some(std::mem::take(&mut self.suppressed)) })
+        Some(Stall { lasts, is_new, report: Some(std::mem::take(&mut self.suppressed)) })
     }
 }
 
@@ -342,7 +342,7 @@ mod tests {
     use samestep_provider_traits::Providers;
     use samestep_test_support::wait_until;
 
-    use super::{Finding, Heartbeat, StallDetection, Vigil};
+    use super::{Heartbeat, Stall, StallDetection, StallDetector};
     use crate::{DriverChoice, Runtime};
 
     const fn ms(ms: u64) -> Duration {
@@ -352,11 +352,13 @@ mod tests {
     /// Returns the times at which a stall is found, and its length then. The loop is checked every 5 ms, with a bound
     /// of 10 ms.
     fn found(turns: impl Fn(u64) -> Option<u64>) -> Vec<(u64, u128, bool)> {
-        let mut vigil = Vigil::new(ms(10), 100);
-        let look = |at| {
-            vigil.look(ms(at), turns(at)).map(|Finding { lasts, is_new, .. }| (at, lasts.as_millis(), is_new))
+        let mut detector = StallDetector::new(ms(10), 100);
+        let check = |at| {
+            detector
+                .check(ms(at), turns(at))
+                .map(|Stall { lasts, is_new, .. }| (at, lasts.as_millis(), is_new))
         };
-        (0..=100).step_by(5).filter_map(look).collect()
+        (0..=100).step_by(5).filter_map(check).collect()
     }
 
     /// The detector finds no stall while it gets no number of turns; see the next test.
@@ -364,17 +366,17 @@ mod tests {
     fn a_shard_reports_turns_only_while_it_runs_and_is_awake() {
         let runtime = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
         let world = runtime.providers(".", 1).unwrap();
-        let pulse = Heartbeat::new(StallDetection::longer_than(ms(10)).signal_number()).unwrap();
-        runtime.core().watch(&pulse);
-        assert_eq!(pulse.turns(), None);
+        let heartbeat = Heartbeat::new(StallDetection::longer_than(ms(10)).signal_number()).unwrap();
+        runtime.core().watch(&heartbeat);
+        assert_eq!(heartbeat.turns(), None);
         runtime.block_on(async {
-            assert!(pulse.turns().is_some());
-            let watched = std::sync::Arc::clone(&pulse);
+            assert!(heartbeat.turns().is_some());
+            let watched = std::sync::Arc::clone(&heartbeat);
             let watch = move || wait_until("the shard sleeps", || watched.turns().is_none());
             world.task().run_blocking(watch).await.unwrap();
-            assert!(pulse.turns().is_some());
+            assert!(heartbeat.turns().is_some());
         });
-        assert_eq!(pulse.turns(), None);
+        assert_eq!(heartbeat.turns(), None);
     }
 
     #[test]
@@ -405,12 +407,12 @@ mod tests {
 
     #[test]
     fn excess_reports_are_suppressed_and_counted() {
-        let mut vigil = Vigil::new(ms(10), 2);
+        let mut detector = StallDetector::new(ms(10), 2);
         let mut reports = Vec::new();
         // A stall of 10 ms every 20 ms, for longer than a minute.
         for stall in 0..3100 {
-            assert_eq!(vigil.look(ms(stall * 20), Some(stall)), None);
-            let finding = vigil.look(ms(stall * 20 + 10), Some(stall)).unwrap();
+            assert_eq!(detector.check(ms(stall * 20), Some(stall)), None);
+            let finding = detector.check(ms(stall * 20 + 10), Some(stall)).unwrap();
             assert!(finding.is_new);
             reports.extend(finding.report.map(|suppressed| (stall, suppressed)));
         }

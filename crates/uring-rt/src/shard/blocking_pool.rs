@@ -1,4 +1,4 @@
-//! Threads for calls that block because io_uring lacks them: name look-ups, directories, locks.
+//! Threads for calls that block because io_uring lacks them: name lookups, directories, locks.
 
 use std::any::Any;
 use std::collections::VecDeque;
@@ -34,7 +34,7 @@ struct State {
 type Job = Box<dyn FnOnce() + Send>;
 
 /// Passes the output of a job from its thread to its future.
-struct Desk<T> {
+struct Oneshot<T> {
     output: Option<Result<T, Box<dyn Any + Send>>>,
     waker: Option<Waker>,
 }
@@ -56,25 +56,25 @@ impl BlockingPool {
         job: J,
     ) -> impl Future<Output = io::Result<T>> + use<T, J> {
         let shared = Arc::clone(&self.0);
-        let desk = Arc::new(Mutex::new(Desk { output: None, waker: None }));
+        let oneshot = Arc::new(Mutex::new(Oneshot { output: None, waker: None }));
         let mut job: Option<Job> = Some(Box::new({
-            let desk = Arc::clone(&desk);
+            let oneshot = Arc::clone(&oneshot);
             move || {
                 let output = catch_unwind(AssertUnwindSafe(job));
                 let waker = {
-                    let mut desk = lock(&desk);
-                    desk.output = Some(output);
-                    desk.waker.take()
+                    let mut oneshot = lock(&oneshot);
+                    oneshot.output = Some(output);
+                    oneshot.waker.take()
                 };
                 waker.into_iter().for_each(Waker::wake);
             }
         }));
         poll_fn(move |cx| {
-            lock(&desk).waker = Some(cx.waker().clone());
+            lock(&oneshot).waker = Some(cx.waker().clone());
             if let Some(job) = job.take() {
                 shared.submit(job)?;
             }
-            let output = lock(&desk).output.take();
+            let output = lock(&oneshot).output.take();
             match output {
                 None => {
                     WaitsOn::BlockingPool.note(cx.waker());
@@ -198,7 +198,7 @@ mod tests {
     use super::BlockingPool;
 
     /// A host whose name servers do not answer can keep all threads busy. Callers give up and try again meanwhile.
-    /// Their old look-ups must not delay those of other names.
+    /// Their old lookups must not delay those of other names.
     #[test]
     fn cancelled_lookup_is_skipped() {
         let (pool, runs) = (BlockingPool::new(1), Arc::new(AtomicU32::new(0)));

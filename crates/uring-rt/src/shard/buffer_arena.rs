@@ -10,18 +10,18 @@ use rustix::process::{Resource, getrlimit};
 use crate::base::arena_info::{ArenaInfo, HugePages, Registration};
 use crate::base::features::{Choice, Feature};
 use crate::shard::ShardCore;
-use crate::sys::{DmaArena, DmaBuffer, Driver, Registered, Spares};
+use crate::sys::{DmaArena, DmaBuffer, Driver, Registered, SpareBuffers};
 
 /// The arena of a shard, and the buffers of the heap that replace it.
 pub(crate) struct Dma {
     wanted_bytes: usize,
     huge_pages: HugePages,
-    made: RefCell<Option<Made>>,
-    heap: Rc<Spares>,
+    created: RefCell<Option<CreatedArena>>,
+    heap: Rc<SpareBuffers>,
     from_heap: Cell<u64>,
 }
 
-struct Made {
+struct CreatedArena {
     /// `None` if the builder disabled the arena, or memory ran out.
     arena: Option<Rc<DmaArena>>,
     registration: Registration,
@@ -30,16 +30,16 @@ struct Made {
 
 impl Dma {
     pub(crate) fn new(wanted_bytes: usize, huge_pages: HugePages) -> Self {
-        let (made, heap, from_heap) = Default::default();
-        Self { wanted_bytes, huge_pages, made, heap, from_heap }
+        let (created, heap, from_heap) = Default::default();
+        Self { wanted_bytes, huge_pages, created, heap, from_heap }
     }
 
     /// The source of buffers on the heap.
-    pub(crate) fn heap(&self) -> &Rc<Spares> {
+    pub(crate) fn heap(&self) -> &Rc<SpareBuffers> {
         &self.heap
     }
 
-    /// Returns a buffer from the arena, or from the heap if the arena has no room. The first call creates the arena.
+    /// Returns a buffer from the arena, or from the heap if the arena is full. The first call creates the arena.
     fn alloc(&self, driver: &RefCell<Driver>, len: usize) -> DmaBuffer {
         self.alloc_in_arena(driver, len).unwrap_or_else(|| self.heap.take(len, ALIGNMENT_BYTES))
     }
@@ -52,11 +52,11 @@ impl Dma {
         }
     }
 
-    /// Returns `None`, and counts a buffer of the heap, if the arena has no room.
+    /// Returns `None`, and counts a buffer of the heap, if the arena is full.
     fn alloc_in_arena(&self, driver: &RefCell<Driver>, len: usize) -> Option<DmaBuffer> {
-        let mut made = self.made.borrow_mut();
-        let made = made.get_or_insert_with(|| self.make(&mut driver.borrow_mut()));
-        let taken = made.arena.as_ref().filter(|_| len > 0).and_then(|arena| arena.take(len));
+        let mut created = self.created.borrow_mut();
+        let created = created.get_or_insert_with(|| self.make(&mut driver.borrow_mut()));
+        let taken = created.arena.as_ref().filter(|_| len > 0).and_then(|arena| arena.take(len));
         if taken.is_none() {
             self.from_heap.set(self.from_heap.get() + 1);
         }
@@ -65,9 +65,9 @@ impl Dma {
 
     /// Creates the largest arena that the kernel registers: the wanted size, or a half of it, a quarter, and so on. If
     /// the kernel registers none, creates an unregistered arena.
-    fn make(&self, driver: &mut Driver) -> Made {
+    fn make(&self, driver: &mut Driver) -> CreatedArena {
         let memlock_bytes = getrlimit(Resource::Memlock).current;
-        let without = |registration| Made { arena: None, registration, memlock_bytes };
+        let without = |registration| CreatedArena { arena: None, registration, memlock_bytes };
         if self.wanted_bytes == 0 {
             return without(Registration::SwitchedOff);
         }
@@ -92,20 +92,20 @@ impl Dma {
             // An unregistered arena need not be locked, and so has the wanted size.
             let unlocked = || DmaArena::new(self.wanted_bytes, self.huge_pages).ok();
             let arena = if registration.is_used() { Some(arena) } else { unlocked() };
-            return Made { arena, registration, memlock_bytes };
+            return CreatedArena { arena, registration, memlock_bytes };
         }
     }
 
     pub(crate) fn info(&self) -> ArenaInfo {
-        let made = self.made.borrow();
-        let made = made.as_ref();
-        let arena = made.and_then(|made| made.arena.as_ref());
+        let created = self.created.borrow();
+        let created = created.as_ref();
+        let arena = created.and_then(|created| created.arena.as_ref());
         ArenaInfo {
             wanted_bytes: self.wanted_bytes,
             bytes: arena.map_or(0, |arena| arena.bytes()),
-            registration: made.map_or(Registration::NotAsked, |made| made.registration),
+            registration: created.map_or(Registration::NotAsked, |created| created.registration),
             huge_pages: arena.map_or(HugePages::None, |arena| arena.huge_pages()),
-            memlock_bytes: made.and_then(|made| made.memlock_bytes),
+            memlock_bytes: created.and_then(|created| created.memlock_bytes),
         }
     }
 
@@ -137,8 +137,8 @@ impl Dma {
     /// Returns the number of operations on the registered arena, the number of buffers that came from the heap, and the
     /// bytes of the arena that are allocated now.
     pub(crate) fn counters(&self) -> (u64, u64, u64) {
-        let made = self.made.borrow();
-        let arena = made.as_ref().and_then(|made| made.arena.as_ref());
+        let created = self.created.borrow();
+        let arena = created.as_ref().and_then(|created| created.arena.as_ref());
         let operations = arena.map_or(0, |arena| arena.operations());
         (operations, self.from_heap.get(), arena.map_or(0, |arena| arena.bytes_taken() as u64))
     }

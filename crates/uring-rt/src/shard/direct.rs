@@ -16,7 +16,7 @@ impl ShardCore {
     /// Records an operation that a direct call has completed, and the bytes that it copied.
     #[inline]
     pub(crate) fn count_direct_call(&self, bytes: usize) {
-        Counters::count(&self.counters.at_once, 1);
+        Counters::count(&self.counters.direct_calls, 1);
         budget::spend_bytes(bytes);
     }
 
@@ -52,7 +52,7 @@ impl ShardCore {
         for _ in 0..TURNS_MAX {
             let mut driver = self.driver.borrow_mut();
             if driver.has_urgent_events() {
-                self.attention.set(PreemptReason::Preempted);
+                self.preempt_flags.set(PreemptReason::Preempted);
             }
             let turned = driver.turn(Wait::No, &mut effects);
             drop(driver);

@@ -8,13 +8,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// Identifies a value that each shard may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct ResidentId(u64);
+pub(crate) struct LocalId(u64);
 
 /// The values of one shard. They are dropped on its thread, at the latest when the shard shuts down.
 #[derive(Debug, Default)]
-pub(crate) struct ShardLocals(RefCell<BTreeMap<ResidentId, Rc<dyn Any>>>);
+pub(crate) struct ShardLocals(RefCell<BTreeMap<LocalId, Rc<dyn Any>>>);
 
-impl ResidentId {
+impl LocalId {
     /// Returns an id that is unique in this process.
     pub(crate) fn next() -> Self {
         static NEXT: AtomicU64 = AtomicU64::new(0);
@@ -23,17 +23,17 @@ impl ResidentId {
 }
 
 impl ShardLocals {
-    pub(crate) fn insert(&self, id: ResidentId, value: Rc<dyn Any>) {
+    pub(crate) fn insert(&self, id: LocalId, value: Rc<dyn Any>) {
         let before = self.0.borrow_mut().insert(id, value);
         drop(before);
     }
 
-    pub(crate) fn get<T: 'static>(&self, id: ResidentId) -> Option<Rc<T>> {
+    pub(crate) fn get<T: 'static>(&self, id: LocalId) -> Option<Rc<T>> {
         let value = Rc::clone(self.0.borrow().get(&id)?);
         Some(value.downcast().expect("the value must have the type of its handle"))
     }
 
-    pub(crate) fn remove<T: 'static>(&self, id: ResidentId) -> Option<Rc<T>> {
+    pub(crate) fn remove<T: 'static>(&self, id: LocalId) -> Option<Rc<T>> {
         let value = self.0.borrow_mut().remove(&id)?;
         Some(value.downcast().expect("the value must have the type of its handle"))
     }

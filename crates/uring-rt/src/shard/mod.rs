@@ -56,10 +56,10 @@ pub(crate) struct ShardCore {
     pub(crate) remote: Arc<Remote>,
     /// The tasks that have been polled and have not ended. New tasks are only in their queues.
     tasks: TaskSet,
-    pub(crate) residents: ShardLocals,
+    pub(crate) locals: ShardLocals,
     /// For calls that io_uring lacks, such as those on directories and locks.
     pub(crate) pool: BlockingPool,
-    /// For look-ups of host names, which may take long and cannot be cancelled.
+    /// For lookups of host names, which may take long and cannot be cancelled.
     pub(crate) name_pool: BlockingPool,
     /// For blocking jobs of the program.
     pub(crate) work_pool: BlockingPool,
@@ -76,14 +76,14 @@ pub(crate) struct ShardCore {
     /// The controllers of the queues' shares.
     pub(crate) controllers: Controllers,
     /// Set if stall detection is on.
-    pub(crate) pulse: OnceCell<Arc<Heartbeat>>,
+    pub(crate) heartbeat: OnceCell<Arc<Heartbeat>>,
     start: Duration,
     /// The queue whose task is being polled.
     queue_now: RefCell<Rc<ReadyList>>,
-    attention: Rc<PreemptFlags>,
+    preempt_flags: Rc<PreemptFlags>,
     /// The periods of the preempt timers in flight. Each is shorter than the one before.
     preempt_timers: RefCell<Vec<Duration>>,
-    is_bell_read: Cell<bool>,
+    is_eventfd_read: Cell<bool>,
     is_closed: Cell<bool>,
     is_turning: Cell<bool>,
     /// Reaped completions are being passed to their owners. Later ones must not overtake them.
@@ -123,7 +123,7 @@ pub(crate) struct Counters {
     pub(crate) preemptions: Cell<u64>,
     pub(crate) timers_fired: Cell<u64>,
     pub(crate) reads_shared: Cell<u64>,
-    pub(crate) at_once: Cell<u64>,
+    pub(crate) direct_calls: Cell<u64>,
 }
 
 impl Counters {
@@ -145,10 +145,10 @@ impl ShardCore {
     ) -> io::Result<Rc<Self>> {
         let fork_mark = ForkMark::new()?;
         WaitsOn::note_local_sync();
-        let attention = driver.attention();
-        let queues = RunQueues::new(&TaskHome::new(&remote), Rc::clone(&attention));
+        let preempt_flags = driver.preempt_flags();
+        let queues = RunQueues::new(&TaskHome::new(&remote), Rc::clone(&preempt_flags));
         Ok(Rc::new_cyclic(|this| Self {
-            attention,
+            preempt_flags,
             has_direct_calls: Cell::new(true),
             is_dispatching: Cell::new(false),
             reaped: Cell::new(0),
@@ -160,7 +160,7 @@ impl ShardCore {
             queues,
             remote,
             tasks: TaskSet::new(),
-            residents: ShardLocals::default(),
+            locals: ShardLocals::default(),
             pool: BlockingPool::new(16),
             name_pool: BlockingPool::new(64),
             work_pool: BlockingPool::new(64),
@@ -172,10 +172,10 @@ impl ShardCore {
             fork_mark,
             counters: Counters::default(),
             controllers: Controllers::default(),
-            pulse: OnceCell::new(),
+            heartbeat: OnceCell::new(),
             start: monotonic(),
             preempt_timers: RefCell::default(),
-            is_bell_read: Cell::new(false),
+            is_eventfd_read: Cell::new(false),
             is_closed: Cell::new(false),
             is_turning: Cell::new(false),
             at_once_left: Cell::new(0),
@@ -206,7 +206,7 @@ impl ShardCore {
         );
         let _running = Running(self);
         let _current = CurrentGuard::new(&self.queues);
-        // The program may borrow, so it cannot be a task. A task that is never polled takes its place in the queue and
+        // The program may borrow, so it cannot be a task. A task that is never polled represents it in the queue and
         // is woken for it.
         let (stand_in, _joiner) = new_task(pending::<()>(), "program", &self.queues.queue(DEFAULT_QUEUE));
         let stand_in = EndOnDrop(stand_in);
@@ -214,7 +214,7 @@ impl ShardCore {
         let apart = TaskSet::new();
         apart.insert(stand_in.0.clone());
         // Dropped before the task that the stall handler may read.
-        let _attended = self.pulse.get().map(|pulse| pulse.attend());
+        let _installed = self.heartbeat.get().map(|heartbeat| heartbeat.install());
         let waker = stand_in.0.waker();
         let mut program = pin!(program);
         let mut poll_program = || match program.as_mut().poll(&mut Context::from_waker(&waker)) {
@@ -231,7 +231,7 @@ impl ShardCore {
     }
 
     /// Polls ready tasks, queue by queue, until the poll budget is used up, the loop is asked to stop, or no task is
-    /// ready. The program is polled in the place of `stand_in`. Breaks with the program's output.
+    /// ready. The program is polled instead of `stand_in`. Breaks with the program's output.
     fn run_tasks<T>(
         &self,
         stand_in: &TaskRef,
@@ -249,14 +249,14 @@ impl ShardCore {
             // The time is measured only if other queues wait: alone, a queue is not charged.
             let began = has_others.then(|| self.begin_slice(queue));
             let (left_before, mut polls_of_program) = (left, 0);
-            let pulse = self.pulse.get();
+            let heartbeat = self.heartbeat.get();
             while left > 0
                 && let Some(task) = ready.pop()
             {
                 left -= 1;
                 budget::renew();
-                if let Some(pulse) = pulse {
-                    pulse.run(&task);
+                if let Some(heartbeat) = heartbeat {
+                    heartbeat.run(&task);
                 }
                 if task.is(stand_in) {
                     polls_of_program += 1;
@@ -264,10 +264,10 @@ impl ShardCore {
                 } else {
                     self.run_task(&task);
                 }
-                if let Some(pulse) = pulse {
-                    pulse.rest();
+                if let Some(heartbeat) = heartbeat {
+                    heartbeat.clear_task();
                 }
-                if flow.is_break() || self.is_asked_to_stop(&ready) {
+                if flow.is_break() || self.should_end_slice(&ready) {
                     is_enough = true;
                     break;
                 }
@@ -316,20 +316,20 @@ impl ShardCore {
         if let Some(began) = began {
             self.queues.charge(queue, self.now_ns().saturating_sub(began));
         }
-        self.queues.settle(queue, polls);
+        self.queues.end_turn(queue, polls);
     }
 
     /// Handles all outside events: tasks woken by other threads, timers, rings. Sleeps if there is nothing to do.
     fn poll_io(&self) {
         Counters::count(&self.counters.turns, 1);
-        let pulse = self.pulse.get();
-        if let Some(pulse) = pulse {
-            pulse.beat();
+        let heartbeat = self.heartbeat.get();
+        if let Some(heartbeat) = heartbeat {
+            heartbeat.beat();
         }
         if self.controllers.is_any() {
             self.controllers.adjust(&self.queues, self.now());
         }
-        if self.attention.take(PreemptReason::Preempted) {
+        if self.preempt_flags.take(PreemptReason::Preempted) {
             Counters::count(&self.counters.preemptions, 1);
         }
         self.remote.take_woken(|task| self.queues.push(task));
@@ -353,13 +353,13 @@ impl ShardCore {
         }
         if wait != Wait::No || self.driver.borrow().has_work() {
             let mut effects = self.effects.borrow_mut();
-            let sleeps = pulse.filter(|_| wait != Wait::No);
-            if let Some(pulse) = sleeps {
-                pulse.park();
+            let sleeps = heartbeat.filter(|_| wait != Wait::No);
+            if let Some(heartbeat) = sleeps {
+                heartbeat.park();
             }
             let turned = self.driver.borrow_mut().turn(wait, &mut effects);
-            if let Some(pulse) = sleeps {
-                pulse.unpark();
+            if let Some(heartbeat) = sleeps {
+                heartbeat.unpark();
             }
             if wait != Wait::No {
                 self.remote.awake();
@@ -380,13 +380,13 @@ impl ShardCore {
             if wait != Wait::No {
                 self.fire_timers();
             }
-            // Operations that ended made room on their devices.
+            // Operations that ended freed capacity on their devices.
             self.devices.start_due(&self.driver);
         }
         if let Some(since_ns) = idle_since_ns {
             self.spin.note(self.now_ns().saturating_sub(since_ns));
         }
-        self.at_once_left.set(if self.driver.borrow().may_be_spared() { AT_ONCE_MAX } else { 0 });
+        self.at_once_left.set(if self.driver.borrow().may_be_bypassed() { AT_ONCE_MAX } else { 0 });
     }
 
     /// Whether the running task may read cached bytes of a file by a plain call. After `AT_ONCE_MAX` such reads per
@@ -403,13 +403,13 @@ impl ShardCore {
 
     /// Spins for a while, if the policy allows it. Returns when the idle time began, or `None` if work arrived.
     fn spin_until_work(&self) -> Option<u64> {
-        let Some(lasts_ns) = self.spin.lasts_ns() else { return Some(self.now_ns()) };
+        let Some(duration_ns) = self.spin.duration_ns() else { return Some(self.now_ns()) };
         let due_ns = self.next_event().unwrap_or(u64::MAX);
         // The first round does not read the clock, which takes as long as the wait for work that arrives at once.
         let mut since_ns = None;
         loop {
-            for look in 0..LOOKS_A_CLOCK {
-                let has_work = || look % LOOKS_A_RING == 0 && self.driver.borrow().has_work();
+            for spin_count in 0..SPINS_PER_CLOCK_READ {
+                let has_work = || spin_count % SPINS_PER_RING_CHECK == 0 && self.driver.borrow().has_work();
                 if self.remote.has_woken() || has_work() {
                     self.spin.note(since_ns.map_or(0, |since_ns| self.now_ns().saturating_sub(since_ns)));
                     Counters::count(&self.counters.parks_spared, 1);
@@ -424,7 +424,7 @@ impl ShardCore {
                 Counters::count(&self.counters.parks_spared, 1);
                 return None;
             }
-            if now_ns >= since_ns.saturating_add(lasts_ns) {
+            if now_ns >= since_ns.saturating_add(duration_ns) {
                 return Some(since_ns);
             }
         }
@@ -432,17 +432,17 @@ impl ShardCore {
 
     /// Announces that the shard will sleep, and returns for how long. Returns `Wait::No` if work has arrived.
     fn prepare_to_wait(&self) -> Wait {
-        if !self.is_bell_read.replace(true) {
-            let bell: Rc<dyn CompletionHandler> = Rc::new(Bell(Weak::clone(&self.this)));
+        if !self.is_eventfd_read.replace(true) {
+            let handler: Rc<dyn CompletionHandler> = Rc::new(WakeHandler(Weak::clone(&self.this)));
             let read = Submission::read_event(&*self.remote);
             let started =
-                self.driver.borrow_mut().start(RingId::Main, read, Some(bell), 0, AwaitMode::Detached);
+                self.driver.borrow_mut().start(RingId::Main, read, Some(handler), 0, AwaitMode::Detached);
             started.expect("the driver must be open while the shard runs");
         }
         let until = self.next_event();
-        self.remote.fall_asleep();
+        self.remote.prepare_sleep();
         self.driver.borrow_mut().signal_events(true);
-        // Work published before the announcement is seen here; later work rings the bell.
+        // Work published before the announcement is seen here; later work signals the eventfd.
         if self.remote.has_woken() || self.driver.borrow().has_urgent_events() {
             self.remote.awake();
             self.driver.borrow_mut().signal_events(false);
@@ -470,8 +470,8 @@ impl ShardCore {
     pub(crate) fn dispatch(effects: &mut Vec<Effect>) {
         for effect in effects.drain(..) {
             match effect {
-                Effect::Wake(wakee) => wakee.wake(),
-                Effect::Tell(owner, completion) => owner.on_completion(completion),
+                Effect::Wake(target) => target.wake(),
+                Effect::Notify(owner, completion) => owner.on_completion(completion),
                 Effect::Drop(owned) => drop(owned),
             }
         }
@@ -526,9 +526,9 @@ impl ShardCore {
         let has_woken = driver.has_woken();
         drop(driver);
         if effects.is_empty() && !has_woken {
-            self.attention.clear(PreemptReason::Preempted);
+            self.preempt_flags.clear(PreemptReason::Preempted);
         } else {
-            self.attention.set(PreemptReason::Preempted);
+            self.preempt_flags.set(PreemptReason::Preempted);
         }
         self.dispatch_reaped(&mut effects);
         self.effects.replace(effects);
@@ -537,15 +537,15 @@ impl ShardCore {
         }
     }
 
-    /// Whether the running task should yield: the latency ring has an event, or the task's time is over. Costs a few
-    /// loads. It makes a system call only after the task has woken a task whose latency matters, to start measuring the
-    /// time.
+    /// Whether the running task should yield: the latency ring has an event, or the task's time slice has ended. Costs
+    /// a few loads. It makes a system call only after the task has woken a task whose latency matters, to start
+    /// measuring the time.
     #[inline]
     pub(crate) fn needs_preempt(&self) -> bool {
-        if self.attention.is_idle() {
+        if self.preempt_flags.is_idle() {
             return false;
         }
-        if self.attention.take(PreemptReason::UrgentNews) {
+        if self.preempt_flags.take(PreemptReason::UrgentReady) {
             self.set_preempt_timer(self.queue_now());
         }
         self.has_preempting_event()
@@ -553,20 +553,20 @@ impl ShardCore {
 
     /// Like `needs_preempt`, for the loop between two tasks of a queue.
     #[inline]
-    fn is_asked_to_stop(&self, queue: &ReadyList) -> bool {
-        if self.attention.is_idle() {
+    fn should_end_slice(&self, queue: &ReadyList) -> bool {
+        if self.preempt_flags.is_idle() {
             return false;
         }
         // If the queue has no more ready tasks, its turn ends anyway and needs no timer.
-        if self.attention.take(PreemptReason::UrgentNews) && !queue.is_empty() {
+        if self.preempt_flags.take(PreemptReason::UrgentReady) && !queue.is_empty() {
             self.set_preempt_timer(queue.index());
         }
         self.has_preempting_event()
     }
 
     fn has_preempting_event(&self) -> bool {
-        self.attention.has(PreemptReason::Preempted)
-            || self.attention.has(PreemptReason::UrgentUnderWay)
+        self.preempt_flags.has(PreemptReason::Preempted)
+            || self.preempt_flags.has(PreemptReason::UrgentInFlight)
                 && self.driver.try_borrow().is_ok_and(|driver| driver.has_urgent_events())
     }
 
@@ -585,7 +585,7 @@ impl ShardCore {
 
     /// All tasks that have not ended.
     pub(crate) fn all_tasks(&self) -> impl Iterator<Item = TaskRef> {
-        let new = self.queues.tasks().into_iter().filter(|task| !task.is_in_set() && !task.is_over());
+        let new = self.queues.tasks().into_iter().filter(|task| !task.is_in_set() && !task.is_finished());
         self.tasks.iter().chain(new)
     }
 
@@ -630,19 +630,19 @@ impl ShardCore {
         join
     }
 
-    /// Reports the shard's activity to `pulse` from now on.
-    pub(crate) fn watch(&self, pulse: &Arc<Heartbeat>) {
-        let pulse = self.pulse.get_or_init(|| Arc::clone(pulse));
+    /// Reports the shard's activity to `heartbeat` from now on.
+    pub(crate) fn watch(&self, heartbeat: &Arc<Heartbeat>) {
+        let heartbeat = self.heartbeat.get_or_init(|| Arc::clone(heartbeat));
         for queue in 0..self.queues.count() {
-            pulse.name_queue(queue, &self.queues.name(queue));
+            heartbeat.name_queue(queue, &self.queues.name(queue));
         }
     }
 
     /// Adds a queue or group below a group.
     pub(crate) fn add_queue(&self, name: &str, parent: u32, shares: u32, latency: Option<Duration>) -> u32 {
         let queue = self.queues.add(name, parent, shares, latency);
-        if let Some(pulse) = self.pulse.get() {
-            pulse.name_queue(queue, name);
+        if let Some(heartbeat) = self.heartbeat.get() {
+            heartbeat.name_queue(queue, name);
         }
         queue
     }
@@ -656,9 +656,9 @@ impl ShardCore {
         u64::try_from(self.now().as_nanos()).unwrap_or(u64::MAX)
     }
 
-    /// Stops intake, drops all tasks, cancels and drains all operations, and frees what they owned; see
+    /// Stops intake, drops all tasks, cancels and drains all operations, and frees their buffers; see
     /// [`Driver::drain`]. Later calls do nothing.
-    pub(crate) fn shut_down(&self, patience: Duration) -> Result<(), ShutdownError> {
+    pub(crate) fn shut_down(&self, timeout: Duration) -> Result<(), ShutdownError> {
         assert!(
             !self.is_turning.get(),
             "a task must not shut down its own runtime: shut it down after `block_on` has returned"
@@ -678,33 +678,33 @@ impl ShardCore {
             // One by one and without a borrow: dropping a future may end, wake or cancel other tasks.
             let Some(task) = self.tasks.first().or_else(|| self.queues.take_any()) else { break };
             drop(task.leave_set());
-            if !task.is_over() {
+            if !task.is_finished() {
                 Counters::count(&self.counters.ended, 1);
                 task.end(JoinError::Cancelled);
             }
         }
-        self.residents.clear();
+        self.locals.clear();
         drop(self.queues.take_all());
         self.remote.close();
         let mut effects = Vec::new();
         self.devices.stop_waiting(&self.driver, &mut effects);
-        let drained = self.driver.borrow_mut().drain(patience, &mut effects);
+        let drained = self.driver.borrow_mut().drain(timeout, &mut effects);
         Self::dispatch(&mut effects);
         drop(self.queues.take_all());
         self.pool.close();
         self.name_pool.close();
         self.work_pool.close();
-        drained.map_err(|operations| ShutdownError::StillInFlight { operations, waited: patience })
+        drained.map_err(|operations| ShutdownError::StillInFlight { operations, waited: timeout })
     }
 }
 
-/// Handles the read of the event counter by which other threads wake the shard.
-struct Bell(Weak<ShardCore>);
+/// Handles the read of the eventfd by which other threads wake the shard.
+struct WakeHandler(Weak<ShardCore>);
 
-impl CompletionHandler for Bell {
+impl CompletionHandler for WakeHandler {
     fn on_completion(self: Rc<Self>, _: Completion) {
         if let Some(core) = self.0.upgrade() {
-            core.is_bell_read.set(false);
+            core.is_eventfd_read.set(false);
         }
     }
 }
@@ -719,7 +719,7 @@ impl CompletionHandler for PreemptTimer {
     fn on_completion(self: Rc<Self>, _: Completion) {
         if let Some(core) = self.core.upgrade() {
             core.preempt_timers.borrow_mut().retain(|period| *period != self.period);
-            core.attention.set(PreemptReason::Preempted);
+            core.preempt_flags.set(PreemptReason::Preempted);
         }
     }
 }
@@ -743,9 +743,9 @@ impl Drop for EndOnDrop {
     }
 }
 
-/// Number of times that a spinning shard checks for woken tasks per look at the clock, and per look at its rings.
-const LOOKS_A_CLOCK: u32 = 32;
-const LOOKS_A_RING: u32 = 8;
+/// Number of times that a spinning shard checks for woken tasks per read of the clock, and per check of its rings.
+const SPINS_PER_CLOCK_READ: u32 = 32;
+const SPINS_PER_RING_CHECK: u32 = 8;
 /// Maximum number of operations per turn of the loop that are done without the ring.
 const AT_ONCE_MAX: u32 = 64;
 /// Maximum number of polls per turn of the loop. Deferred replies add as many at most.

@@ -22,7 +22,7 @@ pub(crate) struct RunQueues {
     tree: RefCell<Tree>,
     home: Rc<TaskHome>,
     /// Notified when a queue whose latency matters gets a ready task.
-    attention: Rc<PreemptFlags>,
+    preempt_flags: Rc<PreemptFlags>,
     /// Measures the delay of one task in this many; `None` measures none.
     delays_of_every: Cell<Option<NonZeroU32>>,
 }
@@ -92,13 +92,13 @@ pub struct QueueStats {
 
 impl RunQueues {
     /// Creates the root group, and in it one queue, [`DEFAULT_QUEUE`].
-    pub(crate) fn new(home: &Rc<TaskHome>, attention: Rc<PreemptFlags>) -> Self {
+    pub(crate) fn new(home: &Rc<TaskHome>, preempt_flags: Rc<PreemptFlags>) -> Self {
         let root = Node::new("root", None, 1, None, ReadyList::new(ROOT_GROUP, home));
         let tree = Tree { nodes: vec![root], active: 0, last: DEFAULT_QUEUE, is_last_idle: false };
         let queues = Self {
             tree: RefCell::new(tree),
             home: Rc::clone(home),
-            attention,
+            preempt_flags,
             delays_of_every: Cell::new(None),
         };
         let default = queues.add("default", ROOT_GROUP, DEFAULT_SHARES, None);
@@ -172,7 +172,7 @@ impl RunQueues {
     /// deactivated. This happens only here, so that a queue whose only task yields stays in place. If the queue is the
     /// only active one, it stays active until another queue gets a ready task.
     #[inline]
-    pub(crate) fn settle(&self, queue: u32, polls: u32) {
+    pub(crate) fn end_turn(&self, queue: u32, polls: u32) {
         let tree = &mut *self.tree.borrow_mut();
         let node = &mut tree.nodes[queue as usize];
         node.polls += u64::from(polls);
@@ -224,15 +224,15 @@ impl RunQueues {
     }
 
     /// Returns a queue and its groups with their shares, from the inside out, without the root.
-    pub(crate) fn lineage(&self, queue: u32) -> Vec<NodeShares> {
+    pub(crate) fn ancestry(&self, queue: u32) -> Vec<NodeShares> {
         let tree = self.tree.borrow();
-        let mut lineage = Vec::new();
+        let mut ancestry = Vec::new();
         let mut node = queue;
         while let Some(parent) = tree.nodes[node as usize].parent {
-            lineage.push(NodeShares { node, shares: tree.nodes[node as usize].shares });
+            ancestry.push(NodeShares { node, shares: tree.nodes[node as usize].shares });
             node = parent;
         }
-        lineage
+        ancestry
     }
 
     /// The number of queues and groups.
@@ -271,7 +271,7 @@ impl RunQueues {
     pub(crate) fn take_any(&self) -> Option<TaskRef> {
         let Turn { queue, ready, .. } = self.next_turn()?;
         let task = ready.pop();
-        self.settle(queue, 0);
+        self.end_turn(queue, 0);
         task
     }
 
@@ -286,7 +286,7 @@ impl ActivateQueue for RunQueues {
     fn activate(&self, queue: &ReadyList) {
         let tree = &mut *self.tree.borrow_mut();
         if tree.nodes[queue.index() as usize].latency.is_some() {
-            self.attention.set(PreemptReason::UrgentNews);
+            self.preempt_flags.set(PreemptReason::UrgentReady);
         }
         if std::mem::take(&mut tree.is_last_idle) && tree.nodes[tree.last as usize].ready.is_empty() {
             tree.deactivate(tree.last);
@@ -306,7 +306,7 @@ impl Tree {
     fn choose(&mut self) -> Option<u32> {
         while self.active > 0 {
             let mut index = ROOT_GROUP;
-            while let Some(child) = self.furthest_behind(index) {
+            while let Some(child) = self.least_served(index) {
                 index = child;
             }
             if !self.nodes[index as usize].ready.is_empty() {
@@ -354,7 +354,7 @@ impl Tree {
     }
 
     /// Returns the active child of a group with the least virtual time.
-    fn furthest_behind(&self, group: u32) -> Option<u32> {
+    fn least_served(&self, group: u32) -> Option<u32> {
         let children = self.nodes[group as usize].children.iter().copied();
         let runnable = children.filter(|child| self.nodes[*child as usize].is_active);
         runnable.min_by_key(|child| self.nodes[*child as usize].virtual_ns)
@@ -419,7 +419,7 @@ mod tests {
             let task = ready.pop().unwrap();
             queues.charge(queue, 1000);
             queues.push(task);
-            queues.settle(queue, 1);
+            queues.end_turn(queue, 1);
             counts[among.iter().position(|other| *other == queue).unwrap()] += 1;
         }
         counts

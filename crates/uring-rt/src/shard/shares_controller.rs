@@ -181,16 +181,16 @@ impl Controllers {
             return;
         }
         // Called without a borrow: a controller is foreign code, and may add controllers.
-        let mut asked = self.all.take();
+        let mut controlled = self.all.take();
         self.due.set(None);
-        for one in asked.iter_mut().filter(|one| now >= one.due) {
+        for one in controlled.iter_mut().filter(|one| now >= one.due) {
             queues.set_shares(one.queue, one.controller.shares(now).get());
             one.due = now.saturating_add(one.controller.period().max(PERIOD_MIN));
         }
         let mut all = self.all.borrow_mut();
         // A controller that was added meanwhile replaces the one that was just called.
-        asked.retain(|one| all.iter().all(|added| added.queue != one.queue));
-        all.extend(asked);
+        controlled.retain(|one| all.iter().all(|added| added.queue != one.queue));
+        all.extend(controlled);
         self.due.set(all.iter().map(|one| one.due).min());
     }
 }
@@ -273,8 +273,8 @@ mod tests {
     fn constant_lag_keeps_raising_shares() {
         let late = shares(|tenth| u64::from(tenth.min(10) * 100).saturating_sub(50));
         assert!(late[1..10].windows(2).all(|two| two[0] < two[1]), "{late:?}");
-        let mended = shares(|tenth| if tenth < 5 { 0 } else { 1000 });
-        assert_eq!((mended[4], mended[5]), (1010, 10), "it is done");
+        let recovered = shares(|tenth| if tenth < 5 { 0 } else { 1000 });
+        assert_eq!((recovered[4], recovered[5]), (1010, 10), "it is done");
     }
 
     /// Models a machine that divides its time between the queue and another one with 200 shares. Work that needs half
@@ -343,18 +343,18 @@ mod tests {
             }
         }
         let queues = RunQueues::new(&TaskHome::new(&Arc::new(Remote::new().unwrap())), Rc::default());
-        let (controllers, asked) = (Controllers::default(), Rc::new(Cell::new(0)));
+        let (controllers, controlled) = (Controllers::default(), Rc::new(Cell::new(0)));
         assert!(!controllers.is_any());
         controllers.add(DEFAULT_QUEUE, Box::new(Counting(Rc::default())));
-        controllers.add(DEFAULT_QUEUE, Box::new(Counting(Rc::clone(&asked))));
+        controllers.add(DEFAULT_QUEUE, Box::new(Counting(Rc::clone(&controlled))));
         let at = |ms| {
             controllers.adjust(&queues, Duration::from_millis(ms));
-            asked.get()
+            controlled.get()
         };
         assert_eq!([at(5), at(6), at(14), at(15), at(24), at(100)], [1, 1, 1, 2, 2, 3]);
         assert_eq!(queues.stats()[0].shares, 3);
         controllers.remove(DEFAULT_QUEUE);
         controllers.adjust(&queues, Duration::from_secs(9));
-        assert_eq!(asked.get(), 3);
+        assert_eq!(controlled.get(), 3);
     }
 }

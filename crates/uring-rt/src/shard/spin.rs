@@ -9,7 +9,7 @@ use std::cell::Cell;
 #[derive(Debug)]
 pub(crate) struct Spin {
     max_ns: u64,
-    /// A moving average of idle times, each counted as at most [`FORGET`] times `max_ns`.
+    /// A moving average of idle times, each counted as at most [`IDLE_CAP_FACTOR`] times `max_ns`.
     idle_ns: Cell<u64>,
 }
 
@@ -20,7 +20,7 @@ impl Spin {
     }
 
     /// How long to spin now, or `None` to sleep at once.
-    pub(crate) fn lasts_ns(&self) -> Option<u64> {
+    pub(crate) fn duration_ns(&self) -> Option<u64> {
         (self.max_ns > 0 && self.idle_ns.get() <= self.max_ns).then_some(self.max_ns)
     }
 
@@ -30,13 +30,13 @@ impl Spin {
 
     /// Records the length of an idle time that has ended.
     pub(crate) fn note(&self, idle_ns: u64) {
-        let counted_ns = idle_ns.min(self.max_ns.saturating_mul(FORGET));
+        let counted_ns = idle_ns.min(self.max_ns.saturating_mul(IDLE_CAP_FACTOR));
         // The latest one has a weight of a quarter: four short idle times are enough to spin again.
         self.idle_ns.set((self.idle_ns.get() / 4).saturating_mul(3).saturating_add(counted_ns / 4));
     }
 }
 
-const FORGET: u64 = 8;
+const IDLE_CAP_FACTOR: u64 = 8;
 
 #[cfg(test)]
 mod tests {
@@ -45,17 +45,17 @@ mod tests {
     #[test]
     fn spins_while_idle_times_are_short() {
         let spin = Spin::new(1000);
-        assert_eq!(spin.lasts_ns(), Some(1000), "until it knows better");
+        assert_eq!(spin.duration_ns(), Some(1000), "it spins until it has seen a long idle time");
         (0..100).for_each(|_| spin.note(800));
-        assert_eq!(spin.lasts_ns(), Some(1000));
+        assert_eq!(spin.duration_ns(), Some(1000));
         // After one long idle time it still spins; after two in a row it does not.
         spin.note(1500);
-        assert_eq!(spin.lasts_ns(), Some(1000));
+        assert_eq!(spin.duration_ns(), Some(1000));
         (0..2).for_each(|_| spin.note(1_000_000_000));
-        assert_eq!(spin.lasts_ns(), None);
+        assert_eq!(spin.duration_ns(), None);
         let needed = (1..100).find(|_| {
             spin.note(100);
-            spin.lasts_ns().is_some()
+            spin.duration_ns().is_some()
         });
         assert!(needed.is_some_and(|needed| (2..10).contains(&needed)), "{needed:?}");
     }
@@ -64,9 +64,9 @@ mod tests {
     fn never_spins_unless_enabled() {
         let spin = Spin::new(0);
         spin.note(0);
-        assert_eq!((spin.lasts_ns(), spin.is_wanted()), (None, false));
+        assert_eq!((spin.duration_ns(), spin.is_wanted()), (None, false));
         let spin = Spin::new(u64::MAX);
         (0..10).for_each(|_| spin.note(u64::MAX));
-        assert!(spin.lasts_ns().is_some(), "sums do not run over");
+        assert!(spin.duration_ns().is_some(), "sums do not overflow");
     }
 }

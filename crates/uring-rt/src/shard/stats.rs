@@ -40,7 +40,7 @@ pub struct ShardStats {
     /// Operations that were started.
     pub operations: u64,
     /// Operations that bypassed the ring, because one ordinary system call was enough: reads of cached bytes, and sends
-    /// to a socket with room. Always 0 on the threads driver, and with
+    /// to a writable socket. Always 0 on the threads driver, and with
     /// [`latency_sampling`](crate::RuntimeBuilder::latency_sampling).
     pub operations_at_once: u64,
     /// Operations in flight now. A few of them are the runtime's own.
@@ -73,7 +73,7 @@ pub struct ShardStats {
     pub receive_buffers_out: u64,
     /// Reads, writes and zero-copy sends whose buffer was in the registered buffer arena.
     pub registered_operations: u64,
-    /// Buffers for file I/O that came from the heap, because the buffer arena had no room.
+    /// Buffers for file I/O that came from the heap, because the buffer arena was full.
     pub arena_misses: u64,
     /// Reads that used the bytes of another read in flight and did not access the file themselves; see
     /// [`read_shared`](crate::UringFile::read_shared).
@@ -114,7 +114,7 @@ impl ShardStats {
         let latencies =
             latencies.map(|(kind, latency)| OperationLatency { kind, latency: latency.clone() }).collect();
         let (registered_operations, arena_misses, arena_bytes_taken) = core.dma.counters();
-        let at_once = counters.at_once.get();
+        let direct_calls = counters.direct_calls.get();
         Self {
             turns: counters.turns.get(),
             parks: counters.parks.get(),
@@ -123,13 +123,13 @@ impl ShardStats {
             tasks_spawned: counters.spawned.get(),
             tasks: core.tasks_now(),
             preemptions: counters.preemptions.get(),
-            stalls: core.pulse.get().map_or(0, |pulse| pulse.stalls()),
+            stalls: core.heartbeat.get().map_or(0, |heartbeat| heartbeat.stalls()),
             timers_fired: counters.timers_fired.get(),
             timers: core.timers.borrow().len(),
             bell_rings: core.remote.rings(),
             ring_messages: core.remote.messages(),
-            operations: started + at_once,
-            operations_at_once: at_once,
+            operations: started + direct_calls,
+            operations_at_once: direct_calls,
             operations_in_flight: driver.in_flight(),
             completions: rings.iter().map(|ring| ring.completions).sum(),
             enters: rings.iter().map(|ring| ring.enters).sum(),

@@ -35,7 +35,7 @@ impl TaskList {
         let mut waits = Waits::default();
         {
             let driver = core.driver.borrow();
-            for (op, task, owner) in driver.under_way() {
+            for (op, task, owner) in driver.operations_in_flight() {
                 let name = |name: &str| match op.fd() {
                     Some(fd) => format!("{name} of descriptor {fd}"),
                     None => name.to_owned(),
@@ -44,9 +44,9 @@ impl TaskList {
                     waits.add_to(task, || name(op.name()));
                 }
                 if let Some(owner) = owner {
-                    owner.each_waiter(&mut |waker, behind| {
-                        let what = behind.unwrap_or(op.name());
-                        waits.add(waker, || name(what));
+                    owner.each_waiter(&mut |waker, queued_for| {
+                        let label = queued_for.unwrap_or(op.name());
+                        waits.add(waker, || name(label));
                     });
                 }
             }
@@ -141,17 +141,17 @@ fn one_line(name: &str) -> String {
 struct Waits(BTreeMap<usize, Vec<String>>);
 
 impl Waits {
-    fn add(&mut self, waker: &Waker, what: impl FnOnce() -> String) {
+    fn add(&mut self, waker: &Waker, label: impl FnOnce() -> String) {
         if let Some(task) = woken_by(waker) {
-            self.add_to(task, what);
+            self.add_to(task, label);
         }
     }
 
-    fn add_to(&mut self, task: usize, what: impl FnOnce() -> String) {
-        let (waits, what) = (self.0.entry(task).or_default(), what());
+    fn add_to(&mut self, task: usize, label: impl FnOnce() -> String) {
+        let (waits, label) = (self.0.entry(task).or_default(), label());
         // A socket reports the same waiter once per operation.
-        if !waits.contains(&what) {
-            waits.push(what);
+        if !waits.contains(&label) {
+            waits.push(label);
         }
     }
 }

@@ -20,6 +20,51 @@ use crate::sys::JoinRef;
 ///
 /// [`spawn`](TaskProvider::spawn) puts a new task into the queue of the task that spawns it.
 /// [`spawn_into`](Self::spawn_into) puts it into another queue.
+///
+/// # Example
+///
+/// Random reads by two task queues, of which one is latency-sensitive:
+///
+/// ```
+/// use std::path::Path;
+/// use std::time::Duration;
+///
+/// use samestep_provider_traits::{File, OpenOptions, Providers, RandomProvider, StorageProvider};
+/// use samestep_uring_rt::{DriverChoice, Latency, Runtime, Shares, TaskGroup, UringFile, UringProviders};
+///
+/// async fn read_some(world: UringProviders, file: UringFile, class: &'static str) -> std::io::Result<u64> {
+///     let (random, mut buf, mut sum) = (world.random().fork(class), vec![0; 4096], 0);
+///     for _ in 0..100 {
+///         let outcome;
+///         (outcome, buf) = file.read_exact_at(buf, random.random_range(0..64_u64) * 4096).await;
+///         outcome?;
+///         sum += u64::from(buf[0]);
+///     }
+///     Ok(sum)
+/// }
+///
+/// fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+///     let dir = tempfile::tempdir()?;
+///     let world = runtime.providers(dir.path(), 7)?;
+///     let tasks = world.task().clone();
+///     // If a query is ready, a running task is asked to yield within half a millisecond.
+///     let matters = Latency::Matters(Duration::from_micros(500));
+///     let queries = tasks.create_queue("queries", TaskGroup::ROOT, Shares::new(1000), matters);
+///     let scans = tasks.create_queue("scans", TaskGroup::ROOT, Shares::new(100), Latency::NotImportant);
+///     runtime.block_on(async {
+///         let file = world.storage().open(Path::new("data"), OpenOptions::read_write().create_new()).await?;
+///         file.write_all_and_sync(vec![1; 64 * 4096], 0).await.0?;
+///         let query = tasks.spawn_into(queries, "query", read_some(world.clone(), file.clone(), "query"));
+///         let scan = tasks.spawn_into(scans, "scan", read_some(world.clone(), file, "scan"));
+///         assert_eq!((query.await.unwrap()?, scan.await.unwrap()?), (100, 100));
+///         Ok::<_, std::io::Error>(())
+///     })?;
+///     println!("{}", runtime.stats().to_prometheus("0"));
+///     runtime.shutdown()?;
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct UringTasks(pub(crate) Rc<ShardCore>);
 
@@ -226,12 +271,12 @@ impl<T: 'static> JoinHandle<T> for UringJoinHandle<T> {
     }
 
     fn is_finished(&self) -> bool {
-        self.0.is_over()
+        self.0.is_finished()
     }
 }
 
 impl<T> fmt::Debug for UringJoinHandle<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("UringJoinHandle").field("is_finished", &self.0.is_over()).finish_non_exhaustive()
+        f.debug_struct("UringJoinHandle").field("is_finished", &self.0.is_finished()).finish_non_exhaustive()
     }
 }

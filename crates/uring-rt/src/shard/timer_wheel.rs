@@ -27,7 +27,7 @@ struct Timer<T> {
     /// Orders timers with equal deadlines by their creation.
     sequence: u64,
     value: T,
-    place: (usize, usize),
+    position: (usize, usize),
     previous: Option<Key>,
     next: Option<Key>,
 }
@@ -51,7 +51,7 @@ impl<T> Wheel<T> {
             deadline_ns,
             sequence,
             value,
-            place: (0, 0),
+            position: (0, 0),
             previous: None,
             next: None,
         });
@@ -172,7 +172,7 @@ impl<T> Wheel<T> {
         let differing = (tick ^ tick_now) | (SLOTS as u64 - 1);
         let level = (63 - differing.leading_zeros() as usize) / SLOT_BITS;
         let slot = slot_of(tick, level);
-        timer.place = (level, slot);
+        timer.position = (level, slot);
         timer.previous = None;
         timer.next = self.heads[level][slot];
         let next = timer.next;
@@ -185,7 +185,7 @@ impl<T> Wheel<T> {
 
     fn unlink(&mut self, key: Key) {
         let timer = self.timers.get(key).expect("the caller must pass the key of an existing timer");
-        let (place, previous, next) = (timer.place, timer.previous, timer.next);
+        let (position, previous, next) = (timer.position, timer.previous, timer.next);
         if let Some(next) = next {
             self.timers.get_mut(next).expect("a slot must link only to existing timers").previous = previous;
         }
@@ -193,7 +193,7 @@ impl<T> Wheel<T> {
             self.timers.get_mut(previous).expect("a slot must link only to existing timers").next = next;
             return;
         }
-        let (level, slot) = place;
+        let (level, slot) = position;
         self.heads[level][slot] = next;
         if next.is_none() {
             self.occupied[level] &= !(1 << slot);

@@ -28,8 +28,8 @@ pub struct ShardReceiver<T> {
 }
 
 impl<T: Send> ShardSender<T> {
-    /// Sends a value. If the channel is full, this waits for room. If the future is dropped while it waits, the value
-    /// is dropped, too.
+    /// Sends a value. If the channel is full, this waits for capacity. If the future is dropped while it waits, the
+    /// value is dropped, too.
     ///
     /// # Errors
     ///
@@ -39,7 +39,7 @@ impl<T: Send> ShardSender<T> {
         poll_fn(|cx| self.poll_send(&mut value, cx)).await
     }
 
-    /// Sends a value if the channel has room, without waiting.
+    /// Sends a value if the channel has capacity, without waiting.
     ///
     /// # Errors
     ///
@@ -62,8 +62,8 @@ impl<T: Send> ShardSender<T> {
         ready!(budget::poll_spend(cx));
         for is_announced in [false, true] {
             if is_announced {
-                WaitsOn::ShardChannelRoom.note(cx.waker());
-                self.producer.await_room(cx.waker());
+                WaitsOn::ShardChannelCapacity.note(cx.waker());
+                self.producer.await_capacity(cx.waker());
             }
             let Some(sent) = value.take() else { return Poll::Ready(Ok(())) };
             match self.try_send(sent) {

@@ -34,9 +34,9 @@ use crate::shards::channel::{ShardReceiver, ShardSender, shard_channel};
 /// assert_eq!(sums, [3, 3, 3]);
 /// # Ok::<_, Box<dyn std::error::Error>>(())
 /// ```
-pub struct Mesh<T>(Arc<Mutex<Vec<Option<Seat<T>>>>>);
+pub struct Mesh<T>(Arc<Mutex<Vec<Option<Endpoint<T>>>>>);
 
-type Seat<T> = (MeshSenders<T>, MeshReceivers<T>);
+type Endpoint<T> = (MeshSenders<T>, MeshReceivers<T>);
 
 /// The sending ends of one peer: one channel to each peer of the [`Mesh`], including itself.
 pub struct MeshSenders<T>(Vec<ShardSender<T>>);
@@ -66,17 +66,17 @@ pub enum MeshSendError<T> {
 impl<T: Send> Mesh<T> {
     /// Creates `peers` × `peers` channels that hold up to `capacity` values each. A capacity of 0 counts as 1.
     pub fn new(peers: usize, capacity: usize) -> Self {
-        let mut seats: Vec<Seat<T>> = (0..peers)
+        let mut endpoints: Vec<Endpoint<T>> = (0..peers)
             .map(|_| (MeshSenders(Vec::new()), MeshReceivers { from: Vec::new(), next: 0 }))
             .collect();
         for from in 0..peers {
             for to in 0..peers {
                 let (sender, receiver) = shard_channel(capacity);
-                seats[from].0.0.push(sender);
-                seats[to].1.from.push(Some(receiver));
+                endpoints[from].0.0.push(sender);
+                endpoints[to].1.from.push(Some(receiver));
             }
         }
-        Self(Arc::new(Mutex::new(seats.into_iter().map(Some).collect())))
+        Self(Arc::new(Mutex::new(endpoints.into_iter().map(Some).collect())))
     }
 
     /// Returns the senders and receivers of peer `number`. Returns `None` if that peer has already joined, or if there
@@ -98,7 +98,7 @@ impl<T: Send> MeshSenders<T> {
         self.0.len()
     }
 
-    /// Sends a value to peer `target`. If the channel to that peer is full, this waits for room.
+    /// Sends a value to peer `target`. If the channel to that peer is full, this waits for capacity.
     ///
     /// # Errors
     ///
@@ -110,7 +110,7 @@ impl<T: Send> MeshSenders<T> {
         }
     }
 
-    /// Sends a value to peer `target` if the channel to that peer has room, without waiting.
+    /// Sends a value to peer `target` if the channel to that peer has capacity, without waiting.
     ///
     /// # Errors
     ///

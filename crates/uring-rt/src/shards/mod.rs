@@ -1,8 +1,8 @@
 //! Shards: one runtime per thread, and calls between them.
 //!
 //! A call travels to the other shard's inbox as a closure, and its result comes back as a value. Inboxes are bounded:
-//! if one is full, the caller waits for room. As with any bounded queues, calls that wait for each other in a circle
-//! can deadlock. Calls that form no cycle cannot.
+//! if one is full, the caller waits for capacity. As with any bounded queues, calls that wait for each other in a
+//! circle can deadlock. Calls that form no cycle cannot.
 
 pub(crate) mod channel;
 pub(crate) mod mesh;
@@ -31,7 +31,7 @@ use crate::runtime::placement::Machine;
 use crate::runtime::{Runtime, RuntimeBuilder};
 use crate::shard::ShardCore;
 use crate::shard::task_list::TaskList;
-use crate::shards::service_group::{Claim, Room, ServiceGroup};
+use crate::shards::service_group::{Acquire, Permit, ServiceGroup};
 use crate::shards::sharded::ShardPtr;
 use crate::shards::start_and_end::{FailureGuard, LeaveGuard, StartBarrier, Watchers, report_end};
 
@@ -50,6 +50,16 @@ use crate::shards::start_and_end::{FailureGuard, LeaveGuard, StartBarrier, Watch
 /// If a program panics, this function panics with the same payload after all shards have ended. The other programs
 /// continue until they end by themselves. To end them earlier, await [`Shard::failed_shard`] or [`Shard::ended_shard`]
 /// in them.
+///
+/// # Example
+///
+/// ```
+/// use samestep_uring_rt::{DriverChoice, Runtime, run_shards};
+///
+/// let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
+/// assert_eq!(run_shards(2, &builder, |shard| async move { shard.number() })?, [0, 1]);
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 pub fn run_shards<P, Fut, T>(
     count: usize,
     builder: &RuntimeBuilder,
@@ -60,7 +70,7 @@ where
     Fut: Future<Output = T>,
     T: Send + 'static,
 {
-    let seats = builder.seats(count.max(1))?;
+    let cpus = builder.cpus(count.max(1))?;
     let peers: Arc<[Peer]> = (0..count.max(1)).map(|_| Peer::new(INBOX_CALLS_MAX)).collect();
     let gate = Arc::new(StartBarrier::new(peers.len()));
     let rings = builder.may_fall_back().then(|| Arc::new(StartBarrier::new(peers.len())));
@@ -69,11 +79,11 @@ where
             let (peers, gate, builder, program) =
                 (Arc::clone(&peers), Arc::clone(&gate), builder.clone(), program.clone());
             let rings = rings.clone();
-            let seat = seats[number];
+            let cpu = cpus[number];
             let thread = thread::Builder::new().name(format!("shard {number}"));
             #[expect(clippy::disallowed_methods, reason = "a shard is a thread")]
             let spawned = thread.spawn(move || {
-                let build = || build(seat, &builder, rings.as_deref());
+                let build = || build(cpu, &builder, rings.as_deref());
                 run_shard(number, &peers, &gate, build, &program)
             });
             spawned
@@ -133,18 +143,18 @@ where
 
 /// Creates the runtime of one shard. If `rings` is given and any shard has no io_uring, all use threads.
 fn build(
-    seat: Option<u32>,
+    cpu: Option<u32>,
     builder: &RuntimeBuilder,
     rings: Option<&StartBarrier>,
 ) -> Result<Runtime, StartError> {
-    let runtime = builder.clone().build_on(seat);
+    let runtime = builder.clone().build_on(cpu);
     let Some(rings) = rings else { return runtime };
     let has_ring = runtime.as_ref().is_ok_and(|runtime| runtime.info().driver() == Driver::Ring);
     if rings.arrive(has_ring) || !has_ring {
         return runtime;
     }
     drop(runtime);
-    builder.clone().build_without_ring(seat, "another shard has no io_uring")
+    builder.clone().build_without_ring(cpu, "another shard has no io_uring")
 }
 
 fn run_shard<Fut: Future<Output = T>, T>(
@@ -185,8 +195,8 @@ fn run_shard<Fut: Future<Output = T>, T>(
 async fn serve(shard: Shard) {
     let core = Rc::clone(&shard.core);
     loop {
-        let Request { call, room } = poll_fn(|cx| shard.peers[shard.number].poll_call(cx)).await;
-        call(&core, room);
+        let Request { call, permit } = poll_fn(|cx| shard.peers[shard.number].poll_call(cx)).await;
+        call(&core, permit);
     }
 }
 
@@ -289,8 +299,8 @@ impl Caller {
     /// Calls `call` on shard `target`. Runs the returned future there as a task, and returns its output.
     ///
     /// The call is sent when the [`RemoteCall`] is first polled. If 1024 calls already wait for the shard, it is sent
-    /// later, when there is room. If the `RemoteCall` is dropped before, nothing is sent. If it is dropped later, the
-    /// task continues, and its output is dropped.
+    /// later, when there is capacity. If the `RemoteCall` is dropped before, nothing is sent. If it is dropped later,
+    /// the task continues, and its output is dropped.
     ///
     /// # Errors
     ///
@@ -313,7 +323,7 @@ impl Caller {
         T: Send + 'static,
     {
         let mut submitted = self.submit_to(target, call);
-        submitted.claim = group.claim(target);
+        submitted.acquire = group.acquire(target);
         submitted
     }
 
@@ -346,16 +356,16 @@ impl Caller {
         Fut: Future<Output = T> + 'static,
         T: Send + 'static,
     {
-        let desk = Arc::new(Mutex::new(ReplySlot { outcome: None, waker: None }));
-        let mut reply = ReplySender { desk: Some(Arc::clone(&desk)), shard: target };
+        let oneshot = Arc::new(Mutex::new(ReplySlot { outcome: None, waker: None }));
+        let mut reply = ReplySender { oneshot: Some(Arc::clone(&oneshot)), shard: target };
         let peers = Arc::clone(&self.peers);
-        let call: Call = Box::new(move |core, room| {
+        let call: Call = Box::new(move |core, permit| {
             let shard = Shard { core: Rc::clone(core), number: target, peers };
             let mut task = core.spawn("call", core.queue_now(), call(shard));
             let answer = async move {
                 let outcome = poll_fn(|cx| task.poll(cx)).await;
-                // Frees the room before the caller gets the result, because it may send the next call at once.
-                drop(room);
+                // Releases the permit before the caller gets the result, because it may send the next call at once.
+                drop(permit);
                 reply.give(outcome.map_err(|error| match error {
                     JoinError::Panicked { message } => CallError::Panicked { message },
                     JoinError::Cancelled => CallError::Ended { shard: target },
@@ -364,10 +374,10 @@ impl Caller {
             drop(core.spawn("answer", core.queue_now(), answer));
         });
         let peers = Arc::clone(&self.peers);
-        RemoteCall { peers, target, call: Some(call), desk, place: None, claim: None, room: None }
+        RemoteCall { peers, target, call: Some(call), oneshot, ticket: None, acquire: None, permit: None }
     }
 
-    /// Runs `call` on a shard without waiting for room. Does nothing if the shard has ended.
+    /// Runs `call` on a shard without waiting for capacity. Does nothing if the shard has ended.
     pub(crate) fn post(&self, target: usize, call: impl FnOnce(&Rc<ShardCore>) + Send + 'static) {
         self.peers[target].post(Box::new(move |core, _| call(core)));
     }
@@ -381,13 +391,13 @@ pub struct RemoteCall<T> {
     target: usize,
     /// `None` once it is sent.
     call: Option<Call>,
-    desk: Arc<Mutex<ReplySlot<T>>>,
-    /// The place in the queue for room in the inbox.
-    place: Option<u64>,
-    /// The place in the queue of a service group, until it has room.
-    claim: Option<Claim>,
-    /// The room in a service group, until the call is sent and takes it along.
-    room: Option<Room>,
+    oneshot: Arc<Mutex<ReplySlot<T>>>,
+    /// The ticket in the queue for the inbox.
+    ticket: Option<u64>,
+    /// The request for a permit of a service group, until it is granted.
+    acquire: Option<Acquire>,
+    /// The permit of a service group, until the call is sent and takes it along.
+    permit: Option<Permit>,
 }
 
 impl<T> RemoteCall<T> {
@@ -426,17 +436,17 @@ impl<T> Future for RemoteCall<T> {
         let Some(peer) = this.peers.get(this.target) else {
             return Poll::Ready(Err(CallError::NoSuchShard { shard: this.target, count: this.peers.len() }));
         };
-        if let Some(claim) = &mut this.claim {
-            this.room = Some(std::task::ready!(claim.poll(cx.waker())));
-            this.claim = None;
+        if let Some(acquire) = &mut this.acquire {
+            this.permit = Some(std::task::ready!(acquire.poll(cx.waker())));
+            this.acquire = None;
         }
-        let before = lock(&this.desk).waker.replace(cx.waker().clone());
+        let before = lock(&this.oneshot).waker.replace(cx.waker().clone());
         drop(before);
         if let Some(call) = this.call.take() {
-            match peer.send(Request { call, room: this.room.take() }, &mut this.place, cx.waker()) {
+            match peer.send(Request { call, permit: this.permit.take() }, &mut this.ticket, cx.waker()) {
                 Sent::Yes => {}
-                Sent::Full(Request { call, room }) => {
-                    (this.call, this.room) = (Some(call), room);
+                Sent::Full(Request { call, permit }) => {
+                    (this.call, this.permit) = (Some(call), permit);
                     return Poll::Pending;
                 }
                 Sent::Ended(envelope) => {
@@ -445,7 +455,7 @@ impl<T> Future for RemoteCall<T> {
                 }
             }
         }
-        if let Some(outcome) = lock(&this.desk).outcome.take() {
+        if let Some(outcome) = lock(&this.oneshot).outcome.take() {
             return Poll::Ready(outcome);
         }
         WaitsOn::Call.note(cx.waker());
@@ -458,8 +468,8 @@ impl<T> Unpin for RemoteCall<T> {}
 
 impl<T> Drop for RemoteCall<T> {
     fn drop(&mut self) {
-        if let (Some(place), Some(peer)) = (self.place, self.peers.get(self.target)) {
-            peer.leave_line(place);
+        if let (Some(ticket), Some(peer)) = (self.ticket, self.peers.get(self.target)) {
+            peer.remove_waiter(ticket);
         }
     }
 }
@@ -517,12 +527,12 @@ pub enum ShardsError {
     NotStarted,
 }
 
-type Call = Box<dyn FnOnce(&Rc<ShardCore>, Option<Room>) + Send>;
+type Call = Box<dyn FnOnce(&Rc<ShardCore>, Option<Permit>) + Send>;
 
-/// A call with its room in a service group, which it keeps until it has ended.
+/// A call with its permit of a service group, which it keeps until it has ended.
 struct Request {
     call: Call,
-    room: Option<Room>,
+    permit: Option<Permit>,
 }
 
 /// The shared state of a shard, in cache lines of its own.
@@ -544,10 +554,10 @@ struct Inbox {
     /// The task that runs the calls.
     server: Option<Waker>,
     /// The ended program, which waits for the others to end.
-    leaver: Option<Waker>,
-    /// Callers that wait for room, by their place. A caller keeps its place if it finds the inbox full again.
-    line: BTreeMap<u64, Waker>,
-    next_place: u64,
+    exit_waker: Option<Waker>,
+    /// Callers that wait for capacity, by ticket. A caller keeps its ticket if it finds the inbox full again.
+    waiters: BTreeMap<u64, Waker>,
+    next_ticket: u64,
     has_ended: bool,
 }
 
@@ -563,9 +573,9 @@ impl Peer {
             calls: VecDeque::new(),
             calls_max,
             server: None,
-            leaver: None,
-            line: BTreeMap::new(),
-            next_place: 0,
+            exit_waker: None,
+            waiters: BTreeMap::new(),
+            next_ticket: 0,
             has_ended: false,
         };
         Self {
@@ -576,23 +586,24 @@ impl Peer {
         }
     }
 
-    fn send(&self, call: Request, place: &mut Option<u64>, waker: &Waker) -> Sent {
+    fn send(&self, call: Request, ticket: &mut Option<u64>, waker: &Waker) -> Sent {
         let (server, own) = {
             let mut inbox = lock(&self.inbox);
             if inbox.has_ended {
                 return Sent::Ended(call);
             }
             if inbox.calls.len() >= inbox.calls_max {
-                let number = *place.get_or_insert(inbox.next_place);
-                inbox.next_place = inbox.next_place.max(number + 1);
-                let before = inbox.line.insert(number, waker.clone());
+                let number = *ticket.get_or_insert(inbox.next_ticket);
+                inbox.next_ticket = inbox.next_ticket.max(number + 1);
+                let before = inbox.waiters.insert(number, waker.clone());
                 drop(inbox);
                 drop(before);
                 return Sent::Full(call);
             }
             inbox.calls.push_back(call);
-            // A caller that finds room before its turn leaves the line. Otherwise it would take the turn of another.
-            let own = place.take().and_then(|place| inbox.line.remove(&place));
+            // A caller that finds capacity before its turn leaves the queue. Otherwise it would take the turn of
+            // another.
+            let own = ticket.take().and_then(|ticket| inbox.waiters.remove(&ticket));
             (inbox.server.take(), own)
         };
         // Wakes after the lock is released, because a waker may run any code.
@@ -601,14 +612,14 @@ impl Peer {
         Sent::Yes
     }
 
-    /// Sends a call without waiting for room. The sender must bound the number of such calls.
+    /// Sends a call without waiting for capacity. The sender must bound the number of such calls.
     fn post(&self, call: Call) {
         let (refused, server) = {
             let mut inbox = lock(&self.inbox);
             if inbox.has_ended {
                 (Some(call), None)
             } else {
-                inbox.calls.push_back(Request { call, room: None });
+                inbox.calls.push_back(Request { call, permit: None });
                 (None, inbox.server.take())
             }
         };
@@ -625,7 +636,7 @@ impl Peer {
                 WaitsOn::Calls.note(cx.waker());
                 return Poll::Pending;
             };
-            (call, inbox.line.pop_first())
+            (call, inbox.waiters.pop_first())
         };
         if let Some((_, waker)) = next {
             waker.wake();
@@ -633,12 +644,12 @@ impl Peer {
         Poll::Ready(call)
     }
 
-    fn leave_line(&self, place: u64) {
+    fn remove_waiter(&self, ticket: u64) {
         let (own, next) = {
             let mut inbox = lock(&self.inbox);
-            let own = inbox.line.remove(&place);
+            let own = inbox.waiters.remove(&ticket);
             // If the caller had already been woken for its turn, the turn passes to the next one.
-            let next = if own.is_none() { inbox.line.pop_first() } else { None };
+            let next = if own.is_none() { inbox.waiters.pop_first() } else { None };
             (own, next)
         };
         drop(own);
@@ -648,24 +659,24 @@ impl Peer {
     }
 
     fn poll_all_left(&self, gate: &StartBarrier, cx: &mut Context<'_>) -> Poll<()> {
-        lock(&self.inbox).leaver = Some(cx.waker().clone());
+        lock(&self.inbox).exit_waker = Some(cx.waker().clone());
         if gate.have_all_left() { Poll::Ready(()) } else { Poll::Pending }
     }
 
-    fn wake_leaver(&self) {
-        let leaver = lock(&self.inbox).leaver.take();
-        leaver.into_iter().for_each(Waker::wake);
+    fn wake_exit(&self) {
+        let exit_waker = lock(&self.inbox).exit_waker.take();
+        exit_waker.into_iter().for_each(Waker::wake);
     }
 
     /// Accepts no more calls. Dropping a call that did not run notifies its caller.
     fn close(&self) {
-        let (calls, line) = {
+        let (calls, waiters) = {
             let mut inbox = lock(&self.inbox);
             inbox.has_ended = true;
-            (std::mem::take(&mut inbox.calls), std::mem::take(&mut inbox.line))
+            (std::mem::take(&mut inbox.calls), std::mem::take(&mut inbox.waiters))
         };
         drop(calls);
-        line.into_values().for_each(Waker::wake);
+        waiters.into_values().for_each(Waker::wake);
     }
 }
 
@@ -684,17 +695,17 @@ struct ReplySlot<T> {
 /// Belongs to a running call. It delivers the result, or an error if it is dropped before.
 struct ReplySender<T> {
     /// `None` once the result is delivered.
-    desk: Option<Arc<Mutex<ReplySlot<T>>>>,
+    oneshot: Option<Arc<Mutex<ReplySlot<T>>>>,
     shard: usize,
 }
 
 impl<T> ReplySender<T> {
     fn give(&mut self, outcome: Result<T, CallError>) {
-        let Some(desk) = self.desk.take() else { return };
+        let Some(oneshot) = self.oneshot.take() else { return };
         let waker = {
-            let mut desk = lock(&desk);
-            desk.outcome = Some(outcome);
-            desk.waker.take()
+            let mut oneshot = lock(&oneshot);
+            oneshot.outcome = Some(outcome);
+            oneshot.waker.take()
         };
         waker.into_iter().for_each(Waker::wake);
     }
@@ -719,7 +730,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The maximum number of calls that wait in an inbox. Further callers wait for room.
+/// The maximum number of calls that wait in an inbox. Further callers wait for capacity.
 const INBOX_CALLS_MAX: usize = 1024;
 
 #[cfg(test)]
@@ -739,23 +750,24 @@ mod tests {
         }
     }
 
-    /// A new caller can take the room before the caller that was woken for it runs. That one stays the first to wait.
+    /// A new caller can take the free slot before the caller that was woken for it runs. That one stays the first to
+    /// wait.
     #[test]
     fn caller_keeps_its_position_if_the_inbox_is_full_again() {
         let peer = Peer::new(1);
         let [first, second] = [(); 2].map(|()| Arc::new(Woken::default()));
-        let mut places = [None, None];
-        let is_sent = |woken: &Arc<Woken>, place: &mut Option<u64>| {
-            let call = Request { call: Box::new(|_, _| {}), room: None };
-            matches!(peer.send(call, place, &Waker::from(Arc::clone(woken))), Sent::Yes)
+        let mut tickets = [None, None];
+        let is_sent = |woken: &Arc<Woken>, ticket: &mut Option<u64>| {
+            let call = Request { call: Box::new(|_, _| {}), permit: None };
+            matches!(peer.send(call, ticket, &Waker::from(Arc::clone(woken))), Sent::Yes)
         };
         let serve = || assert!(peer.poll_call(&mut Context::from_waker(Waker::noop())).is_ready());
         let new = Arc::new(Woken::default());
         assert!(is_sent(&new, &mut None));
-        assert!(!is_sent(&first, &mut places[0]) && !is_sent(&second, &mut places[1]));
+        assert!(!is_sent(&first, &mut tickets[0]) && !is_sent(&second, &mut tickets[1]));
         serve();
         assert!(first.0.swap(false, Ordering::Relaxed), "it is the first caller's turn");
-        assert!(is_sent(&new, &mut None) && !is_sent(&first, &mut places[0]));
+        assert!(is_sent(&new, &mut None) && !is_sent(&first, &mut tickets[0]));
         serve();
         assert!(first.0.load(Ordering::Relaxed) && !second.0.load(Ordering::Relaxed));
     }

@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 /// Limits how many calls to one service are in flight on each shard. Further callers wait in FIFO order.
 ///
 /// A call counts from the time it is sent until its output is available. Give each service its own group, and let
-/// services call each other in one direction only. Then services cannot deadlock while they wait for room in each
+/// services call each other in one direction only. Then services cannot deadlock while they wait for permits of each
 /// other's groups. Seastar has the same concept as `smp_service_group`.
 ///
 /// A group is created by [`Caller::service_group`](crate::Caller::service_group), and used by
@@ -20,27 +20,27 @@ struct Group {
     name: String,
     calls_max: usize,
     /// One per shard.
-    lines: Vec<Mutex<Line>>,
+    limiters: Vec<Mutex<Limiter>>,
 }
 
 #[derive(Debug)]
-struct Line {
+struct Limiter {
     free: usize,
     /// The waiting callers by ticket. Tickets are issued in order.
     waiting: BTreeMap<u64, Waker>,
-    /// Tickets of callers that were given room, but have not been polled since.
+    /// Tickets of callers that were granted a permit, but have not been polled since.
     granted: BTreeSet<u64>,
     next_ticket: u64,
 }
 
-/// Room for one call on one shard. Dropping it passes the room on.
-pub(crate) struct Room {
+/// A permit for one call on one shard. Dropping it passes it to the next caller.
+pub(crate) struct Permit {
     group: ServiceGroup,
     target: usize,
 }
 
-/// A caller that waits for room.
-pub(crate) struct Claim {
+/// A caller that waits for a permit.
+pub(crate) struct Acquire {
     group: ServiceGroup,
     target: usize,
     ticket: Option<u64>,
@@ -48,14 +48,14 @@ pub(crate) struct Claim {
 
 impl ServiceGroup {
     pub(crate) fn new(name: &str, shards: usize, calls_max: usize) -> Self {
-        let line = || Line {
+        let limiter = || Limiter {
             free: calls_max.max(1),
             waiting: BTreeMap::new(),
             granted: BTreeSet::new(),
             next_ticket: 0,
         };
-        let lines = (0..shards).map(|_| Mutex::new(line())).collect();
-        Self(Arc::new(Group { name: name.to_owned(), calls_max: calls_max.max(1), lines }))
+        let limiters = (0..shards).map(|_| Mutex::new(limiter())).collect();
+        Self(Arc::new(Group { name: name.to_owned(), calls_max: calls_max.max(1), limiters }))
     }
 
     /// The name of the group.
@@ -68,31 +68,31 @@ impl ServiceGroup {
         self.0.calls_max
     }
 
-    /// Returns the number of calls in flight on `shard`, and the number of calls that wait for room there. Both are
+    /// Returns the number of calls in flight on `shard`, and the number of calls that wait for a permit there. Both are
     /// zero if there is no such shard.
     pub fn calls(&self, shard: usize) -> (usize, usize) {
-        let Some(line) = self.0.lines.get(shard) else { return (0, 0) };
-        let line = lock(line);
-        (self.0.calls_max - line.free, line.waiting.len())
+        let Some(limiter) = self.0.limiters.get(shard) else { return (0, 0) };
+        let limiter = lock(limiter);
+        (self.0.calls_max - limiter.free, limiter.waiting.len())
     }
 
     /// Returns `None` if there is no such shard.
-    pub(crate) fn claim(&self, target: usize) -> Option<Claim> {
-        (target < self.0.lines.len()).then(|| Claim { group: self.clone(), target, ticket: None })
+    pub(crate) fn acquire(&self, target: usize) -> Option<Acquire> {
+        (target < self.0.limiters.len()).then(|| Acquire { group: self.clone(), target, ticket: None })
     }
 
-    fn line(&self, target: usize) -> MutexGuard<'_, Line> {
-        lock(&self.0.lines[target])
+    fn limiter(&self, target: usize) -> MutexGuard<'_, Limiter> {
+        lock(&self.0.limiters[target])
     }
 
-    /// Gives room to the first waiting caller. If none waits, the room becomes free.
-    fn give(&self, target: usize) {
+    /// Grants a permit to the first waiting caller. If none waits, the permit becomes free.
+    fn release(&self, target: usize) {
         let waker = {
-            let mut line = self.line(target);
-            let first = line.waiting.pop_first();
+            let mut limiter = self.limiter(target);
+            let first = limiter.waiting.pop_first();
             match &first {
-                Some((ticket, _)) => _ = line.granted.insert(*ticket),
-                None => line.free += 1,
+                Some((ticket, _)) => _ = limiter.granted.insert(*ticket),
+                None => limiter.free += 1,
             }
             first.map(|(_, waker)| waker)
         };
@@ -101,51 +101,51 @@ impl ServiceGroup {
     }
 }
 
-impl Claim {
-    /// Returns room after all earlier callers were served.
-    pub(crate) fn poll(&mut self, waker: &Waker) -> Poll<Room> {
+impl Acquire {
+    /// Returns a permit after all earlier callers were served.
+    pub(crate) fn poll(&mut self, waker: &Waker) -> Poll<Permit> {
         let waker = waker.clone();
         let before = {
-            let mut line = self.group.line(self.target);
-            let has_room = if let Some(ticket) = self.ticket {
-                line.granted.remove(&ticket)
+            let mut limiter = self.group.limiter(self.target);
+            let has_permit = if let Some(ticket) = self.ticket {
+                limiter.granted.remove(&ticket)
             } else {
-                let is_free = line.free > 0 && line.waiting.is_empty();
-                line.free -= usize::from(is_free);
+                let is_free = limiter.free > 0 && limiter.waiting.is_empty();
+                limiter.free -= usize::from(is_free);
                 is_free
             };
-            if has_room {
+            if has_permit {
                 self.ticket = None;
-                drop(line);
-                return Poll::Ready(Room { group: self.group.clone(), target: self.target });
+                drop(limiter);
+                return Poll::Ready(Permit { group: self.group.clone(), target: self.target });
             }
-            let ticket = self.ticket.unwrap_or(line.next_ticket);
-            line.next_ticket = line.next_ticket.max(ticket + 1);
+            let ticket = self.ticket.unwrap_or(limiter.next_ticket);
+            limiter.next_ticket = limiter.next_ticket.max(ticket + 1);
             self.ticket = Some(ticket);
-            line.waiting.insert(ticket, waker)
+            limiter.waiting.insert(ticket, waker)
         };
         drop(before);
         Poll::Pending
     }
 }
 
-impl Drop for Claim {
+impl Drop for Acquire {
     fn drop(&mut self) {
         let Some(ticket) = self.ticket else { return };
         let (waker, was_granted) = {
-            let mut line = self.group.line(self.target);
-            (line.waiting.remove(&ticket), line.granted.remove(&ticket))
+            let mut limiter = self.group.limiter(self.target);
+            (limiter.waiting.remove(&ticket), limiter.granted.remove(&ticket))
         };
         drop(waker);
         if was_granted {
-            self.group.give(self.target);
+            self.group.release(self.target);
         }
     }
 }
 
-impl Drop for Room {
+impl Drop for Permit {
     fn drop(&mut self) {
-        self.group.give(self.target);
+        self.group.release(self.target);
     }
 }
 

@@ -7,7 +7,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::Poll;
 
-use crate::shard::locals::ResidentId;
+use crate::shard::locals::LocalId;
 use crate::shards::{CallError, Caller, RemoteCall, Shard};
 
 /// One value per shard. Each value is created, used and dropped on its own shard. Clones are handles to the same
@@ -37,7 +37,7 @@ use crate::shards::{CallError, Caller, RemoteCall, Shard};
 /// ```
 pub struct Sharded<T> {
     caller: Caller,
-    id: ResidentId,
+    id: LocalId,
     of: PhantomData<fn() -> T>,
 }
 
@@ -46,7 +46,7 @@ pub struct Sharded<T> {
 pub struct ShardPtr<T: 'static> {
     caller: Caller,
     home: usize,
-    id: ResidentId,
+    id: LocalId,
     of: PhantomData<fn() -> T>,
 }
 
@@ -61,13 +61,13 @@ impl<T: 'static> Sharded<T> {
         M: Fn(Shard) -> Fut + Clone + Send + 'static,
         Fut: Future<Output = T> + 'static,
     {
-        let sharded = Self { caller: caller.clone(), id: ResidentId::next(), of: PhantomData };
+        let sharded = Self { caller: caller.clone(), id: LocalId::next(), of: PhantomData };
         let id = sharded.id;
         let all = sharded.on_all(|target| {
             let make = make.clone();
             caller.submit_within(target, move |shard| async move {
                 let core = Rc::clone(shard.core());
-                core.residents.insert(id, Rc::new(make(shard).await));
+                core.locals.insert(id, Rc::new(make(shard).await));
             })
         });
         match all.await {
@@ -82,7 +82,7 @@ impl<T: 'static> Sharded<T> {
 
     /// Returns the value that belongs to `shard`, or `None` if that value was stopped.
     pub fn local(&self, shard: &Shard) -> Option<Rc<T>> {
-        shard.core().residents.get(self.id)
+        shard.core().locals.get(self.id)
     }
 
     /// Calls `call` on shard `target` with that shard's value. Runs the returned future there, and returns its output.
@@ -151,7 +151,7 @@ impl<T: 'static> Sharded<T> {
         let ended = self.on_all(|target| {
             let end = end.clone();
             self.caller.submit_within(target, move |shard| async move {
-                let value = shard.core().residents.remove::<T>(id);
+                let value = shard.core().locals.remove::<T>(id);
                 if let Some(value) = value {
                     end(value).await;
                 }
@@ -166,7 +166,7 @@ impl<T: 'static> Sharded<T> {
         Fut: Future<Output = R> + 'static,
         R: Send + 'static,
     {
-        submit_to_resident(&self.caller, target, self.id, call)
+        submit_to_local(&self.caller, target, self.id, call)
     }
 
     async fn on_all<R>(&self, submit: impl Fn(usize) -> RemoteCall<R>) -> Result<Vec<R>, CallError> {
@@ -176,8 +176,8 @@ impl<T: 'static> Sharded<T> {
 
 impl<T: 'static> ShardPtr<T> {
     pub(crate) fn new(shard: &Shard, value: T) -> Self {
-        let id = ResidentId::next();
-        shard.core().residents.insert(id, Rc::new(value));
+        let id = LocalId::next();
+        shard.core().locals.insert(id, Rc::new(value));
         Self { caller: shard.caller(), home: shard.number(), id, of: PhantomData }
     }
 
@@ -188,7 +188,7 @@ impl<T: 'static> ShardPtr<T> {
 
     /// Returns the value if it belongs to `shard`. Otherwise returns `None`.
     pub fn local(&self, shard: &Shard) -> Option<Rc<T>> {
-        shard.core().residents.get(self.id)
+        shard.core().locals.get(self.id)
     }
 
     /// Calls `call` with the value on the value's shard. Runs the returned future there, and returns its output.
@@ -202,7 +202,7 @@ impl<T: 'static> ShardPtr<T> {
         Fut: Future<Output = R> + 'static,
         R: Send + 'static,
     {
-        let output = submit_to_resident(&self.caller, self.home, self.id, call).await?;
+        let output = submit_to_local(&self.caller, self.home, self.id, call).await?;
         Ok(output.expect("the value must exist as long as its handle"))
     }
 }
@@ -210,15 +210,15 @@ impl<T: 'static> ShardPtr<T> {
 impl<T: 'static> Drop for ShardPtr<T> {
     fn drop(&mut self) {
         let id = self.id;
-        // A drop cannot wait for room in the inbox. The number of such values bounds these calls instead.
-        self.caller.post(self.home, move |core| drop(core.residents.remove::<T>(id)));
+        // A drop cannot wait for capacity in the inbox. The number of such values bounds these calls instead.
+        self.caller.post(self.home, move |core| drop(core.locals.remove::<T>(id)));
     }
 }
 
-fn submit_to_resident<T: 'static, C, Fut, R>(
+fn submit_to_local<T: 'static, C, Fut, R>(
     caller: &Caller,
     target: usize,
-    id: ResidentId,
+    id: LocalId,
     call: C,
 ) -> RemoteCall<Option<R>>
 where
@@ -227,7 +227,7 @@ where
     R: Send + 'static,
 {
     caller.submit_within(target, move |shard| async move {
-        let value = shard.core().residents.get(id)?;
+        let value = shard.core().locals.get(id)?;
         Some(call(value).await)
     })
 }
@@ -265,6 +265,6 @@ impl<T> fmt::Debug for Sharded<T> {
 
 impl<T: 'static> fmt::Debug for ShardPtr<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("AtHome").field("home", &self.home).finish_non_exhaustive()
+        f.debug_struct("ShardPtr").field("home", &self.home).finish_non_exhaustive()
     }
 }

@@ -49,7 +49,7 @@ impl Shard {
 
     /// Waits for another shard for which `is_wanted` returns true.
     fn other_shard(&self, is_wanted: fn(&Peer) -> bool) -> impl Future<Output = usize> + use<> {
-        let watch = Watch { peers: Arc::clone(&self.peers), number: self.number, place: Cell::new(None) };
+        let watch = Watch { peers: Arc::clone(&self.peers), number: self.number, ticket: Cell::new(None) };
         poll_fn(move |cx| {
             watch.wake(cx.waker());
             let mut others = watch.peers.iter().enumerate().filter(|(number, _)| *number != watch.number);
@@ -61,15 +61,15 @@ impl Shard {
 /// The tasks of one shard that wait for the end or failure of another.
 #[derive(Debug, Default)]
 pub(super) struct Watchers {
-    by_place: BTreeMap<u64, Waker>,
-    next_place: u64,
+    by_ticket: BTreeMap<u64, Waker>,
+    next_ticket: u64,
 }
 
 /// One waiting task.
 struct Watch {
     peers: Arc<[Peer]>,
     number: usize,
-    place: Cell<Option<u64>>,
+    ticket: Cell<Option<u64>>,
 }
 
 impl Watch {
@@ -77,10 +77,10 @@ impl Watch {
     fn wake(&self, waker: &Waker) {
         let before = {
             let watchers = &mut *lock(&self.peers[self.number].watchers);
-            let place = self.place.get().unwrap_or(watchers.next_place);
-            watchers.next_place = watchers.next_place.max(place + 1);
-            self.place.set(Some(place));
-            watchers.by_place.insert(place, waker.clone())
+            let ticket = self.ticket.get().unwrap_or(watchers.next_ticket);
+            watchers.next_ticket = watchers.next_ticket.max(ticket + 1);
+            self.ticket.set(Some(ticket));
+            watchers.by_ticket.insert(ticket, waker.clone())
         };
         // Drops it after the lock is released, because a waker may run any code.
         drop(before);
@@ -90,7 +90,7 @@ impl Watch {
 impl Drop for Watch {
     fn drop(&mut self) {
         let waker =
-            self.place.get().map(|place| lock(&self.peers[self.number].watchers).by_place.remove(&place));
+            self.ticket.get().map(|ticket| lock(&self.peers[self.number].watchers).by_ticket.remove(&ticket));
         drop(waker);
     }
 }
@@ -99,7 +99,7 @@ impl Drop for Watch {
 pub(super) fn report_end(peers: &[Peer], number: usize) {
     peers[number].has_ended.store(true, Ordering::Release);
     for peer in peers {
-        let watchers = std::mem::take(&mut lock(&peer.watchers).by_place);
+        let watchers = std::mem::take(&mut lock(&peer.watchers).by_ticket);
         watchers.into_values().for_each(Waker::wake);
     }
 }
@@ -155,7 +155,7 @@ impl StartBarrier {
 
     pub(super) fn leave(&self, number: usize, peers: &[Peer]) {
         lock(&self.state).left[number] = true;
-        peers.iter().for_each(Peer::wake_leaver);
+        peers.iter().for_each(Peer::wake_exit);
     }
 
     pub(super) fn have_all_left(&self) -> bool {

@@ -15,7 +15,7 @@ use crate::sys::{AwaitMode, Completion, CompletionHandler, RingId, Submission, o
 /// Closes a dropped file. Unless that may block, the file is closed when this returns, so that it can be executed.
 pub(super) fn close_dropped(core: &ShardCore, fd: OwnedFd) {
     if may_close_block(&fd) {
-        drop(Closing::start(core, fd));
+        drop(PendingClose::start(core, fd));
     }
 }
 
@@ -29,14 +29,14 @@ fn may_close_block(fd: &OwnedFd) -> bool {
 }
 
 /// A close in flight.
-pub(super) struct Closing {
+pub(super) struct PendingClose {
     /// The descriptor, until the kernel has closed it.
     fd: RefCell<Option<OwnedFd>>,
     result: Cell<Option<i32>>,
     waiters: WaitList,
 }
 
-impl Closing {
+impl PendingClose {
     /// Closes `fd` on the ring, or at once if the runtime has ended.
     pub(super) fn start(core: &ShardCore, fd: OwnedFd) -> Rc<Self> {
         let prepared = Submission::close(&fd);
@@ -61,7 +61,7 @@ impl Closing {
     }
 }
 
-impl CompletionHandler for Closing {
+impl CompletionHandler for PendingClose {
     fn on_completion(self: Rc<Self>, completion: Completion) {
         let fd = self.fd.take();
         let result = if completion.result == -libc::ECANCELED {

@@ -25,7 +25,7 @@ use crate::base::wait_reason::WaitsOn;
 use crate::shard::devices::{Device, Devices};
 use crate::shard::tasks::TaskQueue;
 use crate::shard::{Counters, ShardCore};
-use crate::storage::close::{Closing, close_dropped};
+use crate::storage::close::{PendingClose, close_dropped};
 use crate::storage::pending_writes::{WriteEpoch, Writes};
 use crate::storage::shared_read_index::SharedReads;
 use crate::sys::{
@@ -62,9 +62,9 @@ struct State {
     block_bytes: Cell<u64>,
     writes: Writes,
     shared_reads: SharedReads,
-    cache_luck: CacheLuck,
+    cache_backoff: CacheMissBackoff,
     /// Number of operations in flight, of any kind.
-    under_way: Cell<u32>,
+    in_flight: Cell<u32>,
     syncs: Syncs,
     /// Notified when a sync ends, and when no operation is in flight any more.
     waiters: WaitList,
@@ -76,7 +76,7 @@ struct State {
 struct Syncs {
     /// Number of syncs that were started.
     begun: Cell<u64>,
-    is_under_way: Cell<bool>,
+    is_in_flight: Cell<bool>,
     /// The sync in flight is linked to a write: it starts only if the write completes in full.
     is_linked: Cell<bool>,
     /// Number of the last sync that succeeded, and of the last one that also synced all metadata.
@@ -88,15 +88,15 @@ struct Syncs {
 /// Predicts whether reads of a file find all their bytes in the page cache. An attempt costs a system call. After a
 /// miss one read skips the attempt. Each further miss doubles the number of reads that do, up to 255.
 #[derive(Default)]
-struct CacheLuck {
+struct CacheMissBackoff {
     /// Number of reads that still skip the attempt.
     skipped_left: Cell<u8>,
     skipped_last: Cell<u8>,
 }
 
-impl CacheLuck {
+impl CacheMissBackoff {
     #[inline]
-    fn is_tried(&self) -> bool {
+    fn should_try(&self) -> bool {
         let left = self.skipped_left.get();
         self.skipped_left.set(left.saturating_sub(1));
         left == 0
@@ -134,8 +134,8 @@ impl UringFile {
             block_bytes: Cell::new(PAGE_BYTES as u64),
             writes: Writes::default(),
             shared_reads: SharedReads::default(),
-            cache_luck: CacheLuck::default(),
-            under_way: Cell::default(),
+            cache_backoff: CacheMissBackoff::default(),
+            in_flight: Cell::default(),
             syncs: Syncs::default(),
             waiters: WaitList::new(),
         });
@@ -150,7 +150,7 @@ impl UringFile {
             Some((memory, offset)) => {
                 Alignment { memory_bytes: memory as usize, offset_bytes: u64::from(offset) }
             }
-            None if stat.tells_direct() => return Err(no_direct_io()),
+            None if stat.reports_direct_io() => return Err(no_direct_io()),
             // A page, which is enough for all common disks.
             None => Alignment { memory_bytes: PAGE_BYTES, offset_bytes: PAGE_BYTES as u64 },
         };
@@ -159,7 +159,7 @@ impl UringFile {
         state.block_bytes.set(stat.block_bytes().max(1));
         let device = Devices::of(&state.core, stat.device()).await;
         assert!(state.device.set(device).is_ok(), "the device of a file must be set only once");
-        state.core.driver.borrow_mut().keep_file(&state.fd()?);
+        state.core.driver.borrow_mut().register_file(&state.fd()?);
         Ok(Self { state, class: None })
     }
 
@@ -191,7 +191,7 @@ impl UringFile {
             if range.is_empty() {
                 return Ok(());
             }
-            state.writes.settle().await;
+            state.writes.wait_for_earlier().await;
             state
                 .start_write(Submission::deallocate(&fd, range), None)
                 .await
@@ -258,7 +258,7 @@ impl UringFile {
         let mut task = self.core().spawn_here("write on a thread", async move {
             let done = state.core.pool.run(move || job(&fd)).await.flatten().map_err(quota_as_storage_full);
             state.shared_reads.changed();
-            let told = match done {
+            let outcome_to_report = match done {
                 Ok(end) => {
                     state.note_length(end);
                     Ok(end)
@@ -271,7 +271,7 @@ impl UringFile {
             };
             state.writes.end(set);
             state.op_finished();
-            told
+            outcome_to_report
         });
         let ended = poll_fn(|cx| task.poll(cx)).await;
         drop(watch);
@@ -281,7 +281,7 @@ impl UringFile {
     /// Syncs the file, or shares a sync that starts after this call.
     async fn sync(self, extent: Extent) -> io::Result<()> {
         let state = &self.state;
-        state.writes.settle().await;
+        state.writes.wait_for_earlier().await;
         state.writes.take_error()?;
         state.synced(extent, state.syncs.begun.get()).await
     }
@@ -311,22 +311,22 @@ impl State {
     #[inline]
     fn read_at_once(&self, buf: &mut impl IoBufMut, offset: u64) -> Option<usize> {
         let may_be_cached = !self.options.is_direct() && buf.bytes_total() <= AT_ONCE_BYTES_MAX;
-        if !may_be_cached || !self.cache_luck.is_tried() || !self.core.may_act_at_once() {
+        if !may_be_cached || !self.cache_backoff.should_try() || !self.core.may_act_at_once() {
             return None;
         }
         let fd = self.fd.borrow();
         let read = read_at_once(&**fd.as_ref()?, buf, offset);
         if read.is_some() {
-            self.cache_luck.skipped_last.set(0);
-            Counters::count(&self.core.counters.at_once, 1);
+            self.cache_backoff.skipped_last.set(0);
+            Counters::count(&self.core.counters.direct_calls, 1);
         } else {
-            self.cache_luck.missed();
+            self.cache_backoff.missed();
         }
         read
     }
 
     /// Checks the offset of a read or write, and the alignment that a direct file needs.
-    fn check_place(&self, buf: &impl IoBuf, len: usize, offset: u64) -> io::Result<()> {
+    fn check_offset(&self, buf: &impl IoBuf, len: usize, offset: u64) -> io::Result<()> {
         // The kernel takes signed offsets, and -1 means the current position of the descriptor.
         if offset > OFFSET_MAX {
             let message = format!("offset {offset} exceeds the maximum of {OFFSET_MAX}");
@@ -359,17 +359,17 @@ impl State {
     /// Lets the rings release the file, which they hold open if it is direct.
     fn forget(&self, fd: Option<&Arc<OwnedFd>>) {
         if let Some(fd) = fd.filter(|_| self.device.get().is_some()) {
-            self.core.driver.borrow_mut().forget_file(fd);
+            self.core.driver.borrow_mut().unregister_file(fd);
         }
     }
 
     fn op_started(&self) {
-        self.under_way.set(self.under_way.get() + 1);
+        self.in_flight.set(self.in_flight.get() + 1);
     }
 
     fn op_finished(&self) {
-        self.under_way.set(self.under_way.get() - 1);
-        if self.under_way.get() == 0 {
+        self.in_flight.set(self.in_flight.get() - 1);
+        if self.in_flight.get() == 0 {
             self.waiters.notify();
         }
     }
@@ -389,7 +389,7 @@ impl State {
                 if done > after {
                     return Some(Ok(()));
                 }
-                if syncs.is_under_way.get() {
+                if syncs.is_in_flight.get() {
                     return None;
                 }
                 self.begin_sync(extent).err().map(Err)
@@ -414,13 +414,13 @@ impl State {
     fn note_sync_begun(&self, is_linked: bool) {
         self.op_started();
         self.syncs.begun.set(self.syncs.begun.get() + 1);
-        self.syncs.is_under_way.set(true);
+        self.syncs.is_in_flight.set(true);
         self.syncs.is_linked.set(is_linked);
     }
 
     fn sync_ended(&self, result: i32, extent: Extent) {
         let syncs = &self.syncs;
-        syncs.is_under_way.set(false);
+        syncs.is_in_flight.set(false);
         match result {
             0.. => {
                 syncs.data_done.set(syncs.begun.get());
@@ -458,7 +458,7 @@ impl CompletionHandler for State {
         if tag != TAG_OTHER || !self.waiters.is_empty() {
             return true;
         }
-        self.under_way.set(self.under_way.get() - 1);
+        self.in_flight.set(self.in_flight.get() - 1);
         false
     }
 
@@ -474,7 +474,7 @@ impl CompletionHandler for State {
         if is_write && completion.owned.is_some() && has_failed {
             self.writes.keep_error(quota_as_storage_full(io::Error::from_raw_os_error(-result)));
         }
-        if completion.was_told {
+        if completion.was_reported {
             return;
         }
         match completion.tag {
@@ -504,7 +504,7 @@ impl File for UringFile {
             if let Some(count) = state.read_at_once(&mut buf, offset) {
                 return (Ok(count), buf);
             }
-            let checked = state.check_place(&buf, len, offset).and_then(|()| state.check_room());
+            let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
             let op = match checked.and_then(|()| state.open_fd()) {
                 Ok(_) if len == 0 => return (Ok(0), buf),
                 Ok(fd) => {
@@ -521,7 +521,7 @@ impl File for UringFile {
         let (state, class) = (Rc::clone(&self.state), self.class);
         async move {
             let len = buf.bytes_init();
-            let checked = state.check_place(&buf, len, offset).and_then(|()| state.check_room());
+            let checked = state.check_offset(&buf, len, offset).and_then(|()| state.check_capacity());
             let fd = match checked.and_then(|()| state.writable_fd()) {
                 Ok(fd) => fd,
                 Err(error) => return (Err(error), buf),
@@ -579,7 +579,7 @@ impl File for UringFile {
             let fd = state.writable_fd()?;
             // From now on no write relies on the length beyond the truncation.
             state.length_known.set(state.length_known.get().min(length));
-            state.writes.settle().await;
+            state.writes.wait_for_earlier().await;
             if state.core.driver.borrow().can_truncate() {
                 let prepared = Submission::truncate(&fd, length);
                 return state
@@ -610,12 +610,12 @@ impl File for UringFile {
             // If this future is dropped while it waits, the file is closed when `state` is dropped.
             state.closing.replace(Some(fd));
         }
-        WaitsOn::EarlierWrites.during(state.waiters.until_true(|| state.under_way.get() == 0)).await;
+        WaitsOn::EarlierWrites.during(state.waiters.until_true(|| state.in_flight.get() == 0)).await;
         let fd = state.closing.take();
         state.forget(fd.as_ref());
         // A thread may still use the descriptor to truncate the file. The last owner closes it.
         let closed = match fd.and_then(Arc::into_inner) {
-            Some(fd) => Closing::start(&state.core, fd).ended().await,
+            Some(fd) => PendingClose::start(&state.core, fd).ended().await,
             None => Ok(()),
         };
         state.writes.take_error().and(closed)
@@ -640,16 +640,16 @@ impl File for UringFile {
         async move {
             let state = &file.state;
             let len = buf.bytes_init();
-            let fd = match state.check_place(&buf, len, offset).and_then(|()| state.writable_fd()) {
+            let fd = match state.check_offset(&buf, len, offset).and_then(|()| state.writable_fd()) {
                 Ok(fd) => fd,
                 Err(error) => return (Err(error), buf),
             };
-            state.writes.settle().await;
+            state.writes.wait_for_earlier().await;
             let failure = state.writes.take_error().err().or_else(|| state.syncs.failure());
             if let Some(error) = failure {
                 return (Err(error), buf);
             }
-            if len == 0 || state.syncs.is_under_way.get() {
+            if len == 0 || state.syncs.is_in_flight.get() {
                 return file.write_all_then_sync(buf, offset).await;
             }
             // A write that waits for its turn cannot be linked to a sync, which does not wait.
@@ -701,7 +701,7 @@ impl fmt::Debug for UringFile {
         f.debug_struct("UringFile")
             .field("options", &state.options)
             .field("alignment", &state.alignment.get())
-            .field("under_way", &state.under_way.get())
+            .field("under_way", &state.in_flight.get())
             .finish_non_exhaustive()
     }
 }

@@ -62,13 +62,14 @@ impl UringStorage {
                 Err(error) => return Err(error),
             }
             let unsealed = unsealed(&path);
-            // After a crash in `seal`, a leftover can be a second name of a complete file that was renamed since. So
-            // remove the name, and do not truncate the file.
+            // After a crash in `seal`, a leftover can be a second hard link to a complete file that was renamed since.
+            // So remove the name, and do not truncate the file.
             match storage.remove(&unsealed).await {
                 Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
                 _ => {}
             }
-            let file = storage.open_past_cache(&unsealed, OpenOptions::read_write().create_empty()).await?;
+            let file =
+                storage.open_direct_or_buffered(&unsealed, OpenOptions::read_write().create_empty()).await?;
             let writer = file.stream_writer(streaming);
             Ok(ImmutableWriter { storage, path, unsealed, file, writer })
         }
@@ -78,14 +79,14 @@ impl UringStorage {
     pub fn open_immutable(&self, path: &Path) -> impl Future<Output = io::Result<ImmutableFile>> + use<> {
         let (storage, path) = (self.clone(), relative_path(path));
         async move {
-            let file = storage.open_past_cache(&path?, OpenOptions::read_only()).await?;
+            let file = storage.open_direct_or_buffered(&path?, OpenOptions::read_only()).await?;
             let len = file.metadata().await?.len;
             Ok(ImmutableFile { file, len })
         }
     }
 
     /// Opens a file for direct I/O, or without it if the file system has none.
-    async fn open_past_cache(&self, path: &Path, options: OpenOptions) -> io::Result<UringFile> {
+    async fn open_direct_or_buffered(&self, path: &Path, options: OpenOptions) -> io::Result<UringFile> {
         match self.open(path, options.direct()).await {
             Err(error) if error.kind() == ErrorKind::Unsupported => self.open(path, options).await,
             opened => opened,

@@ -36,7 +36,7 @@ pub use stream::{StreamReader, StreamWriter, Streaming};
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
 use crate::sys::{
-    Completion, CompletionHandler, DmaBuffer, OnDrop, RingId, Stat, Submission, TAG_UNTOLD, own,
+    Completion, CompletionHandler, DmaBuffer, OnDrop, RingId, Stat, Submission, TAG_IGNORED, own,
 };
 
 /// The storage provider of one shard: files and directories below a root directory. All paths are relative to the root.
@@ -140,7 +140,7 @@ impl UringStorage {
     /// Starts an operation that is relative to the root.
     async fn operate(&self, prepared: Submission) -> io::Result<u32> {
         let owner = Rc::clone(&self.root) as Rc<dyn CompletionHandler>;
-        OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_UNTOLD, OnDrop::Leave)
+        OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave)
             .await
             .result()
     }
@@ -149,8 +149,8 @@ impl UringStorage {
     async fn open_at(&self, path: CString, flags: OFlags, mode: u32) -> io::Result<OwnedFd> {
         let flags = i32::try_from(flags.bits()).expect("the open flags must fit an i32");
         let prepared = Submission::open_at(&*self.root, path, flags, mode);
-        let owner = Rc::new(Opening(Rc::clone(&self.root))) as Rc<dyn CompletionHandler>;
-        let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_UNTOLD, OnDrop::Leave);
+        let owner = Rc::new(PendingOpen(Rc::clone(&self.root))) as Rc<dyn CompletionHandler>;
+        let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave);
         op.await.result().map(own)
     }
 
@@ -189,7 +189,7 @@ impl UringStorage {
     async fn stat(&self, path: CString) -> io::Result<Box<Stat>> {
         let prepared = Submission::statx(&*self.root, path);
         let owner = Rc::clone(&self.root) as Rc<dyn CompletionHandler>;
-        let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_UNTOLD, OnDrop::Leave);
+        let op = OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), TAG_IGNORED, OnDrop::Leave);
         let (result, (stat, _)) = op.await.take::<(Box<Stat>, CString)>();
         result.map(|_| stat)
     }
@@ -279,7 +279,7 @@ impl StorageProvider for UringStorage {
             let dir = Rc::new(Root(Arc::new(storage.open_at(path?, flags, 0).await?)));
             let prepared = Submission::fsync(&*dir);
             let op =
-                OpFuture::start(&storage.core, RingId::Main, prepared, Some(dir), TAG_UNTOLD, OnDrop::Leave);
+                OpFuture::start(&storage.core, RingId::Main, prepared, Some(dir), TAG_IGNORED, OnDrop::Leave);
             match op.await.result() {
                 // Some network and shared file systems cannot sync directories.
                 Err(error) if error.kind() == ErrorKind::InvalidInput => Ok(()),
@@ -336,9 +336,11 @@ impl CompletionHandler for Root {
 }
 
 /// An open operation in flight.
-struct Opening(#[expect(dead_code, reason = "keeps the folder open until the operation ends")] Rc<Root>);
+struct PendingOpen(
+    #[expect(dead_code, reason = "keeps the directory open until the operation ends")] Rc<Root>,
+);
 
-impl CompletionHandler for Opening {
+impl CompletionHandler for PendingOpen {
     /// Closes the new descriptor if the future of the open was dropped.
     fn on_completion(self: Rc<Self>, completion: Completion) {
         if completion.owned.is_some()

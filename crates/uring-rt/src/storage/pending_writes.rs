@@ -16,7 +16,7 @@ use crate::base::wait_reason::WaitsOn;
 pub(crate) struct Writes {
     /// The set that counts new writes.
     current: Cell<WriteEpoch>,
-    under_way: [Cell<u32>; 2],
+    in_flight: [Cell<u32>; 2],
     /// The error of a write whose future was dropped before it failed. The next sync reports it.
     orphan_error: RefCell<Option<io::Error>>,
     waiters: WaitList,
@@ -24,8 +24,8 @@ pub(crate) struct Writes {
 
 impl Default for Writes {
     fn default() -> Self {
-        let (current, under_way, orphan_error) = Default::default();
-        Self { current, under_way, orphan_error, waiters: WaitList::new() }
+        let (current, in_flight, orphan_error) = Default::default();
+        Self { current, in_flight, orphan_error, waiters: WaitList::new() }
     }
 }
 
@@ -41,14 +41,14 @@ impl Writes {
     /// Counts a write that begins. Pass the returned set to `end`.
     pub(crate) fn begin(&self) -> WriteEpoch {
         let set = self.current.get();
-        let count = &self.under_way[set as usize];
+        let count = &self.in_flight[set as usize];
         count.set(count.get() + 1);
         set
     }
 
     /// Counts a write as ended, whatever its result.
     pub(crate) fn end(&self, set: WriteEpoch) {
-        let count = &self.under_way[set as usize];
+        let count = &self.in_flight[set as usize];
         count.set(count.get() - 1);
         if count.get() == 0 {
             self.waiters.notify();
@@ -57,11 +57,11 @@ impl Writes {
 
     /// Whether no write is in flight.
     pub(crate) fn is_idle(&self) -> bool {
-        self.under_way.iter().all(|count| count.get() == 0)
+        self.in_flight.iter().all(|count| count.get() == 0)
     }
 
     /// Waits for the writes that have begun before this call.
-    pub(crate) async fn settle(&self) {
+    pub(crate) async fn wait_for_earlier(&self) {
         if self.is_idle() {
             return;
         }
@@ -90,7 +90,7 @@ impl Writes {
     }
 
     fn is_empty(&self, set: WriteEpoch) -> bool {
-        self.under_way[set as usize].get() == 0
+        self.in_flight[set as usize].get() == 0
     }
 }
 
@@ -121,11 +121,11 @@ mod tests {
     fn sync_waits_only_for_earlier_writes() {
         let writes = Writes::default();
         let before = writes.begin();
-        let mut settle = pin!(writes.settle());
-        assert!(!is_over(settle.as_mut()));
+        let mut wait_for_earlier = pin!(writes.wait_for_earlier());
+        assert!(!is_over(wait_for_earlier.as_mut()));
         let after = writes.begin();
         writes.end(before);
-        assert!(is_over(settle.as_mut()));
+        assert!(is_over(wait_for_earlier.as_mut()));
         assert!(!writes.is_idle());
         writes.end(after);
         assert!(writes.is_idle());
@@ -135,10 +135,10 @@ mod tests {
     fn second_sync_waits_for_writes_after_the_first() {
         let writes = Writes::default();
         let one = writes.begin();
-        let mut first = pin!(writes.settle());
+        let mut first = pin!(writes.wait_for_earlier());
         assert!(!is_over(first.as_mut()));
         let two = writes.begin();
-        let mut second = pin!(writes.settle());
+        let mut second = pin!(writes.wait_for_earlier());
         assert!(!is_over(second.as_mut()));
         writes.end(two);
         assert!(!is_over(second.as_mut()), "the write before the first sync is also before the second");
@@ -152,27 +152,27 @@ mod tests {
         #[test]
         fn no_sync_ends_early(steps in prop::collection::vec((0..4_u8, any::<prop::sample::Index>()), 1..80)) {
             let writes = Writes::default();
-            let (mut begun, mut under_way, mut syncs) = (0_usize, Vec::new(), Vec::new());
+            let (mut begun, mut in_flight, mut syncs) = (0_usize, Vec::new(), Vec::new());
             for (step, which) in steps {
                 match step {
                     0 | 1 => {
-                        under_way.push((begun, writes.begin()));
+                        in_flight.push((begun, writes.begin()));
                         begun += 1;
                     }
-                    2 if !under_way.is_empty() => {
-                        let (_, set) = under_way.remove(which.index(under_way.len()));
+                    2 if !in_flight.is_empty() => {
+                        let (_, set) = in_flight.remove(which.index(in_flight.len()));
                         writes.end(set);
                     }
                     _ => {
-                        let mut sync = Box::pin(writes.settle());
+                        let mut sync = Box::pin(writes.wait_for_earlier());
                         if is_over(sync.as_mut()) {
-                            prop_assert!(under_way.is_empty());
+                            prop_assert!(in_flight.is_empty());
                         } else {
                             syncs.push((begun, sync));
                         }
                     }
                 }
-                let oldest = under_way.iter().map(|(number, _)| *number).min().unwrap_or(usize::MAX);
+                let oldest = in_flight.iter().map(|(number, _)| *number).min().unwrap_or(usize::MAX);
                 let mut left = Vec::new();
                 for (began, mut sync) in syncs {
                     if is_over(sync.as_mut()) {
@@ -189,7 +189,7 @@ mod tests {
                 }
                 syncs = left;
             }
-            for (_, set) in under_way {
+            for (_, set) in in_flight {
                 writes.end(set);
             }
             // Syncs that wait for each other need several rounds.

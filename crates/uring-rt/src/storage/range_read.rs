@@ -19,7 +19,7 @@ pub(super) struct Read {
 }
 
 enum State {
-    UnderWay(Pin<Box<dyn Future<Output = Ended>>>),
+    InFlight(Pin<Box<dyn Future<Output = Ended>>>),
     Done(Rc<DmaBuffer>, usize),
     Failed(io::ErrorKind, Option<i32>, String),
 }
@@ -42,21 +42,21 @@ impl Read {
         wanted: VecDeque<Range<u64>>,
         reading: impl Future<Output = Ended> + 'static,
     ) -> Self {
-        Self { start, wanted, state: State::UnderWay(Box::pin(reading)) }
+        Self { start, wanted, state: State::InFlight(Box::pin(reading)) }
     }
 
-    pub(super) fn is_under_way(&self) -> bool {
-        matches!(self.state, State::UnderWay(_))
+    pub(super) fn is_in_flight(&self) -> bool {
+        matches!(self.state, State::InFlight(_))
     }
 
     /// Whether all ranges have taken their bytes.
-    pub(super) fn is_used_up(&self) -> bool {
+    pub(super) fn is_consumed(&self) -> bool {
         self.wanted.is_empty()
     }
 
     /// Polls the read. `cx` is woken when it can make progress.
     pub(super) fn advance(&mut self, cx: &mut Context<'_>) {
-        let State::UnderWay(reading) = &mut self.state else { return };
+        let State::InFlight(reading) = &mut self.state else { return };
         let Poll::Ready((outcome, buf, count)) = reading.as_mut().poll(cx) else { return };
         self.state = match outcome {
             Ok(()) => State::Done(Rc::new(buf), count),
@@ -74,7 +74,7 @@ impl Read {
     /// Returns the bytes of `range`, if the read has ended.
     pub(super) fn view(&self, range: &Range<u64>) -> Option<io::Result<ReadView>> {
         Some(match &self.state {
-            State::UnderWay(_) => return None,
+            State::InFlight(_) => return None,
             State::Done(buf, count) => {
                 let within =
                     |at: u64| usize::try_from(at.saturating_sub(self.start)).unwrap_or(*count).min(*count);

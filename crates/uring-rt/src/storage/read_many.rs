@@ -17,8 +17,8 @@ use crate::sys::DmaBuffer;
 /// Settings of [`UringFile::read_many`]: which ranges are joined into one read, and how many reads are in flight.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Merging {
-    /// Maximum length of a read that covers several ranges, in bytes. A single range is read in one piece, even if it
-    /// is longer. At most 65,536 ranges share a read.
+    /// Maximum length of a read that covers several ranges, in bytes. A single range is read by one operation, even if
+    /// it is longer. At most 65,536 ranges share a read.
     pub joined_bytes_max: usize,
     /// Maximum number of unneeded bytes between two ranges that are joined. With 0, only ranges that touch or overlap
     /// are joined.
@@ -98,7 +98,7 @@ impl ReadMany {
         }
         let Some(first) = self.reads.front_mut() else { return Poll::Ready(None) };
         let Some(result) = first.take() else { return Poll::Pending };
-        if first.is_used_up() {
+        if first.is_consumed() {
             self.reads.pop_front();
             // Starts further reads now, so that they are in flight while the caller handles this range.
             self.start_reads();
@@ -179,7 +179,7 @@ pub(super) fn start_read(file: &UringFile, range: Range<u64>, wanted: VecDeque<R
     Read::new(start, wanted, reading)
 }
 
-/// Limits the length of a read from `start` to little more than the rest of the file. Otherwise a length from a damaged
+/// Limits the length of a read from `start` to little more than the rest of the file. Otherwise a length from a corrupt
 /// file could decide how much memory is allocated.
 async fn bounded(file: &UringFile, start: u64, len: usize) -> io::Result<usize> {
     if len <= UNCHECKED_BYTES_MAX {

@@ -11,7 +11,7 @@ use super::range_read::Read;
 /// Reads of one file that later readers can share.
 #[derive(Default)]
 pub(super) struct SharedReads {
-    under_way: RefCell<BTreeMap<ReadKey, Rc<Shared>>>,
+    in_flight: RefCell<BTreeMap<ReadKey, Rc<Shared>>>,
     numbers: Cell<u64>,
     /// An upper bound for the length of these reads.
     longest: Cell<u64>,
@@ -30,30 +30,30 @@ pub(super) struct Shared {
 impl SharedReads {
     /// The file was changed: reads that begin later must not share those in flight.
     pub(super) fn changed(&self) {
-        let old = self.under_way.take();
+        let old = self.in_flight.take();
         drop(old);
     }
 
     pub(super) fn find(&self, range: &Range<u64>) -> Option<(ReadKey, Rc<Shared>)> {
-        let under_way = self.under_way.borrow();
+        let in_flight = self.in_flight.borrow();
         let from = range.start.saturating_sub(self.longest.get());
-        let mut near = under_way.range((from, 0)..=(range.start, u64::MAX)).rev();
-        let (place, shared) = near.find(|(_, shared)| range.end <= shared.range.end)?;
-        Some((*place, Rc::clone(shared)))
+        let mut near = in_flight.range((from, 0)..=(range.start, u64::MAX)).rev();
+        let (key, shared) = near.find(|(_, shared)| range.end <= shared.range.end)?;
+        Some((*key, Rc::clone(shared)))
     }
 
     pub(super) fn note(&self, shared: &Rc<Shared>) -> ReadKey {
         let number = self.numbers.replace(self.numbers.get() + 1);
         let Range { start, end } = shared.range;
-        let mut under_way = self.under_way.borrow_mut();
-        let longest = if under_way.is_empty() { 0 } else { self.longest.get() };
+        let mut in_flight = self.in_flight.borrow_mut();
+        let longest = if in_flight.is_empty() { 0 } else { self.longest.get() };
         self.longest.set(longest.max(end - start));
-        under_way.insert((start, number), Rc::clone(shared));
+        in_flight.insert((start, number), Rc::clone(shared));
         (start, number)
     }
 
-    pub(super) fn forget(&self, place: ReadKey) {
-        let old = self.under_way.borrow_mut().remove(&place);
+    pub(super) fn forget(&self, key: ReadKey) {
+        let old = self.in_flight.borrow_mut().remove(&key);
         drop(old);
     }
 }

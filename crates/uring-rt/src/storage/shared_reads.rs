@@ -17,7 +17,7 @@ use crate::storage::shared_read_index::{ReadKey, Shared};
 /// One caller's share of a read.
 struct Share {
     file: UringFile,
-    place: ReadKey,
+    key: ReadKey,
     shared: Rc<Shared>,
 }
 
@@ -48,26 +48,26 @@ impl UringFile {
 
     /// Returns a share of a read in flight that covers `range`, or of a new one.
     fn share(self, range: &Range<u64>) -> Share {
-        if let Some((place, shared)) = self.shared_reads().find(range) {
+        if let Some((key, shared)) = self.shared_reads().find(range) {
             Counters::count(&self.core().counters.reads_shared, 1);
-            return Share { file: self, place, shared };
+            return Share { file: self, key, shared };
         }
         let read = RefCell::new(start_read(&self, range.clone(), VecDeque::new()));
         let shared = Rc::new(Shared { range: range.clone(), read, waiting: RefCell::default() });
-        let place = self.shared_reads().note(&shared);
-        Share { file: self, place, shared }
+        let key = self.shared_reads().note(&shared);
+        Share { file: self, key, shared }
     }
 }
 
 impl Share {
     fn poll(&self, range: &Range<u64>, cx: &mut Context<'_>) -> Poll<io::Result<ReadView>> {
         let shared = &self.shared;
-        let was_under_way = shared.read.borrow().is_under_way();
+        let was_under_way = shared.read.borrow().is_in_flight();
         // The read wakes only the task that polled it last. That task wakes the others.
         shared.read.borrow_mut().advance(cx);
         if let Some(view) = shared.read.borrow().view(range) {
             if was_under_way {
-                self.file.shared_reads().forget(self.place);
+                self.file.shared_reads().forget(self.key);
                 shared.wake_others();
             }
             return Poll::Ready(view);
@@ -82,12 +82,12 @@ impl Share {
 
 impl Drop for Share {
     fn drop(&mut self) {
-        if !self.shared.read.borrow().is_under_way() {
+        if !self.shared.read.borrow().is_in_flight() {
             return;
         }
         // Only this share and the index refer to the read.
         if Rc::strong_count(&self.shared) <= 2 {
-            self.file.shared_reads().forget(self.place);
+            self.file.shared_reads().forget(self.key);
         }
         // The read may be about to wake only this task, so another one has to poll it.
         self.shared.wake_others();

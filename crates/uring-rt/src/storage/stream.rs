@@ -54,7 +54,7 @@ pub struct StreamWriter {
 
 /// A write of one chunk.
 enum Write {
-    UnderWay(Pin<Box<dyn Future<Output = Ended>>>),
+    InFlight(Pin<Box<dyn Future<Output = Ended>>>),
     Ended(Ended),
 }
 
@@ -182,8 +182,8 @@ impl StreamWriter {
     /// If `count` exceeds the length of [`Self::room`].
     pub async fn advance(&mut self, count: usize) -> io::Result<()> {
         self.check()?;
-        let room = self.chunk.len() - self.filled;
-        assert!(count <= room, "`advance` was called with {count} bytes, but `room` has only {room}");
+        let spare = self.chunk.len() - self.filled;
+        assert!(count <= spare, "`advance` was called with {count} bytes, but `room` has only {spare}");
         self.filled += count;
         if self.filled == self.chunk.len() { self.start_write().await } else { Ok(()) }
     }
@@ -197,9 +197,9 @@ impl StreamWriter {
     pub async fn write(&mut self, mut bytes: &[u8]) -> io::Result<()> {
         self.check()?;
         while !bytes.is_empty() {
-            let room = self.room();
-            let count = bytes.len().min(room.len());
-            room[..count].copy_from_slice(&bytes[..count]);
+            let spare = self.room();
+            let count = bytes.len().min(spare.len());
+            spare[..count].copy_from_slice(&bytes[..count]);
             bytes = &bytes[count..];
             self.advance(count).await?;
         }
@@ -249,7 +249,7 @@ impl StreamWriter {
         self.chunk_start += len as u64;
         self.filled = 0;
         let file = self.file.clone();
-        let mut write = Write::UnderWay(Box::pin(async move {
+        let mut write = Write::InFlight(Box::pin(async move {
             let (outcome, chunk) = file.write_all_at(chunk.slice(0..len), at).await;
             (outcome, chunk.into_inner())
         }));
@@ -268,7 +268,7 @@ impl StreamWriter {
         poll_fn(|cx| {
             // Polls all writes, so that short ones continue, too.
             self.writes.iter_mut().for_each(|write| write.advance(cx));
-            if matches!(self.writes.front(), Some(Write::UnderWay(_))) {
+            if matches!(self.writes.front(), Some(Write::InFlight(_))) {
                 Poll::Pending
             } else {
                 Poll::Ready(())
@@ -292,7 +292,7 @@ impl StreamWriter {
 
 impl Write {
     fn advance(&mut self, cx: &mut Context<'_>) {
-        if let Self::UnderWay(writing) = self
+        if let Self::InFlight(writing) = self
             && let Poll::Ready(ended) = writing.as_mut().poll(cx)
         {
             *self = Self::Ended(ended);

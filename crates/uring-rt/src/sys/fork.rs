@@ -15,14 +15,14 @@ impl ForkMark {
     /// Those of `mmap` and `madvise`.
     pub(crate) fn new() -> io::Result<Self> {
         let page = Pages::wiped_on_fork()?;
-        // SAFETY: the page is mapped and this value's alone.
+        // SAFETY: the page is mapped, and only this value owns it.
         unsafe { page.start().as_ptr().write_volatile(MARK) };
         Ok(Self(page))
     }
 
     /// Whether this process was forked after the mark was created. Costs one load.
     pub(crate) fn is_forked(&self) -> bool {
-        // SAFETY: the page is mapped, here and in a process that was forked off, and nobody writes to it.
+        // SAFETY: the page is mapped, here and in a forked child, and nothing writes to it.
         unsafe { self.0.start().as_ptr().read_volatile() != MARK }
     }
 }

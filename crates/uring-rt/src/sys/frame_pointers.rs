@@ -40,7 +40,7 @@ pub(crate) fn walk(
             break;
         }
         let from = read(frame + WORD);
-        if from < LEAST_CODE {
+        if from < CODE_ADDRESS_MIN {
             break;
         }
         frames[len] = from;
@@ -55,7 +55,7 @@ pub(crate) fn walk(
 pub(crate) const FRAMES_MAX: usize = 64;
 const WORD: usize = size_of::<usize>();
 /// No code is mapped below this address.
-const LEAST_CODE: usize = 4096;
+const CODE_ADDRESS_MIN: usize = 4096;
 
 #[cfg(test)]
 mod tests {

@@ -4,31 +4,31 @@
 //! **Invariant:** the memory of an operation is freed after its last completion, or never: `Driver`.
 //! **Invariant:** a future is polled and dropped on the thread that spawned it: `TaskRef`, which is not `Send`.
 
-mod at_once;
 mod driver;
 mod fork;
 pub(crate) mod frame_pointers;
 pub(crate) mod memory;
+mod nonblocking;
 mod ring;
 pub(crate) mod stall_signal;
 mod task;
 pub(crate) mod wake;
 
 pub(crate) use crate::io_scheduler::device_budget::Budget;
-pub(crate) use at_once::{AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, unless_to_wait};
 pub use driver::RingStats;
 pub(crate) use driver::{
     AwaitMode, Closed, Completion, CompletionHandler, Driver, DriverCounters, Effect, OnDrop, Outcome, Owned,
-    ProvidedBuffer, RingId, TAG_UNTOLD, Tag, outcome,
+    ProvidedBuffer, RingId, TAG_IGNORED, Tag, outcome,
 };
 pub(crate) use fork::ForkMark;
 pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
-pub(crate) use memory::registered_arena::{DmaArena, Spares};
+pub(crate) use memory::registered_arena::{DmaArena, SpareBuffers};
+pub(crate) use nonblocking::{AT_ONCE_BYTES_MAX, Sink, read_at_once, send_at_once, unless_would_block};
 pub(crate) use ring::handle::RingHandle;
 pub(crate) use ring::kernel::KernelRing;
 #[cfg(test)]
-pub(crate) use ring::mock::{Adversary, MockRing, Seen};
+pub(crate) use ring::mock::{Faults, MockRing, Seen};
 pub(crate) use ring::socket_address::{Address, Message};
 pub(crate) use ring::sqe::{Stat, Submission};
 pub(crate) use ring::syscalls::is_ready;
@@ -36,7 +36,7 @@ pub(crate) use ring::threads::ThreadsRing;
 pub(crate) use ring::{Registered, Ring, Wait};
 #[cfg(test)]
 pub(crate) use ring::{kernel::IS_RECEIVE_LIMIT_HIDDEN, threads::OPERATIONS_VISITED};
-pub(crate) use stall_signal::{Heartbeat, Moment, default_signal};
+pub(crate) use stall_signal::{Heartbeat, StallSample, default_signal};
 pub(crate) use task::remote::Remote;
 pub(crate) use task::{
     ActivateQueue, CurrentGuard, JoinRef, ReadyList, Run, TaskHome, TaskRef, TaskSet, new_task, note_wait,
@@ -49,6 +49,6 @@ use std::os::fd::{FromRawFd, OwnedFd, RawFd};
 /// Takes ownership of the descriptor that a completed open returned.
 pub(crate) fn own(result: u32) -> OwnedFd {
     let fd = RawFd::try_from(result).expect("a file descriptor must fit an i32");
-    // SAFETY: it comes from a completion, which is looked at once, so nobody else has it.
+    // SAFETY: it comes from a completion, which is handled once, so it has no other owner.
     unsafe { OwnedFd::from_raw_fd(fd) }
 }

@@ -1,6 +1,6 @@
 //! Lets a watcher see that a shard's loop turns, and ask by a signal for the current task and stack.
 //!
-//! The signal handler does only what is allowed in a handler. It reads the interrupted registers and the thread's own
+//! The signal handler is async-signal-safe. It reads the interrupted registers and the thread's own
 //! stack, within its bounds, and writes to memory that was allocated before.
 
 use std::cell::{Cell, UnsafeCell};
@@ -27,18 +27,18 @@ pub(crate) struct Heartbeat {
     stack: Range<usize>,
     stalls: AtomicU64,
     queues: Mutex<BTreeMap<u32, String>>,
-    asked: AtomicU32,
-    taken: UnsafeCell<Taken>,
+    request: AtomicU32,
+    taken: UnsafeCell<RawSample>,
 }
 
-// SAFETY: all but `taken` is shared as its types allow. That is written by the handler between `ASKED` and `TAKEN`, and
-// read by the one watcher after `TAKEN` and before it asks again.
+// SAFETY: all fields but `taken` are shared as their types allow. The handler writes `taken` between `REQUESTED` and
+// `TAKEN`. The only watcher reads it after `TAKEN` and before its next request.
 unsafe impl Sync for Heartbeat {}
 // SAFETY: the pointer in it is used on the shard's thread only, and only while a task runs there.
 unsafe impl Send for Heartbeat {}
 
 /// The data that the signal handler collects.
-struct Taken {
+struct RawSample {
     frames: [usize; FRAMES_MAX],
     frames_len: usize,
     task: Option<([u8; NAME_BYTES_MAX], usize, u32)>,
@@ -46,7 +46,7 @@ struct Taken {
 
 /// The task and the stack of a shard when the signal arrived.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Moment {
+pub(crate) struct StallSample {
     /// Name of the task that ran, and its queue.
     pub(crate) task: Option<(String, String)>,
     /// The address of the interrupted instruction, then the return addresses, innermost first.
@@ -65,7 +65,7 @@ impl Heartbeat {
         handle(signal)?;
         // Initializes the thread-local here, so that the handler does not have to.
         WATCHED.set(ptr::null());
-        let taken = Taken { frames: [0; FRAMES_MAX], frames_len: 0, task: None };
+        let taken = RawSample { frames: [0; FRAMES_MAX], frames_len: 0, task: None };
         Ok(Arc::new(Self {
             turns: AtomicU64::new(0),
             is_awake: AtomicBool::new(false),
@@ -74,18 +74,18 @@ impl Heartbeat {
             stack,
             stalls: AtomicU64::new(0),
             queues: Mutex::default(),
-            asked: AtomicU32::new(IDLE),
+            request: AtomicU32::new(IDLE),
             taken: UnsafeCell::new(taken),
         }))
     }
 
     /// Marks the loop as running on this thread until the guard is dropped.
-    pub(crate) fn attend(&self) -> Attended<'_> {
+    pub(crate) fn install(&self) -> HeartbeatGuard<'_> {
         self.thread.store(rustix::thread::gettid().as_raw_nonzero().get(), Ordering::Relaxed);
         let before = WATCHED.replace(ptr::from_ref(self));
         self.beat();
         self.is_awake.store(true, Ordering::Release);
-        Attended { pulse: self, before, on_one_thread: PhantomData }
+        HeartbeatGuard { heartbeat: self, before, on_one_thread: PhantomData }
     }
 
     /// Counts a turn of the loop.
@@ -111,7 +111,7 @@ impl Heartbeat {
     }
 
     /// Clears the current task. Must be called before the task can be freed.
-    pub(crate) fn rest(&self) {
+    pub(crate) fn clear_task(&self) {
         self.running.store(ptr::null_mut(), Ordering::Relaxed);
     }
 
@@ -135,69 +135,70 @@ impl Heartbeat {
     }
 
     /// Sends the signal that asks for the current task and stack. Only the shard's one watcher may call this.
-    pub(crate) fn ask(&self, signal: i32) {
+    pub(crate) fn request_sample(&self, signal: i32) {
         // An earlier request that has no answer yet stays valid.
-        if self.asked.load(Ordering::Acquire) != ASKED {
-            self.asked.store(ASKED, Ordering::Release);
+        if self.request.load(Ordering::Acquire) != REQUESTED {
+            self.request.store(REQUESTED, Ordering::Release);
         }
         let (process, thread) =
             (rustix::process::getpid().as_raw_nonzero().get(), self.thread.load(Ordering::Relaxed));
-        // SAFETY: numbers in, a number out. If the thread is gone the call says so; another that has its number by now
-        // handles the signal, too, and finds itself not asked.
+        // SAFETY: the call takes no pointers. If the thread is gone, the call fails. Another thread that has its id by
+        // now also handles the signal, and finds no request.
         let _ = unsafe { libc::syscall(libc::SYS_tgkill, process, thread, signal) };
     }
 
-    /// Takes the answer to `ask`, if it has arrived.
-    pub(crate) fn answer(&self) -> Option<Moment> {
-        if self.asked.load(Ordering::Acquire) != TAKEN {
+    /// Takes the answer to `request_sample`, if it has arrived.
+    pub(crate) fn take_sample(&self) -> Option<StallSample> {
+        if self.request.load(Ordering::Acquire) != TAKEN {
             return None;
         }
-        // SAFETY: the handler writes only when it is asked, which this is the only one to do, see `ask`.
+        // SAFETY: the handler writes only after a request, and only this thread makes requests; see `request_sample`.
         let taken = unsafe { &*self.taken.get() };
         let task = taken.task.as_ref().map(|(name, len, queue)| {
             let name = String::from_utf8_lossy(&name[..(*len).min(NAME_BYTES_MAX)]).into_owned();
             (name, lock(&self.queues).get(queue).cloned().unwrap_or_default())
         });
-        let moment = Moment { task, frames: taken.frames[..taken.frames_len.min(FRAMES_MAX)].to_vec() };
-        self.asked.store(IDLE, Ordering::Release);
-        Some(moment)
+        let sample = StallSample { task, frames: taken.frames[..taken.frames_len.min(FRAMES_MAX)].to_vec() };
+        self.request.store(IDLE, Ordering::Release);
+        Some(sample)
     }
 }
 
 impl std::fmt::Debug for Heartbeat {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Pulse").field("turns", &self.turns()).finish_non_exhaustive()
+        f.debug_struct("Heartbeat").field("turns", &self.turns()).finish_non_exhaustive()
     }
 }
 
 /// Makes this thread answer with its heartbeat. Dropping it restores the heartbeat that was set before.
-pub(crate) struct Attended<'a> {
-    pulse: &'a Heartbeat,
+pub(crate) struct HeartbeatGuard<'a> {
+    heartbeat: &'a Heartbeat,
     before: *const Heartbeat,
     on_one_thread: PhantomData<*const ()>,
 }
 
-impl Drop for Attended<'_> {
+impl Drop for HeartbeatGuard<'_> {
     fn drop(&mut self) {
         // A panic may have left the current task set.
-        self.pulse.rest();
-        self.pulse.is_awake.store(false, Ordering::Relaxed);
+        self.heartbeat.clear_task();
+        self.heartbeat.is_awake.store(false, Ordering::Relaxed);
         WATCHED.set(self.before);
     }
 }
 
 /// The signal handler. It may interrupt any code.
 extern "C" fn on_signal(_: i32, _: *mut libc::siginfo_t, context: *mut libc::c_void) {
-    // SAFETY: what is watched lives until it is so no more, see `Attended`; both are done by this thread.
-    let Some(pulse) = (unsafe { WATCHED.get().as_ref() }) else { return };
-    let asked = pulse.asked.compare_exchange(ASKED, TAKING, Ordering::Acquire, Ordering::Relaxed);
-    if asked.is_err() {
+    // SAFETY: the heartbeat lives until its `HeartbeatGuard` removes it from `WATCHED`. Only this thread sets and
+    // clears that pointer.
+    let Some(heartbeat) = (unsafe { WATCHED.get().as_ref() }) else { return };
+    let request = heartbeat.request.compare_exchange(REQUESTED, TAKING, Ordering::Acquire, Ordering::Relaxed);
+    if request.is_err() {
         return;
     }
-    // SAFETY: this thread alone is in here until it stores `TAKEN`: the one that asked waits for that.
-    let taken = unsafe { &mut *pulse.taken.get() };
-    // SAFETY: what runs is not freed before `rest` was called on this thread.
-    let task = unsafe { pulse.running.load(Ordering::Relaxed).as_ref() };
+    // SAFETY: only this thread accesses the sample until it stores `TAKEN`, for which the watcher waits.
+    let taken = unsafe { &mut *heartbeat.taken.get() };
+    // SAFETY: the running task is not freed before `clear_task` was called on this thread.
+    let task = unsafe { heartbeat.running.load(Ordering::Relaxed).as_ref() };
     taken.task = task.map(|task| {
         let name = task.name_bytes();
         let mut copy = [0; NAME_BYTES_MAX];
@@ -209,13 +210,13 @@ extern "C" fn on_signal(_: i32, _: *mut libc::siginfo_t, context: *mut libc::c_v
     let registers = unsafe { context.cast::<libc::ucontext_t>().as_ref() }.and_then(registers_of);
     taken.frames_len = registers.map_or(0, |registers| {
         let read = |at: usize| {
-            // SAFETY: `walk` asks for aligned words between the stack's pointer and its end only, which are mapped and
-            // this thread's, which does nothing else meanwhile.
+            // SAFETY: `walk` reads only aligned words between the stack pointer and the end of the stack. They are
+            // mapped and belong to this thread, which does nothing else meanwhile.
             unsafe { ptr::with_exposed_provenance::<usize>(at).read_volatile() }
         };
-        walk(registers, &pulse.stack, read, &mut taken.frames)
+        walk(registers, &heartbeat.stack, read, &mut taken.frames)
     });
-    pulse.asked.store(TAKEN, Ordering::Release);
+    heartbeat.request.store(TAKEN, Ordering::Release);
 }
 
 #[cfg(target_arch = "x86_64")]
@@ -250,9 +251,9 @@ pub(crate) fn default_signal() -> i32 {
 }
 
 fn handle(signal: i32) -> io::Result<()> {
-    // SAFETY: the type consists of integers, for which zero is a value.
+    // SAFETY: the type consists of integers, for which zero is a valid value.
     let mut now: libc::sigaction = unsafe { std::mem::zeroed() };
-    // SAFETY: the address is that of such a value, which is written.
+    // SAFETY: the pointer is valid for the call to write a value of this type.
     if unsafe { libc::sigaction(signal, ptr::null(), &raw mut now) } != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -268,7 +269,7 @@ fn handle(signal: i32) -> io::Result<()> {
     }
     now.sa_sigaction = ours;
     now.sa_flags = libc::SA_SIGINFO | libc::SA_RESTART | libc::SA_ONSTACK;
-    // SAFETY: the address is that of such a value; the handler does only what a handler may.
+    // SAFETY: the pointer is to a valid value of this type, and the handler is async-signal-safe.
     if unsafe { libc::sigaction(signal, &raw const now, ptr::null_mut()) } != 0 {
         return Err(io::Error::last_os_error());
     }
@@ -277,17 +278,17 @@ fn handle(signal: i32) -> io::Result<()> {
 
 fn stack_of_this_thread() -> io::Result<Range<usize>> {
     let mut attributes = std::mem::MaybeUninit::<libc::pthread_attr_t>::uninit();
-    // SAFETY: it is always there.
+    // SAFETY: `pthread_self` has no preconditions, and always succeeds.
     let this = unsafe { libc::pthread_self() };
-    // SAFETY: the thread is this one, and the address that of such a value, which is written.
+    // SAFETY: the thread is the current one, and the pointer is valid for the call to write a value of this type.
     let failed = unsafe { libc::pthread_getattr_np(this, attributes.as_mut_ptr()) };
     if failed != 0 {
         return Err(io::Error::from_raw_os_error(failed));
     }
     let (mut start, mut bytes) = (ptr::null_mut(), 0);
-    // SAFETY: it was written by the call above, and the other two addresses are those of such values.
+    // SAFETY: the call above initialised it, and the other two pointers are valid for writes.
     let failed = unsafe { libc::pthread_attr_getstack(attributes.as_ptr(), &raw mut start, &raw mut bytes) };
-    // SAFETY: it was written by the call above, and is used no more.
+    // SAFETY: the call above initialised it, and it is not used again.
     unsafe { libc::pthread_attr_destroy(attributes.as_mut_ptr()) };
     if failed != 0 {
         return Err(io::Error::from_raw_os_error(failed));
@@ -301,7 +302,7 @@ thread_local! {
 }
 
 const IDLE: u32 = 0;
-const ASKED: u32 = 1;
+const REQUESTED: u32 = 1;
 const TAKING: u32 = 2;
 const TAKEN: u32 = 3;
 /// The maximum length of a task's stored name.

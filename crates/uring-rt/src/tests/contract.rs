@@ -11,7 +11,7 @@ use samestep_test_support::{HANG_TIMEOUT, size};
 use super::power_cut::Durable;
 use super::world;
 use crate::shard::devices::Devices;
-use crate::sys::{Adversary, MockRing};
+use crate::sys::{Faults, MockRing};
 use crate::{Polling, Runtime, UringProviders};
 
 #[derive(Debug)]
@@ -21,8 +21,8 @@ struct Mock {
 
 impl Mock {
     /// The suites expect that one read returns a whole file, as a kernel does.
-    fn adversary(&self) -> Adversary {
-        Adversary { file_shortness: 0, ..Adversary::new(self.seed) }
+    fn faults(&self) -> Faults {
+        Faults { short_file_rate: 0, ..Faults::new(self.seed) }
     }
 
     /// Runs `test` on the files in `root`, and returns the state that was durable when it ended.
@@ -32,7 +32,7 @@ impl Mock {
         test: impl FnOnce(UringProviders) -> Fut,
     ) -> Durable {
         let durable = Rc::new(RefCell::new(Durable::default()));
-        let mut ring = MockRing::new(self.adversary());
+        let mut ring = MockRing::new(self.faults());
         let (synced, directory) = (Rc::clone(&durable), root.to_owned());
         ring.on_fsync(move |fd| synced.borrow_mut().sync(&directory, fd));
         let devices = Devices::unpolled(Polling::SwitchedOff);
@@ -49,7 +49,7 @@ impl Harness for Mock {
     type Providers = UringProviders;
 
     fn run<Fut: Future<Output = ()> + 'static>(&self, test: impl FnOnce(UringProviders) -> Fut) {
-        world(self.adversary(), test).unwrap();
+        world(self.faults(), test).unwrap();
     }
 
     fn run_across_power_cut<Before, After>(

@@ -19,7 +19,7 @@ use samestep_test_support::{HANG_TIMEOUT, kernel, require};
 
 use super::{runtime, world};
 use crate::UringFile;
-use crate::sys::Adversary;
+use crate::sys::Faults;
 
 /// Runs a test with a file, on a ring on which operations of this name fail with this error number.
 fn on_file<Fut: Future<Output = ()>>(
@@ -28,8 +28,8 @@ fn on_file<Fut: Future<Output = ()>>(
     test: impl Fn(crate::UringProviders, UringFile) -> Fut,
 ) {
     for seed in 0..10 {
-        let adversary = Adversary { failing: Some((name, error)), ..Adversary::new(seed) };
-        let ended = world(adversary, |world| async {
+        let faults = Faults { failing: Some((name, error)), ..Faults::new(seed) };
+        let ended = world(faults, |world| async {
             let options = OpenOptions::read_write().create();
             let file = world.storage().open(Path::new("f"), options).await.unwrap();
             test(world, file).await;
@@ -132,9 +132,9 @@ fn file_is_extended_without_fallocate() {
 fn direct_file_is_extended_without_fallocate() {
     // Here, direct reads are short only at the end of the file.
     let failing = Some(("fallocate", libc::EOPNOTSUPP));
-    let adversary = Adversary { failing, file_shortness: 0, ..Adversary::new(4) };
+    let faults = Faults { failing, short_file_rate: 0, ..Faults::new(4) };
     require!(kernel::direct_io(tempfile::tempdir().unwrap().path()));
-    let ended = world(adversary, |world| async move {
+    let ended = world(faults, |world| async move {
         let options = OpenOptions::read_write().create().direct();
         let file = world.storage().open(Path::new("f"), options).await.unwrap();
         file.set_len(1001).await.unwrap();
@@ -149,7 +149,7 @@ fn direct_file_is_extended_without_fallocate() {
 #[test]
 fn refused_direct_open_neither_creates_nor_truncates() {
     let dir = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(Adversary { has_direct_io: false, ..Adversary::new(7) }, HANG_TIMEOUT);
+    let (runtime, _) = runtime(Faults { has_direct_io: false, ..Faults::new(7) }, HANG_TIMEOUT);
     let world = runtime.providers(dir.path(), 7).unwrap();
     runtime.block_on(async move {
         let open = |options: OpenOptions| world.storage().open(Path::new("f"), options.direct());
@@ -171,9 +171,9 @@ fn refused_direct_open_neither_creates_nor_truncates() {
 /// If the kernel lost a completion, the program would wait for it without end. It panics with the reason instead.
 #[test]
 fn lost_completion_panics() {
-    let adversary = Adversary { has_lost_completion: true, ..Adversary::new(5) };
+    let faults = Faults { has_lost_completion: true, ..Faults::new(5) };
     let program = || {
-        world(adversary, |world| async move {
+        world(faults, |world| async move {
             let _ = world.storage().metadata(Path::new("f")).await;
         })
     };
@@ -186,8 +186,8 @@ fn lost_completion_panics() {
 #[test]
 fn a_send_is_copied_if_no_memory_can_be_locked() {
     for error in [libc::ENOMEM, libc::ENOBUFS] {
-        let adversary = Adversary { failing: Some(("zero-copy send", error)), ..Adversary::new(3) };
-        let ended = world(adversary, |world| async move {
+        let faults = Faults { failing: Some(("zero-copy send", error)), ..Faults::new(3) };
+        let ended = world(faults, |world| async move {
             let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
             let (far, _) = listener.accept().await.unwrap();
@@ -203,7 +203,7 @@ fn a_send_is_copied_if_no_memory_can_be_locked() {
 /// Slow name lookups do not delay other blocking operations.
 #[test]
 fn slow_name_lookups_do_not_delay_directory_operations() {
-    let (runtime, _) = runtime(Adversary::new(1), HANG_TIMEOUT);
+    let (runtime, _) = runtime(Faults::new(1), HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     let (end, ended) = std::sync::mpsc::channel::<()>();

@@ -14,20 +14,20 @@ use samestep_test_support::HANG_TIMEOUT;
 
 use super::runtime;
 use crate::shard::tasks::{Latency, Shares, TaskGroup};
-use crate::sys::{Adversary, Seen};
+use crate::sys::{Faults, Seen};
 
 /// A ring that completes each operation at once.
-pub(super) fn prompt() -> Adversary {
-    Adversary {
-        promptness: 255,
-        shortness: 0,
-        file_shortness: 0,
-        interruptions: 0,
-        fatigue: 0,
-        deafness: 0,
+pub(super) fn immediate() -> Faults {
+    Faults {
+        progress_rate: 255,
+        short_socket_rate: 0,
+        short_file_rate: 0,
+        enter_failure_rate: 0,
+        multishot_end_rate: 0,
+        missed_cancel_rate: 0,
         entries: 64,
         completions: 64,
-        ..Adversary::new(5)
+        ..Faults::new(5)
     }
 }
 
@@ -37,7 +37,7 @@ fn sequential_read_costs_one_enter() {
     const READS: usize = 50;
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
-    let (runtime, [main, latency]) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, [main, latency]) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let file = world.storage().open("f".as_ref(), OpenOptions::read_only()).await.unwrap();
@@ -63,7 +63,7 @@ fn sequential_read_costs_one_enter() {
 #[test]
 fn the_shard_sleeps_only_after_everything_was_submitted() {
     const READS: usize = 50;
-    let (runtime, [main, _]) = runtime(Adversary { entries: 4, completions: 3, ..prompt() }, HANG_TIMEOUT);
+    let (runtime, [main, _]) = runtime(Faults { entries: 4, completions: 3, ..immediate() }, HANG_TIMEOUT);
     let root = tempfile::tempdir().unwrap();
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
@@ -88,7 +88,7 @@ fn the_shard_sleeps_only_after_everything_was_submitted() {
 #[test]
 fn yields_enter_no_ring() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, logs) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, logs) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         for _ in 0..10_000 {
@@ -108,7 +108,7 @@ fn timers(log: &[Seen]) -> usize {
 #[test]
 fn preempt_timer_runs_only_for_a_ready_latency_sensitive_queue() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, [_, latency]) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, [_, latency]) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let bulk = tasks.create_queue("bulk", TaskGroup::ROOT, Shares::new(100), Latency::NotImportant);
@@ -127,39 +127,39 @@ fn preempt_timer_runs_only_for_a_ready_latency_sensitive_queue() {
         })
     };
     runtime.block_on(async { spin(bulk, 1000).await.unwrap() });
-    assert_eq!(timers(&latency.borrow()), 0, "only a queue that does not matter was there");
+    assert_eq!(timers(&latency.borrow()), 0, "only a queue without a latency bound was ready");
     runtime.block_on(async { spin(urgent, 1000).await.unwrap() });
-    assert_eq!(timers(&latency.borrow()), 0, "the queue that matters was alone");
+    assert_eq!(timers(&latency.borrow()), 0, "only the latency-sensitive queue was ready");
     runtime.block_on(async {
         let (one, two) = (spin(bulk, 1000), spin(urgent, 1000));
         one.await.unwrap();
         two.await.unwrap();
     });
-    assert!(timers(&latency.borrow()) > 0, "no timer for a queue that matters and waits");
+    assert!(timers(&latency.borrow()) > 0, "no timer for a waiting latency-sensitive queue");
     let before = timers(&latency.borrow());
     runtime.block_on(async { spin(bulk, 1000).await.unwrap() });
     assert_eq!(timers(&latency.borrow()), before, "a timer without a waiting queue");
 }
 
-/// A queue that may wait only briefly does not wait for the timer of a patient one.
+/// A queue that may wait only briefly does not wait for the timer of a less urgent one.
 #[test]
 fn the_most_urgent_queue_sets_the_preempt_timer() {
     let root = tempfile::tempdir().unwrap();
     // The timers end only when they are cancelled.
-    let (runtime, [_, latency]) = runtime(Adversary { promptness: 0, ..prompt() }, HANG_TIMEOUT);
+    let (runtime, [_, latency]) = runtime(Faults { progress_rate: 0, ..immediate() }, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let queue =
         |name, wait| tasks.create_queue(name, TaskGroup::ROOT, Shares::new(100), Latency::Matters(wait));
-    let (patient, urgent) =
-        (queue("patient", Duration::from_secs(10)), queue("urgent", Duration::from_micros(50)));
+    let (relaxed, urgent) =
+        (queue("relaxed", Duration::from_secs(10)), queue("urgent", Duration::from_micros(50)));
     runtime.block_on(async {
         let timers_after_spawn = |queue| {
             let task = tasks.spawn_into(queue, "waits", async {});
             let _ = tasks.needs_preempt();
             (task, timers(&latency.borrow()))
         };
-        let (first, after_first) = timers_after_spawn(patient);
+        let (first, after_first) = timers_after_spawn(relaxed);
         let (second, after_second) = timers_after_spawn(urgent);
         assert_eq!((after_first, after_second), (1, 2));
         first.await.unwrap();
@@ -171,7 +171,7 @@ fn the_most_urgent_queue_sets_the_preempt_timer() {
 #[test]
 fn a_task_is_asked_to_yield_until_it_does() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, _) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let urgent = tasks.create_queue(
@@ -209,7 +209,7 @@ fn a_task_is_asked_to_yield_until_it_does() {
 #[test]
 fn no_queue_starves() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, _) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let queues = [50, 10_000].map(|shares| {
@@ -236,7 +236,7 @@ fn no_queue_starves() {
 #[test]
 fn a_task_that_wakes_an_urgent_one_is_asked_to_yield() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, [_, latency]) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, [_, latency]) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let matters = Latency::Matters(Duration::from_micros(50));
@@ -263,7 +263,7 @@ fn a_task_that_wakes_an_urgent_one_is_asked_to_yield() {
 fn truncate_runs_on_the_ring_if_supported() {
     for can_truncate in [true, false] {
         let root = tempfile::tempdir().unwrap();
-        let (runtime, [main, _]) = runtime(Adversary { can_truncate, ..prompt() }, HANG_TIMEOUT);
+        let (runtime, [main, _]) = runtime(Faults { can_truncate, ..immediate() }, HANG_TIMEOUT);
         let world = runtime.providers(root.path(), 1).unwrap();
         runtime.block_on(async {
             let options = OpenOptions::read_write().create();
@@ -283,7 +283,7 @@ fn truncate_runs_on_the_ring_if_supported() {
 fn urgent_operations_are_submitted_before_other_queues_run() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
-    let (runtime, [main, latency]) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, [main, latency]) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let matters = Latency::Matters(Duration::from_secs(100));
@@ -321,17 +321,17 @@ fn urgent_operations_are_submitted_before_other_queues_run() {
 fn loop_checks_for_events_after_64_polls() {
     const YIELDS: u64 = 6400;
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, _) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let before = runtime.stats().turns;
     runtime.block_on(async {
         let task = world.task().clone();
-        let circle = async move {
+        let busy_loop = async move {
             for _ in 0..YIELDS {
                 task.yield_now().await;
             }
         };
-        world.task().spawn("circle", circle).await.unwrap();
+        world.task().spawn("circle", busy_loop).await.unwrap();
     });
     let turns = runtime.stats().turns - before;
     assert!(turns >= YIELDS / 64, "{turns} turns while a task was polled {YIELDS} times");
@@ -341,7 +341,7 @@ fn loop_checks_for_events_after_64_polls() {
 #[test]
 fn shutdown_ends_tasks_that_were_never_polled() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, _) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let kept = Rc::new(());
     let (late, mut handle) = (Rc::clone(&kept), None);
@@ -362,7 +362,7 @@ fn close_waits_only_for_reads_in_flight() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [7; 4096]).unwrap();
     // Half of the completions are late.
-    let (runtime, _) = runtime(Adversary { promptness: 128, ..prompt() }, HANG_TIMEOUT);
+    let (runtime, _) = runtime(Faults { progress_rate: 128, ..immediate() }, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         for _ in 0..8 {
@@ -373,8 +373,8 @@ fn close_waits_only_for_reads_in_flight() {
             assert!(read.as_mut().poll(&mut Context::from_waker(Waker::noop())).is_pending());
             let closed = world.time().timeout(HANG_TIMEOUT, file.clone().close()).await;
             closed.expect("the read has ended").unwrap();
-            let (under_way, _) = read.await;
-            assert_eq!(under_way.unwrap(), 512);
+            let (in_flight, _) = read.await;
+            assert_eq!(in_flight.unwrap(), 512);
             drop(file);
         }
         let file = world.storage().open("f".as_ref(), OpenOptions::read_only()).await.unwrap();

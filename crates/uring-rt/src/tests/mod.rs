@@ -21,24 +21,24 @@ use samestep_test_support::HANG_TIMEOUT;
 
 use crate::runtime::Runtime;
 use crate::shard::devices::Devices;
-use crate::sys::{Adversary, MockRing, Ring, Seen};
+use crate::sys::{Faults, MockRing, Ring, Seen};
 use crate::{IoProperties, PollChoice, Polling, ShutdownError, UringProviders};
 
 /// The calls that one ring has received.
 type Log = Rc<RefCell<Vec<Seen>>>;
 
 /// Creates a runtime on two mock rings. Also returns their logs, the main ring first.
-fn runtime(adversary: Adversary, patience: Duration) -> (Runtime, [Log; 2]) {
-    let rings = [0, 1]
-        .map(|number| MockRing::new(Adversary { seed: adversary.seed.wrapping_add(number), ..adversary }));
+fn runtime(faults: Faults, timeout: Duration) -> (Runtime, [Log; 2]) {
+    let rings =
+        [0, 1].map(|number| MockRing::new(Faults { seed: faults.seed.wrapping_add(number), ..faults }));
     let logs = [rings[0].seen(), rings[1].seen()];
     let [main, latency] = rings.map(|ring| Box::new(ring) as Box<dyn Ring>);
-    (Runtime::on_rings(main, Some(latency), Devices::unpolled(Polling::SwitchedOff), patience), logs)
+    (Runtime::on_rings(main, Some(latency), Devices::unpolled(Polling::SwitchedOff), timeout), logs)
 }
 
 /// Creates a runtime on three mock rings, which polls all files with direct I/O. Also returns the logs of the main ring
 /// and the poll ring.
-fn polled_runtime(main: Adversary, poll: Adversary) -> (Runtime, [Log; 2]) {
+fn polled_runtime(main: Faults, poll: Faults) -> (Runtime, [Log; 2]) {
     let rings = [main, main, poll].map(MockRing::new);
     let logs = [rings[0].seen(), rings[2].seen()];
     let [main, latency, poll] = rings.map(|ring| Box::new(ring) as Box<dyn Ring>);
@@ -47,7 +47,7 @@ fn polled_runtime(main: Adversary, poll: Adversary) -> (Runtime, [Log; 2]) {
 }
 
 /// Like [`polled_runtime`], with scheduled devices. They are polled only as `polling` says.
-fn scheduled_runtime(main: Adversary, polling: PollChoice, properties: IoProperties) -> (Runtime, [Log; 2]) {
+fn scheduled_runtime(main: Faults, polling: PollChoice, properties: IoProperties) -> (Runtime, [Log; 2]) {
     let rings = [main, main, main].map(MockRing::new);
     let logs = [rings[0].seen(), rings[2].seen()];
     let [main, latency, poll] = rings.map(|ring| Box::new(ring) as Box<dyn Ring>);
@@ -61,13 +61,13 @@ fn scheduled_runtime(main: Adversary, polling: PollChoice, properties: IoPropert
 
 /// Runs `test` on mock rings, and shuts the runtime down.
 fn world<Fut: Future<Output = ()>>(
-    adversary: Adversary,
+    faults: Faults,
     test: impl FnOnce(UringProviders) -> Fut,
 ) -> Result<(), ShutdownError> {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(adversary, HANG_TIMEOUT);
-    let world = runtime.providers(root.path(), adversary.seed).unwrap();
+    let (runtime, _) = runtime(faults, HANG_TIMEOUT);
+    let world = runtime.providers(root.path(), faults.seed).unwrap();
     runtime.block_on(test(world));
-    assert_eq!(runtime.stats().completions_unknown, 0, "a completion named nothing");
+    assert_eq!(runtime.stats().completions_unknown, 0, "a completion matched no operation");
     runtime.shutdown()
 }

@@ -17,7 +17,7 @@ use samestep_provider_traits::{
 use samestep_test_support::{HANG_TIMEOUT, size};
 
 use super::{runtime, world};
-use crate::sys::{Adversary, Seen};
+use crate::sys::{Faults, Seen};
 use crate::{DmaBuffer, ShutdownError, UringProviders};
 
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -25,14 +25,14 @@ const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0)
 /// An operation, and whether its future is dropped before it ends.
 #[derive(Clone, Copy, Debug)]
 struct Step {
-    what: What,
+    action: Action,
     is_dropped: bool,
     /// Turns of the event loop before the drop.
     turns: u8,
 }
 
 #[derive(Clone, Copy, Debug)]
-enum What {
+enum Action {
     Read,
     Write,
     WriteAndSync,
@@ -66,43 +66,43 @@ enum What {
     ReadShared,
 }
 
-const ALL: [What; 31] = [
-    What::Read,
-    What::Write,
-    What::WriteAndSync,
-    What::SyncData,
-    What::SyncAll,
-    What::Allocate,
-    What::SetLen,
-    What::Metadata,
-    What::Open,
-    What::Rename,
-    What::List,
-    What::Send,
-    What::SendZeroCopy,
-    What::Receive,
-    What::Accept,
-    What::Connect,
-    What::SendTo,
-    What::ReceiveFrom,
-    What::Sleep,
-    What::ReadArena,
-    What::WriteArena,
-    What::Deallocate,
-    What::HardLink,
-    What::Dir,
-    What::AcceptUnix,
-    What::ConnectUnix,
-    What::SendUnix,
-    What::ReceiveUnix,
-    What::SendUnixDatagram,
-    What::ReceiveUnixDatagram,
-    What::ReadShared,
+const ALL: [Action; 31] = [
+    Action::Read,
+    Action::Write,
+    Action::WriteAndSync,
+    Action::SyncData,
+    Action::SyncAll,
+    Action::Allocate,
+    Action::SetLen,
+    Action::Metadata,
+    Action::Open,
+    Action::Rename,
+    Action::List,
+    Action::Send,
+    Action::SendZeroCopy,
+    Action::Receive,
+    Action::Accept,
+    Action::Connect,
+    Action::SendTo,
+    Action::ReceiveFrom,
+    Action::Sleep,
+    Action::ReadArena,
+    Action::WriteArena,
+    Action::Deallocate,
+    Action::HardLink,
+    Action::Dir,
+    Action::AcceptUnix,
+    Action::ConnectUnix,
+    Action::SendUnix,
+    Action::ReceiveUnix,
+    Action::SendUnixDatagram,
+    Action::ReceiveUnixDatagram,
+    Action::ReadShared,
 ];
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = (prop::sample::select(&ALL[..]), any::<bool>(), 0..6_u8);
-    let step = step.prop_map(|(what, is_dropped, turns)| Step { what, is_dropped, turns });
+    let step = step.prop_map(|(action, is_dropped, turns)| Step { action, is_dropped, turns });
     prop::collection::vec(step, 1..40)
 }
 
@@ -122,7 +122,7 @@ async fn perform<F: Future>(world: &UringProviders, step: Step, future: F) {
 }
 
 /// The files and sockets that the steps use.
-struct Things {
+struct Resources {
     file: crate::UringFile,
     listener: crate::UringListener,
     near: crate::UringStream,
@@ -136,60 +136,62 @@ struct Things {
 
 async fn do_step(
     world: &UringProviders,
-    things: &Things,
+    resources: &Resources,
     freed: &Rc<Cell<usize>>,
     number: usize,
     step: Step,
 ) {
     let filling = u8::try_from(number % 200).unwrap() + 1;
     let guarded = |len| GuardedBuf::new(len, filling, freed);
-    let (storage, file) = (world.storage(), &things.file);
-    let address = things.listener.local_addr().unwrap();
-    match step.what {
-        What::Read => perform(world, step, file.read_at(guarded(700), 100)).await,
-        What::Write => perform(world, step, file.write_all_at(guarded(300), 300 * number as u64)).await,
-        What::WriteAndSync => {
+    let (storage, file) = (world.storage(), &resources.file);
+    let address = resources.listener.local_addr().unwrap();
+    match step.action {
+        Action::Read => perform(world, step, file.read_at(guarded(700), 100)).await,
+        Action::Write => perform(world, step, file.write_all_at(guarded(300), 300 * number as u64)).await,
+        Action::WriteAndSync => {
             perform(world, step, file.write_all_and_sync(guarded(300), 300 * number as u64)).await;
         }
-        What::SyncData => perform(world, step, file.sync_data()).await,
-        What::SyncAll => perform(world, step, file.sync_all()).await,
-        What::Allocate => perform(world, step, file.allocate(10_000)).await,
-        What::SetLen => perform(world, step, file.set_len(15_000)).await,
-        What::Metadata => perform(world, step, file.metadata()).await,
-        What::Open => {
+        Action::SyncData => perform(world, step, file.sync_data()).await,
+        Action::SyncAll => perform(world, step, file.sync_all()).await,
+        Action::Allocate => perform(world, step, file.allocate(10_000)).await,
+        Action::SetLen => perform(world, step, file.set_len(15_000)).await,
+        Action::Metadata => perform(world, step, file.metadata()).await,
+        Action::Open => {
             perform(world, step, storage.open(Path::new("g"), OpenOptions::read_write().create())).await;
         }
-        What::Rename => perform(world, step, storage.rename(Path::new("g"), Path::new("h"))).await,
-        What::List => perform(world, step, storage.list(Path::new(""))).await,
-        What::Send => perform(world, step, things.near.write(guarded(900))).await,
-        What::SendZeroCopy => perform(world, step, things.near.write(guarded(2500))).await,
-        What::Receive => perform(world, step, things.far.read(guarded(80))).await,
-        What::Accept => perform(world, step, things.listener.accept()).await,
-        What::Connect => perform(world, step, world.network().connect(address)).await,
-        What::SendTo => {
-            let to = things.socket.local_addr().unwrap();
-            perform(world, step, things.socket.send_to(guarded(50), to)).await;
+        Action::Rename => perform(world, step, storage.rename(Path::new("g"), Path::new("h"))).await,
+        Action::List => perform(world, step, storage.list(Path::new(""))).await,
+        Action::Send => perform(world, step, resources.near.write(guarded(900))).await,
+        Action::SendZeroCopy => perform(world, step, resources.near.write(guarded(2500))).await,
+        Action::Receive => perform(world, step, resources.far.read(guarded(80))).await,
+        Action::Accept => perform(world, step, resources.listener.accept()).await,
+        Action::Connect => perform(world, step, world.network().connect(address)).await,
+        Action::SendTo => {
+            let to = resources.socket.local_addr().unwrap();
+            perform(world, step, resources.socket.send_to(guarded(50), to)).await;
         }
-        What::ReceiveFrom => perform(world, step, things.socket.recv_from(guarded(50))).await,
-        What::Sleep => perform(world, step, world.time().sleep(Duration::from_micros(500))).await,
-        What::ReadArena => perform(world, step, file.read_at(storage.alloc_dma(700), 100)).await,
-        What::WriteArena => {
+        Action::ReceiveFrom => perform(world, step, resources.socket.recv_from(guarded(50))).await,
+        Action::Sleep => perform(world, step, world.time().sleep(Duration::from_micros(500))).await,
+        Action::ReadArena => perform(world, step, file.read_at(storage.alloc_dma(700), 100)).await,
+        Action::WriteArena => {
             let mut buf = storage.alloc_dma(300);
             buf.fill(filling);
             perform(world, step, file.write_all_at(buf, 300 * number as u64)).await;
         }
-        What::AcceptUnix => perform(world, step, things.unix_listener.accept()).await,
-        What::ConnectUnix => {
-            perform(world, step, world.network().connect_unix(&things.unix_path)).await;
+        Action::AcceptUnix => perform(world, step, resources.unix_listener.accept()).await,
+        Action::ConnectUnix => {
+            perform(world, step, world.network().connect_unix(&resources.unix_path)).await;
         }
-        What::SendUnix => perform(world, step, things.unix.0.write(guarded(2500))).await,
-        What::ReceiveUnix => perform(world, step, things.unix.1.read(guarded(80))).await,
-        What::SendUnixDatagram => perform(world, step, things.datagrams.0.send(guarded(90))).await,
-        What::ReceiveUnixDatagram => perform(world, step, things.datagrams.1.recv_from(guarded(80))).await,
-        What::ReadShared => perform(world, step, file.read_shared(50..1700)).await,
-        What::Deallocate => perform(world, step, file.deallocate(1000..9000)).await,
-        What::HardLink => perform(world, step, storage.hard_link(Path::new("f"), Path::new("l"))).await,
-        What::Dir => {
+        Action::SendUnix => perform(world, step, resources.unix.0.write(guarded(2500))).await,
+        Action::ReceiveUnix => perform(world, step, resources.unix.1.read(guarded(80))).await,
+        Action::SendUnixDatagram => perform(world, step, resources.datagrams.0.send(guarded(90))).await,
+        Action::ReceiveUnixDatagram => {
+            perform(world, step, resources.datagrams.1.recv_from(guarded(80))).await
+        }
+        Action::ReadShared => perform(world, step, file.read_shared(50..1700)).await,
+        Action::Deallocate => perform(world, step, file.deallocate(1000..9000)).await,
+        Action::HardLink => perform(world, step, storage.hard_link(Path::new("f"), Path::new("l"))).await,
+        Action::Dir => {
             perform(world, step, storage.create_dir_all(Path::new("d"))).await;
             perform(world, step, storage.remove_dir(Path::new("d"))).await;
         }
@@ -200,11 +202,13 @@ async fn do_step(
 /// The number of tracked buffers that these steps pass to operations.
 fn buffers(steps: &[Step]) -> usize {
     let has_one = |step: &&Step| {
-        let what = step.what;
-        matches!(what, What::Read | What::Write | What::WriteAndSync | What::Send | What::SendZeroCopy)
-            || matches!(what, What::SendUnix | What::ReceiveUnix)
-            || matches!(what, What::SendUnixDatagram | What::ReceiveUnixDatagram)
-            || matches!(what, What::Receive | What::SendTo | What::ReceiveFrom)
+        let action = step.action;
+        matches!(
+            action,
+            Action::Read | Action::Write | Action::WriteAndSync | Action::Send | Action::SendZeroCopy
+        ) || matches!(action, Action::SendUnix | Action::ReceiveUnix)
+            || matches!(action, Action::SendUnixDatagram | Action::ReceiveUnixDatagram)
+            || matches!(action, Action::Receive | Action::SendTo | Action::ReceiveFrom)
     };
     steps.iter().filter(has_one).count()
 }
@@ -237,7 +241,7 @@ proptest! {
     fn every_operation_releases_its_buffers(steps in steps(), seed in any::<u64>()) {
         let root = tempfile::tempdir().unwrap();
         let freed = Rc::new(Cell::new(0));
-        let (runtime, _) = runtime(Adversary::new(seed), HANG_TIMEOUT);
+        let (runtime, _) = runtime(Faults::new(seed), HANG_TIMEOUT);
         let world = runtime.providers(root.path(), seed).unwrap();
         runtime.block_on(async {
             let file = world.storage().open(Path::new("f"), OpenOptions::read_write().create()).await.unwrap();
@@ -249,10 +253,10 @@ proptest! {
             let unix_listener = world.network().bind_unix(&unix_path).await.unwrap();
             let unix = world.network().unix_pair().unwrap();
             let datagrams = world.network().unix_datagram_pair().unwrap();
-            let things =
-                Things { file, listener, near, far, socket, unix_path, unix_listener, unix, datagrams };
+            let resources =
+                Resources { file, listener, near, far, socket, unix_path, unix_listener, unix, datagrams };
             for (number, step) in steps.iter().enumerate() {
-                do_step(&world, &things, &freed, number, *step).await;
+                do_step(&world, &resources, &freed, number, *step).await;
             }
         });
         prop_assert_eq!(runtime.stats().completions_unknown, 0);
@@ -269,7 +273,7 @@ proptest! {
 #[test]
 fn no_connection_is_lost_on_a_hostile_ring() {
     for seed in 0..8 {
-        let served = world(Adversary::new(seed), |world| async move {
+        let served = world(Faults::new(seed), |world| async move {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
             let address = listener.local_addr().unwrap();
             let client = {
@@ -310,7 +314,7 @@ fn no_connection_is_lost_on_a_hostile_ring() {
 #[test]
 fn no_byte_is_lost_on_a_hostile_ring() {
     for seed in 0..6 {
-        let kept = world(Adversary::new(seed), |world| async move {
+        let kept = world(Faults::new(seed), |world| async move {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
             let (far, _) = listener.accept().await.unwrap();
@@ -345,13 +349,13 @@ fn no_byte_is_lost_on_a_hostile_ring() {
 #[test]
 fn sockets_are_closed_though_cancellations_are_missed() {
     for seed in 0..5 {
-        let closed = world(Adversary { deafness: 200, ..Adversary::new(seed) }, |world| async move {
+        let closed = world(Faults { missed_cancel_rate: 200, ..Faults::new(seed) }, |world| async move {
             let (network, time) = (world.network(), world.time());
             let listener = network.bind(ANY_PORT).await.unwrap();
             let socket = network.bind_udp(ANY_PORT).await.unwrap();
-            let moment = Duration::from_millis(1);
-            time.timeout(moment, listener.accept()).await.map(|_| ()).unwrap_err();
-            time.timeout(moment, socket.recv_from(vec![0; 8])).await.map(|_| ()).unwrap_err();
+            let pause = Duration::from_millis(1);
+            time.timeout(pause, listener.accept()).await.map(|_| ()).unwrap_err();
+            time.timeout(pause, socket.recv_from(vec![0; 8])).await.map(|_| ()).unwrap_err();
             let closed = async {
                 listener.close().await.unwrap();
                 socket.close().await.unwrap();
@@ -366,8 +370,9 @@ fn sockets_are_closed_though_cancellations_are_missed() {
 #[test]
 fn a_dropped_stream_is_closed_though_a_cancellation_is_missed() {
     let is_repeated = |seed| {
-        let deaf = Adversary { deafness: 200, fatigue: 0, ..Adversary::new(seed) };
-        let (root, (runtime, [main, _])) = (tempfile::tempdir().unwrap(), runtime(deaf, HANG_TIMEOUT));
+        let uncancellable = Faults { missed_cancel_rate: 200, multishot_end_rate: 0, ..Faults::new(seed) };
+        let (root, (runtime, [main, _])) =
+            (tempfile::tempdir().unwrap(), runtime(uncancellable, HANG_TIMEOUT));
         let world = runtime.providers(root.path(), seed).unwrap();
         let cancels = || main.borrow().iter().filter(|seen| **seen == Seen::Pushed("cancel")).count();
         let has_repeated = runtime.block_on(async {
@@ -396,7 +401,7 @@ fn undrained_operations_are_leaked_and_reported() {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), [1; 4096]).unwrap();
     let freed = Rc::new(Cell::new(0));
-    let stuck = Adversary { is_stuck: true, ..Adversary::new(1) };
+    let stuck = Faults { is_stuck: true, ..Faults::new(1) };
     let (runtime, _) = runtime(stuck, Duration::from_millis(120));
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
@@ -419,7 +424,7 @@ fn undrained_operations_are_leaked_and_reported() {
 #[test]
 fn a_zero_copy_send_keeps_its_buffer_until_the_notification() {
     for seed in 0..10 {
-        let kept = world(Adversary { shortness: 0, ..Adversary::new(seed) }, |world| async move {
+        let kept = world(Faults { short_socket_rate: 0, ..Faults::new(seed) }, |world| async move {
             let listener = world.network().bind(ANY_PORT).await.unwrap();
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
             let (far, _) = listener.accept().await.unwrap();

@@ -11,18 +11,18 @@ use samestep_provider_traits::{
 use samestep_test_support::{kernel, require};
 
 use super::{Log, polled_runtime};
-use crate::sys::{Adversary, Seen};
+use crate::sys::{Faults, Seen};
 use crate::{Polling, UringFile, UringProviders};
 
 /// Completes operations late and out of order, but without short reads and writes, like a disk.
-fn disk(seed: u64) -> Adversary {
-    Adversary { file_shortness: 0, ..Adversary::new(seed) }
+fn disk(seed: u64) -> Faults {
+    Faults { short_file_rate: 0, ..Faults::new(seed) }
 }
 
 /// Runs `test` with a new direct file, of which the device takes `part` bytes in one piece. Skips it if the file
 /// system has no direct I/O.
 fn on_file<Fut: Future<Output = ()>>(
-    poll: Adversary,
+    poll: Faults,
     test: impl FnOnce(UringProviders, UringFile, usize, [Log; 2]) -> Fut,
 ) {
     let root = tempfile::tempdir().unwrap();
@@ -98,7 +98,7 @@ fn extending_and_partial_block_writes_are_not_polled() {
 /// A polled device sends no event when a read ends. So the shard asks it, and does not sleep on another ring.
 #[test]
 fn a_shard_that_polls_does_not_sleep() {
-    on_file(Adversary { promptness: 60, ..disk(3) }, |_, file, _, [main, poll]| async move {
+    on_file(Faults { progress_rate: 60, ..disk(3) }, |_, file, _, [main, poll]| async move {
         file.write_all_at(filled(4096, 1), 0).await.0.unwrap();
         main.borrow_mut().clear();
         for _ in 0..20 {
@@ -114,7 +114,7 @@ fn a_shard_that_polls_does_not_sleep() {
 #[test]
 fn refused_polled_operation_falls_back_to_the_main_ring() {
     for (seed, name) in [(1, "read"), (2, "write")] {
-        let refuses = Adversary { failing: Some((name, libc::EOPNOTSUPP)), ..disk(seed) };
+        let refuses = Faults { failing: Some((name, libc::EOPNOTSUPP)), ..disk(seed) };
         on_file(refuses, |_, file, part, [main, poll]| async move {
             let len = 2 * part + 4096;
             file.write_all_at(filled(len, 5), 0).await.0.unwrap();
@@ -134,7 +134,7 @@ fn refused_polled_operation_falls_back_to_the_main_ring() {
 /// A device whose queue is full for the moment stays polled.
 #[test]
 fn a_device_that_is_busy_stays_polled() {
-    let busy = Adversary { failing: Some(("read", libc::EAGAIN)), ..disk(4) };
+    let busy = Faults { failing: Some(("read", libc::EAGAIN)), ..disk(4) };
     on_file(busy, |_, file, _, [main, _]| async move {
         file.write_all_at(filled(4096, 5), 0).await.0.unwrap();
         file.read_exact_at(AlignedBuf::zeroed(4096, 4096), 0).await.0.unwrap();
@@ -169,7 +169,7 @@ fn dropped_split_write_still_completes() {
 /// If any part fails, the write returns the error. If its future was dropped, the next sync returns it.
 #[test]
 fn a_part_that_fails_fails_the_write() {
-    let failing = Adversary { failing: Some(("write", libc::EIO)), ..disk(6) };
+    let failing = Faults { failing: Some(("write", libc::EIO)), ..disk(6) };
     on_file(failing, |world, file, part, _| async move {
         let (outcome, _) = file.write_at(filled(2 * part, 1), 0).await;
         assert_eq!(outcome.unwrap_err().raw_os_error(), Some(libc::EIO));

@@ -16,7 +16,7 @@ use samestep_test_support::{Missing, kernel, require};
 use super::{Log, scheduled_runtime};
 use crate::io_scheduler::REQUESTS_MAX;
 use crate::runtime::Runtime;
-use crate::sys::{Adversary, Seen};
+use crate::sys::{Faults, Seen};
 use crate::{
     DeviceProperties, IoProperties, Latency, PollChoice, Shares, TaskGroup, UringFile, UringProviders,
 };
@@ -43,8 +43,8 @@ const STUCK: DeviceProperties = DeviceProperties {
 const PART: usize = 16 * 1024;
 
 /// Completes operations late and out of order, but without short reads and writes, like a disk.
-fn disk(seed: u64) -> Adversary {
-    Adversary { file_shortness: 0, ..Adversary::new(seed) }
+fn disk(seed: u64) -> Faults {
+    Faults { short_file_rate: 0, ..Faults::new(seed) }
 }
 
 /// Runs `test` with a new direct file on a device with these properties, and returns the runtime.
@@ -145,16 +145,16 @@ fn parts_in_flight_are_bounded() {
             for write in writes {
                 write.await.unwrap();
             }
-            let (mut under_way, mut most) = (0_i32, 0);
+            let (mut in_flight, mut most) = (0_i32, 0);
             for seen in &*main.borrow() {
                 match seen {
-                    Seen::Pushed("write") => under_way += 1,
-                    Seen::Completed("write", _) => under_way -= 1,
+                    Seen::Pushed("write") => in_flight += 1,
+                    Seen::Completed("write", _) => in_flight -= 1,
                     _ => {}
                 }
-                most = most.max(under_way);
+                most = most.max(in_flight);
             }
-            assert_eq!((under_way, most), (0, 2));
+            assert_eq!((in_flight, most), (0, 2));
         });
         let (runtime, file) = require!(ended);
         drop(file);
@@ -209,7 +209,7 @@ fn request_dropped_halfway_completes_its_submitted_parts() {
             assert!((2..20).contains(&count), "{count} parts of 20 went");
             let (outcome, read) = file.read_exact_at(AlignedBuf::zeroed(2 * PART, 4096), 0).await;
             outcome.unwrap();
-            assert!(read.iter().all(|byte| *byte == 9), "what went is there");
+            assert!(read.iter().all(|byte| *byte == 9), "the submitted parts were written");
         });
         let (runtime, file) = require!(ended);
         assert_eq!(runtime.stats().io_devices[0].in_flight_ns, 0);
@@ -224,7 +224,7 @@ fn a_part_that_fails_fails_the_write() {
     let root = tempfile::tempdir().unwrap();
     require!(kernel::direct_io(root.path()));
     let known = IoProperties::new().folder(root.path(), SHALLOW).unwrap();
-    let failing = Adversary { failing: Some(("write", libc::EIO)), ..disk(6) };
+    let failing = Faults { failing: Some(("write", libc::EIO)), ..disk(6) };
     let (runtime, [main, _]) = scheduled_runtime(failing, UNPOLLED, known);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
@@ -347,7 +347,7 @@ fn request_beyond_the_queue_limit_fails() {
         let error = outcome.unwrap_err();
         assert_eq!((error.kind(), buf.len()), (ErrorKind::ResourceBusy, 4096));
         assert!(error.to_string().contains("await some of them first"), "{error}");
-        // Dropping any waiting request makes room.
+        // Dropping any waiting request frees a slot.
         drop(writes.swap_remove(77));
         let mut write = pin!(file.write_at(filled(4096, 1), 0));
         begin(write.as_mut());

@@ -11,7 +11,7 @@ use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider, Ta
 use samestep_test_support::{HANG_TIMEOUT, size};
 
 use super::{Log, runtime, world};
-use crate::sys::{Adversary, Seen};
+use crate::sys::{Faults, Seen};
 use crate::{Merging, Streaming, UringFile, UringProviders};
 
 /// Bytes that depend on their position, and repeat every 251.
@@ -24,17 +24,17 @@ fn reads(log: &Log) -> usize {
 }
 
 /// Completes reads in full, but late and out of order.
-fn whole(seed: u64) -> Adversary {
-    Adversary { file_shortness: 0, entries: 64, ..Adversary::new(seed) }
+fn whole(seed: u64) -> Faults {
+    Faults { short_file_rate: 0, entries: 64, ..Faults::new(seed) }
 }
 
 fn on_file<Fut: Future<Output = ()>>(
-    adversary: Adversary,
+    faults: Faults,
     test: impl FnOnce(UringProviders, UringFile, Log) -> Fut,
 ) {
     let root = tempfile::tempdir().unwrap();
     std::fs::write(root.path().join("f"), content(9000)).unwrap();
-    let (runtime, [main, _]) = runtime(adversary, HANG_TIMEOUT);
+    let (runtime, [main, _]) = runtime(faults, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         let file = world.storage().open(Path::new("f"), OpenOptions::read_write()).await.unwrap();
@@ -103,7 +103,7 @@ fn read_after_a_write_does_not_join_an_older_read() {
 /// If a shared read fails, each of its callers gets the error.
 #[test]
 fn failed_shared_read_returns_the_error_to_all_callers() {
-    let failing = Adversary { failing: Some(("read", libc::EIO)), ..whole(3) };
+    let failing = Faults { failing: Some(("read", libc::EIO)), ..whole(3) };
     on_file(failing, |world, file, log| async move {
         let tasks: Vec<_> = (0..3)
             .map(|_| {
@@ -127,7 +127,7 @@ proptest! {
         seed in any::<u64>(),
         readers in prop::collection::vec((0_u64..6000, 0_u64..5000, prop::option::of(0_usize..8)), 1..20),
     ) {
-        on_file(Adversary::new(seed), |world, file, _| async move {
+        on_file(Faults::new(seed), |world, file, _| async move {
             let tasks: Vec<_> = readers
                 .into_iter()
                 .map(|(start, len, polls)| {
@@ -172,8 +172,8 @@ fn sealed_file_is_complete() {
             let (storage, path) = (world.storage(), Path::new("d/f"));
             storage.create_dir_all(Path::new("d")).await.unwrap();
             let mut writer = storage.create_immutable(path, STREAMING).await.unwrap();
-            for piece in content(10_007).chunks(333) {
-                writer.write(piece).await.unwrap();
+            for chunk in content(10_007).chunks(333) {
+                writer.write(chunk).await.unwrap();
             }
             assert_eq!(writer.position(), 10_007);
             assert_eq!(storage.metadata(path).await.unwrap_err().kind(), ErrorKind::NotFound);
@@ -206,7 +206,7 @@ fn sealed_file_is_complete() {
 #[test]
 fn unsealed_file_is_not_visible() {
     for name in ["write", "fdatasync", "link", "none"] {
-        let failing = Adversary { failing: Some((name, libc::EIO)), ..whole(1) };
+        let failing = Faults { failing: Some((name, libc::EIO)), ..whole(1) };
         let ended = world(failing, |world| async move {
             let (storage, path) = (world.storage(), Path::new("f"));
             for _ in 0..2 {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
 use samestep_test_support::HANG_TIMEOUT;
 
-use super::{loops::prompt, runtime};
+use super::{loops::immediate, runtime};
 use crate::{DeadlineController, DeadlineWork, Latency, Shares, TaskGroup};
 
 /// Two queues always have work. While the controlled one is ahead of its schedule, it gets little of the time. When it
@@ -15,7 +15,7 @@ use crate::{DeadlineController, DeadlineWork, Latency, Shares, TaskGroup};
 #[test]
 fn a_queue_that_falls_behind_gets_more_turns() {
     let root = tempfile::tempdir().unwrap();
-    let (runtime, _) = runtime(prompt(), HANG_TIMEOUT);
+    let (runtime, _) = runtime(immediate(), HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     let tasks = world.task().clone();
     let [urgent, bulk] = ["urgent", "bulk"]
@@ -24,7 +24,7 @@ fn a_queue_that_falls_behind_gets_more_turns() {
     tasks.control_shares(urgent, DeadlineController::new(&work, Duration::from_millis(5), 10..=1000));
     let reader = runtime.stats_reader();
     // The shares of the controlled queue, and the run time of both.
-    let look = move || {
+    let sample = move || {
         let stats = reader.read().queues;
         let [urgent, bulk] =
             ["urgent", "bulk"].map(|name| stats.iter().find(|queue| queue.name == name).unwrap());
@@ -45,14 +45,14 @@ fn a_queue_that_falls_behind_gets_more_turns() {
         // queue, and the scheduler makes up for that later.
         let give_up = world.time().now() + HANG_TIMEOUT;
         let part_with = async |shares, is_expected: fn(u64) -> bool| {
-            while look().0 != shares {
+            while sample().0 != shares {
                 assert!(world.time().now() < give_up, "the shares never changed");
                 tasks.yield_now().await;
             }
-            let (_, urgent, bulk) = look();
+            let (_, urgent, bulk) = sample();
             loop {
                 tasks.yield_now().await;
-                let now = look();
+                let now = sample();
                 let (urgent, bulk) = (now.1 - urgent, now.2 - bulk);
                 if urgent + bulk > 200_000_000 {
                     let part = urgent * 100 / (urgent + bulk);

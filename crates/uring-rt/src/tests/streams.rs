@@ -11,7 +11,7 @@ use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_test_support::{HANG_TIMEOUT, kernel, require, size};
 
 use super::{Log, runtime};
-use crate::sys::{Adversary, Seen};
+use crate::sys::{Faults, Seen};
 use crate::{Merging, Streaming, UringFile};
 
 /// Bytes that depend on their position, and repeat every 251.
@@ -21,7 +21,7 @@ fn content(len: usize) -> Vec<u8> {
 
 /// Runs `test` with a file of `len` bytes. Skips it if direct I/O is requested but not supported.
 fn on_file<Fut: Future<Output = ()>>(
-    adversary: Adversary,
+    faults: Faults,
     options: OpenOptions,
     len: usize,
     test: impl FnOnce(UringFile, Log) -> Fut,
@@ -31,7 +31,7 @@ fn on_file<Fut: Future<Output = ()>>(
         require!(kernel::direct_io(root.path()));
     }
     std::fs::write(root.path().join("f"), content(len)).unwrap();
-    let (runtime, [main, _]) = runtime(adversary, HANG_TIMEOUT);
+    let (runtime, [main, _]) = runtime(faults, HANG_TIMEOUT);
     let world = runtime.providers(root.path(), 1).unwrap();
     runtime.block_on(async {
         test(world.storage().open(Path::new("f"), options).await.unwrap(), main).await;
@@ -40,9 +40,9 @@ fn on_file<Fut: Future<Output = ()>>(
 }
 
 /// Buffered and direct I/O. A direct read never ends at an unaligned byte.
-fn ways(seed: u64) -> [(Adversary, OpenOptions); 2] {
-    let whole = Adversary { file_shortness: 0, ..Adversary::new(seed) };
-    [(Adversary::new(seed), OpenOptions::read_write()), (whole, OpenOptions::read_write().direct())]
+fn ways(seed: u64) -> [(Faults, OpenOptions); 2] {
+    let whole = Faults { short_file_rate: 0, ..Faults::new(seed) };
+    [(Faults::new(seed), OpenOptions::read_write()), (whole, OpenOptions::read_write().direct())]
 }
 
 fn reads(log: &Log) -> usize {
@@ -76,7 +76,7 @@ fn adjacent_ranges_are_merged() {
         (&[10..10, 10..20], 4096, 0, 1),
     ];
     for (ranges, joined_bytes_max, gap_bytes_max, expected) in cases {
-        let whole = Adversary { file_shortness: 0, ..Adversary::new(1) };
+        let whole = Faults { short_file_rate: 0, ..Faults::new(1) };
         on_file(whole, OpenOptions::read_only(), 8192, |file, log| async move {
             let merging = Merging { joined_bytes_max, gap_bytes_max, reads_max: 4 };
             check(&file, 8192, ranges.to_vec(), merging).await;
@@ -88,11 +88,11 @@ fn adjacent_ranges_are_merged() {
 /// An iterator that repeats one range without end is not read to its end before the first result.
 #[test]
 fn repeated_range_is_consumed_lazily() {
-    on_file(Adversary::new(5), OpenOptions::read_only(), 100, |file, _| async move {
-        let asked = Rc::new(Cell::new(0));
+    on_file(Faults::new(5), OpenOptions::read_only(), 100, |file, _| async move {
+        let consumed = Rc::new(Cell::new(0));
         let ranges = {
-            let asked = Rc::clone(&asked);
-            std::iter::repeat_n(10_u64..20, 1_000_000).inspect(move |_| asked.set(asked.get() + 1))
+            let consumed = Rc::clone(&consumed);
+            std::iter::repeat_n(10_u64..20, 1_000_000).inspect(move |_| consumed.set(consumed.get() + 1))
         };
         let merging = Merging { joined_bytes_max: 4096, gap_bytes_max: 0, reads_max: 2 };
         let mut many = file.read_many(ranges, merging);
@@ -100,7 +100,7 @@ fn repeated_range_is_consumed_lazily() {
             let (range, bytes) = many.next().await.unwrap();
             assert_eq!((range, &bytes.unwrap()[..]), (10..20, &content(20)[10..]));
         }
-        assert!(asked.get() < 200_000, "{} ranges were taken for three results", asked.get());
+        assert!(consumed.get() < 200_000, "{} ranges were taken for three results", consumed.get());
     });
 }
 
@@ -118,9 +118,9 @@ proptest! {
         reads_max in 0_usize..5,
     ) {
         let ranges: Vec<_> = ranges.into_iter().map(|(start, len)| start..start + len).collect();
-        for (adversary, options) in ways(seed) {
+        for (faults, options) in ways(seed) {
             let ranges = ranges.clone();
-            on_file(adversary, options, len, |file, _| async move {
+            on_file(faults, options, len, |file, _| async move {
                 check(&file, len, ranges, Merging { joined_bytes_max, gap_bytes_max, reads_max }).await;
             });
         }
@@ -131,24 +131,24 @@ proptest! {
     fn file_stream_round_trips(
         seed in any::<u64>(),
         len in 0_usize..60_000,
-        piece in 1_usize..9000,
+        chunk in 1_usize..9000,
         chunk_bytes in 0_usize..12_000,
         chunks_max in 0_usize..5,
         start in 0_u64..70_000,
     ) {
-        for (adversary, options) in ways(seed) {
-            on_file(adversary, options, 30_000, |file, _| async move {
+        for (faults, options) in ways(seed) {
+            on_file(faults, options, 30_000, |file, _| async move {
                 let streaming = Streaming { chunk_bytes, chunks_max };
                 let mut writer = file.stream_writer(streaming);
                 let bytes: Vec<u8> = content(len + 7)[7..].to_vec();
-                for piece in bytes.chunks(piece) {
-                    writer.write(piece).await.unwrap();
+                for chunk in bytes.chunks(chunk) {
+                    writer.write(chunk).await.unwrap();
                 }
                 assert_eq!(writer.position(), len as u64);
                 writer.finish().await.unwrap();
                 assert_eq!(file.metadata().await.unwrap().len, len as u64);
                 let mut reader = file.stream_reader(start..u64::MAX, streaming);
-                let (mut read, mut buf) = (Vec::new(), vec![0; piece]);
+                let (mut read, mut buf) = (Vec::new(), vec![0; chunk]);
                 loop {
                     let count = reader.read(&mut buf).await.unwrap();
                     if count == 0 {
@@ -166,7 +166,7 @@ proptest! {
 /// A reader starts its maximum number of reads in advance, even if it is not polled again.
 #[test]
 fn a_reader_reads_ahead() {
-    let stuck = Adversary { promptness: 20, file_shortness: 0, entries: 64, ..Adversary::new(2) };
+    let stuck = Faults { progress_rate: 20, short_file_rate: 0, entries: 64, ..Faults::new(2) };
     on_file(stuck, OpenOptions::read_only(), 100_000, |file, log| async move {
         let mut reader = file.stream_reader(0..100_000, Streaming { chunk_bytes: 1000, chunks_max: 7 });
         assert_eq!(reader.next_chunk().await.unwrap().unwrap().len(), 1000);
@@ -177,7 +177,7 @@ fn a_reader_reads_ahead() {
 /// If a read fails, each of its ranges gets the error, and the other ranges are still returned.
 #[test]
 fn failed_read_fails_only_its_own_ranges() {
-    let failing = Adversary { failing: Some(("read", libc::EIO)), ..Adversary::new(3) };
+    let failing = Faults { failing: Some(("read", libc::EIO)), ..Faults::new(3) };
     on_file(failing, OpenOptions::read_only(), 9000, |file, _| async move {
         let merging = Merging { joined_bytes_max: 4096, gap_bytes_max: 0, reads_max: 2 };
         let mut many = file.read_many([0..10, 10..20, 8000..8010], merging);
@@ -195,7 +195,7 @@ fn failed_read_fails_only_its_own_ranges() {
 /// If a write-behind fails, the next call returns the error, and `finish` fails.
 #[test]
 fn failed_write_behind_fails_the_next_call() {
-    let failing = Adversary { failing: Some(("write", libc::EIO)), ..Adversary::new(4) };
+    let failing = Faults { failing: Some(("write", libc::EIO)), ..Faults::new(4) };
     on_file(failing, OpenOptions::read_write(), 0, |file, _| async move {
         let streaming = Streaming { chunk_bytes: 100, chunks_max: 4 };
         let mut writer = file.stream_writer(streaming);

@@ -203,7 +203,7 @@ mod linux {
         let mappings = mappings_of_rings();
         assert!(mappings > 0);
         let Some(child) = filter::fork().unwrap() else {
-            let looks = AssertUnwindSafe(|| {
+            let checks = AssertUnwindSafe(|| {
                 assert!(!is_mapped(start), "the arena is mapped in a process that was forked off");
                 assert_eq!(mappings_of_rings(), 0, "rings are mapped in a process that was forked off");
                 let runs = AssertUnwindSafe(|| runtime.block_on(async {}));
@@ -217,7 +217,7 @@ mod linux {
                 // The child can create its own runtime.
                 check_io(&build(&Runtime::builder()));
             });
-            std::process::exit(i32::from(catch_unwind(looks).is_err()));
+            std::process::exit(i32::from(catch_unwind(checks).is_err()));
         };
         let (_, status) = waitpid(Some(child), WaitOptions::empty()).unwrap().unwrap();
         assert_eq!(status.exit_status(), Some(0), "the process that was forked off failed: {status:?}");

@@ -17,7 +17,7 @@ use crate::machine::{Machine, machines, until};
 const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Cancels accepts while a client connects.
-fn give_up_accepts(machine: Machine, given_up_min: usize) {
+fn cancel_accepts(machine: Machine, given_up_min: usize) {
     machine.world(|world| async move {
         let listener = world.network().bind(ANY_PORT).await.unwrap();
         let address = listener.local_addr().unwrap();
@@ -76,7 +76,7 @@ fn cancelled_accepts_lose_no_connection_and_no_descriptor() {
     if is_alone {
         for machine in machines() {
             let before = sockets();
-            give_up_accepts(machine, machine.repetitions());
+            cancel_accepts(machine, machine.repetitions());
             assert_eq!(sockets(), before, "{machine:?}");
         }
     } else {
@@ -93,14 +93,14 @@ fn cancelled_receives_lose_no_byte_and_no_buffer() {
         let runtime = machine.runtime();
         let root = tempfile::tempdir().unwrap();
         let world = runtime.providers(root.path(), 1).unwrap();
-        runtime.block_on(give_up_receives(world, machine.repetitions()));
+        runtime.block_on(cancel_receives(world, machine.repetitions()));
         assert_eq!(runtime.stats().receive_buffers_out, 0, "buffers of the ring were lost");
         assert_eq!(runtime.stats().completions_unknown, 0);
         runtime.shutdown().unwrap();
     }
 }
 
-async fn give_up_receives(world: impl Providers, given_up_min: usize) {
+async fn cancel_receives(world: impl Providers, given_up_min: usize) {
     let listener = world.network().bind(ANY_PORT).await.unwrap();
     let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
     let (far, _) = listener.accept().await.unwrap();

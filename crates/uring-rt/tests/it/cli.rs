@@ -17,19 +17,19 @@ fn info_prints_the_driver_and_each_feature() {
         Command::new(env!("CARGO_BIN_EXE_samestep-uring")).args(arguments).output().unwrap()
     };
     let output = run(&["info", "--driver", "threads"]);
-    let said = String::from_utf8(output.stdout).unwrap();
-    assert!(output.status.success() && said.starts_with("driver    threads\nkernel    "), "{said}");
+    let stdout = String::from_utf8(output.stdout).unwrap();
+    assert!(output.status.success() && stdout.starts_with("driver    threads\nkernel    "), "{stdout}");
     assert_eq!(run(&["unheard-of"]).status.code(), Some(2));
     assert_eq!(run(&["soak", "--for", "1d"]).status.code(), Some(2));
     let output = run(&["info"]);
     assert_eq!(output.status.success(), kernel::io_uring().is_ok(), "{output:?}");
     require!(kernel::io_uring());
-    let said = String::from_utf8(output.stdout).unwrap();
+    let stdout = String::from_utf8(output.stdout).unwrap();
     for line in ["\nnode ", "\n    core: cpu ", "\nusable    cpus ", "\nspread    on cpus "] {
-        assert!(said.contains(line), "{said}");
+        assert!(stdout.contains(line), "{stdout}");
     }
     for line in ["driver    io_uring", "deferred task run       yes", "buffer ring             yes"] {
-        assert!(said.contains(line), "{said}");
+        assert!(stdout.contains(line), "{stdout}");
     }
 }
 
@@ -43,8 +43,8 @@ fn closed_stdout_is_not_an_error() {
         .stdout(writer)
         .output()
         .unwrap();
-    let told = String::from_utf8(output.stderr).unwrap();
-    assert!(output.status.success() && !told.contains("panicked"), "{told}");
+    let stderr = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success() && !stderr.contains("panicked"), "{stderr}");
 }
 
 /// A short soak test on each driver reports no leak, and removes its directory.
@@ -57,8 +57,8 @@ fn soak_reports_no_leak() {
             .arg(root.path())
             .output()
             .unwrap();
-        let said = String::from_utf8_lossy(&output.stdout).into_owned();
-        assert!(output.status.success() && said.ends_with("flat\n"), "{said}{:?}", output.stderr);
+        let stdout = String::from_utf8_lossy(&output.stdout).into_owned();
+        assert!(output.status.success() && stdout.ends_with("flat\n"), "{stdout}{:?}", output.stderr);
         assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
     }
 }
@@ -81,15 +81,15 @@ fn a_device_is_tuned_and_then_scheduled() {
     let properties = elsewhere.path().join("properties");
     let out = properties.to_str().unwrap();
     let driver = name_of(drivers()[0]);
-    let tune = |lasts| {
-        run_in(root.path(), &["tune", "--for", lasts, "--size-mib", "8", "--driver", driver, "--out", out])
+    let tune = |duration| {
+        run_in(root.path(), &["tune", "--for", duration, "--size-mib", "8", "--driver", driver, "--out", out])
     };
     // On a slow machine, the command asks for more time.
     let mut runs = ["1s", "8s", "64s", "512s"].into_iter().map(tune);
-    let (code, said, told) = runs.find(|(_, _, told)| !told.contains("set a longer time")).unwrap();
+    let (code, stdout, stderr) = runs.find(|(_, _, stderr)| !stderr.contains("set a longer time")).unwrap();
     assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
-    assert_eq!((code, said.as_str()), (Some(0), ""), "{told}");
-    assert!(told.starts_with("this command writes a file of 8.0 MiB in "), "{told}");
+    assert_eq!((code, stdout.as_str()), (Some(0), ""), "{stderr}");
+    assert!(stderr.starts_with("this command writes a file of 8.0 MiB in "), "{stderr}");
     let known = samestep_uring_rt::IoProperties::read(&properties).unwrap();
     let text = known.to_string();
     assert!(text.starts_with(&format!("[{}]\n", root.path().display())), "{text}");
@@ -97,11 +97,11 @@ fn a_device_is_tuned_and_then_scheduled() {
     assert_eq!(rates.filter(|rate| *rate > 0).count(), 4, "{text}");
     require!(kernel::io_uring());
     let latency = ["latency", "--for", "1s", "--rounds", "1", "--size-mib", "8", "--properties", out];
-    let (code, said, told) = run_in(root.path(), &latency);
+    let (code, stdout, stderr) = run_in(root.path(), &latency);
     assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 0);
-    assert_eq!(code, Some(0), "{told}");
+    assert_eq!(code, Some(0), "{stderr}");
     for line in ["alone ", "with a bulk load ", "with a scheduled load ", "meanwhile "] {
-        assert!(said.lines().any(|told| told.starts_with(line)), "{said}");
+        assert!(stdout.lines().any(|stderr| stderr.starts_with(line)), "{stdout}");
     }
 }
 
@@ -111,19 +111,20 @@ fn invalid_measurement_arguments_are_refused() {
     let root = tempfile::tempdir().unwrap();
     // The second one has 2^64 bytes and a few more.
     for size in ["1000000000000", "17592186044420"] {
-        let (code, said, told) = run_in(root.path(), &["tune", "--size-mib", size]);
-        assert_eq!((code, said.as_str()), (Some(1), ""), "{told}");
-        let is_told = told.contains("more than half of the") && told.contains("choose a smaller --size-mib");
-        assert!(is_told, "{told}");
+        let (code, stdout, stderr) = run_in(root.path(), &["tune", "--size-mib", size]);
+        assert_eq!((code, stdout.as_str()), (Some(1), ""), "{stderr}");
+        let is_reported =
+            stderr.contains("more than half of the") && stderr.contains("choose a smaller --size-mib");
+        assert!(is_reported, "{stderr}");
     }
     let nowhere = root.path().join("nowhere");
-    let (code, _, told) = run_in(&nowhere, &["tune"]);
-    assert!(code == Some(1) && told.contains("nowhere: No such file or directory"), "{told}");
+    let (code, _, stderr) = run_in(&nowhere, &["tune"]);
+    assert!(code == Some(1) && stderr.contains("nowhere: No such file or directory"), "{stderr}");
     let properties = root.path().join("properties");
     std::fs::write(&properties, "[0:0]\nreads_per_s = 1\n").unwrap();
     let properties = properties.to_str().unwrap();
-    let (code, _, told) = run_in(root.path(), &["latency", "--properties", properties]);
-    assert!(code == Some(1) && told.contains("section [0:0] has no read_bytes_per_s"), "{told}");
+    let (code, _, stderr) = run_in(root.path(), &["latency", "--properties", properties]);
+    assert!(code == Some(1) && stderr.contains("section [0:0] has no read_bytes_per_s"), "{stderr}");
     assert_eq!(std::fs::read_dir(root.path()).unwrap().count(), 1, "only the properties are there");
 }
 
@@ -137,9 +138,9 @@ fn preempt_measures_each_mode() {
         .current_dir(root.path())
         .output()
         .unwrap();
-    let (said, told) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    assert!(output.status.success(), "{told}");
+    let (stdout, stderr) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(output.status.success(), "{stderr}");
     for mode in ["deferred", "cooperative"] {
-        assert!(said.contains(&format!("an event on the latency ring, {mode} task run\n")), "{said}");
+        assert!(stdout.contains(&format!("an event on the latency ring, {mode} task run\n")), "{stdout}");
     }
 }

@@ -17,12 +17,12 @@ use samestep_uring_rt::{
 use crate::machine::{builders, run_on_one};
 
 /// Counts drops on its own thread and on other threads.
-struct Homebody {
+struct ThreadBound {
     home: thread::ThreadId,
     dropped: Arc<[AtomicUsize; 2]>,
 }
 
-impl Homebody {
+impl ThreadBound {
     fn new(dropped: &Arc<[AtomicUsize; 2]>) -> Self {
         Self { home: here(), dropped: Arc::clone(dropped) }
     }
@@ -33,14 +33,14 @@ fn here() -> thread::ThreadId {
     thread::current().id()
 }
 
-impl Drop for Homebody {
+impl Drop for ThreadBound {
     fn drop(&mut self) {
         self.dropped[usize::from(self.home != here())].fetch_add(1, Ordering::Relaxed);
     }
 }
 
 fn counts(dropped: &[AtomicUsize; 2]) -> [usize; 2] {
-    [0, 1].map(|place| dropped[place].load(Ordering::Relaxed))
+    [0, 1].map(|index| dropped[index].load(Ordering::Relaxed))
 }
 
 #[test]
@@ -53,7 +53,7 @@ fn sharded_value_is_created_used_and_dropped_on_its_shard() {
             async move {
                 let (caller, made) = (shard.caller(), Arc::clone(&dropped));
                 let values = Sharded::start(&caller, move |shard| {
-                    let body = Homebody::new(&made);
+                    let body = ThreadBound::new(&made);
                     async move { (body, Cell::new(shard.number())) }
                 });
                 let values = values.await.unwrap();
@@ -61,7 +61,7 @@ fn sharded_value_is_created_used_and_dropped_on_its_shard() {
                 assert_eq!(values.local(&shard).unwrap().1.get(), 1);
                 let all = values.invoke_on_all(|value| async move { value.1.get() }).await;
                 assert_eq!(all, Ok(vec![0, 1, 102]));
-                let read = |value: Rc<(Homebody, Cell<usize>)>| async move { value.1.get() };
+                let read = |value: Rc<(ThreadBound, Cell<usize>)>| async move { value.1.get() };
                 let text = values.map_reduce(read, String::new(), |text, number| format!("{text} {number}"));
                 assert_eq!(text.await.unwrap(), " 0 1 102");
                 let error = values.invoke_on(3, |_| async {}).await;
@@ -75,7 +75,7 @@ fn sharded_value_is_created_used_and_dropped_on_its_shard() {
             }
         });
         ended.unwrap();
-        assert_eq!(counts(&counted), [3, 0], "dropped at home, and elsewhere");
+        assert_eq!(counts(&counted), [3, 0], "dropped on its shard, and elsewhere");
     }
 }
 
@@ -90,7 +90,7 @@ fn a_sharded_value_that_is_not_stopped_ends_with_its_shard() {
             async move {
                 if shard.number() == 0 {
                     let made = move |_| {
-                        let body = Homebody::new(&dropped);
+                        let body = ThreadBound::new(&dropped);
                         async move { body }
                     };
                     drop(Sharded::start(&shard.caller(), made).await.unwrap());
@@ -114,7 +114,7 @@ fn a_sharded_value_is_on_all_shards_or_on_none() {
                 if shard.number() == 0 {
                     let (caller, made) = (shard.caller(), Arc::clone(&dropped));
                     let error = Sharded::start(&caller, move |shard| {
-                        let body = Homebody::new(&made);
+                        let body = ThreadBound::new(&made);
                         async move {
                             assert_ne!(shard.number(), 2, "on purpose");
                             body
@@ -142,8 +142,8 @@ fn shard_ptr_value_is_used_and_dropped_on_its_shard() {
         let ended = run_on_one(0, 2, &builder, move |shard| {
             let dropped = Arc::clone(&dropped);
             async move {
-                let kept: ShardPtr<(Homebody, RefCell<u32>)> =
-                    shard.share((Homebody::new(&dropped), RefCell::new(5)));
+                let kept: ShardPtr<(ThreadBound, RefCell<u32>)> =
+                    shard.share((ThreadBound::new(&dropped), RefCell::new(5)));
                 assert_eq!((kept.home(), *kept.local(&shard).unwrap().1.borrow()), (0, 5));
                 let there = shard.submit_to(1, move || async move {
                     kept.invoke(|value| async move { *value.1.borrow_mut() += 1 }).await.unwrap();
@@ -202,7 +202,7 @@ fn a_service_group_bounds_its_calls_and_no_others() {
     }
 }
 
-/// If a call is cancelled while it waits for room, or just after it got it, the room goes to the next caller.
+/// If a call is cancelled while it waits for a permit, or just after it got one, the permit goes to the next caller.
 #[test]
 fn cancelled_call_passes_its_permit_on() {
     for builder in builders() {
@@ -230,7 +230,7 @@ fn cancelled_call_passes_its_permit_on() {
             assert_eq!(slow.await.unwrap(), Ok(None), "its channel has ended");
             let panicked = shard.caller().submit_in(&group, 0, || async { panic!("on purpose") }).await;
             assert!(matches!(panicked, Err::<(), _>(CallError::Panicked { .. })));
-            assert_eq!(group.calls(0), (0, 0), "a panic gives its room back");
+            assert_eq!(group.calls(0), (0, 0), "a panic releases its permit");
         });
         ended.unwrap();
     }
@@ -258,8 +258,8 @@ fn mesh_delivers_between_all_peers() {
                     assert_eq!(error, Err(MeshSendError::NoSuchPeer((0, 0))));
                 });
                 let mut next = [0; 3];
-                while let Some((from, (said, number))) = receivers.recv().await {
-                    assert_eq!((said, number), (from, next[from]), "order within one peer");
+                while let Some((from, (sender, number))) = receivers.recv().await {
+                    assert_eq!((sender, number), (from, next[from]), "order within one peer");
                     next[from] += 1;
                 }
                 assert_eq!(next, [EACH; 3]);
@@ -299,7 +299,7 @@ fn called_by_a_thread(builder: &RuntimeBuilder, calls: fn(&Caller)) -> ShardStat
     stats.unwrap().remove(0)
 }
 
-/// A sleeping shard is woken by a message to its ring if the kernel supports it, and otherwise by its event counter.
+/// A sleeping shard is woken by a message to its ring if the kernel supports it, and otherwise by its eventfd.
 #[test]
 fn a_sleeping_shard_is_woken() {
     for builder in builders() {

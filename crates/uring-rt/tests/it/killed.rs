@@ -31,8 +31,8 @@ fn restarted_process_can_bind_its_addresses() {
         let mut holds = Command::new(std::env::current_exe().unwrap());
         holds.args(["--exact", TEST, "--nocapture"]).env(HOLDS, "yes").stdout(Stdio::piped());
         let mut process = Killed(holds.spawn().unwrap());
-        let said = BufReader::new(process.0.stdout.take().unwrap()).lines().map(Result::unwrap);
-        let mut held = said.filter_map(|line| line.strip_prefix("holds ")?.parse::<SocketAddr>().ok());
+        let lines = BufReader::new(process.0.stdout.take().unwrap()).lines().map(Result::unwrap);
+        let mut held = lines.filter_map(|line| line.strip_prefix("holds ")?.parse::<SocketAddr>().ok());
         let [listens, receives] = [held.next().unwrap(), held.next().unwrap()];
         drop(process);
         Machine::Ring.world(|world| async move {

@@ -152,7 +152,7 @@ pub(crate) async fn until(world: &UringProviders, event: &str, mut is_done: impl
     }
 }
 
-/// Whether a socket or pipe has no room for a write.
+/// Whether a socket or pipe is too full for a write.
 pub(crate) fn is_full(fd: impl std::os::fd::AsFd) -> bool {
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     poll(&mut [PollFd::new(&fd, PollFlags::OUT)], Some(&Timespec::default())) == Ok(0)

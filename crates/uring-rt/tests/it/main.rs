@@ -2,24 +2,24 @@
 #![cfg(target_os = "linux")]
 
 mod arena;
-mod at_once;
 mod cancel;
 #[cfg(feature = "cli")]
 mod cli;
 mod contract;
 mod cross_shard;
+mod direct_calls;
 mod drops;
 mod fairness;
 mod files;
-mod hostile;
+mod invalid_input;
 mod killed;
 mod listeners;
 mod machine;
+mod observability;
 mod preempt;
 mod process;
 mod scheduled;
 mod shards;
 mod streams;
 mod unix;
-mod visible;
 mod waiting;

@@ -71,7 +71,7 @@ async fn check_events_are_seen(machine: Machine, world: UringProviders) {
     reader.await.unwrap();
 }
 
-/// A patient queue sets one timer, even if a more urgent queue sets its own again and again.
+/// A queue with a long latency bound sets one timer, even if a more urgent queue sets its own again and again.
 #[test]
 fn preempt_timers_of_a_less_urgent_queue_do_not_accumulate() {
     const ROUNDS: usize = 50;
@@ -81,11 +81,11 @@ fn preempt_timers_of_a_less_urgent_queue_do_not_accumulate() {
     let tasks = world.task();
     let queue =
         |name, wait| tasks.create_queue(name, TaskGroup::ROOT, Shares::new(100), Latency::Matters(wait));
-    let (patient, urgent) =
-        (queue("patient", Duration::from_secs(3600)), queue("urgent", Duration::from_micros(1)));
+    let (relaxed, urgent) =
+        (queue("relaxed", Duration::from_secs(3600)), queue("urgent", Duration::from_micros(1)));
     runtime.block_on(async {
         for _ in 0..ROUNDS {
-            let waits = tasks.spawn_into(patient, "waits", async {});
+            let waits = tasks.spawn_into(relaxed, "waits", async {});
             let _ = tasks.needs_preempt();
             waits.await.unwrap();
             let waits = tasks.spawn_into(urgent, "waits", async {});

@@ -87,7 +87,8 @@ fn child_is_piped_to_and_awaited() {
     }
 }
 
-/// Two tasks wait for room in a pipe, and the test makes room for one write. The other write must not block the shard.
+/// Two tasks wait to write to a full pipe, and the test frees space for one write. The other write must not block the
+/// shard.
 #[test]
 fn a_full_pipe_with_two_writers_does_not_stop_the_shard() {
     for machine in machines() {
@@ -138,8 +139,8 @@ fn blocking_job_does_not_block_the_shard() {
         machine.world(|world| async move {
             let (send, receive) = std::sync::mpsc::channel();
             let job = world.task().run_blocking(move || receive.recv().unwrap());
-            let tell = async { send.send(7).unwrap() };
-            assert_eq!(both(job, tell).await.0.unwrap(), 7);
+            let notify = async { send.send(7).unwrap() };
+            assert_eq!(both(job, notify).await.0.unwrap(), 7);
         });
     }
 }

@@ -61,8 +61,8 @@ fn sleeping_shard_wakes_for_a_queued_request() {
                 }
             };
             world.time().timeout(HANG_TIMEOUT, all).await.expect("turns never came");
-            let lasted = now() - begin;
-            assert!(lasted >= Duration::from_millis(25), "six reads within {lasted:?}");
+            let elapsed = now() - begin;
+            assert!(elapsed >= Duration::from_millis(25), "six reads within {elapsed:?}");
             let class = &runtime.stats().io_devices[0].classes[0];
             assert_eq!((class.requests, class.delayed, class.waiting), (7, 5, 0));
             assert!(class.delay_ns >= 5 * 5_000_000, "{class:?}");
@@ -91,7 +91,7 @@ fn shards_share_the_rate_of_a_device() {
             READS
         }
     });
-    let (done, lasted): (u32, _) = (done.unwrap().into_iter().sum(), now() - begin);
+    let (done, elapsed): (u32, _) = (done.unwrap().into_iter().sum(), now() - begin);
     // One read at the start, and then one every five milliseconds.
-    assert!(lasted >= Duration::from_millis(5) * done.saturating_sub(1), "{done} reads within {lasted:?}");
+    assert!(elapsed >= Duration::from_millis(5) * done.saturating_sub(1), "{done} reads within {elapsed:?}");
 }

@@ -73,10 +73,14 @@ fn bytes_arrive_while_no_receive_buffer_is_free() {
             first.write_all(b"unread").unwrap();
             holder.read_exact(vec![0; 1]).await.0.unwrap();
             assert_eq!(runtime.stats().receive_buffers_out, 1);
-            for room in [1, 1 << 16, 1, 1] {
-                world.time().timeout(Duration::from_millis(1), stream.read(vec![0; room])).await.unwrap_err();
+            for capacity in [1, 1 << 16, 1, 1] {
+                world
+                    .time()
+                    .timeout(Duration::from_millis(1), stream.read(vec![0; capacity]))
+                    .await
+                    .unwrap_err();
                 second.write_all(b"x").unwrap();
-                assert_eq!(stream.read(vec![0; room]).await.0.unwrap(), 1, "{machine:?}");
+                assert_eq!(stream.read(vec![0; capacity]).await.0.unwrap(), 1, "{machine:?}");
             }
         });
     }

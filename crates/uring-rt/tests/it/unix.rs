@@ -104,9 +104,9 @@ fn cancelled_accepts_and_reads_lose_nothing() {
                 })
             };
             let (mut served, mut given_up) = (0_u64, 0);
-            let patience = Duration::from_micros(20);
+            let timeout = Duration::from_micros(20);
             loop {
-                let Ok(accepted) = world.time().timeout(patience, listener.accept()).await else {
+                let Ok(accepted) = world.time().timeout(timeout, listener.accept()).await else {
                     given_up += 1;
                     continue;
                 };
@@ -114,7 +114,7 @@ fn cancelled_accepts_and_reads_lose_nothing() {
                 served += 1;
                 let mut number = Vec::new();
                 while number.len() < 8 {
-                    match world.time().timeout(patience, stream.read(vec![0; 3])).await {
+                    match world.time().timeout(timeout, stream.read(vec![0; 3])).await {
                         Ok((count, bytes)) => number.extend_from_slice(&bytes[..count.unwrap()]),
                         Err(_) => given_up += 1,
                     }
@@ -257,9 +257,9 @@ fn cancelled_datagram_receives_lose_nothing() {
                     sent
                 }
             });
-            let (mut received, patience) = (0_u64, Duration::from_micros(20));
+            let (mut received, timeout) = (0_u64, Duration::from_micros(20));
             loop {
-                match world.time().timeout(patience, one.recv_from(vec![0; 8])).await {
+                match world.time().timeout(timeout, one.recv_from(vec![0; 8])).await {
                     Ok((_, bytes)) if bytes == u64::MAX.to_le_bytes() => break,
                     Ok((_, bytes)) => {
                         assert_eq!(bytes, received.to_le_bytes());
@@ -273,7 +273,7 @@ fn cancelled_datagram_receives_lose_nothing() {
     }
 }
 
-/// The kernel has no event for room in the backlog of a listener, or in a receiver that is not connected.
+/// The kernel has no event for free space in the backlog of a listener, or in a receiver that is not connected.
 #[test]
 fn a_full_socket_at_a_path_is_awaited_without_spinning() {
     for machine in machines() {

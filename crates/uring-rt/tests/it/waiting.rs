@@ -230,7 +230,7 @@ fn a_connection_that_was_reset_is_shut_down_without_error() {
             let listener = world.network().bind("127.0.0.1:0".parse().unwrap()).await.unwrap();
             let peer = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
             let (stream, _) = listener.accept().await.unwrap();
-            stream.write_all("an answer that nobody reads").await.0.unwrap();
+            stream.write_all("an unread answer").await.0.unwrap();
             // Ensures that the answer has arrived. Closing then resets the connection.
             peer.peek(&mut [0; 1]).unwrap();
             drop(peer);
@@ -248,15 +248,15 @@ fn read_polled_once_finds_arrived_bytes() {
     for machine in machines() {
         machine.world(|world| async move {
             let (near, far) = world.network().unix_pair().unwrap();
-            let look = || world.time().timeout(Duration::ZERO, near.read(Vec::with_capacity(8)));
-            look().await.unwrap_err();
+            let try_read = || world.time().timeout(Duration::ZERO, near.read(Vec::with_capacity(8)));
+            try_read().await.unwrap_err();
             far.write_all("here").await.0.unwrap();
-            assert_eq!(look().await.unwrap().1, b"here", "{machine:?}");
+            assert_eq!(try_read().await.unwrap().1, b"here", "{machine:?}");
             let later = world.task().spawn("later", async move { far.write_all("later").await.0 });
-            let mut looks = 0;
-            while look().await.is_err() {
-                looks += 1;
-                assert!(looks < 10_000, "{machine:?}: the writer never runs");
+            let mut attempts = 0;
+            while try_read().await.is_err() {
+                attempts += 1;
+                assert!(attempts < 10_000, "{machine:?}: the writer never runs");
             }
             later.await.unwrap().unwrap();
         });

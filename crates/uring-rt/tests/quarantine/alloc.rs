@@ -10,26 +10,26 @@ struct Quarantine;
 // SAFETY: every call goes to the system's allocator; some blocks are never given back to it, which is a leak.
 unsafe impl GlobalAlloc for Quarantine {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
         if layout.size() == BLOCK_BYTES && IS_ON.load(Ordering::SeqCst) {
-            // SAFETY: the block is the caller's to give, and as long as that.
+            // SAFETY: the caller owns the block, which has that length.
             unsafe { block.write_bytes(PATTERN, BLOCK_BYTES) };
             let mut freed = FREED.lock().unwrap();
-            let place = freed.1;
-            freed.0[place] = block.expose_provenance();
+            let index = freed.1;
+            freed.0[index] = block.expose_provenance();
             freed.1 += 1;
             return;
         }
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         unsafe { System.dealloc(block, layout) };
     }
 }

@@ -30,10 +30,10 @@ type Read = Pin<Box<dyn Future<Output = BufResult<usize, AlignedBuf>>>>;
 
 type ReadArena = Pin<Box<dyn Future<Output = BufResult<usize, DmaBuffer>>>>;
 
-type Way = fn(DriverChoice, &Path);
+type Scenario = fn(DriverChoice, &Path);
 
 /// The ways in which reads in flight lose their future.
-const WAYS: [(&str, Way); 7] = [
+const SCENARIOS: [(&str, Scenario); 7] = [
     ("futures dropped, then the runtime", futures_dropped),
     ("futures dropped, and the runtime continues", futures_dropped_and_on),
     ("tasks dropped with the runtime", tasks_dropped),
@@ -60,7 +60,7 @@ fn the_kernel_writes_to_nothing_that_was_freed() {
 }
 
 fn check(driver: DriverChoice, root: &Path) {
-    for (name, way) in WAYS {
+    for (name, way) in SCENARIOS {
         alloc::start();
         to_the_last_read(root, || way(driver, root));
         let (freed, written) = alloc::stop();
@@ -283,7 +283,7 @@ fn arena_is_taken_again(driver: DriverChoice, root: &Path) -> Vec<DmaBuffer> {
     drop(world);
     // Buffers stay valid after the runtime is gone.
     runtime.shutdown().unwrap();
-    assert_eq!(taken.len(), READS, "all of the arena can be had again");
+    assert_eq!(taken.len(), READS, "all of the arena can be allocated again");
     taken
 }
 

@@ -17,7 +17,7 @@ pub(crate) fn read_into_freed_memory() -> std::io::Result<()> {
     let entry = opcode::Read::new(types::Fd(reader.as_raw_fd()), buffer.stable_mut_ptr(), 1).build();
     // SAFETY: deliberately not kept: the buffer goes to the quarantine below before the kernel writes to it. It stays
     // mapped, and is never used again.
-    unsafe { ring.submission().push(&entry) }.expect("there is room");
+    unsafe { ring.submission().push(&entry) }.expect("the ring has a free entry");
     ring.submit()?;
     drop(buffer);
     writer.write_all(&[1])?;

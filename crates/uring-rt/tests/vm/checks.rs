@@ -145,10 +145,13 @@ pub(crate) fn switched_off() {
     }
     assert_eq!(start_as_nobody(), "started");
     fs::write(SWITCH, "1").unwrap();
-    let said = start_as_nobody();
-    assert!(said.contains("switched off by the administrator") && said.contains("is 1"), "{said}");
+    let output = start_as_nobody();
+    assert!(output.contains("switched off by the administrator") && output.contains("is 1"), "{output}");
     Runtime::new().unwrap();
-    println!("io_uring_disabled 1 | the user nobody gets: {}", &said[..said.find('(').unwrap_or(said.len())]);
+    println!(
+        "io_uring_disabled 1 | the user nobody gets: {}",
+        &output[..output.find('(').unwrap_or(output.len())]
+    );
     fs::write(SWITCH, "2").unwrap();
     let error = Runtime::new().unwrap_err();
     assert!(matches!(error, StartError::DisabledBySysctl { value: 2, .. }), "{error}");

@@ -146,7 +146,7 @@ impl Tree {
         removed
     }
 
-    /// Drops directories without a name, neither now nor after a power cut, along with the durable names in them.
+    /// Drops directories that have no link, neither now nor after a power cut, along with the durable entries in them.
     fn forget_removed_dirs(&mut self) {
         let mut reached: BTreeSet<NodeId> = self.moves.iter().flat_map(|m| [m.from, m.to]).collect();
         let mut to_visit: Vec<NodeId> = reached.iter().copied().chain([ROOT]).collect();

@@ -217,7 +217,7 @@ impl Tree {
     }
 
     fn stat_mut(&mut self, node: NodeId) -> &mut Stat {
-        self.nodes.get_mut(&node).expect("a node must exist while it has a name or is open").stat_mut()
+        self.nodes.get_mut(&node).expect("a node must exist while it has a link or is open").stat_mut()
     }
 
     fn entries(&self, dir: NodeId) -> io::Result<&Entries> {
@@ -230,14 +230,14 @@ impl Tree {
     fn entries_mut(&mut self, directory: NodeId) -> &mut Entries {
         match self.nodes.get_mut(&directory) {
             Some(Node::Dir { entries, .. }) => entries,
-            _ => unreachable!("a directory must exist while a name leads to it"),
+            _ => unreachable!("a directory must exist while an entry leads to it"),
         }
     }
 
     fn durable_mut(&mut self, dir: NodeId) -> &mut Entries {
         match self.nodes.get_mut(&dir) {
             Some(Node::Dir { durable, .. }) => durable,
-            _ => unreachable!("a folder must exist while a name or a move leads to it"),
+            _ => unreachable!("a directory must exist while an entry or a move leads to it"),
         }
     }
 

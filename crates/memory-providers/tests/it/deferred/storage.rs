@@ -11,7 +11,7 @@ use samestep_provider_traits::{
     StorageProvider,
 };
 
-use super::wait::Presence;
+use super::wait::Liveness;
 use super::writes::Writes;
 use super::{Defect, Deferral};
 
@@ -92,7 +92,7 @@ impl DeferredFile {
             if deferral.defect == Defect::SyncBeforeData {
                 return Ok(());
             }
-            writes.settle().await;
+            writes.wait_for_earlier().await;
             writes.take_orphan_error()?;
             deferral.defer(synced).await
         }
@@ -111,11 +111,11 @@ impl File for DeferredFile {
     fn write_at<B: IoBuf>(&self, buf: B, offset: u64) -> impl Future<Output = BufResult<usize, B>> + use<B> {
         let file = self.clone();
         async move {
-            let (presence, number) = (Presence::default(), file.writes.begin());
-            let _guard = presence.guard();
+            let (liveness, number) = (Liveness::default(), file.writes.begin());
+            let _guard = liveness.guard();
             let (deferral, writes) = (file.deferral.clone(), Rc::clone(&file.writes));
             let operation = async move {
-                let is_reused = file.deferral.defect == Defect::BufferReusedInFlight && !presence.is_there();
+                let is_reused = file.deferral.defect == Defect::BufferReusedInFlight && !liveness.is_alive();
                 let (count, buf) = if is_reused {
                     // A kernel would read the freed buffer, and store the bytes that are there now.
                     let garbage = vec![GuardedBuf::POISON; buf.bytes_init()];
@@ -124,7 +124,7 @@ impl File for DeferredFile {
                     file.inner.write_at(buf, offset).await
                 };
                 let count = match count {
-                    Err(error) if !presence.is_there() => {
+                    Err(error) if !liveness.is_alive() => {
                         writes.keep_error(&error);
                         Err(error)
                     }
@@ -158,7 +158,7 @@ impl File for DeferredFile {
     }
 
     async fn close(self) -> io::Result<()> {
-        self.writes.settle().await;
+        self.writes.wait_for_earlier().await;
         self.inner.close().await?;
         self.writes.take_orphan_error()
     }

@@ -30,23 +30,23 @@ impl Waiters {
 
 /// Lets an operation check whether its future still exists.
 #[derive(Clone, Default)]
-pub(crate) struct Presence(Rc<Cell<bool>>);
+pub(crate) struct Liveness(Rc<Cell<bool>>);
 
-impl Presence {
-    /// Held by the future; the operation keeps a clone of the presence.
-    pub(crate) fn guard(&self) -> PresenceGuard {
+impl Liveness {
+    /// Held by the future; the operation keeps a clone of the liveness flag.
+    pub(crate) fn guard(&self) -> LivenessGuard {
         self.0.set(true);
-        PresenceGuard(self.clone())
+        LivenessGuard(self.clone())
     }
 
-    pub(crate) fn is_there(&self) -> bool {
+    pub(crate) fn is_alive(&self) -> bool {
         self.0.get()
     }
 }
 
-pub(crate) struct PresenceGuard(Presence);
+pub(crate) struct LivenessGuard(Liveness);
 
-impl Drop for PresenceGuard {
+impl Drop for LivenessGuard {
     fn drop(&mut self) {
         self.0.0.set(false);
     }

@@ -10,7 +10,7 @@ use super::wait::Waiters;
 #[derive(Debug, Default)]
 pub(crate) struct Writes {
     next: Cell<u64>,
-    under_way: RefCell<BTreeSet<u64>>,
+    in_flight: RefCell<BTreeSet<u64>>,
     /// Error of a write whose future was dropped. The next sync reports it.
     orphan_error: RefCell<Option<io::Error>>,
     waiters: Waiters,
@@ -20,12 +20,12 @@ impl Writes {
     pub(crate) fn begin(&self) -> u64 {
         let number = self.next.get();
         self.next.set(number + 1);
-        self.under_way.borrow_mut().insert(number);
+        self.in_flight.borrow_mut().insert(number);
         number
     }
 
     pub(crate) fn end(&self, number: u64) {
-        self.under_way.borrow_mut().remove(&number);
+        self.in_flight.borrow_mut().remove(&number);
         self.waiters.notify();
     }
 
@@ -35,9 +35,9 @@ impl Writes {
     }
 
     /// Waits for all writes that were started before this call.
-    pub(crate) async fn settle(&self) {
+    pub(crate) async fn wait_for_earlier(&self) {
         let begun = self.next.get();
-        self.waiters.until(|| self.under_way.borrow().first().is_none_or(|oldest| *oldest >= begun)).await;
+        self.waiters.until(|| self.in_flight.borrow().first().is_none_or(|oldest| *oldest >= begun)).await;
     }
 
     /// Takes the error that [`Self::keep_error`] stored, if any.

@@ -13,7 +13,7 @@ use std::time::Duration;
 use samestep_provider_traits::{Alignment, File, Metadata, OpenOptions, TimeProvider};
 
 use super::TokioFile;
-use crate::storage::medium::{Medium, SyncExtent};
+use crate::storage::backend::{Backend, SyncExtent};
 use crate::{TokioRuntime, TokioTimeProvider};
 
 /// A file that only logs its calls and fails in the configured ways.
@@ -39,16 +39,16 @@ impl Scripted {
         sync_failures: [ErrorKind; S],
     ) -> (TokioFile, Arc<Self>, Gates) {
         let ((writes, write_gate), (syncs, sync_gate)) = (channel(), channel());
-        let medium = Arc::new(Self {
+        let backend = Arc::new(Self {
             log: Mutex::default(),
             write_gate: Mutex::new(write_gate),
             write_failures: Mutex::new(write_failures.into()),
             sync_gate: Mutex::new(sync_gate),
             sync_failures: Mutex::new(sync_failures.into()),
         });
-        let as_medium: Arc<dyn Medium> = Arc::clone(&medium) as _;
+        let as_medium: Arc<dyn Backend> = Arc::clone(&backend) as _;
         let file = TokioFile::new(as_medium, OpenOptions::read_write(), Alignment::NONE);
-        (file, medium, Gates { writes, syncs })
+        (file, backend, Gates { writes, syncs })
     }
 
     fn log(&self) -> Vec<&'static str> {
@@ -56,7 +56,7 @@ impl Scripted {
     }
 }
 
-impl Medium for Scripted {
+impl Backend for Scripted {
     fn read_at(&self, _: &mut [u8], _: u64) -> io::Result<usize> {
         Ok(0)
     }
@@ -106,7 +106,7 @@ async fn drop_a_write(file: &TokioFile) {
 #[test]
 fn a_sync_waits_for_a_dropped_write() {
     run(async {
-        let (file, medium, gates) = Scripted::open([], []);
+        let (file, backend, gates) = Scripted::open([], []);
         drop(gates.syncs);
         drop_a_write(&file).await;
         let mut sync = pin!(file.sync_data());
@@ -114,23 +114,23 @@ fn a_sync_waits_for_a_dropped_write() {
         let time = TokioTimeProvider::new();
         let early = time.timeout(Duration::from_millis(50), sync.as_mut()).await;
         assert!(early.is_err(), "a sync ended before the write it must wait for");
-        assert!(medium.log().is_empty());
+        assert!(backend.log().is_empty());
         drop(gates.writes);
         sync.await.unwrap();
-        assert_eq!(medium.log(), ["write", "sync"]);
+        assert_eq!(backend.log(), ["write", "sync"]);
     });
 }
 
 #[test]
 fn a_sync_does_not_wait_for_a_write_that_began_later() {
     run(async {
-        let (file, medium, gates) = Scripted::open([], []);
+        let (file, backend, gates) = Scripted::open([], []);
         let mut sync = pin!(file.sync_data());
         assert!(is_pending(sync.as_mut()).await);
         drop_a_write(&file).await;
         drop(gates.syncs);
         sync.await.unwrap();
-        assert_eq!(medium.log(), ["sync"]);
+        assert_eq!(backend.log(), ["sync"]);
         drop(gates.writes);
     });
 }
@@ -138,13 +138,13 @@ fn a_sync_does_not_wait_for_a_write_that_began_later() {
 #[test]
 fn an_error_of_a_dropped_write_is_reported_once() {
     run(async {
-        let (file, medium, gates) = Scripted::open([ErrorKind::StorageFull], []);
+        let (file, backend, gates) = Scripted::open([ErrorKind::StorageFull], []);
         drop(gates.syncs);
         drop_a_write(&file).await;
         drop(gates.writes);
         assert_eq!(kind(file.sync_data().await), Some(ErrorKind::StorageFull));
         assert_eq!(kind(file.sync_data().await), None);
-        assert_eq!(medium.log(), ["write", "sync"]);
+        assert_eq!(backend.log(), ["write", "sync"]);
     });
 }
 
@@ -152,15 +152,15 @@ fn an_error_of_a_dropped_write_is_reported_once() {
 #[test]
 fn an_error_that_came_before_the_drop_is_reported() {
     run(async {
-        let (file, medium, gates) = Scripted::open([ErrorKind::StorageFull], []);
+        let (file, backend, gates) = Scripted::open([ErrorKind::StorageFull], []);
         drop(gates.syncs);
         {
             let mut write = pin!(file.write_at("lost", 0));
             assert!(is_pending(write.as_mut()).await);
             drop(gates.writes);
-            file.open.underway.all_earlier().await;
+            file.open.in_flight.all_earlier().await;
         }
-        assert_eq!(medium.log(), ["write"]);
+        assert_eq!(backend.log(), ["write"]);
         assert_eq!(kind(file.sync_all().await), Some(ErrorKind::StorageFull));
         assert_eq!(kind(file.sync_all().await), None);
     });
@@ -180,7 +180,7 @@ fn an_error_that_was_seen_is_not_reported_again() {
 #[test]
 fn a_close_waits_for_a_dropped_write_and_reports_its_error() {
     run(async {
-        let (file, medium, gates) = Scripted::open([ErrorKind::StorageFull], []);
+        let (file, backend, gates) = Scripted::open([ErrorKind::StorageFull], []);
         drop_a_write(&file).await;
         let (other, mut close) = (file.clone(), pin!(file.close()));
         let time = TokioTimeProvider::new();
@@ -188,8 +188,8 @@ fn a_close_waits_for_a_dropped_write_and_reports_its_error() {
         assert!(early.is_err(), "a close ended before the write it must wait for");
         drop(gates);
         assert_eq!(kind(close.await), Some(ErrorKind::StorageFull));
-        assert_eq!(medium.log(), ["write"]);
-        assert_eq!(Arc::strong_count(&medium), 1, "a handle still holds the closed file");
+        assert_eq!(backend.log(), ["write"]);
+        assert_eq!(Arc::strong_count(&backend), 1, "a handle still holds the closed file");
         assert_eq!(other.read_at(vec![0; 4], 0).await.0.unwrap_err().kind(), ErrorKind::InvalidInput);
     });
 }
@@ -197,16 +197,16 @@ fn a_close_waits_for_a_dropped_write_and_reports_its_error() {
 #[test]
 fn after_a_failed_sync_all_later_ones_fail() {
     run(async {
-        let (file, medium, gates) = Scripted::open([], [ErrorKind::StorageFull]);
+        let (file, backend, gates) = Scripted::open([], [ErrorKind::StorageFull]);
         drop(gates);
         for _ in 0..3 {
             assert_eq!(kind(file.sync_data().await), Some(ErrorKind::StorageFull));
             assert_eq!(kind(file.clone().sync_all().await), Some(ErrorKind::StorageFull));
         }
         assert_eq!(
-            medium.log(),
+            backend.log(),
             ["sync"],
-            "the kernel was asked again, and would have said that all is well"
+            "the sync was repeated, and the kernel would have reported success"
         );
     });
 }

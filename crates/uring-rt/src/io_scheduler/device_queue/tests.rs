@@ -35,7 +35,7 @@ const fn urgent(queue: u32) -> Class {
     Class { queue, urgency: Urgency::Urgent }
 }
 
-const fn standing(node: u32, shares: u32) -> NodeShares {
+const fn node_shares(node: u32, shares: u32) -> NodeShares {
     NodeShares { node, shares }
 }
 
@@ -48,30 +48,30 @@ fn put(
     whole: u32,
 ) -> crate::base::slots::Key {
     let part_bytes = queue.part_bytes(4096);
-    queue.handle_request(now_ns, class, [standing(class.queue, 100)], transfer, part_bytes, whole).unwrap()
+    queue.handle_request(now_ns, class, [node_shares(class.queue, 100)], transfer, part_bytes, whole).unwrap()
 }
 
 /// A class that is kept busy, and with which requests.
 struct Load {
     class: Class,
-    lineage: Vec<NodeShares>,
+    ancestry: Vec<NodeShares>,
     transfer: Transfer,
 }
 
-/// Keeps each class supplied with requests for one second. The device takes one part after the other, `slowness` times
+/// Keeps each class supplied with requests for one second. The device takes one part after the other, `slowdown` times
 /// slower than its properties say. Returns the device time that each class was given.
-fn saturate(loads: &[Load], slowness: u64) -> Vec<u64> {
+fn saturate(loads: &[Load], slowdown: u64) -> Vec<u64> {
     let device = known(DISK);
     let mut queue = DeviceQueue::new(Arc::clone(&device), 1000);
     let mut given = vec![0; loads.len()];
-    let mut under_way: VecDeque<(u64, u64)> = VecDeque::new();
+    let mut in_flight: VecDeque<(u64, u64)> = VecDeque::new();
     let (mut now_ns, mut free_ns) = (5_000_000_000, 0);
     let end_ns = now_ns + 1_000_000_000;
     let part_bytes = queue.part_bytes(4096);
     let put = |queue: &mut DeviceQueue<usize>, load: usize, now_ns| {
-        let Load { class, lineage, transfer } = &loads[load];
-        let lineage = lineage.iter().copied();
-        queue.handle_request(now_ns, *class, lineage, *transfer, part_bytes, load).unwrap();
+        let Load { class, ancestry, transfer } = &loads[load];
+        let ancestry = ancestry.iter().copied();
+        queue.handle_request(now_ns, *class, ancestry, *transfer, part_bytes, load).unwrap();
     };
     for load in 0..loads.len() {
         (0..4).for_each(|_| put(&mut queue, load, now_ns));
@@ -79,17 +79,17 @@ fn saturate(loads: &[Load], slowness: u64) -> Vec<u64> {
     while now_ns < end_ns {
         while let Some(Part { whole, number, cost_ns }) = queue.poll_part(now_ns) {
             given[whole] += cost_ns;
-            free_ns = now_ns.max(free_ns) + cost_ns * slowness;
-            under_way.push_back((free_ns, cost_ns));
+            free_ns = now_ns.max(free_ns) + cost_ns * slowdown;
+            in_flight.push_back((free_ns, cost_ns));
             assert!(device.budget.in_flight_ns() <= GOAL_NS * 2, "more in flight than the goal permits");
             let parts = loads[whole].transfer.bytes.div_ceil(part_bytes) as usize;
             if number + 1 == parts {
                 put(&mut queue, whole, now_ns);
             }
         }
-        let next = [under_way.front().map(|(end_ns, _)| *end_ns), queue.next_event()];
+        let next = [in_flight.front().map(|(end_ns, _)| *end_ns), queue.next_event()];
         now_ns = next.into_iter().flatten().min().expect("a queue with waiting requests has a next event");
-        while let Some((_, cost_ns)) = under_way.pop_front_if(|(end_ns, _)| *end_ns <= now_ns) {
+        while let Some((_, cost_ns)) = in_flight.pop_front_if(|(end_ns, _)| *end_ns <= now_ns) {
             queue.handle_ended(1, cost_ns);
         }
     }
@@ -97,9 +97,9 @@ fn saturate(loads: &[Load], slowness: u64) -> Vec<u64> {
 }
 
 /// Checks that each class got its percentage of the device time, within 1 %, and that the device was busy.
-fn check_shares(given: &[u64], expected_percent: &[u64], slowness: u64) {
+fn check_shares(given: &[u64], expected_percent: &[u64], slowdown: u64) {
     let sum: u64 = given.iter().sum();
-    assert!(sum * slowness * 100 >= 98 * 1_000_000_000, "the device was idle: {given:?}");
+    assert!(sum * slowdown * 100 >= 98 * 1_000_000_000, "the device was idle: {given:?}");
     for (given_ns, expected) in given.iter().zip(expected_percent) {
         assert!((given_ns * 100 / sum).abs_diff(*expected) <= 1, "{given:?} of {sum}");
     }
@@ -107,26 +107,26 @@ fn check_shares(given: &[u64], expected_percent: &[u64], slowness: u64) {
 
 #[test]
 fn classes_divide_the_device_by_their_shares() {
-    for slowness in [1, 3] {
+    for slowdown in [1, 3] {
         let load = |queue, shares, transfer| Load {
             class: bulk(queue),
-            lineage: vec![standing(queue, shares)],
+            ancestry: vec![node_shares(queue, shares)],
             transfer,
         };
         let write = Transfer { direction: Direction::Write, bytes: 256 * 1024 };
         // The requests also differ in length and direction.
         let loads = [load(1, 100, read(4)), load(2, 300, write), load(3, 600, read(1000))];
-        check_shares(&saturate(&loads, slowness), &[10, 30, 60], slowness);
+        check_shares(&saturate(&loads, slowdown), &[10, 30, 60], slowdown);
     }
 }
 
 /// A group gets its share as a whole, and its classes divide it.
 #[test]
 fn group_of_classes_competes_as_one_node() {
-    let group = standing(9, 500);
+    let group = node_shares(9, 500);
     let load = |queue, shares, above: &[NodeShares]| Load {
         class: bulk(queue),
-        lineage: std::iter::once(standing(queue, shares)).chain(above.iter().copied()).collect(),
+        ancestry: std::iter::once(node_shares(queue, shares)).chain(above.iter().copied()).collect(),
         transfer: read(64),
     };
     let loads = [load(1, 10, &[group]), load(2, 30, &[group]), load(3, 500, &[])];
@@ -138,7 +138,7 @@ fn group_of_classes_competes_as_one_node() {
 fn no_class_starves() {
     let load = |class: Class, shares| Load {
         class,
-        lineage: vec![standing(class.queue, shares)],
+        ancestry: vec![node_shares(class.queue, shares)],
         transfer: read(4),
     };
     let given = saturate(&[load(bulk(1), 10), load(urgent(2), 100_000)], 1);
@@ -164,13 +164,13 @@ fn idle_time_earns_no_credit() {
     for idle_ns in [0, 1_000, 1_000_000_000_000] {
         let mut queue: DeviceQueue<u32> = DeviceQueue::new(known(DISK), 1000);
         let begin_ns = 1_000_000_000;
-        let mut at_once = 0;
+        let mut burst_ns = 0;
         while let Some(cost_ns) = queue.try_start(begin_ns + idle_ns, bulk(1), read(4)) {
-            at_once += cost_ns;
+            burst_ns += cost_ns;
             // The parts also end at once, so only the rate limit stops the next one.
             queue.handle_ended(1, cost_ns);
         }
-        assert!((GOAL_NS - 14_000..=GOAL_NS).contains(&at_once), "{at_once}");
+        assert!((GOAL_NS - 14_000..=GOAL_NS).contains(&burst_ns), "{burst_ns}");
     }
 }
 
@@ -194,7 +194,7 @@ fn idle_class_does_not_catch_up() {
         counts
     };
     // A class below a group competes like one below the root.
-    let grouped = [standing(2, 100), standing(7, 100)];
+    let grouped = [node_shares(2, 100), node_shares(7, 100)];
     for _ in 0..2000 {
         put(&mut queue, 0, bulk(1), read(4), 0);
     }
@@ -248,20 +248,20 @@ fn long_requests_are_split_and_interleaved() {
     }
     let long: Vec<usize> = order.iter().filter(|(whole, _)| *whole == 1).map(|(_, number)| *number).collect();
     assert_eq!(long, (0..16).collect::<Vec<_>>());
-    let short = order.iter().position(|place| *place == (2, 0)).unwrap();
+    let short = order.iter().position(|entry| *entry == (2, 0)).unwrap();
     assert!(short <= 2, "it waited for all parts of another class: {order:?}");
     let counters = queue.counters();
     assert_eq!((counters[1].parts, counters[1].bytes_read, counters[1].waiting), (16, 1000 * 1024, 0));
     assert_eq!((counters[2].requests, counters[2].parts, counters[2].bytes_read), (1, 1, 64 * 1024));
 }
 
-/// A cancelled request returns the parts that were not submitted, and frees its place.
+/// A cancelled request returns the parts that were not submitted, and leaves the queue.
 #[test]
 fn cancelled_request_leaves_the_queue() {
     let mut queue = DeviceQueue::new(known(DISK), 2);
     let long = put(&mut queue, 0, bulk(1), read(256), 5);
     let other = put(&mut queue, 0, bulk(1), read(4), 6);
-    let full = queue.handle_request(0, bulk(1), [standing(1, 100)], read(4), 65_536, 7);
+    let full = queue.handle_request(0, bulk(1), [node_shares(1, 100)], read(4), 65_536, 7);
     assert_eq!(full, Err(Full));
     while queue.poll_part(1_000_000).is_some() {}
     assert_eq!(queue.handle_cancel(1_000_000, long), Some(Cancelled { whole: 5, parts: 2..4 }));
@@ -274,7 +274,7 @@ fn cancelled_request_leaves_the_queue() {
     assert_eq!((queue.counters()[1].cancelled, queue.counters()[1].waiting), (1, 0));
 }
 
-/// Time that was booked for a cancelled request is free for other shards.
+/// Time that was reserved for a cancelled request is free for other shards.
 #[test]
 fn unused_reservation_is_released() {
     let device = known(DISK);
@@ -328,7 +328,7 @@ fn step() -> impl Strategy<Value = (usize, Step)> {
 /// One shard of a script, and its model.
 struct Modelled {
     queue: DeviceQueue<u32>,
-    under_way: VecDeque<u64>,
+    in_flight: VecDeque<u64>,
     /// The waiting requests in order, each with its submitted and total number of parts.
     waiting: Vec<(u32, crate::base::slots::Key, u32, usize, usize)>,
 }
@@ -338,14 +338,14 @@ proptest! {
 
     /// Runs random requests, ends, cancellations and waits on two shards of one device, and checks:
     ///
-    /// - In any period, the device gets no more than this time, the goal, and earlier bookings of less than one part
-    ///   per shard.
+    /// - In any period, the device gets no more than this time, the goal, and earlier reservations of less than one
+    ///   part per shard.
     /// - No more is in flight than the goal permits, plus one part per shard.
     /// - Each class is served in order, each part once, and nothing is left at the end.
     #[test]
     fn the_budget_and_the_order_are_kept(script in prop::collection::vec(step(), 1..120)) {
         let device = known(DISK);
-        let shard = || Modelled { queue: DeviceQueue::new(Arc::clone(&device), 1000), under_way: VecDeque::new(), waiting: Vec::new() };
+        let shard = || Modelled { queue: DeviceQueue::new(Arc::clone(&device), 1000), in_flight: VecDeque::new(), waiting: Vec::new() };
         let mut shards = [shard(), shard()];
         let (mut now_ns, mut whole) = (1_000_000_000_u64, 0);
         let mut given: Vec<(u64, u64)> = Vec::new();
@@ -365,7 +365,7 @@ proptest! {
                     shard.waiting.push((whole, key, class.queue, 0, parts));
                 }
                 Step::End => {
-                    if let Some(cost_ns) = shard.under_way.pop_front() {
+                    if let Some(cost_ns) = shard.in_flight.pop_front() {
                         shard.queue.handle_ended(1, cost_ns);
                     }
                 }
@@ -387,14 +387,14 @@ proptest! {
                 if had == parts {
                     shard.waiting.remove(at);
                 }
-                shard.under_way.push_back(cost_ns);
+                shard.in_flight.push_back(cost_ns);
                 given.push((now_ns, cost_ns));
                 prop_assert!(device.budget.in_flight_ns() <= 2 * GOAL_NS + 2 * part_max_ns);
             }
             // A request waits only for an end or for a later time.
             let shard = &shards[which];
             if shard.queue.waiting() > 0 {
-                prop_assert!(shard.queue.next_event().is_some() || !shard.under_way.is_empty());
+                prop_assert!(shard.queue.next_event().is_some() || !shard.in_flight.is_empty());
                 prop_assert!(shard.queue.next_event().is_none_or(|due_ns| due_ns > now_ns));
             }
             let waiting: u64 = shard.queue.counters().iter().map(|counters| counters.waiting).sum();
@@ -408,7 +408,7 @@ proptest! {
             }
         }
         for shard in &shards {
-            prop_assert_eq!((shard.waiting.len(), shard.under_way.len()), (0, 0), "something is left");
+            prop_assert_eq!((shard.waiting.len(), shard.in_flight.len()), (0, 0), "something is left");
         }
         prop_assert_eq!(device.budget.in_flight_ns(), 0);
     }

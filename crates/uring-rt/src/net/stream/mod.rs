@@ -22,7 +22,7 @@ use super::{cancelled, closed, local_addr, peer_addr, reset_on_close, shut_down,
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
-use crate::sys::{Address, Completion, CompletionHandler, OnDrop, Sink, Submission, TAG_UNTOLD, Tag};
+use crate::sys::{Address, Completion, CompletionHandler, OnDrop, Sink, Submission, TAG_IGNORED, Tag};
 
 /// One end of a TCP connection.
 ///
@@ -75,7 +75,7 @@ impl UringStream {
         let prepared = Submission::connect(&fd, Address::new(address));
         let stream = Self::new(Rc::clone(&core), fd);
         let owner = Rc::clone(stream.state()) as Rc<dyn CompletionHandler>;
-        OpFuture::start(&core, core.ring_now(), prepared, Some(owner), TAG_UNTOLD, OnDrop::Cancel)
+        OpFuture::start(&core, core.ring_now(), prepared, Some(owner), TAG_IGNORED, OnDrop::Cancel)
             .await
             .result()?;
         Ok(stream)
@@ -166,7 +166,7 @@ impl CompletionHandler for State {
     fn on_completion(self: Rc<Self>, completion: Completion) {
         match completion.tag {
             // This is the buffer of a send whose future was dropped after its end.
-            _ if completion.was_told => {}
+            _ if completion.was_reported => {}
             TAG_SEND => self.sent(&completion),
             TAG_WRITABLE => self.became_writable(completion.result),
             TAG_RECEIVE | TAG_READABLE => self.received(completion),

@@ -12,7 +12,7 @@ use std::rc::Rc;
 
 use super::{State, TAG_READABLE, TAG_RECEIVE, Waiters};
 use crate::base::slots::Key;
-use crate::net::{closed, is_passing, reset_on_close, shut_down};
+use crate::net::{closed, is_transient, reset_on_close, shut_down};
 use crate::sys::{Completion, ProvidedBuffer, Sink, Submission};
 
 pub(super) struct Receiving {
@@ -136,17 +136,17 @@ impl State {
 
     /// Receives by a direct call if that is worth a try. Otherwise starts an operation.
     fn receive(self: &Rc<Self>, sink: &mut Sink<'_>) -> Option<io::Result<()>> {
-        let (receiving, room) = (&self.receiving, sink.room());
+        let (receiving, remaining) = (&self.receiving, sink.remaining());
         let fd = self.fd.borrow();
         let Some(fd) = fd.as_ref() else { return Some(Err(closed())) };
-        let is_direct = (room >= DIRECT_ROOM_MIN || receiving.next.get() == Next::Starved)
+        let is_direct = (remaining >= DIRECT_BYTES_MIN || receiving.next.get() == Next::Starved)
             && self.core.may_call_directly();
         if receiving.has_bytes.replace(false) && is_direct {
             match sink.receive(fd) {
                 None => {}
                 Some(Ok(count @ 1..)) => {
                     self.core.count_direct_call(count);
-                    receiving.has_bytes.set(count == room);
+                    receiving.has_bytes.set(count == remaining);
                     receiving.note_length(count);
                     return Some(Ok(()));
                 }
@@ -197,7 +197,7 @@ impl State {
                 receiving.note_length(count);
             }
             Err(_) => match -completion.result {
-                error if is_passing(error) => {}
+                error if is_transient(error) => {}
                 libc::ENOBUFS => {
                     receiving.has_bytes.set(true);
                     receiving.next.set(Next::Starved);
@@ -266,5 +266,5 @@ const INBOX_MAX: usize = 4;
 const OWN_BYTES: usize = 16 * 1024;
 /// A receive of this length counts as part of a long transfer.
 const LONG_BYTES: usize = 8 * 1024;
-/// A reader with less room would need too many system calls.
-const DIRECT_ROOM_MIN: usize = 4 * 1024;
+/// A reader with a smaller buffer would need too many system calls.
+const DIRECT_BYTES_MIN: usize = 4 * 1024;

@@ -1,7 +1,7 @@
 //! The sending side of a stream.
 //!
-//! If the socket has room, a send is one plain system call. Otherwise an owned buffer goes to the ring. For borrowed
-//! bytes the ring only waits for room.
+//! If the socket is writable, a send is one plain system call. Otherwise an owned buffer goes to the ring. For borrowed
+//! bytes the ring only waits until the socket is writable.
 
 use std::cell::{Cell, OnceCell};
 use std::io::{self, IoSlice};
@@ -26,12 +26,12 @@ pub(super) struct Sending {
     is_in_flight: Cell<bool>,
     /// The send in flight, until it has its result.
     send: Cell<Option<Key>>,
-    /// The operation that waits for room.
+    /// The operation that waits until the socket is writable.
     wait: Cell<Option<Key>>,
     /// The peer has shut down its sending side. From then on, the kernel's ring ends every wait on the socket at once.
     is_half_closed: Cell<bool>,
-    /// An epoll instance that is readable when a half-closed socket has room.
-    room: OnceCell<OwnedFd>,
+    /// An epoll instance that is readable when a half-closed socket is writable.
+    writable: OnceCell<OwnedFd>,
     /// The last bytes arrived in a batch with those of other streams, and no reply was deferred since.
     pub(super) is_in_batch: Cell<bool>,
     pub(super) is_shut: Cell<bool>,
@@ -47,7 +47,7 @@ impl Sending {
             send: Cell::default(),
             wait: Cell::default(),
             is_half_closed: Cell::default(),
-            room: OnceCell::new(),
+            writable: OnceCell::new(),
             is_in_batch: Cell::default(),
             is_shut: Cell::default(),
             waiters: Waiters::default(),
@@ -153,23 +153,23 @@ impl State {
                 return Poll::Ready(sent.inspect(|count| self.core.count_direct_call(*count)));
             }
             if sending.wait.get().is_none() {
-                sending.wait.set(Some(self.start(self.wait_for_room(fd)?, TAG_WRITABLE)?));
+                sending.wait.set(Some(self.start(self.wait_writable(fd)?, TAG_WRITABLE)?));
             }
         }
         sending.waiters.keep(cx.waker());
         Poll::Pending
     }
 
-    fn wait_for_room(&self, fd: &OwnedFd) -> io::Result<Submission> {
+    fn wait_writable(&self, fd: &OwnedFd) -> io::Result<Submission> {
         if !self.sending.is_half_closed.get() {
             return Ok(Submission::poll(fd, libc::POLLOUT));
         }
-        if let Some(room) = self.sending.room.get() {
-            return Ok(Submission::poll(room, libc::POLLIN));
+        if let Some(writable) = self.sending.writable.get() {
+            return Ok(Submission::poll(writable, libc::POLLIN));
         }
-        let room = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        epoll::add(&room, fd, epoll::EventData::new_u64(0), epoll::EventFlags::OUT)?;
-        Ok(Submission::poll(self.sending.room.get_or_init(|| room), libc::POLLIN))
+        let writable = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        epoll::add(&writable, fd, epoll::EventData::new_u64(0), epoll::EventFlags::OUT)?;
+        Ok(Submission::poll(self.sending.writable.get_or_init(|| writable), libc::POLLIN))
     }
 
     pub(super) fn became_writable(&self, events: i32) {

@@ -1,4 +1,4 @@
-//! Unix datagram sockets. Unlike UDP they lose no datagram, because a sender waits for room.
+//! Unix datagram sockets. Unlike UDP they lose no datagram, because a sender waits while the receiver is full.
 
 use std::fmt;
 use std::future::Future;
@@ -19,9 +19,9 @@ use crate::sys::Address;
 /// [`unix_datagram`](crate::UringNetwork::unix_datagram) or
 /// [`unix_datagram_pair`](crate::UringNetwork::unix_datagram_pair).
 ///
-/// Datagrams arrive whole and in order, and none is lost: a send waits until the receiver has room. Receives are
-/// cancel-safe: if the future of one is dropped, the next one returns the datagram. If the future of a send is dropped,
-/// the datagram may or may not have been sent.
+/// Datagrams arrive whole and in order, and none is lost: a send waits until the receiver has buffer space. Receives
+/// are cancel-safe: if the future of one is dropped, the next one returns the datagram. If the future of a send is
+/// dropped, the datagram may or may not have been sent.
 pub struct UringUnixDatagram(Datagrams);
 
 impl UringUnixDatagram {
@@ -73,7 +73,7 @@ impl UringUnixDatagram {
     }
 
     /// Sends one datagram to the socket at `path`. While the receiver is full, this retries at intervals of up to 50
-    /// ms. After [`Self::connect`], [`Self::send`] continues as soon as there is room.
+    /// ms. After [`Self::connect`], [`Self::send`] continues as soon as there is space.
     ///
     /// # Errors
     ///

@@ -18,7 +18,7 @@ use crate::net::backoff::Backoff;
 use crate::net::listener::Accepts;
 use crate::net::{ListenOptions, UringStream};
 use crate::shard::ShardCore;
-use crate::sys::{Address, unless_to_wait};
+use crate::sys::{Address, unless_would_block};
 
 /// A listening Unix socket, from [`UringNetwork::bind_unix`](crate::UringNetwork::bind_unix). Accepts are cancel-safe:
 /// if the future of one is dropped, the next one returns the connection.
@@ -75,7 +75,7 @@ impl UringUnixStream {
         let (fd, address) = (socket(SocketType::STREAM)?, SocketAddrUnix::new(path)?);
         ioctl_fionbio(&fd, true)?;
         let mut backoff = Backoff::new(&core).await;
-        while unless_to_wait(rustix::net::connect(&fd, &address)).transpose()?.is_none() {
+        while unless_would_block(rustix::net::connect(&fd, &address)).transpose()?.is_none() {
             backoff.wait().await;
         }
         ioctl_fionbio(&fd, false)?;

@@ -1,10 +1,10 @@
-//! The CPU quota of a control group; see cgroups(7) and the kernel's `cgroup-v2.rst`.
+//! The CPU quota of a cgroup; see cgroups(7) and the kernel's `cgroup-v2.rst`.
 
 use std::fmt;
 
 use super::{Tree, read};
 
-/// The number of processors whose time a control group may use.
+/// The number of processors whose time a cgroup may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct Quota {
     /// In thousandths of a processor.
@@ -60,7 +60,7 @@ impl Quota {
 
 impl fmt::Display for Quota {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}.{:03} cpus, by the control group", self.millis / 1000, self.millis % 1000)
+        write!(f, "{}.{:03} cpus, by the cgroup", self.millis / 1000, self.millis % 1000)
     }
 }
 

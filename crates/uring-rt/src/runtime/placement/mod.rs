@@ -50,7 +50,7 @@ pub(crate) type Tree = BTreeMap<String, String>;
 
 impl Machine {
     /// Reads the machine as this process sees it: the topology from `/sys`, the affinity of this thread, and the quota
-    /// of the control group. The affinity includes the limits of an administrator's cpuset.
+    /// of the cgroup. The affinity includes the limits of an administrator's cpuset.
     ///
     /// # Errors
     ///
@@ -73,7 +73,7 @@ impl Machine {
         &self.allowed
     }
 
-    /// The CPU quota of this process's control group, in thousandths of a processor. For example, 2500 allows the full
+    /// The CPU quota of this process's cgroup, in thousandths of a processor. For example, 2500 allows the full
     /// time of two and a half processors. `None` if there is no quota.
     pub fn quota_millis(&self) -> Option<u32> {
         self.quota.map(Quota::millis)
@@ -93,21 +93,21 @@ impl Machine {
     ///
     /// [`StartError::NoSuchCpu`] if the placement has a processor that this process may not use, or has no processor.
     pub fn place(&self, placement: &Placement, count: usize) -> Result<Vec<Option<u32>>, StartError> {
-        let seats = match placement {
+        let cpus = match placement {
             Placement::Unbound => return Ok(vec![None; count]),
             Placement::Fixed(cpu) => vec![*cpu],
-            Placement::Spread => self.topology.apart(),
-            Placement::Pack => self.topology.together(),
+            Placement::Spread => self.topology.spread(),
+            Placement::Pack => self.topology.packed(),
             Placement::Custom(cpus) => cpus.iter().collect(),
         };
         let usable = || self.allowed.to_string();
-        if let Some(cpu) = seats.iter().find(|cpu| !self.allowed.contains(**cpu)) {
+        if let Some(cpu) = cpus.iter().find(|cpu| !self.allowed.contains(**cpu)) {
             return Err(StartError::NoSuchCpu { cpu: Some(*cpu), usable: usable() });
         }
-        if seats.is_empty() {
+        if cpus.is_empty() {
             return Err(StartError::NoSuchCpu { cpu: None, usable: usable() });
         }
-        Ok(seats.iter().copied().cycle().map(Some).take(count).collect())
+        Ok(cpus.iter().copied().cycle().map(Some).take(count).collect())
     }
 }
 

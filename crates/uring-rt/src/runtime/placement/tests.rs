@@ -31,7 +31,7 @@ fn machine(tree: &Tree, allowed: &str, quota: Option<&str>) -> Machine {
     Machine { topology: Topology::parse(tree, &allowed), allowed, quota }
 }
 
-fn seats(machine: &Machine, placement: &Placement, count: usize) -> Vec<u32> {
+fn placed(machine: &Machine, placement: &Placement, count: usize) -> Vec<u32> {
     machine.place(placement, count).unwrap().into_iter().map(Option::unwrap).collect()
 }
 
@@ -53,21 +53,21 @@ fn server() -> Tree {
 #[test]
 fn smt_siblings_come_last_if_spread_and_next_if_packed() {
     let machine = machine(&laptop(), "0-7", None);
-    assert_eq!(seats(&machine, &Placement::Spread, 8), [0, 1, 2, 3, 4, 5, 6, 7]);
-    assert_eq!(seats(&machine, &Placement::Pack, 8), [0, 4, 1, 5, 2, 6, 3, 7]);
-    assert_eq!(seats(&machine, &Placement::Spread, 10)[8..], [0, 1], "and then they begin again");
+    assert_eq!(placed(&machine, &Placement::Spread, 8), [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(placed(&machine, &Placement::Pack, 8), [0, 4, 1, 5, 2, 6, 3, 7]);
+    assert_eq!(placed(&machine, &Placement::Spread, 10)[8..], [0, 1], "and then they begin again");
 }
 
 #[test]
 fn numa_nodes_alternate_if_spread_and_fill_if_packed() {
     let machine = machine(&server(), "0-7", None);
     // Nodes 0 and 1 alternate: first cores, second cores, and then the second threads in the same order.
-    assert_eq!(seats(&machine, &Placement::Spread, 8), [0, 1, 2, 3, 4, 5, 6, 7]);
-    assert_eq!(seats(&machine, &Placement::Pack, 8), [0, 4, 2, 6, 1, 5, 3, 7]);
+    assert_eq!(placed(&machine, &Placement::Spread, 8), [0, 1, 2, 3, 4, 5, 6, 7]);
+    assert_eq!(placed(&machine, &Placement::Pack, 8), [0, 4, 2, 6, 1, 5, 3, 7]);
     // Processors that are not allowed are skipped. Here node 0 has only second threads, and node 1 has all.
     let machine = self::machine(&server(), "4,6,1,3,5,7", None);
-    assert_eq!(seats(&machine, &Placement::Spread, 6), [4, 1, 6, 3, 5, 7]);
-    assert_eq!(seats(&machine, &Placement::Pack, 3), [4, 6, 1]);
+    assert_eq!(placed(&machine, &Placement::Spread, 6), [4, 1, 6, 3, 5, 7]);
+    assert_eq!(placed(&machine, &Placement::Pack, 3), [4, 6, 1]);
 }
 
 /// Two clusters with a gap between their numbers, offline processors, and no information about nodes.
@@ -79,27 +79,27 @@ fn numbering_gaps_and_offline_cpus_are_handled() {
         cpus.iter().zip(&texts).map(|((cpu, package), text)| (*cpu, *package, &**text)).collect();
     let tree = tree("0-1,3,8-9,11", &cpus, &[]);
     let allowed = "0-11".parse().unwrap();
-    assert_eq!(files(&tree, &allowed).len(), 12, "what is offline is not asked for");
+    assert_eq!(files(&tree, &allowed).len(), 12, "offline cpus are not read");
     let machine = machine(&tree, "0-1,3,8-9,11", None);
-    assert_eq!(seats(&machine, &Placement::Spread, 6), [0, 8, 1, 9, 3, 11]);
-    assert_eq!(seats(&machine, &Placement::Pack, 6), [0, 1, 3, 8, 9, 11]);
+    assert_eq!(placed(&machine, &Placement::Spread, 6), [0, 8, 1, 9, 3, 11]);
+    assert_eq!(placed(&machine, &Placement::Pack, 6), [0, 1, 3, 8, 9, 11]);
 }
 
 #[test]
 fn missing_topology_is_treated_as_flat() {
     let machine = machine(&Tree::new(), "2,5", None);
-    assert_eq!(seats(&machine, &Placement::Spread, 3), [2, 5, 2]);
+    assert_eq!(placed(&machine, &Placement::Spread, 3), [2, 5, 2]);
     assert_eq!(machine.shards(), 2);
     let nonsense: Tree = [("/sys/devices/system/cpu/online".into(), "nonsense".into())].into();
-    assert_eq!(seats(&self::machine(&nonsense, "2,5", None), &Placement::Pack, 1), [2]);
+    assert_eq!(placed(&self::machine(&nonsense, "2,5", None), &Placement::Pack, 1), [2]);
 }
 
 #[test]
 fn unusable_cpus_are_refused() {
     let machine = machine(&laptop(), "0-3", None);
     assert_eq!(machine.place(&Placement::Unbound, 2).unwrap(), [None, None]);
-    assert_eq!(seats(&machine, &Placement::Fixed(3), 2), [3, 3]);
-    assert_eq!(seats(&machine, &Placement::Custom("1,3".parse().unwrap()), 3), [1, 3, 1]);
+    assert_eq!(placed(&machine, &Placement::Fixed(3), 2), [3, 3]);
+    assert_eq!(placed(&machine, &Placement::Custom("1,3".parse().unwrap()), 3), [1, 3, 1]);
     for placement in
         [Placement::Fixed(4), Placement::Custom("3-4".parse().unwrap()), Placement::Custom(CpuSet::default())]
     {
@@ -158,7 +158,7 @@ fn machine_displays_its_topology() {
     let drawn = machine(&server(), "0-5", Some("250000 100000")).to_string();
     let expected = "node 0\n  package 0\n    core: cpu 0 cpu 4\n    core: cpu 2 cpu 6 (not usable)\n\
                     node 1\n  package 1\n    core: cpu 1 cpu 5\n    core: cpu 3 cpu 7 (not usable)\n\
-                    usable    cpus 0-5, by affinity\nquota     2.500 cpus, by the control group\n\
+                    usable    cpus 0-5, by affinity\nquota     2.500 cpus, by the cgroup\n\
                     shards    2, one for each whole cpu of the quota\n";
     assert_eq!(drawn, expected);
 }

@@ -31,39 +31,40 @@ impl Topology {
             .iter()
             .filter_map(|node| Some((node, set(tree, &node_file(node))?)))
             .collect();
-        let place = |cpu: u32| {
+        let location = |cpu: u32| {
             let [package, siblings] = cpu_files(cpu);
             let node = nodes.iter().find(|(_, cpus)| cpus.contains(cpu)).map_or(0, |(node, _)| *node);
             let package = tree.get(&package).and_then(|text| text.trim().parse().ok()).unwrap_or(0);
             let core = set(tree, &siblings).and_then(|cpus| cpus.iter().next()).unwrap_or(cpu);
             CpuLocation { node, package, core, cpu, is_allowed: allowed.contains(cpu) }
         };
-        let mut places: Vec<CpuLocation> = online.iter().map(place).collect();
-        places.sort();
-        Self(places)
+        let mut locations: Vec<CpuLocation> = online.iter().map(location).collect();
+        locations.sort();
+        Self(locations)
     }
 
     /// Returns the usable processors, ordered so that each is near to the one before.
-    pub(super) fn together(&self) -> Vec<u32> {
-        self.usable().map(|place| place.cpu).collect()
+    pub(super) fn packed(&self) -> Vec<u32> {
+        self.usable().map(|location| location.cpu).collect()
     }
 
     /// Returns the usable processors, ordered so that the first ones are far from each other. The order begins with the
     /// first threads of the first cores of all packages in all nodes. Then come those of the second cores, and so on.
     /// The second threads of all cores come last.
-    pub(super) fn apart(&self) -> Vec<u32> {
+    pub(super) fn spread(&self) -> Vec<u32> {
         // The number of threads seen so far per core, the cores seen per package, and the packages seen per node.
         let mut threads: BTreeMap<u32, usize> = BTreeMap::new();
         let mut cores: BTreeMap<(u32, i32), Vec<u32>> = BTreeMap::new();
         let mut packages: BTreeMap<u32, Vec<i32>> = BTreeMap::new();
         let mut ranked: Vec<_> = self
             .usable()
-            .map(|place| {
-                let thread = threads.entry(place.core).or_default();
+            .map(|location| {
+                let thread = threads.entry(location.core).or_default();
                 let rank_of_thread = std::mem::replace(thread, *thread + 1);
-                let rank_of_core = rank(cores.entry((place.node, place.package)).or_default(), &place.core);
-                let rank_of_package = rank(packages.entry(place.node).or_default(), &place.package);
-                (rank_of_thread, rank_of_core, rank_of_package, place.node, place.cpu)
+                let rank_of_core =
+                    rank(cores.entry((location.node, location.package)).or_default(), &location.core);
+                let rank_of_package = rank(packages.entry(location.node).or_default(), &location.package);
+                (rank_of_thread, rank_of_core, rank_of_package, location.node, location.cpu)
             })
             .collect();
         ranked.sort_unstable();
@@ -73,31 +74,32 @@ impl Topology {
     /// Prints one line per node, package and core.
     pub(super) fn draw(&self, f: &mut fmt::Formatter<'_>, is_usable: impl Fn(u32) -> bool) -> fmt::Result {
         let mut before: Option<&CpuLocation> = None;
-        for place in &self.0 {
-            let is_new_node = before.is_none_or(|before| before.node != place.node);
-            let is_new_package = is_new_node || before.is_none_or(|before| before.package != place.package);
-            let is_new_core = is_new_package || before.is_none_or(|before| before.core != place.core);
+        for location in &self.0 {
+            let is_new_node = before.is_none_or(|before| before.node != location.node);
+            let is_new_package =
+                is_new_node || before.is_none_or(|before| before.package != location.package);
+            let is_new_core = is_new_package || before.is_none_or(|before| before.core != location.core);
             if is_new_core && before.is_some() {
                 writeln!(f)?;
             }
             if is_new_node {
-                writeln!(f, "node {}", place.node)?;
+                writeln!(f, "node {}", location.node)?;
             }
             if is_new_package {
-                writeln!(f, "  package {}", place.package)?;
+                writeln!(f, "  package {}", location.package)?;
             }
             if is_new_core {
                 write!(f, "    core:")?;
             }
-            let note = if is_usable(place.cpu) { "" } else { " (not usable)" };
-            write!(f, " cpu {}{note}", place.cpu)?;
-            before = Some(place);
+            let note = if is_usable(location.cpu) { "" } else { " (not usable)" };
+            write!(f, " cpu {}{note}", location.cpu)?;
+            before = Some(location);
         }
         writeln!(f)
     }
 
     fn usable(&self) -> impl Iterator<Item = &CpuLocation> {
-        self.0.iter().filter(|place| place.is_allowed)
+        self.0.iter().filter(|location| location.is_allowed)
     }
 }
 
@@ -108,12 +110,12 @@ pub(super) fn files(tree: &Tree, allowed: &CpuSet) -> Vec<String> {
     online.iter().flat_map(cpu_files).chain(nodes.iter().map(node_file)).collect()
 }
 
-/// Returns the position of `one` in `came`, and appends it if it is missing.
-fn rank<T: PartialEq + Copy>(came: &mut Vec<T>, one: &T) -> usize {
-    let found = came.iter().position(|other| other == one);
+/// Returns the position of `one` in `seen`, and appends it if it is missing.
+fn rank<T: PartialEq + Copy>(seen: &mut Vec<T>, one: &T) -> usize {
+    let found = seen.iter().position(|other| other == one);
     found.unwrap_or_else(|| {
-        came.push(*one);
-        came.len() - 1
+        seen.push(*one);
+        seen.len() - 1
     })
 }
 

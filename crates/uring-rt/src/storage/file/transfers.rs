@@ -88,8 +88,8 @@ impl State {
         u32::try_from(offset_bytes.max(memory_bytes as u64)).expect("the alignment must fit 32 bits")
     }
 
-    /// Checks that the queue of the device has room for another request.
-    pub(super) fn check_room(&self) -> io::Result<()> {
+    /// Checks that the queue of the device has capacity for another request.
+    pub(super) fn check_capacity(&self) -> io::Result<()> {
         let schedule = self.device.get().and_then(|device| device.schedule());
         let Some(schedule) = schedule.filter(|schedule| schedule.is_full()) else { return Ok(()) };
         let (major, minor) = schedule.number();

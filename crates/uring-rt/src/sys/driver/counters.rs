@@ -7,7 +7,7 @@ use super::{CompletionHandler, Driver, State};
 use crate::base::histogram::Histogram;
 use crate::base::latency_sampling::{OperationKind, Sampler};
 use crate::sys::ring::sqe::Opcode;
-use crate::sys::task::Wakee;
+use crate::sys::task::WakeTarget;
 
 /// Counters for all rings together.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -46,13 +46,13 @@ pub struct RingStats {
     pub completions: u64,
     /// Operations in flight now. A few of them are the runtime's own.
     pub in_flight: usize,
-    /// Submissions that are waiting for room in the ring now.
+    /// Submissions that are waiting for a free entry in the ring now.
     pub backlog: usize,
 }
 
 impl Driver {
     pub(crate) fn counters(&self) -> DriverCounters {
-        let overflows: u64 = self.lanes.iter().map(|lane| lane.ring.overflows()).sum();
+        let overflows: u64 = self.rings.iter().map(|state| state.ring.overflows()).sum();
         DriverCounters { overflows: self.counters.overflows + overflows, ..self.counters }
     }
 
@@ -67,12 +67,12 @@ impl Driver {
     }
 
     /// Each operation in flight, with the address of the task that it wakes directly, if there is one, and its owner.
-    pub(crate) fn under_way(
+    pub(crate) fn operations_in_flight(
         &self,
     ) -> impl Iterator<Item = (Opcode, Option<usize>, Option<&Rc<dyn CompletionHandler>>)> {
         self.records.iter().filter_map(|(_, record)| {
             let task = match &record.state {
-                State::Awaited(wakee) => wakee.as_ref().and_then(Wakee::task),
+                State::Awaited(target) => target.as_ref().and_then(WakeTarget::task),
                 State::Detached => None,
                 State::Ended(_) | State::Part(..) => return None,
             };
@@ -82,21 +82,21 @@ impl Driver {
 
     /// The statistics of each ring, the main one first. The counters remain after the rings are closed.
     pub(crate) fn rings(&self) -> Vec<RingStats> {
-        let name = |lane| match lane {
+        let name = |index| match index {
             0 => "main",
-            lane if self.latency == Some(lane) => "latency",
+            index if self.latency == Some(index) => "latency",
             _ => "poll",
         };
-        let counts = self.counters_before.iter().chain(self.lanes.iter().map(|lane| &lane.counters));
+        let counts = self.counters_before.iter().chain(self.rings.iter().map(|state| &state.counters));
         let one = |(number, counters): (usize, &RingCounters)| {
-            let lane = self.lanes.get(number);
+            let state = self.rings.get(number);
             RingStats {
                 name: name(number),
                 enters: counters.enters,
                 submissions: counters.submissions,
                 completions: counters.completions,
-                in_flight: lane.map_or(0, |lane| lane.in_flight),
-                backlog: lane.map_or(0, |lane| lane.backlog.len()),
+                in_flight: state.map_or(0, |state| state.in_flight),
+                backlog: state.map_or(0, |state| state.backlog.len()),
             }
         };
         counts.enumerate().map(one).collect()

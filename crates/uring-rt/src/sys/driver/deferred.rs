@@ -30,7 +30,7 @@ impl Driver {
     /// of the driver.
     pub(crate) fn retract(&mut self, key: Key) -> Option<Outcome> {
         self.deferred.pop_if(|sqe| sqe.user_data == key.to_bits())?;
-        self.lanes[0].in_flight -= 1;
+        self.rings[0].in_flight -= 1;
         self.records.get_mut(key)?.state = State::Ended(-libc::ECANCELED);
         Some(self.take(key))
     }

@@ -10,7 +10,7 @@ use crate::sys::ring::sqe::Opcode;
 
 impl Driver {
     /// Shuts the driver down: no new operation starts, and those in flight are cancelled, except on the poll ring.
-    /// Waits for the last completion of each, as long as one arrives at least every `patience`. Then frees rings,
+    /// Waits for the last completion of each, as long as one arrives at least every `timeout`. Then frees rings,
     /// records and buffers.
     ///
     /// Completions that arrive meanwhile are added to `effects`.
@@ -19,39 +19,39 @@ impl Driver {
     ///
     /// The number of operations that did not end. Their records, the buffers and the rings are then never freed,
     /// as the kernel may still write there.
-    pub(crate) fn drain(&mut self, patience: Duration, effects: &mut Vec<Effect>) -> Result<(), usize> {
+    pub(crate) fn drain(&mut self, timeout: Duration, effects: &mut Vec<Effect>) -> Result<(), usize> {
         match self.phase {
             Phase::Open | Phase::Draining => self.phase = Phase::Draining,
             Phase::Drained => return Ok(()),
             Phase::Leaked => return Err(self.in_flight()),
         }
         self.push_deferred();
-        let (mut moved_at, mut asked_at) = (monotonic(), None::<Duration>);
+        let (mut moved_at, mut cancelled_at) = (monotonic(), None::<Duration>);
         while self.in_flight() > 0 {
             let now = monotonic();
             let waited = now.saturating_sub(moved_at);
-            if waited >= patience {
+            if waited >= timeout {
                 break;
             }
             // Cancel again now and then: an operation that began when another ended may have missed the first request.
-            let is_to_ask = asked_at.is_none_or(|asked| now.saturating_sub(asked) >= DRAIN_STEP);
-            if is_to_ask {
-                asked_at = Some(now);
+            let should_cancel = cancelled_at.is_none_or(|asked| now.saturating_sub(asked) >= DRAIN_STEP);
+            if should_cancel {
+                cancelled_at = Some(now);
             }
             let before = self.in_flight();
-            for lane in 0..self.lanes.len() {
-                if self.lanes[lane].in_flight == 0 {
+            for index in 0..self.rings.len() {
+                if self.rings[index].in_flight == 0 {
                     continue;
                 }
                 // A poll ring has no cancellation.
-                if is_to_ask && self.poll != Some(lane) {
-                    let ring = if lane == 0 { RingId::Main } else { RingId::Latency };
+                if should_cancel && self.poll != Some(index) {
+                    let ring = if index == 0 { RingId::Main } else { RingId::Latency };
                     self.push(ring, &[unrecorded(Opcode::CancelAll)]);
                 }
-                let submitted = self.submit_backlog(lane, effects);
-                let patience = Some(DRAIN_STEP.min(patience - waited));
-                let entered = submitted.and_then(|()| self.enter(lane, Wait::AtMost(patience)));
-                self.reap(lane, effects);
+                let submitted = self.submit_backlog(index, effects);
+                let timeout = Some(DRAIN_STEP.min(timeout - waited));
+                let entered = submitted.and_then(|()| self.enter(index, Wait::AtMost(timeout)));
+                self.reap(index, effects);
                 if entered.is_err() {
                     // The ring is closed, so its operations have no more completions.
                     moved_at = Duration::ZERO;
@@ -68,10 +68,10 @@ impl Driver {
             return Err(left);
         }
         self.counters = self.counters();
-        for lane in self.lanes.drain(..) {
-            self.counters_before.push(lane.counters);
-            drop(ManuallyDrop::into_inner(lane.ring));
-            drop(lane.arena.map(ManuallyDrop::into_inner));
+        for state in self.rings.drain(..) {
+            self.counters_before.push(state.counters);
+            drop(ManuallyDrop::into_inner(state.ring));
+            drop(state.arena.map(ManuallyDrop::into_inner));
         }
         self.phase = Phase::Drained;
         Ok(())

@@ -6,7 +6,7 @@
 
 use std::rc::Rc;
 
-use super::{Completion, CompletionHandler, Driver, Effect, Outcome, Owned, RingId, State, TAG_UNTOLD, Tag};
+use super::{Completion, CompletionHandler, Driver, Effect, Outcome, Owned, RingId, State, TAG_IGNORED, Tag};
 use super::{Phase, unrecorded};
 use crate::base::slots::Key;
 use crate::sys::ring::sqe::Opcode;
@@ -29,7 +29,7 @@ impl Driver {
             self.counters.orphans += 1;
             let (tag, owner) = (record.tag, record.owner.take());
             let Outcome { result, owned, .. } = self.take(key);
-            return Some(notice_of(owner, tag, result, owned, tag != TAG_UNTOLD));
+            return Some(release_effect(owner, tag, result, owned, tag != TAG_IGNORED));
         }
         record.state = State::Detached;
         self.counters.orphans += 1;
@@ -55,17 +55,17 @@ impl Driver {
 }
 
 /// Returns the effect that passes the operation's buffers to `owner`, or drops them if there is none.
-pub(super) fn notice_of(
+pub(super) fn release_effect(
     owner: Option<Rc<dyn CompletionHandler>>,
     tag: Tag,
     result: i32,
     kept: Owned,
-    was_told: bool,
+    was_reported: bool,
 ) -> Effect {
     match owner {
-        Some(owner) => Effect::Tell(
+        Some(owner) => Effect::Notify(
             owner,
-            Completion { tag, result, buffer: None, is_last: true, owned: Some(kept), was_told },
+            Completion { tag, result, buffer: None, is_last: true, owned: Some(kept), was_reported },
         ),
         None => Effect::Drop(kept),
     }

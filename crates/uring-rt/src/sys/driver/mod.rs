@@ -25,13 +25,13 @@ use std::time::Duration;
 pub use self::counters::RingStats;
 pub(crate) use self::counters::{DriverCounters, RingCounters};
 pub(crate) use self::dropped_futures::OnDrop;
-use self::dropped_futures::notice_of;
+use self::dropped_futures::release_effect;
 pub(crate) use self::outcome::{Closed, Outcome, Owned, outcome};
-use self::provided::Supply;
+use self::provided::ProvidedBuffers;
 use self::samples::Samples;
 use self::split::SplitTransfer;
-use super::ring::{Cqe, Registered, Wait, is_harmless, picked_buffer};
-use super::task::Wakee;
+use super::ring::{Cqe, Registered, Wait, is_retryable, picked_buffer};
+use super::task::WakeTarget;
 use crate::base::preempt_flags::{PreemptFlags, PreemptReason};
 use crate::base::slots::{Key, Slots};
 use crate::io_scheduler::Charge;
@@ -81,7 +81,7 @@ pub(crate) struct Completion {
     pub(crate) owned: Option<Owned>,
     /// Whether the owner was notified of this completion before, while a future still awaited the operation. Only
     /// `owned` is new then.
-    pub(crate) was_told: bool,
+    pub(crate) was_reported: bool,
 }
 
 /// A buffer that the ring does not have at the moment. This is the only handle to it, and must be given
@@ -89,11 +89,11 @@ pub(crate) struct Completion {
 #[derive(Debug, PartialEq, Eq)]
 #[must_use = "a buffer that is not given back is lost to the ring"]
 pub(crate) struct ProvidedBuffer {
-    lane: usize,
+    ring_index: usize,
     buffer: u16,
 }
 
-/// The owner's own number for an operation. Owners are not notified when an awaited operation with tag [`TAG_UNTOLD`]
+/// The owner's own number for an operation. Owners are not notified when an awaited operation with tag [`TAG_IGNORED`]
 /// ends.
 pub(crate) type Tag = u8;
 
@@ -109,7 +109,7 @@ pub(crate) enum AwaitMode {
 /// The rings, and the records of the operations in flight.
 pub(crate) struct Driver {
     /// The rings. The main one is the first.
-    lanes: Vec<RingState>,
+    rings: Vec<RingState>,
     /// Index of the latency ring, if there is one.
     latency: Option<usize>,
     /// Index of the poll ring, if it was created.
@@ -117,7 +117,7 @@ pub(crate) struct Driver {
     /// Freed only after all rings are drained; otherwise leaked.
     records: ManuallyDrop<Slots<Record>>,
     /// Flags whether operations may be in flight on the latency ring.
-    attention: Rc<PreemptFlags>,
+    preempt_flags: Rc<PreemptFlags>,
     cqes: Vec<Cqe>,
     /// Submissions for the main ring, see [`Self::start_deferred`].
     deferred: Vec<Sqe>,
@@ -146,13 +146,13 @@ enum Phase {
     Leaked,
 }
 
-/// One ring and the submissions that have no room in it yet.
+/// One ring and the submissions that do not fit into it yet.
 struct RingState {
     ring: ManuallyDrop<RingHandle>,
     /// The buffers that its receives pick from, if it has any. Freed only after all rings are drained; otherwise
     /// leaked.
     arena: Option<ManuallyDrop<Arena>>,
-    supply: Supply,
+    supply: ProvidedBuffers,
     backlog: VecDeque<Sqe>,
     in_flight: usize,
     counters: RingCounters,
@@ -187,7 +187,7 @@ struct Record {
 }
 
 enum State {
-    Awaited(Option<Wakee>),
+    Awaited(Option<WakeTarget>),
     Detached,
     /// A part of another operation, with the part's number.
     Part(Key, usize),
@@ -198,9 +198,9 @@ enum State {
 /// Work that is left after reaping, to be done without a borrow of the driver.
 pub(crate) enum Effect {
     /// Wake the future of an operation that has ended.
-    Wake(Wakee),
+    Wake(WakeTarget),
     /// Pass a completion to its owner.
-    Tell(Rc<dyn CompletionHandler>, Completion),
+    Notify(Rc<dyn CompletionHandler>, Completion),
     /// Drop buffers that are not needed any more. Their drop may start operations.
     Drop(Owned),
 }
@@ -213,10 +213,10 @@ impl Driver {
     ///
     /// If a ring does not accept its buffers.
     pub(crate) fn new(main: (RingHandle, Arena), latency: Option<(RingHandle, Arena)>) -> io::Result<Self> {
-        let lane = |(ring, arena)| RingState {
+        let new_state = |(ring, arena)| RingState {
             ring: ManuallyDrop::new(ring),
             arena: Some(ManuallyDrop::new(arena)),
-            supply: Supply::default(),
+            supply: ProvidedBuffers::default(),
             backlog: VecDeque::new(),
             in_flight: 0,
             counters: RingCounters::default(),
@@ -225,9 +225,9 @@ impl Driver {
         let mut this = Self {
             latency: has_latency.then_some(1),
             poll: None,
-            lanes: std::iter::once(main).chain(latency).map(lane).collect(),
+            rings: std::iter::once(main).chain(latency).map(new_state).collect(),
             records: ManuallyDrop::new(Slots::new()),
-            attention: Rc::default(),
+            preempt_flags: Rc::default(),
             cqes: Vec::new(),
             deferred: Vec::new(),
             arena: None,
@@ -238,13 +238,13 @@ impl Driver {
             has_woken: false,
             are_events_signalled: false,
         };
-        for lane in &mut this.lanes {
-            // SAFETY: the arena is freed after the ring is idle and gone only; which buffers are the ring's is kept
-            // by `ProvidedBuffer`, of which there is one for each that is not.
+        for state in &mut this.rings {
+            // SAFETY: the arena is freed only after the ring is idle and closed. Each buffer that the ring does not own
+            // has exactly one `ProvidedBuffer`.
             unsafe {
-                lane.ring.give_arena(lane.arena.as_ref().expect("each new ring must have receive buffers"))
+                state.ring.give_arena(state.arena.as_ref().expect("each new ring must have receive buffers"))
             }?;
-            lane.supply_buffers();
+            state.supply_buffers();
         }
         Ok(this)
     }
@@ -261,13 +261,13 @@ impl Driver {
         prepared: Submission,
         owner: Option<Rc<dyn CompletionHandler>>,
         tag: Tag,
-        attendance: AwaitMode,
+        await_mode: AwaitMode,
     ) -> Result<Key, Closed> {
-        let (key, sqe) = self.record(ring, prepared, owner, tag, attendance)?;
-        let lane = self.lane_of(ring);
-        let lane = &mut self.lanes[lane];
-        if lane.backlog.is_empty() && lane.may_push(1) {
-            lane.push(sqe);
+        let (key, sqe) = self.record(ring, prepared, owner, tag, await_mode)?;
+        let index = self.index_of(ring);
+        let state = &mut self.rings[index];
+        if state.backlog.is_empty() && state.may_push(1) {
+            state.push(sqe);
         } else {
             self.push(ring, &[sqe]);
         }
@@ -300,14 +300,14 @@ impl Driver {
         prepared: Submission,
         owner: Option<Rc<dyn CompletionHandler>>,
         tag: Tag,
-        attendance: AwaitMode,
+        await_mode: AwaitMode,
     ) -> Result<(Key, Sqe), Closed> {
         let Submission { op, owned, fills, charge } = prepared;
         if self.phase != Phase::Open {
             let kept = Owned { value: owned, filled: None };
             return Err(Closed(Outcome { result: -libc::ECANCELED, owned: kept, _owner: owner }));
         }
-        let state = match attendance {
+        let state = match await_mode {
             AwaitMode::Awaited => State::Awaited(None),
             AwaitMode::Detached => State::Detached,
         };
@@ -318,10 +318,10 @@ impl Driver {
         if let Some(samples) = &mut self.samples {
             samples.begin(key);
         }
-        let lane = self.lane_of(ring);
-        self.lanes[lane].in_flight += 1;
-        if self.latency == Some(lane) {
-            self.attention.set(PreemptReason::UrgentUnderWay);
+        let index = self.index_of(ring);
+        self.rings[index].in_flight += 1;
+        if self.latency == Some(index) {
+            self.preempt_flags.set(PreemptReason::UrgentInFlight);
         }
         Ok((key, Sqe { user_data: key.to_bits(), is_linked: false, op }))
     }
@@ -340,7 +340,7 @@ impl Driver {
             }
             State::Awaited(Some(waker)) if waker.will_wake(cx.waker()) => Poll::Pending,
             State::Awaited(waker) => {
-                *waker = Some(Wakee::of(cx.waker()));
+                *waker = Some(WakeTarget::of(cx.waker()));
                 Poll::Pending
             }
             State::Detached | State::Part(..) => unreachable!("a detached operation must not be polled"),
@@ -360,28 +360,28 @@ impl Driver {
         if !self.deferred.is_empty() {
             self.push_deferred();
         }
-        for lane in (0..self.lanes.len()).rev() {
-            if self.lanes[lane].is_quiet() && lane > 0 {
+        for index in (0..self.rings.len()).rev() {
+            if self.rings[index].is_quiet() && index > 0 {
                 continue;
             }
-            self.submit_backlog(lane, effects)?;
+            self.submit_backlog(index, effects)?;
             // A polled device reports completions only when it is asked, so the thread must not sleep.
             let is_polling = self.is_polling();
-            let is_asked = is_polling && self.poll == Some(lane);
-            let wait = if lane == 0 && !is_polling { wait } else { Wait::No };
-            let ring = &self.lanes[lane].ring;
+            let is_poll_ring = is_polling && self.poll == Some(index);
+            let wait = if index == 0 && !is_polling { wait } else { Wait::No };
+            let ring = &self.rings[index].ring;
             let has_events = ring.has_events();
             // Do not wait if there are events already, here or from another ring. If the kernel has refused a
             // submission for now, the next turn tries again.
-            let has_left = !self.lanes[lane].backlog.is_empty()
-                || self.lanes[lane + 1..].iter().any(RingState::has_submissions);
-            let has_news = has_events || has_left || self.has_woken || !effects.is_empty();
-            let wait = if has_news { Wait::No } else { wait };
+            let has_left = !self.rings[index].backlog.is_empty()
+                || self.rings[index + 1..].iter().any(RingState::has_submissions);
+            let has_progress = has_events || has_left || self.has_woken || !effects.is_empty();
+            let wait = if has_progress { Wait::No } else { wait };
             // If a ring shows no events, only an enter can produce completions.
-            if wait != Wait::No || has_events || is_asked || ring.pending() > 0 {
-                self.enter(lane, wait)?;
-                if self.reap(lane, effects) >= POSTED_PER_ENTER && is_busy {
-                    self.reap_backlog(lane, effects)?;
+            if wait != Wait::No || has_events || is_poll_ring || ring.pending() > 0 {
+                self.enter(index, wait)?;
+                if self.reap(index, effects) >= POSTED_PER_ENTER && is_busy {
+                    self.reap_backlog(index, effects)?;
                 }
             }
         }
@@ -390,13 +390,13 @@ impl Driver {
 
     /// The kernel posts few completions per enter. A busy shard would fall behind with one enter per turn.
     #[inline(never)]
-    fn reap_backlog(&mut self, lane: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
+    fn reap_backlog(&mut self, index: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
         for _ in 1..ENTERS_MAX {
-            if !self.lanes[lane].ring.has_events() {
+            if !self.rings[index].ring.has_events() {
                 break;
             }
-            self.enter(lane, Wait::No)?;
-            if self.reap(lane, effects) < POSTED_PER_ENTER {
+            self.enter(index, Wait::No)?;
+            if self.reap(index, effects) < POSTED_PER_ENTER {
                 break;
             }
         }
@@ -411,47 +411,47 @@ impl Driver {
     /// Whether the latency ring has events. Costs no system call.
     pub(crate) fn has_urgent_events(&self) -> bool {
         // A ring without operations in flight has no events.
-        let lane = self.latency.and_then(|lane| self.lanes.get(lane));
-        lane.is_some_and(|lane| lane.in_flight > 0 && lane.ring.has_events())
+        let state = self.latency.and_then(|index| self.rings.get(index));
+        state.is_some_and(|state| state.in_flight > 0 && state.ring.has_events())
     }
 
     /// Returns flags that show, without a borrow of the driver, whether [`Self::has_urgent_events`] is worth a call.
-    pub(crate) fn attention(&self) -> Rc<PreemptFlags> {
-        Rc::clone(&self.attention)
+    pub(crate) fn preempt_flags(&self) -> Rc<PreemptFlags> {
+        Rc::clone(&self.preempt_flags)
     }
 
     /// Whether a ring has events, or submissions that the kernel has not taken yet.
     pub(crate) fn has_work(&self) -> bool {
         // The main ring also gets messages from other threads. The others have no events while nothing is in flight on
         // them.
-        let has_work = |(number, lane): (usize, &RingState)| {
-            (number == 0 || !lane.is_quiet()) && (lane.ring.has_events() || lane.has_submissions())
+        let has_work = |(number, state): (usize, &RingState)| {
+            (number == 0 || !state.is_quiet()) && (state.ring.has_events() || state.has_submissions())
         };
-        !self.deferred.is_empty() || self.lanes.iter().enumerate().any(has_work) || self.is_polling()
+        !self.deferred.is_empty() || self.rings.iter().enumerate().any(has_work) || self.is_polling()
     }
 
     /// Whether a ring has submissions that the kernel has not taken yet.
     pub(crate) fn has_submissions(&self) -> bool {
-        !self.deferred.is_empty() || self.lanes.iter().any(|lane| lane.ring.pending() > 0)
+        !self.deferred.is_empty() || self.rings.iter().any(|state| state.ring.pending() > 0)
     }
 
     /// Sets whether events on the latency ring wake a thread that waits on the main one. Without operations in flight
     /// there, it stays off.
     #[inline]
     pub(crate) fn signal_events(&mut self, are_signalled: bool) {
-        if let Some(lane) = self.latency.and_then(|lane| self.lanes.get_mut(lane))
+        if let Some(state) = self.latency.and_then(|index| self.rings.get_mut(index))
             && are_signalled != self.are_events_signalled
-            && (!are_signalled || !lane.is_quiet())
+            && (!are_signalled || !state.is_quiet())
         {
             self.are_events_signalled = are_signalled;
-            lane.ring.signal_events(are_signalled);
+            state.ring.signal_events(are_signalled);
         }
     }
 
     /// Whether operations that need not wait may bypass the ring. Not if a test's ring has to see all operations, and
     /// not while durations are sampled.
-    pub(crate) fn may_be_spared(&self) -> bool {
-        self.samples.is_none() && self.lanes.first().is_some_and(|main| main.ring.is_kernel())
+    pub(crate) fn may_be_bypassed(&self) -> bool {
+        self.samples.is_none() && self.rings.first().is_some_and(|main| main.ring.is_kernel())
     }
 
     /// Whether all operations have ended and the rings are closed.
@@ -461,7 +461,7 @@ impl Driver {
 
     /// Whether there is a latency ring, whose events ask the running task to yield.
     pub(crate) fn has_latency_ring(&self) -> bool {
-        self.latency.is_some() && !self.lanes.is_empty()
+        self.latency.is_some() && !self.rings.is_empty()
     }
 
     /// Registers the memory of `arena` with all rings, including those created later. A ring that cannot register it
@@ -471,11 +471,11 @@ impl Driver {
     ///
     /// The error of the main ring, see [`Ring::register_arena`].
     pub(crate) fn register_arena(&mut self, arena: &Rc<DmaArena>) -> io::Result<Registered> {
-        let mut lanes = self.lanes.iter_mut();
-        let main = lanes.next().ok_or(io::ErrorKind::Unsupported)?;
+        let mut rings = self.rings.iter_mut();
+        let main = rings.next().ok_or(io::ErrorKind::Unsupported)?;
         let mut how = main.ring.register_arena(arena)?;
-        for lane in lanes {
-            if let Ok(Registered::Each) = lane.ring.register_arena(arena) {
+        for state in rings {
+            if let Ok(Registered::Each) = state.ring.register_arena(arena) {
                 how = Registered::Each;
             }
         }
@@ -483,35 +483,35 @@ impl Driver {
         Ok(how)
     }
 
-    /// Registers a file with the rings. Must be undone by [`Self::forget_file`] before the file is closed.
-    pub(crate) fn keep_file(&mut self, fd: &impl AsRawFd) {
+    /// Registers a file with the rings. Must be undone by [`Self::unregister_file`] before the file is closed.
+    pub(crate) fn register_file(&mut self, fd: &impl AsRawFd) {
         // The latency ring does no reads or writes of files.
-        for (number, lane) in self.lanes.iter_mut().enumerate() {
+        for (number, state) in self.rings.iter_mut().enumerate() {
             if self.latency != Some(number) {
-                lane.ring.keep_file(fd.as_raw_fd());
+                state.ring.register_file(fd.as_raw_fd());
             }
         }
     }
 
-    /// Undoes [`Self::keep_file`].
-    pub(crate) fn forget_file(&mut self, fd: &impl AsRawFd) {
+    /// Undoes [`Self::register_file`].
+    pub(crate) fn unregister_file(&mut self, fd: &impl AsRawFd) {
         if self.phase != Phase::Leaked {
-            self.lanes.iter_mut().for_each(|lane| lane.ring.forget_file(fd.as_raw_fd()));
+            self.rings.iter_mut().for_each(|state| state.ring.unregister_file(fd.as_raw_fd()));
         }
     }
 
     /// The number of operations in flight.
     pub(crate) fn in_flight(&self) -> usize {
-        self.lanes.iter().map(|lane| lane.in_flight).sum()
+        self.rings.iter().map(|state| state.in_flight).sum()
     }
 
     /// Whether the main ring can truncate files.
     pub(crate) fn can_truncate(&self) -> bool {
-        self.lanes.first().is_some_and(|main| main.ring.can_truncate())
+        self.rings.first().is_some_and(|main| main.ring.can_truncate())
     }
 
     /// The index of a ring, or of the main one if that ring does not exist.
-    fn lane_of(&self, ring: RingId) -> usize {
+    fn index_of(&self, ring: RingId) -> usize {
         match ring {
             RingId::Main => 0,
             RingId::Latency => self.latency.unwrap_or(0),
@@ -533,61 +533,61 @@ impl Driver {
 
     /// Queues a chain, all of which is submitted in one call.
     fn push(&mut self, ring: RingId, chain: &[Sqe]) {
-        let lane = self.lane_of(ring);
-        let lane = &mut self.lanes[lane];
-        if lane.backlog.is_empty() && lane.may_push(chain.len()) {
+        let index = self.index_of(ring);
+        let state = &mut self.rings[index];
+        if state.backlog.is_empty() && state.may_push(chain.len()) {
             for sqe in chain {
-                lane.push(*sqe);
+                state.push(*sqe);
             }
         } else {
             self.counters.backlogged += 1;
-            lane.backlog.extend(chain);
+            state.backlog.extend(chain);
         }
     }
 
     /// Submits the backlog, in as many calls as it needs. Submissions are left only if the kernel accepts no more for
     /// now.
     #[inline]
-    fn submit_backlog(&mut self, lane: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
-        if self.lanes[lane].backlog.is_empty() { Ok(()) } else { self.submit_all(lane, effects) }
+    fn submit_backlog(&mut self, index: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
+        if self.rings[index].backlog.is_empty() { Ok(()) } else { self.submit_all(index, effects) }
     }
 
     #[cold]
-    fn submit_all(&mut self, lane: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
-        while !self.lanes[lane].backlog.is_empty() {
-            let left = self.lanes[lane].backlog.len();
-            self.flush_backlog(lane);
-            if self.lanes[lane].backlog.is_empty() {
+    fn submit_all(&mut self, index: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
+        while !self.rings[index].backlog.is_empty() {
+            let left = self.rings[index].backlog.len();
+            self.flush_backlog(index);
+            if self.rings[index].backlog.is_empty() {
                 break;
             }
-            self.enter(lane, Wait::No)?;
-            self.reap(lane, effects);
-            if self.lanes[lane].backlog.len() == left && self.lanes[lane].ring.room() == 0 {
+            self.enter(index, Wait::No)?;
+            self.reap(index, effects);
+            if self.rings[index].backlog.len() == left && self.rings[index].ring.free_entries() == 0 {
                 break;
             }
         }
         Ok(())
     }
 
-    fn flush_backlog(&mut self, lane: usize) {
-        let lane = &mut self.lanes[lane];
-        while !lane.backlog.is_empty() {
-            let linked_len = lane.backlog.iter().take_while(|sqe| sqe.is_linked).count();
-            let chain_len = lane.backlog.len().min(linked_len + 1);
-            if !lane.may_push(chain_len) {
+    fn flush_backlog(&mut self, index: usize) {
+        let state = &mut self.rings[index];
+        while !state.backlog.is_empty() {
+            let linked_len = state.backlog.iter().take_while(|sqe| sqe.is_linked).count();
+            let chain_len = state.backlog.len().min(linked_len + 1);
+            if !state.may_push(chain_len) {
                 return;
             }
             for _ in 0..chain_len {
-                let sqe = lane.backlog.pop_front().expect("the backlog must contain the whole chain");
-                lane.push(sqe);
+                let sqe = state.backlog.pop_front().expect("the backlog must contain the whole chain");
+                state.push(sqe);
             }
         }
     }
 
-    fn enter(&mut self, lane: usize, wait: Wait) -> io::Result<()> {
-        self.lanes[lane].counters.enters += 1;
-        match self.lanes[lane].ring.enter(wait) {
-            Err(error) if is_harmless(&error) => {
+    fn enter(&mut self, index: usize, wait: Wait) -> io::Result<()> {
+        self.rings[index].counters.enters += 1;
+        match self.rings[index].ring.enter(wait) {
+            Err(error) if is_retryable(&error) => {
                 // A wait that lasted as long as it was to is no error.
                 let has_timed_out = error.raw_os_error() == Some(libc::ETIME);
                 self.counters.harmless_errors += u64::from(!has_timed_out);
@@ -598,36 +598,36 @@ impl Driver {
     }
 
     /// Handles the completions of a ring, and returns their number.
-    fn reap(&mut self, lane: usize, effects: &mut Vec<Effect>) -> u64 {
-        let before = self.lanes[lane].counters.completions;
-        if self.lanes[lane].ring.is_kernel() {
+    fn reap(&mut self, index: usize, effects: &mut Vec<Effect>) -> u64 {
+        let before = self.rings[index].counters.completions;
+        if self.rings[index].ring.is_kernel() {
             // More completions may arrive meanwhile. They are left to the next turn.
             for _ in 0..REAPED_MAX {
-                let Some(cqe) = self.lanes[lane].ring.next_completion() else { break };
-                self.complete(lane, cqe, effects);
+                let Some(cqe) = self.rings[index].ring.next_completion() else { break };
+                self.complete(index, cqe, effects);
             }
         } else {
             let mut cqes = std::mem::take(&mut self.cqes);
-            self.lanes[lane].ring.reap(&mut cqes);
+            self.rings[index].ring.reap(&mut cqes);
             for cqe in cqes.drain(..) {
-                self.complete(lane, cqe, effects);
+                self.complete(index, cqe, effects);
             }
             self.cqes = cqes;
         }
-        if self.latency == Some(lane) && self.lanes[lane].in_flight == 0 {
-            self.attention.clear(PreemptReason::UrgentUnderWay);
+        if self.latency == Some(index) && self.rings[index].in_flight == 0 {
+            self.preempt_flags.clear(PreemptReason::UrgentInFlight);
         }
-        self.lanes[lane].counters.completions - before
+        self.rings[index].counters.completions - before
     }
 
-    fn complete(&mut self, lane: usize, cqe: Cqe, effects: &mut Vec<Effect>) {
-        self.lanes[lane].counters.completions += 1;
+    fn complete(&mut self, index: usize, cqe: Cqe, effects: &mut Vec<Effect>) {
+        self.rings[index].counters.completions += 1;
         if cqe.user_data >= USER_DATA_RESERVED {
             return;
         }
-        let buffer = picked_buffer(cqe.flags).map(|buffer| self.picked(lane, buffer));
+        let buffer = picked_buffer(cqe.flags).map(|buffer| self.picked(index, buffer));
         let key = Key::from_bits(cqe.user_data);
-        let is_polled = self.poll == Some(lane) && self.records.get(key).is_some();
+        let is_polled = self.poll == Some(index) && self.records.get(key).is_some();
         if is_polled && self.is_refused(key, cqe.result, effects) {
             return;
         }
@@ -652,13 +652,13 @@ impl Driver {
                     buffer,
                     is_last: false,
                     owned: None,
-                    was_told: false,
+                    was_reported: false,
                 };
-                effects.push(Effect::Tell(Rc::clone(owner), completion));
+                effects.push(Effect::Notify(Rc::clone(owner), completion));
             }
             return;
         }
-        self.lanes[lane].in_flight -= 1;
+        self.rings[index].in_flight -= 1;
         if let State::Part(whole, number) = record.state {
             drop(self.records.remove(key));
             self.part_ended(whole, number, cqe.result, effects);
@@ -679,16 +679,16 @@ impl Driver {
         let tag = record.tag;
         match std::mem::replace(&mut record.state, State::Ended(result)) {
             State::Awaited(waker) => {
-                if tag != TAG_UNTOLD
+                if tag != TAG_IGNORED
                     && let Some(owner) = &record.owner
                     && owner.wants_completion(tag)
                 {
                     let completion =
-                        Completion { tag, result, buffer, is_last: true, owned: None, was_told: false };
-                    effects.push(Effect::Tell(Rc::clone(owner), completion));
+                        Completion { tag, result, buffer, is_last: true, owned: None, was_reported: false };
+                    effects.push(Effect::Notify(Rc::clone(owner), completion));
                 }
                 // To queue a task of this thread runs no foreign code, so it is safe under the borrow.
-                match waker.map(Wakee::wake_here) {
+                match waker.map(WakeTarget::wake_here) {
                     Some(Err(other)) => effects.push(Effect::Wake(other)),
                     Some(Ok(())) => self.has_woken = true,
                     None => {}
@@ -697,8 +697,8 @@ impl Driver {
             State::Detached => {
                 let owner = record.owner.take();
                 let Outcome { owned, .. } = self.take(key);
-                let mut effect = notice_of(owner, tag, result, owned, false);
-                if let Effect::Tell(_, completion) = &mut effect {
+                let mut effect = release_effect(owner, tag, result, owned, false);
+                if let Effect::Notify(_, completion) = &mut effect {
                     completion.buffer = buffer;
                 }
                 effects.push(effect);
@@ -724,11 +724,12 @@ impl Drop for Driver {
         if self.phase != Phase::Drained {
             // An open driver is dropped during a panic, or by a caller that did not drain it.
             let mut effects = Vec::new();
-            if self.drain(DRAIN_PATIENCE, &mut effects).is_err() {
+            if self.drain(DRAIN_TIMEOUT, &mut effects).is_err() {
                 return;
             }
         }
-        // SAFETY: nothing is under way, so the kernel touches none of what the records own; not used again.
+        // SAFETY: no operation is in flight, so the kernel touches no memory that the records own. They are not used
+        // again.
         unsafe { ManuallyDrop::drop(&mut self.records) };
     }
 }
@@ -738,10 +739,10 @@ impl RingState {
         self.arena.as_ref().expect("the ring must have receive buffers")
     }
 
-    /// Whether the ring has room for this many submissions now. The number of operations in flight does not matter: if
-    /// the completion queue is full, the kernel keeps further completions (`IORING_FEAT_NODROP`).
+    /// Whether the ring has free entries for this many submissions now. The number of operations in flight does not
+    /// matter: if the completion queue is full, the kernel keeps further completions (`IORING_FEAT_NODROP`).
     fn may_push(&self, chain_len: usize) -> bool {
-        self.ring.room() >= chain_len
+        self.ring.free_entries() >= chain_len
     }
 
     /// Whether no operation is in flight or waits for submission.
@@ -757,11 +758,11 @@ impl RingState {
 
     fn push(&mut self, sqe: Sqe) {
         self.counters.submissions += 1;
-        // SAFETY: what the operation points at is owned by its record (`Submission` was made of both), at addresses
-        // that are stable under moves, and a record gives it away after the last completion only; a driver that
-        // cannot wait for that never frees its records, see `Driver::drain`.
+        // SAFETY: the record owns the memory that the operation points at, because one `Submission` had both. Its
+        // addresses are stable under moves, and a record releases it only after the last completion. A driver that
+        // cannot wait for that never frees its records; see `Driver::drain`.
         let pushed = unsafe { self.ring.push(sqe) };
-        pushed.expect("the caller must check that the ring has room");
+        pushed.expect("the caller must check that the ring has a free entry");
     }
 }
 
@@ -771,7 +772,7 @@ fn unrecorded(op: Opcode) -> Sqe {
 }
 
 /// The tag of operations whose end the owner does not need to know.
-pub(crate) const TAG_UNTOLD: Tag = 0;
+pub(crate) const TAG_IGNORED: Tag = 0;
 /// User data from here on never is a key, as generations end below it.
 const USER_DATA_RESERVED: u64 = USER_DATA_SILENT;
 /// The maximum number of completions that one turn handles per ring.
@@ -781,4 +782,4 @@ const POSTED_PER_ENTER: u64 = 20;
 /// A turn takes about as many completions as it polls tasks. More would only wait in the receive buffers.
 const ENTERS_MAX: usize = 3;
 /// How long dropping a driver waits for its operations to end.
-const DRAIN_PATIENCE: Duration = Duration::from_secs(30);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -52,9 +52,9 @@ impl Owned {
     /// Like [`Self::into_filled`], for an operation that owns another value besides the buffer.
     pub(crate) fn into_filled_with<B: IoBufMut, T: 'static>(self) -> (B, T) {
         let filled = self.filled;
-        let (mut buf, beside): (B, T) = self.value.take();
+        let (mut buf, extra): (B, T) = self.value.take();
         set_filled(&mut buf, filled);
-        (buf, beside)
+        (buf, extra)
     }
 }
 

@@ -5,8 +5,8 @@ use std::mem::ManuallyDrop;
 use std::rc::Rc;
 
 use super::{
-    AwaitMode, Closed, Completion, CompletionHandler, Driver, Effect, Phase, RingCounters, RingId, RingState,
-    State, Submission, Supply, Tag,
+    AwaitMode, Closed, Completion, CompletionHandler, Driver, Effect, Phase, ProvidedBuffers, RingCounters,
+    RingId, RingState, State, Submission, Tag,
 };
 use crate::base::slots::Key;
 use crate::sys::ring::Ring;
@@ -26,13 +26,13 @@ impl Driver {
                 // The ring works without the registration, too.
                 let _ = ring.register_arena(arena);
             }
-            self.poll = Some(self.lanes.len());
+            self.poll = Some(self.rings.len());
             let (ring, backlog) = (ManuallyDrop::new(ring.into()), std::collections::VecDeque::new());
             let counters = RingCounters::default();
-            self.lanes.push(RingState {
+            self.rings.push(RingState {
                 ring,
                 arena: None,
-                supply: Supply::default(),
+                supply: ProvidedBuffers::default(),
                 backlog,
                 in_flight: 0,
                 counters,
@@ -47,7 +47,7 @@ impl Driver {
 
     /// Whether operations are in flight on the poll ring. Their completions arrive only when the device is polled.
     pub(crate) fn is_polling(&self) -> bool {
-        self.poll.is_some_and(|lane| self.lanes.get(lane).is_some_and(|lane| lane.in_flight > 0))
+        self.poll.is_some_and(|index| self.rings.get(index).is_some_and(|state| state.in_flight > 0))
     }
 
     /// Starts a read or write on the poll ring, split into parts of at most `part_bytes_max` bytes, all at once. The
@@ -61,13 +61,13 @@ impl Driver {
         part_bytes_max: u32,
         owner: Option<Rc<dyn CompletionHandler>>,
         tag: Tag,
-        attendance: AwaitMode,
+        await_mode: AwaitMode,
     ) -> Result<Key, Closed> {
         let total = prepared.transfer_bytes().expect("a polled operation must be a read or a write");
         if total <= part_bytes_max || self.poll.is_none() {
-            return self.start(RingId::Poll, prepared, owner, tag, attendance);
+            return self.start(RingId::Poll, prepared, owner, tag, await_mode);
         }
-        let whole = self.hold(RingId::Poll, prepared, part_bytes_max, owner, tag, attendance)?;
+        let whole = self.hold(RingId::Poll, prepared, part_bytes_max, owner, tag, await_mode)?;
         for number in 0..total.div_ceil(part_bytes_max) as usize {
             self.start_held(whole, number, None);
         }
@@ -81,9 +81,9 @@ impl Driver {
             return false;
         }
         self.counters.poll_refusals += 1;
-        let from = self.lane_of(RingId::Poll);
-        self.lanes[from].in_flight -= 1;
-        self.lanes[0].in_flight += 1;
+        let from = self.index_of(RingId::Poll);
+        self.rings[from].in_flight -= 1;
+        self.rings[0].in_flight += 1;
         let record =
             self.records.get_mut(key).expect("the caller must check that the operation has a record");
         record.ring = RingId::Main;
@@ -98,9 +98,9 @@ impl Driver {
                 buffer: None,
                 is_last: false,
                 owned: None,
-                was_told: false,
+                was_reported: false,
             };
-            effects.push(Effect::Tell(Rc::clone(owner), completion));
+            effects.push(Effect::Notify(Rc::clone(owner), completion));
         }
         true
     }

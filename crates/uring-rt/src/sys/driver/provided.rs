@@ -4,7 +4,7 @@ use super::{Driver, Phase, ProvidedBuffer, RingState};
 
 /// A ring uses its buffers in rotation, and each takes memory once it is used. So it gets them only as it needs them.
 #[derive(Default)]
-pub(super) struct Supply {
+pub(super) struct ProvidedBuffers {
     /// The buffers from this index on were never given to the ring.
     first_unused: u16,
     /// The number of buffers that the ring has.
@@ -28,22 +28,22 @@ impl RingState {
 impl Driver {
     /// Returns the handle of a buffer that a completion names.
     #[inline]
-    pub(super) fn picked(&mut self, lane: usize, buffer: u16) -> ProvidedBuffer {
+    pub(super) fn picked(&mut self, index: usize, buffer: u16) -> ProvidedBuffer {
         self.counters.buffers_picked += 1;
-        self.lanes[lane].supply.free -= 1;
-        self.lanes[lane].supply_buffers();
-        ProvidedBuffer { lane, buffer }
+        self.rings[index].supply.free -= 1;
+        self.rings[index].supply_buffers();
+        ProvidedBuffer { ring_index: index, buffer }
     }
 
     /// The number of buffers that the main ring has ever had.
     #[cfg(test)]
     pub(crate) fn receive_buffers_used(&self) -> u16 {
-        self.lanes[0].supply.first_unused
+        self.rings[0].supply.first_unused
     }
 
     /// The size of each receive buffer. Zero after the shutdown.
     pub(crate) fn receive_buffer_bytes(&self) -> usize {
-        self.lanes.first().map_or(0, |main| main.arena().buffer_bytes())
+        self.rings.first().map_or(0, |main| main.arena().buffer_bytes())
     }
 
     /// The contents of a buffer that a completion named.
@@ -52,8 +52,8 @@ impl Driver {
     ///
     /// If the driver was shut down, see [`Self::is_drained`].
     pub(crate) fn bytes_of<'a>(&'a self, buffer: &'a ProvidedBuffer) -> &'a [u8] {
-        // SAFETY: a `ProvidedBuffer` exists for each buffer that is not the ring's, and `give_back` consumes it.
-        unsafe { self.lanes[buffer.lane].arena().bytes(buffer.buffer) }
+        // SAFETY: a `ProvidedBuffer` exists for each buffer that the ring does not own, and `give_back` consumes it.
+        unsafe { self.rings[buffer.ring_index].arena().bytes(buffer.buffer) }
     }
 
     /// Returns a buffer to the ring.
@@ -61,11 +61,11 @@ impl Driver {
     pub(crate) fn give_back(&mut self, buffer: ProvidedBuffer) {
         if matches!(self.phase, Phase::Open | Phase::Draining) {
             self.counters.buffers_back += 1;
-            let lane = &mut self.lanes[buffer.lane];
-            let arena = lane.arena.as_ref().expect("the buffer must belong to a ring with receive buffers");
+            let state = &mut self.rings[buffer.ring_index];
+            let arena = state.arena.as_ref().expect("the buffer must belong to a ring with receive buffers");
             // SAFETY: `buffer` was the only handle to it, so only the ring touches it from here on.
-            unsafe { lane.ring.give_buffer(arena, buffer.buffer) };
-            lane.supply.free += 1;
+            unsafe { state.ring.give_buffer(arena, buffer.buffer) };
+            state.supply.free += 1;
         }
     }
 }

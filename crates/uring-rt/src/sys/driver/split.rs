@@ -6,7 +6,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use super::{
-    AwaitMode, Closed, CompletionHandler, Driver, Effect, Record, RingId, State, Submission, TAG_UNTOLD, Tag,
+    AwaitMode, Closed, CompletionHandler, Driver, Effect, Record, RingId, State, Submission, TAG_IGNORED, Tag,
 };
 use crate::base::slots::Key;
 use crate::io_scheduler::Charge;
@@ -39,13 +39,13 @@ impl Driver {
         part_bytes: u32,
         owner: Option<Rc<dyn CompletionHandler>>,
         tag: Tag,
-        attendance: AwaitMode,
+        await_mode: AwaitMode,
     ) -> Result<Key, Closed> {
         let total = prepared.transfer_bytes().expect("a split operation must be a read or a write");
-        let (whole, _) = self.record(ring, prepared, owner, tag, attendance)?;
+        let (whole, _) = self.record(ring, prepared, owner, tag, await_mode)?;
         // Only the parts count as in flight, on whichever ring they run.
-        let lane = self.lane_of(ring);
-        self.lanes[lane].in_flight -= 1;
+        let index = self.index_of(ring);
+        self.rings[index].in_flight -= 1;
         let left = total.div_ceil(part_bytes) as usize;
         let record = self.records.get_mut(whole).expect("the new operation must have a record");
         record.parts = Some(Box::new(SplitTransfer { part_bytes, results: vec![None; left], left }));
@@ -68,7 +68,7 @@ impl Driver {
             owned: Erased::new(()),
             fills: None,
             owner: None,
-            tag: TAG_UNTOLD,
+            tag: TAG_IGNORED,
             ring,
             op,
             result_before: None,
@@ -76,8 +76,8 @@ impl Driver {
             charge,
             state: State::Part(whole, number),
         });
-        let lane = self.lane_of(ring);
-        self.lanes[lane].in_flight += 1;
+        let index = self.index_of(ring);
+        self.rings[index].in_flight += 1;
         self.push(ring, &[Sqe { user_data: key.to_bits(), is_linked: false, op }]);
     }
 
@@ -147,15 +147,15 @@ mod tests {
         let write = Opcode::Write { fd: 0, from: std::ptr::null(), len: 10, offset: 0 };
         for op in [read, write] {
             assert_eq!(outcome(&op, &[4, 4, 2]), 10);
-            assert_eq!(outcome(&op, &[4, 1, 2]), 5, "what lies behind a gap is not counted");
+            assert_eq!(outcome(&op, &[4, 1, 2]), 5, "bytes after a gap are not counted");
             assert_eq!(outcome(&op, &[4, 0, 0]), 4, "the file ends there");
             assert_eq!(outcome(&op, &[-5, 4, 2]), -5);
         }
-        assert_eq!(outcome(&read, &[4, -5, 2]), 4, "what was read is good");
-        assert_eq!(outcome(&write, &[4, -5, 2]), -5, "nobody may take it for written");
+        assert_eq!(outcome(&read, &[4, -5, 2]), 4, "the bytes that were read are valid");
+        assert_eq!(outcome(&write, &[4, -5, 2]), -5, "the write must not count as complete");
         assert_eq!(outcome(&write, &[1, 4, -28]), -28);
         let given_up = -libc::ECANCELED;
-        assert_eq!(outcome(&write, &[4, -5, given_up]), -5, "what went wrong is told");
+        assert_eq!(outcome(&write, &[4, -5, given_up]), -5, "the first real error is returned");
         assert_eq!(outcome(&write, &[4, 4, given_up]), given_up);
     }
 }

@@ -98,7 +98,7 @@ impl Pages {
 impl Drop for Pages {
     fn drop(&mut self) {
         let (at, len) = self.mapping;
-        // SAFETY: mapped in `new`, and unmapped only here; whoever has addresses of it holds this value.
+        // SAFETY: mapped in `new`, and unmapped only here; each user of its addresses holds this value.
         let unmapped = unsafe { libc::munmap(at.as_ptr().cast(), len) };
         debug_assert_eq!(unmapped, 0, "unmapping a whole mapping must not fail");
     }

@@ -51,8 +51,8 @@ impl Arena {
     ///
     /// The buffer is not the ring's while the result is borrowed.
     pub(crate) unsafe fn bytes(&self, buffer: u16) -> &[u8] {
-        // SAFETY: the buffer is within the block, all of which is initialised. By the caller's promise, the kernel does
-        // not write to it.
+        // SAFETY: the buffer is within the block, all of which is initialised. By the caller's guarantee, the kernel
+        // does not write to it.
         unsafe { std::slice::from_raw_parts(self.address(buffer), self.buffer_bytes) }
     }
 }

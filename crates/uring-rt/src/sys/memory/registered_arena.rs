@@ -78,10 +78,10 @@ impl DmaArena {
         self.operations.get()
     }
 
-    /// Allocates a buffer of `len` bytes, if there is room. It contains the previous contents of its memory.
+    /// Allocates a buffer of `len` bytes, if the arena has space. It contains the previous contents of its memory.
     pub(crate) fn take(self: &Rc<Self>, len: usize) -> Option<DmaBuffer> {
         let block = self.blocks.borrow_mut().take(len)?;
-        Some(DmaBuffer(BufferHome::Arena { arena: Rc::clone(self), block: ManuallyDrop::new(block), len }))
+        Some(DmaBuffer(Backing::Arena { arena: Rc::clone(self), block: ManuallyDrop::new(block), len }))
     }
 
     /// The region in the form that the kernel needs to register it.
@@ -109,29 +109,29 @@ impl DmaArena {
 /// [`Runtime::alloc_dma`](crate::Runtime::alloc_dma) and [`UringStorage::alloc_dma`](crate::UringStorage::alloc_dma).
 ///
 /// The buffer comes from the shard's [arena](crate::RuntimeBuilder::dma_arena). If the arena is registered with the
-/// kernel, direct reads and writes with this buffer, or with slices of it, cost less CPU time. If the arena has no
-/// room, the buffer comes from the heap.
+/// kernel, direct reads and writes with this buffer, or with slices of it, cost less CPU time. If the arena is full,
+/// the buffer comes from the heap.
 ///
 /// The length of a buffer is fixed. A new buffer contains zeros, or data of an earlier buffer of this shard.
 ///
 /// Dropping a buffer frees it for reuse. If the future of a read or write is dropped, its buffer is freed when the
 /// kernel has finished with it.
-pub struct DmaBuffer(BufferHome);
+pub struct DmaBuffer(Backing);
 
-enum BufferHome {
+enum Backing {
     Arena { arena: Rc<DmaArena>, block: ManuallyDrop<Block>, len: usize },
-    Heap { buf: ManuallyDrop<AlignedBuf>, spares: Rc<Spares> },
+    Heap { buf: ManuallyDrop<AlignedBuf>, spares: Rc<SpareBuffers> },
 }
 
 /// Large heap buffers that are free for reuse with the same length and alignment. To allocate and clear a new one takes
 /// the system some time.
 #[derive(Debug, Default)]
-pub(crate) struct Spares {
+pub(crate) struct SpareBuffers {
     bufs: RefCell<Vec<AlignedBuf>>,
     bytes: Cell<usize>,
 }
 
-impl Spares {
+impl SpareBuffers {
     /// Returns a heap buffer that comes back here when it is dropped. It contains zeros or its previous data.
     pub(crate) fn take(self: &Rc<Self>, len: usize, alignment_bytes: usize) -> DmaBuffer {
         self.take_or(len, alignment_bytes, || Some(AlignedBuf::zeroed(len, alignment_bytes)))
@@ -159,13 +159,13 @@ impl Spares {
         let mut bufs = self.bufs.borrow_mut();
         let fits = |buf: &AlignedBuf| buf.len() == len && buf.alignment_bytes() == alignment_bytes;
         let buf = match bufs.iter().rposition(fits) {
-            Some(place) => {
+            Some(index) => {
                 self.bytes.set(self.bytes.get() - len);
-                bufs.swap_remove(place)
+                bufs.swap_remove(index)
             }
             None => make()?,
         };
-        Some(DmaBuffer(BufferHome::Heap { buf: ManuallyDrop::new(buf), spares: Rc::clone(self) }))
+        Some(DmaBuffer(Backing::Heap { buf: ManuallyDrop::new(buf), spares: Rc::clone(self) }))
     }
 
     fn give(&self, buf: AlignedBuf) {
@@ -180,16 +180,16 @@ impl Spares {
 impl DmaBuffer {
     /// Whether the buffer comes from the shard's arena, and not from the heap.
     pub fn is_in_arena(&self) -> bool {
-        matches!(self.0, BufferHome::Arena { .. })
+        matches!(self.0, Backing::Arena { .. })
     }
 
     fn start(&self) -> NonNull<u8> {
         match &self.0 {
-            BufferHome::Arena { arena, block, .. } => {
+            Backing::Arena { arena, block, .. } => {
                 let start = arena.pages.start().as_ptr().wrapping_add(block.start_bytes());
                 NonNull::new(start).expect("a buffer must not have the address 0")
             }
-            BufferHome::Heap { buf, .. } => {
+            Backing::Heap { buf, .. } => {
                 NonNull::new(buf.stable_ptr().cast_mut()).expect("a buffer must not have the address 0")
             }
         }
@@ -197,8 +197,8 @@ impl DmaBuffer {
 
     fn length(&self) -> usize {
         match &self.0 {
-            BufferHome::Arena { len, .. } => *len,
-            BufferHome::Heap { buf, .. } => buf.len(),
+            Backing::Arena { len, .. } => *len,
+            Backing::Heap { buf, .. } => buf.len(),
         }
     }
 }
@@ -206,12 +206,12 @@ impl DmaBuffer {
 impl Drop for DmaBuffer {
     fn drop(&mut self) {
         match &mut self.0 {
-            BufferHome::Arena { arena, block, .. } => {
+            Backing::Arena { arena, block, .. } => {
                 // SAFETY: taken once, as the value is dropped.
                 let block = unsafe { ManuallyDrop::take(block) };
                 arena.blocks.borrow_mut().give(block);
             }
-            BufferHome::Heap { buf, spares } => {
+            Backing::Heap { buf, spares } => {
                 // SAFETY: as above.
                 let buf = unsafe { ManuallyDrop::take(buf) };
                 spares.give(buf);
@@ -224,8 +224,8 @@ impl Deref for DmaBuffer {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        // SAFETY: the block is this value's alone, at least as long, and initialised since its pages were mapped, as a
-        // block of the heap is by `zeroed`.
+        // SAFETY: only this value owns the block, which has at least this many bytes. They were initialised when its
+        // pages were mapped, or by `zeroed` for a heap block.
         unsafe { std::slice::from_raw_parts(self.start().as_ptr(), self.length()) }
     }
 }
@@ -237,7 +237,7 @@ impl DerefMut for DmaBuffer {
     }
 }
 
-// SAFETY: a block stays where it is while its handle is moved, and is nobody else's until that is dropped; the arena
+// SAFETY: a block stays where it is while its handle is moved, and has no other owner until that is dropped; the arena
 // lives as long as its buffers, and its bytes are initialised.
 unsafe impl IoBuf for DmaBuffer {
     fn stable_ptr(&self) -> *const u8 {
@@ -253,8 +253,8 @@ unsafe impl IoBuf for DmaBuffer {
 unsafe impl IoBufMut for DmaBuffer {
     fn stable_mut_ptr(&mut self) -> *mut u8 {
         match &mut self.0 {
-            BufferHome::Arena { .. } => self.start().as_ptr(),
-            BufferHome::Heap { buf, .. } => buf.stable_mut_ptr(),
+            Backing::Arena { .. } => self.start().as_ptr(),
+            Backing::Heap { buf, .. } => buf.stable_mut_ptr(),
         }
     }
 
@@ -288,11 +288,11 @@ mod tests {
 
     use samestep_provider_traits::IoBuf;
 
-    use super::{DmaArena, HugePages, Spares};
+    use super::{DmaArena, HugePages, SpareBuffers};
 
     #[test]
     fn large_heap_buffers_are_reused() {
-        let spares = Rc::new(Spares::default());
+        let spares = Rc::new(SpareBuffers::default());
         let mut one = spares.take(1 << 20, 4096);
         one.fill(7);
         let at = one.stable_ptr();

@@ -25,10 +25,10 @@ struct Table {
 impl Erased {
     pub(crate) fn new<T: 'static>(value: T) -> Self {
         if const { is_inline::<T>() } {
-            Self::place(value, const { &Table { type_id: TypeId::of::<T>, drop: drop_words::<T> } })
+            Self::store(value, const { &Table { type_id: TypeId::of::<T>, drop: drop_words::<T> } })
         } else {
             let table = const { &Table { type_id: TypeId::of::<T>, drop: drop_words::<Box<T>> } };
-            Self::place(Box::new(value), table)
+            Self::store(Box::new(value), table)
         }
     }
 
@@ -51,7 +51,7 @@ impl Erased {
     }
 
     /// Stores `small`. `table` must have the functions of its type.
-    fn place<S>(small: S, table: &'static Table) -> Self {
+    fn store<S>(small: S, table: &'static Table) -> Self {
         assert!(is_inline::<S>(), "a value that is stored inline must be small");
         let mut words = MaybeUninit::<[usize; INLINE_WORDS]>::uninit();
         // SAFETY: `S` fits the words in size and alignment, by the assertion.
@@ -71,7 +71,7 @@ impl Drop for Erased {
 ///
 /// `words` holds an `S`, which is not used again.
 unsafe fn drop_words<S>(words: *mut usize) {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { words.cast::<S>().drop_in_place() };
 }
 

@@ -31,7 +31,7 @@ impl RingHandle {
     /// That of [`Ring::push`].
     #[inline]
     pub(crate) unsafe fn push(&mut self, sqe: Sqe) -> Result<(), Full> {
-        // SAFETY: the caller's promise.
+        // SAFETY: guaranteed by the caller.
         either!(self, ring => unsafe { ring.push(sqe) })
     }
 
@@ -41,8 +41,8 @@ impl RingHandle {
     }
 
     #[inline]
-    pub(crate) fn room(&self) -> usize {
-        either!(self, ring => ring.room())
+    pub(crate) fn free_entries(&self) -> usize {
+        either!(self, ring => ring.free_entries())
     }
 
     #[inline]

@@ -159,7 +159,7 @@ impl KernelRing {
     }
 
     /// Lets other threads wake this one by a ring message, if the kernel supports that.
-    pub(crate) fn reach_by(&mut self, remote: Arc<impl MessageSender + 'static>) -> Choice {
+    pub(crate) fn enable_message_wakes(&mut self, remote: Arc<impl MessageSender + 'static>) -> Choice {
         // Sends a trial message to this ring. It arrives as a completion that is ignored.
         if send_message(self.uring.as_raw_fd()).is_err() {
             return Choice::unused(Feature::RingMessage, "the kernel is older than 6.13");
@@ -214,9 +214,9 @@ impl KernelRing {
         if result == 1 { Ok(update.offset) } else { Err(io::Error::last_os_error()) }
     }
 
-    /// Submits, and waits for a completion for at most `patience`.
-    fn wait(&self, to_submit: u32, patience: Duration) -> io::Result<u32> {
-        let timespec = types::Timespec::from(patience.min(PATIENCE_MAX));
+    /// Submits, and waits for a completion for at most `timeout`.
+    fn wait(&self, to_submit: u32, timeout: Duration) -> io::Result<u32> {
+        let timespec = types::Timespec::from(timeout.min(TIMEOUT_MAX));
         let argument =
             WaitArgument { sigmask: 0, sigmask_bytes: 0, min_wait_us: 0, timespec: ptr::from_ref(&timespec) };
         self.call(to_submit, 1, ENTER_GETEVENTS, Some(&argument))
@@ -225,10 +225,10 @@ impl KernelRing {
     /// Waits for one short step, and then sleeps. valgrind runs one thread at a time, and does not switch to another
     /// one during `io_uring_enter`.
     #[cold]
-    fn wait_briefly(&self, to_submit: u32, patience: Option<Duration>) -> io::Result<u32> {
-        let step = patience.map_or(VALGRIND_STEP, |patience| patience.min(VALGRIND_STEP));
+    fn wait_briefly(&self, to_submit: u32, timeout: Option<Duration>) -> io::Result<u32> {
+        let step = timeout.map_or(VALGRIND_STEP, |timeout| timeout.min(VALGRIND_STEP));
         let entered = self.wait(to_submit, step);
-        if patience != Some(step) && !self.has_events() {
+        if timeout != Some(step) && !self.has_events() {
             #[expect(clippy::disallowed_methods, reason = "the shard is idle")]
             std::thread::sleep(VALGRIND_STEP / 4);
         }
@@ -256,7 +256,7 @@ impl KernelRing {
             (ptr::from_ref(argument), size_of::<WaitArgument>())
         });
         // SAFETY: the argument, if any, is a `struct io_uring_getevents_arg` that points at a timespec which lives
-        // until the call returns. What the submissions point at was promised to `push`.
+        // until the call returns. The caller of `push` guarantees the memory that the submissions point at.
         let result =
             unsafe { libc::syscall(libc::SYS_io_uring_enter, fd, to_submit, min_complete, flags, at, size) };
         u32::try_from(result).map_err(|_| io::Error::last_os_error())
@@ -288,13 +288,13 @@ impl Ring for KernelRing {
             }
             _ => entry_of(&sqe, fixed.is_some(), slot),
         };
-        // SAFETY: the caller's promise is what this asks for.
+        // SAFETY: the caller guarantees the same conditions.
         unsafe { self.uring.submission().push(&entry) }.map_err(|_| Full)?;
         self.pending += 1;
         Ok(())
     }
 
-    fn room(&self) -> usize {
+    fn free_entries(&self) -> usize {
         self.uring.params().sq_entries() as usize - self.pending
     }
 
@@ -304,15 +304,15 @@ impl Ring for KernelRing {
 
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
         let to_submit = u32::try_from(self.pending).expect("the number of submissions must fit 32 bits");
-        // The kernel keeps completions that did not fit. This enter moves them to the queue as far as there is room.
+        // The kernel keeps completions that did not fit. This enter moves them to the queue as far as they fit.
         self.overflows += u64::from(self.uring.submission().cq_overflow());
         // With a wait, the kernel would poll the device in a loop, and no task of this thread could run.
         let wait = if self.is_polled { Wait::No } else { wait };
         let entered = match wait {
             Wait::No => self.call(to_submit, 0, ENTER_GETEVENTS, None),
-            Wait::AtMost(patience) if self.is_under_valgrind => self.wait_briefly(to_submit, patience),
+            Wait::AtMost(timeout) if self.is_under_valgrind => self.wait_briefly(to_submit, timeout),
             Wait::AtMost(None) => self.call(to_submit, 1, ENTER_GETEVENTS, None),
-            Wait::AtMost(Some(patience)) => self.wait(to_submit, patience),
+            Wait::AtMost(Some(timeout)) => self.wait(to_submit, timeout),
         };
         self.pending = self.uring.submission().len();
         entered.map(|_| ())
@@ -376,15 +376,15 @@ impl Ring for KernelRing {
         Ok(registered)
     }
 
-    fn keep_file(&mut self, fd: RawFd) {
+    fn register_file(&mut self, fd: RawFd) {
         let Some(slot) = self.files.take(fd) else { return };
         if self.uring.submitter().register_files_update(slot.into(), &[fd]).is_err() {
-            self.files.give(fd);
+            self.files.release(fd);
         }
     }
 
-    fn forget_file(&mut self, fd: RawFd) {
-        if let Some(slot) = self.files.give(fd) {
+    fn unregister_file(&mut self, fd: RawFd) {
+        if let Some(slot) = self.files.release(fd) {
             // The slot is within the table and holds only this file, so this cannot fail.
             let emptied = self.uring.submitter().register_files_update(slot.into(), &[-1]);
             debug_assert!(emptied.is_ok(), "{emptied:?}");
@@ -611,7 +611,7 @@ const VALGRIND_STEP: Duration = Duration::from_millis(4);
 /// The maximum number of registered files per ring.
 const FILES_MAX: u16 = 256;
 /// The longest single wait. Callers that wait longer check the clock and wait again.
-const PATIENCE_MAX: Duration = Duration::from_secs(1 << 20);
+const TIMEOUT_MAX: Duration = Duration::from_secs(1 << 20);
 
 // Of `linux/io_uring.h`.
 const ENTER_GETEVENTS: u32 = 1 << 0;

@@ -17,25 +17,25 @@ use crate::sys::memory::receive_buffers::Arena;
 use crate::sys::ring::syscalls::{perform, perform_short, receive};
 use crate::sys::ring::{Cqe, FLAG_BUFFER, FLAG_MORE, FLAG_NOTIFICATION, Full, Ring, Wait};
 
-/// How badly a mock ring behaves.
+/// The faults that a mock ring injects.
 #[derive(Clone, Copy, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the faults are independent")]
-pub(crate) struct Adversary {
+pub(crate) struct Faults {
     pub(crate) seed: u64,
     /// Submissions that the ring takes before the next enter.
     pub(crate) entries: usize,
     /// Probability in 1/256 that an operation makes progress in one turn.
-    pub(crate) promptness: u8,
+    pub(crate) progress_rate: u8,
     /// Probability in 1/256 that a receive or send transfers less than it could.
-    pub(crate) shortness: u8,
+    pub(crate) short_socket_rate: u8,
     /// Probability in 1/256 that a read or write of a file transfers less than it could.
-    pub(crate) file_shortness: u8,
+    pub(crate) short_file_rate: u8,
     /// Probability in 1/256 that an enter fails with an error after which it can be repeated.
-    pub(crate) interruptions: u8,
+    pub(crate) enter_failure_rate: u8,
     /// Probability in 1/256 that a multishot operation ends, either after a result or with an error.
-    pub(crate) fatigue: u8,
+    pub(crate) multishot_end_rate: u8,
     /// Probability in 1/256 that a cancellation has no effect, so that the operation continues.
-    pub(crate) deafness: u8,
+    pub(crate) missed_cancel_rate: u8,
     /// Completions that fit into the queue. Others wait for the next enter, as when the kernel's queue overflows.
     pub(crate) completions: usize,
     /// Makes all operations of this name fail with this error number.
@@ -50,18 +50,18 @@ pub(crate) struct Adversary {
     pub(crate) has_direct_io: bool,
 }
 
-impl Adversary {
+impl Faults {
     /// The worst behavior with which all operations still end.
     pub(crate) fn new(seed: u64) -> Self {
         Self {
             seed,
             entries: 4,
-            promptness: 140,
-            shortness: 90,
-            file_shortness: 90,
-            interruptions: 60,
-            fatigue: 60,
-            deafness: 100,
+            progress_rate: 140,
+            short_socket_rate: 90,
+            short_file_rate: 90,
+            enter_failure_rate: 60,
+            multishot_end_rate: 60,
+            missed_cancel_rate: 100,
             completions: 3,
             failing: None,
             has_lost_completion: false,
@@ -83,11 +83,11 @@ pub(crate) enum Seen {
 
 /// The ring.
 pub(crate) struct MockRing {
-    adversary: Adversary,
+    faults: Faults,
     random: u64,
     queued: VecDeque<Sqe>,
     /// Chains in flight. The first operation of each is the next to run.
-    under_way: Vec<VecDeque<Sqe>>,
+    in_flight: Vec<VecDeque<Sqe>>,
     overflowed: VecDeque<Cqe>,
     overflows: u64,
     /// Registered files.
@@ -99,12 +99,12 @@ pub(crate) struct MockRing {
 }
 
 impl MockRing {
-    pub(crate) fn new(adversary: Adversary) -> Self {
+    pub(crate) fn new(faults: Faults) -> Self {
         Self {
-            adversary,
-            random: adversary.seed,
+            faults,
+            random: faults.seed,
             queued: VecDeque::new(),
-            under_way: Vec::new(),
+            in_flight: Vec::new(),
             overflowed: VecDeque::new(),
             overflows: 0,
             kept: BTreeSet::new(),
@@ -159,7 +159,7 @@ impl MockRing {
                             self.queued.pop_front().expect("a linked chain must be submitted in one call"),
                         );
                     }
-                    self.under_way.push(chain);
+                    self.in_flight.push(chain);
                 }
             }
         }
@@ -167,32 +167,32 @@ impl MockRing {
 
     /// Cancels operations. As with the kernel, this may have no effect: the operation then ends by itself.
     fn cancel(&mut self, is_meant: impl Fn(u64) -> bool) {
-        if self.adversary.is_stuck {
+        if self.faults.is_stuck {
             return;
         }
-        for chain in std::mem::take(&mut self.under_way) {
+        for chain in std::mem::take(&mut self.in_flight) {
             let is_first_meant = is_meant(chain[0].user_data);
-            if is_first_meant && !self.chance(self.adversary.deafness) {
+            if is_first_meant && !self.chance(self.faults.missed_cancel_rate) {
                 for sqe in &chain {
                     self.complete(sqe, -libc::ECANCELED, 0);
                 }
             } else {
-                self.under_way.push(chain);
+                self.in_flight.push(chain);
             }
         }
     }
 
     /// Lets some operations in flight make progress, in any order.
     fn progress(&mut self) {
-        let mut left = std::mem::take(&mut self.under_way);
+        let mut left = std::mem::take(&mut self.in_flight);
         while !left.is_empty() {
             let at = self.below(left.len());
             let chain = left.swap_remove(at);
-            let is_now = !self.adversary.is_stuck && self.chance(self.adversary.promptness);
+            let is_now = !self.faults.is_stuck && self.chance(self.faults.progress_rate);
             if is_now {
                 self.advance(chain);
             } else {
-                self.under_way.push(chain);
+                self.in_flight.push(chain);
             }
         }
     }
@@ -201,18 +201,18 @@ impl MockRing {
     fn advance(&mut self, mut chain: VecDeque<Sqe>) {
         let sqe = chain[0];
         let Some((result, flags)) = self.attempt(&sqe) else {
-            self.under_way.push(chain);
+            self.in_flight.push(chain);
             return;
         };
         self.complete(&sqe, result, flags);
         if flags & FLAG_MORE != 0 {
-            self.under_way.push(chain);
+            self.in_flight.push(chain);
             return;
         }
         chain.pop_front();
         if is_full_success(&sqe.op, result) {
             if !chain.is_empty() {
-                self.under_way.push(chain);
+                self.in_flight.push(chain);
             }
         } else {
             for sqe in &chain {
@@ -223,17 +223,18 @@ impl MockRing {
 
     /// Runs one step of an operation. Returns its result and flags, or `None` if it has to wait for a peer.
     fn attempt(&mut self, sqe: &Sqe) -> Option<(i32, u32)> {
-        match self.adversary.failing {
+        match self.faults.failing {
             Some((name, error)) if name == sqe.op.name() => return Some((-error, 0)),
             _ => {}
         }
         let is_file = matches!(sqe.op, Opcode::Read { .. } | Opcode::Write { .. });
-        let shortness = if is_file { self.adversary.file_shortness } else { self.adversary.shortness };
-        let bytes_max = if self.chance(shortness) { 1 + self.below(100) } else { usize::MAX };
+        let short_socket_rate =
+            if is_file { self.faults.short_file_rate } else { self.faults.short_socket_rate };
+        let bytes_max = if self.chance(short_socket_rate) { 1 + self.below(100) } else { usize::MAX };
         let bytes_max = u32::try_from(bytes_max).unwrap_or(u32::MAX);
         match sqe.op {
             Opcode::RecvMulti { fd, .. } => {
-                if self.chance(self.adversary.fatigue) {
+                if self.chance(self.faults.multishot_end_rate) {
                     let errors = [libc::ENOBUFS, libc::EINTR];
                     return Some((-errors[self.below(errors.len())], 0));
                 }
@@ -241,21 +242,21 @@ impl MockRing {
                     return Some((-libc::ENOBUFS, 0));
                 };
                 let to = std::ptr::with_exposed_provenance_mut(at);
-                // SAFETY: the buffer is the ring's until a completion names it.
+                // SAFETY: the ring owns the buffer until a completion names it.
                 let result = unsafe { receive(fd, to, len.min(bytes_max)) };
                 if !matches!(result, Some(1..)) {
                     self.buffers.push_front((buffer, at, len));
                     return result.map(|result| (result, 0));
                 }
-                let more = if self.chance(self.adversary.fatigue) { 0 } else { FLAG_MORE };
+                let more = if self.chance(self.faults.multishot_end_rate) { 0 } else { FLAG_MORE };
                 Some((result?, FLAG_BUFFER | more | u32::from(buffer) << 16))
             }
             Opcode::OpenAt { dir, path, flags, mode }
-                if flags & libc::O_DIRECT != 0 && !self.adversary.has_direct_io =>
+                if flags & libc::O_DIRECT != 0 && !self.faults.has_direct_io =>
             {
                 // The kernel creates the file before it checks for direct I/O, and truncates it afterwards.
                 let flags = flags & !(libc::O_DIRECT | libc::O_TRUNC);
-                // SAFETY: promised to `push`.
+                // SAFETY: guaranteed by the caller of `push`.
                 let fd = unsafe { perform(&Opcode::OpenAt { dir, path, flags, mode }) }?;
                 if fd < 0 {
                     return Some((fd, 0));
@@ -265,7 +266,7 @@ impl MockRing {
                 Some((-libc::EINVAL, 0))
             }
             op => {
-                // SAFETY: promised to `push`.
+                // SAFETY: guaranteed by the caller of `push`.
                 let result = unsafe { perform_short(&op, bytes_max) }?;
                 if let (Opcode::Fsync { fd, .. }, 0) = (op, result) {
                     (self.on_fsync)(fd);
@@ -286,9 +287,9 @@ impl MockRing {
         }
     }
 
-    /// Moves completions to the queue that is reaped, as far as there is room.
+    /// Moves completions to the queue that is reaped, as far as they fit.
     fn publish(&mut self) {
-        while self.done.len() < self.adversary.completions {
+        while self.done.len() < self.faults.completions {
             let Some(cqe) = self.overflowed.pop_front() else { return };
             self.done.push(cqe);
         }
@@ -297,7 +298,7 @@ impl MockRing {
 
 impl Ring for MockRing {
     unsafe fn push(&mut self, sqe: Sqe) -> Result<(), Full> {
-        if self.room() == 0 {
+        if self.free_entries() == 0 {
             return Err(Full);
         }
         if let Opcode::Close { fd } = sqe.op {
@@ -308,8 +309,8 @@ impl Ring for MockRing {
         Ok(())
     }
 
-    fn room(&self) -> usize {
-        self.adversary.entries - self.queued.len()
+    fn free_entries(&self) -> usize {
+        self.faults.entries - self.queued.len()
     }
 
     fn pending(&self) -> usize {
@@ -319,10 +320,10 @@ impl Ring for MockRing {
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
         self.seen.borrow_mut().push(Seen::Entered(self.queued.len(), wait != Wait::No));
         self.overflows += u64::from(!self.overflowed.is_empty());
-        if self.adversary.has_lost_completion {
+        if self.faults.has_lost_completion {
             return Err(io::Error::from_raw_os_error(libc::EBADR));
         }
-        if self.chance(self.adversary.interruptions) {
+        if self.chance(self.faults.enter_failure_rate) {
             let errors = [libc::EINTR, libc::EAGAIN, libc::EBUSY];
             let error = errors[self.below(errors.len())];
             self.publish();
@@ -331,15 +332,15 @@ impl Ring for MockRing {
         self.take_submissions();
         self.progress();
         self.publish();
-        let patience = match wait {
-            Wait::AtMost(Some(patience)) => patience.min(NAP),
+        let timeout = match wait {
+            Wait::AtMost(Some(timeout)) => timeout.min(NAP),
             Wait::AtMost(None) => NAP,
             Wait::No => return Ok(()),
         };
         if self.done.is_empty() {
             // A peer or a timer may need this time.
             #[expect(clippy::disallowed_methods, reason = "the mock ring waits in place of the kernel")]
-            std::thread::sleep(patience);
+            std::thread::sleep(timeout);
         }
         Ok(())
     }
@@ -353,7 +354,7 @@ impl Ring for MockRing {
     }
 
     fn can_truncate(&self) -> bool {
-        self.adversary.can_truncate
+        self.faults.can_truncate
     }
 
     fn overflows(&self) -> u64 {
@@ -369,11 +370,11 @@ impl Ring for MockRing {
         self.buffers.push_back((buffer, arena.address(buffer).expose_provenance(), len));
     }
 
-    fn keep_file(&mut self, fd: RawFd) {
+    fn register_file(&mut self, fd: RawFd) {
         assert!(self.kept.insert(fd), "descriptor {fd} was registered twice");
     }
 
-    fn forget_file(&mut self, fd: RawFd) {
+    fn unregister_file(&mut self, fd: RawFd) {
         self.kept.remove(&fd);
     }
 
@@ -383,9 +384,9 @@ impl Ring for MockRing {
 impl Drop for MockRing {
     fn drop(&mut self) {
         let is_idle =
-            self.under_way.is_empty() && self.queued.iter().all(|sqe| matches!(sqe.op, Opcode::CancelAll));
+            self.in_flight.is_empty() && self.queued.iter().all(|sqe| matches!(sqe.op, Opcode::CancelAll));
         if !std::thread::panicking() {
-            assert!(is_idle, "the ring was closed while operations were in flight: {:?}", self.under_way);
+            assert!(is_idle, "the ring was closed while operations were in flight: {:?}", self.in_flight);
         }
     }
 }

@@ -27,16 +27,16 @@ use crate::sys::ring::sqe::Sqe;
 
 /// A queue of submissions and a queue of completions.
 pub(crate) trait Ring {
-    /// Queues a submission, unless there is no room before the next [`Self::enter`].
+    /// Queues a submission, unless the ring is full until the next [`Self::enter`].
     ///
     /// # Safety
     ///
-    /// What the operation's addresses point at is valid, and touched by nobody else as the operation may touch
+    /// The memory at the operation's addresses is valid, and no other code accesses it as the operation may access
     /// it, until its last completion was reaped: the one that does not say that more follow.
     unsafe fn push(&mut self, sqe: Sqe) -> Result<(), Full>;
 
     /// The number of submissions that can be queued now.
-    fn room(&self) -> usize;
+    fn free_entries(&self) -> usize;
 
     /// The number of submissions that wait for [`Self::enter`].
     fn pending(&self) -> usize;
@@ -45,7 +45,7 @@ pub(crate) trait Ring {
     ///
     /// # Errors
     ///
-    /// Those of `io_uring_enter`. After a [harmless](is_harmless) error, reap completions and call again. Some
+    /// Those of `io_uring_enter`. After a [harmless](is_retryable) error, reap completions and call again. Some
     /// submissions may have been taken already.
     fn enter(&mut self, wait: Wait) -> io::Result<()>;
 
@@ -69,7 +69,7 @@ pub(crate) trait Ring {
     ///
     /// # Safety
     ///
-    /// The arena lives, and its buffers are touched by nobody else while they are the ring's, until the ring is
+    /// The arena lives, and no other code accesses its buffers while the ring owns them, until the ring is
     /// dropped and idle.
     unsafe fn give_arena(&mut self, _arena: &Arena) -> io::Result<()> {
         Ok(())
@@ -94,18 +94,18 @@ pub(crate) trait Ring {
         Err(io::ErrorKind::Unsupported.into())
     }
 
-    /// Registers a file if there is room, so that its reads and writes skip the lookup of the descriptor. The ring then
-    /// holds the file open until [`Self::forget_file`].
-    fn keep_file(&mut self, fd: RawFd) {
+    /// Registers a file if the file table has a free slot, so that its reads and writes skip the lookup of the
+    /// descriptor. The ring then holds the file open until [`Self::unregister_file`].
+    fn register_file(&mut self, fd: RawFd) {
         let _ = fd;
     }
 
-    /// Undoes [`Self::keep_file`]. Call it before the descriptor is closed. Operations in flight continue.
-    fn forget_file(&mut self, fd: RawFd) {
+    /// Undoes [`Self::register_file`]. Call it before the descriptor is closed. Operations in flight continue.
+    fn unregister_file(&mut self, fd: RawFd) {
         let _ = fd;
     }
 
-    /// Sets whether new events also signal the event counter that was given at set-up. Off while the thread is awake.
+    /// Sets whether new events also signal the eventfd that was given at set-up. Off while the thread is awake.
     fn signal_events(&mut self, are_signalled: bool);
 }
 
@@ -118,7 +118,7 @@ pub(crate) enum Registered {
     Each,
 }
 
-/// The ring has no room for another submission.
+/// The submission queue is full.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Full;
 
@@ -158,7 +158,7 @@ pub(crate) const fn picked_buffer(flags: u32) -> Option<u16> {
 }
 
 /// Whether the call was interrupted, has timed out, or needs completions to be reaped first.
-pub(crate) fn is_harmless(error: &io::Error) -> bool {
+pub(crate) fn is_retryable(error: &io::Error) -> bool {
     let number = error.raw_os_error();
     [libc::EINTR, libc::ETIME, libc::EBUSY, libc::EAGAIN].iter().any(|harmless| number == Some(*harmless))
 }

@@ -33,7 +33,7 @@ impl FileSlots {
     }
 
     /// Frees the slot of `fd`, and returns it if there was one.
-    pub(crate) fn give(&mut self, fd: RawFd) -> Option<u16> {
+    pub(crate) fn release(&mut self, fd: RawFd) -> Option<u16> {
         let slot = self.of(fd)?;
         self.slots[usize::try_from(fd).ok()?] = 0;
         self.free.push(slot);
@@ -64,7 +64,7 @@ mod tests {
         let mut slots = FileSlots::new(2);
         assert_eq!((slots.take(70), slots.take(3), slots.take(4)), (Some(0), Some(1), None));
         assert_eq!((slots.of(70), slots.of(3), slots.of(4), slots.of(-1)), (Some(0), Some(1), None, None));
-        assert_eq!((slots.give(70), slots.give(70), slots.of(70)), (Some(0), None, None));
+        assert_eq!((slots.release(70), slots.release(70), slots.of(70)), (Some(0), None, None));
         assert_eq!((slots.take(1 << 16), slots.take(5), slots.of(3)), (None, Some(0), Some(1)));
         assert_eq!((FileSlots::default().take(1), FileSlots::default().of(1)), (None, None));
     }

@@ -65,9 +65,9 @@ impl Address {
         Ok(this)
     }
 
-    /// An empty address with room for any family.
+    /// An empty address with space for any family.
     fn empty() -> Self {
-        // SAFETY: the type consists of integers, for which zero is a value.
+        // SAFETY: the type consists of integers, for which zero is a valid value.
         let storage: libc::sockaddr_storage = unsafe { std::mem::zeroed() };
         Self { storage, len: size::<libc::sockaddr_storage>() }
     }
@@ -107,14 +107,14 @@ impl Address {
     /// The path that the kernel wrote here, in an address of `len` bytes. `None` if the socket has no path, or if the
     /// address is of another family.
     fn path(&self, len: u32) -> Option<PathBuf> {
-        let behind_family = (len as usize).checked_sub(std::mem::offset_of!(libc::sockaddr_un, sun_path))?;
+        let path_len = (len as usize).checked_sub(std::mem::offset_of!(libc::sockaddr_un, sun_path))?;
         if i32::from(self.storage.ss_family) != libc::AF_UNIX {
             return None;
         }
         // SAFETY: the storage is large enough and aligned for it, and all its bytes are initialised.
         let raw = unsafe { ptr::from_ref(&self.storage).cast::<libc::sockaddr_un>().read() };
         let bytes: Vec<u8> = raw.sun_path.iter().map(|byte| byte.cast_unsigned()).collect();
-        let bytes = &bytes[..behind_family.min(UNIX_PATH_BYTES)];
+        let bytes = &bytes[..path_len.min(UNIX_PATH_BYTES)];
         let end = bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len());
         // An abstract name begins with a zero byte, and is not a path.
         (end > 0).then(|| PathBuf::from(OsStr::from_bytes(&bytes[..end])))
@@ -131,14 +131,14 @@ pub(crate) struct Message {
 
 impl Message {
     pub(crate) fn new() -> Box<Self> {
-        // SAFETY: the type consists of integers and pointers, for which zero is a value.
+        // SAFETY: the type consists of integers and pointers, for which zero is a valid value.
         let header: libc::msghdr = unsafe { std::mem::zeroed() };
         let vector = libc::iovec { iov_base: ptr::null_mut(), iov_len: 0 };
         Box::new(Self { header, vector, address: Address::empty() })
     }
 
-    /// Points the header at a buffer of `len` bytes, and at room for the sender's address.
-    pub(crate) fn point_at_room(&mut self, bytes: *mut u8, len: u32) -> *mut libc::msghdr {
+    /// Points the header at a buffer of `len` bytes, and at space for the sender's address.
+    pub(crate) fn point_at_buffer(&mut self, bytes: *mut u8, len: u32) -> *mut libc::msghdr {
         self.point_at(bytes, len, Some(Address::empty()))
     }
 
@@ -170,7 +170,7 @@ impl Message {
     }
 
     /// Whether the datagram was truncated, as it was longer than the buffer.
-    pub(crate) fn is_cut(&self) -> bool {
+    pub(crate) fn is_truncated(&self) -> bool {
         self.header.msg_flags & libc::MSG_TRUNC != 0
     }
 }

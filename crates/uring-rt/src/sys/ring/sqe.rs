@@ -61,7 +61,7 @@ pub(crate) enum Opcode {
     /// Ends when a descriptor is ready for one of these `poll` events. The result has the events. The kernel's ring
     /// also ends it for `POLLRDHUP`.
     Poll { fd: RawFd, events: i16 },
-    /// Reads the eight bytes of an event counter, which resets it.
+    /// Reads the eight bytes of an eventfd, which resets it.
     ReadEvent { fd: RawFd, to: *mut u64 },
     /// Opens a file, relative to a directory.
     OpenAt { dir: RawFd, path: *const libc::c_char, flags: i32, mode: u32 },
@@ -359,7 +359,7 @@ impl Submission {
         mut buf: B,
     ) -> Self {
         let len = clip(buf.bytes_total());
-        let header = message.point_at_room(buf.stable_mut_ptr(), len);
+        let header = message.point_at_buffer(buf.stable_mut_ptr(), len);
         let op = Opcode::RecvMsg { fd: fd.as_raw_fd(), header };
         Self { op, owned: Erased::new((buf, message)), fills: Some(len), charge: None }
     }
@@ -384,7 +384,7 @@ pub(crate) struct Stat {
 
 impl Default for Stat {
     fn default() -> Self {
-        // SAFETY: the type consists of integers, for which zero is a value.
+        // SAFETY: the type consists of integers, for which zero is a valid value.
         Self { raw: unsafe { std::mem::zeroed() } }
     }
 }
@@ -429,16 +429,16 @@ impl Stat {
         } else {
             SystemTime::UNIX_EPOCH.checked_add(seconds)
         };
-        let is_told = self.raw.stx_mask & kind != 0;
-        time_of_second.filter(|_| is_told)?.checked_add(Duration::from_nanos(u64::from(time.tv_nsec)))
+        let is_reported = self.raw.stx_mask & kind != 0;
+        time_of_second.filter(|_| is_reported)?.checked_add(Duration::from_nanos(u64::from(time.tv_nsec)))
     }
 
     /// Alignments of memory and of offsets for direct I/O. `None` if the file system does not report them (before Linux
     /// 6.1) or has no direct I/O.
     pub(crate) fn direct_alignment(&self) -> Option<(u32, u32)> {
-        let is_told = self.raw.stx_mask & libc::STATX_DIOALIGN != 0;
+        let is_reported = self.raw.stx_mask & libc::STATX_DIOALIGN != 0;
         let alignment = (self.raw.stx_dio_mem_align, self.raw.stx_dio_offset_align);
-        (is_told && alignment.0 > 0 && alignment.1 > 0).then_some(alignment)
+        (is_reported && alignment.0 > 0 && alignment.1 > 0).then_some(alignment)
     }
 
     /// The block size of the file system, in bytes.
@@ -452,7 +452,7 @@ impl Stat {
     }
 
     /// Whether the file system reports if it supports direct I/O.
-    pub(crate) fn tells_direct(&self) -> bool {
+    pub(crate) fn reports_direct_io(&self) -> bool {
         self.raw.stx_mask & libc::STATX_DIOALIGN != 0
     }
 }

@@ -9,9 +9,9 @@ use super::sqe::Opcode;
 ///
 /// # Safety
 ///
-/// What the addresses of `op` point at is valid, and touched by nobody else as the operation may touch it.
+/// The memory at the addresses of `op` is valid, and no other code accesses it as the operation may access it.
 pub(crate) unsafe fn perform(op: &Opcode) -> Option<i32> {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { perform_short(op, u32::MAX) }
 }
 
@@ -22,11 +22,11 @@ pub(crate) unsafe fn perform(op: &Opcode) -> Option<i32> {
 /// As for [`perform`].
 #[expect(
     clippy::multiple_unsafe_ops_per_block,
-    reason = "each match arm makes one C library call, and all rely on the caller's promise"
+    reason = "each match arm makes one C library call, and all rely on the caller's guarantee"
 )]
 pub(crate) unsafe fn perform_short(op: &Opcode, bytes_max: u32) -> Option<i32> {
     let cut = |len: u32| len.min(bytes_max) as usize;
-    // SAFETY: each call is given the addresses of the operation, valid by the caller's promise, with lengths that are
+    // SAFETY: each call is given the addresses of the operation, valid by the caller's guarantee, with lengths that are
     // the operation's or less.
     let result = unsafe {
         match *op {
@@ -84,9 +84,9 @@ pub(crate) unsafe fn perform_short(op: &Opcode, bytes_max: u32) -> Option<i32> {
 ///
 /// # Safety
 ///
-/// `to` points at `len` bytes that nobody else touches.
+/// `to` points at `len` bytes that no other code accesses.
 pub(crate) unsafe fn receive(fd: RawFd, to: *mut u8, len: u32) -> Option<i32> {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { perform(&Opcode::Recv { fd, to, len }) }
 }
 
@@ -104,10 +104,10 @@ fn connect(fd: RawFd, address: *const libc::sockaddr, len: u32) -> Option<i32> {
     let fd_flags = libc::O_NONBLOCK;
     // SAFETY: the call takes no address.
     let flags = unsafe { libc::fcntl(fd, libc::F_GETFL) };
-    // SAFETY: as above. Sockets of this crate are blocking, as the kernel's ring wants them; while a connection is
-    // being made this one must not be.
+    // SAFETY: as above. Sockets of this crate are blocking, as io_uring needs them. This one must be non-blocking while
+    // it connects.
     unsafe { libc::fcntl(fd, libc::F_SETFL, flags | fd_flags) };
-    // SAFETY: the caller of `perform` promises that the address is valid.
+    // SAFETY: the caller of `perform` guarantees that the address is valid.
     let result = call(|| unsafe { libc::connect(fd, address, len) } as isize);
     // SAFETY: as above.
     unsafe { libc::fcntl(fd, libc::F_SETFL, flags) };
@@ -151,7 +151,7 @@ mod tests {
 
     use super::is_ready;
 
-    /// Another thread sends signals while this one looks at an empty event counter. They interrupt one look in a few
+    /// Another thread sends signals while this one polls an empty eventfd. They interrupt one poll in a few
     /// hundred.
     #[test]
     fn a_signal_does_not_make_a_descriptor_ready() {
@@ -163,7 +163,7 @@ mod tests {
             scope.spawn(|| {
                 let (process, thread) = (process.as_raw_nonzero().get(), thread.as_raw_nonzero().get());
                 while !is_over.load(Ordering::Relaxed) {
-                    // SAFETY: numbers in, a number out. The signal has a handler.
+                    // SAFETY: the call takes no pointers. The signal has a handler.
                     let _ = unsafe { libc::syscall(libc::SYS_tgkill, process, thread, libc::SIGWINCH) };
                 }
             });

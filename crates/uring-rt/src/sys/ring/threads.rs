@@ -37,8 +37,8 @@ pub(crate) struct ThreadsRing {
 impl ThreadsRing {
     pub(crate) fn new() -> io::Result<Self> {
         let epoll = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-        let news = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
-        epoll::add(&epoll, &news, epoll::EventData::new_u64(NEWS), epoll::EventFlags::IN)?;
+        let completed = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?;
+        epoll::add(&epoll, &completed, epoll::EventData::new_u64(POOL_EVENT), epoll::EventFlags::IN)?;
         Ok(Self {
             queued: VecDeque::new(),
             waiting: BTreeMap::new(),
@@ -46,7 +46,7 @@ impl ThreadsRing {
             done: Vec::new(),
             buffers: VecDeque::new(),
             epoll,
-            pool: Arc::new(Pool { state: Mutex::default(), has_jobs: Condvar::new(), news }),
+            pool: Arc::new(Pool { state: Mutex::default(), has_jobs: Condvar::new(), completed }),
         })
     }
 
@@ -103,7 +103,7 @@ impl ThreadsRing {
         if let Opcode::RecvMulti { fd, bytes_max } = sqe.op {
             return self.receive_many(sqe, fd, bytes_max);
         }
-        // SAFETY: promised to `push`.
+        // SAFETY: guaranteed by the caller of `push`.
         let result = unsafe { perform(&sqe.op) };
         self.done.extend(result.map(|result| completion(sqe, result)));
         result.is_some()
@@ -116,7 +116,7 @@ impl ThreadsRing {
                 self.done.push(completion(sqe, -libc::ENOBUFS));
                 return true;
             };
-            // SAFETY: the buffer is the ring's until a completion names it.
+            // SAFETY: the ring owns the buffer until a completion names it.
             let result = unsafe { receive(fd, std::ptr::with_exposed_provenance_mut(at), len) };
             let Some(result) = result else { return false };
             let Ok(count @ 1..) = u32::try_from(result) else {
@@ -178,21 +178,21 @@ impl ThreadsRing {
         rearmed.expect("the socket must be registered with epoll");
     }
 
-    fn wait(&mut self, patience: Option<Duration>) -> io::Result<()> {
-        if patience != Some(Duration::ZERO) {
-            let patience = patience.map(|patience| Timespec {
-                tv_sec: i64::try_from(patience.as_secs()).unwrap_or(i64::MAX),
-                tv_nsec: i64::from(patience.subsec_nanos()),
+    fn wait(&mut self, timeout: Option<Duration>) -> io::Result<()> {
+        if timeout != Some(Duration::ZERO) {
+            let timeout = timeout.map(|timeout| Timespec {
+                tv_sec: i64::try_from(timeout.as_secs()).unwrap_or(i64::MAX),
+                tv_nsec: i64::from(timeout.subsec_nanos()),
             });
             // `poll` waits with nanosecond precision. Waiting on the epoll instance does so only since Linux 5.11.
             let mut instance = [PollFd::new(&self.epoll, PollFlags::IN)];
-            poll(&mut instance, patience.as_ref())?;
+            poll(&mut instance, timeout.as_ref())?;
         }
         let mut events = Vec::with_capacity(EVENTS_MAX);
         epoll::wait(&self.epoll, rustix::buffer::spare_capacity(&mut events), Some(&Timespec::default()))?;
         for event in events {
             let Ok(fd) = RawFd::try_from(event.data.u64()) else {
-                self.pool.take_news();
+                self.pool.clear_event();
                 continue;
             };
             self.end_waiting(fd, Self::attempt);
@@ -211,7 +211,7 @@ impl Ring for ThreadsRing {
         Ok(())
     }
 
-    fn room(&self) -> usize {
+    fn free_entries(&self) -> usize {
         usize::MAX
     }
 
@@ -223,14 +223,14 @@ impl Ring for ThreadsRing {
         self.dispatch()?;
         self.collect();
         // If jobs wait for a thread, check again soon.
-        let wait = match (wait, Pool::reinforce(&self.pool)) {
-            (Wait::AtMost(patience), Reinforced::LookAgain) => {
-                Wait::AtMost(Some(patience.map_or(STALL, |patience| patience.min(STALL))))
+        let wait = match (wait, Pool::grow_if_stalled(&self.pool)) {
+            (Wait::AtMost(timeout), Growth::CheckAgain) => {
+                Wait::AtMost(Some(timeout.map_or(STALL, |timeout| timeout.min(STALL))))
             }
             (wait, _) => wait,
         };
         match wait {
-            Wait::AtMost(patience) if self.done.is_empty() => self.wait(patience)?,
+            Wait::AtMost(timeout) if self.done.is_empty() => self.wait(timeout)?,
             // Check for ready sockets even if there are completions already.
             _ => self.wait(Some(Duration::ZERO))?,
         }
@@ -273,8 +273,8 @@ impl Drop for ThreadsRing {
 struct Pool {
     state: Mutex<State>,
     has_jobs: Condvar,
-    /// An event counter that is signalled when jobs have completed.
-    news: OwnedFd,
+    /// An eventfd that is signalled when jobs have completed.
+    completed: OwnedFd,
 }
 
 #[derive(Default)]
@@ -290,21 +290,21 @@ struct State {
 
 /// Whether jobs are waiting for a thread.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Reinforced {
+enum Growth {
     NotNeeded,
     /// Check again: if no thread has started a job within [`STALL`], another thread is created.
-    LookAgain,
+    CheckAgain,
 }
 
-// SAFETY: an operation holds addresses of what is valid until its completion, whichever thread does it, as it is for
-// the kernel; the threads of the pool are the kernel here.
+// SAFETY: the addresses of an operation stay valid until its completion, on any thread. The threads of the pool have
+// the role of the kernel.
 unsafe impl Send for Chain {}
 
 impl Pool {
     fn submit(this: &Arc<Self>, chain: Chain) {
         let mut state = this.lock();
         state.jobs.push(chain);
-        if state.idle < state.jobs.len() && state.threads < THREADS_USUAL {
+        if state.idle < state.jobs.len() && state.threads < THREADS_CORE {
             Self::add_thread(this, state);
         } else {
             drop(state);
@@ -314,11 +314,11 @@ impl Pool {
 
     /// Creates another thread if jobs have waited for [`STALL`]. All threads may be blocked forever, for example in
     /// opening pipes that have no other end. Or the system could not create a thread when the jobs arrived.
-    fn reinforce(this: &Arc<Self>) -> Reinforced {
+    fn grow_if_stalled(this: &Arc<Self>) -> Growth {
         let mut state = this.lock();
         if state.jobs.is_empty() {
             state.stalled_since = None;
-            return Reinforced::NotNeeded;
+            return Growth::NotNeeded;
         }
         let now = monotonic();
         let since = *state.stalled_since.get_or_insert(now);
@@ -328,10 +328,10 @@ impl Pool {
                 Self::add_thread(this, state);
             }
         }
-        Reinforced::LookAgain
+        Growth::CheckAgain
     }
 
-    /// Creates a thread. If the system refuses, [`Self::reinforce`] tries again later.
+    /// Creates a thread. If the system refuses, [`Self::grow_if_stalled`] tries again later.
     fn add_thread(this: &Arc<Self>, mut state: MutexGuard<'_, State>) {
         state.threads += 1;
         drop(state);
@@ -358,7 +358,7 @@ impl Pool {
                 let (guard, timeout) = waited.unwrap_or_else(PoisonError::into_inner);
                 state = guard;
                 state.idle -= 1;
-                if timeout.timed_out() && state.jobs.is_empty() && state.threads > THREADS_USUAL {
+                if timeout.timed_out() && state.jobs.is_empty() && state.threads > THREADS_CORE {
                     state.threads -= 1;
                     return;
                 }
@@ -370,14 +370,14 @@ impl Pool {
             state = self.lock();
             state.done.extend(done);
             // The counter does not overflow, so this neither blocks nor fails.
-            let _ = rustix::io::write(&self.news, &1_u64.to_ne_bytes());
+            let _ = rustix::io::write(&self.completed, &1_u64.to_ne_bytes());
         }
     }
 
-    fn take_news(&self) {
+    fn clear_event(&self) {
         let mut count = [0; 8];
         // An empty counter is fine, too.
-        let _ = rustix::io::read(self.news.as_fd(), &mut count);
+        let _ = rustix::io::read(self.completed.as_fd(), &mut count);
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -389,7 +389,7 @@ impl Chain {
     fn run(&self) -> Vec<Cqe> {
         let mut is_broken = false;
         let run = |sqe: &Sqe| {
-            // SAFETY: promised to `push`.
+            // SAFETY: guaranteed by the caller of `push`.
             let perform = || unsafe { perform(&sqe.op) }.unwrap_or(-libc::EAGAIN);
             let result = if is_broken { -libc::ECANCELED } else { perform() };
             is_broken |= !is_full_success(&sqe.op, result);
@@ -444,13 +444,13 @@ fn interest(list: &[Sqe]) -> epoll::EventFlags {
     list.iter().map(one).collect()
 }
 
-/// The epoll event of the pool's event counter.
-const NEWS: u64 = u64::MAX;
+/// The epoll event of the pool's eventfd.
+const POOL_EVENT: u64 = u64::MAX;
 /// Up to this number, threads are created as soon as there are jobs for them.
-const THREADS_USUAL: usize = 4;
+const THREADS_CORE: usize = 4;
 /// The maximum number of threads, including those created while others are blocked.
 const THREADS_MAX: usize = 256;
-/// How long a thread beyond `THREADS_USUAL` waits for a job before it ends.
+/// How long a thread beyond `THREADS_CORE` waits for a job before it ends.
 const IDLE_MAX: Duration = Duration::from_secs(10);
 /// How long jobs wait before another thread is made for them.
 const STALL: Duration = Duration::from_millis(10);

@@ -25,7 +25,7 @@ pub(super) struct Task<F: Future> {
     pub(super) body: UnsafeCell<Body<F>>,
 }
 
-/// Holds the future until the task is over, then the output as long as the state has `HAS_OUTPUT`.
+/// Holds the future until the task has finished, then the output as long as the state has `HAS_OUTPUT`.
 #[repr(C)]
 pub(super) union Body<F: Future> {
     future: ManuallyDrop<F>,
@@ -40,7 +40,7 @@ impl<F: Future> Body<F> {
 
 /// The functions and the layout of a task's type.
 pub(super) struct Table {
-    /// Polls the future. Returns ready if the task is over.
+    /// Polls the future. Returns ready if the task has finished.
     pub(super) poll: unsafe fn(NonNull<Header>) -> Poll<()>,
     /// Drops the future, and stores this error as the output.
     pub(super) end: unsafe fn(NonNull<Header>, JoinError),
@@ -64,12 +64,12 @@ impl Table {
 
 /// # Safety
 ///
-/// `task` is a `Task<F>` that is not over, on its thread, and outside of this call's caller nobody refers to its body:
+/// `task` is a `Task<F>` that has not finished, on its thread, and only the caller refers to its body:
 /// a task that is polled is in no queue, and `end` is not called while one is polled.
 unsafe fn poll<F: Future>(task: NonNull<Header>) -> Poll<()> {
     // SAFETY: the waker borrows the caller's reference, and is not dropped.
     let waker = ManuallyDrop::new(unsafe { Waker::from_raw(raw_waker(task)) });
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let future = unsafe { &mut *future_of::<F>(task) };
     // SAFETY: the future stays where it was written until it is dropped there.
     let future = unsafe { Pin::new_unchecked(future) };
@@ -78,7 +78,7 @@ unsafe fn poll<F: Future>(task: NonNull<Header>) -> Poll<()> {
         Ok(Poll::Ready(output)) => Ok(output),
         Err(payload) => Err(panicked(payload)),
     };
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { replace_future::<F>(task, output) };
     Poll::Ready(())
 }
@@ -87,20 +87,20 @@ unsafe fn poll<F: Future>(task: NonNull<Header>) -> Poll<()> {
 ///
 /// As for [`poll`].
 unsafe fn end<F: Future>(task: NonNull<Header>, error: JoinError) {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     unsafe { replace_future::<F>(task, Err(error)) };
 }
 
-/// Drops the future in place and stores the output there. If the drop panics, stores that panic instead. The task is
-/// over afterwards.
+/// Drops the future in place and stores the output there. If the drop panics, stores that panic instead. The task has
+/// finished afterwards.
 ///
 /// # Safety
 ///
 /// As for [`poll`].
 unsafe fn replace_future<F: Future>(task: NonNull<Header>, mut output: Result<F::Output, JoinError>) {
     if needs_drop::<F>() {
-        // SAFETY: the caller's promise; it is not used again, also if it panics in the middle, after which what is left
-        // of it is dropped as far as possible.
+        // SAFETY: guaranteed by the caller. The future is not used again, even if its drop panics; unwinding then drops
+        // its remaining fields.
         let dropped = catch_unwind(AssertUnwindSafe(|| unsafe { future_of::<F>(task).drop_in_place() }));
         if let Err(payload) = dropped {
             discard(std::mem::replace(&mut output, Err(panicked(payload))));
@@ -109,14 +109,14 @@ unsafe fn replace_future<F: Future>(task: NonNull<Header>, mut output: Result<F:
     // SAFETY: the caller has a reference.
     let state = unsafe { &task.as_ref().state };
     if state.get().has(State::DETACHED) {
-        state.set(state.get().with(State::OVER));
+        state.set(state.get().with(State::FINISHED));
         discard(output);
     } else {
         // SAFETY: the caller has a reference.
-        let place = unsafe { output_of::<F::Output>(task) };
-        // SAFETY: the future is gone, and the place is for one or the other.
-        unsafe { place.write(output) };
-        state.set(state.get().with(State::OVER).with(State::HAS_OUTPUT));
+        let slot = unsafe { output_of::<F::Output>(task) };
+        // SAFETY: the future is gone, and its slot holds either the future or the output.
+        unsafe { slot.write(output) };
+        state.set(state.get().with(State::FINISHED).with(State::HAS_OUTPUT));
     }
 }
 
@@ -134,9 +134,9 @@ pub(super) unsafe fn take_output<T>(task: NonNull<Header>) -> Option<Result<T, J
     }
     state.set(state.get().without(State::HAS_OUTPUT));
     // SAFETY: the caller has a reference.
-    let place = unsafe { output_of::<T>(task) };
+    let slot = unsafe { output_of::<T>(task) };
     // SAFETY: it was written there when the flag was set, and is read once.
-    Some(unsafe { place.read() })
+    Some(unsafe { slot.read() })
 }
 
 /// Drops an output that is not needed, and any panic that this causes.
@@ -158,7 +158,7 @@ fn future_of<F: Future>(task: NonNull<Header>) -> *mut F {
 ///
 /// The caller has a reference to the task.
 unsafe fn output_of<T>(task: NonNull<Header>) -> *mut Result<T, JoinError> {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let table = unsafe { task.as_ref() }.table;
     task.as_ptr().cast::<u8>().wrapping_add(table.body).cast()
 }
@@ -180,7 +180,7 @@ fn panicked(payload: Box<dyn Any + Send>) -> JoinError {
 /// No reference to the task is left.
 #[inline]
 pub(super) unsafe fn free(task: NonNull<Header>, blocks: Option<&TaskMemoryPool>) {
-    // SAFETY: the memory is there, and nobody else has it.
+    // SAFETY: the memory is allocated, and has no other owner.
     let header = unsafe { task.as_ref() };
     // There is nothing to drop. The future was dropped at the latest with the last local reference. The output was
     // dropped with its `JoinRef`, or at once if that was gone. The joiner was taken at the end, or dropped with the

@@ -34,7 +34,7 @@ impl ReadyList {
     #[inline]
     pub(crate) fn pop(&self) -> Option<TaskRef> {
         let first = self.first.get()?;
-        // SAFETY: the reference was the queue's, and this is the thread of all its tasks: neither is `Send`.
+        // SAFETY: the queue owned the reference, and this is the thread of all its tasks: neither is `Send`.
         let task = unsafe { TaskRef::from_raw(first) };
         let header = task.header();
         self.first.set(header.next_ready.take());
@@ -118,7 +118,7 @@ impl TaskRef {
             Some(_) => queue.last.get(),
         };
         if let Some(before) = before {
-            // SAFETY: what is in the queue has a reference that is the queue's.
+            // SAFETY: the queue owns a reference to each of its tasks.
             unsafe { before.as_ref() }.next_ready.set(Some(self.header));
         }
         queue.last.set(Some(self.header));
@@ -147,7 +147,7 @@ impl TaskRef {
             // SAFETY: it is in the set, which has a reference.
             unsafe { next.as_ref() }.link.set(Some(link));
         }
-        // SAFETY: the reference was the set's, and this is the thread of all its tasks: neither is `Send`.
+        // SAFETY: the set owned the reference, and this is the thread of all its tasks: neither is `Send`.
         Some(unsafe { Self::from_raw(self.header) })
     }
 }
@@ -169,7 +169,7 @@ impl std::fmt::Debug for ReadyList {
 
 /// Creates another reference to a task that is in a list.
 fn task_in_list(header: NonNull<Header>) -> TaskRef {
-    // SAFETY: that is in there, too, and so has a reference, which is not dropped here: only its clone is.
+    // SAFETY: that task is in the set too, so it has a reference. Only a clone of that reference is dropped here.
     TaskRef::clone(&ManuallyDrop::new(unsafe { TaskRef::from_raw(header) }))
 }
 
@@ -196,7 +196,7 @@ impl TaskSet {
         assert!(task.header().link.get().is_none(), "a task must be in only one set");
         let header = task.into_raw();
         let (link, next) = (NonNull::from(&*self.first), self.first.replace(Some(header)));
-        // SAFETY: what is in the set has a reference that is the set's.
+        // SAFETY: the set owns a reference to each of its tasks.
         let of = |header: NonNull<Header>| unsafe { &*header.as_ptr() };
         of(header).link.set(Some(link));
         of(header).next.set(next);

@@ -1,4 +1,4 @@
-//! Keeps the memory of tasks that are over, for new tasks.
+//! Keeps the memory of finished tasks, for new tasks.
 //!
 //! The pool has blocks of a few sizes. Each block comes from the global allocator and is freed there separately. So any
 //! thread can free a task, with or without a pool.
@@ -32,7 +32,7 @@ impl TaskMemoryPool {
         if let Some(size) = size_of_block(layout) {
             let free = &self.free[size];
             if let Some(block) = NonNull::new(free.get()) {
-                // SAFETY: what is in the list is a free block, whose link was written when it came there.
+                // SAFETY: each entry of the list is a free block, whose link was written when it was added.
                 free.set(unsafe { block.as_ref() }.next);
                 // Each block in the list is counted, so this does not wrap.
                 self.count.set(self.count.get().wrapping_sub(1));
@@ -53,12 +53,12 @@ impl TaskMemoryPool {
         match self.free.get(size.steps) {
             Some(free) if self.count.get() < COUNT_MAX => {
                 let block = block.cast::<Free>();
-                // SAFETY: the block is this list's now, at least as large as a link, and aligned for one.
+                // SAFETY: this list now owns the block, which is at least as large as a link, and aligned for one.
                 unsafe { block.write(Free { next: free.get() }) };
                 free.set(block.as_ptr());
                 self.count.set(self.count.get().wrapping_add(1));
             }
-            // SAFETY: the caller's promise.
+            // SAFETY: guaranteed by the caller.
             _ => unsafe { free(block, size) },
         }
     }
@@ -69,7 +69,7 @@ impl Drop for TaskMemoryPool {
         for (size, free) in self.free.iter().enumerate() {
             let mut next = NonNull::new(free.get());
             while let Some(block) = next {
-                // SAFETY: what is in the list is a free block, whose link was written when it came there.
+                // SAFETY: each entry of the list is a free block, whose link was written when it was added.
                 next = NonNull::new(unsafe { block.as_ref() }.next);
                 // SAFETY: it was allocated with this layout, and nothing refers to it any more.
                 unsafe { dealloc(block.as_ptr().cast(), layout_of_block(size)) };
@@ -93,7 +93,7 @@ fn allocate(layout: Layout) -> NonNull<u8> {
 /// The block came from [`TaskMemoryPool::take`] with the layout that this is the size of, and is not used again.
 #[cold]
 pub(super) unsafe fn free(block: NonNull<u8>, size: &Size) {
-    // SAFETY: the caller's promise; `allocate` computed the same layout.
+    // SAFETY: the caller's guarantee; `allocate` computed the same layout.
     unsafe { dealloc(block.as_ptr(), size.layout) };
 }
 

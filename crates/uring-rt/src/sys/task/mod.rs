@@ -34,7 +34,7 @@ use self::body::{Body, Table, Task};
 pub(crate) use self::lists::{ReadyList, TaskSet};
 use self::memory_pool::TaskMemoryPool;
 use self::name::Name;
-pub(crate) use self::waker::{ActivateQueue, CurrentGuard, Wakee, note_wait, woken_by};
+pub(crate) use self::waker::{ActivateQueue, CurrentGuard, WakeTarget, note_wait, woken_by};
 use self::waker::{raw_waker, schedule};
 use crate::base::wait_reason::WaitsOn;
 use crate::sys::task::flags::Flags;
@@ -76,7 +76,7 @@ pub(crate) struct Header {
     remote: *const Remote,
     /// The next task in the [`ReadyList`].
     next_ready: Cell<Option<NonNull<Header>>>,
-    joiner: UnsafeCell<Option<Wakee>>,
+    joiner: UnsafeCell<Option<WakeTarget>>,
     /// The next task in the [`TaskSet`], and the link that points at this one.
     next: Cell<Option<NonNull<Header>>>,
     link: Cell<Option<NonNull<lists::Link>>>,
@@ -107,7 +107,7 @@ impl State {
     /// The task is in its [`ReadyList`].
     const QUEUED: Self = Self(1);
     /// The future is dropped.
-    const OVER: Self = Self(2);
+    const FINISHED: Self = Self(2);
     /// The future is to be dropped.
     const ABORTED: Self = Self(4);
     /// The `JoinRef` is dropped, so the output is not needed.
@@ -169,12 +169,12 @@ where
 }
 
 impl TaskRef {
-    /// Polls the task once, unless it is over.
+    /// Polls the task once, unless it has finished.
     #[inline]
     pub(crate) fn run(&self) -> Run {
         let header = self.header();
         let state = header.state.get();
-        if state.has(State::OVER) {
+        if state.has(State::FINISHED) {
             return Run::WasOver;
         }
         if state.has(State::ABORTED) {
@@ -182,7 +182,7 @@ impl TaskRef {
             return Run::Ended;
         }
         header.polls.set(header.polls.get().wrapping_add(1));
-        // SAFETY: the table is that of the task's type, this is its thread, and it is not over.
+        // SAFETY: the table is that of the task's type, this is its thread, and it has not finished.
         match unsafe { (header.table.poll)(self.header) } {
             Poll::Pending => Run::Waits,
             Poll::Ready(()) => {
@@ -192,18 +192,18 @@ impl TaskRef {
         }
     }
 
-    /// Drops the future in place, unless the task is over. A join then returns `error`.
+    /// Drops the future in place, unless the task has finished. A join then returns `error`.
     pub(crate) fn end(&self, error: JoinError) {
-        if self.is_over() {
+        if self.is_finished() {
             return;
         }
-        // SAFETY: the table is that of the task's type, this is its thread, and it is not over. It is not being
+        // SAFETY: the table is that of the task's type, this is its thread, and it has not finished. It is not being
         // polled: that is done from `run`, whose callers do not call this.
         unsafe { (self.header().table.end)(self.header, error) };
         self.finish();
     }
 
-    /// Marks the task as over and wakes the task that joins it.
+    /// Marks the task as finished and wakes the task that joins it.
     fn finish(&self) {
         let header = self.header();
         header.flags.finish();
@@ -214,12 +214,12 @@ impl TaskRef {
         }
     }
 
-    pub(crate) fn is_over(&self) -> bool {
-        self.header().state.get().has(State::OVER)
+    pub(crate) fn is_finished(&self) -> bool {
+        self.header().state.get().has(State::FINISHED)
     }
 
     pub(crate) fn is_scheduled(&self) -> bool {
-        self.header().state.get().has(State::QUEUED) || self.header().flags.is_summoned()
+        self.header().state.get().has(State::QUEUED) || self.header().flags.is_notified()
     }
 
     pub(crate) fn queue(&self) -> &ReadyList {
@@ -260,13 +260,13 @@ impl TaskRef {
     pub(crate) fn waits_on(&self) -> WaitsOn {
         let note = self.header().note.get();
         let is_of_last_poll = note >> 8 == self.polls() & NOTED_POLLS;
-        if is_of_last_poll { WaitsOn::of_number((note & 0xff) as u8) } else { WaitsOn::Untold }
+        if is_of_last_poll { WaitsOn::of_number((note & 0xff) as u8) } else { WaitsOn::Unknown }
     }
 
     /// The address of the task that directly joins this one, if there is one.
     pub(crate) fn joiner(&self) -> Option<usize> {
         // SAFETY: this is the task's thread, and the other borrows end at once.
-        unsafe { &*self.header().joiner.get() }.as_ref().and_then(Wakee::task)
+        unsafe { &*self.header().joiner.get() }.as_ref().and_then(WakeTarget::task)
     }
 
     /// Whether both refer to the same task.
@@ -291,21 +291,21 @@ impl TaskRef {
         Self { header, on_one_thread: PhantomData }
     }
 
-    /// Takes a task from the remote queue, unless it is over.
+    /// Takes a task from the remote queue, unless it has finished.
     ///
     /// # Safety
     ///
     /// `task` was in the remote queue of this thread, and was just taken out.
     pub(super) unsafe fn from_remote(task: NonNull<Header>) -> Option<Self> {
-        // SAFETY: a reference of the queue's is counted.
+        // SAFETY: the queue's reference is counted.
         let header = unsafe { task.as_ref() };
-        header.flags.answer();
-        // A task that is not over has a local reference already: dropping the last one would have ended it.
-        let this = (!header.state.get().has(State::OVER)).then(|| {
+        header.flags.acknowledge();
+        // A task that has not finished has a local reference already: dropping the last one would have ended it.
+        let this = (!header.state.get().has(State::FINISHED)).then(|| {
             retain_local(header);
             Self { header: task, on_one_thread: PhantomData }
         });
-        // SAFETY: that was the queue's reference, and this is the one time it is let go.
+        // SAFETY: that was the queue's reference, and this is the only time it is released.
         unsafe { release(task) };
         this
     }
@@ -347,40 +347,41 @@ impl Drop for TaskRef {
     fn drop(&mut self) {
         let local = &self.header().local;
         match local.get() {
-            0 | 1 => self.let_go(),
+            0 | 1 => self.release_local(),
             count => local.set(count.wrapping_sub(1)),
         }
     }
 }
 
 impl TaskRef {
-    /// Sets `waker` as the only one to wake when the task is over. The caller has checked that it is not over yet.
+    /// Sets `waker` as the only one to wake when the task has finished. The caller has checked that it has not finished
+    /// yet.
     fn set_joiner(&self, waker: &Waker) {
-        let place = self.header().joiner.get();
+        let slot = self.header().joiner.get();
         // SAFETY: this is the task's thread, and no other borrow exists: that in `finish` has ended.
-        if let Some(joiner) = unsafe { &*place } {
+        if let Some(joiner) = unsafe { &*slot } {
             if joiner.will_wake(waker) {
                 return;
             }
             // SAFETY: as above.
-            let before = unsafe { (*place).take() };
+            let before = unsafe { (*slot).take() };
             // Dropped only after the borrow has ended: a foreign waker's drop may run any code.
             drop(before);
         }
-        let joiner = Wakee::of(waker);
-        if self.is_over() {
+        let joiner = WakeTarget::of(waker);
+        if self.is_finished() {
             // A foreign waker was cloned or dropped above, and that code ended the task.
             return joiner.wake();
         }
-        // SAFETY: as above. None is there: this is called for the one handle to the task.
-        unsafe { place.write(Some(joiner)) };
+        // SAFETY: as above. The slot is empty: this is called for the only handle to the task.
+        unsafe { slot.write(Some(joiner)) };
     }
 
     /// Drops the thread's last reference.
     #[inline(never)]
-    fn let_go(&self) {
+    fn release_local(&self) {
         let header = self.header();
-        if !self.is_over() {
+        if !self.is_finished() {
             // The task can no longer be scheduled, so a wake would have no effect.
             self.end(JoinError::Cancelled);
             if header.local.get() > 1 {
@@ -390,13 +391,13 @@ impl TaskRef {
             }
         }
         header.local.set(0);
-        // SAFETY: there is none of `local` left, so that nobody uses it again.
+        // SAFETY: no reference of `local` is left, so it is not used again.
         let queue = ManuallyDrop::into_inner(unsafe { ptr::read(&raw const header.queue) });
         if header.shared.is_last() {
             // SAFETY: that is the last reference, which is not used again.
             unsafe { body::free(self.header, Some(&queue.home().blocks)) };
         } else {
-            // SAFETY: there is none of `local` left, for which this one was.
+            // SAFETY: no reference of `local` is left, and this one was held for them.
             unsafe { release(self.header) };
         }
     }
@@ -412,7 +413,7 @@ impl<T> JoinRef<T> {
     /// Returns the output, once. Until it is there, `cx` is woken when the task ends.
     #[inline]
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<Result<T, JoinError>> {
-        if !self.task.is_over() {
+        if !self.task.is_finished() {
             self.task.set_joiner(cx.waker());
             return Poll::Pending;
         }
@@ -425,7 +426,7 @@ impl<T> JoinRef<T> {
 
     /// Cancels the task: its future is dropped the next time the task runs.
     pub(crate) fn abort(&self) {
-        if !self.is_over() {
+        if !self.is_finished() {
             let state = &self.task.header().state;
             state.set(state.get().with(State::ABORTED));
             // SAFETY: the reference is counted.
@@ -433,8 +434,8 @@ impl<T> JoinRef<T> {
         }
     }
 
-    pub(crate) fn is_over(&self) -> bool {
-        self.task.is_over()
+    pub(crate) fn is_finished(&self) -> bool {
+        self.task.is_finished()
     }
 }
 
@@ -444,7 +445,7 @@ impl<T> Drop for JoinRef<T> {
         let header = self.task.header();
         let state = header.state.get();
         header.state.set(state.with(State::DETACHED));
-        if state.has(State::OVER) {
+        if state.has(State::FINISHED) {
             // SAFETY: the task's output is a `T`, and this is its thread.
             if let Some(output) = unsafe { body::take_output::<T>(self.task.header) } {
                 body::discard(output);
@@ -460,14 +461,14 @@ impl<T> Drop for JoinRef<T> {
 fn retain_local(header: &Header) {
     match header.local.get().checked_add(1) {
         Some(count) => header.local.set(count),
-        None => too_many(),
+        None => abort_on_overflow(),
     }
 }
 
 /// Aborts, like `Arc`: references were leaked until the count overflowed, and to continue would free the task too
 /// early.
 #[cold]
-fn too_many() -> ! {
+fn abort_on_overflow() -> ! {
     std::process::abort()
 }
 
@@ -477,7 +478,7 @@ fn too_many() -> ! {
 ///
 /// A reference to the task is counted.
 unsafe fn retain(task: NonNull<Header>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let header = unsafe { task.as_ref() };
     if header.shared.retain() {
         // Until here it was kept by the task's thread: without any other waker, this is called during a poll, or by a
@@ -491,7 +492,7 @@ unsafe fn retain(task: NonNull<Header>) {
 ///
 /// One of the references in `shared` is not used after this.
 pub(super) unsafe fn release(task: NonNull<Header>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     if unsafe { task.as_ref() }.shared.release() {
         // SAFETY: that was the last reference.
         unsafe { body::free(task, None) };

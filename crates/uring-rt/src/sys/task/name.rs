@@ -9,7 +9,7 @@ impl Name {
     #[inline]
     pub(super) fn new(name: &str) -> Self {
         let name = name.as_bytes();
-        let name = if name.len() <= NAME_BYTES_MAX { name } else { cut(name) };
+        let name = if name.len() <= NAME_BYTES_MAX { name } else { truncate(name) };
         // Names are short: to load words that may overlap is cheaper than to call a copy function.
         let [mut one, mut two, mut three] = [0; 3];
         let len = name.len();
@@ -46,7 +46,7 @@ impl Name {
 
 /// Truncates a name at the last character boundary that fits.
 #[cold]
-fn cut(name: &[u8]) -> &[u8] {
+fn truncate(name: &[u8]) -> &[u8] {
     // Bytes that start with the bits 10 continue a character.
     let len = (0..=NAME_BYTES_MAX).rev().find(|at| name[*at] & 0xC0 != 0x80).unwrap_or(0);
     &name[..len]

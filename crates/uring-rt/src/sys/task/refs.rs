@@ -32,7 +32,7 @@ impl Refs {
     }
 
     /// Removes a reference. Returns true if it was the last: then the caller must free the memory.
-    #[must_use = "nobody else frees it"]
+    #[must_use = "no other reference frees it"]
     pub(crate) fn release(&self) -> bool {
         if self.0.fetch_sub(1, Ordering::Release) & !HAD_WAKERS > 1 {
             return false;

@@ -29,7 +29,7 @@ pub(crate) struct Remote {
     messages: AtomicU64,
 }
 
-// SAFETY: the stack is of counted references to tasks; other threads only put them there, and count.
+// SAFETY: the stack holds counted references to tasks. Other threads only push and count them.
 unsafe impl Send for Remote {}
 // SAFETY: as above; all else is atomic or never changes.
 unsafe impl Sync for Remote {}
@@ -52,10 +52,10 @@ impl Remote {
     ///
     /// The reference is counted and the stack's from here on; the task is in no stack.
     pub(crate) unsafe fn push(&self, task: NonNull<Header>) {
-        // SAFETY: the caller's promise; the reference keeps it alive.
+        // SAFETY: the caller's guarantee; the reference keeps it alive.
         match unsafe { self.woken.push(task) } {
             Ok(()) => self.notify(),
-            // SAFETY: the reference was to be the stack's, and is nobody else's.
+            // SAFETY: the reference was meant for the stack, and has no other owner.
             Err(task) => unsafe { release(task) },
         }
     }
@@ -77,8 +77,8 @@ impl Remote {
     }
 
     /// Announces that the shard is about to sleep. The shard must check all its queues once more before it does.
-    pub(crate) fn fall_asleep(&self) {
-        self.sleeper.fall_asleep();
+    pub(crate) fn prepare_sleep(&self) {
+        self.sleeper.prepare_sleep();
     }
 
     pub(crate) fn awake(&self) {
@@ -109,7 +109,7 @@ impl Remote {
         self.messages.load(Ordering::Relaxed)
     }
 
-    /// How often the shard was woken, by a message or by the event counter.
+    /// How often the shard was woken, by a message or by the eventfd.
     pub(crate) fn rings(&self) -> u64 {
         self.rings.load(Ordering::Relaxed)
     }

@@ -82,7 +82,7 @@ fn output_of_a_detached_task_is_dropped() {
     let (taken, mut join, drops) = task(ready);
     assert_eq!(taken.run(), Run::Ended);
     let Poll::Ready(output) = join.poll(&mut Context::from_waker(Waker::noop())) else {
-        panic!("the task is over")
+        panic!("the task has finished")
     };
     drop((taken, join));
     assert_eq!(drops.get(), 0, "it was taken");

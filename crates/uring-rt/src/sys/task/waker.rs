@@ -11,20 +11,20 @@ use super::{Header, NOTED_POLLS, ReadyList, State, TaskHome, TaskRef, release, r
 use crate::sys::task::remote::Remote;
 
 /// A target to wake: a task of this thread, whose references need no atomic operations, or any other waker.
-pub(crate) enum Wakee {
+pub(crate) enum WakeTarget {
     Local(TaskRef),
     Any(Waker),
 }
 
-impl Wakee {
+impl WakeTarget {
     /// Creates a target that wakes the same task as `waker`.
     #[inline]
     pub(crate) fn of(waker: &Waker) -> Self {
         if let Some(task) = task_of(waker) {
             // SAFETY: the waker has a reference.
             let header = unsafe { task.as_ref() };
-            // A task that is over may have no local references left, and new ones must not be created.
-            if is_here(header) && !header.state.get().has(State::OVER) {
+            // A task that has finished may have no local references left, and new ones must not be created.
+            if is_here(header) && !header.state.get().has(State::FINISHED) {
                 retain_local(header);
                 // SAFETY: the reference was just counted, and this is the task's thread.
                 return Self::Local(unsafe { TaskRef::from_raw(task) });
@@ -49,13 +49,13 @@ impl Wakee {
     }
 
     /// Puts a task of this thread into its queue, which runs no user code. Any other target is returned. So is a task
-    /// that is over, as this may be its last reference.
+    /// that has finished, as this may be its last reference.
     #[inline]
     pub(crate) fn wake_here(self) -> Result<(), Self> {
         let here = CURRENT.get();
         match self {
             Self::Local(task)
-                if here.remote == task.header().remote && !task.header().state.get().has(VAIN) =>
+                if here.remote == task.header().remote && !task.header().state.get().has(WAKE_IGNORED) =>
             {
                 enqueue(task, here);
                 Ok(())
@@ -68,7 +68,7 @@ impl Wakee {
     pub(crate) fn wake(self) {
         match self {
             Self::Local(task) => {
-                if task.header().state.get().has(VAIN) {
+                if task.header().state.get().has(WAKE_IGNORED) {
                     return;
                 }
                 let here = CURRENT.get();
@@ -111,26 +111,26 @@ fn is_here(header: &Header) -> bool {
     CURRENT.get().remote == header.remote
 }
 
-/// Puts a task into its queue, unless it is queued already or over.
+/// Puts a task into its queue, unless it is queued already or finished.
 ///
 /// # Safety
 ///
 /// The caller has a reference to the task, which may be a waker's, and keeps it until this returns.
 pub(super) unsafe fn schedule(task: NonNull<Header>) {
-    // SAFETY: the caller's promise.
+    // SAFETY: guaranteed by the caller.
     let header = unsafe { task.as_ref() };
     let here = CURRENT.get();
     if here.remote == header.remote {
-        if header.state.get().has(VAIN) {
+        if header.state.get().has(WAKE_IGNORED) {
             return;
         }
         retain_local(header);
-        // SAFETY: the reference was just counted, and this is the task's thread, as its home is current here.
+        // SAFETY: the reference was just counted, and this is the task's thread, as its `TaskHome` is current here.
         enqueue(unsafe { TaskRef::from_raw(task) }, here);
         return;
     }
-    // SAFETY: the caller's promise.
-    unsafe { summon(task) };
+    // SAFETY: guaranteed by the caller.
+    unsafe { notify(task) };
 }
 
 /// Puts a task of this thread into its queue.
@@ -145,21 +145,21 @@ fn enqueue(task: TaskRef, here: Current) {
     }
 }
 
-/// Puts a task into the remote queue, unless it is there already or over.
+/// Puts a task into the remote queue, unless it is there already or finished.
 ///
 /// # Safety
 ///
 /// As for [`schedule`].
 #[cold]
-unsafe fn summon(task: NonNull<Header>) {
-    // SAFETY: the caller's promise.
+unsafe fn notify(task: NonNull<Header>) {
+    // SAFETY: guaranteed by the caller.
     let header = unsafe { task.as_ref() };
-    if !header.flags.summon() {
+    if !header.flags.notify() {
         return;
     }
     // SAFETY: the reference becomes the remote queue's, and keeps the queue.
     unsafe { retain(task) };
-    // SAFETY: the task keeps it, and the caller's reference the task, also if that ends meanwhile.
+    // SAFETY: the task keeps it alive. The caller's reference keeps the task alive, even if the task ends meanwhile.
     let remote = unsafe { &*header.remote };
     // SAFETY: the reference was just counted; the flag that was just set is cleared after it was taken out, so it is in
     // no stack.
@@ -256,4 +256,4 @@ thread_local! {
 static VTABLE: RawWakerVTable = RawWakerVTable::new(waker_clone, waker_wake, waker_wake_by_ref, waker_drop);
 
 /// States in which a wake has no effect.
-const VAIN: State = State::QUEUED.with(State::OVER);
+const WAKE_IGNORED: State = State::QUEUED.with(State::FINISHED);

@@ -4,21 +4,21 @@ use std::task::Waker;
 
 use crate::base::atomics::{AtomicBool, Mutex, Ordering, fence, fence_after_swap, lock};
 
-/// Wakes a waiting task. To wait, call [`await_ring`](Self::await_ring), check the queue once more, and only then wait.
+/// Wakes a waiting task. To wait, call [`register`](Self::register), check the queue once more, and only then wait.
 /// The other end publishes its change and then calls [`ring`](Self::ring).
 #[derive(Debug)]
-pub(crate) struct DoorBell {
+pub(crate) struct Doorbell {
     is_awaited: AtomicBool,
     waker: Mutex<Option<Waker>>,
 }
 
-impl DoorBell {
+impl Doorbell {
     pub(crate) fn new() -> Self {
         Self { is_awaited: AtomicBool::new(false), waker: Mutex::new(None) }
     }
 
     /// Announces that a task is about to wait.
-    pub(crate) fn await_ring(&self, waker: &Waker) {
+    pub(crate) fn register(&self, waker: &Waker) {
         let before = lock(&self.waker).replace(waker.clone());
         drop(before);
         self.is_awaited.swap(true, Ordering::AcqRel);

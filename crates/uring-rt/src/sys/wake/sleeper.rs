@@ -5,7 +5,7 @@ use crate::base::atomics::{AtomicBool, Ordering, fence, fence_after_swap};
 
 /// Whether a thread sleeps, or is about to.
 ///
-/// The sleeper calls [`fall_asleep`](Self::fall_asleep), checks for work once more, sleeps, and calls
+/// The sleeper calls [`prepare_sleep`](Self::prepare_sleep), checks for work once more, sleeps, and calls
 /// [`awake`](Self::awake). Other threads publish their work and call [`claim`](Self::claim), and wake the sleeper if
 /// that returns true. As in Dekker's algorithm, either the sleeper sees the work, or the other thread sees that it
 /// sleeps.
@@ -20,7 +20,7 @@ impl Sleeper {
         Self(AtomicBool::new(false))
     }
 
-    pub(crate) fn fall_asleep(&self) {
+    pub(crate) fn prepare_sleep(&self) {
         self.0.swap(true, Ordering::AcqRel);
         fence_after_swap();
     }

@@ -1,13 +1,13 @@
 //! A bounded queue between one producer thread and one consumer thread (L. Lamport, 1983).
 //!
 //! Each side remembers the other's position, and reads it again only when the queue seems full or empty. Each position
-//! shares a cache line with the bell for the task that waits for it to advance, as both are read together.
+//! shares a cache line with the doorbell for the task that waits for it to advance, as both are read together.
 
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 use std::task::Waker;
 
-use super::doorbell::DoorBell;
+use super::doorbell::Doorbell;
 use crate::base::atomics::{AtomicBool, AtomicUsize, Ordering, UnsafeCell};
 
 /// The end that adds values.
@@ -46,10 +46,10 @@ struct Position {
     /// Wraps around.
     count: AtomicUsize,
     /// Rung after `count` has advanced.
-    bell: DoorBell,
+    bell: Doorbell,
 }
 
-// SAFETY: a value is in the queue, where nobody touches it, or was moved out: it goes from one thread to the other.
+// SAFETY: a value is in the queue, where nothing accesses it, or was moved out: it goes from one thread to the other.
 unsafe impl<T: Send> Send for Queue<T> {}
 // SAFETY: each cell is touched by the producer or by the consumer, as `head` and `tail` say, and never by both; there
 // is one of each, and their methods take them exclusively.
@@ -73,7 +73,7 @@ impl<T> Producer<T> {
                 return Err(value);
             }
         }
-        // SAFETY: the cell is not between head and tail, so it is the producer's, and holds no value.
+        // SAFETY: the cell is not between head and tail, so the producer owns it, and it holds no value.
         self.queue.cell(self.tail).with_mut(|cell| unsafe { cell.cast::<T>().write(value) });
         self.tail = self.tail.wrapping_add(1);
         self.queue.tail.count.store(self.tail, Ordering::Release);
@@ -85,9 +85,9 @@ impl<T> Producer<T> {
         self.queue.tail.bell.ring();
     }
 
-    /// Registers `waker` to be woken when there is room. Check the queue once more after this call.
-    pub(crate) fn await_room(&self, waker: &Waker) {
-        self.queue.head.bell.await_ring(waker);
+    /// Registers `waker` to be woken when there is capacity. Check the queue once more after this call.
+    pub(crate) fn await_capacity(&self, waker: &Waker) {
+        self.queue.head.bell.register(waker);
     }
 
     /// Closes the queue, and wakes the task that waits at the other end.
@@ -108,8 +108,8 @@ impl<T> Consumer<T> {
         if self.is_empty() {
             return None;
         }
-        // SAFETY: the cell is between head and tail, so it is the consumer's, and holds a value, which is moved out
-        // once, as the head goes on.
+        // SAFETY: the cell is between head and tail, so the consumer owns it. It holds a value, which is moved out only
+        // once, because the head advances.
         let value = self.queue.cell(self.head).with_mut(|cell| unsafe { cell.cast::<T>().read() });
         self.head = self.head.wrapping_add(1);
         self.queue.head.count.store(self.head, Ordering::Release);
@@ -124,14 +124,14 @@ impl<T> Consumer<T> {
         self.head == self.tail_seen
     }
 
-    /// Wakes the task that waits for room. Call this after removing a value.
+    /// Wakes the task that waits for capacity. Call this after removing a value.
     pub(crate) fn ring(&self) {
         self.queue.head.bell.ring();
     }
 
     /// Registers `waker` to be woken when there is a value. Check the queue once more after this call.
     pub(crate) fn await_value(&self, waker: &Waker) {
-        self.queue.tail.bell.await_ring(waker);
+        self.queue.tail.bell.register(waker);
     }
 
     /// Closes the queue, and wakes the task that waits at the other end.
@@ -149,7 +149,7 @@ impl<T> Consumer<T> {
 
 impl Position {
     fn new() -> Self {
-        Self { count: AtomicUsize::new(0), bell: DoorBell::new() }
+        Self { count: AtomicUsize::new(0), bell: Doorbell::new() }
     }
 }
 
@@ -172,7 +172,7 @@ impl<T> Drop for Queue<T> {
         let (mut head, tail) =
             (self.head.count.load(Ordering::Relaxed), self.tail.count.load(Ordering::Relaxed));
         while head != tail {
-            // SAFETY: between head and tail there are values, and nobody else has the queue.
+            // SAFETY: between head and tail there are values, and the queue has no other owner.
             self.cell(head).with_mut(|cell| unsafe { cell.cast::<T>().drop_in_place() });
             head = head.wrapping_add(1);
         }

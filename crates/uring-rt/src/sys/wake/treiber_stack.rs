@@ -50,12 +50,12 @@ impl<N: Node> Stack<N> {
 
     /// Takes all nodes, in the order in which they were pushed.
     pub(crate) fn take(&self, each: impl FnMut(NonNull<N>)) {
-        unstack(self.top.swap(ptr::null_mut(), Ordering::Acquire), each);
+        drain_in_order(self.top.swap(ptr::null_mut(), Ordering::Acquire), each);
     }
 
     /// Takes all nodes and closes the stack: later pushes are refused.
     pub(crate) fn close(&self, each: impl FnMut(NonNull<N>)) {
-        unstack(self.top.swap(closed(), Ordering::Acquire), each);
+        drain_in_order(self.top.swap(closed(), Ordering::Acquire), each);
     }
 }
 
@@ -65,7 +65,7 @@ impl<N> std::fmt::Debug for Stack<N> {
     }
 }
 
-fn unstack<N: Node>(top: *mut N, mut each: impl FnMut(NonNull<N>)) {
+fn drain_in_order<N: Node>(top: *mut N, mut each: impl FnMut(NonNull<N>)) {
     if top == closed() {
         return;
     }
@@ -73,8 +73,8 @@ fn unstack<N: Node>(top: *mut N, mut each: impl FnMut(NonNull<N>)) {
     let mut turned: *mut N = ptr::null_mut();
     let mut next = NonNull::new(top);
     while let Some(node) = next {
-        // SAFETY: whoever pushed it promised that it lives, and it was taken out with all others, so the links are
-        // this thread's.
+        // SAFETY: the caller of `push` guarantees that it lives, and it was taken out with all others, so this thread
+        // owns the links.
         let link = unsafe { node.as_ref() }.link();
         next = NonNull::new(link.load(Ordering::Relaxed));
         link.store(turned, Ordering::Relaxed);
@@ -82,7 +82,7 @@ fn unstack<N: Node>(top: *mut N, mut each: impl FnMut(NonNull<N>)) {
     }
     let mut next = NonNull::new(turned);
     while let Some(node) = next {
-        // SAFETY: as above; `each` is not given it yet.
+        // SAFETY: as above; it was not yet passed to `each`.
         next = NonNull::new(unsafe { node.as_ref() }.link().load(Ordering::Relaxed));
         each(node);
     }

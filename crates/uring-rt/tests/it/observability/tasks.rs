@@ -25,7 +25,7 @@ fn waits_for(tasks: &TaskList, name: &str) -> Vec<String> {
 }
 
 /// Spawns a task that waits for `future`, and returns its wait reasons.
-async fn told<F: Future + 'static>(
+async fn wait_reasons<F: Future + 'static>(
     world: &UringProviders,
     tasks: &impl Fn() -> TaskList,
     future: F,
@@ -37,10 +37,10 @@ async fn told<F: Future + 'static>(
     for _ in 0..3 {
         world.task().yield_now().await;
     }
-    let told = waits_for(&tasks(), "waits");
+    let reasons = waits_for(&tasks(), "waits");
     samestep_provider_traits::JoinHandle::abort(&task);
     let _ = task.await;
-    told
+    reasons
 }
 
 type Waiting = Pin<Box<dyn Future<Output = ()>>>;
@@ -63,35 +63,37 @@ fn waits_for_sockets_timers_and_tasks_are_listed() {
             let (there, _) = listener.accept().await.unwrap();
             let socket = world.network().bind_udp(loopback()).await.unwrap();
 
-            let read = told(&world, &tasks, async move { here.read(vec![0; 1]).await.0 }).await;
+            let read = wait_reasons(&world, &tasks, async move { here.read(vec![0; 1]).await.0 }).await;
             assert!(read.len() == 1 && read[0].starts_with("recv of descriptor "), "{read:?}");
-            let accept = told(&world, &tasks, async move { listener.accept().await.map(|_| ()) }).await;
+            let accept =
+                wait_reasons(&world, &tasks, async move { listener.accept().await.map(|_| ()) }).await;
             assert!(accept.len() == 1 && accept[0].starts_with("accept of descriptor "), "{accept:?}");
-            let datagram = told(&world, &tasks, async move { socket.recv_from(vec![0; 1]).await.0 }).await;
+            let datagram =
+                wait_reasons(&world, &tasks, async move { socket.recv_from(vec![0; 1]).await.0 }).await;
             assert!(datagram.len() == 1 && datagram[0].starts_with("recvmsg of descriptor "), "{datagram:?}");
             // Fills the peer's window, because nothing is read there.
             let other = there.clone();
             let writes =
                 world.task().spawn("writes", async move { other.write_all(vec![0; 64 << 20]).await.0 });
-            let read = told(&world, &tasks, async move { there.read(vec![0; 1]).await.0 }).await;
+            let read = wait_reasons(&world, &tasks, async move { there.read(vec![0; 1]).await.0 }).await;
             assert!(read.len() == 1 && read[0].starts_with("recv of descriptor "), "listed once: {read:?}");
             let send = waits_for(&tasks(), "writes");
             assert!(send.len() == 1 && send[0].starts_with("send of descriptor "), "{send:?}");
             drop(writes);
 
-            let timer = told(&world, &tasks, world.time().sleep(Duration::from_secs(3600))).await;
+            let timer = wait_reasons(&world, &tasks, world.time().sleep(Duration::from_secs(3600))).await;
             let left = timer[0].strip_prefix("a timer in ").and_then(|left| left.strip_suffix(" s"));
             let left: f64 = left.unwrap().parse().unwrap();
             assert!(timer.len() == 1 && (3000.0..=3600.0).contains(&left), "{timer:?}");
             let target = world.task().spawn("target", pending::<()>());
-            let join = told(&world, &tasks, target).await;
+            let join = wait_reasons(&world, &tasks, target).await;
             assert_eq!(join, ["the end of task target"]);
-            let both = told(&world, &tasks, {
+            let both = wait_reasons(&world, &tasks, {
                 let (timer, time) = (world.time().sleep(Duration::from_secs(7200)), world.time().clone());
                 async move { time.timeout(Duration::from_secs(3600), timer).await }
             });
             assert_eq!(both.await.len(), 2, "both reasons are listed");
-            assert_eq!(told(&world, &tasks, pending::<()>()).await, Vec::<String>::new());
+            assert_eq!(wait_reasons(&world, &tasks, pending::<()>()).await, Vec::<String>::new());
         });
     }
 }
@@ -114,7 +116,7 @@ fn waits_for_locks_signals_and_channels_are_listed() {
         let (full, _kept) = channel(1);
         full.try_send(1).unwrap();
         let (_sender, mut receiver) = channel::<()>(1);
-        let (_said, mut says) = broadcast::<()>(1);
+        let (_broadcaster, mut subscriber) = broadcast::<()>(1);
         let (_changes, mut changed) = watch(());
         let (mut there, _from_here) = shard_channel(1);
         there.try_send(1).unwrap();
@@ -135,17 +137,17 @@ fn waits_for_locks_signals_and_channels_are_listed() {
             ("a cell that another task fills", Box::pin(async move { *cell.get_or_init(pending).await })),
             ("other tasks at a barrier", Box::pin(async move { _ = Barrier::new(2).wait().await })),
             ("a value to change", Box::pin(async move { _ = changed.changed().await })),
-            ("a broadcast", Box::pin(async move { _ = says.recv().await })),
+            ("a broadcast", Box::pin(async move { _ = subscriber.recv().await })),
             ("a cancellation", Box::pin(CancelToken::new().cancelled())),
             ("a value from a channel", Box::pin(async move { _ = receiver.recv().await })),
-            ("room in a channel", Box::pin(async move { _ = full.send(2).await })),
+            ("capacity in a channel", Box::pin(async move { _ = full.send(2).await })),
             ("a value from another shard", Box::pin(async move { _ = from_there.recv().await })),
         ];
         for (words, future) in all {
-            assert_eq!(told(&world, &tasks, future).await, [words]);
+            assert_eq!(wait_reasons(&world, &tasks, future).await, [words]);
         }
-        let sends = told(&world, &tasks, async move { there.send(2).await });
-        assert_eq!(sends.await, ["room in a channel to another shard"]);
+        let sends = wait_reasons(&world, &tasks, async move { there.send(2).await });
+        assert_eq!(sends.await, ["capacity in a channel to another shard"]);
         drop((held, written, pass, fills));
     });
 }

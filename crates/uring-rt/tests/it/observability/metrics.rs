@@ -16,9 +16,9 @@ use super::exposition::{Samples, read};
 use crate::machine::{builders, run_on_one};
 
 /// Serves the metrics of two shards on each driver, while `client` runs on its own thread. `make` runs on shard 0
-/// before. The client gets the addresses of two servers: one with this `patience`, and one that never times out.
+/// before. The client gets the addresses of two servers: one with this `timeout`, and one that never times out.
 fn served(
-    patience: Duration,
+    timeout: Duration,
     make: impl Fn(&UringTasks) + Send + Clone + 'static,
     client: impl Fn(SocketAddr, SocketAddr) + Send + Sync + Clone + 'static,
 ) {
@@ -29,19 +29,19 @@ fn served(
             async move {
                 let world: UringProviders = shard.providers("/", 1).unwrap();
                 make(world.task());
-                let endpoint = MetricsEndpoint::loopback(0).patience(patience);
+                let endpoint = MetricsEndpoint::loopback(0).patience(timeout);
                 let server = shard.serve_metrics(&endpoint).await.unwrap();
                 let address = server.local_addr();
                 let endpoint = MetricsEndpoint::loopback(0).patience(HANG_TIMEOUT);
-                let patient_server = shard.serve_metrics(&endpoint).await.unwrap();
-                let patient = patient_server.local_addr();
+                let untimed_server = shard.serve_metrics(&endpoint).await.unwrap();
+                let untimed = untimed_server.local_addr();
                 assert!(address.ip().is_loopback());
                 let (ended, mut end) = shard_channel::<()>(1);
                 #[expect(clippy::disallowed_methods, reason = "the client is on another thread")]
                 let client = thread::spawn(move || {
                     // Dropping this notifies the shard, even after a panic.
                     let _ended = ended;
-                    client(address, patient);
+                    client(address, untimed);
                 });
                 assert_eq!(end.recv().await, None);
                 client.join().unwrap();
@@ -195,18 +195,18 @@ fn client_that_reads_nothing_is_disconnected() {
             tasks.create_queue(&name, TaskGroup::ROOT, Shares::default(), Latency::NotImportant);
         }
     };
-    served(Duration::from_millis(300), make, |address, patient| {
-        let mut deaf = None;
+    served(Duration::from_millis(300), make, |address, untimed| {
+        let mut stalled = None;
         wait_until("the server begins to send the long page", || {
             let mut start = [0; 1000];
-            deaf = send(address, b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").ok();
-            let is_read = deaf.as_ref().is_some_and(|mut deaf| deaf.read_exact(&mut start).is_ok());
+            stalled = send(address, b"GET /metrics HTTP/1.1\r\nHost: a\r\n\r\n").ok();
+            let is_read = stalled.as_ref().is_some_and(|mut stalled| stalled.read_exact(&mut start).is_ok());
             is_read && String::from_utf8_lossy(&start).contains(SHARD_0_IS_UP)
         });
         // The list includes the connection of this request.
-        let connections = || page(patient, "/tasks").matches("\nmetrics connection").count();
+        let connections = || page(untimed, "/tasks").matches("\nmetrics connection").count();
         wait_until("the task of the connection has ended", || connections() == 1);
-        drop(deaf);
+        drop(stalled);
     });
 }
 

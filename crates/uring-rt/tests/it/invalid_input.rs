@@ -1,4 +1,4 @@
-//! Offsets and lengths that make no sense, as they come from damaged files or careless programs.
+//! Offsets and lengths that make no sense, as they come from corrupt files or careless programs.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -36,7 +36,7 @@ fn offsets_above_the_maximum_are_refused() {
     }
 }
 
-/// A length from a damaged file does not determine how much memory is allocated.
+/// A length from a corrupt file does not determine how much memory is allocated.
 #[test]
 fn ranges_beyond_the_end_cost_no_memory() {
     for machine in machines() {

@@ -13,7 +13,7 @@ use samestep_provider_traits::{Access, Alignment, Creation, Metadata, OpenOption
 use super::root::{Root, metadata_of};
 
 /// An open file. Tests use one whose calls fail on demand.
-pub(super) trait Medium: fmt::Debug + Send + Sync + 'static {
+pub(super) trait Backend: fmt::Debug + Send + Sync + 'static {
     fn read_at(&self, bytes: &mut [u8], offset: u64) -> io::Result<usize>;
     fn write_at(&self, bytes: &[u8], offset: u64) -> io::Result<usize>;
     fn sync(&self, extent: SyncExtent) -> io::Result<()>;
@@ -114,7 +114,7 @@ impl Disk {
     }
 }
 
-impl Medium for Disk {
+impl Backend for Disk {
     /// The last close of a removed file frees its blocks, and a network file system flushes at each close.
     fn may_close_block(&self) -> bool {
         self.is_remote || rustix::fs::fstat(&self.file).map_or(true, |stat| stat.st_nlink == 0)
@@ -274,8 +274,8 @@ mod tests {
         let (disk, _) = Disk::open(&dir, Path::new("f"), OpenOptions::read_write().create_new()).unwrap();
         disk.file.write_all_at(b"kept", 0).unwrap();
         let length = 2 * FILL_BYTES + 1;
-        for asked in [length, 3, 0] {
-            disk.fill_to(asked as u64).unwrap();
+        for requested in [length, 3, 0] {
+            disk.fill_to(requested as u64).unwrap();
             let read = std::fs::read(root.path().join("f")).unwrap();
             assert_eq!((&read[..4], read.len()), (&b"kept"[..], length));
             assert!(read[4..].iter().all(|byte| *byte == 0));

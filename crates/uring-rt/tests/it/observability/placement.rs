@@ -97,7 +97,7 @@ fn runtime_reports_its_cpu() {
         let runtime = builder.placement(Placement::Fixed(cpu)).build().unwrap();
         (runtime.info().cpu(), here(), runtime.info().to_string())
     });
-    let (told, is, text) = thread.join().unwrap();
-    assert_eq!((told, is), (Some(cpu), of(cpu)));
+    let (reported, actual, text) = thread.join().unwrap();
+    assert_eq!((reported, actual), (Some(cpu), of(cpu)));
     assert!(text.contains("pinned thread           yes"), "{text}");
 }

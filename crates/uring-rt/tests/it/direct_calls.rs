@@ -73,11 +73,11 @@ fn cached_reads_do_not_starve_timers() {
     }
 }
 
-/// Sends complete at once while the socket has room, and wait when it is full. The bytes keep their order.
+/// Sends complete at once while the socket is writable, and wait when it is full. The bytes keep their order.
 #[test]
 fn sends_to_a_peer_that_is_slow_keep_their_order() {
-    const PIECE_BYTES: usize = 50_000;
-    let byte_of = |piece: usize| piece.to_le_bytes()[0];
+    const CHUNK_BYTES: usize = 50_000;
+    let byte_of = |chunk: usize| chunk.to_le_bytes()[0];
     for machine in machines() {
         machine.world(|world| async move {
             let any_port = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -85,20 +85,20 @@ fn sends_to_a_peer_that_is_slow_keep_their_order() {
             let near = world.network().connect(listener.local_addr().unwrap()).await.unwrap();
             let (far, _) = listener.accept().await.unwrap();
             // A small buffer is full sooner.
-            near.with_fd(|fd| Ok(set_socket_send_buffer_size(fd, 2 * PIECE_BYTES)?)).unwrap();
+            near.with_fd(|fd| Ok(set_socket_send_buffer_size(fd, 2 * CHUNK_BYTES)?)).unwrap();
             let (writer, is_reading) = (near.clone(), Rc::new(Cell::new(false)));
             let sending = world.task().spawn("sends", {
                 let is_reading = Rc::clone(&is_reading);
                 async move {
                     // Fills the socket, whatever its size, and then sends some more.
-                    let (mut pieces, mut left) = (0, size(10, 200));
+                    let (mut chunks, mut left) = (0, size(10, 200));
                     while left > 0 {
-                        writer.write_all(vec![byte_of(pieces); PIECE_BYTES]).await.0.unwrap();
-                        pieces += 1;
+                        writer.write_all(vec![byte_of(chunks); CHUNK_BYTES]).await.0.unwrap();
+                        chunks += 1;
                         left -= u32::from(is_reading.get());
                     }
                     writer.shutdown().await.unwrap();
-                    pieces
+                    chunks
                 }
             });
             until(&world, "the socket is full", || near.with_fd(|fd| Ok(is_full(fd))).unwrap()).await;
@@ -110,11 +110,11 @@ fn sends_to_a_peer_that_is_slow_keep_their_order() {
                     break;
                 }
                 for byte in bytes {
-                    assert_eq!(byte, byte_of(total / PIECE_BYTES), "{machine:?}: byte {total}");
+                    assert_eq!(byte, byte_of(total / CHUNK_BYTES), "{machine:?}: byte {total}");
                     total += 1;
                 }
             }
-            assert_eq!(total, sending.await.unwrap() * PIECE_BYTES);
+            assert_eq!(total, sending.await.unwrap() * CHUNK_BYTES);
         });
     }
 }
@@ -128,10 +128,10 @@ fn a_stream_is_filled_in_place() {
             let file = world.storage().open(Path::new("f"), options).await.unwrap();
             let mut writer = file.stream_writer(Streaming { chunk_bytes: 1000, chunks_max: 2 });
             writer.write(&[7; 300]).await.unwrap();
-            for (room, number) in [(700, 1), (1000, 2), (1000, 3)] {
-                assert_eq!(writer.room().len(), room);
+            for (len, number) in [(700, 1), (1000, 2), (1000, 3)] {
+                assert_eq!(writer.room().len(), len);
                 writer.room().fill(number);
-                writer.advance(room).await.unwrap();
+                writer.advance(len).await.unwrap();
             }
             writer.room()[..2].fill(4);
             writer.advance(2).await.unwrap();

@@ -1,5 +1,5 @@
 //! Reads and sends that need not wait are done by one plain system call. That is faster than the way through a ring and
-//! back to the task, if the bytes are in the page cache or the socket has room.
+//! back to the task, if the bytes are in the page cache or the socket is writable.
 //!
 //! The call has ended when these functions return, so the kernel keeps no address of a buffer.
 
@@ -19,7 +19,7 @@ pub(crate) fn read_at_once<B: IoBufMut>(fd: &impl AsRawFd, buf: &mut B, offset: 
     let len = buf.bytes_total();
     let offset = i64::try_from(offset).ok()?;
     let vector = libc::iovec { iov_base: buf.stable_mut_ptr().cast(), iov_len: len };
-    // SAFETY: the vector is one, of `len` bytes that `buf` owns, and `buf` is borrowed until the call has returned.
+    // SAFETY: there is one iovec, of `len` bytes that `buf` owns, and `buf` is borrowed until the call has returned.
     let count = unsafe { libc::preadv2(fd.as_raw_fd(), &raw const vector, 1, offset, libc::RWF_NOWAIT) };
     if usize::try_from(count) != Ok(len) {
         return None;
@@ -29,28 +29,28 @@ pub(crate) fn read_at_once<B: IoBufMut>(fd: &impl AsRawFd, buf: &mut B, offset: 
     Some(len)
 }
 
-/// Sends as many bytes of `slices` as the socket has room for. Returns their number or the error, or `None` if the send
-/// would have to wait.
+/// Sends as many bytes of `slices` as the send buffer has space for. Returns their number or the error, or `None` if
+/// the send would have to wait.
 #[inline]
 pub(crate) fn send_at_once(fd: &impl AsFd, slices: &[IoSlice<'_>]) -> Option<io::Result<usize>> {
     let flags = SendFlags::DONTWAIT | SendFlags::NOSIGNAL;
     if let [bytes] = slices {
-        return unless_to_wait(rustix::net::send(fd, bytes, flags));
+        return unless_would_block(rustix::net::send(fd, bytes, flags));
     }
     // For a few bytes, such as an HTTP head and its body, a copy costs less than the kernel's import of the vector.
     let mut memory = [MaybeUninit::uninit(); GATHERED_BYTES_MAX];
     let mut sink = Sink { memory: &mut memory, filled: 0 };
-    if slices.iter().all(|slice| slice.len() <= sink.room() && sink.put(slice) == slice.len()) {
+    if slices.iter().all(|slice| slice.len() <= sink.remaining() && sink.put(slice) == slice.len()) {
         // SAFETY: the sink has written that many bytes.
         let bytes = unsafe { std::slice::from_raw_parts(sink.memory.as_ptr().cast(), sink.filled) };
-        return unless_to_wait(rustix::net::send(fd, bytes, flags));
+        return unless_would_block(rustix::net::send(fd, bytes, flags));
     }
     let slices = &slices[..slices.len().min(libc::UIO_MAXIOV as usize)];
-    unless_to_wait(rustix::net::sendmsg(fd, slices, &mut SendAncillaryBuffer::default(), flags))
+    unless_would_block(rustix::net::sendmsg(fd, slices, &mut SendAncillaryBuffer::default(), flags))
 }
 
 /// The result of a non-blocking call, or `None` if it has to be repeated.
-pub(crate) fn unless_to_wait<T>(result: rustix::io::Result<T>) -> Option<io::Result<T>> {
+pub(crate) fn unless_would_block<T>(result: rustix::io::Result<T>) -> Option<io::Result<T>> {
     match result {
         Err(Errno::AGAIN | Errno::INTR) => None,
         result => Some(result.map_err(io::Error::from)),
@@ -84,14 +84,14 @@ impl Sink<'_> {
     }
 
     /// The number of bytes that still fit.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn remaining(&self) -> usize {
         self.memory.len() - self.filled
     }
 
     /// Appends as many of `bytes` as fit, and returns their number.
     #[inline]
     pub(crate) fn put(&mut self, bytes: &[u8]) -> usize {
-        let count = bytes.len().min(self.room());
+        let count = bytes.len().min(self.remaining());
         let to = self.memory[self.filled..].as_mut_ptr().cast::<u8>();
         // SAFETY: both have `count` bytes, and the memory is borrowed exclusively.
         unsafe { to.copy_from_nonoverlapping(bytes.as_ptr(), count) };
@@ -102,14 +102,14 @@ impl Sink<'_> {
     /// Appends bytes of a stream socket. Returns their number or the error, or `None` if the socket has none.
     pub(crate) fn receive(&mut self, fd: &impl AsFd) -> Option<io::Result<usize>> {
         let received = rustix::net::recv(fd, &mut self.memory[self.filled..], RecvFlags::DONTWAIT);
-        let count = unless_to_wait(received.map(|((bytes, _), _)| bytes.len()))?;
+        let count = unless_would_block(received.map(|((bytes, _), _)| bytes.len()))?;
         Some(count.inspect(|count| self.filled += count))
     }
 
     /// Like [`Self::receive`], for a pipe or file that is ready or non-blocking.
     pub(crate) fn read(&mut self, fd: &impl AsFd) -> Option<io::Result<()>> {
         let read = rustix::io::read(fd, &mut self.memory[self.filled..]);
-        let count = unless_to_wait(read.map(|(bytes, _)| bytes.len()))?;
+        let count = unless_would_block(read.map(|(bytes, _)| bytes.len()))?;
         Some(count.map(|count| self.filled += count))
     }
 }

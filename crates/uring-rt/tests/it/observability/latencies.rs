@@ -158,8 +158,8 @@ fn rings_are_counted_separately() {
         let names: Vec<&str> = stats.rings.iter().map(|ring| ring.name).collect();
         if names == ["main", "latency"] {
             let reads = stats.rings[0].completions + stats.operations_at_once;
-            assert!(reads >= 10, "reads of a queue that does not matter: {stats:?}");
-            assert!(stats.rings[1].completions >= 1, "an accept of one that does: {stats:?}");
+            assert!(reads >= 10, "reads of a queue without a latency bound: {stats:?}");
+            assert!(stats.rings[1].completions >= 1, "an accept of a latency-sensitive queue: {stats:?}");
         } else {
             assert_eq!(names, ["main"]);
         }

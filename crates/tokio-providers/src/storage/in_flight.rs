@@ -11,7 +11,7 @@ use tokio::sync::{Notify, oneshot};
 
 /// The operations of one open file that have begun and not ended, including those whose futures were dropped.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Underway {
+pub(super) struct InFlight {
     state: Arc<Mutex<State>>,
     /// Notified whenever an operation ends.
     ended: Arc<Notify>,
@@ -32,10 +32,10 @@ pub(super) enum Effect {
     /// Changes its bytes or its length. A sync waits for it.
     Change,
     /// Changes nothing that a sync would make durable.
-    Look,
+    Read,
 }
 
-impl Underway {
+impl InFlight {
     /// Starts `work` on a blocking thread. It runs to its end, even if the result is dropped.
     pub(super) fn begin<T: Send + 'static>(
         &self,
@@ -44,10 +44,10 @@ impl Underway {
     ) -> Operation<T> {
         let ticket = Ticket::take(self, effect);
         let (outcome, receiver) = oneshot::channel();
-        let operation = Operation { underway: self.clone(), effect, outcome: Some(receiver) };
+        let operation = Operation { in_flight: self.clone(), effect, outcome: Some(receiver) };
         tokio::task::spawn_blocking(move || {
             if let Err(unseen) = outcome.send(work()) {
-                ticket.underway.note_unseen(ticket.effect, unseen);
+                ticket.in_flight.note_unseen(ticket.effect, unseen);
             }
             // Dropped last, so that tasks that wait for the ticket find the error stored.
             drop(ticket);
@@ -97,7 +97,7 @@ impl Underway {
 /// An operation that has begun. Dropping it drops its result, but does not stop the operation.
 #[derive(Debug)]
 pub(super) struct Operation<T> {
-    underway: Underway,
+    in_flight: InFlight,
     effect: Effect,
     /// `None` once the result was taken.
     outcome: Option<oneshot::Receiver<io::Result<T>>>,
@@ -126,32 +126,32 @@ impl<T> Drop for Operation<T> {
         // is taken here.
         receiver.close();
         if let Ok(unseen) = receiver.try_recv() {
-            self.underway.note_unseen(self.effect, unseen);
+            self.in_flight.note_unseen(self.effect, unseen);
         }
     }
 }
 
 /// Keeps an operation in the list until it has ended, or will never run.
 struct Ticket {
-    underway: Underway,
+    in_flight: InFlight,
     effect: Effect,
     number: u64,
 }
 
 impl Ticket {
-    fn take(underway: &Underway, effect: Effect) -> Self {
-        let mut state = underway.lock();
+    fn take(in_flight: &InFlight, effect: Effect) -> Self {
+        let mut state = in_flight.lock();
         state.begun_count += 1;
         let number = state.begun_count;
         state.running.insert(number, effect);
         drop(state);
-        Self { underway: underway.clone(), effect, number }
+        Self { in_flight: in_flight.clone(), effect, number }
     }
 }
 
 impl Drop for Ticket {
     fn drop(&mut self) {
-        self.underway.lock().running.remove(&self.number);
-        self.underway.ended.notify_waiters();
+        self.in_flight.lock().running.remove(&self.number);
+        self.in_flight.ended.notify_waiters();
     }
 }
