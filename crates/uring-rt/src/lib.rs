@@ -7,7 +7,7 @@
 //! | divide CPU time between task queues | [`UringTasks`] |
 //! | keep one value on every shard | [`Sharded`] |
 //!
-//! Sockets, files and timers come from [`UringProviders`], through the traits of [`samestep_provider_traits`].
+//! Sockets, files and timers come from [`UringProviders`], through the traits of `samestep-provider-traits`.
 //!
 //! # Overview
 //!

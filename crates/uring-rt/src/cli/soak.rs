@@ -149,8 +149,8 @@ impl ResourceUsage {
 
     async fn measure_now(_: &Shard, sharded: &Sharded<ShardState>) -> Result<Self, CommandError> {
         let stats: Vec<ShardStats> = sharded.invoke_on_all(|local| async move { local.0.stats() }).await?;
-        let status = std::fs::read_to_string("/proc/self/status")?;
-        let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
+        let text = std::fs::read_to_string("/proc/self/status")?;
+        let resident = text.lines().find_map(|line| line.strip_prefix("VmRSS:"));
         let resident = resident.and_then(|line| line.split_whitespace().next()?.parse().ok());
         Ok(Self {
             resident_kib: resident.ok_or_else(|| {

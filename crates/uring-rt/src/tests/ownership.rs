@@ -186,7 +186,7 @@ async fn do_step(
         Action::ReceiveUnix => perform(world, step, resources.unix.1.read(guarded(80))).await,
         Action::SendUnixDatagram => perform(world, step, resources.datagrams.0.send(guarded(90))).await,
         Action::ReceiveUnixDatagram => {
-            perform(world, step, resources.datagrams.1.recv_from(guarded(80))).await
+            perform(world, step, resources.datagrams.1.recv_from(guarded(80))).await;
         }
         Action::ReadShared => perform(world, step, file.read_shared(50..1700)).await,
         Action::Deallocate => perform(world, step, file.deallocate(1000..9000)).await,
