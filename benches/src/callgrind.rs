@@ -3,44 +3,30 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Stdio};
+use std::process::Command;
+
+use samestep_bench_harness::counters::{self, Counts};
 
 use crate::Result;
 use crate::engines::{Engine, walrus};
 use crate::rows::Row;
 
-/// Whether valgrind is installed.
-pub(crate) fn is_available() -> bool {
-    let mut valgrind = Command::new("valgrind");
-    valgrind.arg("--version").stdout(Stdio::null()).stderr(Stdio::null());
-    valgrind.status().is_ok_and(|status| status.success())
-}
-
 /// Number of user-space instructions that `engine` needs for one append of `row`.
 pub(crate) fn per_append(engine: Engine, row: &Row, dir: &Path) -> Result<f64> {
     let few = total(engine, row, dir, RECORDS_FEW)?;
     let many = total(engine, row, dir, RECORDS_MANY)?;
-    Ok((many - few) / (RECORDS_MANY - RECORDS_FEW) as f64)
+    Ok(Counts::per_operation(few, many, (RECORDS_MANY - RECORDS_FEW) as f64).instructions)
 }
 
-fn total(engine: Engine, row: &Row, dir: &Path, records: u64) -> Result<f64> {
+fn total(engine: Engine, row: &Row, dir: &Path, records: u64) -> Result<Counts> {
     let log = dir.join("counted");
-    let out = dir.join("callgrind.out");
     fs::create_dir_all(&log)?;
-    let mut valgrind = Command::new("valgrind");
-    valgrind.arg("--tool=callgrind").arg(format!("--callgrind-out-file={}", out.display()));
-    valgrind.arg(std::env::current_exe()?).args(["one", "--step", "count", "--row", row.name]);
-    valgrind.args(["--engine", &engine.to_string(), "--records", &records.to_string(), "--dir"]).arg(&log);
-    valgrind.envs(walrus::environment(&log));
-    let output = valgrind.stdin(Stdio::null()).output()?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["one", "--step", "count", "--row", row.name]);
+    command.args(["--engine", &engine.to_string(), "--records", &records.to_string(), "--dir"]).arg(&log);
+    let counts = counters::callgrind(command.envs(walrus::environment(&log)), None);
     fs::remove_dir_all(&log)?;
-    if !output.status.success() {
-        return Err(format!("valgrind: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
-    }
-    let profile = fs::read_to_string(&out)?;
-    fs::remove_file(&out)?;
-    let totals = profile.lines().find_map(|line| line.strip_prefix("totals: "));
-    Ok(totals.ok_or("callgrind wrote no totals")?.trim().parse()?)
+    Ok(counts?)
 }
 
 const RECORDS_FEW: u64 = 20_000;

@@ -3,10 +3,12 @@
 //!
 //! Everything runs in memory on one thread, so no row waits for a disk or a network. Each row checks its output.
 
-use std::fmt::Write as _;
 use std::hint::black_box;
+use std::time::Duration;
 
 use clap::Args;
+use samestep_bench_harness::table::count;
+use samestep_bench_harness::usage::{memory_kib, thread_cpu_time};
 use samestep_emission::{
     Applied, Change, ClientId, Delivery, DeliveryKind, Emission, Epoch, Fingerprint, Index, Limits,
     LineVersion, NodeId, Numbering, Outbox, Output, OverflowPolicy, Position, Reconnect, Relay, RelayOptions,
@@ -15,7 +17,6 @@ use samestep_emission::{
 use xxhash_rust::xxh64::Xxh64;
 
 use crate::Result;
-use crate::machine::memory_kib;
 
 /// Settings of the measurement.
 #[derive(Args, Debug)]
@@ -78,10 +79,10 @@ pub(crate) fn run(args: &EmissionArgs) -> Result<()> {
     }
     for payload in [16, 64, 256, 1024] {
         for version in [LineVersion::V1, LineVersion::V2] {
-            for face in [Face::Delivery, Face::Emission] {
-                let name = format!("lines/{version:?} {face:?} payload={payload}");
+            for input in [LineInput::Delivery, LineInput::Emission] {
+                let name = format!("lines/{version:?} {input:?} payload={payload}");
                 if wanted(&name) {
-                    lines(&name, (version, face), payload, (40_000_000 / size) / (payload + 64), rounds)?;
+                    lines(&name, (version, input), payload, (40_000_000 / size) / (payload + 64), rounds)?;
                 }
             }
         }
@@ -96,11 +97,11 @@ fn flow(subscriptions: u64, events: u64) -> Result<f64> {
     let mut world = World::new(subscriptions, OverflowPolicy::Suspend)?;
     let payload = [7; 16];
     let (mut delivered, mut bytes) = (0_u64, 0_usize);
-    let started = Started::now();
+    let started = CpuTimer::now();
     for at in 0..events {
         let id = world.ids[(at % subscriptions) as usize];
         world.append(&Change::Emit { target: Target::Subscription(id), origin: None, payload: &payload })?;
-        let ack = match world.notifier.poll(&mut world.outbox, Tick::new(at >> 10)) {
+        let ack = match world.relay.poll(&mut world.outbox, Tick::new(at >> 10)) {
             Some(Output::Deliver(delivery)) => {
                 delivered += 1;
                 bytes += black_box(delivery.payload).len();
@@ -108,7 +109,7 @@ fn flow(subscriptions: u64, events: u64) -> Result<f64> {
             }
             other => return Err(format!("no delivery: {other:?}").into()),
         };
-        let change = world.notifier.handle_ack(&world.outbox, ack.0, ack.1)?.ok_or("acknowledged before")?;
+        let change = world.relay.handle_ack(&world.outbox, ack.0, ack.1)?.ok_or("already acknowledged")?;
         world.append(&change)?;
     }
     let took = started.elapsed_s();
@@ -124,17 +125,17 @@ fn fan_out(subscriptions: u64, deliveries: u64) -> Result<f64> {
     let events = (deliveries / subscriptions).max(1);
     let payload = [7; 16];
     let mut acks = Vec::new();
-    let started = Started::now();
+    let started = CpuTimer::now();
     for at in 0..events {
         let target = Target::Topic(Fingerprint::new(TOPIC));
         world.append(&Change::Emit { target, origin: None, payload: &payload })?;
         acks.clear();
-        while let Some(Output::Deliver(delivery)) = world.notifier.poll(&mut world.outbox, Tick::new(at)) {
+        while let Some(Output::Deliver(delivery)) = world.relay.poll(&mut world.outbox, Tick::new(at)) {
             black_box(delivery.payload);
             acks.push((delivery.subscription, delivery.seq));
         }
         for &(id, seq) in &acks {
-            let change = world.notifier.handle_ack(&world.outbox, id, seq)?.ok_or("acknowledged before")?;
+            let change = world.relay.handle_ack(&world.outbox, id, seq)?.ok_or("already acknowledged")?;
             world.append(&change)?;
         }
         if acks.len() as u64 != subscriptions {
@@ -148,7 +149,7 @@ fn fan_out(subscriptions: u64, deliveries: u64) -> Result<f64> {
 fn memory(payload: usize, events: u64) -> Result<f64> {
     let mut world = World::new(16, OverflowPolicy::Suspend)?;
     let payload = vec![7; payload];
-    let resident = || memory_kib("VmRSS").ok_or("this system does not tell what is resident");
+    let resident = || memory_kib("VmRSS").ok_or("this system does not report resident memory");
     let before = resident()?;
     for at in 0..events {
         let id = world.ids[(at % 16) as usize];
@@ -158,7 +159,7 @@ fn memory(payload: usize, events: u64) -> Result<f64> {
     }
     let after = resident()?;
     if world.outbox.pending_entries() != events {
-        return Err("not all events wait".into());
+        return Err("not all events are pending".into());
     }
     Ok(after.saturating_sub(before) as f64 * 1024.0 / events as f64)
 }
@@ -166,10 +167,10 @@ fn memory(payload: usize, events: u64) -> Result<f64> {
 /// Returns the ticks per second in which nothing happens, with `subscriptions` connected clients.
 fn idle_tick(subscriptions: u64, ticks: u64) -> Result<f64> {
     let mut world = World::new(subscriptions, OverflowPolicy::Suspend)?;
-    let started = Started::now();
+    let started = CpuTimer::now();
     for tick in 0..ticks {
-        if black_box(world.notifier.poll(&mut world.outbox, Tick::new(tick))).is_some() {
-            return Err("something was to do".into());
+        if black_box(world.relay.poll(&mut world.outbox, Tick::new(tick))).is_some() {
+            return Err("an idle relay had output".into());
         }
     }
     Ok(ticks as f64 / started.elapsed_s())
@@ -183,14 +184,14 @@ fn snapshot(events: u64) -> Result<(f64, f64)> {
         let id = world.ids[(at % 1000) as usize];
         world.append(&Change::Emit { target: Target::Subscription(id), origin: None, payload: &payload })?;
     }
-    let started = Started::now();
+    let started = CpuTimer::now();
     let bytes = world.outbox.snapshot();
     let wrote = started.elapsed_s();
-    let started = Started::now();
+    let started = CpuTimer::now();
     let restored = Outbox::restore(&bytes)?;
     let read = started.elapsed_s();
     if restored.pending_entries() != events || restored.snapshot() != bytes {
-        return Err("the snapshot is another".into());
+        return Err("the restored snapshot differs".into());
     }
     let mb = bytes.len() as f64 / 1e6;
     Ok((mb / wrote, mb / read))
@@ -200,7 +201,7 @@ fn snapshot(events: u64) -> Result<(f64, f64)> {
 /// by line.
 fn lines(
     name: &str,
-    (version, face): (LineVersion, Face),
+    (version, input): (LineVersion, LineInput),
     payload: u64,
     events: u64,
     rounds: u32,
@@ -227,10 +228,10 @@ fn lines(
     }
     let ours = fastest(rounds, || {
         let mut canonical = TranscriptWriter::new(version, Numbering::Own);
-        let started = Started::now();
+        let started = CpuTimer::now();
         for at in 0..events {
             let emission = emission(at);
-            if face == Face::Delivery {
+            if input == LineInput::Delivery {
                 let Emission { fingerprint, subscription, epoch, seq, .. } = emission;
                 let (term, kind, payload) = (Term::new(1), DeliveryKind::Event, black_box(&value[..]));
                 let delivery = Delivery { subscription, fingerprint, term, epoch, seq, kind, payload };
@@ -242,13 +243,13 @@ fn lines(
         }
         let took = started.elapsed_s();
         if canonical.digest() != xxhash_rust::xxh64::xxh64(&text, 0) {
-            return Err("another digest".into());
+            return Err("digest mismatch".into());
         }
         Ok(events as f64 / took)
     })?;
     let by_line = fastest(rounds, || {
         let mut hash = Xxh64::new(0);
-        let started = Started::now();
+        let started = CpuTimer::now();
         let mut start = 0;
         for &end in &ends {
             hash.update(&text[start..end]);
@@ -258,64 +259,61 @@ fn lines(
         Ok(events as f64 / started.elapsed_s())
     })?;
     let at_once = fastest(rounds, || {
-        let started = Started::now();
+        let started = CpuTimer::now();
         black_box(xxhash_rust::xxh64::xxh64(black_box(&text), 0));
         Ok(events as f64 / started.elapsed_s())
     })?;
     let mut copy = vec![0; text.len()];
     let copied = fastest(rounds, || {
-        let started = Started::now();
+        let started = CpuTimer::now();
         copy.copy_from_slice(black_box(&text));
         black_box(&copy);
         Ok(events as f64 / started.elapsed_s())
     })?;
-    let mut told = format!("| {name} | {} lines/s; ", count(ours));
-    write!(told, "{:.2} of XXH64 line by line, ", ours / by_line)?;
-    write!(told, "{:.2} of XXH64 at once, {:.3} of memcpy |", ours / at_once, ours / copied)?;
-    println!("{told}");
+    let (by_line, at_once, copied) = (ours / by_line, ours / at_once, ours / copied);
+    println!(
+        "| {name} | {} lines/s; {by_line:.2} of XXH64 line by line, {at_once:.2} of XXH64 at once, \
+         {copied:.3} of memcpy |",
+        count(ours)
+    );
     Ok(())
 }
 
 /// The input from which a line is made.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Face {
-    /// A delivery from a notifier. Its field names are known.
+enum LineInput {
+    /// A delivery from a relay. Its field names are known.
     Delivery,
     /// An event with any name and any field names.
     Emission,
 }
 
 /// A start time, measured in CPU time of this thread. Other load on the machine changes it less than wall-clock time.
-struct Started(f64);
+struct CpuTimer(Duration);
 
-impl Started {
+impl CpuTimer {
     fn now() -> Self {
-        Self(cpu_s())
+        Self(thread_cpu_time())
     }
 
     fn elapsed_s(&self) -> f64 {
-        cpu_s() - self.0
+        (thread_cpu_time() - self.0).as_secs_f64()
     }
 }
 
-fn cpu_s() -> f64 {
-    let time = rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime);
-    time.tv_sec as f64 + time.tv_nsec as f64 / 1e9
-}
-
-/// A log in memory, its outbox, and a notifier to which all clients are connected.
+/// A log in memory, its outbox, and a relay to which all clients are connected.
 struct World {
     log: Vec<u8>,
     index: u64,
     outbox: Outbox,
-    notifier: Relay,
+    relay: Relay,
     ids: Vec<SubscriptionId>,
 }
 
 impl World {
     fn new(subscriptions: u64, stall: OverflowPolicy) -> Result<Self> {
-        let notifier = Relay::new(Term::new(1), RelayOptions::default())?;
-        let mut world = Self { log: Vec::new(), index: 1, outbox: Outbox::new(), notifier, ids: Vec::new() };
+        let relay = Relay::new(Term::new(1), RelayOptions::default())?;
+        let mut world = Self { log: Vec::new(), index: 1, outbox: Outbox::new(), relay, ids: Vec::new() };
         world.outbox.apply_entry(Index::new(1), &Outbox::upgrade_record())??;
         let limits = Limits {
             subscription_entries_max: 1 << 24,
@@ -332,11 +330,11 @@ impl World {
                 return Err("not subscribed".into());
             };
             let request = Reconnect { subscription, client, position: Position::START };
-            world.notifier.handle_reconnect(&world.outbox, &request, Tick::new(0))?;
+            world.relay.handle_reconnect(&world.outbox, &request, Tick::new(0))?;
             world.ids.push(subscription);
         }
-        if world.notifier.poll(&mut world.outbox, Tick::new(0)).is_some() {
-            return Err("something was to do".into());
+        if world.relay.poll(&mut world.outbox, Tick::new(0)).is_some() {
+            return Err("an idle relay had output".into());
         }
         Ok(world)
     }
@@ -357,19 +355,6 @@ impl World {
 /// Returns the highest rate that `measure` returns.
 fn fastest(rounds: u32, mut measure: impl FnMut() -> Result<f64>) -> Result<f64> {
     (0..rounds).try_fold(0.0, |best: f64, _| Ok(best.max(measure()?)))
-}
-
-/// Formats a whole number with thousands separators.
-fn count(value: f64) -> String {
-    let digits = format!("{value:.0}");
-    let mut out = String::new();
-    for (position, digit) in digits.chars().enumerate() {
-        if position > 0 && (digits.len() - position).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
 }
 
 const TOPIC: u64 = 7;

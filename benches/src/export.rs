@@ -7,6 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::Args;
+use samestep_bench_harness::stats;
 use samestep_lmdb_replay::WriteOptions;
 use samestep_lmdb_replay::lock::ProcessIds;
 use samestep_lmdb_replay::vere::maintain::{
@@ -14,7 +15,7 @@ use samestep_lmdb_replay::vere::maintain::{
 };
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Identity, Pier, StoredEvent};
 
-use crate::Result;
+use crate::{Result, disk};
 
 /// Settings of the measurement.
 #[derive(Args, Debug)]
@@ -35,12 +36,7 @@ pub(crate) struct ExportArgs {
 }
 
 pub(crate) fn run(args: &ExportArgs) -> Result<()> {
-    let parent = match &args.dir {
-        Some(dir) => dir.clone(),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).join("target"),
-    };
-    fs::create_dir_all(&parent)?;
-    let scratch = tempfile::Builder::new().prefix("benches-").tempdir_in(&parent)?;
+    let scratch = disk::scratch(args.dir.as_deref())?;
     let [root, plain, exported] = ["pier", "plain", "exported"].map(|name| scratch.path().join(name));
     let events = if args.quick { 20_000 } else { 1_000_000 };
     prepare(&root, events)?;
@@ -68,8 +64,9 @@ pub(crate) fn run(args: &ExportArgs) -> Result<()> {
         fs::remove_dir_all(&plain)?;
         fs::remove_dir_all(&exported)?;
     }
-    ratios.sort_by(f64::total_cmp);
-    println!("\nmedian ratio {:.2}, greatest {:.2}", ratios[ratios.len() / 2], ratios[ratios.len() - 1]);
+    if let (Some(median), Some((_, max))) = (stats::median(ratios.iter().copied()), stats::range(ratios)) {
+        println!("\nmedian ratio {median:.2}, maximum {max:.2}");
+    }
     Ok(())
 }
 
@@ -125,7 +122,7 @@ fn beside_commits(root: &Path, every_ms: u64, work: impl FnOnce() -> Result<()>)
 fn copy(from: &Path, to: &Path) -> Result<()> {
     for name in files_to_copy(from)? {
         let target = to.join(&name);
-        fs::create_dir_all(target.parent().ok_or("a file is in a folder")?)?;
+        fs::create_dir_all(target.parent().ok_or("a file has a parent directory")?)?;
         fs::copy(from.join(&name), &target)?;
         File::open(&target)?.sync_all()?;
     }
@@ -139,7 +136,7 @@ fn check(exported: &Path, events: u64) -> Result<()> {
     let mut last = 0;
     while let Some(event) = reader.next_event()? {
         if event.value[4..] != jam(event.number) {
-            return Err(format!("event {} is another one in the copy", event.number).into());
+            return Err(format!("event {} differs in the copy", event.number).into());
         }
         last = event.number;
     }

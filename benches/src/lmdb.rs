@@ -7,6 +7,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use samestep_bench_harness::{rounds, stats, table, usage};
 use samestep_lmdb_replay::lock::{self, ProcessIds};
 use samestep_lmdb_replay::machine::{Budget, NockMachine};
 use samestep_lmdb_replay::vere::StoredEvent;
@@ -14,8 +15,7 @@ use samestep_lmdb_replay::{EpochLog, EpochWriter, Index, Layout, Machine, WriteO
 use samestep_noun::Noun;
 use serde_json::{Value, json};
 
-use crate::machine::memory_kib;
-use crate::{Result, mapped};
+use crate::{Result, disk, mapped};
 
 /// Settings of the measurement.
 #[derive(Args, Debug)]
@@ -36,8 +36,8 @@ pub(crate) struct LmdbArgs {
 #[derive(Args, Debug)]
 pub(crate) struct LmdbOneArgs {
     /// The measurement to run.
-    #[arg(long)]
-    what: What,
+    #[arg(long = "what")]
+    measurement: Measurement,
     /// The directory that `lmdb` prepared.
     #[arg(long)]
     dir: PathBuf,
@@ -45,7 +45,7 @@ pub(crate) struct LmdbOneArgs {
 
 /// The measurements, in table order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-enum What {
+enum Measurement {
     /// LMDB's own cursor, on a mapped file.
     CLoop,
     /// heed's iterator, on a mapped file.
@@ -66,85 +66,74 @@ enum What {
     Open,
 }
 
-const WHATS: [What; 9] = [
-    What::CLoop,
-    What::Heed,
-    What::Walk,
-    What::WalkTenth,
-    What::Verify,
-    What::Cue,
-    What::Jam,
-    What::Nock,
-    What::Open,
+const MEASUREMENTS: [Measurement; 9] = [
+    Measurement::CLoop,
+    Measurement::Heed,
+    Measurement::Walk,
+    Measurement::WalkTenth,
+    Measurement::Verify,
+    Measurement::Cue,
+    Measurement::Jam,
+    Measurement::Nock,
+    Measurement::Open,
 ];
 
 pub(crate) fn run(args: &LmdbArgs) -> Result<()> {
-    let parent = match &args.dir {
-        Some(dir) => dir.clone(),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).join("target"),
-    };
-    fs::create_dir_all(&parent)?;
-    let scratch = tempfile::Builder::new().prefix("benches-").tempdir_in(&parent)?;
+    let scratch = disk::scratch(args.dir.as_deref())?;
     prepare(scratch.path(), if args.quick { 2_000 } else { 1_000_000 }, if args.quick { 20 } else { 1_000 })?;
     let rounds = args.rounds.unwrap_or(if args.quick { 1 } else { 5 });
-    let mut figures = vec![Vec::new(); WHATS.len()];
-    for round in 0..rounds {
-        let order: Vec<usize> = (0..WHATS.len()).collect();
-        let order: Vec<usize> = if round % 2 == 0 { order } else { order.into_iter().rev().collect() };
-        for at in order {
-            figures[at].push(measure(WHATS[at], scratch.path())?);
-        }
-    }
-    print(&figures)
+    print(&rounds::run(rounds as usize, &MEASUREMENTS, |_, measurement| {
+        measure(*measurement, scratch.path())
+    })?)
 }
 
 /// Runs one measurement and prints its figures as one line of JSON.
 pub(crate) fn run_one(args: &LmdbOneArgs) -> Result<()> {
     let large = args.dir.join("large");
-    let mut amount = Amount::default();
-    let (started, what) = (Instant::now(), args.what);
-    let took = match what {
-        What::CLoop => {
-            mapped::walk(&large.join("0i0"), |value| amount.take(value))?;
+    let mut totals = Totals::default();
+    let (started, measurement) = (Instant::now(), args.measurement);
+    let took = match measurement {
+        Measurement::CLoop => {
+            mapped::walk(&large.join("0i0"), |value| totals.take(value))?;
             started.elapsed()
         }
-        What::Heed => {
-            mapped::walk_by_heed(&large.join("0i0"), |value| amount.take(value))?;
+        Measurement::Heed => {
+            mapped::walk_by_heed(&large.join("0i0"), |value| totals.take(value))?;
             started.elapsed()
         }
-        What::Walk | What::WalkTenth => {
-            let root = if what == What::Walk { large } else { args.dir.join("tenth") };
+        Measurement::Walk | Measurement::WalkTenth => {
+            let root = if measurement == Measurement::Walk { large } else { args.dir.join("tenth") };
             walk(&root, |value| {
-                amount.take(value);
+                totals.take(value);
                 Ok(())
             })?;
             started.elapsed()
         }
-        What::Verify => {
+        Measurement::Verify => {
             walk(&large, |value| {
                 let event = StoredEvent::decode(value)?;
-                amount.take(value);
-                amount.sum = amount.sum.wrapping_add(Noun::cue(event.jam)?.mug().into());
+                totals.take(value);
+                totals.sum = totals.sum.wrapping_add(Noun::cue(event.jam)?.mug().into());
                 Ok(())
             })?;
             started.elapsed()
         }
-        What::Cue | What::Jam => nouns(&large, what, &mut amount)?,
-        What::Nock => nock(&mut amount)?,
-        What::Open => {
+        Measurement::Cue | Measurement::Jam => nouns(&large, measurement, &mut totals)?,
+        Measurement::Nock => nock(&mut totals)?,
+        Measurement::Open => {
             let log = EpochLog::open(&args.dir.join("epochs"), Layout::VERE)?;
-            amount.events = log.epochs().len() as u64;
+            totals.events = log.epochs().len() as u64;
             started.elapsed()
         }
     };
-    let peak_kib = memory_kib("VmHWM").unwrap_or(0);
+    let peak_kib = usage::memory_kib("VmHWM").unwrap_or(0);
     println!(
         "{}",
         json!({
             "seconds": took.as_secs_f64(),
-            "events": amount.events,
-            "bytes": amount.bytes,
-            "sum": amount.sum,
+            "events": totals.events,
+            "bytes": totals.bytes,
+            "sum": totals.sum,
             "peak_kib": peak_kib,
         })
     );
@@ -153,13 +142,13 @@ pub(crate) fn run_one(args: &LmdbOneArgs) -> Result<()> {
 
 /// Totals over the values read. Printing them keeps the compiler from removing the work, and shows whether walks agree.
 #[derive(Debug, Default)]
-struct Amount {
+struct Totals {
     events: u64,
     bytes: u64,
     sum: u64,
 }
 
-impl Amount {
+impl Totals {
     /// Adds a value: its length, and its first and last byte.
     fn take(&mut self, value: &[u8]) {
         self.events += 1;
@@ -213,7 +202,7 @@ fn walk(dir: &Path, mut seen: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
 
 /// Cues the jams of the first 100,000 events, or jams their nouns. Reading the log and preparing the input are not
 /// timed.
-fn nouns(dir: &Path, what: What, amount: &mut Amount) -> Result<Duration> {
+fn nouns(dir: &Path, measurement: Measurement, totals: &mut Totals) -> Result<Duration> {
     let mut jams = Vec::new();
     walk(dir, |value| {
         if jams.len() < 100_000 {
@@ -222,26 +211,26 @@ fn nouns(dir: &Path, what: What, amount: &mut Amount) -> Result<Duration> {
         Ok(())
     })?;
     let cued = |jam: &Vec<u8>| Noun::cue(jam);
-    if what == What::Cue {
+    if measurement == Measurement::Cue {
         let started = Instant::now();
         for jam in &jams {
             let noun = cued(jam)?;
-            amount.events += 1;
-            amount.bytes += jam.len() as u64;
-            amount.sum += u64::from(noun.is_cell());
+            totals.events += 1;
+            totals.bytes += jam.len() as u64;
+            totals.sum += u64::from(noun.is_cell());
         }
         return Ok(started.elapsed());
     }
     let nouns = jams.iter().map(cued).collect::<Result<Vec<_>, _>>()?;
     let started = Instant::now();
     for noun in &nouns {
-        amount.take(&noun.jam());
+        totals.take(&noun.jam());
     }
     Ok(started.elapsed())
 }
 
 /// Boots the counting kernel with its two boot events, then pokes it. Only the pokes are timed.
-fn nock(amount: &mut Amount) -> Result<Duration> {
+fn nock(totals: &mut Totals) -> Result<Duration> {
     let text = include_str!("../../crates/lmdb-replay/tests/data/count-kernel.txt");
     let unhex = |digits: &str| -> Result<Vec<u8>> {
         let byte = |at| Ok(u8::from_str_radix(&digits[at..at + 2], 16)?);
@@ -256,48 +245,41 @@ fn nock(amount: &mut Amount) -> Result<Duration> {
     for number in 3..=3_000 {
         let jam = &jams[2 + number % (jams.len() - 2)];
         machine.poke(number as u64, jam)?;
-        amount.take(jam);
-        amount.sum = amount.sum.wrapping_add(machine.mug().into());
+        totals.take(jam);
+        totals.sum = totals.sum.wrapping_add(machine.mug().into());
     }
     Ok(started.elapsed())
 }
 
 /// Runs one measurement in its own process.
-fn measure(what: What, dir: &Path) -> Result<Value> {
-    let name = what.to_possible_value().ok_or("every measurement has a name")?;
-    let program = std::env::current_exe()?;
-    let output =
-        Command::new(program).args(["lmdb-one", "--what", name.get_name(), "--dir"]).arg(dir).output()?;
-    if !output.status.success() {
-        return Err(format!("{}: {}", name.get_name(), String::from_utf8_lossy(&output.stderr)).into());
-    }
-    Ok(serde_json::from_slice(&output.stdout)?)
+fn measure(measurement: Measurement, dir: &Path) -> Result<Value> {
+    let name = measurement.to_possible_value().ok_or("every measurement has a name")?;
+    let mut command = Command::new(std::env::current_exe()?);
+    command.args(["lmdb-one", "--what", name.get_name(), "--dir"]).arg(dir);
+    Ok(serde_json::from_str(&rounds::last_line(name.get_name(), &mut command)?)?)
 }
 
 /// Prints the table. Fails if the walks did not read the same bytes.
 fn print(figures: &[Vec<Value>]) -> Result<()> {
     let number = |value: &Value, key: &str| value[key].as_f64().unwrap_or(f64::NAN);
-    let median = |mut values: Vec<f64>| {
-        values.sort_by(f64::total_cmp);
-        values[values.len() / 2]
-    };
-    println!("| | events | seconds | events/s | MB/s | to the C loop | peak MiB |");
-    println!("|---|---:|---:|---:|---:|---:|---:|");
-    for (what, rounds) in WHATS.iter().zip(figures) {
-        let seconds = median(rounds.iter().map(|round| number(round, "seconds")).collect());
-        let ratios = rounds.iter().zip(&figures[0]);
-        let ratio =
-            median(ratios.map(|(ours, limit)| number(limit, "seconds") / number(ours, "seconds")).collect());
+    let values = |rounds: &[Value], key| rounds.iter().map(|round| number(round, key)).collect::<Vec<_>>();
+    table::header(["", "events", "seconds", "events/s", "MB/s", "to the C loop", "peak MiB"]);
+    for (measurement, rounds) in MEASUREMENTS.iter().zip(figures) {
+        let seconds = stats::median(values(rounds, "seconds")).ok_or("no rounds")?;
+        let ratio = stats::median_ratio(values(&figures[0], "seconds"), values(rounds, "seconds"));
         let (events, bytes) = (number(&rounds[0], "events"), number(&rounds[0], "bytes"));
-        let peak = median(rounds.iter().map(|round| number(round, "peak_kib") / 1024.0).collect());
-        let is_walk = matches!(what, What::CLoop | What::Heed | What::Walk | What::Verify);
-        let ratio = if is_walk { format!("{ratio:.2}") } else { String::new() };
+        let peak = stats::median(values(rounds, "peak_kib")).ok_or("no rounds")? / 1024.0;
+        let is_walk = matches!(
+            measurement,
+            Measurement::CLoop | Measurement::Heed | Measurement::Walk | Measurement::Verify
+        );
+        let ratio = table::fixed(ratio.filter(|_| is_walk), 2);
         println!(
-            "| {what:?} | {events} | {seconds:.4} | {:.0} | {:.0} | {ratio} | {peak:.1} |",
+            "| {measurement:?} | {events} | {seconds:.4} | {:.0} | {:.0} | {ratio} | {peak:.1} |",
             events / seconds,
             bytes / seconds / 1e6
         );
     }
-    let same = |what: usize| figures[what][0]["sum"] == figures[0][0]["sum"];
+    let same = |measurement: usize| figures[measurement][0]["sum"] == figures[0][0]["sum"];
     if same(1) && same(2) { Ok(()) } else { Err("the three walks did not read the same bytes".into()) }
 }

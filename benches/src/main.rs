@@ -1,13 +1,8 @@
-//! Measures our write-ahead log, other engines, and the physical limit of the same machine within the same minute.
+//! Measures our write-ahead log, other engines, and a baseline on the same machine within the same minute.
 //!
 //! Every measurement runs in its own process, so that no engine inherits another's memory, threads or settings. The
-//! order of engines alternates between rounds. Each figure is divided by the limit of its own round. All written
+//! order of engines alternates between rounds. Each figure is divided by the baseline of its own round. All written
 //! records are read back and compared, so a fast log that lost a record fails.
-//!
-//! # What this program does not do
-//!
-//! The program draws no graphs, keeps no history and does not rate engines. It prints tables, and writes the raw
-//! figures as JSON.
 
 #![deny(unsafe_code)]
 
@@ -22,11 +17,11 @@ use crate::worker::Step;
 #[expect(unsafe_code, reason = "a global allocator is an unsafe trait")]
 mod alloc;
 mod callgrind;
+mod disk;
 mod emission;
 mod engines;
 mod export;
 mod lmdb;
-mod machine;
 mod mapped;
 mod payload;
 mod report;
@@ -34,7 +29,7 @@ mod rows;
 mod run;
 mod worker;
 
-/// Result with any error; its text is for people.
+/// Result with any error.
 pub(crate) type Result<T, E = Box<dyn std::error::Error + Send + Sync>> = std::result::Result<T, E>;
 
 #[derive(Debug, Parser)]
@@ -49,7 +44,7 @@ enum Command {
     /// Run rows of the write-ahead log comparison and print their tables.
     #[command(after_help = EXAMPLES)]
     Wal(WalArgs),
-    /// List the rows, each with its engines and its limit.
+    /// List the rows, each with its engines and its baseline.
     Rows,
     /// Walk, verify and replay event logs in LMDB, compared with LMDB's own library.
     Lmdb(lmdb::LmdbArgs),
@@ -70,7 +65,7 @@ pub(crate) struct WalArgs {
     /// Rows to run, by name; see `rows`. Default: all.
     #[arg(long, value_delimiter = ',')]
     rows: Vec<String>,
-    /// Engines to run; the row's limit always runs. Default: all that the row has.
+    /// Engines to run; the row's baseline always runs. Default: all that the row has.
     #[arg(long, value_delimiter = ',')]
     engines: Vec<Engine>,
     /// Rounds per row. Figures are medians over them. Default: 5, with --quick 1.
@@ -127,36 +122,25 @@ fn main() -> ExitCode {
         Command::Emission(args) => emission::run(&args),
         Command::LmdbOne(args) => lmdb::run_one(&args),
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {error}");
-            let mut source = error.source();
-            while let Some(cause) = source {
-                eprintln!("  because: {cause}");
-                source = cause.source();
-            }
-            ExitCode::FAILURE
-        }
-    }
+    samestep_bench_harness::exit_code(outcome)
 }
 
 const LONG_ABOUT: &str = "\
-Measures samestep-wal beside raft-engine, okaywal and walrus-rust, and beside the physical limit: what bare system
-calls reach on the same disk in the same minute. Absolute figures belong to one machine and one day; compare the
+Measures samestep-wal beside raft-engine, okaywal and walrus-rust, and beside a baseline: bare system
+calls on the same disk in the same minute. Absolute figures belong to one machine and one day; compare the
 ratios. Each measurement is a process of its own, rounds alternate their order, a ratio is taken within its round,
 and everything written is read back and compared.";
 
 const EXAMPLES: &str = "\
 Examples:
   cargo run --release -- wal                                  everything, about ten minutes, 8 GiB of disk
-  cargo run --release -- wal --quick                          does it all still run? a few seconds
+  cargo run --release -- wal --quick                          a smoke test of a few seconds
   cargo run --release -- wal --rows synced-256,replay-256     two rows
-  cargo run --release -- wal --engines ours --rounds 3        ours beside the limit
-  cargo run --release -- rows                                 what the rows are";
+  cargo run --release -- wal --engines ours --rounds 3        ours beside the baseline
+  cargo run --release -- rows                                 list the rows";
 
 const ONE_EXAMPLES: &str = "\
-Example, where the instructions of an append go:
+Example, an instruction profile of an append:
   valgrind --tool=callgrind target/release/samestep-benches one --row unsynced-256 --engine ours \\
     --step count --records 100000 --dir target/profile
   callgrind_annotate callgrind.out.*";

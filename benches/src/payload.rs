@@ -28,7 +28,7 @@ impl Payloads {
 
 /// How thoroughly records are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Look {
+pub(crate) enum Depth {
     /// Check length, writer and number. Cheap enough for a timed replay.
     Order,
     /// Check every byte.
@@ -38,16 +38,16 @@ pub(crate) enum Look {
 /// Checks the records that were read back.
 #[derive(Debug)]
 pub(crate) struct Checker {
-    look: Look,
+    depth: Depth,
     payload_bytes: usize,
     /// Per writer, the number of its last record and the expected payload.
     seen: Vec<(u64, Vec<u8>)>,
 }
 
 impl Checker {
-    pub(crate) fn new(writers: usize, payload_bytes: usize, look: Look) -> Self {
+    pub(crate) fn new(writers: usize, payload_bytes: usize, depth: Depth) -> Self {
         let seen = (0..writers).map(|writer| (0, template(writer as u64, payload_bytes))).collect();
-        Self { look, payload_bytes, seen }
+        Self { depth, payload_bytes, seen }
     }
 
     /// Counts the first `records` of each writer as read, because they are pruned.
@@ -68,7 +68,7 @@ impl Checker {
         if number != *last {
             return Err(format!("writer {writer}: record {number} came back where {last} was due").into());
         }
-        if self.look == Look::All && payload[8..] != expected[8..] {
+        if self.depth == Depth::All && payload[8..] != expected[8..] {
             return Err(format!("writer {writer}: record {number} came back changed").into());
         }
         Ok(())

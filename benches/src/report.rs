@@ -1,45 +1,29 @@
 //! Prints tables for people, and writes JSON for programs.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use samestep_bench_harness::table::{self, count, digits};
+use samestep_bench_harness::{Machine, stats};
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::machine::Machine;
 use crate::rows::{Durability, Work};
 use crate::run::{EngineResult, RowResult};
-
-pub(crate) fn print_machine(machine: &Machine, quick: bool) {
-    println!("CPU:         {}, {} cores", machine.cpu, machine.cores);
-    println!("Kernel:      {}", machine.kernel);
-    println!("File system: {}", machine.file_system);
-    println!("Compiler:    {}", machine.compiler);
-    println!("Commit:      {}", machine.commit);
-    if quick {
-        println!("\nQuick: everything runs and is checked, at sizes too small to mean anything.");
-    }
-}
 
 /// Prints the table of one row, as Markdown.
 pub(crate) fn print_row(result: &RowResult, elapsed: Duration) {
     let row = &result.row;
     println!("\n### {}: {}\n", row.name, row.title);
-    println!("Limit: {}. {} records, {:.0} s in all.\n", row.limit, row.records, elapsed.as_secs_f64());
+    println!("Baseline: {}. {} records, {:.0} s in all.\n", row.baseline, row.records, elapsed.as_secs_f64());
     let columns = columns(row.work);
-    let shown: Vec<&Column> = columns
-        .iter()
-        .filter(|column| result.engines.iter().any(|engine| (column.cell)(engine, result).is_some()))
-        .collect();
-    let titles: Vec<&str> = shown.iter().map(|column| column.title).collect();
-    println!("| | {} |", titles.join(" | "));
-    println!("|---|{}", "---:|".repeat(shown.len()));
+    let titles: Vec<&str> = columns.iter().map(|column| column.title).collect();
+    let cells = |engine| columns.iter().map(|column| (column.cell)(engine, result)).collect();
+    let rows: Vec<_> =
+        result.engines.iter().map(|engine| (engine.engine.title().to_owned(), cells(engine))).collect();
+    table::print(&titles, &rows);
     for engine in &result.engines {
-        let cells: Vec<String> =
-            shown.iter().map(|column| (column.cell)(engine, result).unwrap_or_default()).collect();
-        println!("| {} | {} |", engine.engine.title(), cells.join(" | "));
         if let Some(failure) = &engine.failure {
-            println!("| | failed: {} |", failure.replace(['|', '\n'], " "));
+            println!("\n{} failed: {failure}", engine.engine.title());
         }
     }
 }
@@ -90,7 +74,7 @@ struct Column {
 fn columns(work: Work) -> Vec<Column> {
     let per_s = Column { title: "median/s", cell: |engine, _| Some(count(median(engine, "per_s")?)) };
     let range = Column { title: "min-max/s", cell: |engine, _| spread(engine, "per_s", count) };
-    let to_limit = Column { title: "to the limit", cell: |engine, row| Some(digits(ratio(engine, row)?)) };
+    let to_limit = Column { title: "to the baseline", cell: |engine, row| Some(digits(ratio(engine, row)?)) };
     let p50 = Column { title: "p50 us", cell: |engine, _| Some(digits(median(engine, "p50_us")?)) };
     let p99 = Column { title: "p99 us", cell: |engine, _| Some(digits(median(engine, "p99_us")?)) };
     let p999 = Column { title: "p99.9 us", cell: |engine, _| Some(digits(median(engine, "p999_us")?)) };
@@ -120,59 +104,19 @@ fn columns(work: Work) -> Vec<Column> {
     }
 }
 
-/// Median over the rounds of the ratio to the limit of the same round.
+/// Median over the rounds of the ratio to the baseline of the same round.
 fn ratio(engine: &EngineResult, row: &RowResult) -> Option<f64> {
-    let limit = &row.engines.first()?.rounds;
-    let ratios = engine
-        .rounds
-        .iter()
-        .zip(limit)
-        .filter_map(|(ours, limit)| Some(ours.get("per_s")? / limit.get("per_s")?));
-    middle(ratios.collect())
+    stats::median_ratio(values(engine, "per_s"), values(row.engines.first()?, "per_s"))
 }
 
 fn median(engine: &EngineResult, name: &str) -> Option<f64> {
-    middle(values(&engine.rounds, name))
+    stats::median(values(engine, name))
 }
 
-fn spread(engine: &EngineResult, name: &str, show: fn(f64) -> String) -> Option<String> {
-    let mut values = values(&engine.rounds, name);
-    values.sort_by(f64::total_cmp);
-    Some(format!("{} to {}", show(*values.first()?), show(*values.last()?)))
+fn spread(engine: &EngineResult, name: &str, format: fn(f64) -> String) -> Option<String> {
+    table::range(values(engine, name), format)
 }
 
-fn values(rounds: &[BTreeMap<String, f64>], name: &str) -> Vec<f64> {
-    rounds.iter().filter_map(|figures| figures.get(name).copied()).collect()
-}
-
-fn middle(mut values: Vec<f64>) -> Option<f64> {
-    values.sort_by(f64::total_cmp);
-    let half = values.len() / 2;
-    match values.len() {
-        0 => None,
-        len if len % 2 == 1 => Some(values[half]),
-        _ => Some(f64::midpoint(values[half - 1], values[half])),
-    }
-}
-
-/// Formats a whole number with thousands separators.
-fn count(value: f64) -> String {
-    let digits = format!("{value:.0}");
-    let mut out = String::new();
-    for (position, digit) in digits.chars().enumerate() {
-        if position > 0 && (digits.len() - position).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
-
-/// Formats a number with about three significant digits.
-fn digits(value: f64) -> String {
-    match value {
-        value if value >= 100.0 => format!("{value:.0}"),
-        value if value >= 10.0 => format!("{value:.1}"),
-        value => format!("{value:.2}"),
-    }
+fn values(engine: &EngineResult, name: &str) -> impl Iterator<Item = f64> {
+    engine.rounds.iter().filter_map(move |figures| figures.get(name).copied())
 }

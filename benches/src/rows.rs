@@ -1,4 +1,4 @@
-//! The rows: each names its work, its engines and its limit.
+//! The rows: each names its work, its engines and its baseline.
 
 use crate::engines::Engine::{self, *};
 
@@ -7,9 +7,9 @@ use crate::engines::Engine::{self, *};
 pub(crate) struct Row {
     pub(crate) name: &'static str,
     pub(crate) title: &'static str,
-    /// Description of the work of the first engine, the limit.
-    pub(crate) limit: &'static str,
-    /// The engines to compare. The first one is the limit.
+    /// Description of the work of the first engine, the baseline.
+    pub(crate) baseline: &'static str,
+    /// The engines to compare. The first one is the baseline.
     pub(crate) engines: &'static [Engine],
     pub(crate) work: Work,
     pub(crate) writers: usize,
@@ -33,7 +33,7 @@ pub(crate) enum Work {
     /// Open a log that is in the page cache, then read and verify every record.
     Replay,
     /// Open a log that its last user left in this state.
-    Open(Ending),
+    Open(Shutdown),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub(crate) enum Durability {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub(crate) enum Shutdown {
     Closed,
     /// The process exited without closing the log. The last [`TAIL_RECORDS`] records were written but not synced.
     Killed,
@@ -95,7 +95,7 @@ impl Row {
 pub(crate) fn print() {
     for row in ROWS {
         println!("{:<20} {}", row.name, row.title);
-        println!("{:<20}   limit: {}", "", row.limit);
+        println!("{:<20}   baseline: {}", "", row.baseline);
         let engines: Vec<String> = row.engines[1..].iter().map(ToString::to_string).collect();
         println!("{:<20}   beside it: {}", "", engines.join(", "));
     }
@@ -113,8 +113,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "synced-256",
         title: "1 writer, 256 B, each append durable",
-        limit: "write + fdatasync inside a zero-filled file",
-        engines: &[Limit, LimitGrowing, Ours, RaftEngine, Okaywal, Walrus],
+        baseline: "write + fdatasync inside a zero-filled file",
+        engines: &[Baseline, BaselineGrowing, Ours, RaftEngine, Okaywal, Walrus],
         work: SYNCED,
         writers: 1,
         in_flight: 1,
@@ -126,8 +126,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "synced-4k",
         title: "1 writer, 4 KiB, each append durable",
-        limit: "write + fdatasync inside a zero-filled file",
-        engines: &[Limit, LimitGrowing, Ours, RaftEngine, Okaywal, Walrus],
+        baseline: "write + fdatasync inside a zero-filled file",
+        engines: &[Baseline, BaselineGrowing, Ours, RaftEngine, Okaywal, Walrus],
         work: SYNCED,
         writers: 1,
         in_flight: 1,
@@ -139,8 +139,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "pruning-256",
         title: "1 writer, 256 B, each append durable, through segments of 64 MiB that another thread prunes",
-        limit: "write + fdatasync inside one zero-filled file, without rotation or pruning",
-        engines: &[Limit, Ours, RaftEngine],
+        baseline: "write + fdatasync inside one zero-filled file, without rotation or pruning",
+        engines: &[Baseline, Ours, RaftEngine],
         work: Work::Prune,
         writers: 1,
         in_flight: 1,
@@ -152,8 +152,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "pruning-4k",
         title: "1 writer, 4 KiB, each append durable, through segments of 64 MiB that another thread prunes",
-        limit: "write + fdatasync inside one zero-filled file, without rotation or pruning",
-        engines: &[Limit, Ours, RaftEngine],
+        baseline: "write + fdatasync inside one zero-filled file, without rotation or pruning",
+        engines: &[Baseline, Ours, RaftEngine],
         work: Work::Prune,
         writers: 1,
         in_flight: 1,
@@ -165,8 +165,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "synced-256-x8",
         title: "8 writers in closed loops, 256 B, each append durable",
-        limit: "one thread: 8 records in one write + fdatasync, zero-filled file",
-        engines: &[Limit, LimitThreads, Ours, OursGroup, RaftEngine, Okaywal, Walrus],
+        baseline: "one thread: 8 records in one write + fdatasync, zero-filled file",
+        engines: &[Baseline, BaselineThreads, Ours, OursGroup, RaftEngine, Okaywal, Walrus],
         work: SYNCED,
         writers: 8,
         in_flight: 1,
@@ -178,8 +178,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "synced-256-x64",
         title: "64 writers in closed loops, 256 B, each append durable",
-        limit: "one thread: 64 records in one write + fdatasync, zero-filled file",
-        engines: &[Limit, LimitThreads, Ours, OursGroup, RaftEngine, Okaywal, Walrus],
+        baseline: "one thread: 64 records in one write + fdatasync, zero-filled file",
+        engines: &[Baseline, BaselineThreads, Ours, OursGroup, RaftEngine, Okaywal, Walrus],
         work: SYNCED,
         writers: 64,
         in_flight: 1,
@@ -191,8 +191,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "synced-256-flight64",
         title: "1 writer with 64 appends of 256 B in flight, each durable",
-        limit: "64 records in one write + fdatasync inside a zero-filled file",
-        engines: &[Limit, Ours, RaftEngine, Okaywal, Walrus],
+        baseline: "64 records in one write + fdatasync inside a zero-filled file",
+        engines: &[Baseline, Ours, RaftEngine, Okaywal, Walrus],
         work: SYNCED,
         writers: 1,
         in_flight: 64,
@@ -204,8 +204,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "unsynced-256",
         title: "1 writer, 256 B, no sync, all in one segment that is there before the clock starts",
-        limit: "crc32 + memcpy into a buffer, 64 KiB writes inside a zero-filled file",
-        engines: &[Limit, LimitGrowing, Ours, RaftEngine, Okaywal, Walrus],
+        baseline: "crc32 + memcpy into a buffer, 64 KiB writes inside a zero-filled file",
+        engines: &[Baseline, BaselineGrowing, Ours, RaftEngine, Okaywal, Walrus],
         work: UNSYNCED,
         writers: 1,
         in_flight: 1,
@@ -217,8 +217,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "unsynced-256-rolling",
         title: "1 writer, 256 B, no sync, through segments of 64 MiB: rotations are inside the time",
-        limit: "crc32 + memcpy, 64 KiB writes to growing files of 64 MiB, fdatasync at the end of each",
-        engines: &[Limit, Ours, RaftEngine, Walrus],
+        baseline: "crc32 + memcpy, 64 KiB writes to growing files of 64 MiB, fdatasync at the end of each",
+        engines: &[Baseline, Ours, RaftEngine, Walrus],
         work: UNSYNCED,
         writers: 1,
         in_flight: 1,
@@ -230,8 +230,8 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "replay-256",
         title: "open and read 1 M records of 256 B, verified, page cache warm, 64 MiB segments",
-        limit: "1 MiB reads + crc32 of each payload, 8 bytes of header a record",
-        engines: &[Limit, LimitFrames, Ours, OursParallel, RaftEngine, Okaywal, Walrus],
+        baseline: "1 MiB reads + crc32 of each payload, 8 bytes of header a record",
+        engines: &[Baseline, BaselineFrames, Ours, OursParallel, RaftEngine, Okaywal, Walrus],
         work: Work::Replay,
         writers: 1,
         in_flight: 1,
@@ -243,9 +243,9 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "open-256m",
         title: "open a closed log with 256 MiB of payload (256 B records), 64 MiB segments",
-        limit: "open + 4 KiB read + close of each segment",
-        engines: &[Limit, Ours, RaftEngine, Okaywal, Walrus],
-        work: Work::Open(Ending::Closed),
+        baseline: "open + 4 KiB read + close of each segment",
+        engines: &[Baseline, Ours, RaftEngine, Okaywal, Walrus],
+        work: Work::Open(Shutdown::Closed),
         writers: 1,
         in_flight: 1,
         payload_bytes: 256,
@@ -256,9 +256,9 @@ pub(crate) const ROWS: &[Row] = &[
     Row {
         name: "open-2g",
         title: "open a closed log with 2 GiB of payload (256 B records), 64 MiB segments",
-        limit: "open + 4 KiB read + close of each segment",
-        engines: &[Limit, Ours, RaftEngine, Okaywal, Walrus],
-        work: Work::Open(Ending::Closed),
+        baseline: "open + 4 KiB read + close of each segment",
+        engines: &[Baseline, Ours, RaftEngine, Okaywal, Walrus],
+        work: Work::Open(Shutdown::Closed),
         writers: 1,
         in_flight: 1,
         payload_bytes: 256,
@@ -268,10 +268,10 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         name: "open-2g-killed",
-        title: "the same log after its process was killed, 1000 records behind the last sync",
-        limit: "open + 4 KiB read + close of each segment",
-        engines: &[Limit, Ours, RaftEngine, Okaywal, Walrus],
-        work: Work::Open(Ending::Killed),
+        title: "the same log after its process was killed, 1000 records after the last sync",
+        baseline: "open + 4 KiB read + close of each segment",
+        engines: &[Baseline, Ours, RaftEngine, Okaywal, Walrus],
+        work: Work::Open(Shutdown::Killed),
         writers: 1,
         in_flight: 1,
         payload_bytes: 256,

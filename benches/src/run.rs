@@ -3,22 +3,22 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 use std::time::Instant;
 
+use samestep_bench_harness::{Machine, counters, rounds};
 use serde_json::Value;
 
 use crate::engines::{Engine, walrus};
-use crate::machine::{self, Machine};
 use crate::report;
-use crate::rows::{Durability, Ending, ROWS, Row, Work};
-use crate::{Result, WalArgs, callgrind};
+use crate::rows::{Durability, ROWS, Row, Shutdown, Work};
+use crate::{Result, WalArgs, callgrind, disk};
 
 /// All figures of one row.
 #[derive(Debug)]
 pub(crate) struct RowResult {
     pub(crate) row: Row,
-    /// The engines in the row's order. The first is the limit.
+    /// The engines in the row's order. The first is the baseline.
     pub(crate) engines: Vec<EngineResult>,
 }
 
@@ -36,16 +36,14 @@ pub(crate) struct EngineResult {
 pub(crate) fn run(args: &WalArgs) -> Result<()> {
     let rows = chosen_rows(args)?;
     let rounds = args.rounds.unwrap_or(if args.quick { 1 } else { 5 });
-    let parent = match &args.dir {
-        Some(dir) => dir.clone(),
-        None => Path::new(env!("CARGO_MANIFEST_DIR")).join("target"),
-    };
-    fs::create_dir_all(&parent)?;
-    let scratch = tempfile::Builder::new().prefix("benches-").tempdir_in(&parent)?;
-    let machine = Machine::look(scratch.path());
-    report::print_machine(&machine, args.quick);
+    let scratch = disk::scratch(args.dir.as_deref())?;
+    let machine = Machine::detect(scratch.path());
+    println!("{machine}");
+    if args.quick {
+        println!("\nQuick: everything runs and is checked, at sizes too small to mean anything.");
+    }
     let counts = !args.no_instructions && !args.quick;
-    if counts && !callgrind::is_available() {
+    if counts && !counters::is_installed("valgrind") {
         println!("valgrind is not installed: no instructions are counted.");
     }
     let mut results = Vec::new();
@@ -55,7 +53,7 @@ pub(crate) fn run(args: &WalArgs) -> Result<()> {
         // Instructions per append are the difference of two sizes. If segments roll, or if opening reads a whole
         // segment, that difference contains more than the appends.
         let is_counted = row.work == Work::Append(Durability::Unsynced) && !row.rolls();
-        if counts && is_counted && callgrind::is_available() {
+        if counts && is_counted && counters::is_installed("valgrind") {
             for engine in &mut result.engines {
                 engine.instructions = Some(callgrind::per_append(engine.engine, row, scratch.path())?);
             }
@@ -94,11 +92,11 @@ fn run_row(row: &Row, args: &WalArgs, rounds: u32, scratch: &Path) -> Result<Row
     let dir = scratch.join(row.name);
     fs::create_dir_all(&dir)?;
     for round in 0..rounds {
-        let mut order: Vec<&mut EngineResult> = engines.iter_mut().collect();
-        if round % 2 == 1 {
-            order.reverse();
-        }
-        for result in order.into_iter().filter(|result| result.failure.is_none()) {
+        for index in rounds::order(round as usize, engines.len()) {
+            let result = &mut engines[index];
+            if result.failure.is_some() {
+                continue;
+            }
             let process = Process { row, engine: result.engine, quick: args.quick };
             match process.round(&dir, round == 0, round + 1 == rounds) {
                 Ok(figures) => result.rounds.push(figures),
@@ -125,19 +123,19 @@ impl Process<'_> {
         let dir = root.join(self.engine.to_string());
         let appends = matches!(self.row.work, Work::Append(_) | Work::Prune);
         // A log that the row only reads is used again in the next round. A log that the row changes is written again.
-        let is_reused = matches!(self.row.work, Work::Replay | Work::Open(Ending::Closed));
+        let is_reused = matches!(self.row.work, Work::Replay | Work::Open(Shutdown::Closed));
         if is_first || !is_reused {
             self.clear(&dir)?;
             if !appends {
                 self.step("prepare", &dir)?;
             }
         }
-        machine::settle(root);
+        disk::sync_file_system(root);
         let mut figures = self.step("measure", &dir)?;
-        let disk = machine::disk_bytes(&dir) as f64 / self.row.payload_total() as f64;
+        let disk = disk::used_bytes(&dir) as f64 / self.row.payload_total() as f64;
         figures.insert("disk_per_payload".into(), disk);
-        // A reused log is compared only once. The limit that only opens files has no log to compare.
-        let is_bare = matches!(self.row.work, Work::Open(_)) && self.engine == Engine::Limit;
+        // A reused log is compared only once. The baseline that only opens files has no log to compare.
+        let is_bare = matches!(self.row.work, Work::Open(_)) && self.engine == Engine::Baseline;
         if (appends || is_last) && !is_bare {
             self.step("verify", &dir)?;
         }
@@ -161,15 +159,8 @@ impl Process<'_> {
         if self.quick {
             command.arg("--quick");
         }
-        let output = command.stdin(Stdio::null()).output()?;
-        if !output.status.success() {
-            let message = String::from_utf8_lossy(&output.stderr);
-            return Err(format!("{step}: {}, {}", output.status, message.trim()).into());
-        }
-        let text = String::from_utf8_lossy(&output.stdout);
-        let line = text.lines().last().unwrap_or_default();
-        let figures: Value = serde_json::from_str(line)?;
-        let figures = figures.as_object().ok_or("a step did not say what it found")?;
+        let figures: Value = serde_json::from_str(&rounds::last_line(step, &mut command)?)?;
+        let figures = figures.as_object().ok_or("a step printed no figures")?;
         Ok(figures.iter().filter_map(|(name, value)| Some((name.clone(), value.as_f64()?))).collect())
     }
 }

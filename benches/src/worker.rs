@@ -7,12 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use clap::ValueEnum;
+use samestep_bench_harness::usage;
 use serde_json::{Map, Value, json};
 
 use crate::engines::{self, Engine, Setup, Subject, Writer};
-use crate::payload::{Checker, Look, Payloads};
-use crate::rows::{Durability, Ending, Row, TAIL_RECORDS, Work};
-use crate::{OneArgs, Result, alloc, machine};
+use crate::payload::{Checker, Depth, Payloads};
+use crate::rows::{Durability, Row, Shutdown, TAIL_RECORDS, Work};
+use crate::{OneArgs, Result, alloc};
 
 /// The step that a process runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -30,7 +31,7 @@ pub(crate) enum Step {
 pub(crate) fn run(args: &OneArgs) -> Result<()> {
     let mut row = Row::find(&args.row, args.quick).ok_or_else(|| format!("no row {}", args.row))?;
     row.records = args.records.unwrap_or(row.records);
-    if row.work == Work::Prune && args.engine == Engine::Limit {
+    if row.work == Work::Prune && args.engine == Engine::Baseline {
         (row.work, row.segment_bytes) =
             (Work::Append(Durability::Synced), row.records * (row.payload_bytes as u64 + 64));
     }
@@ -41,7 +42,7 @@ pub(crate) fn run(args: &OneArgs) -> Result<()> {
         Step::Count => count(args.engine, &args.dir, &row),
     }?;
     println!("{}", Value::Object(figures));
-    if args.step == Step::Prepare && row.work == Work::Open(Ending::Killed) {
+    if args.step == Step::Prepare && row.work == Work::Open(Shutdown::Killed) {
         // Exits without destructors: bytes that are not in the kernel are lost, and the log is not closed.
         std::process::exit(0);
     }
@@ -52,7 +53,7 @@ type Figures = Map<String, Value>;
 
 fn prepare(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
     let mut opened = engines::open(engine, dir, &Setup::of(row))?;
-    let is_killed = row.work == Work::Open(Ending::Killed);
+    let is_killed = row.work == Work::Open(Shutdown::Killed);
     {
         let mut writers = opened.subject.writers(1);
         let writer = &mut writers[0];
@@ -87,7 +88,7 @@ fn measure(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
 fn measure_append(engine: Engine, dir: &Path, row: &Row, durability: Durability) -> Result<Figures> {
     let mut opened = engines::open(engine, dir, &Setup::of(row))?;
     let mut writers = opened.subject.writers(row.writers);
-    // Most limits do the work of all writers in one thread.
+    // Most baselines do the work of all writers in one thread.
     let is_merged = writers.len() < row.writers;
     let share = row.records / writers.len() as u64;
     let barrier = Barrier::new(writers.len() + 1);
@@ -107,10 +108,10 @@ fn measure_append(engine: Engine, dir: &Path, row: &Row, durability: Durability)
             })
             .collect();
         barrier.wait();
-        let (cpu_before, started) = (machine::cpu_time(), Instant::now());
+        let (cpu_before, started) = (usage::process_cpu_time(), Instant::now());
         let outcomes: Vec<Result<Outcome>> =
             threads.into_iter().map(|thread| thread.join().map_err(|_| "a writer panicked")?).collect();
-        let (elapsed, cpu) = (started.elapsed(), machine::cpu_time().saturating_sub(cpu_before));
+        let (elapsed, cpu) = (started.elapsed(), usage::process_cpu_time().saturating_sub(cpu_before));
         Ok((outcomes.into_iter().collect::<Result<Vec<_>>>()?, elapsed, cpu))
     })?;
     drop(writers);
@@ -206,10 +207,10 @@ impl Loop {
 
 fn measure_replay(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
     let setup = Setup::of(row);
-    let checker = Checker::new(row.writers, row.payload_bytes, Look::Order);
-    let (cpu_before, started) = (machine::cpu_time(), Instant::now());
+    let checker = Checker::new(row.writers, row.payload_bytes, Depth::Order);
+    let (cpu_before, started) = (usage::process_cpu_time(), Instant::now());
     let (checker, opened) = engines::replay(engine, dir, &setup, checker)?;
-    let (elapsed, cpu) = (started.elapsed(), machine::cpu_time().saturating_sub(cpu_before));
+    let (elapsed, cpu) = (started.elapsed(), usage::process_cpu_time().saturating_sub(cpu_before));
     expect(checker.records(), row.records)?;
     let mut figures = per_second(row.records, elapsed);
     figures.insert("cpu_us_per_op".into(), json!(cpu.as_secs_f64() * 1e6 / row.records as f64));
@@ -220,9 +221,9 @@ fn measure_replay(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
 
 fn measure_open(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
     let setup = Setup::of(row);
-    let (cpu_before, started) = (machine::cpu_time(), Instant::now());
+    let (cpu_before, started) = (usage::process_cpu_time(), Instant::now());
     let opened = engines::open(engine, dir, &setup)?;
-    let (elapsed, cpu) = (started.elapsed(), machine::cpu_time().saturating_sub(cpu_before));
+    let (elapsed, cpu) = (started.elapsed(), usage::process_cpu_time().saturating_sub(cpu_before));
     let mut figures = per_second(1, elapsed);
     figures.insert("open_ms".into(), json!(elapsed.as_secs_f64() * 1e3));
     figures.insert("cpu_us_per_op".into(), json!(cpu.as_secs_f64() * 1e6));
@@ -236,9 +237,9 @@ fn measure_open(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
 
 fn verify(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
     let setup = Setup::of(row);
-    let merged = matches!(engine, Engine::Limit | Engine::LimitGrowing | Engine::LimitFrames);
+    let merged = matches!(engine, Engine::Baseline | Engine::BaselineGrowing | Engine::BaselineFrames);
     let writers = if merged { 1 } else { row.writers };
-    let checker = Checker::new(writers, row.payload_bytes, Look::All).skip(row.pruned_records());
+    let checker = Checker::new(writers, row.payload_bytes, Depth::All).skip(row.pruned_records());
     let (checker, _) = engines::replay(engine, dir, &Setup { writers, ..setup }, checker)?;
     expect(checker.records(), row.records)?;
     Ok(Figures::new())
@@ -254,7 +255,7 @@ fn count(engine: Engine, dir: &Path, row: &Row) -> Result<Figures> {
             opened.subject.close()?;
         }
         Work::Replay => {
-            let checker = Checker::new(row.writers, row.payload_bytes, Look::Order);
+            let checker = Checker::new(row.writers, row.payload_bytes, Depth::Order);
             let (checker, _) = engines::replay(engine, dir, &setup, checker)?;
             expect(checker.records(), row.records)?;
         }
@@ -289,7 +290,7 @@ fn per_second(records: u64, elapsed: Duration) -> Figures {
 
 fn memory(figures: &mut Figures) {
     for (name, field) in [("rss_mib", "VmRSS:"), ("peak_rss_mib", "VmHWM:")] {
-        if let Some(kib) = machine::memory_kib(field) {
+        if let Some(kib) = usage::memory_kib(field) {
             figures.insert(name.into(), json!(kib as f64 / 1024.0));
         }
     }

@@ -38,7 +38,7 @@ fn send() {
 
 /// Sends `count` requests of 64 bytes. Each answer has the same length.
 pub(crate) fn echo(count: u64) -> u64 {
-    run_pair(count, answer, ask);
+    run_pair(count, answer, send_requests);
     count
 }
 
@@ -51,7 +51,7 @@ fn answer() {
     thread::sleep(Duration::from_secs(3600));
 }
 
-fn ask() {
+fn send_requests() {
     let mut stream = connect();
     let mut bytes = [7; 64];
     for _ in 0..count() {
@@ -100,7 +100,7 @@ pub(crate) fn retries(seeds: u64) -> u64 {
         define(test, 0, serve, order_twice);
         let mut network = NetworkConfiguration::without_faults();
         network.chaos.clog_probability = 0.1;
-        network.chaos.clog_duration = shop::PATIENCE..2 * shop::PATIENCE;
+        network.chaos.clog_duration = shop::REQUEST_TIMEOUT..2 * shop::REQUEST_TIMEOUT;
         test.chaos(Chaos::none().network(network, NetworkFaults::default()).for_secs(3600));
     });
     u64::try_from(report.failed_seeds().len()).unwrap_or(u64::MAX)
@@ -108,7 +108,7 @@ pub(crate) fn retries(seeds: u64) -> u64 {
 
 #[tokio::main(flavor = "current_thread")]
 async fn order_twice() {
-    let client = Client::builder().timeout(shop::PATIENCE).build().unwrap();
+    let client = Client::builder().timeout(shop::REQUEST_TIMEOUT).build().unwrap();
     for _ in 0..shop::ORDERS {
         while client.post(ORDERS).send().await.is_err() {}
         tokio::time::sleep(shop::PAUSE).await;

@@ -5,17 +5,17 @@
 
 mod guest;
 mod measure;
+mod on_turmoil;
 mod shop;
-mod turmoils;
 
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-use crate::turmoils::Latency;
+use crate::on_turmoil::Latency;
 use clap::{Parser, Subcommand, ValueEnum};
 
-/// Result with any error; its text is for people.
+/// Result with any error.
 pub(crate) type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 #[derive(Debug, Parser)]
@@ -64,7 +64,7 @@ pub(crate) enum Row {
     TurmoilRequests,
     /// The same on turmoil, with its default latencies.
     TurmoilDefaultRequests,
-    /// `size` seeds of a customer who repeats requests after a time-out, which is a bug. Prints how many seeds found
+    /// `size` seeds of a customer that retries requests after a timeout, which is a bug. Prints how many seeds found
     /// it.
     Retries,
     /// The same service and customer on turmoil.
@@ -77,10 +77,10 @@ impl Row {
             Self::Stream => guest::stream(size),
             Self::Echo => guest::echo(size),
             Self::Requests => guest::requests(size),
-            Self::TurmoilRequests => turmoils::requests(size, Latency::Least),
-            Self::TurmoilDefaultRequests => turmoils::requests(size, Latency::Default),
+            Self::TurmoilRequests => on_turmoil::requests(size, Latency::Least),
+            Self::TurmoilDefaultRequests => on_turmoil::requests(size, Latency::Default),
             Self::Retries => guest::retries(size),
-            Self::TurmoilRetries => turmoils::retries(size),
+            Self::TurmoilRetries => on_turmoil::retries(size),
         }
     }
 }
@@ -94,11 +94,5 @@ fn main() -> ExitCode {
             Ok(())
         }
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("{error}");
-            ExitCode::FAILURE
-        }
-    }
+    samestep_bench_harness::exit_code(outcome)
 }

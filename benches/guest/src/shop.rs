@@ -26,10 +26,10 @@ fn count(orders: &AtomicU64) -> String {
     orders.load(Ordering::Relaxed).to_string()
 }
 
-/// Number of orders of a customer who repeats a request after a time-out, although it may have been performed. This is
+/// Number of orders of a customer that retries a request after a timeout, although it may have been performed. This is
 /// the planted bug.
 pub(crate) const ORDERS: u64 = 10;
 /// Pause between two orders.
 pub(crate) const PAUSE: Duration = Duration::from_millis(500);
 /// Time limit for an answer.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(1);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use samestep_bench_harness::usage;
 use samestep_outbox::Outbox;
 
 use crate::{PAYLOAD, Result, scratch};
@@ -13,9 +14,7 @@ pub(crate) async fn run(events: u64) -> Result<()> {
     println!("| {events} events of 256 bytes | Time | Peak resident memory so far |\n|---|---:|---:|");
     let mut start = Instant::now();
     let mut report = |step: &str| -> Result<()> {
-        let status = std::fs::read_to_string("/proc/self/status")?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).ok_or("no VmHWM")?;
-        let mebibytes = peak.trim_end_matches("kB").trim().parse::<u64>()? / 1024;
+        let mebibytes = usage::memory_kib("VmHWM").ok_or("no VmHWM")? / 1024;
         println!("| {step} | {:.2} s | {mebibytes} MiB |", start.elapsed().as_secs_f64());
         start = Instant::now();
         Ok(())
@@ -33,7 +32,7 @@ pub(crate) async fn run(events: u64) -> Result<()> {
 
     drop((stalled, outbox));
     let outbox = Outbox::open(directory.path()).await?;
-    report("open again, without a close")?;
+    report("reopen, without a close")?;
 
     let mut reader = outbox.subscribe("reader", "events").await?;
     for seq in 1..=events {

@@ -108,7 +108,7 @@ impl Running {
             Self::Server(Engine::Redis, ..) => (b"XLEN events\r\n".to_vec(), ":", ":"),
             Self::Server(..) => (b"GET /metrics HTTP/1.0\r\n\r\n".to_vec(), "outbox_lag", "} "),
         };
-        let line = self.connect().await?.ask(&request, start).await?;
+        let line = self.connect().await?.query(&request, start).await?;
         let (_, rest) = line.split_once(before).ok_or_else(|| line.clone())?;
         Ok(rest.split(|letter: char| !letter.is_ascii_digit()).next().unwrap_or_default().parse()?)
     }
@@ -138,7 +138,7 @@ impl Connection {
     }
 
     /// Returns the first line of the reply that begins with `start`.
-    async fn ask(mut self, request: &[u8], start: &str) -> Result<String> {
+    async fn query(mut self, request: &[u8], start: &str) -> Result<String> {
         let Self::Socket { stream, line, .. } = &mut self else {
             return Err("the engine has no socket".into());
         };

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use samestep_bench_harness::{stats, table};
 use tokio::task::JoinSet;
 
 use crate::engine::{Engine, Running};
@@ -17,15 +18,17 @@ pub(crate) async fn run(rounds: usize, duration: Duration) -> Result<()> {
                 rates[at].push(measure(engines[at], publishers, duration).await?);
             }
         }
-        println!("\n| {publishers} publishers | Events/s | Range | To the best peer |\n|---|---:|---:|---:|");
+        println!();
+        table::header([&format!("{publishers} publishers"), "Events/s", "Range", "To the best peer"]);
         let peers = || engines.iter().zip(&rates).filter(|(engine, _)| engine.is_peer());
         for (engine, own) in engines.iter().zip(&rates) {
-            let ratio =
-                |round: usize| Some(own[round] / peers().map(|(_, all)| all[round]).reduce(f64::max)?);
-            let ratios = (0..rounds).map(ratio).collect::<Option<Vec<_>>>();
-            let ratio = ratios.map_or_else(String::new, |ratios| format!("{:.2}", spread(ratios)[1]));
-            let [min, median, max] = spread(own.clone());
-            println!("| {} | {median:.0} | {min:.0} to {max:.0} | {ratio} |", engine.name());
+            let best = (0..rounds).filter_map(|round| peers().map(|(_, all)| all[round]).reduce(f64::max));
+            table::row([
+                engine.name().to_owned(),
+                stats::median(own.iter().copied()).map(table::count).unwrap_or_default(),
+                table::range(own.iter().copied(), table::count).unwrap_or_default(),
+                table::fixed(stats::median_ratio(own.iter().copied(), best), 2),
+            ]);
         }
     }
     Ok(())
@@ -53,10 +56,4 @@ async fn measure(engine: Engine, publishers: usize, duration: Duration) -> Resul
     let rate = f64::from(count) / start.elapsed().as_secs_f64();
     assert_eq!(running.stored().await?, u64::from(count), "{} must have each confirmed event", engine.name());
     Ok(rate)
-}
-
-/// Minimum, median and maximum.
-fn spread(mut values: Vec<f64>) -> [f64; 3] {
-    values.sort_by(f64::total_cmp);
-    [values[0], values[values.len() / 2], values[values.len() - 1]]
 }

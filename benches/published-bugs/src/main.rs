@@ -1,6 +1,5 @@
 //! Measures which bugs the default search finds, and at what cost. `docs/benchmarks/bugs.md` has the figures.
 
-mod cpu;
 mod search;
 #[cfg(feature = "storage")]
 mod storage;

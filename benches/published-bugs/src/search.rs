@@ -1,8 +1,9 @@
 //! Searches with the default settings. Only their length differs.
 
+use samestep_bench_harness::usage;
 use samestep_sim::{Check, Test};
 
-use crate::{Bug, cpu};
+use crate::Bug;
 
 /// Prints the runs and CPU seconds of each search. Returns whether all searches found their bug.
 pub(crate) fn find_all(bugs: &[&Bug], seconds: f64, searches: u64) -> bool {
@@ -53,13 +54,13 @@ struct Search {
 
 /// Searches in batches, so that it can stop after `seconds_max`. A find after that time is a miss.
 fn find(bug: &Bug, number: u64, seconds_max: f64) -> Search {
-    let start = cpu::seconds();
+    let start = usage::tree_cpu_seconds();
     let mut search = Search { is_found: false, runs: 0, seconds: 0.0 };
     let mut master_seed = number << 32;
     while !search.is_found && search.seconds < seconds_max {
         let report = check(BATCH_RUNS).master_seed(master_seed).stop_at_first_failure().report(bug.define);
         search.runs += report.runs();
-        search.seconds = cpu::seconds() - start;
+        search.seconds = usage::tree_cpu_seconds() - start;
         if let Some(failure) = report.failures().next().map(ToString::to_string) {
             let is_expected = bug.symptoms.iter().any(|symptom| failure.contains(symptom));
             assert!(is_expected, "{} failed in another way: {failure}", bug.name);

@@ -1,22 +1,24 @@
 //! Measures how the time per timer grows with the number of timers.
 
+use samestep_bench_harness::{Sample, rounds, stats, table};
+
 use crate::Result;
-use crate::run::{Plan, median, take};
+use crate::run::Plan;
 
 /// Measures each count of timers and a bare heap of as many deadlines, and prints a table.
 pub(crate) fn run(rounds: usize, counts: &[u64]) -> Result<()> {
-    println!("\n| timers set | heap, ns/timer | ours, ns/timer | times the heap's |\n|---:|---:|---:|---:|");
+    println!();
+    table::header(["timers set", "heap, ns/timer", "ours, ns/timer", "times the heap's"]);
     for count in counts {
-        let [heap, own] =
-            ["heap-many-timers", "many-timers"].map(|row| Plan::own_timers(row, sleeps_each(*count)));
-        let mut taken = Vec::new();
-        for _ in 0..rounds {
-            taken.push((take(&heap, *count)?.processor, take(&own, *count)?.processor));
-        }
-        let heap = median(taken.iter().map(|(heap, _)| *heap).collect());
-        let own = median(taken.iter().map(|(_, own)| *own).collect());
-        let ratio = median(taken.iter().map(|(heap, own)| own / heap).collect());
-        println!("| {count} | {heap:.0} | {own:.0} | {ratio:.2} |");
+        let plans = ["heap-many-timers", "many-timers"].map(|row| Plan::own_timers(row, sleeps_each(*count)));
+        let samples = rounds::run(rounds, &plans, |_, plan| plan.measure(*count))?;
+        let nanos = |index: usize| samples[index].iter().map(Sample::cpu_nanos);
+        table::row([
+            count.to_string(),
+            table::fixed(stats::median(nanos(0)), 0),
+            table::fixed(stats::median(nanos(1)), 0),
+            table::fixed(stats::median_ratio(nanos(1), nanos(0)), 2),
+        ]);
     }
     Ok(())
 }

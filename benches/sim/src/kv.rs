@@ -16,7 +16,7 @@ pub(crate) fn plain(seeds: u64) -> u64 {
     check(seeds, |test| {
         let answered = Rc::new(Cell::new(0));
         let count = Rc::clone(&answered);
-        fill(test, move |context, number| ask_all(context, number, Rc::clone(&count)));
+        fill(test, move |context, number| run_client(context, number, Rc::clone(&count)));
         test.at_end("each request is answered", move |_| match answered.get() {
             REQUESTS => Ok(()),
             fewer => Err(format!("{fewer} of {REQUESTS}")),
@@ -49,7 +49,7 @@ fn check(seeds: u64, define: impl Fn(&mut Test) + Sync + Send + 'static) -> u64 
     seeds
 }
 
-fn fill<F>(test: &mut Test, ask: impl Fn(SimContext, u64) -> F + 'static)
+fn fill<F>(test: &mut Test, send_requests: impl Fn(SimContext, u64) -> F + 'static)
 where
     F: Future<Output = Result<(), Box<dyn std::error::Error>>> + 'static,
 {
@@ -58,11 +58,11 @@ where
     let _servers = test.node("server", servers..=servers, serve);
     test.clients("client", clients..=clients, move |context| {
         let number = context.number() as u64;
-        ask(context, number)
+        send_requests(context, number)
     });
 }
 
-async fn ask_all(
+async fn run_client(
     context: SimContext,
     number: u64,
     answered: Rc<Cell<u64>>,

@@ -1,35 +1,30 @@
-//! Measures our simulator, its limit and its peers. The limit is a bare heap of events, which simulates nothing. The
-//! peers are moonpool-sim, bare and through its builder, turmoil and madsim. Their programs are built separately, by
-//! `cargo build --release` in `peers` and `madsim`. Programs that are not built are skipped.
+//! Measures our simulator, its baseline and its peers. The baseline is a bare heap of events, which simulates nothing.
+//! The peers are moonpool-sim, bare and through its builder, turmoil and madsim. Their programs are built separately,
+//! by `cargo build --release` in `peers` and `madsim`. Programs that are not built are skipped.
 //!
 //! Every measurement runs in its own process. The order alternates between rounds. Each figure is divided by that of
 //! the heap or of our simulator in the same round. Instructions are counted by valgrind's callgrind at two sizes, whose
 //! difference does not contain the start-up. Compare the instructions, because they do not depend on other load of the
 //! machine.
-//!
-//! # What this program does not do
-//!
-//! It does not rate simulators and keeps no history. It prints a table of medians.
 
-mod callgrind;
-mod draws;
 mod growth;
 mod heap;
 mod heartbeats;
 mod kv;
-mod measure;
 mod requests;
 mod run;
+mod sleeps;
 mod store;
 mod timers;
 
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand, ValueEnum};
+use samestep_bench_harness::Sample;
 
-use crate::draws::TASKS;
+use crate::sleeps::TASKS;
 
-/// Result with any error; its text is for people.
+/// Result with any error.
 pub(crate) type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 #[derive(Debug, Parser)]
@@ -71,15 +66,15 @@ enum Command {
 /// The rows. `size` is the size of the work, so that two sizes can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 enum Row {
-    /// The limit of timers: 1000 deadlines in a heap, each replaced `size` times.
+    /// The baseline of timers: 1000 deadlines in a heap, each replaced `size` times.
     HeapTimers,
     /// 1000 tasks, each of which sleeps `size` times, up to a second.
     Timers,
-    /// The limit of many timers: `size` deadlines in a heap, each replaced a few times.
+    /// The baseline of many timers: `size` deadlines in a heap, each replaced a few times.
     HeapManyTimers,
     /// `size` tasks, each of which sleeps a few times, up to a second.
     ManyTimers,
-    /// The limit of requests: two events and a copy of 64 bytes for each of 4 x `size` requests.
+    /// The baseline of requests: two events and a copy of 64 bytes for each of 4 x `size` requests.
     HeapRequests,
     /// 4 clients and a server in a bare world, `size` requests of 64 bytes each, no faults.
     Requests,
@@ -127,15 +122,9 @@ fn main() -> ExitCode {
         }
         Command::Growth { rounds } => growth::run(rounds, &growth::COUNTS),
         Command::One { row, size } => {
-            measure::measure(row.prepare(size));
+            println!("{}", Sample::measure(row.prepare(size)));
             Ok(())
         }
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    samestep_bench_harness::exit_code(outcome)
 }

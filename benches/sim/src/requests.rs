@@ -18,7 +18,7 @@ pub(crate) fn bare(each: u64) -> u64 {
         .map(|number| {
             let ip = IpAddr::from([10, 0, 1, number]);
             let node = world.add_node(&format!("client-{number}"), ip);
-            world.spawn(Some(node), "client", ask(world.providers(node), address, each))
+            world.spawn(Some(node), "client", send_requests(world.providers(node), address, each))
         })
         .collect();
     for mut client in clients {
@@ -59,7 +59,7 @@ fn fill(test: &mut Test, each: u64, chaos: impl FnOnce(&mut Test)) {
     let clients = usize::from(CLIENTS);
     test.clients("client", clients..=clients, move |context| async move {
         let server = context.servers().next().ok_or("no server")?.ip;
-        ask(context.providers(), SocketAddr::new(server, PORT), each).await?;
+        send_requests(context.providers(), SocketAddr::new(server, PORT), each).await?;
         Ok(())
     });
     chaos(test);
@@ -88,7 +88,7 @@ async fn serve(node: SimProviders, address: SocketAddr) -> io::Result<()> {
     }
 }
 
-async fn ask(node: SimProviders, address: SocketAddr, each: u64) -> io::Result<()> {
+async fn send_requests(node: SimProviders, address: SocketAddr, each: u64) -> io::Result<()> {
     let stream = loop {
         match node.network().connect(address).await {
             Ok(stream) => break stream,

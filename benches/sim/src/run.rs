@@ -1,10 +1,12 @@
 //! Runs rounds of measurements, each in its own process, in alternating order.
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
+
+use samestep_bench_harness::counters::{self, Counts};
+use samestep_bench_harness::{Sample, rounds, stats, table};
 
 use crate::Result;
-use crate::callgrind::{self, Counts};
 
 /// The extent of a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,97 +21,35 @@ pub(crate) enum Extent {
 
 /// Measures all rows and prints a table per kind of work. Peers that are not built are skipped.
 pub(crate) fn run(rounds: usize, extent: Extent) -> Result<()> {
-    let plans: Vec<&Plan> = ROWS.iter().filter(|plan| plan.program.is_there()).collect();
-    let mut taken: Vec<Vec<Taken>> = vec![Vec::new(); plans.len()];
-    for round in 0..rounds {
-        let mut order: Vec<usize> = (0..plans.len()).collect();
-        if round % 2 == 1 {
-            order.reverse();
-        }
-        for place in order {
-            let plan = plans[place];
-            let size = if extent == Extent::Quick { plan.sizes.0 } else { plan.size };
-            taken[place].push(take(plan, size)?);
-        }
-    }
+    let plans: Vec<&Plan> = ROWS.iter().filter(|plan| plan.program.is_built()).collect();
+    let samples = rounds::run(rounds, &plans, |_, plan| {
+        plan.measure(if extent == Extent::Quick { plan.sizes.0 } else { plan.size })
+    })?;
+    let nanos = |index: usize| samples[index].iter().map(Sample::cpu_nanos);
     for work in WORKS {
-        println!("\n{}", work.header());
-        for (place, plan) in plans.iter().enumerate().filter(|(_, plan)| plan.work == work) {
-            let counts = if extent == Extent::Whole { Some(counts(plan)?) } else { None };
+        work.print_header();
+        for (index, plan) in plans.iter().enumerate().filter(|(_, plan)| plan.work == work) {
+            let counts = if extent == Extent::Whole { Some(plan.counts()?) } else { None };
             let ratio = |base: &str| {
-                let base = plans.iter().position(|other| other.row == base)?;
-                let rounds = taken[place].iter().zip(&taken[base]);
-                Some(median(rounds.map(|(own, base)| own.processor / base.processor).collect()))
+                stats::median_ratio(nanos(index), nanos(plans.iter().position(|other| other.row == base)?))
             };
-            println!(
-                "{}",
-                line(plan, &taken[place], work.limit().and_then(ratio), ratio(work.ours()), counts)
-            );
+            table::row([
+                plan.row.to_owned(),
+                table::fixed(stats::median(samples[index].iter().map(Sample::rate)), 0),
+                table::fixed(stats::median(nanos(index)), 0),
+                table::fixed(work.baseline().and_then(ratio), 2),
+                table::fixed(ratio(work.ours()), 2),
+                table::fixed(counts.map(|counts| counts.instructions), 0),
+                table::fixed(counts.map(|counts| counts.allocations), 4),
+            ]);
         }
     }
     for program in [Program::Peers, Program::Madsim] {
-        if !program.is_there() {
-            println!("\nLeft out, as it is not built: {}", program.path().display());
+        if !program.is_built() {
+            println!("\nSkipped, because it is not built: {}", program.path().display());
         }
     }
     Ok(())
-}
-
-fn line(
-    plan: &Plan,
-    taken: &[Taken],
-    limit: Option<f64>,
-    ours: Option<f64>,
-    counts: Option<Counts>,
-) -> String {
-    let processor = median(taken.iter().map(|taken| taken.processor).collect());
-    let rate = median(taken.iter().map(|taken| 1e9 / taken.wall).collect());
-    let or_dash = |value: Option<f64>, digits| {
-        value.map_or_else(|| "-".to_owned(), |value| format!("{value:.digits$}"))
-    };
-    format!(
-        "| {} | {rate:.0} | {processor:.0} | {} | {} | {} | {} |",
-        plan.row,
-        or_dash(limit, 2),
-        or_dash(ours, 2),
-        or_dash(counts.map(|counts| counts.instructions), 0),
-        or_dash(counts.map(|counts| counts.allocations), 4),
-    )
-}
-
-/// Nanoseconds per operation.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Taken {
-    wall: f64,
-    pub(crate) processor: f64,
-}
-
-pub(crate) fn take(plan: &Plan, size: u64) -> Result<Taken> {
-    let output = plan.command(size).stdin(Stdio::null()).output()?;
-    if !output.status.success() {
-        return Err(format!("{}: {}", plan.row, String::from_utf8_lossy(&output.stderr).trim()).into());
-    }
-    let text = String::from_utf8(output.stdout)?;
-    let mut figures = text.lines().last().unwrap_or_default().split(' ');
-    let mut next = || -> Result<f64> { Ok(figures.next().ok_or("no figures")?.parse()?) };
-    let (operations, wall, processor) = (next()?, next()?, next()?);
-    let expected = (plan.operations * size) as f64;
-    if (operations - expected).abs() > 0.5 {
-        return Err(format!("{}: {operations} operations, not {expected}", plan.row).into());
-    }
-    Ok(Taken { wall: wall / operations, processor: processor / operations })
-}
-
-fn counts(plan: &Plan) -> Result<Counts> {
-    let (fewer, more) = plan.sizes;
-    let counted = |size| callgrind::count(&plan.command(size), plan.row);
-    let operations = ((more - fewer) * plan.operations) as f64;
-    Ok(Counts::per_operation(counted(fewer)?, counted(more)?, operations))
-}
-
-pub(crate) fn median(mut values: Vec<f64>) -> f64 {
-    values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::NAN)
 }
 
 /// The kind of work.
@@ -121,8 +61,8 @@ enum Work {
 }
 
 impl Work {
-    /// The row of the limit, the bare heap, if there is one.
-    const fn limit(self) -> Option<&'static str> {
+    /// The row of the baseline, the bare heap, if there is one.
+    const fn baseline(self) -> Option<&'static str> {
         match self {
             Self::Timers => Some("heap-timers"),
             Self::Requests => Some("heap-requests"),
@@ -139,16 +79,22 @@ impl Work {
         }
     }
 
-    fn header(self) -> String {
+    fn print_header(self) {
         let name = match self {
             Self::Timers => "timer",
             Self::Requests => "request",
             Self::Store => "seed",
         };
-        format!(
-            "| row | {name}s/s | processor ns/{name} | times the heap's | times ours | instructions/{name} | \
-             allocations/{name} |\n|---|---:|---:|---:|---:|---:|---:|"
-        )
+        println!();
+        table::header([
+            "row",
+            &format!("{name}s/s"),
+            &format!("CPU ns/{name}"),
+            "times the heap's",
+            "times ours",
+            &format!("instructions/{name}"),
+            &format!("allocations/{name}"),
+        ]);
     }
 }
 
@@ -184,6 +130,22 @@ impl Plan {
         Self { row, program, work: Work::Store, size: 60, sizes: (2, 6), operations: 1 }
     }
 
+    /// Runs one measurement in its own process, and checks its number of operations.
+    pub(crate) fn measure(&self, size: u64) -> Result<Sample> {
+        let sample: Sample = rounds::last_line(self.row, &mut self.command(size))?.parse()?;
+        let expected = self.operations * size;
+        if sample.operations != expected {
+            return Err(format!("{}: {} operations, not {expected}", self.row, sample.operations).into());
+        }
+        Ok(sample)
+    }
+
+    fn counts(&self) -> Result<Counts> {
+        let (fewer, more) = self.sizes;
+        let count = |size| counters::callgrind(&self.command(size), None);
+        Ok(Counts::per_operation(count(fewer)?, count(more)?, ((more - fewer) * self.operations) as f64))
+    }
+
     fn command(&self, size: u64) -> Command {
         let mut command = Command::new(self.program.path());
         if self.program == Program::Own {
@@ -215,7 +177,7 @@ impl Program {
         }
     }
 
-    fn is_there(self) -> bool {
+    fn is_built(self) -> bool {
         self.path().exists()
     }
 }

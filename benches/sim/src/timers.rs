@@ -3,10 +3,11 @@
 use std::net::IpAddr;
 use std::time::Duration;
 
+use samestep_bench_harness::Rng;
 use samestep_provider_traits::TimeProvider;
 use samestep_sim::{SimWorld, WorldConfig};
 
-use crate::draws::Draws;
+use crate::sleeps::sleep_micros;
 
 /// Each of the `tasks` on one node sleeps `each` times. The tasks are spawned before the work begins.
 pub(crate) fn prepare(tasks: u64, each: u64) -> impl FnOnce() -> u64 {
@@ -15,9 +16,9 @@ pub(crate) fn prepare(tasks: u64, each: u64) -> impl FnOnce() -> u64 {
     let time = *world.providers(node).time();
     for task in 0..tasks {
         let sleeper = async move {
-            let mut draws = Draws::new(task);
+            let mut rng = Rng::new(task);
             for _ in 0..each {
-                time.sleep(Duration::from_micros(draws.next_micros())).await;
+                time.sleep(Duration::from_micros(sleep_micros(&mut rng))).await;
             }
         };
         drop(world.spawn(Some(node), "sleeper", sleeper));

@@ -1,4 +1,4 @@
-//! The measured logs and the limits, with the traits that the rows use.
+//! The measured logs and the baselines, with the traits that the rows use.
 
 use std::fmt;
 use std::path::Path;
@@ -10,8 +10,8 @@ use crate::Result;
 use crate::payload::Checker;
 use crate::rows::{Durability, Row, Work};
 
-mod limit;
-mod limit_threads;
+mod baseline;
+mod baseline_threads;
 mod okaywal;
 mod ours;
 mod raft_engine;
@@ -19,19 +19,23 @@ pub(crate) mod walrus;
 
 use self::ours::Grouping;
 
-/// A log, or a limit that logs are compared with.
+/// A log, or a baseline that logs are compared with.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-#[expect(clippy::enum_variant_names, reason = "raft-engine is called so")]
+#[expect(clippy::enum_variant_names, reason = "raft-engine is the name of a crate")]
 pub(crate) enum Engine {
     /// Bare system calls. The row says which.
-    Limit,
+    #[value(name = "limit")]
+    Baseline,
     /// The same system calls, in a file that grows as it is written.
-    LimitGrowing,
-    /// The limit with one thread per writer. The last thread to arrive writes and syncs for all, and wakes them by one
-    /// futex.
-    LimitThreads,
-    /// The limit of our format: a header of 40 bytes per record, with a second checksum over it.
-    LimitFrames,
+    #[value(name = "limit-growing")]
+    BaselineGrowing,
+    /// The baseline with one thread per writer. The last thread to arrive writes and syncs for all, and wakes them by
+    /// one futex.
+    #[value(name = "limit-threads")]
+    BaselineThreads,
+    /// The baseline of our format: a header of 40 bytes per record, with a second checksum over it.
+    #[value(name = "limit-frames")]
+    BaselineFrames,
     /// samestep-wal, with one handle per writer.
     Ours,
     /// samestep-wal under `CommitPolicy::Group`, with segments prepared in advance.
@@ -50,10 +54,10 @@ impl Engine {
     /// The name in tables.
     pub(crate) fn title(self) -> &'static str {
         match self {
-            Self::Limit => "limit",
-            Self::LimitGrowing => "limit, growing file",
-            Self::LimitThreads => "limit, a thread a writer",
-            Self::LimitFrames => "limit, our 40 B headers",
+            Self::Baseline => "baseline",
+            Self::BaselineGrowing => "baseline, growing file",
+            Self::BaselineThreads => "baseline, a thread per writer",
+            Self::BaselineFrames => "baseline, our 40 B headers",
             Self::Ours => "ours",
             Self::OursGroup => "ours, Group",
             Self::OursParallel => "ours, 2 threads",
@@ -141,7 +145,7 @@ pub(crate) trait Writer {
     }
 }
 
-/// An open log, and the number of records that it found on opening, if the engine reports it.
+/// An open log, and the number of records that it recovered, if the engine reports it.
 pub(crate) struct Opened {
     pub(crate) subject: Box<dyn Subject>,
     pub(crate) records: Option<u64>,
@@ -150,8 +154,10 @@ pub(crate) struct Opened {
 /// Opens the log in `dir`, or creates it.
 pub(crate) fn open(engine: Engine, dir: &Path, setup: &Setup) -> Result<Opened> {
     match engine {
-        Engine::Limit | Engine::LimitGrowing | Engine::LimitFrames => limit::open(engine, dir, setup),
-        Engine::LimitThreads => limit_threads::open(dir, setup),
+        Engine::Baseline | Engine::BaselineGrowing | Engine::BaselineFrames => {
+            baseline::open(engine, dir, setup)
+        }
+        Engine::BaselineThreads => baseline_threads::open(dir, setup),
         Engine::Ours | Engine::OursParallel => ours::open(dir, setup, Grouping::Greedy),
         Engine::OursGroup => ours::open(dir, setup, Grouping::Gathering),
         Engine::RaftEngine => raft_engine::open(dir, setup),
@@ -168,8 +174,8 @@ pub(crate) fn replay(
     checker: Checker,
 ) -> Result<(Checker, Duration)> {
     match engine {
-        Engine::Limit | Engine::LimitGrowing | Engine::LimitThreads | Engine::LimitFrames => {
-            limit::replay(engine, dir, setup, checker)
+        Engine::Baseline | Engine::BaselineGrowing | Engine::BaselineThreads | Engine::BaselineFrames => {
+            baseline::replay(engine, dir, setup, checker)
         }
         Engine::Ours | Engine::OursGroup => ours::replay(dir, setup, checker),
         Engine::OursParallel => ours::replay_parallel(dir, setup, checker),

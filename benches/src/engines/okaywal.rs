@@ -31,9 +31,9 @@ pub(super) fn replay(dir: &Path, setup: &Setup, checker: Checker) -> Result<(Che
     Ok((found.checker.ok_or("the checker is gone")?, Duration::ZERO))
 }
 
-fn recover(dir: &Path, setup: &Setup, checker: Option<Checker>) -> Result<(WriteAheadLog, Found)> {
-    let found = Arc::new(Mutex::new(Found { records: 0, checker }));
-    let manager = Reading { found: Arc::clone(&found), buf: Vec::new() };
+fn recover(dir: &Path, setup: &Setup, checker: Option<Checker>) -> Result<(WriteAheadLog, Recovered)> {
+    let found = Arc::new(Mutex::new(Recovered { records: 0, checker }));
+    let manager = ReadingManager { found: Arc::clone(&found), buf: Vec::new() };
     let log = configuration(dir, setup)?.open(manager)?;
     let found = std::mem::take(&mut *found.lock().map_err(|_| "a check panicked")?);
     Ok((log, found))
@@ -96,26 +96,26 @@ impl Writer for ChunkWriter<'_> {
 /// This is required. If a chunk is not read, version 0.3.1 skips its checksum twice, takes the following bytes for the
 /// end of the log, and would write there.
 #[derive(Debug)]
-struct Reading {
-    found: Arc<Mutex<Found>>,
+struct ReadingManager {
+    found: Arc<Mutex<Recovered>>,
     buf: Vec<u8>,
 }
 
 /// The records that recovery found.
 #[derive(Debug, Default)]
-struct Found {
+struct Recovered {
     records: u64,
     checker: Option<Checker>,
 }
 
-impl LogManager for Reading {
+impl LogManager for ReadingManager {
     fn recover(&mut self, entry: &mut Entry<'_>) -> io::Result<()> {
         let mut found = self.found.lock().map_err(|_| io::Error::other("a check panicked"))?;
         while let ReadChunkResult::Chunk(mut chunk) = entry.read_chunk()? {
             self.buf.resize(chunk.bytes_remaining() as usize, 0);
             chunk.read_exact(&mut self.buf)?;
             if !chunk.check_crc()? {
-                return Err(io::Error::other("a checksum does not hold"));
+                return Err(io::Error::other("checksum mismatch"));
             }
             found.records += 1;
             if let Some(checker) = &mut found.checker {

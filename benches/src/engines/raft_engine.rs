@@ -51,7 +51,7 @@ pub(super) fn replay(dir: &Path, setup: &Setup, mut checker: Checker) -> Result<
 fn open_engine(dir: &Path, setup: &Setup) -> Result<Engine> {
     let segment = ReadableSize(setup.segment_bytes);
     let config = Config {
-        dir: dir.to_str().ok_or("the folder's name is not UTF-8")?.to_owned(),
+        dir: dir.to_str().ok_or("the directory's name is not UTF-8")?.to_owned(),
         batch_compression_threshold: ReadableSize(0),
         target_file_size: segment,
         // The engine purges only above this size, and keeps about this many bytes of files for recycling.

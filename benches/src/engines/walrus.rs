@@ -46,7 +46,9 @@ fn open_walrus(dir: &Path, setup: &Setup) -> Result<Walrus> {
     let expected = environment(dir);
     if expected.iter().any(|(name, value)| std::env::var(name).ok().as_ref() != Some(value)) {
         let wanted: Vec<String> = expected.iter().map(|(name, value)| format!("{name}={value}")).collect();
-        return Err(format!("walrus takes its folder from the environment: set {}", wanted.join(" ")).into());
+        return Err(
+            format!("walrus takes its directory from the environment: set {}", wanted.join(" ")).into()
+        );
     }
     let schedule = match setup.durability {
         Durability::Synced => FsyncSchedule::SyncEach,

@@ -12,7 +12,7 @@ use rustix::event::epoll;
 
 use crate::http::{self, Load};
 use crate::peers::ECHO_BYTES;
-use crate::{Result, machine};
+use crate::{Result, system};
 
 /// The kind of load.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -36,8 +36,8 @@ pub(crate) enum Kind {
 /// Loads the server. `echo` connects first. All kinds wait for the line "go" on the standard input before they start.
 /// `echo` prints its latencies at the end.
 pub(crate) fn run(kind: Kind, port: u16, connections: u64, requests: u64) -> Result<()> {
-    machine::pin(1);
-    machine::raise_descriptors();
+    system::pin(1);
+    system::raise_descriptors();
     let http = |load| http::client::run(load, port, connections, requests);
     match kind {
         Kind::Echo => echo(port, connections, requests),
@@ -58,7 +58,7 @@ pub(crate) fn pace(connections: u64) {
     }
 }
 
-pub(crate) fn wait_for_go() -> Result<()> {
+pub(crate) fn wait_for_start() -> Result<()> {
     let mut line = String::new();
     io::stdin().read_line(&mut line)?;
     if line == "go\n" { Ok(()) } else { Err("the server has ended".into()) }
@@ -78,7 +78,7 @@ impl Connection {
         self.sent[ECHO_BYTES - 8..].copy_from_slice(&(!request).to_le_bytes());
         self.received = 0;
         self.since = Instant::now();
-        // The socket's buffer always has room for so small a request.
+        // The socket's buffer always has space for a request this small.
         self.stream.write_all(&self.sent)
     }
 
@@ -109,7 +109,7 @@ fn echo(port: u16, connections: u64, requests: u64) -> Result<()> {
         epoll::add(&events, stream.as_fd(), epoll::EventData::new_u64(number), epoll::EventFlags::IN)?;
         open.push(Connection { stream, sent: [7; ECHO_BYTES], received: 0, since: Instant::now() });
     }
-    wait_for_go()?;
+    wait_for_start()?;
     let mut started = 0;
     for connection in open.iter_mut().take(usize::try_from(requests).unwrap_or(usize::MAX)) {
         started += 1;
@@ -145,7 +145,7 @@ pub(crate) fn print_latencies(mut latencies: Vec<Duration>) {
 
 fn connect(port: u16, threads: u64, connections: u64) -> Result<()> {
     let started = AtomicU64::new(0);
-    wait_for_go()?;
+    wait_for_start()?;
     let connect_some = || -> io::Result<()> {
         while started.fetch_add(1, Ordering::Relaxed) < connections {
             let mut stream = TcpStream::connect(("127.0.0.1", port))?;
@@ -153,7 +153,7 @@ fn connect(port: u16, threads: u64, connections: u64) -> Result<()> {
             match stream.read(&mut byte) {
                 Ok(0) => {}
                 Err(error) if error.kind() == io::ErrorKind::ConnectionReset => {}
-                Ok(_) => return Err(io::Error::other("bytes came that nobody sent")),
+                Ok(_) => return Err(io::Error::other("received bytes that were never sent")),
                 Err(error) => return Err(error),
             }
             // Closes with a reset, so that no side keeps the connection in TIME_WAIT.

@@ -8,23 +8,24 @@ use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use crate::draws::Draws;
-use crate::figures::{Clock, Figures};
+use samestep_bench_harness::{Rng, Sample, Stopwatch};
+
+use crate::enters::with_enters;
 use crate::peers::{Access, Peer};
 
 /// Reads `count` random blocks, `depth` at a time, from a file that [`prepare`] made.
-pub(crate) async fn reads<P: Peer>(peer: P, path: PathBuf, depth: u64, count: u64) -> Figures {
+pub(crate) async fn reads<P: Peer>(peer: P, path: PathBuf, depth: u64, count: u64) -> Sample {
     let file = peer.open(&path, Access::Direct).await;
     let blocks = blocks_of(&path);
     let left = Rc::new(Cell::new(count));
     let read_some = |task| {
         let (peer, file, left) = (peer.clone(), file.clone(), Rc::clone(&left));
         async move {
-            let mut draws = Draws::new(task);
+            let mut rng = Rng::new(task);
             let (mut buf, mut done) = (peer.buf(&file, BLOCK_BYTES), 0);
             while left.get() > 0 {
                 left.set(left.get() - 1);
-                let block = draws.below(blocks);
+                let block = rng.below(blocks);
                 let read;
                 (read, buf) = peer.read(&file, buf, block * BLOCK_BYTES as u64).await;
                 assert_eq!(read, BLOCK_BYTES, "the file does not end here");
@@ -35,14 +36,14 @@ pub(crate) async fn reads<P: Peer>(peer: P, path: PathBuf, depth: u64, count: u6
         }
     };
     let enters = peer.enters();
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     let mut done = 0;
     for task in (0..depth).map(|task| peer.spawn(read_some(task))).collect::<Vec<_>>() {
         done += task.await;
     }
     let figures = clock.stop(count);
     assert_eq!(done, count, "each block was read");
-    figures.with_enters(enters, peer.enters())
+    with_enters(figures, enters, peer.enters())
 }
 
 /// Appends `count` blocks to a file of zeros. The `writers` take turns, and each waits until its block is durable.
@@ -51,8 +52,8 @@ pub(crate) async fn appends<P: Peer>(
     path: PathBuf,
     writers: u64,
     count: u64,
-    syncing: Syncing,
-) -> Figures {
+    syncing: SyncMode,
+) -> Sample {
     let file = peer.open(&path, Access::Direct).await;
     let next = Rc::new(Cell::new(0));
     let write_some = || {
@@ -65,8 +66,8 @@ pub(crate) async fn appends<P: Peer>(
                 let at = block * BLOCK_BYTES as u64;
                 let written;
                 (written, buf) = match syncing {
-                    Syncing::Linked => peer.write_and_sync(&file, buf, at).await,
-                    Syncing::Shared => {
+                    SyncMode::Linked => peer.write_and_sync(&file, buf, at).await,
+                    SyncMode::Shared => {
                         let ended = peer.write(&file, buf, at).await;
                         peer.sync(&file).await;
                         ended
@@ -78,7 +79,7 @@ pub(crate) async fn appends<P: Peer>(
             done
         }
     };
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     let mut done = 0;
     for task in (0..writers).map(|_| peer.spawn(write_some())).collect::<Vec<_>>() {
         done += task.await;
@@ -90,7 +91,7 @@ pub(crate) async fn appends<P: Peer>(
 
 /// Reads or writes the file from front to back in chunks of `chunk` bytes, with `STREAM_CHUNKS` in flight. For
 /// runtimes without file streams of their own.
-pub(crate) async fn stream<P: Peer>(peer: P, path: PathBuf, direction: Direction, chunk: usize) -> Figures {
+pub(crate) async fn stream<P: Peer>(peer: P, path: PathBuf, direction: Direction, chunk: usize) -> Sample {
     let file = peer.open(&path, Access::Direct).await;
     let chunks = blocks_of(&path) * BLOCK_BYTES as u64 / chunk as u64;
     let next = Rc::new(Cell::new(0));
@@ -115,7 +116,7 @@ pub(crate) async fn stream<P: Peer>(peer: P, path: PathBuf, direction: Direction
             done
         }
     };
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     let mut done = 0;
     for task in (0..STREAM_CHUNKS).map(|_| peer.spawn(move_some())).collect::<Vec<_>>() {
         done += task.await;
@@ -129,7 +130,7 @@ pub(crate) async fn stream<P: Peer>(peer: P, path: PathBuf, direction: Direction
 
 /// How a writer makes its block durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Syncing {
+pub(crate) enum SyncMode {
     /// One call writes and syncs.
     Linked,
     /// A separate call syncs. Several writers may share it.
@@ -189,7 +190,10 @@ pub(crate) fn mark_block(bytes: &mut [u8], block: u64) {
 
 pub(crate) fn check_block(bytes: &[u8], block: u64) {
     let mark = mark_of(block);
-    assert!(bytes[..8] == mark && bytes[BLOCK_BYTES - 8..BLOCK_BYTES] == mark, "block {block} is another");
+    assert!(
+        bytes[..8] == mark && bytes[BLOCK_BYTES - 8..BLOCK_BYTES] == mark,
+        "block {block} has wrong contents"
+    );
 }
 
 /// Marks all blocks of the chunk at offset `at`.

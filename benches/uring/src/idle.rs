@@ -5,15 +5,15 @@ use std::fs;
 
 use clap::Args;
 use rustix::process::{Resource, getrlimit};
+use samestep_bench_harness::{Sample, Stopwatch};
 use samestep_uring_rt::Runtime;
 
-use crate::figures::{Clock, Figures};
 use crate::net::{Client, SETTLE};
 #[cfg(feature = "peers")]
 use crate::peers::{Compio, Glommio, Monoio, Setup, Tokio, TokioUring};
 use crate::peers::{ECHO_BYTES, Ours, Peer};
-use crate::rows::Who;
-use crate::{Result, machine};
+use crate::rows::Subject;
+use crate::{Result, system};
 
 /// Numbers of clients and requests.
 #[derive(Args, Clone, Copy, Debug)]
@@ -28,8 +28,8 @@ pub(crate) struct Options {
     #[arg(long, default_value_t = 500_000)]
     requests: u64,
     /// The runtime that serves them: ours, or a peer's name
-    #[arg(long, default_value = "ours", value_parser = crate::who_named)]
-    peer: Who,
+    #[arg(long, default_value = "ours", value_parser = crate::subject_named)]
+    peer: Subject,
 }
 
 /// Serves the connections. Prints the memory per idle connection, and the throughput and latency of the busy ones.
@@ -40,7 +40,7 @@ pub(crate) fn run(options: Options) -> Result<()> {
             "at least 2 idle connections, 1 busy one, and a request for each busy one are needed".into()
         );
     }
-    machine::raise_descriptors();
+    system::raise_descriptors();
     let descriptors = getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX);
     let needed = idle + busy + DESCRIPTORS_ELSE;
     if descriptors < needed {
@@ -51,7 +51,7 @@ pub(crate) fn run(options: Options) -> Result<()> {
     }
     println!("User:     {}", privileges());
     let (bytes, served) = match peer {
-        Who::Ours => {
+        Subject::Ours => {
             let runtime = Runtime::builder().build()?;
             println!("Driver:   {}", runtime.info().driver());
             let served = runtime.block_on(serve(Ours::on(&runtime)?, options));
@@ -59,27 +59,27 @@ pub(crate) fn run(options: Options) -> Result<()> {
             served
         }
         #[cfg(feature = "peers")]
-        Who::Glommio => Glommio::run(Setup::Timers, |peer| serve(peer, options)),
+        Subject::Glommio => Glommio::run(Setup::Timers, |peer| serve(peer, options)),
         #[cfg(feature = "peers")]
-        Who::Monoio => Monoio::run(Setup::Timers, |peer| serve(peer, options)),
+        Subject::Monoio => Monoio::run(Setup::Timers, |peer| serve(peer, options)),
         #[cfg(feature = "peers")]
-        Who::Compio => Compio::run(Setup::Timers, |peer| serve(peer, options)),
+        Subject::Compio => Compio::run(Setup::Timers, |peer| serve(peer, options)),
         #[cfg(feature = "peers")]
-        Who::TokioUring => TokioUring::run(Setup::Timers, |peer| serve(peer, options)),
+        Subject::TokioUring => TokioUring::run(Setup::Timers, |peer| serve(peer, options)),
         #[cfg(feature = "peers")]
-        Who::Tokio => Tokio::run(Setup::Timers, |peer| serve(peer, options)),
+        Subject::Tokio => Tokio::run(Setup::Timers, |peer| serve(peer, options)),
         _ => return Err(format!("{peer} serves no connections").into()),
     };
     println!("Idle:     {idle} connections, {bytes:.0} bytes each; all were served afterwards");
     let per_second = served.operations as f64 / served.wall.as_secs_f64();
     print!("Busy:     {busy} connections, {per_second:.0} requests/s");
-    served.more.iter().for_each(|(name, value)| print!(", {name} {value:.0}"));
+    served.extras.iter().for_each(|(name, value)| print!(", {name} {value:.0}"));
     println!();
     Ok(())
 }
 
 /// Returns the bytes of memory per idle connection, and the figures of the busy ones.
-async fn serve<P: Peer>(peer: P, Options { idle, busy, requests, .. }: Options) -> (f64, Figures) {
+async fn serve<P: Peer>(peer: P, Options { idle, busy, requests, .. }: Options) -> (f64, Sample) {
     let (listener, port) = peer.bind().await;
     // Each idle connection sends one request, after the busy ones have ended.
     let mut idle_client = Client::start("echo", port, idle, idle);
@@ -87,13 +87,13 @@ async fn serve<P: Peer>(peer: P, Options { idle, busy, requests, .. }: Options) 
     let first = peer.accept(&listener).await;
     let mut waiting = vec![peer.spawn(peer.echo(first))];
     peer.sleep(SETTLE).await;
-    let before = machine::resident_bytes();
+    let before = system::resident_bytes();
     for _ in 1..idle {
         let stream = peer.accept(&listener).await;
         waiting.push(peer.spawn(peer.echo(stream)));
     }
     peer.sleep(SETTLE).await;
-    let bytes = machine::resident_bytes().saturating_sub(before) as f64 / (idle - 1) as f64;
+    let bytes = system::resident_bytes().saturating_sub(before) as f64 / (idle - 1) as f64;
 
     let mut busy_client = Client::start("echo", port, busy, requests);
     let mut serving = Vec::new();
@@ -101,14 +101,14 @@ async fn serve<P: Peer>(peer: P, Options { idle, busy, requests, .. }: Options) 
         let stream = peer.accept(&listener).await;
         serving.push(peer.spawn(peer.echo(stream)));
     }
-    let clock = Clock::start();
-    busy_client.go();
+    let clock = Stopwatch::start();
+    busy_client.signal_start();
     assert_eq!(sum(serving).await, requests * ECHO_BYTES as u64, "all requests were answered");
     let served = busy_client.end(clock.stop(requests));
 
-    idle_client.go();
+    idle_client.signal_start();
     assert_eq!(sum(waiting).await, idle * ECHO_BYTES as u64, "each idle connection was answered");
-    idle_client.end(Clock::start().stop(idle));
+    idle_client.end(Stopwatch::start().stop(idle));
     (bytes, served)
 }
 

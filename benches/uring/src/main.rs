@@ -1,23 +1,16 @@
-//! Measures our runtime, other runtimes, and bare loops, which are the limit.
+//! Measures our runtime, other runtimes, and bare loops, which are the baseline.
 //!
 //! Every measurement runs in its own process. The order alternates between rounds, and each figure is divided by the
-//! limit of its own round. If a device or the kernel's TCP hides the runtimes, compare the CPU time. Instructions
+//! baseline of its own round. If a device or the kernel's TCP hides the runtimes, compare the CPU time. Instructions
 //! (callgrind) and system calls (strace) are counted at two sizes. Their difference does not contain the start-up, and
 //! does not depend on other load of the machine.
-//!
-//! # What this program does not do
-//!
-//! It does not rate runtimes and keeps no history. It prints tables of medians.
 
 mod client;
-mod counts;
-mod cross;
-mod draws;
-mod figures;
+mod cross_core;
+mod enters;
 mod files;
 mod http;
 mod idle;
-mod machine;
 mod net;
 mod one;
 mod pages;
@@ -26,6 +19,7 @@ mod raw;
 mod report;
 mod rows;
 mod run;
+mod system;
 mod tasks;
 
 use std::path::PathBuf;
@@ -33,9 +27,9 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-use crate::rows::{ROWS, Row, Who};
+use crate::rows::{ROWS, Row, Subject};
 
-/// Result with any error; its text is for people.
+/// Result with any error.
 pub(crate) type Result<T, E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 
 #[derive(Debug, Parser)]
@@ -47,7 +41,7 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// List the rows, each with its limit.
+    /// List the rows, each with its baseline.
     Rows,
     /// Run rows and print their medians as Markdown.
     Run(run::Options),
@@ -56,13 +50,13 @@ enum Command {
         /// The row's name; see `rows`.
         #[arg(value_parser = row_named)]
         row: &'static Row,
-        /// What to measure: limit, ours, or a peer's name.
-        #[arg(value_parser = who_named)]
-        who: Who,
+        /// The subject: `limit` (the baseline), `ours`, or a peer's name.
+        #[arg(value_parser = subject_named)]
+        subject: Subject,
         /// The size of the work. Default: the size that `run` uses.
         size: Option<u64>,
         /// Directory for the files. They are kept for the next run.
-        #[arg(long, default_value = "target/files")]
+        #[arg(long = "folder", default_value = "target/files")]
         dir: PathBuf,
         /// Size of the data file in blocks of 4 KiB, if it has to be created.
         #[arg(long, default_value_t = run::BLOCKS)]
@@ -83,26 +77,20 @@ fn main() -> ExitCode {
         Command::Run(options) => run::run(&options),
         Command::Idle(options) => idle::run(options),
         Command::Load { kind, port, connections, requests } => client::run(kind, port, connections, requests),
-        Command::One { row, who, size, dir, blocks } => one(row, who, size, dir, blocks),
+        Command::One { row, subject, size, dir, blocks } => one(row, subject, size, dir, blocks),
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("error: {error}");
-            ExitCode::FAILURE
-        }
-    }
+    samestep_bench_harness::exit_code(outcome)
 }
 
-fn one(row: &Row, who: Who, size: Option<u64>, dir: PathBuf, blocks: u64) -> Result<()> {
-    if !row.work.is_done_by(who) {
-        return Err(format!("{who} does not do {}", row.name).into());
+fn one(row: &Row, subject: Subject, size: Option<u64>, dir: PathBuf, blocks: u64) -> Result<()> {
+    if !row.work.is_supported_by(subject) {
+        return Err(format!("{subject} does not do {}", row.name).into());
     }
-    machine::raise_descriptors();
+    system::raise_descriptors();
     std::fs::create_dir_all(&dir)?;
     let dir = dir.canonicalize()?;
     files::prepare(&dir.join(one::DATA), blocks)?;
-    let figures = one::measure(row, who, size.unwrap_or(row.size.0), &dir)?;
+    let figures = one::measure(row, subject, size.unwrap_or(row.size.0), &dir)?;
     println!("{figures}");
     Ok(())
 }
@@ -112,7 +100,7 @@ fn row_named(name: &str) -> Result<&'static Row, String> {
     Row::named(name).ok_or_else(|| format!("there is no such row; there are {}", names()))
 }
 
-fn who_named(name: &str) -> Result<Who, String> {
+fn subject_named(name: &str) -> Result<Subject, String> {
     let names = || rows::ALL.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-    Who::named(name).ok_or_else(|| format!("there is no such peer; there are {}", names()))
+    Subject::named(name).ok_or_else(|| format!("there is no such peer; there are {}", names()))
 }

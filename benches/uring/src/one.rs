@@ -3,68 +3,71 @@
 use std::fs;
 use std::path::Path;
 
+use samestep_bench_harness::Sample;
+
 use crate::Result;
-use crate::cross::Answering;
-use crate::figures::Figures;
-use crate::files::{self, Direction, Syncing};
+use crate::cross_core::Responder;
+use crate::files::{self, Direction, SyncMode};
 use crate::peers::{self, Ours, Peer, Setup, fio};
 #[cfg(feature = "peers")]
 use crate::peers::{Compio, Glommio, Monoio, Tokio, TokioUring};
-use crate::rows::{Row, Who, Work};
-use crate::{cross, http, machine, net, raw, tasks};
+use crate::rows::{Row, Subject, Work};
+use crate::{cross_core, http, net, raw, system, tasks};
 
 /// Does a row's work and returns the figures. Written files are checked afterwards, except fio's.
-pub(crate) fn measure(row: &Row, who: Who, size: u64, dir: &Path) -> Result<Figures> {
+pub(crate) fn measure(row: &Row, subject: Subject, size: u64, dir: &Path) -> Result<Sample> {
     let zeros = dir.join("zeros");
     if let Work::Append { .. } = row.work {
         files::prepare_zeros(&zeros, size)?;
     }
     if row.work.has_client() {
-        machine::pin(0);
+        system::pin(0);
     }
     let data = dir.join(DATA);
-    let figures = match (who, row.work) {
-        (Who::Limit, work) => raw::run(work, size, dir)?,
-        (Who::Fio, work) => fio::run(work, size, dir)?,
-        (Who::Ours, Work::Stream { direction, chunk_kib }) => {
+    let figures = match (subject, row.work) {
+        (Subject::Baseline, work) => raw::run(work, size, dir)?,
+        (Subject::Fio, work) => fio::run(work, size, dir)?,
+        (Subject::Ours, Work::Stream { direction, chunk_kib }) => {
             Ours::run(Setup::Plain, |ours| peers::ours::stream(ours, data, direction, chunk_kib * 1024))
         }
-        (Who::Ours, Work::Call(waiting)) => cross::calls_of_ours(waiting, size),
-        (Who::Ours, Work::Http(load)) => Ours::run(Setup::Timers, |peer| http::serve(peer, load, size)),
+        (Subject::Ours, Work::Call(waiting)) => cross_core::calls_of_ours(waiting, size),
+        (Subject::Ours, Work::Http(load)) => Ours::run(Setup::Timers, |peer| http::serve(peer, load, size)),
         #[cfg(feature = "peers")]
-        (Who::Tokio, Work::Http(load)) => Tokio::run(Setup::Timers, |peer| http::serve(peer, load, size)),
+        (Subject::Tokio, Work::Http(load)) => Tokio::run(Setup::Timers, |peer| http::serve(peer, load, size)),
         #[cfg(feature = "peers")]
-        (Who::Monoio, Work::Http(load)) => Monoio::run(Setup::Timers, |peer| http::serve(peer, load, size)),
-        (Who::OursOtherwise, Work::TimersFire) => {
+        (Subject::Monoio, Work::Http(load)) => {
+            Monoio::run(Setup::Timers, |peer| http::serve(peer, load, size))
+        }
+        (Subject::OursVariant, Work::TimersFire) => {
             Ours::run(Setup::CoarseTimers, |peer| tasks::timers_fired(peer, size))
         }
-        (Who::Ours, work) => run::<Ours>(work, size, dir, Syncing::Linked),
-        (Who::OursOtherwise, work) => run::<Ours>(work, size, dir, Syncing::Shared),
+        (Subject::Ours, work) => run::<Ours>(work, size, dir, SyncMode::Linked),
+        (Subject::OursVariant, work) => run::<Ours>(work, size, dir, SyncMode::Shared),
         #[cfg(feature = "peers")]
-        (Who::Glommio, Work::Stream { direction, chunk_kib }) => Glommio::run(Setup::Plain, |glommio| {
+        (Subject::Glommio, Work::Stream { direction, chunk_kib }) => Glommio::run(Setup::Plain, |glommio| {
             peers::glommio::stream(glommio, data, direction, chunk_kib * 1024)
         }),
         #[cfg(feature = "peers")]
-        (Who::Glommio, work) => run::<Glommio>(work, size, dir, Syncing::Linked),
+        (Subject::Glommio, work) => run::<Glommio>(work, size, dir, SyncMode::Linked),
         #[cfg(feature = "peers")]
-        (Who::Monoio, work) => run::<Monoio>(work, size, dir, Syncing::Linked),
+        (Subject::Monoio, work) => run::<Monoio>(work, size, dir, SyncMode::Linked),
         #[cfg(feature = "peers")]
-        (Who::Compio, work) => run::<Compio>(work, size, dir, Syncing::Linked),
+        (Subject::Compio, work) => run::<Compio>(work, size, dir, SyncMode::Linked),
         #[cfg(feature = "peers")]
-        (Who::TokioUring, work) => run::<TokioUring>(work, size, dir, Syncing::Linked),
+        (Subject::TokioUring, work) => run::<TokioUring>(work, size, dir, SyncMode::Linked),
         #[cfg(feature = "peers")]
-        (Who::Tokio, Work::Call(_)) => cross::calls_of_tokio(size),
+        (Subject::Tokio, Work::Call(_)) => cross_core::calls_of_tokio(size),
         #[cfg(feature = "peers")]
-        (Who::Tokio, work) => run::<Tokio>(work, size, dir, Syncing::Linked),
+        (Subject::Tokio, work) => run::<Tokio>(work, size, dir, SyncMode::Linked),
     };
     match row.work {
         Work::Append { .. } => {
-            if who != Who::Fio {
+            if subject != Subject::Fio {
                 files::check(&zeros, size)?;
             }
             fs::remove_file(zeros)?;
         }
-        Work::Stream { direction: Direction::Write, .. } if who != Who::Fio => {
+        Work::Stream { direction: Direction::Write, .. } if subject != Subject::Fio => {
             let data = dir.join(DATA);
             files::check(&data, files::blocks_of(&data))?;
         }
@@ -73,7 +76,7 @@ pub(crate) fn measure(row: &Row, who: Who, size: u64, dir: &Path) -> Result<Figu
     Ok(figures)
 }
 
-fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: Syncing) -> Figures {
+fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: SyncMode) -> Sample {
     let (data, zeros) = (dir.join(DATA), dir.join("zeros"));
     match work {
         Work::RoundTrip => P::run(Setup::Plain, |peer| tasks::round_trips(peer, size)),
@@ -91,8 +94,8 @@ fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: Syncing) -> Figures 
         Work::Echo { connections } => P::run(Setup::Plain, |peer| net::echoes(peer, connections, size)),
         Work::Accept => P::run(Setup::Plain, |peer| net::accepts(peer, size)),
         Work::AcceptBurst => P::run(Setup::Plain, |peer| net::accept_bursts(peer, size)),
-        Work::PingPong(waiting) => cross::ping_pong::<P>(waiting, Answering::AtOnce, size),
-        Work::Call(waiting) => cross::ping_pong::<P>(waiting, Answering::ByTask, size),
+        Work::PingPong(waiting) => cross_core::ping_pong::<P>(waiting, Responder::AtOnce, size),
+        Work::Call(waiting) => cross_core::ping_pong::<P>(waiting, Responder::ByTask, size),
         Work::Http(_) => unreachable!("only some runtimes run hyper"),
         Work::Idle => P::run(Setup::Timers, |peer| tasks::idle(peer, size)),
         Work::MemoryConnections => P::run(Setup::Timers, |peer| net::idle_connections(peer, size)),

@@ -1,8 +1,8 @@
-//! The rows: each names its work, its sizes and its limit.
+//! The rows: each names its work, its sizes and its baseline.
 
 use std::fmt;
 
-use crate::cross::Waiting;
+use crate::cross_core::WaitMode;
 use crate::files::Direction;
 use crate::http::Load;
 
@@ -23,7 +23,7 @@ pub(crate) const ROWS: &[Row] = &[
     },
     Row {
         counted: Some((5, 55)),
-        ..row("yield-1000", Work::Yield { tasks: 1000 }, (2000, 3), "1000 tasks yield, so often each")
+        ..row("yield-1000", Work::Yield { tasks: 1000 }, (2000, 3), "1000 tasks yield, `size` times each")
     },
     Row {
         counted: Some((5000, 55_000)),
@@ -49,7 +49,7 @@ pub(crate) const ROWS: &[Row] = &[
             "timers-fire",
             Work::TimersFire,
             (100, 3),
-            "1000 tasks, each of which sleeps so often, 1 to 4 ms",
+            "1000 tasks, each of which sleeps `size` times, 1 to 4 ms",
         )
     },
     Row {
@@ -58,7 +58,7 @@ pub(crate) const ROWS: &[Row] = &[
             "timers-cancel",
             Work::TimersCancel,
             (1_000_000, 3000),
-            "a timer of ten seconds is set, and cancelled when 1000 more are",
+            "a timer of ten seconds is set, and cancelled after 1000 more are set",
         )
     },
     Row {
@@ -148,31 +148,31 @@ pub(crate) const ROWS: &[Row] = &[
         counted: Some((500, 2500)),
         ..row(
             "ping-pong-asleep",
-            Work::PingPong(Waiting::Asleep),
+            Work::PingPong(WaitMode::Asleep),
             (10_000, 100),
-            "a number to the other core and the next one back; who waits sleeps",
+            "a number to the other core and the next one back; the waiting thread sleeps",
         )
     },
     row(
         "ping-pong-awake",
-        Work::PingPong(Waiting::Awake),
+        Work::PingPong(WaitMode::Awake),
         (200_000, 500),
-        "the same; who waits looks around for a millisecond first",
+        "the same; the waiting thread spins for a millisecond first",
     ),
     Row {
         counted: Some((500, 2500)),
         ..row(
             "call-asleep",
-            Work::Call(Waiting::Asleep),
+            Work::Call(WaitMode::Asleep),
             (10_000, 100),
-            "the other core computes the next number, in a task; who waits sleeps",
+            "the other core computes the next number, in a task; the waiting thread sleeps",
         )
     },
     row(
         "call-awake",
-        Work::Call(Waiting::Awake),
+        Work::Call(WaitMode::Awake),
         (100_000, 500),
-        "the same; who waits looks around for a millisecond first",
+        "the same; the waiting thread spins for a millisecond first",
     ),
     row("idle", Work::Idle, (1000, 20), "nothing happens: one timer, a second from now"),
     row("memory-tasks", Work::MemoryTasks, (100_000, 1000), "tasks that wait, with four numbers each"),
@@ -211,20 +211,20 @@ pub(crate) enum Work {
     Accept,
     AcceptBurst,
     Http(Load),
-    PingPong(Waiting),
-    Call(Waiting),
+    PingPong(WaitMode),
+    Call(WaitMode),
     Idle,
     MemoryTasks,
     MemoryConnections,
 }
 
-/// A runtime, the limit, or fio.
+/// A runtime, the baseline, or fio.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Who {
-    Limit,
+pub(crate) enum Subject {
+    Baseline,
     Ours,
     /// Our runtime, by another call or setting.
-    OursOtherwise,
+    OursVariant,
     Fio,
     #[cfg(feature = "peers")]
     Glommio,
@@ -238,22 +238,22 @@ pub(crate) enum Who {
     Tokio,
 }
 
-/// All of them, with the limit first.
-pub(crate) const ALL: &[Who] = &[
-    Who::Limit,
-    Who::Ours,
-    Who::OursOtherwise,
+/// All of them, with the baseline first.
+pub(crate) const ALL: &[Subject] = &[
+    Subject::Baseline,
+    Subject::Ours,
+    Subject::OursVariant,
     #[cfg(feature = "peers")]
-    Who::Glommio,
+    Subject::Glommio,
     #[cfg(feature = "peers")]
-    Who::Monoio,
+    Subject::Monoio,
     #[cfg(feature = "peers")]
-    Who::Compio,
+    Subject::Compio,
     #[cfg(feature = "peers")]
-    Who::TokioUring,
+    Subject::TokioUring,
     #[cfg(feature = "peers")]
-    Who::Tokio,
-    Who::Fio,
+    Subject::Tokio,
+    Subject::Fio,
 ];
 
 impl Row {
@@ -263,25 +263,25 @@ impl Row {
 }
 
 impl Work {
-    /// Whether `who` can be measured with this work.
-    pub(crate) fn is_done_by(self, who: Who) -> bool {
+    /// Whether `subject` can be measured with this work.
+    pub(crate) fn is_supported_by(self, subject: Subject) -> bool {
         if let Self::Http(load) = self {
             // monoio has no child processes.
-            let name = who.to_string();
+            let name = subject.to_string();
             return name == "ours" || name == "tokio" || name == "monoio" && load != Load::UploadToChild;
         }
-        match who {
-            Who::Limit => !matches!(self, Self::MemoryTasks | Self::MemoryConnections),
-            Who::Ours => true,
-            Who::OursOtherwise => matches!(self, Self::Append { .. } | Self::TimersFire),
-            Who::Fio => {
+        match subject {
+            Subject::Baseline => !matches!(self, Self::MemoryTasks | Self::MemoryConnections),
+            Subject::Ours => true,
+            Subject::OursVariant => matches!(self, Self::Append { .. } | Self::TimersFire),
+            Subject::Fio => {
                 matches!(self, Self::Reads { .. } | Self::Append { writers: 1 } | Self::Stream { .. })
             }
             #[cfg(feature = "peers")]
-            Who::Glommio => true,
+            Subject::Glommio => true,
             // These runtimes cannot spin: they always sleep.
             #[cfg(feature = "peers")]
-            _ => !matches!(self, Self::PingPong(Waiting::Awake) | Self::Call(Waiting::Awake)),
+            _ => !matches!(self, Self::PingPong(WaitMode::Awake) | Self::Call(WaitMode::Awake)),
         }
     }
 
@@ -327,12 +327,12 @@ impl Work {
         }
     }
 
-    /// A description of the limit.
-    pub(crate) const fn limit(self) -> &'static str {
+    /// A description of the baseline.
+    pub(crate) const fn baseline(self) -> &'static str {
         match self {
             Self::RoundTrip => "a bare ring: push, enter, reap",
             Self::Yield { .. } => "a bare queue of boxed futures",
-            Self::SpawnJoin { .. } => "a bare queue, and a cell for what a future gives",
+            Self::SpawnJoin { .. } => "a bare queue, and a cell for each future's output",
             Self::TimersFire | Self::TimersCancel => "a binary heap of deadlines, with no clock and no tasks",
             Self::Reads { .. } => "a bare ring with registered file and buffers",
             Self::Append { .. } => "a bare ring: one write of a block for each writer, and one sync",
@@ -341,26 +341,26 @@ impl Work {
             Self::MemoryTasks | Self::MemoryConnections | Self::Http(_) => "none",
             Self::Echo { .. } => "a bare loop on epoll",
             Self::Accept | Self::AcceptBurst => "a bare loop of blocking calls",
-            Self::PingPong(Waiting::Asleep) | Self::Call(Waiting::Asleep) => {
+            Self::PingPong(WaitMode::Asleep) | Self::Call(WaitMode::Asleep) => {
                 "two threads that park and unpark each other"
             }
-            Self::PingPong(Waiting::Awake) | Self::Call(Waiting::Awake) => {
+            Self::PingPong(WaitMode::Awake) | Self::Call(WaitMode::Awake) => {
                 "two threads that spin on one word"
             }
         }
     }
 }
 
-impl Who {
+impl Subject {
     pub(crate) fn named(name: &str) -> Option<Self> {
-        ALL.iter().copied().find(|who| who.to_string() == name)
+        ALL.iter().copied().find(|subject| subject.to_string() == name)
     }
 
     /// Whether it cannot run without io_uring.
     pub(crate) fn needs_ring(self) -> bool {
         match self {
-            Self::Limit | Self::Fio => true,
-            Self::Ours | Self::OursOtherwise => false,
+            Self::Baseline | Self::Fio => true,
+            Self::Ours | Self::OursVariant => false,
             #[cfg(feature = "peers")]
             Self::Tokio => false,
             #[cfg(feature = "peers")]
@@ -371,12 +371,12 @@ impl Who {
     /// The name in tables.
     pub(crate) fn title(self, work: Work) -> &'static str {
         match self {
-            Self::Limit => "limit",
+            Self::Baseline => "baseline",
             Self::Ours if matches!(work, Work::Append { .. }) => "ours, write_all_and_sync",
             Self::Ours if matches!(work, Work::Call(_)) => "ours, submit_to",
             Self::Ours => "ours",
-            Self::OursOtherwise if matches!(work, Work::TimersFire) => "ours, timer_slack 2 ms",
-            Self::OursOtherwise => "ours, write_at and sync_data",
+            Self::OursVariant if matches!(work, Work::TimersFire) => "ours, timer_slack 2 ms",
+            Self::OursVariant => "ours, write_at and sync_data",
             Self::Fio => "fio",
             #[cfg(feature = "peers")]
             Self::Glommio => "glommio 0.9",
@@ -392,12 +392,12 @@ impl Who {
     }
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for Subject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Limit => "limit",
+            Self::Baseline => "limit",
             Self::Ours => "ours",
-            Self::OursOtherwise => "ours-otherwise",
+            Self::OursVariant => "ours-otherwise",
             Self::Fio => "fio",
             #[cfg(feature = "peers")]
             Self::Glommio => "glommio",

@@ -9,19 +9,19 @@ use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
-use crate::draws::Draws;
-use crate::figures::{Clock, Figures};
+use samestep_bench_harness::{Rng, Sample, Stopwatch};
+
 use crate::peers::{Access, Peer};
 
 /// Reads 8 bytes of `/dev/zero`, `count` times in sequence. Each read completes at once.
-pub(crate) async fn round_trips<P: Peer>(peer: P, count: u64) -> Figures {
+pub(crate) async fn round_trips<P: Peer>(peer: P, count: u64) -> Sample {
     let file = peer.open(Path::new("/dev/zero"), Access::Cached).await;
     let mut buf = peer.buf(&file, 8);
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for _ in 0..count {
         let read;
         (read, buf) = peer.read(&file, buf, 0).await;
-        assert_eq!(read, 8, "zeros do not end");
+        assert_eq!(read, 8, "/dev/zero has no end");
     }
     let figures = clock.stop(count);
     assert_eq!(P::bytes(&buf)[..8], [0; 8], "zeros");
@@ -29,8 +29,8 @@ pub(crate) async fn round_trips<P: Peer>(peer: P, count: u64) -> Figures {
 }
 
 /// Runs `tasks` tasks that yield `each` times. A task wakes itself and waits for its next turn.
-pub(crate) async fn yields<P: Peer>(peer: P, tasks: u64, each: u64) -> Figures {
-    let clock = Clock::start();
+pub(crate) async fn yields<P: Peer>(peer: P, tasks: u64, each: u64) -> Sample {
+    let clock = Stopwatch::start();
     let yielding = || async move {
         let mut yields = 0;
         for _ in 0..each {
@@ -43,13 +43,13 @@ pub(crate) async fn yields<P: Peer>(peer: P, tasks: u64, each: u64) -> Figures {
     for task in (0..tasks).map(|_| peer.spawn(yielding())).collect::<Vec<_>>() {
         sum += task.await;
     }
-    assert_eq!(sum, tasks * each, "each yields as often as it was told to");
+    assert_eq!(sum, tasks * each, "each yields as often as requested");
     clock.stop(sum)
 }
 
 /// Spawns tasks from within a task, `batch` at a time, and awaits their outputs.
-pub(crate) async fn spawns<P: Peer>(peer: P, batch: u64, count: u64) -> Figures {
-    let clock = Clock::start();
+pub(crate) async fn spawns<P: Peer>(peer: P, batch: u64, count: u64) -> Sample {
+    let clock = Stopwatch::start();
     let spawner = peer.clone();
     let spawned = peer.spawn(async move {
         let mut sum = 0;
@@ -71,23 +71,23 @@ pub(crate) async fn spawns<P: Peer>(peer: P, batch: u64, count: u64) -> Figures 
 }
 
 /// Runs 1000 tasks, each of which sleeps `each` times for one to four milliseconds.
-pub(crate) async fn timers_fired<P: Peer>(peer: P, each: u64) -> Figures {
-    let clock = Clock::start();
+pub(crate) async fn timers_fired<P: Peer>(peer: P, each: u64) -> Sample {
+    let clock = Stopwatch::start();
     let late = Rc::new(Cell::new(Duration::ZERO));
     let sleep_all = |task| {
         let (peer, late) = (peer.clone(), Rc::clone(&late));
         async move {
-            let mut draws = Draws::new(task);
+            let mut rng = Rng::new(task);
             // Only some tasks measure how late their timers fire, so that reading the clock does not distort the
             // figures.
             let looks = task % LOOK == 0;
             for _ in 0..each {
-                let duration = Duration::from_micros(1000 + draws.below(3000));
+                let duration = Duration::from_micros(1000 + rng.below(3000));
                 let before = looks.then(Instant::now);
                 peer.sleep(duration).await;
                 if let Some(before) = before {
                     let slept = before.elapsed();
-                    assert!(slept >= duration, "no sleep is shorter than it was to be");
+                    assert!(slept >= duration, "no timer fires early");
                     late.set(late.get() + (slept - duration));
                 }
             }
@@ -98,19 +98,19 @@ pub(crate) async fn timers_fired<P: Peer>(peer: P, each: u64) -> Figures {
     for task in (0..TIMERS).map(|task| peer.spawn(sleep_all(task))).collect::<Vec<_>>() {
         sum += task.await;
     }
-    assert_eq!(sum, TIMERS * each, "each slept as often as it was told to");
+    assert_eq!(sum, TIMERS * each, "each slept as often as requested");
     let looks = each * TIMERS.div_ceil(LOOK);
     clock.stop(sum).with(LATE, late.get().as_secs_f64() * 1e6 / looks as f64)
 }
 
 /// Sets `count` timers of at least ten seconds, and cancels each after 1000 more are set.
-pub(crate) async fn timers_cancelled<P: Peer>(peer: P, count: u64) -> Figures {
-    let clock = Clock::start();
+pub(crate) async fn timers_cancelled<P: Peer>(peer: P, count: u64) -> Sample {
+    let clock = Stopwatch::start();
     let setter = peer.clone();
     let set = peer.spawn(async move {
-        let (mut draws, mut set, mut sleeps) = (Draws::new(1), 0, VecDeque::new());
+        let (mut rng, mut set, mut sleeps) = (Rng::new(1), 0, VecDeque::new());
         for _ in 0..count {
-            let until = Duration::from_micros(10_000_000 + draws.below(1_000_000));
+            let until = Duration::from_micros(10_000_000 + rng.below(1_000_000));
             let mut sleep: Pin<Box<dyn Future<Output = ()>>> = Box::pin(setter.sleep(until));
             set += u64::from(poll_once(&mut sleep).await.is_pending());
             sleeps.push_back(sleep);
@@ -125,19 +125,19 @@ pub(crate) async fn timers_cancelled<P: Peer>(peer: P, count: u64) -> Figures {
 }
 
 /// Waits for `milliseconds`, in which nothing happens.
-pub(crate) async fn idle<P: Peer>(peer: P, milliseconds: u64) -> Figures {
+pub(crate) async fn idle<P: Peer>(peer: P, milliseconds: u64) -> Sample {
     // Gives the runtime time to finish its start-up.
     peer.sleep(Duration::from_millis(milliseconds / 5)).await;
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     peer.sleep(Duration::from_millis(milliseconds)).await;
-    assert!(clock.elapsed() >= Duration::from_millis(milliseconds), "the time is over");
+    assert!(clock.elapsed() >= Duration::from_millis(milliseconds), "timed out");
     clock.stop(milliseconds)
 }
 
 /// Spawns `count` tasks that never end, and measures the memory per task.
-pub(crate) async fn idle_tasks<P: Peer>(peer: P, count: u64) -> Figures {
-    let before = crate::machine::resident_bytes();
-    let clock = Clock::start();
+pub(crate) async fn idle_tasks<P: Peer>(peer: P, count: u64) -> Sample {
+    let before = crate::system::resident_bytes();
+    let clock = Stopwatch::start();
     let mut tasks = Vec::with_capacity(usize::try_from(count).expect("it fits into memory"));
     tasks.extend((0..count).map(|number| {
         peer.spawn(async move {
@@ -149,7 +149,7 @@ pub(crate) async fn idle_tasks<P: Peer>(peer: P, count: u64) -> Figures {
     // This task runs last, so each task before it has been polled.
     peer.spawn(async { 0 }).await;
     let figures = clock.stop(count);
-    let bytes = crate::machine::resident_bytes().saturating_sub(before);
+    let bytes = crate::system::resident_bytes().saturating_sub(before);
     // The tasks never end, and some runtimes would wait for them.
     std::mem::forget(tasks);
     figures.with(BYTES, bytes as f64 / count as f64)

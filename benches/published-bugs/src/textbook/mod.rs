@@ -4,10 +4,11 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use samestep_bench_harness::usage;
 use shuttle::scheduler::{PctScheduler, RandomScheduler, Scheduler};
 
-use crate::threads::alone;
-use crate::{cpu, search};
+use crate::search;
+use crate::threads::single_program;
 
 #[path = "."]
 mod ordinary {
@@ -40,7 +41,7 @@ pub(crate) fn compare(filter: &str, runs: usize, corrected_runs: usize) -> bool 
         }
         let mut finds = 0;
         let samestep = rates(runs, || {
-            finds = search::check(runs).report(|test| alone(test, ours.faulty)).failed_seeds().len();
+            finds = search::check(runs).report(|test| single_program(test, ours.faulty)).failed_seeds().len();
             finds
         });
         let random = rates(runs, || shuttle(theirs.faulty, runs, RandomScheduler::new_from_seed));
@@ -50,15 +51,19 @@ pub(crate) fn compare(filter: &str, runs: usize, corrected_runs: usize) -> bool 
         println!("| {} | {samestep} | {random} | {pct} |", ours.name);
         is_ok &= finds > 0;
         is_ok &= corrected_runs == 0
-            || search::passes(ours.name, corrected_runs, |test| alone(test, ours.corrected));
+            || search::passes(ours.name, corrected_runs, |test| single_program(test, ours.corrected));
     }
     is_ok
 }
 
 fn rates(runs: usize, count_finds: impl FnOnce() -> usize) -> String {
-    let start = cpu::seconds();
+    let start = usage::tree_cpu_seconds();
     let finds = count_finds() as f64;
-    format!("{:.0}, {:.0}", finds * 1000.0 / runs as f64, finds / (cpu::seconds() - start).max(0.01))
+    format!(
+        "{:.0}, {:.0}",
+        finds * 1000.0 / runs as f64,
+        finds / (usage::tree_cpu_seconds() - start).max(0.01)
+    )
 }
 
 /// The number of failures in `runs` runs. shuttle stops at a failure, so each one begins a new search.

@@ -10,34 +10,34 @@ use std::{future, thread};
 
 use event_listener_5::{Event, Listener};
 
-use super::{DEADLOCK, alone, unparker};
+use super::{DEADLOCK, single_program, unparker};
 use crate::Bug;
 
 pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "held out, async-task: cancel races with a panic",
         symptoms: &["wait", "a cancelled future must be dropped"],
-        define: |test| alone(test, cancel_a_failing_task),
+        define: |test| single_program(test, cancel_a_failing_task),
     },
     Bug {
         name: "held out, event-listener 5: lost notification",
         symptoms: DEADLOCK,
-        define: |test| alone(test, share_a_lock),
+        define: |test| single_program(test, share_a_lock),
     },
     Bug {
         name: "held out, once_cell: wait returns without a value",
         symptoms: &["is_initialized", "signal"],
-        define: |test| alone(test, await_a_connection),
+        define: |test| single_program(test, await_a_connection),
     },
     Bug {
         name: "held out, spin: Once after a failed initializer",
         symptoms: &["INCOMPLETE", "unreachable"],
-        define: |test| alone(test, load_with_retries),
+        define: |test| single_program(test, load_with_retries),
     },
     Bug {
         name: "held out, tokio: oneshot send races with close",
         symptoms: &["oneshot.rs", "exactly one side"],
-        define: |test| alone(test, close_and_drain),
+        define: |test| single_program(test, close_and_drain),
     },
 ];
 

@@ -17,37 +17,37 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "crossbeam-channel: null pointer when the receiver leaves",
         symptoms: &["signal", "null pointer"],
-        define: |test| alone(test, channels::receiver_leaves_early),
+        define: |test| single_program(test, channels::receiver_leaves_early),
     },
     Bug {
         name: "crossbeam-deque: a job is lost or stolen twice",
         symptoms: &["each job must run once"],
-        define: |test| alone(test, queues::steal_during_bursts),
+        define: |test| single_program(test, queues::steal_during_bursts),
     },
     Bug {
         name: "event-listener: lost wake-up",
         symptoms: DEADLOCK,
-        define: |test| alone(test, locks::lock_from_an_event),
+        define: |test| single_program(test, locks::lock_from_an_event),
     },
     Bug {
         name: "flume: the last message is lost",
         symptoms: &["the worker has replied"],
-        define: |test| alone(test, channels::await_replies),
+        define: |test| single_program(test, channels::await_replies),
     },
     Bug {
         name: "oneshot: use after free when the receiver leaves",
         symptoms: &["signal", "unreachable"],
-        define: |test| alone(test, || channels::cancel_requests(channels::work_until_cancelled)),
+        define: |test| single_program(test, || channels::cancel_requests(channels::work_until_cancelled)),
     },
     Bug {
         name: "parking_lot: an upgradable reader is not woken",
         symptoms: DEADLOCK,
-        define: |test| alone(test, || locks::share_a_table(true)),
+        define: |test| single_program(test, || locks::share_a_table(true)),
     },
     Bug {
         name: "parking_lot: a timeout races with an unlock",
         symptoms: &["wait", "the lock must be free"],
-        define: |test| alone(test, || locks::share_a_table(false)),
+        define: |test| single_program(test, || locks::share_a_table(false)),
     },
 ];
 
@@ -55,13 +55,13 @@ pub(crate) const BUGS: &[Bug] = &[
 pub(crate) const UNFIXED: &[Bug] = &[Bug {
     name: "oneshot, unfixed: the receiver leaves during a wake-up",
     symptoms: &["signal", "unreachable"],
-    define: |test| alone(test, || channels::cancel_requests(channels::reply_at_once)),
+    define: |test| single_program(test, || channels::cancel_requests(channels::reply_at_once)),
 }];
 
 const DEADLOCK: &[&str] = &["wait"];
 
 /// A test of one program under the default faults.
-pub(crate) fn alone(test: &mut Test, main: fn()) {
+pub(crate) fn single_program(test: &mut Test, main: fn()) {
     test.client("program", move |node| samestep_guest::run(node.providers(), main));
     test.chaos(Chaos::swarm());
 }

@@ -2,12 +2,10 @@
 //! and the nanoseconds.
 
 #[cfg(not(madsim))]
-compile_error!("build it in its own folder, whose `.cargo/config.toml` passes `--cfg madsim`");
+compile_error!("build it in its own directory, whose `.cargo/config.toml` passes `--cfg madsim`");
 
-#[path = "../../src/draws.rs"]
-mod draws;
-#[path = "../../src/measure.rs"]
-mod measure;
+#[path = "../../src/sleeps.rs"]
+mod sleeps;
 #[path = "../../src/store.rs"]
 mod store;
 
@@ -17,21 +15,23 @@ use std::time::Duration;
 
 use madsim::net::{TcpListener, TcpStream};
 use madsim::runtime::Runtime;
+use samestep_bench_harness::{Rng, Sample};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use draws::{Draws, TASKS};
+use sleeps::{TASKS, sleep_micros};
 use store::Store;
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
     let (row, size) = (arguments.next().unwrap_or_default(), arguments.next().unwrap_or_default());
     let size = size.parse().expect("a size");
-    measure::measure(|| match row.as_str() {
+    let sample = Sample::measure(|| match row.as_str() {
         "madsim-requests" => requests(size),
         "madsim-timers" => timers(size),
         "madsim-kv" => kv(size),
         _ => panic!("no row {row:?}"),
     });
+    println!("{sample}");
 }
 
 /// 4 clients send `each` requests of 64 bytes to a server, at madsim's default latencies.
@@ -44,7 +44,7 @@ fn requests(each: u64) -> u64 {
         .map(|number| {
             let ip = IpAddr::from([10, 0, 1, number]);
             let node = runtime.create_node().name(format!("client-{number}")).ip(ip).build();
-            node.spawn(ask(address, each))
+            node.spawn(send_requests(address, each))
         })
         .collect();
     runtime.block_on(async move {
@@ -71,7 +71,7 @@ async fn serve(address: SocketAddr) -> io::Result<()> {
     }
 }
 
-async fn ask(address: SocketAddr, each: u64) -> io::Result<()> {
+async fn send_requests(address: SocketAddr, each: u64) -> io::Result<()> {
     let mut stream = connect(address).await?;
     let mut bytes = [7; 64];
     for number in 0..each {
@@ -109,7 +109,7 @@ fn kv(seeds: u64) -> u64 {
             .map(|number| {
                 let ip = IpAddr::from([10, 0, 1, 1 + u8::try_from(number).expect("few clients")]);
                 let node = runtime.create_node().name(format!("client-{number}")).ip(ip).build();
-                node.spawn(ask_all(number))
+                node.spawn(run_client(number))
             })
             .collect();
         runtime.block_on(async move {
@@ -123,7 +123,7 @@ fn kv(seeds: u64) -> u64 {
     seeds
 }
 
-async fn ask_all(number: u64) -> io::Result<u64> {
+async fn run_client(number: u64) -> io::Result<u64> {
     let mut answered = 0;
     madsim::time::sleep(store::start_of(number)).await;
     for round in 0..store::ROUNDS {
@@ -176,9 +176,9 @@ fn timers(each: u64) -> u64 {
         let sleepers: Vec<_> = (0..TASKS)
             .map(|task| {
                 madsim::task::spawn(async move {
-                    let mut draws = Draws::new(task);
+                    let mut rng = Rng::new(task);
                     for _ in 0..each {
-                        madsim::time::sleep(Duration::from_micros(draws.next_micros())).await;
+                        madsim::time::sleep(Duration::from_micros(sleep_micros(&mut rng))).await;
                     }
                 })
             })

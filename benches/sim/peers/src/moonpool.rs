@@ -10,8 +10,9 @@ use moonpool_sim::{
     ChaosConfiguration, NetworkConfiguration, NetworkProvider, Process, SimContext, SimWorld,
     SimulationBuilder, SimulationError, SimulationResult, TcpListenerTrait, TimeProvider, Workload,
 };
+use samestep_bench_harness::Rng;
 
-use crate::draws::{Draws, TASKS};
+use crate::sleeps::{TASKS, sleep_micros};
 use crate::store::{self, Store};
 
 /// 4 clients send `each` requests of 64 bytes to a server in a bare world, at the default latencies and without faults.
@@ -25,8 +26,8 @@ pub(crate) fn requests(each: u64) -> u64 {
             for _ in 0..CLIENTS {
                 // Clients connect one after the other. If two wait to be accepted, the first waits forever.
                 let mut stream = network.connect(ADDRESS).await?;
-                ask(&mut stream, 1).await?;
-                clients.push(spawn("client", async move { ask(&mut stream, each).await }));
+                send_requests(&mut stream, 1).await?;
+                clients.push(spawn("client", async move { send_requests(&mut stream, each).await }));
             }
             for client in clients {
                 client.await.map_err(io::Error::other)??;
@@ -89,7 +90,7 @@ impl Workload for Client {
         let address = if server.contains(':') { server } else { format!("{server}:80") };
         let outcome = async {
             let mut stream = context.network().connect(&address).await?;
-            ask(&mut stream, self.each).await
+            send_requests(&mut stream, self.each).await
         };
         outcome.await.map_err(|error: io::Error| SimulationError::InvalidState(error.to_string()))
     }
@@ -110,7 +111,7 @@ async fn serve<N: NetworkProvider>(network: N, address: String) -> io::Result<()
     }
 }
 
-async fn ask(
+async fn send_requests(
     stream: &mut (impl futures::AsyncRead + futures::AsyncWrite + Unpin),
     each: u64,
 ) -> io::Result<()> {
@@ -134,9 +135,11 @@ pub(crate) fn timers(each: u64) -> u64 {
                 .map(|task| {
                     let time = time.clone();
                     spawn("sleeper", async move {
-                        let mut draws = Draws::new(task);
+                        let mut rng = Rng::new(task);
                         for _ in 0..each {
-                            time.sleep(Duration::from_micros(draws.next_micros())).await.expect("it sleeps");
+                            time.sleep(Duration::from_micros(sleep_micros(&mut rng)))
+                                .await
+                                .expect("it sleeps");
                         }
                     })
                 })
@@ -164,7 +167,7 @@ pub(crate) fn kv(seeds: u64) -> u64 {
                 let clients: Vec<_> = (0..store::CLIENTS)
                     .map(|number| {
                         let (network, time) = (network.clone(), time.clone());
-                        spawn("client", ask_all(network, time, number))
+                        spawn("client", run_client(network, time, number))
                     })
                     .collect();
                 let mut answered = 0;
@@ -180,7 +183,11 @@ pub(crate) fn kv(seeds: u64) -> u64 {
     seeds
 }
 
-async fn ask_all<N: NetworkProvider, T: TimeProvider>(network: N, time: T, number: u64) -> io::Result<u64> {
+async fn run_client<N: NetworkProvider, T: TimeProvider>(
+    network: N,
+    time: T,
+    number: u64,
+) -> io::Result<u64> {
     let mut answered = 0;
     time.sleep(store::start_of(number)).await.map_err(io::Error::other)?;
     for round in 0..store::ROUNDS {

@@ -9,7 +9,7 @@ use rustix::event::epoll::{self, EventData, EventFlags};
 
 use super::{Load, MIB, SHORT_REPLY, UPLOAD_BYTES};
 use crate::Result;
-use crate::client::{pace, print_latencies, wait_for_go};
+use crate::client::{pace, print_latencies, wait_for_start};
 
 /// The bytes of each request, and the body of its reply.
 struct Exchange {
@@ -45,7 +45,7 @@ pub(crate) fn run(load: Load, port: u16, connections: u64, requests: u64) -> Res
         Ok(Connection { stream, sent: 0, head: Vec::new(), received: None, since })
     };
     if load == Load::Connect {
-        wait_for_go()?;
+        wait_for_start()?;
     }
     let mut open = Vec::new();
     for number in 0..connections {
@@ -53,7 +53,7 @@ pub(crate) fn run(load: Load, port: u16, connections: u64, requests: u64) -> Res
         open.push(connect(number)?);
     }
     if load != Load::Connect {
-        wait_for_go()?;
+        wait_for_start()?;
     }
     for connection in &mut open {
         connection.restart(&exchange)?;

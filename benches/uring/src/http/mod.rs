@@ -12,11 +12,11 @@ use hyper::body::{Bytes, Incoming};
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Request, Response};
+use samestep_bench_harness::{Sample, Stopwatch};
 
-use crate::figures::{Clock, Figures};
-use crate::machine;
 use crate::net::{Client, SETTLE};
 use crate::peers::Peer;
+use crate::system;
 use crate::tasks::BYTES;
 
 /// The requests of a row.
@@ -67,22 +67,22 @@ impl Load {
 }
 
 /// Serves `requests` requests. For uploads, an operation is a MiB.
-pub(crate) async fn serve<P: HttpPeer>(peer: P, load: Load, requests: u64) -> Figures {
+pub(crate) async fn serve<P: HttpPeer>(peer: P, load: Load, requests: u64) -> Sample {
     let (listener, port) = peer.bind().await;
     let server =
         Rc::new(Server { peer: peer.clone(), long: client::long_reply().into(), served: Cell::new(0) });
     let spawn = |stream| peer.spawn(connection(Rc::clone(&server), stream));
     let connections = if load == Load::Idle { requests } else { load.connections() };
     let mut client = Client::start(load.name(), port, connections, requests);
-    let before = machine::resident_bytes();
+    let before = system::resident_bytes();
     let mut tasks = Vec::new();
     if load != Load::Connect {
         for _ in 0..connections {
             tasks.push(spawn(peer.accept(&listener).await));
         }
     }
-    client.go();
-    let clock = Clock::start();
+    client.signal_start();
+    let clock = Stopwatch::start();
     if load == Load::Connect {
         for _ in 0..requests {
             drop(spawn(peer.accept(&listener).await));
@@ -95,7 +95,7 @@ pub(crate) async fn serve<P: HttpPeer>(peer: P, load: Load, requests: u64) -> Fi
     if load == Load::Idle {
         peer.sleep(SETTLE).await;
         figures =
-            figures.with(BYTES, machine::resident_bytes().saturating_sub(before) as f64 / requests as f64);
+            figures.with(BYTES, system::resident_bytes().saturating_sub(before) as f64 / requests as f64);
     }
     drop(last);
     for task in tasks {

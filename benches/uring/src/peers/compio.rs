@@ -30,7 +30,7 @@ impl Peer for Compio {
         F: Future + 'static,
         F::Output: 'static,
     {
-        Runtime::new().expect("a runtime can be had").block_on(work(Self))
+        Runtime::new().expect("the runtime starts").block_on(work(Self))
     }
 
     fn spawn(&self, future: impl Future<Output = u64> + 'static) -> Self::Join {
@@ -70,7 +70,7 @@ impl Peer for Compio {
     }
 
     async fn accept(&self, listener: &TcpListener) -> TcpStream {
-        listener.accept().await.expect("a connection comes").0
+        listener.accept().await.expect("a connection arrives").0
     }
 
     #[expect(clippy::manual_async_fn, reason = "the future borrows nothing")]
@@ -80,7 +80,7 @@ impl Peer for Compio {
             loop {
                 let count;
                 BufResult(count, buf) = stream.read(buf).await;
-                let count = count.expect("the peer ends it well");
+                let count = count.expect("the peer closes cleanly");
                 if count == 0 {
                     return sum;
                 }

@@ -4,16 +4,16 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use samestep_bench_harness::Sample;
 use serde_json::Value;
 
 use crate::Result;
-use crate::figures::Figures;
 use crate::files::{self, BLOCK_BYTES, Direction};
 use crate::one::DATA;
 use crate::rows::Work;
 
 /// Has fio do a row's work by io_uring, with registered files and buffers where the row uses them.
-pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Figures> {
+pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Sample> {
     let data = dir.join(DATA);
     let mut fio = Command::new("fio");
     fio.args(["--output-format=json", "--name=row", "--ioengine=io_uring", "--direct=1", "--thread=0"]);
@@ -50,23 +50,23 @@ pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Figures> {
     if !output.status.success() {
         return Err(format!("fio: {}", String::from_utf8_lossy(&output.stderr).trim()).into());
     }
-    let told: Value = serde_json::from_slice(&output.stdout)?;
-    read(&told, operations).ok_or_else(|| "fio told something else than was asked for".into())
+    let report: Value = serde_json::from_slice(&output.stdout)?;
+    read(&report, operations).ok_or_else(|| "fio's report does not match the job".into())
 }
 
 /// Reads the report on fio's only job. Returns `None` if the job did not do `operations` operations.
-fn read(told: &Value, operations: u64) -> Option<Figures> {
-    let job = told.get("jobs")?.get(0)?;
+fn read(report: &Value, operations: u64) -> Option<Sample> {
+    let job = report.get("jobs")?.get(0)?;
     let side = |name| job.get(name).filter(|side| side.get("total_ios").and_then(Value::as_u64) != Some(0));
     let side = side("read").or_else(|| side("write"))?;
     let milliseconds = job.get("job_runtime")?.as_f64()?;
     let share = (job.get("usr_cpu")?.as_f64()? + job.get("sys_cpu")?.as_f64()?) / 100.0;
     let is_all = side.get("total_ios")?.as_u64()? == operations;
     // fio reports the run time only in milliseconds.
-    is_all.then(|| Figures {
+    is_all.then(|| Sample {
         operations,
-        more: Vec::new(),
+        extras: Vec::new(),
         wall: Duration::from_secs_f64(milliseconds / 1e3),
-        processor: Duration::from_secs_f64(milliseconds / 1e3 * share),
+        cpu: Duration::from_secs_f64(milliseconds / 1e3 * share),
     })
 }

@@ -15,9 +15,9 @@ use glommio::io::{
 use glommio::net::{TcpListener, TcpStream};
 use glommio::timer::Timer;
 use glommio::{LocalExecutorBuilder, Placement, Task, spawn_local};
+use samestep_bench_harness::{Sample, Stopwatch};
 
 use super::{Access, CHANNEL_VALUES, ECHO_BYTES, Peer, SPIN, Setup};
-use crate::figures::{Clock, Figures};
 use crate::files::{self, Direction, STREAM_CHUNKS};
 
 /// glommio on one thread.
@@ -55,14 +55,12 @@ impl Peer for Glommio {
         F::Output: 'static,
     {
         let builder = match setup {
-            Setup::Spinning(processor) => {
-                LocalExecutorBuilder::new(Placement::Fixed(processor)).spin_before_park(SPIN)
-            }
+            Setup::Spinning(core) => LocalExecutorBuilder::new(Placement::Fixed(core)).spin_before_park(SPIN),
             Setup::Plain | Setup::Timers | Setup::CoarseTimers => {
                 LocalExecutorBuilder::new(Placement::Unbound)
             }
         };
-        builder.make().expect("a runtime can be had").run(work(Self))
+        builder.make().expect("the runtime starts").run(work(Self))
     }
 
     fn spawn(&self, future: impl Future<Output = u64> + 'static) -> Task<u64> {
@@ -104,8 +102,8 @@ impl Peer for Glommio {
             *buf = Buf::Written(Rc::new(glommio::allocate_dma_buffer(len)));
         }
         match buf {
-            Buf::Written(written) => Rc::get_mut(written).expect("its write is over").as_bytes_mut(),
-            Buf::Empty(_) | Buf::Read(_) => panic!("what was read is not written"),
+            Buf::Written(written) => Rc::get_mut(written).expect("its write has completed").as_bytes_mut(),
+            Buf::Empty(_) | Buf::Read(_) => panic!("a read buffer is not used for writes"),
         }
     }
 
@@ -113,7 +111,7 @@ impl Peer for Glommio {
         let len = match &buf {
             Buf::Empty(len) => *len,
             Buf::Read(read) => read.len(),
-            Buf::Written(_) => panic!("what was written is not read into"),
+            Buf::Written(_) => panic!("a write buffer is not used for reads"),
         };
         drop(buf);
         let read = match file {
@@ -144,7 +142,7 @@ impl Peer for Glommio {
     }
 
     async fn accept(&self, listener: &TcpListener) -> TcpStream {
-        listener.accept().await.expect("a connection comes")
+        listener.accept().await.expect("a connection arrives")
     }
 
     #[expect(clippy::manual_async_fn, reason = "the future borrows nothing")]
@@ -152,7 +150,7 @@ impl Peer for Glommio {
         async move {
             let (mut buf, mut sum) = ([0; ECHO_BYTES], 0);
             loop {
-                let count = stream.read(&mut buf).await.expect("the peer ends it well");
+                let count = stream.read(&mut buf).await.expect("the peer closes cleanly");
                 if count == 0 {
                     return sum;
                 }
@@ -183,12 +181,12 @@ impl Peer for Glommio {
 }
 
 /// Reads or writes a file from front to back by glommio's streams.
-pub(crate) async fn stream(peer: Glommio, path: PathBuf, direction: Direction, chunk: usize) -> Figures {
+pub(crate) async fn stream(peer: Glommio, path: PathBuf, direction: Direction, chunk: usize) -> Sample {
     let File::Direct(file) = peer.open(&path, Access::Direct).await else { panic!("it is opened so") };
     let length = files::blocks_of(&path) * files::BLOCK_BYTES as u64;
     let chunks = usize::try_from(STREAM_CHUNKS).expect("it is small");
     let mut at = 0;
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     match direction {
         Direction::Read => {
             let builder = DmaStreamReaderBuilder::from_rc(file).with_buffer_size(chunk);
@@ -201,7 +199,7 @@ pub(crate) async fn stream(peer: Glommio, path: PathBuf, direction: Direction, c
             reader.close().await.expect("it can be closed");
         }
         Direction::Write => {
-            let file = Rc::try_unwrap(file).expect("nobody else has it");
+            let file = Rc::try_unwrap(file).expect("there is no other reference");
             let builder = DmaStreamWriterBuilder::new(file).with_buffer_size(chunk);
             let mut writer = builder.with_write_behind(chunks).build();
             let mut bytes = vec![0; chunk];

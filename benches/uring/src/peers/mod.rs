@@ -169,7 +169,7 @@ pub(crate) enum Setup {
     Timers,
     /// Our runtime, with timers as late as those of tokio and monoio.
     CoarseTimers,
-    /// Pinned to this processor. Spins for a millisecond before it sleeps, if the runtime can.
+    /// Pinned to this core. Spins for a millisecond before it sleeps, if the runtime can.
     Spinning(usize),
 }
 

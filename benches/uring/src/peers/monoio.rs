@@ -36,9 +36,9 @@ impl Peer for Monoio {
     {
         let builder = RuntimeBuilder::<IoUringDriver>::new();
         if setup == Setup::Timers {
-            builder.enable_timer().build().expect("a runtime can be had").block_on(work(Self))
+            builder.enable_timer().build().expect("the runtime starts").block_on(work(Self))
         } else {
-            builder.build().expect("a runtime can be had").block_on(work(Self))
+            builder.build().expect("the runtime starts").block_on(work(Self))
         }
     }
 
@@ -79,7 +79,7 @@ impl Peer for Monoio {
     }
 
     async fn accept(&self, listener: &TcpListener) -> TcpStream {
-        listener.accept().await.expect("a connection comes").0
+        listener.accept().await.expect("a connection arrives").0
     }
 
     #[expect(clippy::manual_async_fn, reason = "the future borrows nothing")]
@@ -89,7 +89,7 @@ impl Peer for Monoio {
             loop {
                 let count;
                 (count, buf) = stream.read(buf).await;
-                let count = count.expect("the peer ends it well");
+                let count = count.expect("the peer closes cleanly");
                 if count == 0 {
                     return sum;
                 }

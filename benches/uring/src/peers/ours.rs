@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use hyper::body::Incoming;
+use samestep_bench_harness::{Sample, Stopwatch};
 use samestep_provider_adapters::PollStream;
 use samestep_provider_traits::{
     File as _, NetworkProvider, OpenOptions, Providers, StorageProvider, TaskProvider, TcpListener,
@@ -20,10 +21,9 @@ use samestep_uring_rt::{
 };
 
 use super::{Access, CHANNEL_VALUES, ECHO_BYTES, Join, Peer, SPIN, Setup};
-use crate::figures::{Clock, Figures};
 use crate::files::{self, Direction, STREAM_CHUNKS};
 use crate::http::{HttpPeer, next_chunk};
-use crate::machine;
+use crate::system;
 
 /// samestep-uring-rt, through the same interface that its users have.
 #[derive(Clone)]
@@ -52,15 +52,15 @@ impl Peer for Ours {
         F::Output: 'static,
     {
         let mut builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
-        if let Setup::Spinning(processor) = setup {
-            machine::pin(processor);
+        if let Setup::Spinning(core) = setup {
+            system::pin(core);
             builder = builder.spin_before_park(SPIN);
         }
         if setup == Setup::CoarseTimers {
             builder = builder.timer_slack(Duration::from_millis(2));
         }
-        let runtime = builder.build().expect("a runtime can be had, if of threads");
-        let ours = Self::on(&runtime).expect("the root is a folder");
+        let runtime = builder.build().expect("the runtime starts, with threads as a fallback");
+        let ours = Self::on(&runtime).expect("the root is a directory");
         let output = runtime.block_on(work(ours));
         runtime.shutdown().expect("all has ended");
         output
@@ -129,7 +129,7 @@ impl Peer for Ours {
     }
 
     async fn accept(&self, listener: &UringListener) -> UringStream {
-        listener.accept().await.expect("a connection comes").0
+        listener.accept().await.expect("a connection arrives").0
     }
 
     #[expect(clippy::manual_async_fn, reason = "the future borrows nothing")]
@@ -139,7 +139,7 @@ impl Peer for Ours {
             loop {
                 let count;
                 (count, buf) = stream.read(buf).await;
-                let count = count.expect("the peer ends it well");
+                let count = count.expect("the peer closes cleanly");
                 if count == 0 {
                     return sum;
                 }
@@ -182,13 +182,13 @@ pub(crate) async fn stream(
     path: std::path::PathBuf,
     direction: Direction,
     chunk_bytes: usize,
-) -> Figures {
+) -> Sample {
     let file = ours.open(&path, Access::Direct).await;
     let length = files::blocks_of(&path) * files::BLOCK_BYTES as u64;
     let streaming =
         Streaming { chunk_bytes, chunks_max: usize::try_from(STREAM_CHUNKS).expect("it is small") };
     let mut at = 0;
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     match direction {
         Direction::Read => {
             let mut reader = file.stream_reader(0..length, streaming);
@@ -202,9 +202,9 @@ pub(crate) async fn stream(
             let mut writer = file.stream_writer(streaming);
             while at < length {
                 // The chunk is filled in place, as with the peers.
-                let room = writer.room();
-                assert_eq!(room.len(), chunk_bytes, "the last chunk is under way");
-                files::mark_chunk(room, at);
+                let chunk = writer.room();
+                assert_eq!(chunk.len(), chunk_bytes, "the last chunk is in flight");
+                files::mark_chunk(chunk, at);
                 writer.advance(chunk_bytes).await.expect("it can be written");
                 at += chunk_bytes as u64;
             }

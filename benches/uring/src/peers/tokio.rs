@@ -35,7 +35,7 @@ impl Peer for Tokio {
         F::Output: 'static,
     {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        LocalSet::new().block_on(&runtime.expect("a runtime can be had"), async { work(Self).await })
+        LocalSet::new().block_on(&runtime.expect("the runtime starts"), async { work(Self).await })
     }
 
     fn spawn(&self, future: impl Future<Output = u64> + 'static) -> Self::Join {
@@ -91,7 +91,7 @@ impl Peer for Tokio {
     }
 
     async fn accept(&self, listener: &TcpListener) -> TcpStream {
-        listener.accept().await.expect("a connection comes").0
+        listener.accept().await.expect("a connection arrives").0
     }
 
     #[expect(clippy::manual_async_fn, reason = "the future borrows nothing")]
@@ -99,7 +99,7 @@ impl Peer for Tokio {
         async move {
             let (mut buf, mut sum) = ([0; ECHO_BYTES], 0);
             loop {
-                let count = stream.read(&mut buf).await.expect("the peer ends it well");
+                let count = stream.read(&mut buf).await.expect("the peer closes cleanly");
                 if count == 0 {
                     return sum;
                 }

@@ -70,7 +70,7 @@ impl Peer for TokioUring {
     }
 
     async fn accept(&self, listener: &TcpListener) -> TcpStream {
-        listener.accept().await.expect("a connection comes").0
+        listener.accept().await.expect("a connection arrives").0
     }
 
     #[expect(clippy::manual_async_fn, reason = "the future borrows nothing")]
@@ -80,7 +80,7 @@ impl Peer for TokioUring {
             loop {
                 let count;
                 (count, buf) = stream.read(buf).await;
-                let count = count.expect("the peer ends it well");
+                let count = count.expect("the peer closes cleanly");
                 if count == 0 {
                     return sum;
                 }

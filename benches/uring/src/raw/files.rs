@@ -7,34 +7,34 @@ use std::path::Path;
 
 use io_uring::squeue::Flags;
 use io_uring::{cqueue, opcode, squeue, types};
+use samestep_bench_harness::{Rng, Sample, Stopwatch};
 
 use super::Ring;
-use crate::draws::Draws;
-use crate::figures::{Clock, ENTERS, Figures};
+use crate::enters::ENTERS;
 use crate::files::{self, BLOCK_BYTES, Direction, STREAM_CHUNKS, check_block, check_chunk, mark_chunk};
 
-pub(super) fn round_trips(count: u64) -> io::Result<Figures> {
+pub(super) fn round_trips(count: u64) -> io::Result<Sample> {
     let mut ring = Ring::new(&File::open("/dev/zero")?, 1, 8)?;
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for _ in 0..count {
         let entry = read_entry(&mut ring, 0, 8, 0);
         ring.push(&entry);
         ring.enter(1)?;
-        assert_eq!(ring.next().map(|entry| entry.result()), Some(8), "zeros do not end");
+        assert_eq!(ring.next().map(|entry| entry.result()), Some(8), "/dev/zero has no end");
     }
     let figures = clock.stop(count);
     assert_eq!(ring.buffers[0].bytes(), [0; 8], "zeros");
     Ok(figures)
 }
 
-pub(super) fn reads(path: &Path, depth: u64, count: u64) -> io::Result<Figures> {
+pub(super) fn reads(path: &Path, depth: u64, count: u64) -> io::Result<Sample> {
     let mut ring = Ring::new(&open(path)?, usize::try_from(depth).expect("it is small"), BLOCK_BYTES)?;
-    let (blocks, mut draws, mut started) = (files::blocks_of(path), Draws::new(0), 0);
+    let (blocks, mut rng, mut started) = (files::blocks_of(path), Rng::new(0), 0);
     let mut under_way = vec![0; ring.buffers.len()];
     let mut start = |ring: &mut Ring, slot: usize| {
         if started < count {
             started += 1;
-            let block = draws.below(blocks);
+            let block = rng.below(blocks);
             let entry = read_entry(ring, slot, BLOCK_BYTES, block * BLOCK_BYTES as u64);
             ring.push(&entry);
             block
@@ -42,7 +42,7 @@ pub(super) fn reads(path: &Path, depth: u64, count: u64) -> io::Result<Figures> 
             0
         }
     };
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for (slot, block) in under_way.iter_mut().enumerate() {
         *block = start(&mut ring, slot);
     }
@@ -60,11 +60,11 @@ pub(super) fn reads(path: &Path, depth: u64, count: u64) -> io::Result<Figures> 
 }
 
 /// In each turn, one write contains a block of every writer, and a linked sync makes it durable.
-pub(super) fn appends(path: &Path, writers: u64, count: u64) -> io::Result<Figures> {
+pub(super) fn appends(path: &Path, writers: u64, count: u64) -> io::Result<Sample> {
     let group_bytes = usize::try_from(writers).expect("it is small") * BLOCK_BYTES;
     let mut ring = Ring::new(&open(path)?, 1, group_bytes)?;
     let sync = opcode::Fsync::new(types::Fixed(0)).flags(types::FsyncFlags::DATASYNC).build();
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for at in (0..count * BLOCK_BYTES as u64).step_by(group_bytes) {
         mark_chunk(ring.buffers[0].bytes_mut(), at);
         let write = write_entry(&mut ring, 0, group_bytes, at).flags(Flags::IO_LINK);
@@ -78,7 +78,7 @@ pub(super) fn appends(path: &Path, writers: u64, count: u64) -> io::Result<Figur
     Ok(clock.stop(count))
 }
 
-pub(super) fn stream(path: &Path, direction: Direction, chunk: usize) -> io::Result<Figures> {
+pub(super) fn stream(path: &Path, direction: Direction, chunk: usize) -> io::Result<Sample> {
     let file = open(path)?;
     let mut ring = Ring::new(&file, usize::try_from(STREAM_CHUNKS).expect("it is small"), chunk)?;
     let chunks = files::blocks_of(path) * BLOCK_BYTES as u64 / chunk as u64;
@@ -98,7 +98,7 @@ pub(super) fn stream(path: &Path, direction: Direction, chunk: usize) -> io::Res
         }
         at
     };
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for (slot, at) in under_way.iter_mut().enumerate() {
         *at = start(&mut ring, slot);
     }

@@ -1,6 +1,6 @@
-//! The limits: the same work by bare loops, without a runtime.
+//! The baselines: the same work by bare loops, without a runtime.
 
-mod cross;
+mod cross_core;
 mod files;
 mod net;
 mod tasks;
@@ -10,14 +10,14 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 
 use io_uring::{IoUring, cqueue, squeue};
+use samestep_bench_harness::Sample;
 
 use crate::Result;
-use crate::figures::Figures;
 use crate::one::DATA;
 use crate::rows::Work;
 
 /// Does a row's work with the fewest steps.
-pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Figures> {
+pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Sample> {
     let (data, zeros) = (dir.join(DATA), dir.join("zeros"));
     Ok(match work {
         Work::RoundTrip => files::round_trips(size)?,
@@ -31,7 +31,7 @@ pub(crate) fn run(work: Work, size: u64, dir: &Path) -> Result<Figures> {
         Work::Echo { connections } => net::echoes(connections, size)?,
         Work::Accept => net::accepts(size)?,
         Work::AcceptBurst => net::accept_bursts(size)?,
-        Work::PingPong(waiting) | Work::Call(waiting) => cross::ping_pong(waiting, size),
+        Work::PingPong(waiting) | Work::Call(waiting) => cross_core::ping_pong(waiting, size),
         Work::Idle => tasks::idle(size),
         Work::MemoryTasks | Work::MemoryConnections | Work::Http(_) => {
             return Err("tasks are a runtime's".into());

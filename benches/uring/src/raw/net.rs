@@ -6,12 +6,12 @@ use std::os::fd::AsFd;
 
 use rustix::buffer::spare_capacity;
 use rustix::event::epoll;
+use samestep_bench_harness::{Sample, Stopwatch};
 
-use crate::figures::{Clock, Figures};
 use crate::net::{BURST, Client, burst};
 use crate::peers::ECHO_BYTES;
 
-pub(super) fn echoes(connections: u64, requests: u64) -> io::Result<Figures> {
+pub(super) fn echoes(connections: u64, requests: u64) -> io::Result<Sample> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = Client::start("echo", listener.local_addr()?.port(), connections, requests);
     let events = epoll::create(epoll::CreateFlags::CLOEXEC)?;
@@ -22,19 +22,19 @@ pub(super) fn echoes(connections: u64, requests: u64) -> io::Result<Figures> {
         epoll::add(&events, stream.as_fd(), epoll::EventData::new_u64(number), epoll::EventFlags::IN)?;
         open.push(Some(stream));
     }
-    client.go();
-    let clock = Clock::start();
+    client.signal_start();
+    let clock = Stopwatch::start();
     let (mut bytes, mut left) = (0, connections);
     let mut ready = Vec::with_capacity(1024);
     while left > 0 {
         ready.clear();
         epoll::wait(&events, spare_capacity(&mut ready), None)?;
         for event in &ready {
-            let place = usize::try_from(event.data.u64()).expect("it is a place");
-            let Some(stream) = &mut open[place] else { continue };
+            let index = usize::try_from(event.data.u64()).expect("it is an index");
+            let Some(stream) = &mut open[index] else { continue };
             match echo(stream)? {
                 0 => {
-                    open[place] = None;
+                    open[index] = None;
                     left -= 1;
                 }
                 count => bytes += count,
@@ -46,11 +46,11 @@ pub(super) fn echoes(connections: u64, requests: u64) -> io::Result<Figures> {
     Ok(client.end(figures))
 }
 
-pub(super) fn accepts(count: u64) -> io::Result<Figures> {
+pub(super) fn accepts(count: u64) -> io::Result<Sample> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
     let mut client = Client::start("connect", listener.local_addr()?.port(), 16, count);
-    client.go();
-    let clock = Clock::start();
+    client.signal_start();
+    let clock = Stopwatch::start();
     for _ in 0..count {
         drop(listener.accept()?);
     }
@@ -59,12 +59,12 @@ pub(super) fn accepts(count: u64) -> io::Result<Figures> {
     Ok(client.end(clock.stop(count)))
 }
 
-pub(super) fn accept_bursts(count: u64) -> io::Result<Figures> {
+pub(super) fn accept_bursts(count: u64) -> io::Result<Sample> {
     let listener = TcpListener::bind("127.0.0.1:0")?;
-    let mut figures = Figures::default();
+    let mut figures = Sample::default();
     while figures.operations < count {
         let _clients = burst(listener.local_addr()?.port())?;
-        let clock = Clock::start();
+        let clock = Stopwatch::start();
         for _ in 0..BURST {
             drop(listener.accept()?);
         }
@@ -77,7 +77,7 @@ pub(super) fn accept_bursts(count: u64) -> io::Result<Figures> {
 fn echo(stream: &mut TcpStream) -> io::Result<u64> {
     let mut buf = [0; ECHO_BYTES];
     let count = stream.read(&mut buf)?;
-    // The socket's buffer always has room for so few bytes.
+    // The socket's buffer always has space for these few bytes.
     stream.write_all(&buf[..count])?;
     Ok(count as u64)
 }

@@ -10,16 +10,16 @@ use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
-use crate::draws::Draws;
-use crate::figures::{Clock, Figures};
+use samestep_bench_harness::{Rng, Sample, Stopwatch};
+
 use crate::tasks::TIMERS;
 
 type Task = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Polls each task in turn, without wakers.
-pub(super) fn yields(tasks: u64, each: u64) -> Figures {
+pub(super) fn yields(tasks: u64, each: u64) -> Sample {
     let done = Rc::new(Cell::new(0));
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     let yielding = || {
         let done = Rc::clone(&done);
         let task: Task = Box::pin(async move {
@@ -35,14 +35,14 @@ pub(super) fn yields(tasks: u64, each: u64) -> Figures {
         task
     };
     run((0..tasks).map(|_| yielding()).collect());
-    assert_eq!(done.get(), tasks * each, "each yields as often as it was told to");
+    assert_eq!(done.get(), tasks * each, "each yields as often as requested");
     clock.stop(tasks * each)
 }
 
-pub(super) fn spawns(batch: u64, count: u64) -> Figures {
+pub(super) fn spawns(batch: u64, count: u64) -> Sample {
     let (mut sum, mut queue) = (0, VecDeque::new());
     let mut cells = Vec::new();
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for first in (0..count).step_by(usize::try_from(batch).expect("a batch is small")) {
         for number in first..first + batch {
             let cell = Rc::new(Cell::new(None));
@@ -57,13 +57,13 @@ pub(super) fn spawns(batch: u64, count: u64) -> Figures {
     clock.stop(count)
 }
 
-pub(super) fn timers_fired(each: u64) -> Figures {
-    let clock = Clock::start();
+pub(super) fn timers_fired(each: u64) -> Sample {
+    let clock = Stopwatch::start();
     let mut heap = BinaryHeap::new();
-    let draws = RefCell::new((0..TIMERS).map(Draws::new).collect::<Vec<_>>());
+    let rng = RefCell::new((0..TIMERS).map(Rng::new).collect::<Vec<_>>());
     let due = |task: u64, now: u64| {
         let task_index = usize::try_from(task).expect("there are few tasks");
-        now + 1000 + draws.borrow_mut()[task_index].below(3000)
+        now + 1000 + rng.borrow_mut()[task_index].below(3000)
     };
     heap.extend((0..TIMERS).map(|task| Reverse((due(task, 0), task, 1))));
     let mut fired = 0;
@@ -78,11 +78,11 @@ pub(super) fn timers_fired(each: u64) -> Figures {
 }
 
 /// Removes the earliest timer in place of the cancelled one, because a heap cannot remove an element from its middle.
-pub(super) fn timers_cancelled(count: u64) -> Figures {
-    let (mut heap, mut draws) = (BinaryHeap::new(), Draws::new(1));
-    let clock = Clock::start();
+pub(super) fn timers_cancelled(count: u64) -> Sample {
+    let (mut heap, mut rng) = (BinaryHeap::new(), Rng::new(1));
+    let clock = Stopwatch::start();
     for number in 0..count {
-        heap.push(Reverse((10_000_000 + draws.below(1_000_000), number)));
+        heap.push(Reverse((10_000_000 + rng.below(1_000_000), number)));
         if heap.len() as u64 > TIMERS {
             black_box(heap.pop());
         }
@@ -91,8 +91,8 @@ pub(super) fn timers_cancelled(count: u64) -> Figures {
     clock.stop(count)
 }
 
-pub(super) fn idle(milliseconds: u64) -> Figures {
-    let clock = Clock::start();
+pub(super) fn idle(milliseconds: u64) -> Sample {
+    let clock = Stopwatch::start();
     std::thread::sleep(Duration::from_millis(milliseconds));
     clock.stop(milliseconds)
 }

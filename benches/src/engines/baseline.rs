@@ -1,4 +1,4 @@
-//! The physical limits: the system calls and checksums of each row, without a log around them.
+//! The baselines: the system calls and checksums of each row, without a log around them.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -27,7 +27,7 @@ pub(super) fn open(engine: Engine, dir: &Path, setup: &Setup) -> Result<Opened> 
             Durability::Unsynced => Group::Buffered,
         },
     };
-    if setup.prefill && setup.one_segment && engine != Engine::LimitGrowing {
+    if setup.prefill && setup.one_segment && engine != Engine::BaselineGrowing {
         fill_with_zeros(files.next_file()?, setup.segment_bytes)?;
     }
     Ok(Opened { subject: Box::new(files), records: None })
@@ -56,11 +56,11 @@ pub(super) fn replay(
                         break;
                     }
                     if header_bytes >= FRAME_HEADER_BYTES && !is_header_good(&seeded, header) {
-                        return Err("a header's checksum does not hold".into());
+                        return Err("header checksum mismatch".into());
                     }
                     let expected = u32::from_le_bytes(header[..4].try_into()?);
                     if crc32fast::hash(payload) != expected {
-                        return Err("a checksum does not hold".into());
+                        return Err("checksum mismatch".into());
                     }
                 } else if is_zero(&payload[..16]) {
                     break;
@@ -115,11 +115,11 @@ fn read_full(file: &File, buf: &mut [u8], offset: u64) -> Result<usize> {
     Ok(read)
 }
 
-/// Length of the header before each payload: zero if the disk is the limit, otherwise a checksum and the length, or a
-/// full frame header of our format.
+/// Length of the header before each payload: zero if the disk is the bottleneck, otherwise a checksum and the length,
+/// or a full frame header of our format.
 fn header_bytes(engine: Engine, setup: &Setup) -> usize {
     match (engine, setup.durability) {
-        (Engine::LimitFrames, _) => FRAME_HEADER_BYTES,
+        (Engine::BaselineFrames, _) => FRAME_HEADER_BYTES,
         (_, Durability::Synced) => 0,
         (_, Durability::Unsynced) => 8,
     }

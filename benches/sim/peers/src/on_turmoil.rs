@@ -5,11 +5,12 @@ use std::io;
 use std::rc::Rc;
 use std::time::Duration;
 
+use samestep_bench_harness::Rng;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 use turmoil::net::{TcpListener, TcpStream};
 
-use crate::draws::{Draws, TASKS};
+use crate::sleeps::{TASKS, sleep_micros};
 use crate::store::{self, Store};
 
 /// The latency of messages.
@@ -26,7 +27,7 @@ pub(crate) fn requests(each: u64, latency: Latency) -> u64 {
     let mut simulation = builder(1, latency).build();
     simulation.host("server", || async { Ok(serve().await?) });
     for number in 0..CLIENTS {
-        simulation.client(format!("client-{number}"), async move { Ok(ask(each).await?) });
+        simulation.client(format!("client-{number}"), async move { Ok(send_requests(each).await?) });
     }
     simulation.run().expect("it runs to its end");
     CLIENTS * each
@@ -56,7 +57,7 @@ async fn serve() -> io::Result<()> {
     }
 }
 
-async fn ask(each: u64) -> io::Result<()> {
+async fn send_requests(each: u64) -> io::Result<()> {
     let mut stream = TcpStream::connect(("server", 80)).await?;
     let mut bytes = [7; 64];
     for number in 0..each {
@@ -75,9 +76,9 @@ pub(crate) fn timers(each: u64) -> u64 {
         let sleepers: Vec<_> = (0..TASKS)
             .map(|task| {
                 tokio::spawn(async move {
-                    let mut draws = Draws::new(task);
+                    let mut rng = Rng::new(task);
                     for _ in 0..each {
-                        tokio::time::sleep(Duration::from_micros(draws.next_micros())).await;
+                        tokio::time::sleep(Duration::from_micros(sleep_micros(&mut rng))).await;
                     }
                 })
             })

@@ -1,4 +1,4 @@
-//! The limit for many writers, without a log: threads that wait for one shared sync and are woken.
+//! The baseline for many writers, without a log: threads that wait for one shared sync and are woken.
 
 use std::fs::{self, File, OpenOptions};
 use std::os::unix::fs::FileExt;
@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::thread::futex;
 
 use crate::Result;
-use crate::engines::limit::fill_with_zeros;
+use crate::engines::baseline::fill_with_zeros;
 use crate::engines::{Opened, Setup, Subject, Writer};
 
 pub(super) fn open(dir: &Path, setup: &Setup) -> Result<Opened> {

@@ -5,32 +5,33 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
-use crate::cross::Waiting;
-use crate::figures::{Clock, Figures};
-use crate::machine;
+use samestep_bench_harness::{Sample, Stopwatch};
+
+use crate::cross_core::WaitMode;
+use crate::system;
 
 /// One thread makes the word odd, and the other makes it even.
-pub(super) fn ping_pong(waiting: Waiting, count: u64) -> Figures {
-    machine::pin(0);
-    let word = Arc::new(Word(AtomicU64::new(0)));
+pub(super) fn ping_pong(waiting: WaitMode, count: u64) -> Sample {
+    system::pin(0);
+    let word = Arc::new(PaddedAtomic(AtomicU64::new(0)));
     let asking = thread::current();
     let answering = {
         let word = Arc::clone(&word);
         thread::spawn(move || {
-            machine::pin(1);
+            system::pin(1);
             for value in 0..count {
                 word.wait_for(2 * value + 1, waiting);
                 word.0.store(2 * value + 2, Ordering::Release);
-                if waiting == Waiting::Asleep {
+                if waiting == WaitMode::Asleep {
                     asking.unpark();
                 }
             }
         })
     };
-    let clock = Clock::start();
+    let clock = Stopwatch::start();
     for value in 0..count {
         word.0.store(2 * value + 1, Ordering::Release);
-        if waiting == Waiting::Asleep {
+        if waiting == WaitMode::Asleep {
             answering.thread().unpark();
         }
         word.wait_for(2 * value + 2, waiting);
@@ -43,14 +44,14 @@ pub(super) fn ping_pong(waiting: Waiting, count: u64) -> Figures {
 
 /// A word on its own cache line.
 #[repr(align(128))]
-struct Word(AtomicU64);
+struct PaddedAtomic(AtomicU64);
 
-impl Word {
-    fn wait_for(&self, value: u64, waiting: Waiting) {
+impl PaddedAtomic {
+    fn wait_for(&self, value: u64, waiting: WaitMode) {
         while self.0.load(Ordering::Acquire) != value {
             match waiting {
-                Waiting::Awake => spin_loop(),
-                Waiting::Asleep => thread::park(),
+                WaitMode::Awake => spin_loop(),
+                WaitMode::Asleep => thread::park(),
             }
         }
     }

@@ -59,11 +59,11 @@ pub(crate) fn retries(seeds: u64) -> u64 {
 async fn order_twice() -> Result<(), Box<dyn std::error::Error>> {
     let client = Customer::new();
     for _ in 0..shop::ORDERS {
-        while !matches!(timeout(shop::PATIENCE, client.request(Method::POST)).await, Ok(Ok(_))) {}
+        while !matches!(timeout(shop::REQUEST_TIMEOUT, client.request(Method::POST)).await, Ok(Ok(_))) {}
         sleep(shop::PAUSE).await;
     }
     let orders = loop {
-        if let Ok(Ok(orders)) = timeout(shop::PATIENCE, client.request(Method::GET)).await {
+        if let Ok(Ok(orders)) = timeout(shop::REQUEST_TIMEOUT, client.request(Method::GET)).await {
             break orders;
         }
     };
@@ -81,12 +81,12 @@ fn builder(seed: u64, latency: Latency) -> turmoil::Builder {
 
 async fn serve() -> io::Result<()> {
     let listener = TcpListener::bind(("0.0.0.0", 80)).await?;
-    axum::serve(Door(listener), shop::router()).await
+    axum::serve(Acceptor(listener), shop::router()).await
 }
 
-struct Door(TcpListener);
+struct Acceptor(TcpListener);
 
-impl Listener for Door {
+impl Listener for Acceptor {
     type Io = TcpStream;
     type Addr = SocketAddr;
 
@@ -104,11 +104,11 @@ impl Listener for Door {
 }
 
 /// The client library below reqwest. reqwest itself opens real connections of the machine, not of the simulation.
-struct Customer(Client<Dialer, Empty<Bytes>>);
+struct Customer(Client<Connector, Empty<Bytes>>);
 
 impl Customer {
     fn new() -> Self {
-        Self(Client::builder(TokioExecutor::new()).build(Dialer))
+        Self(Client::builder(TokioExecutor::new()).build(Connector))
     }
 
     async fn request(&self, method: Method) -> Result<String, Box<dyn std::error::Error>> {
@@ -119,9 +119,9 @@ impl Customer {
 }
 
 #[derive(Clone)]
-struct Dialer;
+struct Connector;
 
-impl tower::Service<Uri> for Dialer {
+impl tower::Service<Uri> for Connector {
     type Response = TokioIo<Socket>;
     type Error = io::Error;
     type Future = Pin<Box<dyn Future<Output = io::Result<Self::Response>> + Send>>;
