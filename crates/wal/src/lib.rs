@@ -77,7 +77,8 @@ pub mod guide {
 pub mod sans_io {
     pub use crate::error::Failure;
     pub use crate::log::follow::Follow;
-    pub use crate::log::{Log, Span, StageError};
+    pub use crate::log::{Log, StageError};
+    pub use crate::read::span::Span;
     pub use crate::read::cursor::Cursor;
     pub use crate::read::lookup::Lookup;
     pub use crate::recovery::Opening;

@@ -13,7 +13,7 @@ use crate::disk::Disk;
 use crate::error::ReadError;
 use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
 use crate::format::to_usize;
-use crate::log::Span;
+use crate::read::span::Span;
 use crate::read::cursor::{Cursor, entry_ref};
 use crate::record::EntryRef;
 

@@ -9,7 +9,7 @@ use crate::blocking::group_commit::Exclusive;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{FollowError, ReadError, SnapshotError};
-use crate::log::Span;
+use crate::read::span::Span;
 use crate::log::follow::Follow;
 use crate::log::range::Entries;
 use crate::op::{FileName, Op};

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::format::{to_u64, to_usize};
-use crate::log::next_op::Renewal;
+use crate::log::pending::Renewal;
 use crate::log::{Active, Log};
 use crate::op::{FileName, Op};
 
@@ -24,7 +24,7 @@ impl Log {
     /// Cancels the segment that the recovery was to start, and continues the old one. Returns false if that is
     /// impossible.
     pub(super) fn recover_in_place(&mut self) -> bool {
-        let Some(InPlace { active, tail, tail_start }) = self.in_place.take() else { return false };
+        let Some(InPlace { active, tail, tail_start }) = self.rotator.take_in_place() else { return false };
         let file = FileName::Segment(active.id);
         let unproven = to_usize(active.end - tail_start).min(tail.len());
         let mut offset = tail_start;

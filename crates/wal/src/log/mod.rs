@@ -5,43 +5,56 @@
 //! no work.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 use std::time::Duration;
 
 use samestep_replay_traits::Index;
 
-use crate::error::{AppendError, Failure, RestartError, TruncateError};
-use crate::format::frame::{FLAG_MORE, FRAME_HEADER_BYTES, FrameHeader, FrameKey, Kind, frame_bytes};
-use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, to_u64, to_usize};
+use crate::error::{Failure, RestartError};
+use crate::format::frame::FRAME_HEADER_BYTES;
+use crate::format::{ALIGN, BLOCK_END, Meta, NUMBER_LIMIT, to_u64};
 use crate::id::{LogId, Lsn, SegmentId};
 use crate::op::{DiskError, FileName, Op};
 use crate::options::{CommitPolicy, Options};
-use crate::read::prune_watermark::PruneWatermark;
-use crate::read::segment_index::{SegmentIndex, SnapshotMark, StateRecord};
+use crate::read::segment_index::{SnapshotMark, StateRecord};
+use crate::read::span::Sealed;
 use crate::read::truncations::Truncations;
-use crate::record::NewRecord;
 
-mod fast;
+mod active;
+mod buffer;
+mod carried;
+mod commit_requests;
 pub(crate) mod follow;
-mod frozen;
-pub(crate) mod in_place;
-pub(crate) mod next_op;
-pub(crate) mod preallocated;
+mod health;
+mod in_place;
+mod next_op;
+mod pending;
+mod preallocated;
 pub(crate) mod range;
-mod rehomed;
+mod relocated;
 mod removals;
+mod retention;
 mod rotation;
-pub(crate) mod snapshot_mark;
 mod spans;
+mod stage;
 mod undo;
 
 pub use crate::error::StageError;
-pub(crate) use crate::read::span::Sealed;
-pub use crate::read::span::Span;
+pub(crate) use active::Active;
+use buffer::WriteBuffer;
+#[cfg(feature = "cli")]
+pub(crate) use buffer::append_frame;
+use carried::CarriedRecords;
+use commit_requests::CommitRequests;
+use health::Health;
 pub(crate) use in_place::InPlace;
-pub(crate) use rehomed::Rehomed;
+use next_op::InFlight;
+use pending::{MetaFile, PendingOps};
+use preallocated::Spare;
+pub(crate) use relocated::Rehomed;
+use retention::Retention;
 pub(crate) use rotation::RotationRequest;
-use undo::{Undo, UndoPoint, UndoStep};
+use rotation::Rotator;
+use undo::Undo;
 
 /// The state of an open log, without I/O. It buffers records, returns the disk operations to perform, and tracks which
 /// records are durable.
@@ -54,211 +67,45 @@ use undo::{Undo, UndoPoint, UndoStep};
 pub struct Log {
     options: Options,
     log_id: LogId,
-    /// Older segments, oldest first, with ids ascending by one. Readers share the list.
-    sealed: Arc<VecDeque<Sealed>>,
     active: Active,
-    states: BTreeMap<u16, StateRecord>,
-    /// The last snapshot mark. Its entries may be pruned.
-    snapshot: Option<SnapshotMark>,
+    retention: Retention,
+    carried: CarriedRecords,
     truncations: Truncations,
-    /// First index that is not pruned.
-    live_first: Index,
-    /// The same index, shared with readers.
-    pruned: PruneWatermark,
-    /// The open group: staged frames that no write has taken yet.
-    group: Vec<u8>,
-    /// Size in bytes above which the group is full.
-    group_bytes_max: usize,
-    /// The buffer of the last written group, for reuse.
-    spare_group: Vec<u8>,
+    buffer: WriteBuffer,
     undo: Undo,
-    /// Offset up to which a write is requested.
-    flush_to: Option<u64>,
-    /// Offset up to which a barrier is requested.
-    sync_to: Option<u64>,
-    /// A group was written for a barrier. The barrier comes before the next group: under constant load it might
-    /// otherwise never come.
-    is_sync_due: bool,
-    /// Time at which unsynced bytes were first seen, under [`CommitPolicy::Interval`].
-    unsynced_since: Option<Duration>,
-    requested: Option<RotationRequest>,
-    /// How to continue if there is no space for the segment that recovery starts.
-    in_place: Option<InPlace>,
-    rotation: Option<rotation::Rotation>,
-    spare: preallocated::Spare,
-    pending_ops: next_op::PendingOps,
-    in_flight: Option<next_op::InFlight>,
-    poison: Option<DiskError>,
-    /// The log was opened read-only: it is poisoned from the start.
-    is_frozen: bool,
-}
-
-/// The segment that receives appends. Offsets are in its file: `durable <= written <= end <= capacity`.
-#[derive(Debug)]
-pub(crate) struct Active {
-    /// 0 before the first segment of a log exists.
-    pub(crate) id: SegmentId,
-    pub(crate) key: FrameKey,
-    pub(crate) base_lsn: Lsn,
-    pub(crate) capacity: u64,
-    pub(crate) view: SegmentIndex,
-    /// End of all staged frames.
-    pub(crate) end: u64,
-    /// Header checksum of the last staged frame.
-    pub(crate) chain: u32,
-    /// `prev` of the segment's first frame.
-    pub(crate) prev_chain: u32,
-    /// End of the bytes that are written to the file.
-    pub(crate) written: u64,
-    pub(crate) written_next: Index,
-    /// Header checksum of the last written frame.
-    pub(crate) written_chain: u32,
-    /// End of the durable bytes.
-    pub(crate) durable: u64,
-    pub(crate) durable_next: Index,
-    /// Appends since the segment was started or the log opened.
-    pub(crate) appends: u32,
-    pub(crate) ends_with_mark: bool,
-    /// If above `end`, the length to which sealing truncates the file. It keeps dropped bytes as evidence.
-    pub(crate) keep_until: u64,
+    commits: CommitRequests,
+    rotator: Rotator,
+    spare: Spare,
+    pending_ops: PendingOps,
+    in_flight: Option<InFlight>,
+    health: Health,
 }
 
 impl Log {
     /// Takes over the state that opening found. `start.requested` is the segment to start before anything else.
     pub(crate) fn new(options: Options, start: Start) -> Self {
-        let mut pending_ops =
-            next_op::PendingOps::new(start.meta_next_sequence, start.meta_file_exists, start.meta_durable);
+        let meta = MetaFile::new(start.meta_next_sequence, start.meta_file_exists, start.meta_durable);
+        let mut pending_ops = PendingOps::new(meta);
         pending_ops.renew(start.renewals);
         pending_ops.discard(start.discard);
         pending_ops.removals.add(start.removals);
         pending_ops.set_meta_dirty(start.meta_is_stale);
         Self {
-            group_bytes_max: options.group_bytes_max(),
+            buffer: WriteBuffer::new(options.group_bytes_max()),
             options,
             log_id: start.log_id,
-            sealed: Arc::new(start.sealed),
             active: start.active,
-            states: start.states,
-            snapshot: start.snapshot,
+            retention: Retention::new(start.sealed, start.live_first),
+            carried: CarriedRecords { states: start.states, snapshot: start.snapshot },
             truncations: Truncations::default(),
-            live_first: start.live_first,
-            pruned: PruneWatermark::default(),
-            group: Vec::new(),
-            spare_group: Vec::new(),
             undo: Undo::default(),
-            flush_to: None,
-            sync_to: None,
-            is_sync_due: false,
-            unsynced_since: None,
-            requested: start.requested,
-            in_place: start.in_place,
-            rotation: None,
-            spare: preallocated::Spare::default(),
+            commits: CommitRequests::default(),
+            rotator: Rotator::new(start.requested, start.in_place),
+            spare: Spare::default(),
             pending_ops,
             in_flight: None,
-            poison: None,
-            is_frozen: false,
+            health: Health::Usable,
         }
-    }
-
-    /// Adds `records` to the buffer as one batch, and returns the index of the first. A crash keeps the whole batch or
-    /// none of it. The batch is not durable yet: call [`Self::request_sync`] for that.
-    pub fn stage(&mut self, records: &[NewRecord<'_>]) -> Result<Index, StageError> {
-        let first = self.active.view.next_index();
-        if let Some(cause) = &self.poison {
-            return Err(StageError::Append(self.refuse(cause).into()));
-        }
-        // Most batches have one record.
-        if let [record] = records {
-            let bytes = self.check_record(record, first).map_err(StageError::Append)?;
-            self.make_room(bytes)?;
-            self.stage_entry(record, first.get(), 0);
-            return Ok(first);
-        }
-        let bytes = self.check_batch(records, first).map_err(StageError::Append)?;
-        let last = records.len() - 1;
-        self.stage_checked(bytes, records.iter().enumerate().map(|(at, record)| (*record, at == last)))?;
-        Ok(first)
-    }
-
-    /// Stages all of `records` or none. They have passed [`Self::check`], which returned `bytes` in total. The flag
-    /// marks the last record of a batch.
-    pub(crate) fn stage_checked<'a>(
-        &mut self,
-        bytes: u64,
-        records: impl Iterator<Item = (NewRecord<'a>, bool)>,
-    ) -> Result<(), StageError> {
-        self.make_room(bytes)?;
-        for (record, is_last) in records {
-            self.stage_entry(&record, self.next_index().get(), if is_last { 0 } else { FLAG_MORE });
-        }
-        Ok(())
-    }
-
-    /// Checks that the batch `records` may start at index `first`, and returns the length of its frames.
-    pub(crate) fn check(&self, records: &[NewRecord<'_>], first: Index) -> Result<u64, AppendError> {
-        self.check_poison()?;
-        match records {
-            [record] => self.check_record(record, first),
-            _ => self.check_batch(records, first),
-        }
-    }
-
-    #[inline]
-    fn stage_entry(&mut self, record: &NewRecord<'_>, index: u64, flags: u8) {
-        self.active.view.push(self.active.end);
-        let body = Body { kind: Kind::Entry, index, aux: record.aux, slot: record.slot, flags };
-        self.stage_frame(body, record.payload, record.payload_crc);
-        self.active.appends = self.active.appends.saturating_add(1);
-    }
-
-    /// Adds `record` to the buffer, as the new state record of `slot`.
-    pub fn stage_state(&mut self, slot: u16, record: &StateRecord) -> Result<(), StageError> {
-        let bytes = to_u64(record.payload.len());
-        if bytes > STATE_BYTES_MAX {
-            return Err(StageError::Append(AppendError::TooLarge { bytes, bytes_max: STATE_BYTES_MAX }));
-        }
-        self.check_poison().map_err(|failure| StageError::Append(failure.into()))?;
-        self.make_room(frame_bytes(u32::try_from(bytes).expect("checked above")))?;
-        let body = Body { kind: Kind::State, index: record.index.get(), aux: record.aux, slot, flags: 0 };
-        self.stage_frame(body, &record.payload, crc32fast::hash(&record.payload));
-        self.active.appends = self.active.appends.saturating_add(1);
-        let old = self.states.insert(slot, record.clone());
-        self.undo.steps.push(UndoStep::State { slot, old });
-        Ok(())
-    }
-
-    /// Removes the entries from `from` on. If this returns `Ok(false)`, they are still there: perform the pending
-    /// operations, then repeat the call. The removal is durable after the next sync.
-    pub fn stage_truncate(&mut self, from: Index) -> Result<bool, TruncateError> {
-        self.check_poison()?;
-        if from >= self.next_index() {
-            return Ok(true);
-        }
-        if from < self.live_first {
-            return Err(TruncateError::Pruned { first: self.live_first });
-        }
-        if !self.is_ready() || self.in_flight.is_some() {
-            return Ok(false);
-        }
-        if from < self.active.view.first_index() {
-            self.request_rotation(RotationRequest { first_index: Some(from), ..RotationRequest::default() });
-            return Ok(false);
-        }
-        if self.make_room(frame_bytes(0)).is_err() {
-            return Ok(false);
-        }
-        let body = Body { kind: Kind::Truncate, index: from.get(), aux: 0, slot: 0, flags: 0 };
-        self.stage_frame(body, &[], 0);
-        let (durable_next, written_next) = (self.active.durable_next, self.active.written_next);
-        self.active.durable_next = durable_next.min(from);
-        self.active.written_next = written_next.min(from);
-        let removed = self.active.view.truncate(from);
-        let len = self.active.view.len();
-        self.undo.steps.push(UndoStep::Truncate { from, len, removed, durable_next, written_next });
-        self.truncations.push(from);
-        self.take_back_snapshot(from);
-        Ok(true)
     }
 
     /// Removes the entries up to and including `index`, but only durable ones. To remove all of them, first call
@@ -270,19 +117,10 @@ impl Log {
         self.check_poison()?;
         self.pending_ops.unstall();
         let first = index.next().map_or(self.durable_next(), |next| next.min(self.durable_next()));
-        if first <= self.live_first {
+        if first <= self.live_first() {
             return Ok(());
         }
-        self.live_first = first;
-        let mut removals = Vec::new();
-        while let Some(id) =
-            self.sealed.front().filter(|oldest| oldest.live_end <= first).map(|oldest| oldest.id)
-        {
-            removals.push(FileName::Segment(id));
-            removals.push(FileName::Sidecar(id));
-            Arc::make_mut(&mut self.sealed).pop_front();
-        }
-        self.raise_prune_watermark();
+        let removals = self.retention.prune(first, self.active.id);
         self.pending_ops.removals.add(removals);
         self.pending_ops.set_meta_dirty(true);
         Ok(())
@@ -299,7 +137,7 @@ impl Log {
         self.check_poison()?;
         self.pending_ops.unstall();
         if self.has_unwritten() {
-            self.flush_to = Some(self.active.end);
+            self.commits.request_flush(self.active.end);
         }
         Ok(())
     }
@@ -309,7 +147,7 @@ impl Log {
         self.check_poison()?;
         self.pending_ops.unstall();
         if self.has_unsynced() {
-            self.sync_to = Some(self.active.end);
+            self.commits.request_sync(self.active.end);
         }
         Ok(())
     }
@@ -323,14 +161,14 @@ impl Log {
         let CommitPolicy::Interval(interval) = self.options.commit else { return Ok(None) };
         self.check_poison()?;
         if !self.has_unsynced() {
-            self.unsynced_since = None;
+            self.commits.stop_interval();
             return Ok(None);
         }
-        let deadline = self.unsynced_since.get_or_insert(now).saturating_add(interval);
+        let deadline = self.commits.start_interval(now, interval);
         if now < deadline {
             return Ok(Some(deadline));
         }
-        self.unsynced_since = None;
+        self.commits.stop_interval();
         self.request_sync()?;
         Ok(None)
     }
@@ -340,7 +178,7 @@ impl Log {
         // An empty segment may still hold a truncation.
         self.request_sync()?;
         if self.active.appends > 0 || self.active.view.len() > 0 {
-            self.request_rotation(RotationRequest::default());
+            self.rotator.request(RotationRequest::default());
         }
         Ok(())
     }
@@ -349,15 +187,15 @@ impl Log {
     /// everything staged durable: call [`Self::request_sync`] and perform the operations.
     pub fn request_restart(&mut self, first: Index) -> Result<(), RestartError> {
         self.check_poison()?;
-        if first < self.live_first {
-            return Err(RestartError::Pruned { first: self.live_first });
+        if first < self.live_first() {
+            return Err(RestartError::Pruned { first: self.live_first() });
         }
         if first.get() > NUMBER_LIMIT {
             return Err(RestartError::OutOfRange { max: Index::new(NUMBER_LIMIT) });
         }
-        if (first, first) != (self.live_first, self.next_index()) {
+        if (first, first) != (self.live_first(), self.next_index()) {
             let first_index = Some(first);
-            self.request_rotation(RotationRequest {
+            self.rotator.request(RotationRequest {
                 first_index,
                 restarts: true,
                 ..RotationRequest::default()
@@ -366,24 +204,11 @@ impl Log {
         Ok(())
     }
 
-    /// First step to close the log: stages a mark which proves that everything before it is durable. Call
-    /// [`Self::request_sync`] and perform its operations both before and after this call. Then call
-    /// [`Self::finish_close`].
-    pub fn stage_close(&mut self) -> Result<(), Failure> {
-        self.check_poison()?;
-        let has_room = self.active.end + MARK_BYTES <= self.active.capacity;
-        if !self.active.ends_with_mark && has_room {
-            self.stage_frame(Body { kind: Kind::Mark, index: 0, aux: 0, slot: 0, flags: 0 }, &[], 0);
-            self.active.ends_with_mark = true;
-        }
-        Ok(())
-    }
-
     /// Last step to close the log: requests to store the durable position in `wal.meta`, and to remove a preallocated
     /// segment. Perform these operations, then close the files.
     pub fn finish_close(&mut self) -> Result<(), Failure> {
         self.check_poison()?;
-        let durable = self.lsn_of(self.active.durable);
+        let durable = self.active.lsn_of(self.active.durable);
         let is_stale = self.pending_ops.meta_durable() != Some(durable);
         self.pending_ops.set_meta_dirty(is_stale);
         let spare = self.spare.give_up(self.active.id);
@@ -398,22 +223,22 @@ impl Log {
 
     /// First index that is not pruned. Equals [`Self::next_index`] if there is no entry.
     pub fn live_first(&self) -> Index {
-        self.live_first
+        self.retention.live_first()
     }
 
     /// Index of the oldest entry, or `None` if the log has no entries.
     pub fn first_index(&self) -> Option<Index> {
-        Some(self.live_first).filter(|&first| first < self.next_index())
+        Some(self.live_first()).filter(|&first| first < self.next_index())
     }
 
     /// Index of the newest entry, or `None` if the log has no entries.
     pub fn last_index(&self) -> Option<Index> {
-        self.next_index().previous().filter(|&last| last >= self.live_first)
+        self.next_index().previous().filter(|&last| last >= self.live_first())
     }
 
     /// Index of the newest entry that survives a crash, or `None` if there is no such entry.
     pub fn durable_index(&self) -> Option<Index> {
-        self.durable_next().previous().filter(|&last| last >= self.live_first)
+        self.durable_next().previous().filter(|&last| last >= self.live_first())
     }
 
     /// Index after the newest durable entry. All entries before this index survive a crash.
@@ -423,27 +248,27 @@ impl Log {
 
     /// Every byte of the log before this position survives a crash. Never moves back.
     pub fn durable_watermark(&self) -> Lsn {
-        self.lsn_of(self.active.durable)
+        self.active.lsn_of(self.active.durable)
     }
 
     /// Position after everything staged. Moves back if staged records cannot be written, and are therefore removed.
     pub fn end_watermark(&self) -> Lsn {
-        self.lsn_of(self.active.end)
+        self.active.lsn_of(self.active.end)
     }
 
     /// Position of the first staged byte in the buffer. All bytes before it are written or in flight.
     pub fn group_start(&self) -> Lsn {
-        Lsn::new(self.end_watermark().get() - to_u64(self.group.len()))
+        Lsn::new(self.end_watermark().get() - to_u64(self.buffer.len()))
     }
 
     /// Position up to which staged bytes are written to their files, durable or not.
     pub fn written_watermark(&self) -> Lsn {
-        self.lsn_of(self.active.written)
+        self.active.lsn_of(self.active.written)
     }
 
     /// Number of staged bytes in the buffer. Bytes in flight do not count.
     pub fn group_bytes(&self) -> usize {
-        self.group.len()
+        self.buffer.len()
     }
 
     /// Index after the newest entry that is written to its file. Entries before this index can be read from the file.
@@ -453,7 +278,12 @@ impl Log {
 
     /// The last state record of each slot, even if it is not written yet.
     pub fn states(&self) -> &BTreeMap<u16, StateRecord> {
-        &self.states
+        &self.carried.states
+    }
+
+    /// The last snapshot mark, even if it is not written yet.
+    pub fn snapshot(&self) -> Option<&SnapshotMark> {
+        self.carried.snapshot.as_ref()
     }
 
     /// Identity of the log.
@@ -473,7 +303,7 @@ impl Log {
 
     /// Number of segments, including the newest.
     pub fn segment_count(&self) -> usize {
-        self.sealed.len() + 1
+        self.retention.sealed_count() + 1
     }
 
     /// Whether any staged byte is not yet written to the file.
@@ -483,14 +313,14 @@ impl Log {
 
     /// Whether operations must be performed before anything else can be staged.
     pub fn is_blocked(&self) -> bool {
-        let rotates = self.requested.is_some() || self.rotation.is_some();
+        let rotates = self.rotator.is_busy();
         rotates || self.pending_ops.are_pending() || self.is_buffer_full()
     }
 
     /// Whether the buffer exceeds its size limit, which [`Options::buffer_bytes`] or [`CommitPolicy::Group`] sets.
     #[inline]
     pub fn is_buffer_full(&self) -> bool {
-        self.group.len() > self.group_bytes_max
+        self.buffer.is_full()
     }
 
     /// Whether any staged byte is not yet durable.
@@ -500,147 +330,12 @@ impl Log {
 
     /// The disk failure after which the log accepts no more calls, if any.
     pub fn poison(&self) -> Option<&DiskError> {
-        self.poison.as_ref()
+        self.health.error()
     }
 
+    #[inline]
     pub(crate) fn check_poison(&self) -> Result<(), Failure> {
-        match &self.poison {
-            Some(cause) => Err(self.refuse(cause)),
-            None => Ok(()),
-        }
-    }
-
-    /// Checks that `record` may get the index `expected`, and returns the length of its frame.
-    #[inline]
-    fn check_record(&self, record: &NewRecord<'_>, expected: Index) -> Result<u64, AppendError> {
-        // The next segment's header holds the index after the newest entry.
-        if expected.get() >= NUMBER_LIMIT {
-            return Err(AppendError::Exhausted);
-        }
-        if let Some(found) = record.index.filter(|&found| found != expected) {
-            return Err(AppendError::Index { expected, found });
-        }
-        let bytes_max = u64::from(self.options.record_bytes_max);
-        let payload_bytes = to_u64(record.payload.len());
-        if payload_bytes > bytes_max {
-            return Err(AppendError::TooLarge { bytes: payload_bytes, bytes_max });
-        }
-        Ok(frame_bytes(u32::try_from(payload_bytes).expect("checked above")))
-    }
-
-    fn check_batch(&self, records: &[NewRecord<'_>], first: Index) -> Result<u64, AppendError> {
-        if records.is_empty() {
-            return Err(AppendError::EmptyBatch);
-        }
-        let mut bytes = 0;
-        for (position, record) in records.iter().enumerate() {
-            let expected = first.get().checked_add(to_u64(position)).ok_or(AppendError::Exhausted)?;
-            bytes += self.check_record(record, Index::new(expected))?;
-        }
-        let bytes_max = self.options.batch_bytes_max;
-        if bytes > bytes_max {
-            return Err(AppendError::TooLarge { bytes, bytes_max });
-        }
-        Ok(bytes)
-    }
-
-    /// Whether a frame can be staged now: no rotation and no other operation comes first.
-    #[inline]
-    fn is_ready(&mut self) -> bool {
-        self.pending_ops.unstall();
-        let rotates = self.requested.is_some() || self.rotation.is_some();
-        !rotates && !self.pending_ops.are_pending()
-    }
-
-    /// Checks that the segment has room for `bytes` and a closing mark, and that the open group is not full. If one
-    /// of these fails, requests a new segment or a write.
-    #[inline]
-    fn make_room(&mut self, bytes: u64) -> Result<(), StageError> {
-        if !self.is_ready() {
-            return Err(StageError::Full);
-        }
-        let is_full = self.active.end + bytes + MARK_BYTES > self.active.capacity;
-        let is_due = self.options.force_rotate_every.is_some_and(|every| self.active.appends >= every);
-        if is_full || is_due {
-            self.request_rotation(RotationRequest { room: bytes, ..RotationRequest::default() });
-            return Err(StageError::Full);
-        }
-        if self.is_buffer_full() {
-            self.flush_to = Some(self.active.end);
-            return Err(StageError::Full);
-        }
-        Ok(())
-    }
-
-    fn request_rotation(&mut self, request: RotationRequest) {
-        self.requested = Some(request);
-    }
-
-    #[inline]
-    fn stage_frame(&mut self, body: Body, payload: &[u8], payload_crc: u32) {
-        if self.group.is_empty() {
-            let point = UndoPoint {
-                view_len: self.active.view.len() - usize::from(body.kind == Kind::Entry),
-                truncates: self.active.view.truncates(),
-                chain: self.active.chain,
-                appends: self.active.appends,
-                ends_with_mark: self.active.ends_with_mark,
-            };
-            match self.undo.writing {
-                Some(_) => self.undo.open = point,
-                None => self.undo.base = point,
-            }
-        }
-        let header = FrameHeader {
-            payload_bytes: u32::try_from(payload.len()).expect("a payload must have at most 1 GiB"),
-            index: body.index,
-            aux: body.aux,
-            payload_crc,
-            prev: self.active.chain,
-            durable_distance: distance(self.active.end - self.active.durable),
-            kind: body.kind,
-            flags: body.flags,
-            slot: body.slot,
-        };
-        self.active.chain =
-            append_frame(&mut self.group, &self.active.key, self.active.end, &header, payload);
-        self.active.end += header.frame_bytes();
-        self.active.ends_with_mark = false;
-    }
-
-    /// Poisons the log, unless it is poisoned already. Records that were not written are lost, and are removed. If
-    /// calls wait for durability, all unsynced records fail with the log and become invisible.
-    fn break_with(&mut self, cause: DiskError) {
-        if self.poison.is_some() {
-            return;
-        }
-        self.poison = Some(cause);
-        if !self.options.commit.is_durable_on_return() {
-            if self.has_unwritten() {
-                self.roll_back();
-            }
-            return;
-        }
-        let next = self.active.durable_next;
-        if next < self.next_index() {
-            self.truncations.push(next);
-            self.active.view.truncate(next);
-        }
-        self.active.written_next = self.active.written_next.min(next);
-        self.active.end = self.active.written;
-        self.group.clear();
-        let written = self.undo.written.drain(..).map(|(_, step)| step);
-        let steps: Vec<UndoStep> = written.chain(self.undo.steps.drain(..)).collect();
-        for step in steps.into_iter().rev() {
-            // Only the next opening shows whether a truncation reached the disk.
-            if !matches!(step, UndoStep::Truncate { .. }) {
-                self.take_back(step);
-            }
-        }
-    }
-
-    fn lsn_of(&self, offset: u64) -> Lsn {
-        Lsn::new(self.active.base_lsn.get() + offset)
+        self.health.check()
     }
 
     /// The current content for `wal.meta`.
@@ -648,10 +343,10 @@ impl Log {
         Meta {
             log_id: self.log_id,
             sequence: self.pending_ops.meta_sequence(),
-            lowest: self.sealed.front().map_or(self.active.id, |oldest| oldest.id),
+            lowest: self.retention.lowest(self.active.id),
             highest: self.active.id,
-            live_first: self.live_first,
-            durable: self.lsn_of(self.active.durable),
+            live_first: self.live_first(),
+            durable: self.active.lsn_of(self.active.durable),
         }
     }
 }
@@ -679,81 +374,7 @@ pub(crate) struct Start {
     pub(crate) meta_durable: Option<Lsn>,
 }
 
-impl Active {
-    /// A segment that ends at `end`, all of it durable.
-    pub(crate) fn durable_until(
-        id: SegmentId,
-        log_id: LogId,
-        view: SegmentIndex,
-        end: u64,
-        chain: u32,
-    ) -> Self {
-        let next = view.next_index();
-        Self {
-            id,
-            key: FrameKey::new(log_id, id),
-            base_lsn: Lsn::default(),
-            capacity: end,
-            view,
-            end,
-            chain,
-            prev_chain: 0,
-            written: end,
-            written_next: next,
-            written_chain: chain,
-            durable: end,
-            durable_next: next,
-            appends: 0,
-            ends_with_mark: false,
-            keep_until: 0,
-        }
-    }
-
-    /// The state before the first segment of a log whose first entry gets `first_index`.
-    pub(crate) fn before_first(log_id: LogId, first_index: Index) -> Self {
-        Self::durable_until(SegmentId::new(0), log_id, SegmentIndex::new(first_index), 0, 0)
-    }
-}
-
-/// The fields of a frame's header that depend neither on its payload nor on its position.
-#[derive(Clone, Copy)]
-struct Body {
-    kind: Kind,
-    index: u64,
-    aux: u64,
-    slot: u16,
-    flags: u8,
-}
-
-/// Appends a frame for `offset` to `out`, including padding, and returns its header checksum.
-#[inline]
-pub(crate) fn append_frame(
-    out: &mut Vec<u8>,
-    key: &FrameKey,
-    offset: u64,
-    header: &FrameHeader,
-    payload: &[u8],
-) -> u32 {
-    let padding = payload.len().wrapping_neg() % to_usize(ALIGN);
-    out.reserve(FRAME_HEADER_BYTES + payload.len() + padding);
-    let checksum = key.append(out, offset, header);
-    out.extend_from_slice(payload);
-    if padding > 0 {
-        out.extend_from_slice(&PADDING[..padding]);
-    }
-    checksum
-}
-
-/// Converts the distance to the durable position from bytes to units of 8 bytes.
-pub(crate) fn distance(bytes: u64) -> u32 {
-    u32::try_from(bytes / ALIGN).expect("a segment must be shorter than 32 GiB")
-}
-
-/// Zeros up to the next multiple of 8.
-const PADDING: [u8; 7] = [0; 7];
 /// Size in bytes of the mark that closing writes.
 const MARK_BYTES: u64 = FRAME_HEADER_BYTES as u64;
-/// Largest payload of a state record. The limit is low because every new segment gets a copy of all state records.
-const STATE_BYTES_MAX: u64 = 64 << 10;
 
 const _: () = assert!(MARK_BYTES.is_multiple_of(ALIGN) && BLOCK_END.is_multiple_of(ALIGN));

@@ -76,7 +76,7 @@ impl Log {
     /// Returns the next operation that preallocates a segment, if any. Perform it on a separate handle to the
     /// directory, even while an operation of [`Self::poll_op`] is in flight.
     pub fn poll_spare_op(&mut self) -> Option<Op> {
-        (self.poison.is_none() && self.wants_spare()).then(|| self.next_spare_op())
+        (self.health.is_usable() && self.wants_spare()).then(|| self.next_spare_op())
     }
 
     /// Completes the operation that [`Self::poll_spare_op`] returned. `outcome` is its result.
@@ -103,7 +103,7 @@ impl Log {
     /// complete.
     pub fn awaits_spare(&self) -> bool {
         let is_filling = matches!(self.spare, Spare::Filling(_)) && self.prepares_segments();
-        is_filling && self.requested.is_some() && self.poison.is_none()
+        is_filling && self.rotator.is_requested() && self.health.is_usable()
     }
 
     /// Returns the next operation on the spare, if the log performs these itself and a slice is due. The slices are
@@ -119,7 +119,7 @@ impl Log {
         }
         let due_bytes = self.active.end.saturating_sub(self.active.capacity / 2) * 5 / 2;
         let is_ahead = matches!(self.spare, Spare::Filling(filling) if filling.may_pause(due_bytes));
-        (!is_ahead || self.requested.is_some()).then(|| self.next_spare_op())
+        (!is_ahead || self.rotator.is_requested()).then(|| self.next_spare_op())
     }
 
     fn has_spare_op(&self) -> bool {
@@ -129,7 +129,7 @@ impl Log {
             Spare::Failed { id } | Spare::Foreign { id } if id > self.active.id => false,
             Spare::None | Spare::Failed { .. } | Spare::Foreign { .. } => {
                 let is_due = self.active.end >= self.active.capacity / 2 && self.active.id.get() > 0;
-                let rotates = self.requested.is_some() || self.rotation.is_some();
+                let rotates = self.rotator.is_busy();
                 // A pending operation may remove a file of the same name.
                 is_due && !rotates && !self.pending_ops.are_pending()
             }
@@ -153,7 +153,7 @@ impl Log {
     /// With small groups, fewer than one in 2,000 meets a full slice. Large groups take about as long as a slice. In
     /// between, full slices would set the 99.9th percentile of the latency.
     fn slice_bytes(&self) -> u64 {
-        let is_noticed = !self.options.prepares_segments && (512..32 << 10).contains(&self.group.len());
+        let is_noticed = !self.options.prepares_segments && (512..32 << 10).contains(&self.buffer.len());
         if is_noticed { SMALL_SLICE_BYTES } else { SLICE_BYTES }
     }
 }

@@ -4,15 +4,15 @@
 //! once its header is valid. So a valid header implies a complete head, and a crash before that leaves the log
 //! unchanged.
 
-use std::sync::Arc;
-
 use samestep_replay_traits::Index;
 
 use crate::format::frame::{FLAG_CARRIED, FrameHeader, FrameKey, Kind, frame_bytes};
 use crate::format::{ALIGN, BLOCK_END, FLAG_PREV_TRUNCATES, FLAG_RECOVERY, SegmentHeader, to_u64};
 use crate::id::{Lsn, SegmentId};
-use crate::log::rehomed::Rehomed;
-use crate::log::{Active, Log, MARK_BYTES, Sealed, append_frame, distance};
+use crate::log::relocated::Rehomed;
+use crate::log::buffer::{append_frame, distance};
+use crate::log::{Active, InPlace, Log, MARK_BYTES};
+use crate::read::span::Sealed;
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
@@ -24,7 +24,7 @@ pub(crate) struct RotationRequest {
     /// on.
     pub(crate) first_index: Option<Index>,
     /// Number of bytes that must fit after its head, for frames.
-    pub(crate) room: u64,
+    pub(crate) reserve_bytes: u64,
     /// Entries of the old segment that are not proven durable there, and move to the new one.
     pub(crate) rehomed: Option<Rehomed>,
     /// The new segment prunes everything before it.
@@ -33,9 +33,64 @@ pub(crate) struct RotationRequest {
     pub(crate) is_recovery: bool,
 }
 
+/// The rotation that is requested or running, if any.
+#[derive(Debug)]
+pub(super) struct Rotator {
+    requested: Option<RotationRequest>,
+    running: Option<Rotation>,
+    /// How to continue if there is no space for the segment that recovery starts.
+    in_place: Option<InPlace>,
+}
+
+impl Rotator {
+    pub(super) fn new(requested: Option<RotationRequest>, in_place: Option<InPlace>) -> Self {
+        Self { requested, running: None, in_place }
+    }
+
+    pub(super) fn request(&mut self, request: RotationRequest) {
+        self.requested = Some(request);
+    }
+
+    /// Whether a rotation is requested and has not started.
+    pub(super) fn is_requested(&self) -> bool {
+        self.requested.is_some()
+    }
+
+    /// Whether a rotation is requested or running.
+    #[inline]
+    pub(super) fn is_busy(&self) -> bool {
+        self.requested.is_some() || self.running.is_some()
+    }
+
+    pub(super) fn cancel_request(&mut self) -> Option<RotationRequest> {
+        self.requested.take()
+    }
+
+    pub(super) fn take_in_place(&mut self) -> Option<InPlace> {
+        self.in_place.take()
+    }
+
+    /// Cancels the running rotation after a failed write. Returns the segment whose file must be removed, because even
+    /// its header may be on disk.
+    pub(super) fn abandon(&mut self) -> SegmentId {
+        self.running.take().expect("a rotation must be in progress").header.id
+    }
+
+    /// Advances the running rotation after a successful operation. Returns it if that was the last one.
+    fn complete_op(&mut self) -> Option<Rotation> {
+        let rotation = self.running.as_mut().expect("a rotation must be in progress");
+        match rotation.step.next() {
+            Some(_) if rotation.step == Step::WriteHead && rotation.rehomed.is_some() => {}
+            Some(step) => rotation.step = step,
+            None => return self.running.take(),
+        }
+        None
+    }
+}
+
 /// A segment that is being started.
 #[derive(Debug)]
-pub(super) struct Rotation {
+struct Rotation {
     header: SegmentHeader,
     head: Head,
     /// Rehomed entries that are not all written yet.
@@ -77,11 +132,11 @@ impl Step {
 impl Log {
     /// Returns the next step of a requested or running rotation. Everything before it must be durable.
     pub(super) fn next_rotation_op(&mut self) -> Option<Op> {
-        if self.rotation.is_none() {
+        if self.rotator.running.is_none() {
             if self.awaits_spare() {
                 return None;
             }
-            let request = self.requested.take()?;
+            let request = self.rotator.requested.take()?;
             assert_eq!(
                 self.active.durable, self.active.end,
                 "a segment must be durable before the next one is started"
@@ -91,48 +146,17 @@ impl Log {
                 rotation.step = Step::Open;
                 rotation.was_made_ahead = true;
             }
-            self.rotation = Some(rotation);
+            self.rotator.running = Some(rotation);
         }
         // Writing real zeros only pays if barriers are frequent.
         let may_be_hole = !self.options.commit.is_durable_on_return();
-        let rotation = self.rotation.as_mut()?;
-        if rotation.step == Step::WriteHead {
-            rotation.fill_head();
-        }
-        if rotation.step == Step::WriteHead && rotation.head.bytes.is_empty() {
-            // A preallocated file is durable already.
-            rotation.step = if rotation.was_made_ahead { Step::SyncDir } else { Step::SyncHead };
-        }
-        let file = FileName::Segment(rotation.header.id);
-        Some(match rotation.step {
-            Step::Open => Op::Open { file },
-            Step::Create => Op::Create { file },
-            Step::ZeroFill => Op::WriteZeros { file, len: rotation.header.capacity, may_be_hole },
-            Step::WriteHead => rotation.head.take(file),
-            Step::SyncHead | Step::SyncHeader => Op::SyncData { file },
-            Step::SyncDir => Op::SyncDir,
-            Step::WriteHeader => Op::WriteAt { file, offset: 0, buf: rotation.header.encode() },
-        })
+        self.rotator.running.as_mut().map(|rotation| rotation.next_op(may_be_hole))
     }
 
     pub(super) fn complete_rotation_op(&mut self) {
-        let mut rotation = self.rotation.take().expect("a rotation must be in progress");
-        match rotation.step.next() {
-            Some(_) if rotation.step == Step::WriteHead && rotation.rehomed.is_some() => {
-                self.rotation = Some(rotation);
-            }
-            Some(step) => {
-                rotation.step = step;
-                self.rotation = Some(rotation);
-            }
-            None => self.activate(rotation),
+        if let Some(rotation) = self.rotator.complete_op() {
+            self.activate(rotation);
         }
-    }
-
-    /// Cancels the rotation after a failed write. Returns the segment whose file must be removed, because even its
-    /// header may be on disk.
-    pub(super) fn abandon_rotation(&mut self) -> SegmentId {
-        self.rotation.take().expect("a rotation must be in progress").header.id
     }
 
     fn plan_rotation(&self, request: RotationRequest) -> Rotation {
@@ -140,20 +164,20 @@ impl Log {
         let key = FrameKey::new(self.log_id, id);
         let first_index = request.first_index.unwrap_or(self.next_index());
         let mut head = Head { start: BLOCK_END, bytes: Vec::new(), key, chain: self.active.chain };
-        for (&slot, state) in &self.states {
+        for (&slot, state) in &self.carried.states {
             let flags = FLAG_CARRIED;
             let header = frame_header(Kind::State, state.index, state.aux, slot, flags);
             head.push(header, &state.payload, crc32fast::hash(&state.payload));
         }
         let rehomed_end = first_index.get() + request.rehomed.as_ref().map_or(0, Rehomed::len);
-        let mark = self.snapshot.as_ref().filter(|mark| mark.index.get() < rehomed_end);
+        let mark = self.carried.snapshot.as_ref().filter(|mark| mark.index.get() < rehomed_end);
         if let Some(mark) = mark {
             let header = frame_header(Kind::Snapshot, mark.index, mark.aux, 0, FLAG_CARRIED);
             head.push(header, &mark.payload, crc32fast::hash(&mark.payload));
         }
         // If the states fill the segment, records get as much room again. Otherwise, each append would start a new
         // segment and copy all states.
-        let with_room = head.end() + (head.end() - BLOCK_END).min(ROOM_BYTES_MAX);
+        let with_slack = head.end() + (head.end() - BLOCK_END).min(SLACK_BYTES_MAX);
         // Reserve memory for as many entries as in the old segment, to avoid reallocations.
         let mut view = SegmentIndex::with_capacity(first_index, self.active.view.len());
         let mut head_end = head.end();
@@ -161,7 +185,7 @@ impl Log {
             view.push(head_end);
             head_end += bytes;
         }
-        let needed = head_end + request.room + frame_bytes(0) + MARK_BYTES;
+        let needed = head_end + request.reserve_bytes + frame_bytes(0) + MARK_BYTES;
         let recovery = if request.is_recovery { FLAG_RECOVERY } else { 0 };
         let truncates = if self.active.view.truncates() { FLAG_PREV_TRUNCATES } else { 0 };
         let header = SegmentHeader {
@@ -172,8 +196,8 @@ impl Log {
             first_index,
             prev_end: self.active.end,
             prev_chain: self.active.chain,
-            capacity: self.options.segment_bytes.max(needed.next_multiple_of(ALIGN)).max(with_room),
-            live_first: if request.restarts { first_index } else { self.live_first },
+            capacity: self.options.segment_bytes.max(needed.next_multiple_of(ALIGN)).max(with_slack),
+            live_first: if request.restarts { first_index } else { self.live_first() },
             head_end,
         };
         let (rehomed, restarts) = (request.rehomed, request.restarts);
@@ -195,21 +219,14 @@ impl Log {
                 rotation.head.chain,
             )
         };
-        self.in_place = None;
+        self.rotator.in_place = None;
         let old = std::mem::replace(&mut self.active, new);
         if header.first_index < old.view.next_index() {
             self.truncations.push(header.first_index);
         }
         // Rehomed entries still exist. All others from the new segment's end on are removed.
-        let next = self.next_index();
-        self.snapshot.take_if(|mark| mark.index >= next);
-        let is_cut = |sealed: &Sealed| sealed.live_end > header.first_index;
-        if self.sealed.back().is_some_and(is_cut) {
-            let older = Arc::make_mut(&mut self.sealed).iter_mut().rev();
-            for sealed in older.take_while(|sealed| is_cut(sealed)) {
-                sealed.live_end = header.first_index;
-            }
-        }
+        self.carried.truncate(self.next_index());
+        self.retention.truncate(header.first_index);
         self.pending_ops.set_meta_dirty(true);
         if old.id.get() == 0 {
             return;
@@ -225,12 +242,8 @@ impl Log {
         };
         if rotation.restarts {
             // The next opening finds the restart in this header until `wal.meta` records it.
-            self.live_first = header.live_first;
-            let older = std::mem::take(&mut self.sealed);
-            let pruned = older.iter().map(|sealed| sealed.id).chain([old.id]);
-            let files = pruned.flat_map(|id| [FileName::Segment(id), FileName::Sidecar(id)]);
-            self.pending_ops.removals.add(files.collect());
-            self.raise_prune_watermark();
+            let files = self.retention.restart(header.live_first, old.id, header.id);
+            self.pending_ops.removals.add(files);
             return;
         }
         let file = FileName::Segment(old.id);
@@ -241,11 +254,31 @@ impl Log {
         self.pending_ops.chore(Op::Create { file });
         self.pending_ops.chore(Op::WriteAt { file, offset: 0, buf });
         self.pending_ops.chore(Op::Close { file });
-        Arc::make_mut(&mut self.sealed).push_back(sealed);
+        self.retention.push(sealed);
     }
 }
 
 impl Rotation {
+    fn next_op(&mut self, may_be_hole: bool) -> Op {
+        if self.step == Step::WriteHead {
+            self.fill_head();
+        }
+        if self.step == Step::WriteHead && self.head.bytes.is_empty() {
+            // A preallocated file is durable already.
+            self.step = if self.was_made_ahead { Step::SyncDir } else { Step::SyncHead };
+        }
+        let file = FileName::Segment(self.header.id);
+        match self.step {
+            Step::Open => Op::Open { file },
+            Step::Create => Op::Create { file },
+            Step::ZeroFill => Op::WriteZeros { file, len: self.header.capacity, may_be_hole },
+            Step::WriteHead => self.head.take(file),
+            Step::SyncHead | Step::SyncHeader => Op::SyncData { file },
+            Step::SyncDir => Op::SyncDir,
+            Step::WriteHeader => Op::WriteAt { file, offset: 0, buf: self.header.encode() },
+        }
+    }
+
     /// Encodes the next part of the rehomed entries. All of them together may be as large as the old segment.
     fn fill_head(&mut self) {
         let Some(rehomed) = &mut self.rehomed else { return };
@@ -312,4 +345,4 @@ fn frame_header(kind: Kind, index: Index, aux: u64, slot: u16, flags: u8) -> Fra
 /// Approximate size of one write of a head.
 const HEAD_WRITE_BYTES: usize = 1 << 20;
 /// Maximum number of bytes by which a segment grows because of large states.
-const ROOM_BYTES_MAX: u64 = 1 << 30;
+const SLACK_BYTES_MAX: u64 = 1 << 30;

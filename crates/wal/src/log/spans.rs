@@ -1,15 +1,14 @@
 //! The segments of an open log, as spans for readers.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use samestep_replay_traits::Index;
 
 use crate::error::ReadError;
 use crate::id::SegmentId;
-use crate::log::{Log, Sealed, Span};
+use crate::log::Log;
 use crate::read::cursor::Hint;
-use crate::read::span::{SealedSpans, Spans};
+use crate::read::span::{Sealed, Span, Spans};
 use crate::read::truncations::Truncations;
 
 impl Log {
@@ -20,17 +19,9 @@ impl Log {
 
     /// The segments that hold the live entries of `range`, oldest first. Includes only written entries.
     pub(crate) fn spans_of(&self, range: Range<Index>) -> Spans {
-        let from = range.start.max(self.live_first);
+        let from = range.start.max(self.live_first());
         let end = range.end.min(self.active.written_next);
-        // The segments are also ordered by index, so a binary search finds the first one.
-        let sealed = SealedSpans {
-            log_id: self.log_id,
-            segments: Arc::clone(&self.sealed),
-            next: self.sealed.partition_point(|segment| segment.live_end <= from),
-            from,
-            end,
-            pruned: self.pruned.clone(),
-        };
+        let sealed = self.retention.spans(self.log_id, from..end);
         let from = from.max(self.active.view.first_index());
         Spans::new(sealed, (from < end).then(|| self.active_span(from..end)))
     }
@@ -42,15 +33,15 @@ impl Log {
 
     /// The highest pruned index. `None` if the log still begins at the index with which it was created.
     pub(crate) fn pruned_through(&self) -> Option<Index> {
-        let oldest = self.sealed.front().map(|oldest| (oldest.id, oldest.first_index));
+        let oldest = self.retention.oldest().map(|oldest| (oldest.id, oldest.first_index));
         let oldest = oldest.unwrap_or((self.active.id, self.active.view.first_index()));
-        self.live_first.previous().filter(|_| oldest != (SegmentId::FIRST, self.live_first))
+        self.live_first().previous().filter(|_| oldest != (SegmentId::FIRST, self.live_first()))
     }
 
     /// Checks that a reader from `from` omits nothing: `from` is an entry of the log, or its next index.
     pub(crate) fn check_start(&self, from: Index) -> Result<(), ReadError> {
-        if from < self.live_first {
-            return Err(ReadError::Pruned { first: self.live_first });
+        if from < self.live_first() {
+            return Err(ReadError::Pruned { first: self.live_first() });
         }
         if from > self.next_index() {
             return Err(ReadError::NotWritten { next: self.next_index() });
@@ -66,42 +57,24 @@ impl Log {
     /// The segment that holds the live entry `index`, and the entry's offset if it is known without reading.
     pub(crate) fn locate(&self, index: Index) -> (Span, Option<u64>) {
         let segment = if index >= self.active.view.first_index() {
-            self.active_as_sealed()
+            self.active.as_sealed()
         } else {
-            self.sealed[self.sealed.partition_point(|segment| segment.live_end <= index)].clone()
+            self.retention.segment_of(index).clone()
         };
         let is_active = segment.id == self.active.id;
         let offset = if is_active { self.active.view.offset_of(index) } else { None };
-        let (log_id, pruned) = (self.log_id, self.pruned.clone());
+        let (log_id, pruned) = (self.log_id, self.retention.watermark());
         (Span { log_id, segment, from: index, is_active, hint: Hint::None, pruned }, offset)
     }
 
     fn active_span(&self, range: Range<Index>) -> Span {
-        let segment = Sealed { live_end: range.end, ..self.active_as_sealed() };
+        let segment = Sealed { live_end: range.end, ..self.active.as_sealed() };
         let hint = if segment.truncates {
             Hint::View(self.active.view.part(&range))
         } else {
             self.active.view.offset_of(range.start).map_or(Hint::None, Hint::Offset)
         };
-        let (log_id, from, pruned) = (self.log_id, range.start, self.pruned.clone());
+        let (log_id, from, pruned) = (self.log_id, range.start, self.retention.watermark());
         Span { log_id, segment, from, is_active: true, hint, pruned }
-    }
-
-    fn active_as_sealed(&self) -> Sealed {
-        Sealed {
-            id: self.active.id,
-            first_index: self.active.view.first_index(),
-            live_end: self.active.written_next,
-            end: self.active.written,
-            end_chain: self.active.written_chain,
-            start_chain: self.active.prev_chain,
-            truncates: self.active.view.truncates(),
-        }
-    }
-
-    /// Publishes to readers how far the log is pruned.
-    pub(super) fn raise_prune_watermark(&self) {
-        let lowest = self.sealed.front().map_or(self.active.id, |oldest| oldest.id);
-        self.pruned.raise(self.live_first, lowest);
     }
 }

@@ -2,7 +2,9 @@
 
 use samestep_replay_traits::Index;
 
-use super::Log;
+use crate::format::frame::Kind;
+use crate::log::{Active, Log};
+use crate::read::truncations::Truncations;
 use crate::read::segment_index::{SnapshotMark, StateRecord};
 
 /// The steps that undo staged frames if they cannot be written: those of the group in flight and of the open group
@@ -10,25 +12,25 @@ use crate::read::segment_index::{SnapshotMark, StateRecord};
 #[derive(Debug, Default)]
 pub(super) struct Undo {
     /// The state before the oldest unwritten group.
-    pub(super) base: UndoPoint,
+    base: UndoPoint,
     /// The state before the open group, while another group is being written.
-    pub(super) open: UndoPoint,
+    open: UndoPoint,
     /// While a group is being written: the number of steps that belong to it.
-    pub(super) writing: Option<usize>,
-    pub(super) steps: Vec<UndoStep>,
+    writing: Option<usize>,
+    steps: Vec<UndoStep>,
     /// Steps of groups that are written but not durable, with the ends of those groups. Kept only under policies by
     /// which a call waits until its records are durable, because only such a call can still refuse them.
-    pub(super) written: Vec<(u64, UndoStep)>,
+    written: Vec<(u64, UndoStep)>,
 }
 
 /// The state of the active segment before a group.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct UndoPoint {
-    pub(super) view_len: usize,
-    pub(super) truncates: bool,
-    pub(super) chain: u32,
-    pub(super) appends: u32,
-    pub(super) ends_with_mark: bool,
+struct UndoPoint {
+    view_len: usize,
+    truncates: bool,
+    chain: u32,
+    appends: u32,
+    ends_with_mark: bool,
 }
 
 #[derive(Debug)]
@@ -38,14 +40,62 @@ pub(super) enum UndoStep {
     Snapshot { old: Option<SnapshotMark> },
 }
 
+impl Undo {
+    pub(super) fn push(&mut self, step: UndoStep) {
+        self.steps.push(step);
+    }
+
+    /// Saves the state of `active` before the first frame of a group. An entry is already in the view at this point.
+    #[inline]
+    pub(super) fn open_group(&mut self, active: &Active, first: Kind) {
+        let point = UndoPoint {
+            view_len: active.view.len() - usize::from(first == Kind::Entry),
+            truncates: active.view.truncates(),
+            chain: active.chain,
+            appends: active.appends,
+            ends_with_mark: active.ends_with_mark,
+        };
+        match self.writing {
+            Some(_) => self.open = point,
+            None => self.base = point,
+        }
+    }
+
+    /// Assigns all steps so far to the group that is now in flight.
+    pub(super) fn start_write(&mut self) {
+        self.writing = Some(self.steps.len());
+    }
+
+    /// Retires the steps of the group in flight, and reports its truncations to followers. `keep_until` is the end of
+    /// the group, if its steps are needed until it is durable.
+    pub(super) fn finish_write(&mut self, keep_until: Option<u64>, truncations: &mut Truncations) {
+        let steps = self.writing.take().expect("a group must be in flight");
+        for step in self.steps.drain(..steps) {
+            // The same write may hold the removed entries. A follower that waits before them must skip them.
+            if let UndoStep::Truncate { from, .. } = step {
+                truncations.push(from);
+            }
+            if let Some(end) = keep_until {
+                self.written.push((end, step));
+            }
+        }
+        self.base = self.open;
+    }
+
+    /// Drops the steps of the groups that end at or before the offset `durable`.
+    pub(super) fn finish_sync(&mut self, durable: u64) {
+        self.written.retain(|(end, _)| *end > durable);
+    }
+}
+
 impl Log {
-    pub(super) fn take_back(&mut self, step: UndoStep) {
+    fn take_back(&mut self, step: UndoStep) {
         match step {
             UndoStep::State { slot, old: Some(old) } => {
-                self.states.insert(slot, old);
+                self.carried.states.insert(slot, old);
             }
             UndoStep::State { slot, old: None } => {
-                self.states.remove(&slot);
+                self.carried.states.remove(&slot);
             }
             UndoStep::Truncate { from, len, removed, durable_next, written_next } => {
                 self.active.view.restore(len, &removed);
@@ -54,7 +104,7 @@ impl Log {
                 // A follower may have passed the entries that are back.
                 self.truncations.push(from);
             }
-            UndoStep::Snapshot { old } => self.snapshot = old,
+            UndoStep::Snapshot { old } => self.carried.snapshot = old,
         }
     }
 
@@ -75,6 +125,26 @@ impl Log {
             // A barrier may have completed between a truncation and its rollback.
             self.active.durable_next = self.active.written_next;
         }
-        self.group.clear();
+        self.buffer.clear();
+    }
+
+    /// Hides all records that are not durable, after a failure that poisoned the log.
+    pub(super) fn drop_unsynced(&mut self) {
+        let next = self.active.durable_next;
+        if next < self.next_index() {
+            self.truncations.push(next);
+            self.active.view.truncate(next);
+        }
+        self.active.written_next = self.active.written_next.min(next);
+        self.active.end = self.active.written;
+        self.buffer.clear();
+        let written = self.undo.written.drain(..).map(|(_, step)| step);
+        let steps: Vec<UndoStep> = written.chain(self.undo.steps.drain(..)).collect();
+        for step in steps.into_iter().rev() {
+            // Only the next opening shows whether a truncation reached the disk.
+            if !matches!(step, UndoStep::Truncate { .. }) {
+                self.take_back(step);
+            }
+        }
     }
 }

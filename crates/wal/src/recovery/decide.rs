@@ -12,7 +12,8 @@ use crate::format::{
     BLOCK_BYTES, BLOCK_END, FLAG_PREV_TRUNCATES, HeaderRead, SegmentHeader, to_u64, to_usize,
 };
 use crate::id::{LogId, Lsn, SegmentId};
-use crate::log::{Active, InPlace, Log, Rehomed, RotationRequest, Sealed, Start};
+use crate::log::{Active, InPlace, Log, Rehomed, RotationRequest, Start};
+use crate::read::span::Sealed;
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
 use crate::recovery::Newest;

@@ -14,7 +14,7 @@ use samestep_replay_traits::Index;
 
 use crate::format::{BLOCK_BYTES, HeaderRead, Meta, MetaRead, SegmentHeader, to_u64, to_usize};
 use crate::id::{LogId, Lsn, SegmentId};
-use crate::log::Sealed;
+use crate::read::span::Sealed;
 use crate::op::{DiskError, FileName, Op};
 use crate::options::TailModel;
 use crate::read::segment_index::SegmentIndex;

@@ -1,0 +1,80 @@
+//! The writes and syncs that callers have requested and that are not complete yet.
+
+use std::time::Duration;
+
+use crate::log::Active;
+
+/// How far the active segment must be written and synced. Offsets are in its file.
+#[derive(Debug, Default)]
+pub(super) struct CommitRequests {
+    /// Offset up to which a write is requested.
+    flush_to: Option<u64>,
+    /// Offset up to which a sync is requested.
+    sync_to: Option<u64>,
+    /// A group was written for a sync. That sync comes before the next group: under constant load it might otherwise
+    /// never come.
+    is_sync_due: bool,
+    /// Time at which unsynced bytes were first seen, under [`CommitPolicy::Interval`](crate::CommitPolicy::Interval).
+    unsynced_since: Option<Duration>,
+}
+
+impl CommitRequests {
+    pub(super) fn request_flush(&mut self, to: u64) {
+        self.flush_to = Some(to);
+    }
+
+    pub(super) fn request_sync(&mut self, to: u64) {
+        self.sync_to = Some(to);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.flush_to.is_none() && self.sync_to.is_none()
+    }
+
+    /// Whether the open group must be written now.
+    pub(super) fn wants_write(&self, active: &Active) -> bool {
+        self.flush_to.max(self.sync_to).is_some_and(|to| active.written < to) && !self.is_sync_due
+    }
+
+    /// Whether a sync is requested for bytes that are written and not durable.
+    pub(super) fn wants_sync(&self, active: &Active) -> bool {
+        self.sync_to.is_some_and(|to| active.durable < to.min(active.written))
+    }
+
+    pub(super) fn handle_written(&mut self, active: &Active) {
+        self.is_sync_due = self.sync_to.is_some_and(|to| active.durable < to);
+    }
+
+    pub(super) fn handle_synced(&mut self) {
+        self.is_sync_due = false;
+    }
+
+    /// Drops the request for a write if it is fulfilled.
+    pub(super) fn retire_flush(&mut self, active: &Active) {
+        self.flush_to.take_if(|to| *to <= active.written);
+    }
+
+    /// Drops the request for a sync if it is fulfilled.
+    pub(super) fn retire_sync(&mut self, active: &Active) {
+        self.sync_to.take_if(|to| *to <= active.durable);
+    }
+
+    pub(super) fn cancel_sync(&mut self) {
+        self.sync_to = None;
+    }
+
+    /// Limits the requests to the bytes that are written already.
+    pub(super) fn cancel_unwritten(&mut self, active: &Active) {
+        self.flush_to = None;
+        self.sync_to = self.sync_to.map(|to| to.min(active.written));
+    }
+
+    /// Starts the sync interval at `now`, unless it is running. Returns the time at which it ends.
+    pub(super) fn start_interval(&mut self, now: Duration, interval: Duration) -> Duration {
+        self.unsynced_since.get_or_insert(now).saturating_add(interval)
+    }
+
+    pub(super) fn stop_interval(&mut self) {
+        self.unsynced_since = None;
+    }
+}
