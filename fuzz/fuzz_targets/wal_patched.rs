@@ -5,9 +5,6 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../crates/wal/tests/it/disk.rs"]
-#[expect(dead_code, reason = "the tests of crashes use more of it")]
-mod disk;
 #[path = "../../crates/wal/tests/it/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes use more of it")]
 mod model;
@@ -16,16 +13,7 @@ mod patched;
 #[path = "../../crates/wal/tests/it/sample.rs"]
 #[expect(dead_code, reason = "other damage is tested elsewhere")]
 mod sample;
-
-/// The options that the model uses.
-mod public {
-    use samestep_wal::{LogId, Options};
-
-    pub(crate) fn small() -> Options {
-        let mut options = Options::create(LogId::new(*b"samestep-wal-tst"));
-        options.segment_bytes = 8192;
-        options
-    }
-}
+#[path = "../../crates/wal/tests/support/mod.rs"]
+mod support;
 
 fuzz_target!(|data: &[u8]| patched::survive(data));

@@ -1,6 +1,10 @@
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
 
+// The unit tests share the disks of the other tests, which use this name.
+#[cfg(test)]
+extern crate self as samestep_wal;
+
 // Values that all modules share.
 mod error;
 mod id;
@@ -78,9 +82,9 @@ pub mod sans_io {
     pub use crate::error::Failure;
     pub use crate::log::follow::Follow;
     pub use crate::log::{Log, StageError};
-    pub use crate::read::span::Span;
     pub use crate::read::cursor::Cursor;
     pub use crate::read::lookup::Lookup;
+    pub use crate::read::span::Span;
     pub use crate::recovery::Opening;
 }
 

@@ -15,10 +15,10 @@ use crate::disk::Disk;
 use crate::error::ReadError;
 use crate::id::SegmentId;
 use crate::log::Log;
-use crate::read::span::Span;
 use crate::op::{FileName, Op};
 use crate::options::CommitPolicy;
 use crate::read::segment_index::SegmentIndex;
+use crate::read::span::Span;
 
 /// The state that all handles own together. The background thread does not own it, so dropping the last handle ends
 /// the thread.

@@ -13,8 +13,8 @@ use crate::disk::Disk;
 use crate::error::ReadError;
 use crate::format::frame::{FRAME_HEADER_BYTES, FrameHeader};
 use crate::format::to_usize;
-use crate::read::span::Span;
 use crate::read::cursor::{Cursor, entry_ref};
+use crate::read::span::Span;
 use crate::record::EntryRef;
 
 impl<D: Disk + Send> Wal<D> {

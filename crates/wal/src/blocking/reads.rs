@@ -9,7 +9,6 @@ use crate::blocking::group_commit::Exclusive;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
 use crate::error::{FollowError, ReadError, SnapshotError};
-use crate::read::span::Span;
 use crate::log::follow::Follow;
 use crate::log::range::Entries;
 use crate::op::{FileName, Op};
@@ -17,6 +16,7 @@ use crate::read::chunk::Chunk;
 use crate::read::cursor::Cursor;
 use crate::read::scan::{CHUNK_BYTES, Part, Peek, Scan};
 use crate::read::segment_index::SnapshotMark;
+use crate::read::span::Span;
 use crate::record::{Entry, EntryRef};
 
 impl Wal {

@@ -6,6 +6,9 @@ pub(crate) mod mmap;
 pub(crate) mod provider;
 pub(crate) mod read_only;
 pub(crate) mod std_fs;
+#[cfg(test)]
+#[path = "../../tests/support/mod.rs"]
+pub(crate) mod test_support;
 
 use std::io;
 

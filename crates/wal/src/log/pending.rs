@@ -171,7 +171,11 @@ impl PendingOps {
         }
         if self.scrub.is_some() && self.removals.next_op().is_some() {
             // The zeros may need the space that these files occupy.
-            return self.meta.next_op(meta).or_else(|| self.next_removal()).expect("a removal must be pending");
+            return self
+                .meta
+                .next_op(meta)
+                .or_else(|| self.next_removal())
+                .expect("a removal must be pending");
         }
         match (&self.scrub, &self.discard) {
             (Some(Scrub::Write(range)), _) => {
@@ -229,7 +233,15 @@ impl PendingOps {
 
 impl MetaFile {
     pub(super) fn new(next_sequence: u64, file_exists: bool, durable: Option<Lsn>) -> Self {
-        Self { is_dirty: false, file_exists, is_new: false, wants_sync: false, wants_dir_sync: false, next_sequence, durable }
+        Self {
+            is_dirty: false,
+            file_exists,
+            is_new: false,
+            wants_sync: false,
+            wants_dir_sync: false,
+            next_sequence,
+            durable,
+        }
     }
 
     fn is_pending(&self) -> bool {

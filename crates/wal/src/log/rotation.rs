@@ -9,13 +9,13 @@ use samestep_replay_traits::Index;
 use crate::format::frame::{FLAG_CARRIED, FrameHeader, FrameKey, Kind, frame_bytes};
 use crate::format::{ALIGN, BLOCK_END, FLAG_PREV_TRUNCATES, FLAG_RECOVERY, SegmentHeader, to_u64};
 use crate::id::{Lsn, SegmentId};
-use crate::log::relocated::Rehomed;
 use crate::log::buffer::{append_frame, distance};
+use crate::log::relocated::Rehomed;
 use crate::log::{Active, InPlace, Log, MARK_BYTES};
-use crate::read::span::Sealed;
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
+use crate::read::span::Sealed;
 
 /// The properties of the new segment.
 #[derive(Debug, Default)]

@@ -106,8 +106,8 @@ impl Log {
         self.undo.push(UndoStep::Truncate { from, len, removed, durable_next, written_next });
         self.truncations.push(from);
         if let Some(step) = self.carried.truncate(from) {
-self.undo.push(step);
-}
+            self.undo.push(step);
+        }
         Ok(true)
     }
 

@@ -4,8 +4,8 @@ use samestep_replay_traits::Index;
 
 use crate::format::frame::Kind;
 use crate::log::{Active, Log};
-use crate::read::truncations::Truncations;
 use crate::read::segment_index::{SnapshotMark, StateRecord};
+use crate::read::truncations::Truncations;
 
 /// The steps that undo staged frames if they cannot be written: those of the group in flight and of the open group
 /// after it.

@@ -13,9 +13,9 @@ use crate::format::{
 };
 use crate::id::{LogId, Lsn, SegmentId};
 use crate::log::{Active, InPlace, Log, Rehomed, RotationRequest, Start};
-use crate::read::span::Sealed;
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
+use crate::read::span::Sealed;
 use crate::recovery::Newest;
 use crate::recovery::report::{OpenOutcome, RecoveryReport, TailFound};
 use crate::recovery::tail::{Recovered, Stop, Tail, proves_activation, recover};

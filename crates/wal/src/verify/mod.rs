@@ -14,11 +14,11 @@ use samestep_replay_traits::Index;
 
 use crate::format::{BLOCK_BYTES, HeaderRead, Meta, MetaRead, SegmentHeader, to_u64, to_usize};
 use crate::id::{LogId, Lsn, SegmentId};
-use crate::read::span::Sealed;
 use crate::op::{DiskError, FileName, Op};
 use crate::options::TailModel;
 use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
+use crate::read::span::Sealed;
 
 mod finding;
 pub(crate) mod headers;

@@ -5,52 +5,31 @@
 //! their own allocator.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
-use std::io;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use samestep_test_support::size;
 use samestep_wal::verify::{Depth, Severity, Verify};
-use samestep_wal::{CommitPolicy, Disk, Index, Op, OpenOutcome, Options, ReadError, TailModel, Wal};
+use samestep_wal::{CommitPolicy, Disk, Index, OpenOutcome, Options, ReadError, TailModel, Wal};
 
-use crate::disk::{Image, SimDisk};
 use crate::model::{ByIndex, Model};
+use crate::support::disk::{Image, SimDisk};
+use crate::support::hooked::Hooked;
 
 mod alloc;
-#[path = "../it/disk.rs"]
-#[expect(dead_code, reason = "the tests of crashes and failures use more of it")]
-mod disk;
 #[path = "../it/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes and failures use more of it")]
 mod model;
 #[path = "../it/sample.rs"]
 #[expect(dead_code, reason = "other damage is tested elsewhere")]
 mod sample;
+#[path = "../support/mod.rs"]
+mod support;
 
-/// The source of the model's options.
-mod public {
-    use samestep_wal::{LogId, Options};
-
-    pub(crate) fn small() -> Options {
-        let mut options = Options::create(LogId::new(*b"samestep-wal-tst"));
-        options.segment_bytes = 8192;
-        options
-    }
-}
-
-/// The model disk. Its own allocations are not recorded.
-#[derive(Clone)]
-struct Quiet(SimDisk);
-
-impl Disk for Quiet {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        alloc::paused(|| self.0.perform(op))
-    }
-
-    fn reader(&self) -> Self {
-        Self(self.0.reader())
-    }
+/// A disk with `image`, whose own allocations are not recorded.
+fn unmeasured(image: &Image) -> Hooked {
+    Hooked::wrap(SimDisk::from_image(image), |disk, op| alloc::paused(|| disk.perform(op)))
 }
 
 /// The results of a sweep.
@@ -103,17 +82,17 @@ fn flip_every_bit(image: &Image, model: &Model) -> Tally {
 
 /// Opens `image` and reads it in order. For some bits, also reads it by index and on several threads.
 fn read(image: &Image, options: &Options, bit: usize, largest: &mut usize) -> Result<Model, String> {
-    let disk = Quiet(SimDisk::from_image(image));
+    let disk = unmeasured(image);
     let by_index = if bit.is_multiple_of(61) { ByIndex::Too } else { ByIndex::No };
     alloc::take_largest();
     let outcome = sample::read_on(disk.clone(), options, by_index);
     if bit.is_multiple_of(97) && outcome.is_ok() {
-        disk.0.unlock();
+        disk.disk.unlock();
         replay(disk, options);
     }
     let files: usize = image.values().map(Vec::len).sum();
     if bit.is_multiple_of(23) {
-        let looked = Wal::open_read_only_on(Quiet(SimDisk::from_image(image)));
+        let looked = Wal::open_read_only_on(unmeasured(image));
         let found =
             looked.map_err(drop).and_then(|(mut wal, _)| model::contents(&mut wal, by_index).map_err(drop));
         assert_eq!(found, outcome.clone().map_err(drop), "bit {bit}: read only");
@@ -124,7 +103,7 @@ fn read(image: &Image, options: &Options, bit: usize, largest: &mut usize) -> Re
     outcome
 }
 
-fn replay(disk: Quiet, options: &Options) {
+fn replay(disk: Hooked, options: &Options) {
     let (wal, _) = Wal::open_on(disk, options.clone()).unwrap();
     let threads = NonZeroUsize::new(2).unwrap();
     let replayed = wal.replay_parallel(Index::new(0), threads, |_| ControlFlow::<()>::Continue(()));
@@ -186,7 +165,7 @@ fn a_large_allocation_is_seen() {
 fn opening_after_a_crash_takes_the_memory_of_one_segment() {
     let _alone = alone();
     let dir = tempfile::tempdir().unwrap();
-    let options = public::small().segment_bytes(16 << 20).commit(CommitPolicy::NoSync);
+    let options = support::small().segment_bytes(16 << 20).commit(CommitPolicy::NoSync);
     let (wal, _) = Wal::open(dir.path(), options.clone()).unwrap();
     for _ in 0..12 << 10 {
         wal.append(&[1; 1000]).unwrap();
@@ -202,7 +181,7 @@ fn opening_after_a_crash_takes_the_memory_of_one_segment() {
 /// entry, and not on the number of segments.
 #[test]
 fn reading_an_old_entry_costs_the_same_in_a_long_log() {
-    type Read = fn(&Wal<Quiet>);
+    type Read = fn(&Wal<Hooked>);
     let _alone = alone();
     let reads: [Read; 4] = [
         |wal| drop(wal.read(Index::new(1)).unwrap()),
@@ -225,9 +204,9 @@ fn reading_an_old_entry_costs_the_same_in_a_long_log() {
 }
 
 /// A log with one entry in each older segment. The newest one has as many entries as there are older segments.
-fn long_log(segments: usize, truncates: bool) -> Wal<Quiet> {
-    let disk = Quiet(SimDisk::from_image(&Image::new()));
-    let (wal, _) = Wal::open_on(disk, public::small().segment_bytes(1 << 20)).unwrap();
+fn long_log(segments: usize, truncates: bool) -> Wal<Hooked> {
+    let disk = unmeasured(&Image::new());
+    let (wal, _) = Wal::open_on(disk, support::small().segment_bytes(1 << 20)).unwrap();
     for _ in 0..segments {
         wal.append(b"entry").unwrap();
         wal.rotate().unwrap();

@@ -1,10 +1,10 @@
 //! Uses arbitrary bytes as the files of a log. The fuzz targets and a property test share this entry point.
 
-use std::collections::BTreeMap;
-use std::io;
-
 use samestep_wal::verify::{Depth, Verify};
 use samestep_wal::{Disk, Index, Op, Options, TailModel, Wal};
+
+use crate::support::disk::{Image, SimDisk};
+use crate::support::hooked::Hooked;
 
 /// Whether the checksums of header blocks, sidecars and first frames are corrected before the files are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,12 +18,12 @@ pub(crate) enum Checksums {
 /// Splits `data` into files, and verifies, opens and reads them. It must not panic or read beyond the end of a file.
 pub(crate) fn survive(data: &[u8], checksums: Checksums) {
     let files = files(data, checksums);
-    let mut disk = Files { files: files.clone(), open_bytes: 0 };
+    let mut disk = bounded(&files);
     let mut verify = Verify::new(Depth::Frames, TailModel::Sector);
     while let Some(mut op) = verify.poll_op() {
         if let Op::ReadAt { file, buf, .. } = &op {
-            let bytes = disk.files.get(&file.to_string()).map_or(0, Vec::len);
-            assert!(buf.len() <= bytes, "{} bytes are asked for of {bytes}", buf.len());
+            let bytes = disk.disk.len_of(*file);
+            assert!(buf.len() <= bytes, "a read of {} bytes in a file of {bytes}", buf.len());
         }
         let outcome = disk.perform(&mut op);
         verify.handle_completion(op, outcome).expect("listing succeeds");
@@ -33,7 +33,7 @@ pub(crate) fn survive(data: &[u8], checksums: Checksums) {
     options.segment_bytes = 8192;
     for tail in [TailModel::Sector, TailModel::Evidence] {
         options.tail = tail;
-        let disk = Files { files: files.clone(), open_bytes: 0 };
+        let disk = bounded(&files);
         let Ok((wal, _)) = Wal::open_on(disk, options.clone()) else { continue };
         if let Ok(mut reader) = wal.reader(Index::new(0)) {
             while let Ok(Some(_)) = reader.next_entry() {}
@@ -42,7 +42,7 @@ pub(crate) fn survive(data: &[u8], checksums: Checksums) {
 }
 
 /// The first byte sets the number of segments. The rest is divided among the files in equal parts.
-fn files(data: &[u8], checksums: Checksums) -> BTreeMap<String, Vec<u8>> {
+fn files(data: &[u8], checksums: Checksums) -> Image {
     let (count, rest) = data.split_first().map_or((0, data), |(count, rest)| (usize::from(count % 3), rest));
     let mut names = vec!["wal.meta".to_owned()];
     for id in 1..=count + 1 {
@@ -51,7 +51,7 @@ fn files(data: &[u8], checksums: Checksums) -> BTreeMap<String, Vec<u8>> {
     }
     let part = rest.len().div_ceil(names.len()).max(1);
     let mut parts = rest.chunks(part);
-    let mut files = BTreeMap::new();
+    let mut files = Image::new();
     for (number, name) in names.into_iter().enumerate() {
         let mut bytes = parts.next().unwrap_or_default().to_vec();
         if checksums == Checksums::Mended {
@@ -119,55 +119,14 @@ fn mend_frames(data: &[u8], id: u64, bytes: &mut [u8]) {
     }
 }
 
-/// Files in memory.
-#[derive(Debug)]
-struct Files {
-    files: BTreeMap<String, Vec<u8>>,
-    open_bytes: u64,
-}
-
-impl Files {
-    fn bytes(&mut self, file: samestep_wal::FileName) -> io::Result<&mut Vec<u8>> {
-        self.files.get_mut(&file.to_string()).ok_or_else(|| io::ErrorKind::NotFound.into())
-    }
-}
-
-impl Disk for Files {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        match op {
-            Op::List { names } => names.extend(self.files.keys().cloned()),
-            Op::Open { file } => {
-                self.open_bytes = self.bytes(*file)?.len() as u64;
-                return Ok(self.open_bytes);
-            }
-            Op::Create { file } => drop(self.files.insert(file.to_string(), Vec::new())),
-            Op::ReadAt { file, offset, buf } => {
-                let bytes = self.bytes(*file)?;
-                // Two header blocks may be requested before the length is known. All other reads are limited by it.
-                let bound = bytes.len().max(2 * 4096);
-                assert!(buf.len() <= bound, "{} bytes are asked for of {}", buf.len(), bytes.len());
-                let rest = usize::try_from(*offset).ok().and_then(|at| bytes.get(at..)).unwrap_or_default();
-                let len = rest.len().min(buf.len());
-                buf[..len].copy_from_slice(&rest[..len]);
-                return Ok(len as u64);
-            }
-            Op::WriteAt { file, offset, buf } => {
-                let start = usize::try_from(*offset).map_err(io::Error::other)?;
-                let bytes = self.bytes(*file)?;
-                bytes.resize(bytes.len().max(start + buf.len()), 0);
-                bytes[start..start + buf.len()].copy_from_slice(buf);
-            }
-            Op::WriteZeros { file, len, .. } | Op::SetLen { file, len } => {
-                let len = usize::try_from(*len).map_err(io::Error::other)?;
-                self.bytes(*file)?.resize(len, 0);
-            }
-            Op::Remove { file } => drop(self.files.remove(&file.to_string())),
-            _ => {}
+/// A disk with `files`, which panics if a read is longer than its file.
+fn bounded(files: &Image) -> Hooked {
+    Hooked::wrap(SimDisk::from_image(files), |disk, op| {
+        if let Op::ReadAt { file, buf, .. } = op {
+            let bytes = disk.len_of(*file);
+            // Two header blocks may be requested before the length is known. All other reads are limited by it.
+            assert!(buf.len() <= bytes.max(2 * 4096), "a read of {} bytes in a file of {bytes}", buf.len());
         }
-        Ok(0)
-    }
-
-    fn reader(&self) -> Self {
-        Self { files: self.files.clone(), open_bytes: 0 }
-    }
+        disk.apply(op)
+    })
 }

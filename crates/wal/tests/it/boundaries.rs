@@ -6,8 +6,8 @@ use samestep_memory_providers::{MemoryDisk, MemoryWorld};
 use samestep_provider_traits::Providers;
 use samestep_wal::{AsyncWal, CommitPolicy, Error, Index, ReadError, ReplaySource, SyncError, Wal};
 
-use crate::disk::{SimDisk, Tear, crash_images};
-use crate::public::small;
+use crate::support::disk::{SimDisk, Tear, crash_images};
+use crate::support::small;
 
 #[test]
 fn a_reader_reports_the_pruned_boundary_also_after_reopening() {

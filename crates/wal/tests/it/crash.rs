@@ -13,8 +13,8 @@ use std::fmt;
 use samestep_test_support::size;
 use samestep_wal::{CommitPolicy, Disk, Op, OpenError, Options, TailModel, Wal};
 
-use crate::disk::{Image, SimDisk, State, Tear, crash_images};
 use crate::model::{ByIndex, Call, Model, contents, options, run};
+use crate::support::disk::{Image, SimDisk, State, Tear, crash_images};
 
 /// The recorded operations of a script, and the calls that caused them.
 struct Recording {
@@ -160,7 +160,7 @@ impl Sweep {
                 }
             }
             if let Some(op) = recording.trace.get(count) {
-                let _outcome = disk.0.borrow_mut().apply(&mut op.clone());
+                let _outcome = disk.apply(&mut op.clone());
             }
         }
     }

@@ -9,9 +9,10 @@ use samestep_wal::{
     AppendError, AsyncWal, CommitPolicy, DamageKind, Index, LogId, OpenError, OpenOutcome, Options, Wal,
 };
 
-use crate::disk::SimDisk;
+use crate::support::disk::SimDisk;
 
-use crate::public::{LOG, small};
+use crate::public::LOG;
+use crate::support::small;
 
 /// A program makes the same call at each start. The first one creates the log, and later ones continue it, whatever its
 /// identity.

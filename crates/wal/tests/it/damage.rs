@@ -7,9 +7,9 @@ use samestep_wal::{
     TailFound, TailModel, Wal,
 };
 
-use crate::disk::{Image, SimDisk};
 use crate::model::{ByIndex, Call, Model, contents, options, run};
 use crate::sample::{defaults, log, read_all};
+use crate::support::disk::{Image, SimDisk};
 
 fn name(segment: u64) -> String {
     FileName::Segment(SegmentId::new(segment)).to_string()
@@ -276,7 +276,7 @@ fn a_frame_out_of_its_chain_is_refused() {
 #[test]
 fn a_renamed_segment_is_refused() {
     let disk = SimDisk::from_image(&Image::new());
-    Wal::open_on(disk.clone(), crate::public::small()).unwrap().0.close().unwrap();
+    Wal::open_on(disk.clone(), crate::support::small()).unwrap().0.close().unwrap();
     let mut image = disk.image();
     image.remove("wal.meta");
     let bytes = image.remove(&name(1)).unwrap();

@@ -8,7 +8,7 @@ use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_wal::sans_io::{Failure, Opening, StageError};
 use samestep_wal::{AppendError, AsyncWal, CommitPolicy, Disk, Index, OpenOutcome, StateRecord, Wal};
 
-use crate::disk::{Image, SimDisk};
+use crate::support::disk::{Image, SimDisk};
 
 /// All files in the directory of the log.
 async fn image_of<S: StorageProvider>(storage: &S) -> Image {
@@ -30,7 +30,7 @@ fn state(seed: u8) -> StateRecord {
 
 #[test]
 fn both_faces_leave_the_same_bytes() {
-    let mut options = crate::public::small();
+    let mut options = crate::support::small();
     options.force_rotate_every = Some(3);
     let disk = SimDisk::from_image(&Image::new());
     let (wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
@@ -62,7 +62,7 @@ fn both_faces_leave_the_same_bytes() {
 #[test]
 fn the_asynchronous_face_survives_a_power_cut() {
     let world = MemoryWorld::new(1);
-    let options = crate::public::small();
+    let options = crate::support::small();
     world.block_on(|providers| {
         let options = options.clone();
         async move {
@@ -86,7 +86,7 @@ fn the_asynchronous_face_survives_a_power_cut() {
 /// `AsyncWal` has no clock. The interval depends on the times that are passed to `tick`.
 #[test]
 fn an_interval_is_kept_by_ticks() {
-    let mut options = crate::public::small();
+    let mut options = crate::support::small();
     options.commit = CommitPolicy::Interval(Duration::from_millis(10));
     MemoryWorld::new(1).block_on(|providers| async move {
         let (mut wal, _) = AsyncWal::open(providers.storage().clone(), "a/log", options).await.unwrap();
@@ -107,7 +107,7 @@ fn an_interval_is_kept_by_ticks() {
 #[test]
 fn an_abandoned_operation_poisons() {
     let mut disk = SimDisk::from_image(&Image::new());
-    let mut opening = Opening::new(crate::public::small()).unwrap();
+    let mut opening = Opening::new(crate::support::small()).unwrap();
     while let Some(mut op) = opening.poll_op() {
         let outcome = disk.perform(&mut op);
         opening.handle_completion(op, outcome).unwrap();

@@ -7,8 +7,8 @@ use samestep_wal::{
     AppendError, CommitPolicy, FollowError, Index, OpenError, Options, ReadError, StateRecord, TailModel, Wal,
 };
 
-use crate::disk::{Fault, FaultOn, SimDisk, State, Tear, crash_images};
 use crate::model::{ByIndex, Call, CallError, Model, classify, contents, options, run};
+use crate::support::disk::{Fault, FaultOn, SimDisk, State, Tear, crash_images};
 
 pub(crate) const SCRIPT: [Call; 11] = [
     Call::Append { seed: 1, len: 5 },

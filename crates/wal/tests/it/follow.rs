@@ -8,9 +8,9 @@ use samestep_wal::{
     AsyncWal, CommitPolicy, FileName, FollowError, Follower, Index, Op, SegmentId, SyncError, Wal,
 };
 
-use crate::disk::{FaultOn, Image, SimDisk};
 use crate::faults::fault;
 use crate::model::options;
+use crate::support::disk::{FaultOn, Image, SimDisk};
 
 fn index(number: u64) -> Index {
     Index::new(number)

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 
 use samestep_wal::{Index, NewRecord, OpenOutcome, Options, StateRecord, Wal};
 
-use crate::disk::{Image, SimDisk};
+use crate::support::disk::{Image, SimDisk};
 
 /// Formats rows of 16 bytes, without rows of zeros.
 fn dump(label: &str, bytes: &[u8]) -> String {
@@ -21,7 +21,7 @@ fn dump(label: &str, bytes: &[u8]) -> String {
 #[test]
 fn the_example_of_the_format_page_is_what_is_written() {
     let disk = SimDisk::from_image(&Image::new());
-    let (wal, _) = Wal::open_on(disk.clone(), crate::public::small()).unwrap();
+    let (wal, _) = Wal::open_on(disk.clone(), crate::support::small()).unwrap();
     wal.append(NewRecord::new(b"a").with_aux(3)).unwrap();
     wal.put_state(1, &StateRecord { index: Index::new(2), aux: 5, payload: b"vote".to_vec() }).unwrap();
     wal.append_batch(&["bc".into(), "d".into()]).unwrap();
@@ -38,7 +38,7 @@ fn the_example_of_the_format_page_is_what_is_written() {
 
 /// Writes a log of several segments, with a prune, truncations within and across segments, states and sidecars.
 fn write_golden(disk: SimDisk) {
-    let mut options = crate::public::small();
+    let mut options = crate::support::small();
     options.force_rotate_every = Some(4);
     let (wal, _) = Wal::open_on(disk, options).unwrap();
     for number in 1..=9_u64 {

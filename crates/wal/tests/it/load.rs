@@ -6,9 +6,10 @@ use std::sync::{Arc, Mutex};
 
 use samestep_wal::{CommitPolicy, FileName, Index, Op, SegmentId, SyncError, Wal};
 
-use crate::disk::{SimDisk, Tear, crash_images};
-use crate::hooked::{Hooked, Switch};
-use crate::public::small;
+use crate::support::disk::{SimDisk, Tear, crash_images};
+use crate::support::hooked::Hooked;
+use crate::support::small;
+use crate::switch::Switch;
 use crate::threads::without_hanging;
 
 const ONE: Index = Index::new(1);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use samestep_wal::{CommitPolicy, Options, Wal};
 
-use crate::disk::{Image, SimDisk, Tear, crash_images};
-use crate::public::small;
+use crate::support::disk::{Image, SimDisk, Tear, crash_images};
+use crate::support::small;
 
 const RECORDS: u64 = 5;
 

@@ -8,9 +8,9 @@ use std::io;
 use samestep_test_support::size;
 use samestep_wal::{CommitPolicy, OpenError, Options, TailModel, Wal};
 
-use crate::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
 use crate::faults::{empty_disk, fault, run_to_failure};
 use crate::model::{ByIndex, Call, Model, contents, options, run};
+use crate::support::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
 
 /// The calls on the reopened log.
 const MORE: [Call; 5] = [
@@ -128,7 +128,7 @@ fn a_power_cut_while_the_log_is_reopened_loses_nothing() {
                 disk.take_trace();
                 drop(reopen(&disk, &options).unwrap());
                 for (number, mut op) in disk.take_trace().into_iter().enumerate() {
-                    let _outcome = replayed.0.borrow_mut().apply(&mut op);
+                    let _outcome = replayed.apply(&mut op);
                     for image in crash_images(&replayed.0.borrow(), tear, 24) {
                         let when = format!("barrier {at}, {} is operation {number}", op.name());
                         let found = opened_after_a_power_cut(&image, &options, &when);

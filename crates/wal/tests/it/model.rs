@@ -198,7 +198,7 @@ pub(crate) enum ByIndex {
 
 /// Options for tests with this commit policy.
 pub(crate) fn options(commit: CommitPolicy, every: Option<u32>) -> samestep_wal::Options {
-    let mut options = crate::public::small();
+    let mut options = crate::support::small();
     options.commit = commit;
     options.force_rotate_every = every;
     options

@@ -8,9 +8,9 @@ use std::sync::LazyLock;
 use samestep_wal::verify::{Depth, Severity, Verify};
 use samestep_wal::{Disk, TailModel};
 
-use crate::disk::{Image, SimDisk};
 use crate::model::{ByIndex, Model};
 use crate::sample;
+use crate::support::disk::{Image, SimDisk};
 
 /// Changes a closed or crashed log according to `data`, then verifies, opens and reads it with both tail models. It
 /// must not panic.

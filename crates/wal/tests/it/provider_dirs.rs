@@ -8,7 +8,7 @@ use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{DirEntry, Metadata, OpenOptions, Providers, Space, StorageProvider};
 use samestep_wal::{AsyncWal, CommitPolicy, Index, OpenError, PruneError};
 
-use crate::public::small;
+use crate::support::small;
 
 /// Refuses to sync directories, either those above `a/log` or all, and to remove files.
 #[derive(Clone)]

@@ -11,13 +11,9 @@ use samestep_wal::{
 };
 use sha2::{Digest, Sha256};
 
-pub(crate) const LOG: LogId = LogId::new(*b"samestep-wal-tst");
+use crate::support::small;
 
-pub(crate) fn small() -> Options {
-    let mut options = Options::create(LOG);
-    options.segment_bytes = 8192;
-    options
-}
+pub(crate) const LOG: LogId = LogId::new(*b"samestep-wal-tst");
 
 fn rotating(every: u32) -> Options {
     let mut options = small();

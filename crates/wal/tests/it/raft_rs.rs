@@ -13,8 +13,8 @@ use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::Providers;
 use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, Op, RaftRsStore, Wal};
 
-use crate::hooked::Hooked;
-use crate::public::small;
+use crate::support::hooked::Hooked;
+use crate::support::small;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {

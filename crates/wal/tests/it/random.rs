@@ -14,8 +14,8 @@ use proptest::test_runner::RngSeed;
 use samestep_test_support::size;
 use samestep_wal::{CommitPolicy, Index, NewRecord, OpenOutcome, Options, Ticket, Wal};
 
-use crate::disk::{Image, SimDisk, Tear, crash_images};
 use crate::model::{ByIndex, Call, Model, contents, options, payload, run};
+use crate::support::disk::{Image, SimDisk, Tear, crash_images};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {

@@ -17,11 +17,12 @@ use samestep_memory_providers::{MemoryDisk, MemoryWorld};
 use samestep_provider_traits::{Providers, StorageProvider};
 use samestep_wal::{AsyncWal, Error, Index, Options, ReadError, ReplaySource, Wal};
 
-use crate::disk::{SimDisk, Tear, crash_images};
-use crate::hooked::{Hooked, Switch};
 use crate::model::{ByIndex, Call, Model, contents, options, try_run};
 use crate::random::{call, config, policy};
 use crate::recorder;
+use crate::support::disk::{SimDisk, Tear, crash_images};
+use crate::support::hooked::Hooked;
+use crate::switch::Switch;
 
 #[derive(Clone, Copy, Debug)]
 struct Step {

@@ -1,48 +1,33 @@
 //! Changes the log during a read: after the read has located its entry and before it opens the file, or while entries
 //! are written for the read.
 
-use std::fmt;
-use std::io;
 use std::num::NonZeroUsize;
 use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex};
 
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::Providers;
-use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, FollowError, Index, Op, ReadError, Wal};
+use samestep_wal::{AsyncWal, CommitPolicy, FileName, FollowError, Index, Op, ReadError, Wal};
 
-use crate::disk::SimDisk;
 use crate::model::options;
+use crate::support::hooked::Hooked;
 
-/// Calls `hook` once, before a segment is opened or written to.
-#[derive(Clone, Default)]
-struct Interrupted {
-    disk: SimDisk,
-    hook: Arc<Mutex<Option<Hook>>>,
-}
+type Race = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
 
-type Hook = Box<dyn FnOnce() + Send>;
-
-impl fmt::Debug for Interrupted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Interrupted").finish_non_exhaustive()
-    }
-}
-
-impl Disk for Interrupted {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+/// A disk, and a slot for a closure. The disk calls that closure once, before a segment is opened or written to.
+fn racing_disk() -> (Hooked, Race) {
+    let race = Race::default();
+    let slot = Arc::clone(&race);
+    let disk = Hooked::new(move |op| {
         if let Op::Open { file: FileName::Segment(_) } | Op::WriteAt { file: FileName::Segment(_), .. } = op {
-            let hook = self.hook.lock().unwrap().take();
-            if let Some(hook) = hook {
-                hook();
+            let race = slot.lock().unwrap().take();
+            if let Some(race) = race {
+                race();
             }
         }
-        self.disk.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        self.clone()
-    }
+        Ok(())
+    });
+    (disk, race)
 }
 
 /// The first remaining index, from the error of a read of pruned entries.
@@ -55,7 +40,7 @@ fn first_left(error: &ReadError) -> u64 {
 
 #[test]
 fn reads_that_meet_a_prune_say_so() {
-    type Read = fn(&Wal<Interrupted>) -> u64;
+    type Read = fn(&Wal<Hooked>) -> u64;
     let reads: [(&str, Read); 6] = [
         ("read", |wal| first_left(&wal.read(Index::new(2)).unwrap_err())),
         ("read of the newest", |wal| first_left(&wal.read(Index::new(6)).unwrap_err())),
@@ -72,13 +57,13 @@ fn reads_that_meet_a_prune_say_so() {
         }),
     ];
     for (name, read) in reads {
-        let disk = Interrupted::default();
-        let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, Some(2))).unwrap();
+        let (disk, race) = racing_disk();
+        let (wal, _) = Wal::open_on(disk, options(CommitPolicy::StrictSync, Some(2))).unwrap();
         for number in 1..=6_u8 {
             wal.append(&[number]).unwrap();
         }
         let pruning = wal.clone();
-        *disk.hook.lock().unwrap() = Some(Box::new(move || {
+        *race.lock().unwrap() = Some(Box::new(move || {
             pruning.rotate().unwrap();
             pruning.prune_through(Index::new(6)).unwrap();
         }));
@@ -91,11 +76,11 @@ fn reads_that_meet_a_prune_say_so() {
 /// Another thread appends the second entry while the first one is written for the read.
 #[test]
 fn a_range_is_returned_whole_or_refused() {
-    let disk = Interrupted::default();
-    let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::NoSync, None)).unwrap();
+    let (disk, race) = racing_disk();
+    let (wal, _) = Wal::open_on(disk, options(CommitPolicy::NoSync, None)).unwrap();
     wal.append(b"1").unwrap();
     let appending = wal.clone();
-    *disk.hook.lock().unwrap() = Some(Box::new(move || {
+    *race.lock().unwrap() = Some(Box::new(move || {
         appending.append(b"2").unwrap();
     }));
     let range = Index::new(1)..Index::new(3);

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use samestep_test_support::size;
 use samestep_wal::{CommitPolicy, FileName, Index, Op, ReadError, SegmentId, Wal};
 
-use crate::disk::{Image, SimDisk};
 use crate::model::{options, payload};
+use crate::support::disk::{Image, SimDisk};
 
 fn index(number: u64) -> Index {
     Index::new(number)

@@ -16,8 +16,8 @@ use samestep_provider_traits::{
 };
 use samestep_wal::{AsyncWal, Error, FileName, Index, NewRecord, Op, Options, SnapshotError, StateRecord};
 
-use crate::disk::Image;
 use crate::model::{Call, Model, payload};
+use crate::support::disk::Image;
 
 /// The directory of the log. It is two levels deep, so that more than one name above it must be made durable.
 const DIR: &str = "a/log";

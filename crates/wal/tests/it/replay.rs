@@ -8,7 +8,7 @@ use std::path::Path;
 use samestep_wal::{CommitPolicy, FileName, Index, Options, ReadError, SegmentId, Wal};
 
 use crate::model::payload;
-use crate::public::small;
+use crate::support::small;
 
 /// The index and payload of an entry.
 type Seen = (u64, Vec<u8>);

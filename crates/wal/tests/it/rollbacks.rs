@@ -7,8 +7,9 @@ use samestep_memory_providers::{MemoryDisk, MemoryWorld};
 use samestep_provider_traits::Providers;
 use samestep_wal::{AsyncWal, CommitPolicy, Error, Index, StateRecord, SyncError, Wal};
 
-use crate::hooked::{Hooked, Switch, elsewhere};
-use crate::public::small;
+use crate::support::hooked::Hooked;
+use crate::support::small;
+use crate::switch::{Switch, elsewhere};
 
 type Call = (&'static str, fn(&Wal<Hooked>) -> Result<(), Error>);
 

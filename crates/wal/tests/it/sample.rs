@@ -2,8 +2,8 @@
 
 use samestep_wal::{CommitPolicy, Disk, Options, ReadError, Wal};
 
-use crate::disk::{Image, SimDisk};
 use crate::model::{ByIndex, Call, Model, contents, is_refusal, options, run};
+use crate::support::disk::{Image, SimDisk};
 
 /// Returns a log of five segments, closed or not, and its contents.
 pub(crate) fn log(is_closed: bool) -> (Image, Model) {

@@ -8,8 +8,9 @@ use std::time::Duration;
 use samestep_test_support::wait_until;
 use samestep_wal::{CommitPolicy, Error, FollowError, Index, Op, SendWal, StateRecord, SyncError};
 
-use crate::hooked::{Hooked, Switch};
-use crate::public::small;
+use crate::support::hooked::Hooked;
+use crate::support::small;
+use crate::switch::Switch;
 
 const ONE: Index = Index::new(1);
 

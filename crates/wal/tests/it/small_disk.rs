@@ -12,8 +12,9 @@ use samestep_wal::{
     SyncError, TailModel, Wal,
 };
 
-use crate::disk::{SimDisk, Tear, crash_images};
-use crate::public::small;
+use crate::support::disk::{SimDisk, Tear, crash_images};
+use crate::support::hooked::Hooked;
+use crate::support::small;
 
 /// A disk with a limited number of blocks. Written blocks count, and holes do not.
 #[derive(Clone, Debug)]
@@ -39,17 +40,21 @@ impl SmallDisk {
         }
         len
     }
-}
 
-impl Disk for SmallDisk {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+    /// A handle on which to open a log.
+    fn handle(&self) -> Hooked {
+        let small = self.clone();
+        Hooked::wrap(self.disk.clone(), move |disk, op| small.perform(disk, op))
+    }
+
+    fn perform(&self, disk: &mut SimDisk, op: &mut Op) -> io::Result<u64> {
         let full = || Err(io::ErrorKind::StorageFull.into());
         match op {
             Op::WriteAt { file, offset, buf } => {
                 let room = usize::try_from(self.take(*file, *offset, buf.len() as u64)).unwrap();
                 if room < buf.len() {
                     let part = buf[..room].to_vec();
-                    self.disk.perform(&mut Op::WriteAt { file: *file, offset: *offset, buf: part })?;
+                    disk.perform(&mut Op::WriteAt { file: *file, offset: *offset, buf: part })?;
                     return full();
                 }
             }
@@ -65,11 +70,7 @@ impl Disk for SmallDisk {
             }
             _ => {}
         }
-        self.disk.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        self.clone()
+        disk.perform(op)
     }
 }
 
@@ -88,7 +89,7 @@ fn policies() -> impl Iterator<Item = Options> {
     })
 }
 
-fn fill(wal: &Wal<SmallDisk>) {
+fn fill(wal: &Wal<Hooked>) {
     loop {
         match wal.append(&[7; 700]) {
             Ok(_) => {}
@@ -99,7 +100,7 @@ fn fill(wal: &Wal<SmallDisk>) {
 }
 
 /// Prunes the older half and appends. Both must succeed at once.
-fn free_and_go_on(wal: &Wal<SmallDisk>, what: &str) {
+fn free_and_go_on(wal: &Wal<Hooked>, what: &str) {
     let (first, next) = (wal.first_index().unwrap(), wal.next_index());
     let half = Index::new(first.get().midpoint(next.get()));
     wal.prune_through(half).unwrap_or_else(|error| panic!("{what}: {error}"));
@@ -114,7 +115,7 @@ fn a_log_that_fills_its_disk_can_be_pruned() {
     for options in policies() {
         for blocks_max in 40..50 {
             let what = format!("{:?}, buffer {}, {blocks_max} blocks", options.commit, options.buffer_bytes);
-            let (wal, _) = Wal::open_on(SmallDisk::new(blocks_max), options.clone()).unwrap();
+            let (wal, _) = Wal::open_on(SmallDisk::new(blocks_max).handle(), options.clone()).unwrap();
             for _ in 0..3 {
                 fill(&wal);
                 free_and_go_on(&wal, &what);
@@ -130,7 +131,7 @@ fn a_prune_on_a_full_disk_survives_crashes() {
     // The background thread of this policy would write between the operations of the prune.
     for options in policies().filter(|options| !matches!(options.commit, CommitPolicy::Interval(_))) {
         let disk = SmallDisk::new(44);
-        let (wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
+        let (wal, _) = Wal::open_on(disk.handle(), options.clone()).unwrap();
         fill(&wal);
         let (first, durable) = (wal.first_index().unwrap(), wal.durable_index().unwrap());
         let half = Index::new(first.get().midpoint(durable.get()));
@@ -139,7 +140,7 @@ fn a_prune_on_a_full_disk_survives_crashes() {
         wal.prune_through(half).unwrap();
         let mut images = BTreeSet::new();
         for mut op in disk.disk.take_trace() {
-            copy.0.borrow_mut().apply(&mut op).unwrap();
+            copy.apply(&mut op).unwrap();
             images.extend(crash_images(&copy.0.borrow(), Tear::Sectors, 20));
         }
         for image in images {
@@ -262,15 +263,15 @@ fn a_log_on_a_full_disk_opens() {
         for blocks_max in 40..50 {
             let what = format!("{:?}, buffer {}, {blocks_max} blocks", options.commit, options.buffer_bytes);
             let disk = SmallDisk::new(blocks_max);
-            let (wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
+            let (wal, _) = Wal::open_on(disk.handle(), options.clone()).unwrap();
             fill(&wal);
             let durable = wal.durable_index();
             drop(wal);
             disk.disk.unlock();
             // Other programs use the remaining space.
             disk.take(FileName::Lock, 0, 1 << 20);
-            let (wal, _) =
-                Wal::open_on(disk.clone(), options.clone()).unwrap_or_else(|error| panic!("{what}: {error}"));
+            let (wal, _) = Wal::open_on(disk.handle(), options.clone())
+                .unwrap_or_else(|error| panic!("{what}: {error}"));
             assert!(wal.last_index() >= durable, "{what}");
             free_and_go_on(&wal, &what);
         }
@@ -283,7 +284,7 @@ fn a_log_on_a_full_disk_opens() {
 fn a_recovery_without_space_survives_crashes() {
     let options = small().segment_bytes(32 << 10).tail(TailModel::Evidence);
     let disk = SmallDisk::new(12);
-    let (wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
+    let (wal, _) = Wal::open_on(disk.handle(), options.clone()).unwrap();
     for _ in 0..5 {
         wal.append(&[7; 700]).unwrap();
     }
@@ -291,15 +292,14 @@ fn a_recovery_without_space_survives_crashes() {
     // An incomplete record, of which only the first sectors were written.
     let torn = FileName::Segment(SegmentId::FIRST);
     let end = 4096 + 5 * 744;
-    disk.disk.0.borrow_mut().apply(&mut Op::WriteAt { file: torn, offset: end, buf: vec![9; 600] }).unwrap();
+    disk.disk.apply(&mut Op::WriteAt { file: torn, offset: end, buf: vec![9; 600] }).unwrap();
     disk.take(FileName::Lock, 0, 1 << 20);
     let before = disk.disk.image();
     let mut images = BTreeSet::new();
     for barriers in 0..40 {
         let sim = SimDisk::from_image(&before);
         let full = SmallDisk { disk: sim.clone(), ..disk.clone() };
-        let stopping = Stopping { disk: full, barriers };
-        let opened = Wal::open_on(stopping, options.clone());
+        let opened = Wal::open_on(failing_after(full.handle(), barriers), options.clone());
         images.extend(crash_images(&sim.0.borrow(), Tear::Sectors, 200));
         if let Ok((wal, report)) = opened {
             assert_eq!((report.outcome, wal.next_index()), (OpenOutcome::Recovered, Index::new(6)));
@@ -316,48 +316,30 @@ fn a_recovery_without_space_survives_crashes() {
     }
 }
 
-/// Fails every sync from this number on.
-#[derive(Debug)]
-struct Stopping {
-    disk: SmallDisk,
-    barriers: usize,
-}
-
-impl Disk for Stopping {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+/// Fails every sync of a handle after the first `syncs`.
+fn failing_after(disk: Hooked, mut syncs: usize) -> Hooked<Hooked> {
+    Hooked::wrap(disk, move |disk, op| {
         if matches!(op, Op::SyncData { .. } | Op::SyncDir | Op::SyncParent) {
-            let left = self.barriers.checked_sub(1);
-            self.barriers = left.ok_or(io::ErrorKind::Other)?;
+            syncs = syncs.checked_sub(1).ok_or(io::ErrorKind::Other)?;
         }
-        self.disk.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        Self { disk: self.disk.reader(), barriers: self.barriers }
-    }
+        disk.perform(op)
+    })
 }
 
-/// Has no free descriptor from one operation on, for a number of operations that need one.
-#[derive(Clone, Debug)]
-struct Busy(SimDisk, Arc<Mutex<(usize, usize)>>);
-
-impl Disk for Busy {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+/// A disk that runs out of descriptors. Of the operations that need one, `counts.0` succeed, then `counts.1` fail.
+fn out_of_descriptors(counts: Arc<Mutex<(usize, usize)>>) -> Hooked {
+    Hooked::new(move |op| {
         // Some drivers open the directory to sync it or to resolve names.
         let needs_one = matches!(op, Op::Open { .. } | Op::Create { .. } | Op::SyncDir | Op::Remove { .. });
-        let mut counts = self.1.lock().unwrap();
+        let mut counts = counts.lock().unwrap();
         if needs_one && counts.0 > 0 {
             counts.0 -= 1;
         } else if needs_one && counts.1 > 0 {
             counts.1 -= 1;
             return Err(io::Error::from_raw_os_error(24));
         }
-        self.0.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        self.clone()
-    }
+        Ok(())
+    })
 }
 
 #[test]
@@ -365,21 +347,22 @@ fn a_passing_lack_of_descriptors_leaves_the_log_usable() {
     let mut refused = 0;
     for at in 0..30 {
         for count in 1..4 {
-            let disk = Busy(SimDisk::default(), Arc::default());
+            let counts = Arc::default();
+            let disk = out_of_descriptors(Arc::clone(&counts));
             let (wal, _) = Wal::open_on(disk.clone(), small()).unwrap();
-            *disk.1.lock().unwrap() = (at, count);
+            *counts.lock().unwrap() = (at, count);
             let mut appended = 0;
             for _ in 0..40 {
                 appended += u64::from(wal.append(&[7; 700]).is_ok());
                 refused += usize::from(wal.prune_through(Index::new(appended / 2)).is_err());
             }
             assert!(appended >= 37, "{at}, {count}: {appended}");
-            *disk.1.lock().unwrap() = (0, 0);
+            *counts.lock().unwrap() = (0, 0);
             wal.append(&[8; 700]).unwrap();
             wal.prune_through(Index::new(appended / 2)).unwrap();
             assert_eq!(wal.last_index(), Some(Index::new(appended + 1)));
             drop(wal);
-            disk.0.unlock();
+            disk.disk.unlock();
             let (wal, _) = Wal::open_on(disk, small()).unwrap();
             assert_eq!(wal.last_index(), Some(Index::new(appended + 1)));
             assert_eq!(wal.first_index(), Some(Index::new(appended / 2 + 1)));

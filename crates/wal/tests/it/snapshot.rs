@@ -7,8 +7,8 @@ use samestep_wal::{
 };
 
 use crate::crash::{Face, sweep};
-use crate::disk::{Image, SimDisk, Tear};
 use crate::model::options;
+use crate::support::disk::{Image, SimDisk, Tear};
 
 fn index(number: u64) -> Index {
     Index::new(number)

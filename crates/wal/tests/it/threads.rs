@@ -12,8 +12,9 @@ use std::time::Duration;
 use samestep_test_support::{HANG_TIMEOUT, size};
 use samestep_wal::{AppendError, CommitPolicy, Disk, Index, NewRecord, Op, SlowSync, SyncError, Wal};
 
-use crate::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
 use crate::model::{ByIndex, contents, options, payload};
+use crate::support::disk::{Fault, FaultOn, Image, SimDisk, Tear, crash_images};
+use crate::support::hooked::Hooked;
 
 /// Runs `test` on a thread, and fails if it hangs.
 pub(crate) fn without_hanging<T: Send + 'static>(test: impl FnOnce() -> T + Send + 'static) -> T {
@@ -138,7 +139,6 @@ fn unsynced_records_of_64_threads_are_a_prefix() {
 }
 
 /// A disk that can delay a sync, panic in it, and count syncs.
-#[derive(Clone)]
 pub(crate) struct GateDisk {
     pub(crate) disk: SimDisk,
     pub(crate) gate: Arc<Gate>,
@@ -157,6 +157,19 @@ impl GateDisk {
         Self { disk: SimDisk::from_image(&Image::new()), gate: Arc::default() }
     }
 
+    /// A handle on which to open a log.
+    fn handle(&self) -> Hooked {
+        let gate = Arc::clone(&self.gate);
+        Hooked::wrap(self.disk.clone(), move |disk, op| {
+            if matches!(op, Op::SyncData { .. }) {
+                gate.arrived.fetch_add(1, Ordering::AcqRel);
+                drop(gate.is_shut.lock());
+                assert!(!gate.panics.load(Ordering::Acquire), "the disk panics on request");
+            }
+            disk.perform(op)
+        })
+    }
+
     /// Waits until `count` syncs have begun since the gate was created.
     pub(crate) fn wait_for(&self, count: u64) {
         while self.gate.arrived.load(Ordering::Acquire) < count {
@@ -165,25 +178,10 @@ impl GateDisk {
     }
 }
 
-impl Disk for GateDisk {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        if matches!(op, Op::SyncData { .. }) {
-            self.gate.arrived.fetch_add(1, Ordering::AcqRel);
-            drop(self.gate.is_shut.lock());
-            assert!(!self.gate.panics.load(Ordering::Acquire), "the disk panics on request");
-        }
-        self.disk.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        self.clone()
-    }
-}
-
 /// Returns a log, the gate before its syncs, and the number of syncs so far.
-pub(crate) fn gated(commit: CommitPolicy) -> (Wal<GateDisk>, GateDisk, u64) {
+pub(crate) fn gated(commit: CommitPolicy) -> (Wal<Hooked>, GateDisk, u64) {
     let disk = GateDisk::new();
-    let (wal, _) = Wal::open_on(disk.clone(), options(commit, None)).unwrap();
+    let (wal, _) = Wal::open_on(disk.handle(), options(commit, None)).unwrap();
     let passed = disk.gate.arrived.load(Ordering::Acquire);
     (wal, disk, passed)
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use samestep_wal::{CommitPolicy, Index, SyncError, Ticket, Wal};
 
-use crate::disk::{Fault, FaultOn, Image, SimDisk};
+use crate::support::disk::{Fault, FaultOn, Image, SimDisk};
 use crate::threads::{gated, open, without_hanging};
 
 struct Unpark(Thread);

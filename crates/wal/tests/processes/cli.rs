@@ -16,7 +16,7 @@ mod rights;
 fn log(is_closed: bool) -> (tempfile::TempDir, PathBuf) {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
-    let mut options = crate::public::small();
+    let mut options = crate::support::small();
     options.force_rotate_every = Some(4);
     let (wal, _) = Wal::open(&dir, options).unwrap();
     for number in 1..=4 {
@@ -447,7 +447,7 @@ fn an_export_is_consistent() {
 fn a_log_in_motion_is_verified_and_copied() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
-    let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
+    let (wal, _) = Wal::open(&dir, crate::support::small()).unwrap();
     for number in 0..samestep_test_support::size(2, 6) {
         let copy = format!("copy{number}");
         for args in [&["inspect", "log"][..], &["verify", "log"], &["export", "log", &copy]] {

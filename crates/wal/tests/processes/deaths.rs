@@ -16,6 +16,8 @@ use std::process::Stdio;
 use samestep_test_support::{child, size};
 use samestep_wal::{Disk, FileName, Index, Op, OpenError, Options, ReadError, StateRecord, StdDisk, Wal};
 
+use crate::support::hooked::Hooked;
+
 /// Everything that was acknowledged by all children.
 #[derive(Debug, Default)]
 struct Acked {
@@ -27,42 +29,24 @@ struct Acked {
     is_forgetful: bool,
 }
 
-/// Exits the process before the operation with a random number. Writes of records whose numbers are in `forgets` are
+/// Exits the process before the operation with number `steps_left`. Writes of records whose numbers are in `forgets` are
 /// skipped, but reported as successful.
-#[derive(Clone)]
-struct Mortal<D> {
-    disk: D,
-    steps_left: u64,
-    forgets: Range<u64>,
-    writes: u64,
-}
-
-impl<D: Disk> Mortal<D> {
-    /// Whether `op` is a write of records that is to be skipped.
-    fn forgets(&mut self, op: &Op) -> bool {
-        let Op::WriteAt { file: FileName::Segment(_), offset: FIRST_RECORD.., .. } = op else { return false };
-        self.writes += 1;
-        self.forgets.contains(&(self.writes - 1))
-    }
-}
-
-impl<D: Disk> Disk for Mortal<D> {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        if self.steps_left == 0 {
+fn exiting(disk: StdDisk, mut steps_left: u64, forgets: Range<u64>) -> Hooked<StdDisk> {
+    let mut writes = 0;
+    Hooked::wrap(disk, move |disk, op| {
+        if steps_left == 0 {
             std::process::exit(7);
         }
-        self.steps_left -= 1;
-        if self.forgets(op) {
-            println!("\nforgot");
-            let Op::WriteAt { buf, .. } = op else { panic!("only writes are forgotten") };
-            return Ok(buf.len() as u64);
+        steps_left -= 1;
+        if let Op::WriteAt { file: FileName::Segment(_), offset: FIRST_RECORD.., buf } = op {
+            writes += 1;
+            if forgets.contains(&(writes - 1)) {
+                println!("\nforgot");
+                return Ok(buf.len() as u64);
+            }
         }
-        self.disk.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        Self { disk: self.disk.reader(), forgets: self.forgets.clone(), ..*self }
-    }
+        disk.perform(op)
+    })
 }
 
 /// The payload of entry `index`. It depends on the index only, so that no other entry can replace it.
@@ -72,7 +56,7 @@ fn payload(index: u64) -> Vec<u8> {
 }
 
 fn options() -> Options {
-    let mut options = crate::public::small();
+    let mut options = crate::support::small();
     options.force_rotate_every = Some(9);
     // The process ends only between operations, so no write is torn.
     options
@@ -82,12 +66,8 @@ fn options() -> Options {
 fn write_until_death() {
     let dir = std::env::var("SAMESTEP_WAL_DIR").unwrap();
     let number = |name: &str| std::env::var(name).unwrap().parse::<u64>().unwrap();
-    let disk = Mortal {
-        disk: StdDisk::new(dir),
-        steps_left: number("SAMESTEP_WAL_STEPS"),
-        forgets: number("SAMESTEP_WAL_FORGETS_FROM")..number("SAMESTEP_WAL_FORGETS_TO"),
-        writes: 0,
-    };
+    let forgets = number("SAMESTEP_WAL_FORGETS_FROM")..number("SAMESTEP_WAL_FORGETS_TO");
+    let disk = exiting(StdDisk::new(dir), number("SAMESTEP_WAL_STEPS"), forgets);
     let (wal, _) = Wal::open_on(disk, options()).unwrap();
     let mut out = io::stdout().lock();
     for round in 0..200_u64 {

@@ -16,17 +16,8 @@ mod failed_fsync;
 #[expect(dead_code, reason = "the tests in memory use more of it")]
 mod model;
 mod real_faults;
-
-/// The source of the model's options.
-mod public {
-    use samestep_wal::{LogId, Options};
-
-    pub(crate) fn small() -> Options {
-        let mut options = Options::create(LogId::new(*b"samestep-wal-tst"));
-        options.segment_bytes = 8192;
-        options
-    }
-}
+#[path = "../support/mod.rs"]
+mod support;
 
 /// Makes the other tests of this binary wait.
 fn alone() -> MutexGuard<'static, ()> {

@@ -7,6 +7,7 @@ use samestep_test_support::{Mount, require};
 use samestep_wal::{CommitPolicy, Disk, Op, OpenError, Options, StdDisk, Wal};
 
 use crate::model::{ByIndex, Call, CallError, Model, contents, options, run};
+use crate::support::hooked::Hooked;
 
 const SCRIPT: [Call; 9] = [
     Call::Append { seed: 1, len: 5 },
@@ -20,29 +21,18 @@ const SCRIPT: [Call; 9] = [
     Call::Append { seed: 11, len: 11 },
 ];
 
-/// The real driver, in which call number `at` of one kind fails.
-struct Failing {
-    disk: StdDisk,
-    counts: fn(&Op) -> bool,
-    kind: io::ErrorKind,
-    at: usize,
-    count: usize,
-}
-
-impl Disk for Failing {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        if (self.counts)(op) {
-            self.count += 1;
-            if self.count == self.at + 1 {
-                return Err(self.kind.into());
+/// The real driver on `dir`. Of the operations that `counts` selects, number `at` fails with `kind`.
+fn failing(dir: &Path, counts: fn(&Op) -> bool, kind: io::ErrorKind, at: usize) -> Hooked<StdDisk> {
+    let mut count = 0;
+    Hooked::wrap(StdDisk::new(dir), move |disk, op| {
+        if counts(op) {
+            count += 1;
+            if count == at + 1 {
+                return Err(kind.into());
             }
         }
-        self.disk.perform(op)
-    }
-
-    fn reader(&self) -> Self {
-        Self { disk: self.disk.reader(), ..*self }
-    }
+        disk.perform(op)
+    })
 }
 
 fn is_barrier(op: &Op) -> bool {
@@ -83,13 +73,7 @@ fn every_barrier_that_fails_on_real_files_poisons() {
     for at in 0.. {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("log");
-        let disk = Failing {
-            disk: StdDisk::new(&dir),
-            counts: is_barrier,
-            kind: io::ErrorKind::Other,
-            at,
-            count: 0,
-        };
+        let disk = failing(&dir, is_barrier, io::ErrorKind::Other, at);
         let mut wal = match Wal::open_on(disk, strict()) {
             Ok((wal, _)) => wal,
             Err(OpenError::Disk(_)) => {
@@ -123,7 +107,7 @@ fn every_write_that_finds_the_disk_full_can_be_repeated() {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("log");
         let kind = io::ErrorKind::StorageFull;
-        let disk = Failing { disk: StdDisk::new(&dir), counts: is_write, kind, at, count: 0 };
+        let disk = failing(&dir, is_write, kind, at);
         let mut wal = match Wal::open_on(disk, strict()) {
             Ok((wal, _)) => wal,
             Err(OpenError::NoSpace(_)) => {

@@ -16,11 +16,12 @@ use std::time::Duration;
 
 use samestep_replay_traits::Index;
 
-use self::disk::{Faults, MemoryDisk};
+use self::disk::{Faults, ScheduledDisk};
 use crate::blocking::sync::{Condvar, Mutex, Thread, scheduled};
+use crate::disk::test_support::hooked::Hooked;
 use crate::{AppendError, CommitPolicy, LogId, Options, SyncError, Wal};
 
-type Log = Wal<MemoryDisk>;
+type Log = Wal<Hooked>;
 
 const POLICIES: [CommitPolicy; 4] = [
     CommitPolicy::StrictSync,
@@ -39,13 +40,13 @@ fn schedules() -> std::ops::Range<u64> {
 
 /// Opens the log. With an odd seed, a thread preallocates segments. A forced rotation excludes the fast path of an
 /// append, so half of the schedules have none under the policies with that path.
-fn open(disk: &MemoryDisk, commit: CommitPolicy, every: u32, seed: u64) -> Log {
+fn open(disk: &ScheduledDisk, commit: CommitPolicy, every: u32, seed: u64) -> Log {
     let mut options = Options::create(LogId::new([7; 16]));
     options.segment_bytes = 8192;
     options.commit = commit;
     options.force_rotate_every = (seed % 4 < 2 || commit.is_durable_on_return()).then_some(every);
     options.prepares_segments = seed % 2 == 1;
-    Wal::open_on(disk.clone(), options).unwrap().0
+    Wal::open_on(disk.handle(), options).unwrap().0
 }
 
 /// Runs `script` on a log of each policy under every schedule.
@@ -54,7 +55,7 @@ fn under_all_schedules(script: impl Fn(&Log) + Clone + Send + 'static) {
         for seed in schedules() {
             let script = script.clone();
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 3, seed);
                 script(&wal);
                 let durable = wal.durable_index();
@@ -184,7 +185,7 @@ fn a_segment_made_ahead_of_time_is_used_and_leaves_no_trace() {
     for seed in schedules() {
         let used = Arc::clone(&used);
         scheduled::run(seed, move || {
-            let disks = [(); 2].map(|()| MemoryDisk::default());
+            let disks = [(); 2].map(|()| ScheduledDisk::default());
             for (prepares, disk) in (0..).zip(&disks) {
                 let wal = open(disk, CommitPolicy::StrictSync, 3, prepares);
                 for record in 0..11_u8 {
@@ -220,7 +221,7 @@ fn closing_answers_everybody() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let wal = open(&MemoryDisk::default(), commit, 3, seed);
+                let wal = open(&ScheduledDisk::default(), commit, 3, seed);
                 let others = threads(&wal, 3, |wal, other| {
                     // Each call either succeeds in time or fails because the log is closed. But it must return.
                     let outcome = match other {
@@ -248,7 +249,7 @@ fn a_full_disk_is_told_to_all_who_wait() {
         // Defects here need several rare steps in a row, so run more schedules.
         for seed in 0..6 * schedules().end {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 3, seed);
                 // The disk stays full, or gets space again while the threads run.
                 let full_for = if seed % 4 < 2 { u64::MAX } else { 1 + seed % 3 };
@@ -284,7 +285,7 @@ fn a_loss_that_no_wait_met_is_told_to_the_next_caller() {
     for commit in [CommitPolicy::Interval(Duration::from_millis(1)), CommitPolicy::NoSync] {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 50, seed);
                 disk.set_faults(Faults {
                     writes_before_full: Some(seed % 3),
@@ -328,7 +329,7 @@ fn a_dead_disk_is_told_to_all_who_wait() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 3, seed);
                 disk.set_faults(Faults { syncs_before_error: Some(seed % 5), ..Faults::default() });
                 let others = threads(&wal, 4, |wal, writer| {

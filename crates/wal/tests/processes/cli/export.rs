@@ -59,7 +59,7 @@ fn what_a_killed_export_left_is_removed() {
 fn an_export_takes_the_memory_of_one_segment() {
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
-    let options = crate::public::small().segment_bytes(64 << 20).commit(samestep_wal::CommitPolicy::NoSync);
+    let options = crate::support::small().segment_bytes(64 << 20).commit(samestep_wal::CommitPolicy::NoSync);
     let (wal, _) = Wal::open(dir.path().join("log"), options).unwrap();
     for _ in 0..62 {
         wal.append(&vec![7; 1 << 20]).unwrap();

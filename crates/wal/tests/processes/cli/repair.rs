@@ -100,7 +100,7 @@ fn a_damaged_pruned_entry_leaves_an_empty_log() {
     let _alone = crate::alone();
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
-    let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
+    let (wal, _) = Wal::open(&dir, crate::support::small()).unwrap();
     for number in 1..=9 {
         wal.append(format!("entry {number}").as_bytes()).unwrap();
     }
@@ -331,7 +331,7 @@ fn what_follows_the_last_damage_can_be_kept() {
     let _alone = crate::alone();
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
-    let (wal, _) = Wal::open(&dir, crate::public::small()).unwrap();
+    let (wal, _) = Wal::open(&dir, crate::support::small()).unwrap();
     for start in [1, 4, 7, 10] {
         for number in start..start + 3 {
             wal.append(format!("entry {number}").as_bytes()).unwrap();

@@ -1,16 +1,19 @@
-//! A disk in memory, which allows a thread switch before and after each operation.
+//! The test disk with injected faults, and a thread switch before and after each operation.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
 
 use crate::blocking::sync::scheduled;
-use crate::disk::Disk;
+use crate::disk::test_support::disk::{Image, SimDisk};
+use crate::disk::test_support::hooked::Hooked;
 use crate::op::Op;
 
-/// All clones share one disk.
-#[derive(Clone, Debug, Default)]
-pub(super) struct MemoryDisk(Arc<Mutex<State>>);
+/// Controls a disk in memory. All handles share the files and the faults.
+#[derive(Debug, Default)]
+pub(super) struct ScheduledDisk {
+    disk: SimDisk,
+    state: Arc<Mutex<State>>,
+}
 
 /// The operations that fail.
 #[derive(Clone, Copy, Debug, Default)]
@@ -27,84 +30,47 @@ pub(super) struct Faults {
 
 #[derive(Debug, Default)]
 struct State {
-    files: BTreeMap<String, Vec<u8>>,
-    is_locked: bool,
     faults: Faults,
     opened: usize,
 }
 
-impl MemoryDisk {
+impl ScheduledDisk {
+    /// A handle on which to open a log.
+    pub(super) fn handle(&self) -> Hooked {
+        let state = Arc::clone(&self.state);
+        Hooked::wrap(self.disk.clone(), move |disk, op| {
+            scheduled::step();
+            let outcome = state.lock().unwrap().perform(disk, op);
+            scheduled::step();
+            outcome
+        })
+    }
+
     pub(super) fn set_faults(&self, faults: Faults) {
-        self.0.lock().unwrap().faults = faults;
+        self.state.lock().unwrap().faults = faults;
     }
 
     /// Number of times that an existing file was opened.
     pub(super) fn opened(&self) -> usize {
-        self.0.lock().unwrap().opened
+        self.state.lock().unwrap().opened
     }
 
-    pub(super) fn files(&self) -> BTreeMap<String, Vec<u8>> {
-        self.0.lock().unwrap().files.clone()
+    pub(super) fn files(&self) -> Image {
+        self.disk.image()
     }
 
-    /// Forgets the lock, as the system does when a process ends.
+    /// Releases the lock, as the system does when a process ends.
     pub(super) fn unlock(&self) {
-        self.0.lock().unwrap().is_locked = false;
-    }
-}
-
-impl Disk for MemoryDisk {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        scheduled::step();
-        let outcome = self.0.lock().unwrap().perform(op);
-        scheduled::step();
-        outcome
-    }
-
-    fn reader(&self) -> Self {
-        self.clone()
+        self.disk.unlock();
     }
 }
 
 impl State {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+    fn perform(&mut self, disk: &SimDisk, op: &mut Op) -> io::Result<u64> {
         self.fail(op)?;
-        let name = op.file().map(|file| file.to_string()).unwrap_or_default();
-        let missing = || io::Error::from(io::ErrorKind::NotFound);
-        let at = |offset: u64| usize::try_from(offset).expect("test logs are small");
-        match op {
-            Op::CreateDir | Op::SyncParent | Op::SyncDir | Op::SyncData { .. } | Op::Close { .. } => {}
-            Op::Lock if self.is_locked => return Err(io::ErrorKind::WouldBlock.into()),
-            Op::Lock => {
-                self.is_locked = true;
-                self.files.entry(name).or_default();
-            }
-            Op::List { names } => *names = self.files.keys().cloned().collect(),
-            Op::Open { .. } => {
-                let len = self.files.get(&name).ok_or_else(missing)?.len() as u64;
-                self.opened += 1;
-                return Ok(len);
-            }
-            Op::Create { .. } => drop(self.files.insert(name, Vec::new())),
-            Op::ReadAt { offset, buf, .. } => {
-                let bytes = self.files.get(&name).ok_or_else(missing)?;
-                let rest = bytes.get(at(*offset)..).unwrap_or_default();
-                let len = rest.len().min(buf.len());
-                buf[..len].copy_from_slice(&rest[..len]);
-                return Ok(len as u64);
-            }
-            Op::WriteAt { offset, buf, .. } => {
-                let bytes = self.files.get_mut(&name).ok_or_else(missing)?;
-                let end = at(*offset) + buf.len();
-                bytes.resize(bytes.len().max(end), 0);
-                bytes[at(*offset)..end].copy_from_slice(buf);
-            }
-            Op::WriteZeros { len, .. } | Op::SetLen { len, .. } => {
-                self.files.get_mut(&name).ok_or_else(missing)?.resize(at(*len), 0);
-            }
-            Op::Remove { .. } => drop(self.files.remove(&name).ok_or_else(missing)?),
-        }
-        Ok(0)
+        let outcome = disk.apply(op)?;
+        self.opened += usize::from(matches!(op, Op::Open { .. }));
+        Ok(outcome)
     }
 
     fn fail(&mut self, op: &Op) -> io::Result<()> {

@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 
 use samestep_replay_traits::Index;
 
-use super::disk::{Faults, MemoryDisk};
+use super::disk::{Faults, ScheduledDisk};
 use super::{POLICIES, block_on, join, open, schedules, threads};
 use crate::blocking::sync::scheduled;
 use crate::{CommitPolicy, LogId, Options, PruneError, SyncError, Wal};
@@ -18,7 +18,7 @@ fn a_flush_returns_when_the_disk_dies() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 50, seed);
                 disk.set_faults(Faults { syncs_before_error: Some(seed % 3), ..Faults::default() });
                 join(threads(&wal, 4, |wal, thread| {
@@ -42,8 +42,8 @@ fn an_append_without_a_sync_fails_only_if_its_record_is_lost() {
     for seed in schedules() {
         let options = options.clone();
         scheduled::run(seed, move || {
-            let disk = MemoryDisk::default();
-            let (wal, _) = Wal::open_on(disk.clone(), options).unwrap();
+            let disk = ScheduledDisk::default();
+            let (wal, _) = Wal::open_on(disk.handle(), options).unwrap();
             let faults = Faults { writes_before_full: Some(1 + seed % 3), full_for: 1, ..Faults::default() };
             disk.set_faults(faults);
             let appended = Arc::new(Mutex::new(0));
@@ -66,7 +66,7 @@ fn a_truncation_that_was_taken_back_is_not_acknowledged() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::Group { max_bytes: 256 }] {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 50, seed);
                 for record in 0..3 {
                     wal.append(&[record]).unwrap();
@@ -98,7 +98,7 @@ fn a_refused_removal_fails_no_append_and_strands_nobody() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 50, seed);
                 for record in 0..7 {
                     wal.append(&[record]).unwrap();
@@ -133,7 +133,7 @@ fn a_refused_removal_fails_no_append_and_strands_nobody() {
 fn a_refused_removal_fails_no_read() {
     for seed in schedules() {
         scheduled::run(seed, move || {
-            let disk = MemoryDisk::default();
+            let disk = ScheduledDisk::default();
             let wal = open(&disk, CommitPolicy::NoSync, 50, seed);
             wal.append(b"pruned").unwrap();
             wal.rotate().unwrap();
@@ -151,7 +151,7 @@ fn a_refused_removal_fails_no_read() {
 fn a_loss_after_the_goal_of_a_leader_is_told_to_the_next_caller() {
     for seed in 0..4 * schedules().end {
         scheduled::run(seed, move || {
-            let disk = MemoryDisk::default();
+            let disk = ScheduledDisk::default();
             let wal = open(&disk, CommitPolicy::NoSync, 50, seed);
             block_on(wal.append_ticket(b"starts the background thread").unwrap()).unwrap();
             let faults = Faults { writes_before_full: Some(1), full_for: 1, ..Faults::default() };
@@ -178,7 +178,7 @@ fn a_durable_record_is_not_refused_when_the_disk_dies() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::Group { max_bytes: 256 }] {
         for seed in 0..4 * schedules().end {
             scheduled::run(seed, move || {
-                let disk = MemoryDisk::default();
+                let disk = ScheduledDisk::default();
                 let wal = open(&disk, commit, 50, seed);
                 disk.set_faults(Faults { syncs_before_error: Some(1 + seed % 3), ..Faults::default() });
                 join(threads(&wal, 4, |wal, thread| {

@@ -5,16 +5,16 @@ use std::io;
 use samestep_replay_traits::Index;
 
 use super::Log;
-use super::disk::MemoryDisk;
+use super::disk::ScheduledDisk;
 use crate::blocking::group_commit::{Exclusive, Fields};
 use crate::op::Op;
 use crate::options::Options;
 use crate::{CommitPolicy, LogId, NewRecord, Wal};
 
-fn open(disk: &MemoryDisk, change: fn(&mut Options), commit: CommitPolicy) -> Log {
+fn open(disk: &ScheduledDisk, change: fn(&mut Options), commit: CommitPolicy) -> Log {
     let mut options = Options::create(LogId::new([7; 16])).commit(commit).segment_bytes(8192);
     change(&mut options);
-    Wal::open_on(disk.clone(), options).unwrap().0
+    Wal::open_on(disk.handle(), options).unwrap().0
 }
 
 /// Performs all operations of the log. Those that remove files fail.
@@ -67,7 +67,7 @@ fn each_rare_condition_alone_ends_the_fast_path() {
         }),
     ];
     for (condition, arise) in cases {
-        let wal = open(&MemoryDisk::default(), |_| {}, CommitPolicy::NoSync);
+        let wal = open(&ScheduledDisk::default(), |_| {}, CommitPolicy::NoSync);
         wal.append(b"allows the fast path").unwrap();
         let mut state = wal.inner.shared.lock();
         assert!(state.append_fast(&NewRecord::new(b"takes it")).is_some(), "before: {condition}");
@@ -81,7 +81,7 @@ fn each_rare_condition_alone_ends_the_fast_path() {
 #[test]
 fn an_append_that_must_be_durable_has_no_fast_path() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::Group { max_bytes: 4096 }] {
-        let wal = open(&MemoryDisk::default(), |_| {}, commit);
+        let wal = open(&ScheduledDisk::default(), |_| {}, commit);
         let _ticket = wal.append_ticket(b"not synced").unwrap();
         let mut state = wal.inner.shared.lock();
         state.renew_fast_path();
@@ -95,7 +95,7 @@ fn both_paths_write_the_same_bytes_at_the_same_time() {
     let changes: [fn(&mut Options); 3] =
         [|_| {}, |options| options.buffer_bytes = 300, |options| options.force_rotate_every = Some(3)];
     for change in changes {
-        let disks = [(); 2].map(|()| MemoryDisk::default());
+        let disks = [(); 2].map(|()| ScheduledDisk::default());
         let [fast, slow] = disks.each_ref().map(|disk| open(disk, change, CommitPolicy::NoSync));
         for round in 0..500_usize {
             let payload = vec![1; round * 37 % 150];

@@ -11,7 +11,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 use samestep_replay_traits::Index;
 
-use super::disk::{Faults, MemoryDisk};
+use super::disk::{Faults, ScheduledDisk};
 use super::{Log, POLICIES, block_on, join, open, threads};
 use crate::blocking::sync::scheduled;
 use crate::{CommitPolicy, Error, ReadError};
@@ -55,7 +55,7 @@ struct Answers {
     refused: Vec<Vec<u8>>,
 }
 
-fn run_script(wal: &Log, disk: &MemoryDisk, thread: u8, script: &[Step], answers: &Mutex<Answers>) {
+fn run_script(wal: &Log, disk: &ScheduledDisk, thread: u8, script: &[Step], answers: &Mutex<Answers>) {
     let mut unsynced = Vec::new();
     for (number, &step) in (0..).zip(script) {
         let payload = |len| [vec![thread, number], vec![7; len]].concat();
@@ -120,7 +120,7 @@ fn replay(wal: &Log, from: Index) -> Result<BTreeMap<Index, Vec<u8>>, ReadError>
 }
 
 fn run(scripts: Vec<Vec<Step>>, commit: CommitPolicy, shares_handle: bool, seed: u64) {
-    let disk = MemoryDisk::default();
+    let disk = ScheduledDisk::default();
     let wal = Arc::new(open(&disk, commit, 6, seed));
     let answers = Arc::new(Mutex::new(Answers::default()));
     let (shared, same_disk, all) = (Arc::clone(&wal), disk.clone(), Arc::clone(&answers));

@@ -5,7 +5,7 @@ use std::time::Duration;
 use samestep_replay_traits::Index;
 use samestep_test_support::wait_until;
 
-use super::disk::MemoryDisk;
+use super::disk::ScheduledDisk;
 use super::{POLICIES, block_on, join, open, schedules, threads};
 use crate::CommitPolicy;
 use crate::blocking::sync::scheduled;
@@ -16,7 +16,7 @@ fn a_call_that_changes_nothing_strands_no_future() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let wal = open(&MemoryDisk::default(), commit, 50, seed);
+                let wal = open(&ScheduledDisk::default(), commit, 50, seed);
                 block_on(wal.append_ticket(b"starts the background thread").unwrap()).unwrap();
                 join(threads(&wal, 3, |wal, thread| match thread {
                     0 => drop(block_on(wal.append_ticket(b"a").unwrap()).unwrap()),
@@ -34,7 +34,7 @@ fn no_later_append_overtakes_a_call_that_waits_for_exclusive_access() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::Group { max_bytes: 256 }] {
         for seed in schedules() {
             scheduled::run(seed, move || {
-                let wal = open(&MemoryDisk::default(), commit, 50, seed);
+                let wal = open(&ScheduledDisk::default(), commit, 50, seed);
                 wal.append(b"to rotate").unwrap();
                 join(threads(&wal, 2, |wal, thread| {
                     if thread == 0 {
@@ -56,7 +56,7 @@ fn no_later_append_overtakes_a_call_that_waits_for_exclusive_access() {
 #[test]
 fn an_interval_starts_with_a_truncation_or_a_mark() {
     for truncates in [true, false] {
-        let wal = open(&MemoryDisk::default(), CommitPolicy::Interval(Duration::from_millis(1)), 50, 2);
+        let wal = open(&ScheduledDisk::default(), CommitPolicy::Interval(Duration::from_millis(1)), 50, 2);
         wal.append(b"a").unwrap();
         wal.append_ticket(b"b").unwrap().wait().unwrap();
         wait_until("the background thread sleeps", || wal.inner.shared.lock().background.sleeps);

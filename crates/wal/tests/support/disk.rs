@@ -150,6 +150,17 @@ impl SimDisk {
         state.seen.iter().map(|(name, &inode)| (name.clone(), state.inodes[inode].seen.clone())).collect()
     }
 
+    /// The length of `file`, or 0 if it does not exist.
+    pub(crate) fn len_of(&self, file: FileName) -> usize {
+        let state = self.0.borrow();
+        state.inode(file).map_or(0, |inode| state.inodes[inode].seen.len())
+    }
+
+    /// Performs `op` without recording it, and without injecting a fault.
+    pub(crate) fn apply(&self, op: &mut Op) -> io::Result<u64> {
+        self.0.borrow_mut().apply(op)
+    }
+
     /// Releases the lock, as the system does when a process ends.
     pub(crate) fn unlock(&self) {
         self.0.borrow_mut().locked = false;
@@ -216,7 +227,7 @@ impl State {
         self.seen.get(&file.to_string()).copied().ok_or(io::ErrorKind::NotFound.into())
     }
 
-    pub(crate) fn apply(&mut self, op: &mut Op) -> io::Result<u64> {
+    fn apply(&mut self, op: &mut Op) -> io::Result<u64> {
         match op {
             Op::CreateDir => self.exists = true,
             _ if !self.exists => return Err(io::ErrorKind::NotFound.into()),
@@ -275,6 +286,7 @@ impl State {
                     self.locked = false;
                 }
             }
+            #[allow(unreachable_patterns, reason = "`Op` is exhaustive only for the unit tests")]
             other => panic!("the model does not know {other:?}"),
         }
         Ok(0)

@@ -1,4 +1,4 @@
-//! A disk that shows each operation to a closure first, which may delay it or make it fail.
+//! Faults that a test switches on and off: a full disk, and operations that block.
 
 use std::io;
 use std::sync::Arc;
@@ -7,38 +7,9 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::thread;
 
 use samestep_test_support::wait_until;
-use samestep_wal::{Disk, Op, Options, Wal};
+use samestep_wal::Op;
 
-use crate::disk::SimDisk;
-
-type Hook = dyn Fn(&Op) -> io::Result<()> + Send + Sync;
-
-#[derive(Clone)]
-pub(crate) struct Hooked {
-    pub(crate) disk: SimDisk,
-    hook: Arc<Hook>,
-}
-
-impl Hooked {
-    pub(crate) fn new(hook: impl Fn(&Op) -> io::Result<()> + Send + Sync + 'static) -> Self {
-        Self { disk: SimDisk::default(), hook: Arc::new(hook) }
-    }
-
-    pub(crate) fn open(&self, options: Options) -> Wal<Self> {
-        Wal::open_on(self.clone(), options).unwrap().0
-    }
-}
-
-impl Disk for Hooked {
-    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
-        (self.hook)(op)?;
-        self.disk.0.borrow_mut().apply(op)
-    }
-
-    fn reader(&self) -> Self {
-        self.clone()
-    }
-}
+use crate::support::hooked::Hooked;
 
 /// Switches a fault on and off.
 #[derive(Default)]
