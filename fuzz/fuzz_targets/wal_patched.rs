@@ -11,7 +11,7 @@ mod model;
 #[path = "../../crates/wal/tests/it/patched.rs"]
 mod patched;
 #[path = "../../crates/wal/tests/it/sample.rs"]
-#[expect(dead_code, reason = "other damage is tested elsewhere")]
+#[expect(dead_code, reason = "other corruption is tested elsewhere")]
 mod sample;
 #[path = "../../crates/wal/tests/support/mod.rs"]
 mod support;

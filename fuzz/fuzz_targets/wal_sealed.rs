@@ -10,4 +10,4 @@ mod any_files;
 #[path = "../../crates/wal/tests/support/mod.rs"]
 mod support;
 
-fuzz_target!(|data: &[u8]| any_files::survive(data, any_files::Checksums::Mended));
+fuzz_target!(|data: &[u8]| any_files::survive(data, any_files::Checksums::Fixed));

@@ -1,3 +1,15 @@
+//! A segmented write-ahead log with group commit and crash recovery.
+//!
+//! | Entry point | Use |
+//! |---|---|
+//! | [`Wal::open_or_create`] | blocking calls, from any number of threads |
+//! | [`SendWal`] | async calls on a multi-threaded runtime |
+//! | [`AsyncWal`] | async calls on a single-threaded runtime, or in the simulator |
+//! | [`Options`] | the [`CommitPolicy`], segment size and limits |
+//! | [`Ticket`] | append now, and wait for durability later |
+//!
+//! The [`guide`] covers durability and Raft.
+//!
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
 
@@ -51,6 +63,9 @@ pub use async_wal::{AsyncFollower, AsyncReader, AsyncWal};
 pub use blocking::metrics::{Histogram, Metrics};
 pub use blocking::ticket::Ticket;
 pub use blocking::{Follower, Reader, Wal};
+#[doc(no_inline)]
+#[expect(deprecated, reason = "programs that use the former name must still compile")]
+pub use compat::Prepared;
 pub use disk::Disk;
 pub use disk::directory::is_in_use;
 pub use disk::read_only::ReadOnlyDisk;
@@ -63,8 +78,6 @@ pub use id::{LogId, Lsn, SegmentId};
 pub use op::{DiskError, FileName, Op};
 pub use options::{CommitPolicy, Options, OptionsError, SlowSync, TailModel};
 pub use read::segment_index::{SnapshotMark, StateRecord};
-#[expect(deprecated, reason = "programs that use the former name must still compile")]
-pub use record::Prepared;
 pub use record::{Entry, EntryRef, NewRecord};
 pub use recovery::report::{OpenOutcome, RecoveryReport, TailFound};
 pub use samestep_replay_traits::{Index, Record, ReplaySource};
@@ -77,7 +90,7 @@ pub mod guide {
     pub mod raft {}
 }
 
-/// The state machines behind [`Wal`] and [`AsyncWal`]. They do no I/O: use them to write a driver of your own.
+/// The state machines inside [`Wal`] and [`AsyncWal`]. They do no I/O: use them to write a driver of your own.
 pub mod sans_io {
     pub use crate::error::Failure;
     pub use crate::log::follow::Follow;
@@ -88,7 +101,14 @@ pub mod sans_io {
     pub use crate::recovery::Opening;
 }
 
-/// The former module of [`StdDisk`], kept for programs that import it from here.
+/// Former names, kept for compatibility. New code does not need them.
+pub mod compat {
+    /// The former name of [`NewRecord`](crate::NewRecord).
+    #[deprecated(note = "renamed to `NewRecord`")]
+    pub type Prepared<'a> = crate::NewRecord<'a>;
+}
+
+/// The former module of [`StdDisk`], kept for compatibility.
 pub mod std_io {
     pub use crate::disk::std_fs::StdDisk;
 }

@@ -211,12 +211,12 @@ impl DiskError {
     }
 
     /// Whether the process or the system had no free file descriptor, so that nothing was attempted. Reads, writes
-    /// and barriers of open files never fail this way.
+    /// and syncs of open files never fail this way.
     pub(crate) fn is_out_of_descriptors(&self) -> bool {
         matches!(self.source.raw_os_error(), Some(ENFILE | EMFILE))
     }
 
-    /// Whether the system refused the operation before it had any effect, for a reason that may pass.
+    /// Whether the system refused the operation before it had any effect, for a transient reason.
     pub(crate) fn is_refusal(&self) -> bool {
         let kinds = [io::ErrorKind::PermissionDenied, io::ErrorKind::OutOfMemory, io::ErrorKind::Interrupted];
         self.is_out_of_descriptors() || kinds.contains(&self.source.kind())
@@ -238,7 +238,7 @@ mod tests {
     use crate::id::SegmentId;
 
     #[test]
-    fn a_name_means_one_file() {
+    fn each_file_has_one_name() {
         for file in [FileName::Lock, FileName::Meta, FileName::Segment(SegmentId::new(12))] {
             assert_eq!(FileName::parse(&file.to_string()), Some(file));
         }

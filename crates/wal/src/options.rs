@@ -21,7 +21,7 @@ use crate::id::LogId;
 /// ```
 ///
 /// `new_log_id` and `first_index` only apply to a new log. An existing log keeps its identity, but all other options
-/// may differ from one opening to the next.
+/// may differ each time that it is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Options {
@@ -43,9 +43,9 @@ pub struct Options {
     /// that does not fit gets a larger segment for itself. Segments are also larger if copies of the state records
     /// would fill more than half of them.
     pub segment_bytes: u64,
-    /// Starts a new segment after this number of appends, even if the current one has room. Meant for tests. A state
-    /// record or snapshot mark counts as one append, and a batch as one per entry. Default: `None`, which starts a
-    /// segment only when the current one is full. Range: at least 1.
+    /// Starts a new segment after this number of appends, even if the current one has free space. Meant for tests. A
+    /// state record or snapshot mark counts as one append, and a batch as one per entry. Default: `None`, which starts
+    /// a segment only when the current one is full. Range: at least 1.
     pub force_rotate_every: Option<u32>,
     /// The largest payload of a record, in bytes. Default: 16 MiB. Range: 1 byte to 1 GiB. The limit applies only to
     /// writes: if it is lowered, larger old records can still be read.
@@ -174,8 +174,8 @@ impl Options {
     }
 
     /// Sets [`force_rotate_every`](Self#structfield.force_rotate_every), the number of appends after which a new
-    /// segment starts, even if the current one has room. Default: a new segment starts only when the current one is
-    /// full.
+    /// segment starts, even if the current one has free space. Default: a new segment starts only when the current one
+    /// is full.
     #[must_use]
     pub fn force_rotate_every(mut self, force_rotate_every: u32) -> Self {
         self.force_rotate_every = Some(force_rotate_every);
@@ -313,11 +313,11 @@ impl fmt::Debug for SlowSync {
 #[non_exhaustive]
 pub enum TailModel {
     /// Drops all bytes after the last valid record, with one exception: if a single flipped bit made the last record
-    /// invalid, opening fails. A torn write hardly ever looks like that, so the record was probably durable and damaged
-    /// later.
+    /// invalid, opening fails. A torn write hardly ever looks like that, so the record was probably durable and
+    /// corrupted later.
     Sector,
-    /// Drops all bytes after the last valid record. If they are a durable record that was damaged later, that record is
-    /// lost without an error, unless a later record or `wal.meta` proves that it was durable.
+    /// Drops all bytes after the last valid record. If they are a durable record that was corrupted later, that record
+    /// is lost without an error, unless a later record or `wal.meta` proves that it was durable.
     Evidence,
 }
 

@@ -83,10 +83,6 @@ impl<'a> From<&'a str> for NewRecord<'a> {
     }
 }
 
-/// The former name of [`NewRecord`].
-#[deprecated(note = "renamed to `NewRecord`")]
-pub type Prepared<'a> = NewRecord<'a>;
-
 /// An entry that was read. Clones are cheap, because they share the payload.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

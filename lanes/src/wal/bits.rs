@@ -59,11 +59,11 @@ fn flip(context: &LaneContext, transcript: &mut Transcript, choice: Choice) -> R
             match &mut run {
                 Some((_, last, of_run)) if *of_run == outcome => *last = offset,
                 _ => {
-                    tell(transcript, file, run.replace((offset, offset, outcome)));
+                    record_run(transcript, file, run.replace((offset, offset, outcome)));
                 }
             }
         }
-        tell(transcript, file, run);
+        record_run(transcript, file, run);
     }
     tell_faults(transcript, [("bit-rot", flips)]);
     Ok(())
@@ -89,13 +89,13 @@ fn outcome_of(
     }
 }
 
-/// Opens the log and reads all of it. The log returns an error if it detects damage.
+/// Opens the log and reads all of it. The log returns an error if it detects corruption.
 fn open(image: &Image) -> Result<Contents, LaneError> {
     let (mut wal, _) = Wal::open_on(image.handle(), options()).map_err(chain).map_err(LaneError::failed)?;
     Contents::of(&mut wal)
 }
 
-fn tell(transcript: &mut Transcript, file: FileName, run: Option<(usize, usize, String)>) {
+fn record_run(transcript: &mut Transcript, file: FileName, run: Option<(usize, usize, String)>) {
     if let Some((first, last, outcome)) = run {
         let event = Event::new("flip").field("file", file).field("first", first).field("last", last);
         transcript.event(&event.field("outcome", outcome));

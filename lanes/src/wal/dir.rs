@@ -13,7 +13,7 @@ use crate::scenario::Scenario;
 /// Runs one history twice with the same log id.
 pub(crate) const DIR_BYTES: Scenario = Scenario {
     name: "wal/folder-bytes",
-    about: "two logs with the same id and history have byte-identical folders, by SHA-256 of every file",
+    about: "two logs with the same id and history have byte-identical directories, by SHA-256 of every file",
     run: dir_bytes,
 };
 
@@ -21,7 +21,7 @@ fn dir_bytes(context: &LaneContext, transcript: &mut Transcript) -> Result<(), L
     let one = digest_of_one_history(&context.scratch().join("one"))?;
     let two = digest_of_one_history(&context.scratch().join("elsewhere/two"))?;
     if one != two {
-        return Err(LaneError::failed(format!("one folder is {one:?}, the other {two:?}")));
+        return Err(LaneError::failed(format!("one directory is {one:?}, the other {two:?}")));
     }
     for (name, length, sha256) in one {
         transcript

@@ -11,7 +11,7 @@ use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 use samestep_wal::{AsyncWal, Index, NewRecord, Options, StateRecord, Wal};
 
 use super::dir::digest_of;
-use super::{HARD_STATE, entry_event, rotating_every, state_event, tell};
+use super::{HARD_STATE, entry_event, record_contents, rotating_every, state_event};
 use crate::scenario::Scenario;
 
 /// The blocking API, and the asynchronous one on tokio, in memory and in a simulated world.
@@ -87,20 +87,20 @@ fn faces(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneE
 }
 
 /// Fails the lane unless `seen` equals the transcript of the blocking API.
-pub(crate) fn expect_alike(face: &str, seen: &Transcript, blocking: &Transcript) -> Result<(), LaneError> {
+pub(crate) fn expect_alike(api: &str, seen: &Transcript, blocking: &Transcript) -> Result<(), LaneError> {
     if seen.text() == blocking.text() {
         return Ok(());
     }
     let differing = seen.lines().zip(blocking.lines()).find(|(one, other)| one != other);
-    Err(LaneError::failed(format!("{face} and blocking differ, first in {differing:?}")))
+    Err(LaneError::failed(format!("{api} and blocking differ, first in {differing:?}")))
 }
 
 fn in_simulation(seed: u64) -> Result<Transcript, LaneError> {
     let world = SimWorld::new_with_seed(seed);
     let node = world.add_node("node", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
     let storage = *world.providers(node).storage();
-    let mut face = world.spawn(Some(node), "face", through_async_face(storage));
-    match world.block_on(&mut face) {
+    let mut task = world.spawn(Some(node), "face", through_async_face(storage));
+    match world.block_on(&mut task) {
         Some(ended) => ended?,
         None => Err(LaneError::failed("the log is stuck")),
     }
@@ -129,7 +129,7 @@ pub(crate) fn through_blocking_face(dir: &Path) -> Result<Transcript, LaneError>
         }
     }
     let mut seen = Transcript::new();
-    tell(&mut wal, &mut seen)?;
+    record_contents(&mut wal, &mut seen)?;
     wal.close()?;
     Ok(seen)
 }

@@ -65,7 +65,7 @@ fn fsync_error_file(context: &LaneContext, transcript: &mut Transcript) -> Resul
         let disk = Faulty::new(StdDisk::new(&dir), Counted::Syncs, at, Fault::Fails(ErrorKind::Other));
         let reopen = || Wal::open(&dir, options()).map_err(chain);
         if run_into_fault("sync-failure", disk, at, transcript, reopen)? {
-            return Err(LaneError::failed(format!("there is no barrier number {at}")));
+            return Err(LaneError::failed(format!("there is no sync number {at}")));
         }
     }
     Ok(())

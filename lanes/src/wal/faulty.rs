@@ -45,7 +45,7 @@ impl<D: Disk> Faulty<D> {
         Self { inner, plan: Arc::new(Mutex::new(Plan { counted, fault, left: at, has_struck: false })) }
     }
 
-    /// Returns a function that tells whether the fault has struck.
+    /// Returns a function that reports whether the fault has struck.
     pub(super) fn watch(&self) -> impl Fn() -> bool + use<D> {
         let plan = Arc::clone(&self.plan);
         move || lock(&plan).has_struck

@@ -1,4 +1,4 @@
-//! A log's directory as an image in memory, which can be copied, damaged and opened.
+//! A log's directory as an image in memory, which can be copied, corrupted and opened.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -98,7 +98,7 @@ impl Disk for Image {
                 self.files().remove(file);
                 Ok(0)
             }
-            // An image never loses data by itself: tests damage it directly.
+            // An image never loses data by itself: tests corrupt it directly.
             Op::CreateDir | Op::SyncParent | Op::SyncDir | Op::SyncData { .. } | Op::Close { .. } => Ok(0),
             _ => Err(io::ErrorKind::Unsupported.into()),
         }

@@ -4,7 +4,7 @@ use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 use samestep_wal::{FileName, Index, Wal};
 
 use super::image::Image;
-use super::{append, put_hard_state, rotating_every, tell};
+use super::{append, put_hard_state, record_contents, rotating_every};
 use crate::scenario::Scenario;
 
 /// Prunes, closes, opens and appends, several times.
@@ -21,18 +21,18 @@ pub(crate) const SEGMENT_COUNTS: Scenario = Scenario {
     run: segment_counts,
 };
 
-/// Deleted, truncated, outdated and damaged sidecar files.
+/// Deleted, truncated, outdated and corrupt sidecar files.
 pub(crate) const SIDECAR_DAMAGE_FULL: Scenario = Scenario {
     name: "wal/sidecar-damage-full",
     about: "wal/sidecar-damage with each sidecar instead of the first",
-    run: |context, transcript| sidecar_damage(context, transcript, usize::MAX),
+    run: |context, transcript| sidecar_corruption(context, transcript, usize::MAX),
 };
 
 /// The same for the first sidecar only.
 pub(crate) const SIDECAR_DAMAGE: Scenario = Scenario {
     name: "wal/sidecar-damage",
-    about: "deleted, truncated, emptied, swapped, outdated and damaged sidecars do not change the content of the log",
-    run: |context, transcript| sidecar_damage(context, transcript, 1),
+    about: "deleted, truncated, emptied, swapped, outdated and corrupt sidecars do not change the content of the log",
+    run: |context, transcript| sidecar_corruption(context, transcript, 1),
 };
 
 fn prune_reopen_append(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
@@ -48,7 +48,7 @@ fn prune_reopen_append(context: &LaneContext, transcript: &mut Transcript) -> Re
         }
         wal.prune_through(Index::new(next + 2))?;
         transcript.event(&Event::new("round").field("number", round).field("first-after-prune", next + 3));
-        tell(&mut wal, transcript)?;
+        record_contents(&mut wal, transcript)?;
         let first = wal.first_index().map(Index::get);
         if first != Some(next + 3) {
             return Err(LaneError::failed(format!("the first index is {first:?}, not {}", next + 3)));
@@ -60,7 +60,7 @@ fn prune_reopen_append(context: &LaneContext, transcript: &mut Transcript) -> Re
 
 // This log is in memory, so the lane does not wait for syncs. Other lanes use a real directory.
 fn segment_counts(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    let mut told: Option<Transcript> = None;
+    let mut recorded: Option<Transcript> = None;
     // 200 entries and one hard state, which counts as an append.
     for (appends, segments) in [(1000, 1), (20, 11), (2, 101)] {
         let image = Image::default();
@@ -76,21 +76,25 @@ fn segment_counts(_: &LaneContext, transcript: &mut Transcript) -> Result<(), La
         wal.close()?;
         let (mut wal, _) = Wal::open_on(image.handle(), rotating_every(appends))?;
         let mut this = Transcript::new();
-        tell(&mut wal, &mut this)?;
-        match &told {
-            Some(told) if told.text() != this.text() => {
+        record_contents(&mut wal, &mut this)?;
+        match &recorded {
+            Some(recorded) if recorded.text() != this.text() => {
                 return Err(LaneError::failed(format!(
                     "{segments} segments have another replay than 1 segment"
                 )));
             }
-            _ => told = Some(this),
+            _ => recorded = Some(this),
         }
     }
-    told.iter().flat_map(Transcript::lines).for_each(|line| transcript.line(line));
+    recorded.iter().flat_map(Transcript::lines).for_each(|line| transcript.line(line));
     Ok(())
 }
 
-fn sidecar_damage(_: &LaneContext, transcript: &mut Transcript, files_max: usize) -> Result<(), LaneError> {
+fn sidecar_corruption(
+    _: &LaneContext,
+    transcript: &mut Transcript,
+    files_max: usize,
+) -> Result<(), LaneError> {
     let image = Image::default();
     let (mut wal, _) = Wal::open_on(image.handle(), rotating_every(4))?;
     for index in 1..=30 {
@@ -100,7 +104,7 @@ fn sidecar_damage(_: &LaneContext, transcript: &mut Transcript, files_max: usize
     let is_sidecar = |file: &FileName| matches!(file, FileName::Sidecar(_));
     let sidecars: Vec<_> = image.names().into_iter().filter(is_sidecar).collect();
     if sidecars.len() < 7 {
-        return Err(LaneError::failed(format!("{} sidecars: there is nothing to damage", sidecars.len())));
+        return Err(LaneError::failed(format!("{} sidecars: there is nothing to corrupt", sidecars.len())));
     }
     let originals: Vec<_> = sidecars.iter().map(|file| image.bytes(*file)).collect();
     read_all(&image, "whole", transcript)?;
@@ -129,7 +133,7 @@ fn sidecar_damage(_: &LaneContext, transcript: &mut Transcript, files_max: usize
 fn read_all(image: &Image, sidecars: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
     let (mut wal, _) = Wal::open_on(image.handle(), rotating_every(4))?;
     let mut seen = Transcript::new();
-    tell(&mut wal, &mut seen)?;
+    record_contents(&mut wal, &mut seen)?;
     for index in 1..=30 {
         let entry = wal.read(Index::new(index))?;
         seen.event(&Event::new("read").field("index", entry.index).bytes("payload", &entry.payload));

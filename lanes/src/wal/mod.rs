@@ -92,7 +92,7 @@ fn full_lines<D: Disk>(wal: &mut Wal<D>) -> Result<Vec<String>, LaneError> {
 }
 
 /// Writes the content of the log: entries, states and the next index.
-fn tell<D: Disk>(wal: &mut Wal<D>, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn record_contents<D: Disk>(wal: &mut Wal<D>, transcript: &mut Transcript) -> Result<(), LaneError> {
     replay(wal, |entry| transcript.event(&entry_event(entry)))?;
     for (slot, record) in wal.states() {
         transcript.event(&state_event(slot, &record));

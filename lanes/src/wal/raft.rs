@@ -3,7 +3,7 @@
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 use samestep_wal::{Index, Wal};
 
-use super::{HARD_STATE, append, put_hard_state, rotating_every, tell};
+use super::{HARD_STATE, append, put_hard_state, record_contents, rotating_every};
 use crate::scenario::Scenario;
 
 /// A leader overwrites the entries of an earlier one.
@@ -38,7 +38,7 @@ fn conflict_truncation(context: &LaneContext, transcript: &mut Transcript) -> Re
             return Err(LaneError::failed(format!("entry {index} of an older term came back")));
         }
         transcript.event(&Event::new("conflict").field("from", from).field("term", term));
-        tell(&mut wal, transcript)?;
+        record_contents(&mut wal, transcript)?;
         wal.close()?;
     }
     Ok(())
@@ -59,7 +59,7 @@ fn hard_state_across_prune(context: &LaneContext, transcript: &mut Transcript) -
             return Err(LaneError::failed(format!("the vote is lost after prune {round}")));
         }
         transcript.event(&Event::new("pruned").field("round", round));
-        tell(&mut wal, transcript)?;
+        record_contents(&mut wal, transcript)?;
     }
     Ok(())
 }

@@ -45,7 +45,7 @@ fn rollover(context: &LaneContext, transcript: &mut Transcript) -> Result<(), La
             put_hard_state(&mut wal, index.into(), 1, &[0xaa, index])?;
         }
     }
-    tell_sevendb(&mut wal, transcript)?;
+    record_sevendb(&mut wal, transcript)?;
     expect_short(&mut wal, 1, &ONE_BYTE_CRCS)?;
     expect_full(&mut wal, 1, (1, 1), &ONE_BYTE_CRCS)
 }
@@ -56,7 +56,7 @@ fn prune(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneE
         append(&mut wal, index.into(), 1, &[0x7f, index])?;
     }
     wal.prune_through(Index::new(6))?;
-    tell_sevendb(&mut wal, transcript)?;
+    record_sevendb(&mut wal, transcript)?;
     expect_short(&mut wal, 7, &PRUNE_CRCS)?;
     expect_full(&mut wal, 7, (1, 2), &PRUNE_CRCS)
 }
@@ -69,7 +69,7 @@ fn no_app_crc(context: &LaneContext, transcript: &mut Transcript) -> Result<(), 
             put_hard_state(&mut wal, index.into(), 1, &[0xbb, index])?;
         }
     }
-    tell_sevendb(&mut wal, transcript)?;
+    record_sevendb(&mut wal, transcript)?;
     expect_full(&mut wal, 1, (1, 1), &ONE_BYTE_CRCS)
 }
 
@@ -90,12 +90,12 @@ fn reopen_continue(context: &LaneContext, transcript: &mut Transcript) -> Result
             put_hard_state(&mut wal, index.into(), 2, &[0xdd, index])?;
         }
     }
-    tell_sevendb(&mut wal, transcript)?;
+    record_sevendb(&mut wal, transcript)?;
     expect_full(&mut wal, 1, (2, 2), &REOPEN_CRCS)
 }
 
 /// Writes the short lines, the full lines, and the hard state, which is in none of SevenDB's lines.
-fn tell_sevendb<D: Disk>(wal: &mut Wal<D>, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn record_sevendb<D: Disk>(wal: &mut Wal<D>, transcript: &mut Transcript) -> Result<(), LaneError> {
     short_lines(wal)?.iter().chain(&full_lines(wal)?).for_each(|line| transcript.line(line));
     if let Some(hard_state) = wal.state(super::HARD_STATE) {
         let event = Event::new("hard-state").field("commit", hard_state.index).field("term", hard_state.aux);

@@ -5,7 +5,7 @@ use std::path::Path;
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 use samestep_wal::{Index, SnapshotError, Wal};
 
-use super::{append, rotating_every, tell};
+use super::{append, record_contents, rotating_every};
 use crate::scenario::Scenario;
 
 /// The last mark must stay.
@@ -43,8 +43,8 @@ fn snapshot_marks(context: &LaneContext, transcript: &mut Transcript) -> Result<
         }
         expect(&wal, expected, "after the calls")?;
         transcript.event(&Event::new("round").field("number", round).field("next", wal.next_index()));
-        tell_mark(&wal, transcript);
-        tell(&mut wal, transcript)?;
+        record_mark(&wal, transcript);
+        record_contents(&mut wal, transcript)?;
         // In every second round the process ends without closing the log.
         if round.is_multiple_of(2) {
             wal.close()?;
@@ -77,7 +77,7 @@ fn expect(wal: &Wal, expected: Option<u64>, when: &str) -> Result<(), LaneError>
     Err(LaneError::failed(format!("{when}, the mark is at {found:?}, expected {expected:?}")))
 }
 
-fn tell_mark(wal: &Wal, transcript: &mut Transcript) {
+fn record_mark(wal: &Wal, transcript: &mut Transcript) {
     match wal.snapshot() {
         Some(mark) => {
             let event = Event::new("mark").field("index", mark.index).field("aux", mark.aux);

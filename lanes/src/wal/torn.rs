@@ -7,20 +7,20 @@ use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 use samestep_wal::{CommitPolicy, Disk, FileName, OpenError, Options, TailModel, Wal};
 
 use super::image::Image;
-use super::{LOG_ID, append, names, tell};
+use super::{LOG_ID, append, names, record_contents};
 use crate::scenario::{Random, Scenario};
 
-/// Cuts the last segment at every byte, and damages every synced byte.
+/// Cuts the last segment at every byte, and corrupts every synced byte.
 pub(crate) const TORN_TAIL_IMAGES: Scenario = Scenario {
     name: "wal/torn-tail-images",
-    about: "the last segment is cut, and damaged, at every byte: the log keeps all synced records, or returns a typed error",
+    about: "the last segment is cut, and corrupted, at every byte: the log keeps all synced records, or returns a typed error",
     run: |_, transcript| torn_tail_images(transcript, 1),
 };
 
-/// Cuts and damages each 29th byte. Frames are aligned to 8 bytes, so every place in a frame is hit.
+/// Cuts and corrupts each 29th byte. Frames are aligned to 8 bytes, so every offset in a frame is hit.
 pub(crate) const TORN_TAIL_IMAGES_SAMPLED: Scenario = Scenario {
     name: "wal/torn-tail-images-sampled",
-    about: "the last segment is cut, and damaged, at each 29th byte: the log keeps all synced records, or returns a typed error",
+    about: "the last segment is cut, and corrupted, at each 29th byte: the log keeps all synced records, or returns a typed error",
     run: |_, transcript| torn_tail_images(transcript, 29),
 };
 
@@ -68,7 +68,7 @@ fn torn_tail_images(transcript: &mut Transcript, step: usize) -> Result<(), Lane
     for cut in (0..=end_of(&image.bytes(newest))).step_by(step) {
         let torn = image.snapshot();
         torn.zero_from(newest, cut);
-        let next = open_and_tell(&torn, Event::new("cut").field("at", cut), transcript)?;
+        let next = open_and_record(&torn, Event::new("cut").field("at", cut), transcript)?;
         // A lower cut removes acknowledged bytes with every trace of them. No crash does that, and no log can detect
         // it.
         let is_lost = cut >= synced_end && next.is_none_or(|next| next <= SYNCED);
@@ -79,20 +79,24 @@ fn torn_tail_images(transcript: &mut Transcript, step: usize) -> Result<(), Lane
     for at in (0..synced_end).step_by(step) {
         let rotten = image.snapshot();
         rotten.flip(newest, at, 0x04);
-        let next = open_and_tell(&rotten, Event::new("rot").field("at", at), transcript)?;
-        // Later frames prove that these bytes were durable. Damage outside of a frame may stay unnoticed, because it
-        // has no effect.
+        let next = open_and_record(&rotten, Event::new("rot").field("at", at), transcript)?;
+        // Later frames prove that these bytes were durable. Corruption outside of a frame may stay unnoticed, because
+        // it has no effect.
         if next.is_some_and(|next| next != SYNCED + WRITTEN + 1) {
             return Err(LaneError::failed(format!(
-                "damage at {at}, in synced bytes, was taken for a torn tail"
+                "corruption at {at}, in synced bytes, was taken for a torn tail"
             )));
         }
     }
     Ok(())
 }
 
-/// Opens the log and writes the result. Returns the next index, or `None` if the log reported damage.
-fn open_and_tell(image: &Image, event: Event, transcript: &mut Transcript) -> Result<Option<u64>, LaneError> {
+/// Opens the log and writes the result. Returns the next index, or `None` if the log reported corruption.
+fn open_and_record(
+    image: &Image,
+    event: Event,
+    transcript: &mut Transcript,
+) -> Result<Option<u64>, LaneError> {
     match Wal::open_on(image.handle(), options()) {
         Ok((mut wal, report)) => {
             let next = wal.next_index().get();
@@ -101,8 +105,8 @@ fn open_and_tell(image: &Image, event: Event, transcript: &mut Transcript) -> Re
             append_and_replay(&mut wal)?;
             Ok(Some(next))
         }
-        Err(OpenError::Corrupt(damage)) => {
-            transcript.event(&event.field("damage", damage));
+        Err(OpenError::Corrupt(corruption)) => {
+            transcript.event(&event.field("damage", corruption));
             Ok(None)
         }
         Err(other) => Err(other.into()),
@@ -155,7 +159,7 @@ fn torn_tail_file(context: &LaneContext, transcript: &mut Transcript) -> Result<
             return Err(LaneError::failed(format!("synced entries are lost by a cut at {cut}")));
         }
         append_and_replay(&mut wal)?;
-        tell(&mut wal, transcript)?;
+        record_contents(&mut wal, transcript)?;
         wal.close()?;
     }
     Ok(())

@@ -58,7 +58,7 @@ fn writers_64(
         outcomes.into_iter().collect::<Result<Vec<()>, String>>().map_err(LaneError::failed)?;
         wal.close()?;
         let (mut wal, _) = Wal::open(&dir, options)?;
-        tell_writers(&mut wal, name, transcript)?;
+        record_writers(&mut wal, name, transcript)?;
         wal.close()?;
     }
     Ok(())
@@ -86,7 +86,7 @@ fn write(wal: &Wal, writer: u64, records: u64) -> Result<(), Box<dyn std::error:
 }
 
 /// Writes one line per writer, sorted by writer: the number of its records, and their digest in the order of the log.
-fn tell_writers(wal: &mut Wal, policy: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn record_writers(wal: &mut Wal, policy: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
     let mut by_writer: BTreeMap<u64, Transcript> = BTreeMap::new();
     let mut next = Index::new(1);
     let mut is_dense = true;

@@ -86,7 +86,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`]. If opening finds damage, the log's files are unchanged.
+    /// See [`OpenError`]. If opening finds corruption, the log's files are unchanged.
     pub async fn open(
         storage: S,
         dir: impl AsRef<Path>,
@@ -101,7 +101,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         let (log, report) = opening.finish()?;
         let mut wal = Self { log, disk, cached: None, loss: None };
         let result = wal.drive().await;
-        wal.log.accept_opening(result)?;
+        wal.log.finish_open(result)?;
         Ok((wal, report))
     }
 
@@ -150,7 +150,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         let first = loop {
             match self.log.stage(records) {
                 Ok(first) => break first,
-                Err(StageError::Full) => self.make_room().await?,
+                Err(StageError::Full) => self.reserve().await?,
                 Err(StageError::Append(error)) => return Err(error),
             }
         };
@@ -171,7 +171,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         loop {
             match self.log.stage_state(slot, record) {
                 Ok(()) => break,
-                Err(StageError::Full) => self.make_room().await?,
+                Err(StageError::Full) => self.reserve().await?,
                 Err(StageError::Append(error)) => return Err(error),
             }
         }
@@ -190,7 +190,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     pub async fn truncate_suffix(&mut self, from: Index) -> Result<(), TruncateError> {
         self.report_loss()?;
         while !self.log.stage_truncate(from)? {
-            self.make_room().await?;
+            self.reserve().await?;
         }
         self.commit().await?;
         Ok(())
@@ -305,7 +305,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     /// See [`SyncError`]. The log is closed even after an error.
     pub async fn close(mut self) -> Result<(), SyncError> {
         let loss = self.report_loss();
-        let mut result = if self.log.is_frozen() { Ok(()) } else { self.finish().await };
+        let mut result = if self.log.is_read_only() { Ok(()) } else { self.finish().await };
         for file in [FileName::Segment(self.log.active_segment()), FileName::Meta, FileName::Lock] {
             let (op, outcome) = self.disk.perform(Op::Close { file }).await;
             let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
@@ -449,7 +449,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     }
 
     /// Performs the operations that must come before something can be staged.
-    async fn make_room(&mut self) -> Result<(), Failure> {
+    async fn reserve(&mut self) -> Result<(), Failure> {
         self.drive_reporting(|log| !log.is_blocked()).await
     }
 

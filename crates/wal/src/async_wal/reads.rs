@@ -23,7 +23,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// # Errors
     ///
-    /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is damaged.
+    /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is corrupt.
     pub async fn entries(&mut self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
         if range.end > self.log.written_next() {
             self.flush_for_read().await?;
@@ -60,7 +60,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         let mark = SnapshotMark { index, aux, payload: bytes.to_vec() };
         self.report_loss()?;
         while !self.log.stage_snapshot(&mark)? {
-            self.make_room().await?;
+            self.reserve().await?;
         }
         self.commit().await?;
         Ok(())

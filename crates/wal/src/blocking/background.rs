@@ -75,8 +75,8 @@ impl<D: Disk> WalInner<D> {
 
     /// Stops and joins the log's own threads, if any.
     pub(crate) fn stop_background(&self) {
-        for place in [&self.preparer, &self.thread] {
-            let thread = place.lock().unwrap_or_else(PoisonError::into_inner).take();
+        for slot in [&self.preparer, &self.thread] {
+            let thread = slot.lock().unwrap_or_else(PoisonError::into_inner).take();
             let Some(thread) = thread else { continue };
             self.shared.stop_background();
             // The last handle may be dropped by a waker that runs on this thread. It cannot join itself, but ends
@@ -145,7 +145,7 @@ fn run<D: Disk>(shared: &Shared<D>) {
         let deadline = state.log.handle_tick(shared.clock.now()).unwrap_or_default();
         state = if !state.log.wants_work() {
             shared.sleep_in_background(state, deadline)
-        } else if state.is_led() || state.has_successor() {
+        } else if state.is_claimed() || state.has_successor() {
             // The work in flight may not include records that were staged later.
             shared.wait_for_turn(state)
         } else if matches!(shared.policy, CommitPolicy::Interval(_)) {

@@ -13,19 +13,19 @@ use crate::error::Failure;
 #[derive(Debug, Default)]
 pub(crate) struct Group {
     outcome: OnceLock<Result<(), Failure>>,
-    calls: Mutex<Calls>,
-    /// Wakes the guardian: see [`Self::guard`].
+    wakeups: Mutex<Wakeups>,
+    /// Wakes the standby: see [`Self::guard`].
     called: Condvar,
 }
 
-/// The waiting futures and the guardian, which are woken individually.
+/// The waiting futures and the standby, which are woken individually.
 #[derive(Debug, Default)]
-struct Calls {
+struct Wakeups {
     /// Wakers of futures. Each future keeps the position that it got at its first poll.
     wakers: Vec<Waker>,
-    guardian_sleeps: bool,
-    /// The guardian was called before it slept, so it must not sleep.
-    is_guardian_called: bool,
+    standby_sleeps: bool,
+    /// The standby was woken before it slept, so it must not sleep.
+    is_standby_called: bool,
 }
 
 impl Group {
@@ -38,30 +38,30 @@ impl Group {
         self.outcome.wait()
     }
 
-    /// Sleeps until the group is settled, [`Self::call_guardian`] is called, or `timeout` has passed. It may also
-    /// return early. Only one thread may call this at a time: the guardian, which ensures that some thread settles
+    /// Sleeps until the group is settled, [`Self::wake_standby`] is called, or `timeout` has passed. It may also
+    /// return early. Only one thread may call this at a time: the standby, which ensures that some thread settles
     /// the group.
     pub(crate) fn guard(&self, timeout: Option<Duration>) {
-        let mut calls = self.calls();
-        if !calls.is_guardian_called && self.outcome.get().is_none() {
-            calls.guardian_sleeps = true;
-            calls = match timeout {
-                None => self.called.wait(calls).unwrap_or_else(PoisonError::into_inner),
+        let mut wakeups = self.wakeups();
+        if !wakeups.is_standby_called && self.outcome.get().is_none() {
+            wakeups.standby_sleeps = true;
+            wakeups = match timeout {
+                None => self.called.wait(wakeups).unwrap_or_else(PoisonError::into_inner),
                 Some(timeout) => {
-                    self.called.wait_timeout(calls, timeout).unwrap_or_else(PoisonError::into_inner).0
+                    self.called.wait_timeout(wakeups, timeout).unwrap_or_else(PoisonError::into_inner).0
                 }
             };
-            calls.guardian_sleeps = false;
+            wakeups.standby_sleeps = false;
         }
-        calls.is_guardian_called = false;
+        wakeups.is_standby_called = false;
     }
 
-    /// Wakes the guardian, because there is no leader.
-    pub(crate) fn call_guardian(&self) {
-        let mut calls = self.calls();
-        calls.is_guardian_called = true;
-        let sleeps = calls.guardian_sleeps;
-        drop(calls);
+    /// Wakes the standby, because there is no leader.
+    pub(crate) fn wake_standby(&self) {
+        let mut wakeups = self.wakeups();
+        wakeups.is_standby_called = true;
+        let sleeps = wakeups.standby_sleeps;
+        drop(wakeups);
         if sleeps {
             self.called.notify_one();
         }
@@ -70,10 +70,10 @@ impl Group {
     /// Settles the group and wakes all waiting threads and futures. A second outcome is ignored.
     pub(crate) fn settle(&self, outcome: Result<(), Failure>) {
         let _earlier = self.outcome.set(outcome);
-        // A future that registers later, or a guardian that sleeps later, first checks the outcome under this lock.
-        let mut calls = self.calls();
-        let (wakers, sleeps) = (std::mem::take(&mut calls.wakers), calls.guardian_sleeps);
-        drop(calls);
+        // A future that registers later, or a standby that sleeps later, first checks the outcome under this lock.
+        let mut wakeups = self.wakeups();
+        let (wakers, sleeps) = (std::mem::take(&mut wakeups.wakers), wakeups.standby_sleeps);
+        drop(wakeups);
         if sleeps {
             self.called.notify_one();
         }
@@ -83,18 +83,18 @@ impl Group {
         }
     }
 
-    /// Registers `waker`, to be woken when the group is settled. `place` holds this future's position among the
+    /// Registers `waker`, to be woken when the group is settled. `waker_slot` holds this future's index among the
     /// wakers. Returns `false` if the group is settled already: the waker is then not registered.
-    pub(crate) fn register(&self, place: &mut Option<usize>, waker: &Waker) -> bool {
-        let mut calls = self.calls();
+    pub(crate) fn register(&self, waker_slot: &mut Option<usize>, waker: &Waker) -> bool {
+        let mut wakeups = self.wakeups();
         if self.outcome.get().is_some() {
             return false;
         }
-        if let Some(known) = place.and_then(|at| calls.wakers.get_mut(at)) {
+        if let Some(known) = waker_slot.and_then(|at| wakeups.wakers.get_mut(at)) {
             known.clone_from(waker);
         } else {
-            *place = Some(calls.wakers.len());
-            calls.wakers.push(waker.clone());
+            *waker_slot = Some(wakeups.wakers.len());
+            wakeups.wakers.push(waker.clone());
         }
         true
     }
@@ -102,10 +102,10 @@ impl Group {
     /// Resets a settled group for reuse.
     pub(crate) fn reset(&mut self) {
         self.outcome.take();
-        *self.calls.get_mut().unwrap_or_else(PoisonError::into_inner) = Calls::default();
+        *self.wakeups.get_mut().unwrap_or_else(PoisonError::into_inner) = Wakeups::default();
     }
 
-    fn calls(&self) -> MutexGuard<'_, Calls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    fn wakeups(&self) -> MutexGuard<'_, Wakeups> {
+        self.wakeups.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

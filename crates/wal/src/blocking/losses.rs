@@ -39,14 +39,14 @@ pub(crate) struct LossCounters {
 /// The knowledge of one handle about losses.
 #[derive(Debug)]
 pub(crate) struct Writer {
-    seen: Seen,
+    seen: LossCursor,
     /// Number of the last loss when the handle was last cloned.
     cloned_at: AtomicU64,
 }
 
 /// The knowledge of a handle or a thread. It changes only under the main lock.
 #[derive(Debug)]
-struct Seen {
+struct LossCursor {
     /// Number of the last loss that needs no report.
     loss: AtomicU64,
     /// Number of the last loss before the oldest append that no sync has followed. `u64::MAX` if there is none.
@@ -87,8 +87,9 @@ impl Losses {
     /// Whether both [`Self::report_own`] and [`Self::acknowledge`] would change nothing for `writer`.
     #[inline]
     pub(crate) fn is_current(&self, writer: &Writer) -> bool {
-        let is_current =
-            |seen: &Seen| (self.last_without_ticket..u64::MAX).contains(&seen.appended_at.load(Relaxed));
+        let is_current = |seen: &LossCursor| {
+            (self.last_without_ticket..u64::MAX).contains(&seen.appended_at.load(Relaxed))
+        };
         is_current(&writer.seen) && self.with_thread(is_current).unwrap_or(true)
     }
 
@@ -132,14 +133,14 @@ impl Losses {
         if is_behind { Err(self.cause.clone().expect("a loss must have a cause")) } else { Ok(()) }
     }
 
-    fn with_both(&self, writer: &Writer, mut visit: impl FnMut(&Seen)) {
+    fn with_both(&self, writer: &Writer, mut visit: impl FnMut(&LossCursor)) {
         visit(&writer.seen);
         self.with_thread(visit);
     }
 
     /// Calls `visit` with the knowledge of the calling thread. Returns `None` while the thread is exiting.
     #[inline]
-    fn with_thread<T>(&self, visit: impl FnOnce(&Seen) -> T) -> Option<T> {
+    fn with_thread<T>(&self, visit: impl FnOnce(&LossCursor) -> T) -> Option<T> {
         let outcome = THREAD.try_with(|logs| {
             let mut logs = logs.borrow_mut();
             let found = logs.iter().rposition(|(log, _)| log.as_ptr() == Arc::as_ptr(&self.counters));
@@ -151,9 +152,9 @@ impl Losses {
 
     /// Adds this log to those of a thread. Earlier losses do not concern the thread.
     #[cold]
-    fn register(&self, logs: &mut Vec<(Weak<LossCounters>, Seen)>) -> usize {
+    fn register(&self, logs: &mut Vec<(Weak<LossCounters>, LossCursor)>) -> usize {
         logs.retain(|(log, _)| log.strong_count() > 0);
-        logs.push((Arc::downgrade(&self.counters), Seen::at(self.counters.last.load(Relaxed))));
+        logs.push((Arc::downgrade(&self.counters), LossCursor::at(self.counters.last.load(Relaxed))));
         logs.len() - 1
     }
 }
@@ -167,7 +168,7 @@ impl LossCounters {
 
 impl Writer {
     pub(crate) fn new() -> Self {
-        Self { seen: Seen::at(0), cloned_at: AtomicU64::new(0) }
+        Self { seen: LossCursor::at(0), cloned_at: AtomicU64::new(0) }
     }
 
     /// The knowledge of a clone. The first clone after a loss reports it, because it may be made to sync for this
@@ -175,11 +176,11 @@ impl Writer {
     pub(crate) fn fork(&self, counters: &LossCounters) -> Self {
         let cloned_at = self.cloned_at.fetch_max(counters.last.load(Relaxed), Relaxed);
         let loss = self.seen.loss.load(Relaxed).max(cloned_at);
-        Self { seen: Seen::at(loss), cloned_at: AtomicU64::new(loss) }
+        Self { seen: LossCursor::at(loss), cloned_at: AtomicU64::new(loss) }
     }
 }
 
-impl Seen {
+impl LossCursor {
     fn at(loss: u64) -> Self {
         Self { loss: AtomicU64::new(loss), appended_at: AtomicU64::new(u64::MAX) }
     }
@@ -187,5 +188,5 @@ impl Seen {
 
 thread_local! {
     /// The logs that this thread has used, and its knowledge of each.
-    static THREAD: RefCell<Vec<(Weak<LossCounters>, Seen)>> = const { RefCell::new(Vec::new()) };
+    static THREAD: RefCell<Vec<(Weak<LossCounters>, LossCursor)>> = const { RefCell::new(Vec::new()) };
 }

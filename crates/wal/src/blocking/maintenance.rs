@@ -46,7 +46,7 @@ impl<D: Disk> Wal<D> {
     /// See [`PruneError`].
     pub fn prune_through(&self, index: Index) -> Result<(), PruneError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals());
-        let mut state = shared.seize(Exclusive::KeepsIndices, |state| state.check_open())?;
+        let mut state = shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_open())?;
         let prune = |log: &mut Log| log.prune_through(index);
         let mut result = Ok(());
         if state.log.must_prune_first() {
@@ -59,7 +59,7 @@ impl<D: Disk> Wal<D> {
                 if !matches!(result, Err(Failure::NoSpace(_))) {
                     return Ok(result?);
                 }
-                state = shared.seize(Exclusive::KeepsIndices, |state| state.check_open())?;
+                state = shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_open())?;
             }
             if let Err(Failure::NoSpace(_)) = result {
                 // The removed files make space for the rest.
@@ -86,7 +86,7 @@ impl<D: Disk> Wal<D> {
     /// See [`RestartError`].
     pub fn restart_at(&self, first: Index) -> Result<(), RestartError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals());
-        let state = shared.seize(Exclusive::MovesIndices, |state| state.check_open())?;
+        let state = shared.acquire_exclusive(Exclusive::MovesIndices, |state| state.check_open())?;
         let (mut state, synced) = shared.lead_request(state, Log::request_sync);
         let old = state.log.active_segment();
         if let Err(error) = synced.map_err(RestartError::from).and_then(|()| state.log.request_restart(first))
@@ -110,7 +110,8 @@ impl<D: Disk> Wal<D> {
     /// See [`SyncError`].
     pub fn rotate(&self) -> Result<(), SyncError> {
         self.reporting(|shared, writer| {
-            let state = shared.seize(Exclusive::KeepsIndices, |state| state.check_sync(writer))?;
+            let state =
+                shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_sync(writer))?;
             let (state, result) = shared.lead_request(state, Log::request_rotate);
             drop(shared.release(state));
             Ok(result?)
@@ -126,11 +127,11 @@ impl<D: Disk> Wal<D> {
     pub fn close(self) -> Result<(), SyncError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals());
         self.inner.stop_background();
-        let mut state = shared.seize(Exclusive::MovesIndices, |state| state.check_open())?;
+        let mut state = shared.acquire_exclusive(Exclusive::MovesIndices, |state| state.check_open())?;
         let loss = state.losses.report(&self.writer);
         let mut result = Ok(());
         for request in [Log::request_sync, Log::stage_close, Log::request_sync, Log::finish_close] {
-            if result.is_ok() && !state.log.is_frozen() {
+            if result.is_ok() && !state.log.is_read_only() {
                 (state, result) = shared.lead_request(state, request);
             }
         }
@@ -152,17 +153,17 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Calls `place` until it returns `true` (staged), and performs operations after each `false`. Nothing else is
+    /// Calls `stage` until it returns `true` (staged), and performs operations after each `false`. Nothing else is
     /// staged in the meantime.
     pub(super) fn stage_alone<E: From<Failure> + Clone + Into<Error>>(
         &self,
         kind: Exclusive,
-        mut place: impl FnMut(&mut WalState) -> Result<bool, E>,
+        mut stage: impl FnMut(&mut WalState) -> Result<bool, E>,
     ) -> Result<(), E> {
         self.reporting(|shared, writer| {
-            let mut state = shared.seize(kind, |state| state.check_append(writer))?;
+            let mut state = shared.acquire_exclusive(kind, |state| state.check_append(writer))?;
             let result = loop {
-                match place(&mut state) {
+                match stage(&mut state) {
                     Ok(true) => break Ok(()),
                     Ok(false) => {}
                     Err(error) => break Err(error),
@@ -206,7 +207,7 @@ impl<D: Disk> Wal<D> {
         };
         // After a failure, the log tries again itself and reports the error.
         let remaining = files.split_off(files.iter().take_while(is_gone).count());
-        let mut state = shared.seize(Exclusive::KeepsIndices, |state| state.check_open())?;
+        let mut state = shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_open())?;
         state.log.finish_removals(remaining);
         let (state, synced) = shared.lead_all(state);
         drop(shared.release(state));

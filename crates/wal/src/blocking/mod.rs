@@ -48,7 +48,7 @@ pub use reads::Follower;
 pub(crate) use reads::verify_whole;
 
 /// A handle to an open log. Clones are handles to the same log, and any number of threads can use them. The lock file
-/// `LOCK` prevents a second opening, in this process or in another one.
+/// `LOCK` prevents a second open, in this process or in another one.
 ///
 /// Concurrent appends share `fdatasync` calls (group commit). While one thread writes and syncs a group of records, the
 /// other threads fill the next group. When a group is durable, all threads that wait for it are woken together.
@@ -57,7 +57,7 @@ pub(crate) use reads::verify_whole;
 /// [the guide](crate::guide::durability#a-full-disk).
 ///
 /// Dropping the last handle does not close the log. As in a crash, records that are not durable may be lost, and the
-/// next opening recovers the log. To make everything durable and see whether that worked, call [`Self::close`].
+/// next open recovers the log. To make everything durable and see whether that worked, call [`Self::close`].
 pub struct Wal<D: Disk = StdDisk> {
     inner: Arc<WalInner<D>>,
     writer: Writer,
@@ -87,7 +87,7 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`]. If opening finds damage, the log's files are unchanged.
+    /// See [`OpenError`]. If opening finds corruption, the log's files are unchanged.
     pub fn open(dir: impl Into<PathBuf>, options: Options) -> Result<(Self, RecoveryReport), OpenError> {
         Self::open_on(StdDisk::new(dir), options)
     }
@@ -113,7 +113,7 @@ impl Wal {
     ///
     /// # Errors
     ///
-    /// See [`OpenError`]. If opening finds damage, the log's files are unchanged.
+    /// See [`OpenError`]. If opening finds corruption, the log's files are unchanged.
     pub fn open_or_create(dir: impl Into<PathBuf>) -> Result<(Self, RecoveryReport), OpenError> {
         let dir = dir.into();
         match Self::open(&dir, Options::default()) {
@@ -145,7 +145,7 @@ impl<D: Disk + Send + 'static> Wal<D> {
         let recoveries = u64::from(report.outcome == OpenOutcome::Recovered);
         let inner = Arc::new(WalInner::new(log, disk, recoveries));
         let (state, result) = inner.shared.lead_all(inner.shared.lock());
-        let result = state.log.accept_opening(result);
+        let result = state.log.finish_open(result);
         drop(state);
         result?;
         let no_thread = |source| {

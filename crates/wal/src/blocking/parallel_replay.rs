@@ -51,17 +51,17 @@ impl<D: Disk + Send> Wal<D> {
             for number in 0..spans.len() {
                 loop {
                     match pool.take(number) {
-                        Taken::Piece(piece) => {
-                            if let ControlFlow::Break(value) = piece.visit(&mut visit) {
+                        Received::VerifiedChunk(verified) => {
+                            if let ControlFlow::Break(value) = verified.visit(&mut visit) {
                                 return Ok(ControlFlow::Break(value));
                             }
                         }
-                        Taken::End(result) => {
+                        Received::End(result) => {
                             result?;
                             break;
                         }
                         // A thread panicked. The scope propagates the panic.
-                        Taken::Stopped => return Ok(ControlFlow::Continue(())),
+                        Received::Stopped => return Ok(ControlFlow::Continue(())),
                     }
                 }
             }
@@ -72,13 +72,13 @@ impl<D: Disk + Send> Wal<D> {
 
 /// Verified entries of one chunk.
 #[derive(Default)]
-struct Piece {
+struct VerifiedChunk {
     chunk: Bytes,
     /// Offsets in the chunk at which the frames of live entries start.
     frames: Vec<usize>,
 }
 
-impl Piece {
+impl VerifiedChunk {
     fn visit<B>(&self, visit: &mut impl FnMut(EntryRef<'_>) -> ControlFlow<B>) -> ControlFlow<B> {
         for &at in &self.frames {
             let frame = &self.chunk[at..];
@@ -110,12 +110,12 @@ struct State {
 
 #[derive(Default)]
 struct Queue {
-    pieces: VecDeque<Piece>,
+    chunks: VecDeque<VerifiedChunk>,
     end: Option<Result<(), ReadError>>,
 }
 
-enum Taken {
-    Piece(Piece),
+enum Received {
+    VerifiedChunk(VerifiedChunk),
     End(Result<(), ReadError>),
     Stopped,
 }
@@ -141,16 +141,16 @@ impl Pool {
                 }
                 number
             };
-            let result = verify(spans[number].clone(), &mut disk, |piece| self.put(number, piece));
+            let result = verify(spans[number].clone(), &mut disk, |verified| self.put(number, verified));
             self.lock().queues[number].end = Some(result);
             self.changed.notify_all();
         }
         std::mem::forget(stop);
     }
 
-    /// Queues a piece once there is room, or at once if the caller waits for this segment. Breaks if the caller has
-    /// stopped.
-    fn put(&self, number: usize, piece: Piece) -> ControlFlow<()> {
+    /// Queues a chunk once the queue has capacity, or at once if the caller waits for this segment. Breaks if the
+    /// caller has stopped.
+    fn put(&self, number: usize, verified: VerifiedChunk) -> ControlFlow<()> {
         let mut state = self.lock();
         while state.bytes >= self.bytes_max && state.current != number && !state.is_stopped {
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -158,15 +158,15 @@ impl Pool {
         if state.is_stopped {
             return ControlFlow::Break(());
         }
-        state.bytes += piece.chunk.len();
-        state.queues[number].pieces.push_back(piece);
+        state.bytes += verified.chunk.len();
+        state.queues[number].chunks.push_back(verified);
         drop(state);
         self.changed.notify_all();
         ControlFlow::Continue(())
     }
 
-    /// Waits for the next piece of a segment. After the last piece, returns the segment's result.
-    fn take(&self, number: usize) -> Taken {
+    /// Waits for the next chunk of a segment. After the last chunk, returns the segment's result.
+    fn take(&self, number: usize) -> Received {
         let mut state = self.lock();
         if state.current != number {
             state.current = number;
@@ -175,16 +175,16 @@ impl Pool {
         loop {
             let state_now = &mut *state;
             let queue = &mut state_now.queues[number];
-            if let Some(piece) = queue.pieces.pop_front() {
-                state_now.bytes -= piece.chunk.len();
+            if let Some(verified) = queue.chunks.pop_front() {
+                state_now.bytes -= verified.chunk.len();
                 self.changed.notify_all();
-                return Taken::Piece(piece);
+                return Received::VerifiedChunk(verified);
             }
             if let Some(result) = queue.end.take() {
-                return Taken::End(result);
+                return Received::End(result);
             }
             if state_now.is_stopped {
-                return Taken::Stopped;
+                return Received::Stopped;
             }
             state = self.changed.wait(state).unwrap_or_else(PoisonError::into_inner);
         }
@@ -210,16 +210,16 @@ impl Drop for StopOnDrop<'_> {
 fn verify(
     span: Span,
     disk: &mut impl Disk,
-    mut put: impl FnMut(Piece) -> ControlFlow<()>,
+    mut put: impl FnMut(VerifiedChunk) -> ControlFlow<()>,
 ) -> Result<(), ReadError> {
     let mut cursor = Cursor::new(span.into());
-    let mut piece = Piece { chunk: Bytes::new(), frames: Vec::new() };
+    let mut verified = VerifiedChunk { chunk: Bytes::new(), frames: Vec::new() };
     loop {
         let sought = cursor.seek();
         let is_entry = matches!(sought, Ok(None)) && cursor.is_ready();
         // The cursor leaves the chunk unless it is at an entry. Pass on the chunk's entries first, before any error
         // after them.
-        if !is_entry && !piece.frames.is_empty() && put(std::mem::take(&mut piece)).is_break() {
+        if !is_entry && !verified.frames.is_empty() && put(std::mem::take(&mut verified)).is_break() {
             return Ok(());
         }
         if let Some(op) = sought? {
@@ -228,14 +228,14 @@ fn verify(
         }
         match cursor.take_position() {
             Ok(Some(position)) => {
-                if piece.frames.is_empty() {
-                    piece.chunk = cursor.share_chunk();
+                if verified.frames.is_empty() {
+                    verified.chunk = cursor.share_chunk();
                 }
-                piece.frames.push(position);
+                verified.frames.push(position);
             }
             end => {
-                if !piece.frames.is_empty() {
-                    let _stopped = put(piece);
+                if !verified.frames.is_empty() {
+                    let _stopped = put(verified);
                 }
                 return end.map(drop);
             }

@@ -7,7 +7,7 @@ use crate::disk::Disk;
 /// Performs preallocation on `disk` until the log stops its threads.
 pub(crate) fn run<D: Disk>(shared: &Shared<D>, mut disk: D) {
     // Dropped whenever this thread ends, also by a panic. Otherwise a rotation could wait for it forever.
-    let _post = Post { shared };
+    let _abandon = AbandonOnDrop { shared };
     let mut state = shared.lock();
     while !state.background.must_stop {
         if let Some(mut op) = state.log.poll_spare_op() {
@@ -15,20 +15,20 @@ pub(crate) fn run<D: Disk>(shared: &Shared<D>, mut disk: D) {
             let outcome = disk.perform(&mut op);
             state = shared.lock();
             state.log.handle_spare_completion(&outcome);
-            shared.tell_spared();
+            shared.notify_spare_done();
         } else {
             state = shared.sleep_until_spare_is_wanted(state);
         }
     }
 }
 
-struct Post<'a, D: Disk> {
+struct AbandonOnDrop<'a, D: Disk> {
     shared: &'a Shared<D>,
 }
 
-impl<D: Disk> Drop for Post<'_, D> {
+impl<D: Disk> Drop for AbandonOnDrop<'_, D> {
     fn drop(&mut self) {
         self.shared.lock().log.abandon_spare();
-        self.shared.tell_spared();
+        self.shared.notify_spare_done();
     }
 }

@@ -88,7 +88,7 @@ impl Source for ReadOnlyDisk {
     }
 }
 
-/// The result of a simulated opening.
+/// The result of a dry run of recovery.
 #[derive(Debug)]
 pub(crate) enum Opened {
     Succeeds(Box<(Log, RecoveryReport)>),
@@ -97,11 +97,11 @@ pub(crate) enum Opened {
     IsUnknown,
 }
 
-/// Simulates an opening up to its decisions, without performing them. If the log changes at the same time, an error
+/// Runs recovery up to its decisions, without performing them. If the log changes at the same time, an error
 /// is returned only if every attempt fails with it.
 pub(crate) fn dry_open(source: &mut impl Source, tail: TailModel) -> Opened {
     let mut refusals = BTreeMap::new();
-    for _ in 0..LOOKS_MAX {
+    for _ in 0..PASSES_MAX {
         // If the lock cannot be queried, assume that the log is in use.
         let before = (source.is_in_use().unwrap_or(true), bounds(source));
         let error = match dry_open_once(source, tail) {
@@ -147,4 +147,4 @@ pub(crate) fn bounds(source: &mut impl Disk) -> Option<Vec<u8>> {
 }
 
 /// Number of attempts to read a log that changes.
-pub(crate) const LOOKS_MAX: u32 = 8;
+pub(crate) const PASSES_MAX: u32 = 8;

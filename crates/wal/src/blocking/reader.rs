@@ -34,7 +34,7 @@ impl<D: Disk> Wal<D> {
         let (segment, active, pruned) = (span.segment.id, state.log.active_segment(), span.pruned.clone());
         drop(state);
         let entry = self.look_up(span, index, offset, active);
-        if pruned.first_behind(segment).is_some() {
+        if pruned.first_live_if_pruned(segment).is_some() {
             self.inner.close_read_segment();
         }
         entry

@@ -39,7 +39,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// # Errors
     ///
-    /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is damaged.
+    /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is corrupt.
     pub fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
         let mut entries = {
             let state = self.written(|state| range.end > state.log.written_next())?;

@@ -52,7 +52,7 @@ pub struct Ticket<D: Disk = StdDisk> {
     /// The truncations since the append.
     truncations: TruncationChain,
     has_reported_loss: AtomicBool,
-    place: Option<usize>,
+    waker_slot: Option<usize>,
 }
 
 impl<D: Disk> Ticket<D> {
@@ -62,7 +62,14 @@ impl<D: Disk> Ticket<D> {
         indices: Range<Index>,
         truncations: TruncationChain,
     ) -> Self {
-        Self { inner, group, indices, truncations, has_reported_loss: AtomicBool::new(false), place: None }
+        Self {
+            inner,
+            group,
+            indices,
+            truncations,
+            has_reported_loss: AtomicBool::new(false),
+            waker_slot: None,
+        }
     }
 
     /// A ticket that only waits for `group`. It has no record to lose.
@@ -130,8 +137,8 @@ impl<D: Disk + Send + 'static> Future for Ticket<D> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let ticket = &mut *self;
-        let is_new = ticket.place.is_none();
-        if ticket.group.register(&mut ticket.place, context.waker())
+        let is_new = ticket.waker_slot.is_none();
+        if ticket.group.register(&mut ticket.waker_slot, context.waker())
             && !matches!(ticket.inner.shared.policy, CommitPolicy::Interval(_))
         {
             // If the background thread cannot be started, this thread blocks and does the work itself.

@@ -34,7 +34,10 @@ pub(super) struct Args {
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     if args.dir.exists() {
-        return Err(Failed::Refused(format!("{} exists already: choose a new folder", args.dir.display())));
+        return Err(Failed::Refused(format!(
+            "{} exists already: choose a new directory",
+            args.dir.display()
+        )));
     }
     if args.records == 0 {
         return Err(Failed::Refused("--records must be at least 1".to_owned()));
@@ -110,7 +113,7 @@ impl std::fmt::Display for Measured {
 fn log(args: &Args) -> Result<Measured, Failed> {
     let mut options = Options::create(LogId::random()?);
     options.commit = if args.no_sync { CommitPolicy::NoSync } else { CommitPolicy::StrictSync };
-    let (wal, _) = Wal::open(args.dir.join("log"), options).map_err(Failed::Damaged)?;
+    let (wal, _) = Wal::open(args.dir.join("log"), options).map_err(Failed::Corrupt)?;
     let payload = vec![0x5a; args.bytes];
     let last = u64::from(args.records) - 1;
     let measured = Measured::of(args.records, |number| {

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::{Failed, Outcome, look_at, survey};
+use super::{Failed, Outcome, open_for_reading, survey};
 use crate::verify::{Depth, FrameInfo, FrameKind, SegmentImage};
 
 #[derive(Debug, clap::Args)]
@@ -40,13 +40,13 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let mut out = BufWriter::new(io::stdout().lock());
     // If a log in use changed, it is read again. Records that were already printed are skipped.
     let mut printed = None;
-    let survey = survey(&mut look_at(&args.dir)?, Depth::Frames, |segment, _| {
+    let survey = survey(&mut open_for_reading(&args.dir)?, Depth::Frames, |segment, _| {
         for frame in segment.frames.iter().filter(|frame| args.wants(frame)) {
-            let place = (segment.id, frame.offset);
-            if printed.is_some_and(|last| place <= last) {
+            let location = (segment.id, frame.offset);
+            if printed.is_some_and(|last| location <= last) {
                 continue;
             }
-            printed = Some(place);
+            printed = Some(location);
             print_frame(&mut out, args, &segment, frame)?;
         }
         Ok(())
@@ -116,7 +116,7 @@ fn print_frame(
         write!(out, "  \"{}\"{rest}", shown.escape_ascii())?;
     }
     let marks = [
-        (!frame.is_whole, "  DAMAGED"),
+        (!frame.is_whole, "  CORRUPT"),
         (is_past_end, "  not part of the log"),
         (frame.has_more, "  batch continues"),
         (frame.is_carried, "  carried over"),

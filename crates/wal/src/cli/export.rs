@@ -12,8 +12,8 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use self::partial::Partial;
-use super::survey::{Look, Motion, Seen, Suspicions, look};
-use super::{Failed, Outcome, look_at};
+use super::survey::{Activity, Pass, PersistentFindings, ReadSegment, pass};
+use super::{Failed, Outcome, open_for_reading};
 use crate::blocking::read_only::Source;
 use crate::cli::privacy::Privacy;
 use crate::disk::Disk;
@@ -34,11 +34,14 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
-    let mut source = look_at(&args.dir)?;
+    let mut source = open_for_reading(&args.dir)?;
     // Shells add a slash to the name of a directory. This removes it.
     let dest: PathBuf = args.dest.components().collect();
     if fs::symlink_metadata(&dest).is_ok() || dest.file_name().is_none() {
-        return Err(Failed::Refused(format!("{} exists already: choose a new folder", args.dest.display())));
+        return Err(Failed::Refused(format!(
+            "{} exists already: choose a new directory",
+            args.dest.display()
+        )));
     }
     let partial = Partial::beside(&dest)?;
     let privacy = Privacy::of_log(&args.dir)?;
@@ -64,46 +67,48 @@ struct Copied {
 
 /// Copies the log into the empty directory `dest`, with several attempts if necessary.
 fn copy(source: &mut impl Source, dest: &mut impl Disk) -> Result<Copied, Failed> {
-    let mut suspicions = Suspicions::default();
+    let mut persistent = PersistentFindings::default();
     for _ in 0..ATTEMPTS {
-        let (look, end) = copy_once(source, dest)?;
+        let (pass, end) = copy_once(source, dest)?;
         let (segments, findings) = read_back(dest)?;
-        let is_sound = !findings.iter().any(is_damage);
-        match (look.motion, end) {
-            (Motion::Still, _) if !is_sound || look.findings.iter().any(is_damage) => return Err(damaged()),
-            (Motion::Still, end) => {
+        let is_sound = !findings.iter().any(is_corruption);
+        match (pass.activity, end) {
+            (Activity::Idle, _) if !is_sound || pass.findings.iter().any(is_corruption) => {
+                return Err(corrupt());
+            }
+            (Activity::Idle, end) => {
                 return Ok(Copied { segments, end: end.unwrap_or_default(), is_in_use: false });
             }
-            (Motion::Expected, Some(end)) if is_sound => {
+            (Activity::Expected, Some(end)) if is_sound => {
                 return Ok(Copied { segments, end, is_in_use: true });
             }
-            (Motion::Expected, _) => suspicions.narrow(&findings),
-            (Motion::Surprising, _) => {}
+            (Activity::Expected, _) => persistent.intersect(&findings),
+            (Activity::Unexpected, _) => {}
         }
         clear(dest)?;
     }
-    if suspicions.lasting().iter().any(is_damage) {
-        return Err(damaged());
+    if persistent.findings_in_all().iter().any(is_corruption) {
+        return Err(corrupt());
     }
     Err(Failed::Refused(
         "the log changes faster than it can be copied: try again when fewer records are appended".to_owned(),
     ))
 }
 
-fn is_damage(finding: &Finding) -> bool {
+fn is_corruption(finding: &Finding) -> bool {
     finding.severity() == Severity::Damage
 }
 
-fn damaged() -> Failed {
+fn corrupt() -> Failed {
     Failed::Refused(
-        "the log is damaged: run `samestep-wal verify`, then repair the log or restore it".to_owned(),
+        "the log is corrupt: run `samestep-wal verify`, then repair the log or restore it".to_owned(),
     )
 }
 
 /// Copies the files into the empty directory `dest`, once. If no end position is returned, the copy is unusable.
-fn copy_once<S: Source>(source: &mut S, dest: &mut impl Disk) -> Result<(Look, Option<Lsn>), Failed> {
+fn copy_once<S: Source>(source: &mut S, dest: &mut impl Disk) -> Result<(Pass, Option<Lsn>), Failed> {
     let mut end = None;
-    let look = look(source, Depth::Frames, |source, seen| {
+    let pass = pass(source, Depth::Frames, |source, seen| {
         let (segment, summary) = (&seen.segment, seen.summary);
         let newest = summary.segments.iter().filter(|found| found.has_header).map(|found| found.id).max();
         if !segment.is_valid {
@@ -128,7 +133,7 @@ fn copy_once<S: Source>(source: &mut S, dest: &mut impl Disk) -> Result<(Look, O
         Ok(())
     })?;
     perform(dest, Op::SyncDir)?;
-    Ok((look, end))
+    Ok((pass, end))
 }
 
 /// Returns the number of segments in the copy, and its problems.
@@ -155,7 +160,7 @@ fn clear(dest: &mut impl Disk) -> Result<(), Failed> {
 }
 
 /// Copies the newest segment up to its durable end, and writes a matching `wal.meta`.
-fn copy_newest(dest: &mut impl Disk, seen: &Seen<'_>) -> Result<Lsn, Failed> {
+fn copy_newest(dest: &mut impl Disk, seen: &ReadSegment<'_>) -> Result<Lsn, Failed> {
     let (segment, summary) = (&seen.segment, seen.summary);
     let block = segment.bytes.get(..BLOCK_BYTES).unwrap_or_default();
     let HeaderRead::Valid(header) = SegmentHeader::decode(block) else {

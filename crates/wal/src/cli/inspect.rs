@@ -1,11 +1,11 @@
-//! `inspect`: shows the contents of a log, and what an opening would do.
+//! `inspect`: shows the contents of a log, and the steps that recovery would take.
 
 use std::io::{self, Write};
 use std::path::PathBuf;
 
 use serde_json::{Value, json};
 
-use super::{Failed, Opened, Outcome, Output, Survey, dry_open, finding_json, look_at, survey};
+use super::{Failed, Opened, Outcome, Output, Survey, dry_open, finding_json, open_for_reading, survey};
 use crate::error::OpenError;
 use crate::options::TailModel;
 use crate::recovery::report::{OpenOutcome, RecoveryReport, TailFound};
@@ -21,7 +21,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
-    let mut disk = look_at(&args.dir)?;
+    let mut disk = open_for_reading(&args.dir)?;
     let survey = survey(&mut disk, Depth::Headers, |_, _| Ok(()))?;
     let opening = dry_open(&mut disk, TailModel::Sector);
     if args.json {
@@ -64,7 +64,7 @@ fn print_text(mut out: impl Write, survey: &Survey, opening: &Opened) -> io::Res
             writeln!(out, "opening   {}", plan_of(report))?;
         }
         Opened::IsRefused(error) => {
-            writeln!(out, "opening   is refused: {}", Failed::Damaged(error.clone()).chain())?;
+            writeln!(out, "opening   is refused: {}", Failed::Corrupt(error.clone()).chain())?;
         }
         Opened::IsUnknown => writeln!(out, "opening   {UNKNOWN}")?,
     }
@@ -78,7 +78,7 @@ fn print_text(mut out: impl Write, survey: &Survey, opening: &Opened) -> io::Res
             meta.live_first,
             meta.durable
         )?,
-        None => writeln!(out, "wal.meta  missing or damaged")?,
+        None => writeln!(out, "wal.meta  missing or corrupt")?,
     }
     writeln!(out, "\nsegment       bytes   position  first index  end in file")?;
     for segment in &summary.segments {
@@ -104,7 +104,7 @@ fn entries_of(report: &RecoveryReport) -> String {
     }
 }
 
-/// The steps of an opening, in one sentence.
+/// The steps of recovery, in one sentence.
 fn plan_of(report: &RecoveryReport) -> String {
     let mut steps = vec![match report.outcome {
         OpenOutcome::Created => "would create a log".to_owned(),
@@ -119,7 +119,7 @@ fn plan_of(report: &RecoveryReport) -> String {
         TailFound::Empty | TailFound::StrayBit => {}
         TailFound::Torn => steps.push(format!("{bytes} bytes of a torn write dropped")),
         TailFound::Unexplained => {
-            steps.push(format!("{bytes} bytes of a torn write or a damaged record dropped"));
+            steps.push(format!("{bytes} bytes of a torn write or a corrupt record dropped"));
         }
     }
     if report.is_meta_rebuilt {
@@ -197,7 +197,7 @@ fn opening_json(opening: &Opened) -> Value {
             })
         }
         Opened::IsRefused(error) => {
-            json!({ "is_refused": true, "plan": Failed::Damaged(error.clone()).chain() })
+            json!({ "is_refused": true, "plan": Failed::Corrupt(error.clone()).chain() })
         }
         Opened::IsUnknown => json!({ "is_refused": null, "plan": UNKNOWN }),
     }

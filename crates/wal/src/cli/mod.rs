@@ -66,9 +66,9 @@ struct Args {
 
 const EXIT_CODES: &str = "\
 Exit codes:
-  0  success; the log is sound, or will be recovered by the next opening
+  0  success; the log is sound, or will be recovered by the next open
   1  wrong usage, or the command refused the request
-  2  findings: damage, or a file that needs attention
+  2  findings: corruption, or a file that needs attention
   3  another process has the log open, and the command needs exclusive access
   5  a disk operation failed
 
@@ -76,27 +76,27 @@ inspect, verify, dump and export change nothing in DIR: no byte, no lock file, n
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Shows the segments, indices and states of a log, and what an opening would do.
+    /// Shows the segments, indices and states of a log, and the steps that recovery would take.
     #[command(
         after_help = "Examples:\n  samestep-wal inspect /var/lib/db/log\n  samestep-wal inspect --json log | jq .opening"
     )]
     Inspect(inspect::Args),
-    /// Reads every byte, and reports each problem with its place, the loss and the remedy.
+    /// Reads every byte, and reports each problem with its location, the loss and the remedy.
     #[command(
         after_help = "Examples:\n  samestep-wal verify /var/lib/db/log && echo sound\n  samestep-wal verify --json log | jq -r '.findings[].what'"
     )]
     Verify(verify::Args),
-    /// Prints the records, one per line, even from a damaged log.
+    /// Prints the records, one per line, even from a corrupt log.
     #[command(
         after_help = "Examples:\n  samestep-wal dump log --from 100 --to 120\n  samestep-wal dump log --kind state\n  samestep-wal dump --json log | jq -r .payload_hex"
     )]
     Dump(dump::Args),
-    /// Removes the damaged part of a log, after copying it to quarantine/.
+    /// Removes the corrupt part of a log, after copying it to quarantine/.
     ///
-    /// By default, it keeps the part before the first damage. With --keep newest, it keeps the segments after the last
-    /// damage.
+    /// By default, it keeps the part before the first corruption. With --keep newest, it keeps the segments after the
+    /// last corruption.
     ///
-    /// Without --apply, it only shows what it would do. It never drops more bytes than --loss-budget. It drops
+    /// Without --apply, it only shows its plan. It never drops more bytes than --loss-budget. It drops
     /// acknowledged records only with --accept-damage.
     #[command(
         after_help = "Examples:\n  samestep-wal repair log --loss-budget 0            shows what would be lost\n  samestep-wal repair log --loss-budget 4096 --apply\n  samestep-wal repair log --loss-budget 1000000 --accept-damage --apply\n  samestep-wal repair log --keep newest --loss-budget 1000000 --accept-damage --apply"
@@ -132,7 +132,7 @@ enum Failed {
     #[error("the log is open in another process: close it there first")]
     InUse,
     #[error("the log cannot be opened (run `samestep-wal verify` for details)")]
-    Damaged(#[source] OpenError),
+    Corrupt(#[source] OpenError),
     #[error("cannot access {}", path.display())]
     Path { path: PathBuf, source: io::Error },
     #[error(transparent)]
@@ -154,8 +154,8 @@ impl Failed {
         match self {
             Self::Refused(_) => Outcome::Usage,
             Self::InUse => Outcome::InUse,
-            Self::Damaged(OpenError::Disk(_) | OpenError::NoSpace(_)) => Outcome::Disk,
-            Self::Damaged(_) => Outcome::Findings,
+            Self::Corrupt(OpenError::Disk(_) | OpenError::NoSpace(_)) => Outcome::Disk,
+            Self::Corrupt(_) => Outcome::Findings,
             Self::Path { source, .. } if source.kind() == io::ErrorKind::NotFound => Outcome::Usage,
             Self::Path { .. } | Self::Disk(_) | Self::Io(_) => Outcome::Disk,
         }
@@ -182,7 +182,7 @@ impl Failed {
 }
 
 /// Stdout of a command whose work or exit code matters. If the reader has gone, as with `| head`, the output is lost,
-/// and the command goes on.
+/// and the command continues.
 #[derive(Debug)]
 struct Output;
 
@@ -203,7 +203,7 @@ impl Write for Output {
 }
 
 /// Opens the directory of a log for reading. Fails if it has no file of a log.
-fn look_at(dir: &Path) -> Result<ReadOnlyDisk, Failed> {
+fn open_for_reading(dir: &Path) -> Result<ReadOnlyDisk, Failed> {
     let failed = |source| Failed::Path { path: dir.to_owned(), source };
     let mut names = Vec::new();
     for entry in std::fs::read_dir(dir).map_err(failed)? {
@@ -217,7 +217,7 @@ fn look_at(dir: &Path) -> Result<ReadOnlyDisk, Failed> {
         return Ok(ReadOnlyDisk::new(dir));
     }
     Err(Failed::Refused(format!(
-        "there is no log in {}: pass the folder with the seg-*.wal files",
+        "there is no log in {}: pass the directory with the seg-*.wal files",
         dir.display()
     )))
 }
@@ -240,13 +240,13 @@ mod tests {
     use crate::error::SyncError;
     use crate::op::Op;
 
-    /// A full disk is neither damage nor wrong usage.
+    /// A full disk is neither corruption nor wrong usage.
     #[test]
     fn a_failed_disk_operation_has_its_own_exit_code() {
         let full = || DiskError::new(&Op::SyncDir, io::ErrorKind::StorageFull.into());
         for failed in [
-            Failed::Damaged(OpenError::NoSpace(full())),
-            Failed::Damaged(OpenError::Disk(full())),
+            Failed::Corrupt(OpenError::NoSpace(full())),
+            Failed::Corrupt(OpenError::Disk(full())),
             Failed::of_call(&SyncError::NoSpace(full())),
         ] {
             assert_eq!(failed.outcome(), Outcome::Disk, "{failed}");

@@ -1,7 +1,7 @@
-//! `repair`: removes the damaged part of a log.
+//! `repair`: removes the corrupt part of a log.
 //!
-//! It keeps either the part before the first damage, or the segments after the last one. The kept part stays byte for
-//! byte. Everything that is removed or rewritten is first copied to `quarantine/<n>/` and made durable there. If a
+//! It keeps either the part before the first corruption, or the segments after the last one. The kept part stays byte
+//! for byte. Everything that is removed or rewritten is first copied to `quarantine/<n>/` and made durable there. If a
 //! repair is interrupted, it can be repeated. If it is interrupted after it has begun to remove files, truncations in
 //! those files can be lost, but no state.
 //!
@@ -18,14 +18,14 @@ use std::path::{Path, PathBuf};
 use samestep_replay_traits::Index;
 
 use super::export::{sync_dir, write_synced};
-use super::{Failed, Outcome, Output, look_at, survey};
+use super::{Failed, Outcome, Output, open_for_reading, survey};
 use crate::blocking::Wal;
 use crate::blocking::read_only::Source;
 use crate::cli::privacy::Privacy;
 use crate::disk::Disk;
 use crate::disk::read_only::ReadOnlyDisk;
 use crate::disk::std_fs::StdDisk;
-use crate::format::frame::{FrameHeader, FrameKey, Kind, NO_PROMISE};
+use crate::format::frame::{FrameHeader, FrameKey, Kind, NO_DURABLE_LSN};
 use crate::format::{BLOCK_BYTES, Meta, SegmentHeader, to_u64, to_usize, u32_at};
 use crate::id::{Lsn, SegmentId};
 use crate::log::append_frame;
@@ -36,7 +36,7 @@ use crate::verify::{Depth, FrameKind, QUARANTINE, SegmentImage, Summary};
 mod front;
 mod plan;
 
-use plan::{Cut, Damages, Found, Plan};
+use plan::{CorruptOffsets, Cut, Found, Plan};
 
 #[derive(Debug, clap::Args)]
 pub(super) struct Args {
@@ -45,7 +45,7 @@ pub(super) struct Args {
     /// The maximum number of bytes of records that may be dropped.
     #[arg(long, value_name = "BYTES")]
     loss_budget: u64,
-    /// Which side of the damage to keep.
+    /// Which side of the corruption to keep.
     #[arg(long, value_enum, default_value_t = Keep::Oldest)]
     keep: Keep,
     /// Also drop records that were acknowledged, or may have been.
@@ -59,17 +59,17 @@ pub(super) struct Args {
     dry_run: bool,
 }
 
-/// Which side of the damage to keep.
+/// Which side of the corruption to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 enum Keep {
-    /// The part before the first damage. The log ends there.
+    /// The part before the first corruption. The log ends there.
     Oldest,
-    /// The segments after the last damaged one. The log begins there, as if the earlier ones were pruned.
+    /// The segments after the last corrupt one. The log begins there, as if the earlier ones were pruned.
     Newest,
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
-    let mut disk = look_at(&args.dir)?;
+    let mut disk = open_for_reading(&args.dir)?;
     // Locks the log before the plan is made, so that it cannot change before the plan is applied.
     let lock = if args.apply { Some(lock(&args.dir)?) } else { None };
     let mut found = Found::default();
@@ -78,18 +78,18 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         Ok(())
     };
     let survey = match &lock {
-        Some(_) => survey(&mut Held(disk), Depth::Frames, take)?,
+        Some(_) => survey(&mut SelfLocked(disk), Depth::Frames, take)?,
         None => survey(&mut disk, Depth::Frames, take)?,
     };
-    if survey.is_in_use || survey.looks > 1 {
+    if survey.is_in_use || survey.passes > 1 {
         // Findings of an earlier pass may be outdated.
         return Err(Failed::InUse);
     }
-    let damages = Damages::of(&survey)?;
-    let newest = front::plan(&survey, &found, &damages);
+    let corruptions = CorruptOffsets::of(&survey)?;
+    let newest = front::plan(&survey, &found, &corruptions);
     let plan = match args.keep {
-        Keep::Newest if damages.first.is_some() => newest.clone().ok_or_else(front::refused)?,
-        Keep::Oldest | Keep::Newest => Plan::new(&survey, &found, &damages, newest.as_ref())?,
+        Keep::Newest if corruptions.first.is_some() => newest.clone().ok_or_else(front::refused)?,
+        Keep::Oldest | Keep::Newest => Plan::new(&survey, &found, &corruptions, newest.as_ref())?,
     };
     let mut out = Output;
     plan.print(&mut out)?;
@@ -106,8 +106,8 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
             "{bytes} bytes would be dropped, but the loss budget is {budget}: raise --loss-budget to accept the loss"
         )));
     }
-    let is_damage = matches!(plan.cut, Cut::At { .. } | Cut::Front { .. });
-    if is_damage && !args.accept_damage {
+    let is_corruption = matches!(plan.cut, Cut::At { .. } | Cut::Front { .. });
+    if is_corruption && !args.accept_damage {
         let what = "the repair would drop records that may have been acknowledged: \
                     restore the files, or add --accept-damage";
         return Err(Failed::Refused(what.to_owned()));
@@ -126,9 +126,9 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
 
 /// A directory that this process has locked itself.
 #[derive(Debug)]
-struct Held(ReadOnlyDisk);
+struct SelfLocked(ReadOnlyDisk);
 
-impl Disk for Held {
+impl Disk for SelfLocked {
     fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
         self.0.perform(op)
     }
@@ -138,7 +138,7 @@ impl Disk for Held {
     }
 }
 
-impl Source for Held {
+impl Source for SelfLocked {
     fn is_in_use(&mut self) -> io::Result<bool> {
         Ok(false)
     }
@@ -177,7 +177,7 @@ fn apply(dir: &Path, lock: StdDisk, plan: &Plan, found: &Found) -> Result<PathBu
         Cut::Front { first, index } => {
             let quarantine = copy_to_quarantine(dir, ..first)?;
             front::cut(dir, found, first, index)?;
-            let (wal, _) = Wal::open_on(Locked(lock), Options::default()).map_err(Failed::Damaged)?;
+            let (wal, _) = Wal::open_on(Locked(lock), Options::default()).map_err(Failed::Corrupt)?;
             wal.close().map_err(|error| Failed::of_call(&error))?;
             return Ok(quarantine);
         }
@@ -190,7 +190,7 @@ fn apply(dir: &Path, lock: StdDisk, plan: &Plan, found: &Found) -> Result<PathBu
         first_gone = first_truncated(found, segment, offset);
     }
     let options = Options { tail: TailModel::Evidence, ..Options::default() };
-    let (wal, _) = Wal::open_on(Locked(lock), options).map_err(Failed::Damaged)?;
+    let (wal, _) = Wal::open_on(Locked(lock), options).map_err(Failed::Corrupt)?;
     if let Some(from) = first_gone.filter(|from| *from < wal.next_index()) {
         let first = wal.first_index().unwrap_or(wal.next_index());
         wal.truncate_suffix(from.max(first)).map_err(|error| Failed::of_call(&error))?;
@@ -282,7 +282,7 @@ fn cut(dir: &Path, found: &Found, segment: SegmentId, offset: u64) -> Result<(),
             aux: state.aux,
             payload_crc: crc32fast::hash(&state.payload),
             prev: chain,
-            durable_distance: NO_PROMISE,
+            durable_distance: NO_DURABLE_LSN,
             kind: Kind::State,
             flags: 0,
             slot,

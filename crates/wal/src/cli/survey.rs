@@ -1,14 +1,14 @@
 //! Reads a whole log, even if another process appends to it, rotates it and prunes it meanwhile.
 //!
 //! There is no moment at which a log in use can be read as a whole. So each pass reports whether the log changed.
-//! Apparent damage is read again, and only problems that every pass has found are reported.
+//! Apparent corruption is read again, and only problems that every pass has found are reported.
 
 use std::io;
 
 use indicatif::{ProgressBar, ProgressStyle};
 
 use super::{Failed, Outcome};
-use crate::blocking::read_only::{self, LOOKS_MAX, Source};
+use crate::blocking::read_only::{self, PASSES_MAX, Source};
 use crate::op::{DiskError, FileName, Op};
 use crate::options::TailModel;
 use crate::verify::{Depth, Finding, Problem, SegmentImage, Severity, Summary, Verify};
@@ -21,7 +21,7 @@ pub(super) struct Survey {
     /// A process had the log open before, during or after the passes.
     pub(super) is_in_use: bool,
     /// The number of passes.
-    pub(super) looks: u32,
+    pub(super) passes: u32,
 }
 
 impl Survey {
@@ -43,15 +43,15 @@ impl Survey {
 
 /// The result of one pass.
 #[derive(Debug)]
-pub(super) struct Look {
+pub(super) struct Pass {
     pub(super) summary: Summary,
     pub(super) findings: Vec<Finding>,
-    pub(super) motion: Motion,
+    pub(super) activity: Activity,
 }
 
 /// A segment that a pass has read.
 #[derive(Debug)]
-pub(super) struct Seen<'a> {
+pub(super) struct ReadSegment<'a> {
     pub(super) segment: SegmentImage,
     pub(super) summary: &'a Summary,
     /// The log was in use when the pass began.
@@ -60,39 +60,39 @@ pub(super) struct Seen<'a> {
 
 /// Whether the log changed while it was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Motion {
+pub(super) enum Activity {
     /// No process had it open.
-    Still,
+    Idle,
     /// It was in use from the start, and was read with that in mind.
     Expected,
     /// It was opened during the pass, which assumed that nothing changes. The findings are meaningless.
-    Surprising,
+    Unexpected,
 }
 
 /// Suspected problems of a log in use, over several passes.
 #[derive(Debug, Default)]
-pub(super) struct Suspicions {
+pub(super) struct PersistentFindings {
     /// The problems that every pass has found; `None` before the first pass.
-    lasting: Option<Vec<Finding>>,
+    findings_in_all: Option<Vec<Finding>>,
 }
 
-impl Suspicions {
+impl PersistentFindings {
     /// Adds the findings of a pass. Keeps only those that earlier passes have found, too.
-    pub(super) fn narrow(&mut self, findings: &[Finding]) {
+    pub(super) fn intersect(&mut self, findings: &[Finding]) {
         let is_suspicious = |finding: &&Finding| finding.severity() > Severity::Note;
         let found = findings.iter().filter(is_suspicious);
-        self.lasting = Some(match self.lasting.take() {
+        self.findings_in_all = Some(match self.findings_in_all.take() {
             None => found.cloned().collect(),
-            Some(mut lasting) => {
-                lasting.retain(|old| findings.iter().any(|new| is_same(old, new)));
-                lasting
+            Some(mut findings_in_all) => {
+                findings_in_all.retain(|old| findings.iter().any(|new| is_same(old, new)));
+                findings_in_all
             }
         });
     }
 
     /// The problems that every pass has found.
-    pub(super) fn lasting(&self) -> &[Finding] {
-        self.lasting.as_deref().unwrap_or_default()
+    pub(super) fn findings_in_all(&self) -> &[Finding] {
+        self.findings_in_all.as_deref().unwrap_or_default()
     }
 }
 
@@ -107,28 +107,31 @@ pub(super) fn survey(
     depth: Depth,
     mut visit: impl FnMut(SegmentImage, &Summary) -> Result<(), Failed>,
 ) -> Result<Survey, Failed> {
-    let mut suspicions = Suspicions::default();
-    let mut looks = 0;
+    let mut persistent = PersistentFindings::default();
+    let mut passes = 0;
     loop {
-        let Look { summary, mut findings, motion } =
-            look(source, depth, |_, seen| visit(seen.segment, seen.summary))?;
-        looks += 1;
-        let is_in_use = motion != Motion::Still;
-        if motion == Motion::Expected {
-            suspicions.narrow(&findings);
+        let Pass { summary, mut findings, activity } =
+            pass(source, depth, |_, seen| visit(seen.segment, seen.summary))?;
+        passes += 1;
+        let is_in_use = activity != Activity::Idle;
+        if activity == Activity::Expected {
+            persistent.intersect(&findings);
             findings.retain(|finding| {
                 finding.severity() == Severity::Note
-                    || suspicions.lasting().iter().any(|lasting| is_same(lasting, finding))
+                    || persistent
+                        .findings_in_all()
+                        .iter()
+                        .any(|findings_in_all| is_same(findings_in_all, finding))
             });
         }
-        let survey = Survey { summary, findings, is_in_use, looks };
-        let is_told = match motion {
-            Motion::Still => true,
-            Motion::Expected => survey.outcome() == Outcome::Sound || looks >= LOOKS_MAX,
-            Motion::Surprising => looks >= LOOKS_MAX,
+        let survey = Survey { summary, findings, is_in_use, passes };
+        let is_reported = match activity {
+            Activity::Idle => true,
+            Activity::Expected => survey.outcome() == Outcome::Sound || passes >= PASSES_MAX,
+            Activity::Unexpected => passes >= PASSES_MAX,
         };
-        match (is_told, motion) {
-            (true, Motion::Surprising) => return Err(Failed::InUse),
+        match (is_reported, activity) {
+            (true, Activity::Unexpected) => return Err(Failed::InUse),
             (true, _) => return Ok(survey),
             (false, _) => {}
         }
@@ -136,11 +139,11 @@ pub(super) fn survey(
 }
 
 /// Reads the log in `source` once.
-pub(super) fn look<S: Source>(
+pub(super) fn pass<S: Source>(
     source: &mut S,
     depth: Depth,
-    mut visit: impl FnMut(&mut S, Seen<'_>) -> Result<(), Failed>,
-) -> Result<Look, Failed> {
+    mut visit: impl FnMut(&mut S, ReadSegment<'_>) -> Result<(), Failed>,
+) -> Result<Pass, Failed> {
     let is_in_use = is_open(source)?;
     let bounds = read_only::bounds(source);
     let mut verify = Verify::new(depth, TailModel::Sector);
@@ -151,7 +154,7 @@ pub(super) fn look<S: Source>(
     let bar = progress_bar();
     while let Some(mut op) = verify.poll_op() {
         let outcome = match source.perform(&mut op) {
-            // A file that this user may not read is not damaged.
+            // A file that this user may not read is not corrupt.
             Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
                 return Err(DiskError::new(&op, error).into());
             }
@@ -164,18 +167,18 @@ pub(super) fn look<S: Source>(
         bar.set_length(verify.summary().bytes);
         if let Some(segment) = verify.take_segment() {
             bar.inc(segment.bytes.len() as u64);
-            visit(source, Seen { segment, summary: verify.summary(), is_in_use })?;
+            visit(source, ReadSegment { segment, summary: verify.summary(), is_in_use })?;
         }
     }
     bar.finish_and_clear();
-    let motion = if is_in_use {
-        Motion::Expected
+    let activity = if is_in_use {
+        Activity::Expected
     } else if is_open(source)? || read_only::bounds(source) != bounds {
-        Motion::Surprising
+        Activity::Unexpected
     } else {
-        Motion::Still
+        Activity::Idle
     };
-    Ok(Look { summary: verify.summary().clone(), findings, motion })
+    Ok(Pass { summary: verify.summary().clone(), findings, activity })
 }
 
 /// Whether a process has the log open now.

@@ -1,11 +1,11 @@
-//! `verify`: reports each problem with its place, the loss and the remedy.
+//! `verify`: reports each problem with its location, the loss and the remedy.
 
 use std::io::Write;
 use std::path::PathBuf;
 
 use serde_json::json;
 
-use super::{Failed, Outcome, Output, finding_json, look_at, survey};
+use super::{Failed, Outcome, Output, finding_json, open_for_reading, survey};
 use crate::verify::{Depth, Severity};
 
 #[derive(Debug, clap::Args)]
@@ -18,7 +18,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
-    let survey = survey(&mut look_at(&args.dir)?, Depth::Frames, |_, _| Ok(()))?;
+    let survey = survey(&mut open_for_reading(&args.dir)?, Depth::Frames, |_, _| Ok(()))?;
     let outcome = survey.outcome();
     let (segments, frames) = (survey.summary.segments.len(), survey.summary.frames);
     let bytes = survey.summary.bytes;
@@ -46,9 +46,9 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let verdict = if outcome == Outcome::Sound {
         "sound".to_owned()
     } else {
-        let (damage, warnings) = (survey.count(Severity::Damage), survey.count(Severity::Warning));
-        let [cases, plural] = [damage, warnings].map(|count| if count == 1 { "" } else { "s" });
-        format!("{damage} case{cases} of damage, {warnings} warning{plural}")
+        let (corruption, warnings) = (survey.count(Severity::Damage), survey.count(Severity::Warning));
+        let [cases, plural] = [corruption, warnings].map(|count| if count == 1 { "" } else { "s" });
+        format!("{corruption} case{cases} of corruption, {warnings} warning{plural}")
     };
     writeln!(out, "{verdict}: {segments} segments, {frames} frames, {bytes} bytes")?;
     Ok(outcome)

@@ -71,7 +71,7 @@ impl Directory {
             Err(error) if matches!(io::Error::from(error).kind(), io::ErrorKind::PermissionDenied) => {
                 Err(io::Error::new(
                     io::ErrorKind::PermissionDenied,
-                    "this user may not create files in the log's folder: change the owner or the mode of the folder",
+                    "this user may not create files in the log's directory: change the owner or the mode of the directory",
                 ))
             }
             Err(rustix::io::Errno::ROFS) => Err(io::ErrorKind::ReadOnlyFilesystem.into()),
@@ -122,7 +122,7 @@ impl Drop for DirectoryLock {
 /// Returns `false` if `dir` does not exist. Nothing on the disk changes.
 ///
 /// To find out, this takes the log's lock for a moment, if it is free. If another process opens the log at exactly that
-/// moment, that opening fails with [`OpenError::Locked`](crate::OpenError::Locked).
+/// moment, that open fails with [`OpenError::Locked`](crate::OpenError::Locked).
 pub fn is_in_use(dir: &Path) -> io::Result<bool> {
     let name = crate::op::FileName::Lock.to_string();
     let directory = match File::open(dir) {
@@ -197,10 +197,10 @@ mod tests {
 
     use super::{Directory, DirectoryLock, is_in_use};
 
-    /// `/proc` does not support a barrier for directories, like some network file systems.
+    /// `/proc` does not support a sync for directories, like some network file systems.
     #[test]
     #[cfg(target_os = "linux")]
-    fn directories_without_a_barrier_are_in_order() {
+    fn unsupported_directory_fsync_is_ignored() {
         let directory = Directory::open("/proc".as_ref()).unwrap();
         assert!(directory.0.sync_all().is_err());
         directory.sync().unwrap();

@@ -1,7 +1,7 @@
 //! Maps sealed segments into memory.
 //!
-//! A map always shows the current content of the file. But the compiler assumes that bytes behind a reference are
-//! constant, and access to a page that no longer exists kills the process. This module can prevent neither. So the
+//! A map always shows the current content of the file. But the compiler assumes that the target bytes of a reference
+//! are constant, and access to a page that no longer exists kills the process. This module can prevent neither. So the
 //! call that requests mapping is `unsafe`, and only files that this crate never changes again are mapped.
 
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ pub(crate) unsafe fn map(file: &File, end: usize) -> io::Result<Mmap> {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
     // SAFETY: the segment is sealed, so this crate no longer writes to it. It may trim the file, but not below `end`,
-    // where the map ends. The caller promises that no other process changes the file.
+    // where the map ends. The caller guarantees that no other process changes the file.
     unsafe { MmapOptions::new().len(end).map(file) }
 }
 

@@ -24,7 +24,7 @@ impl<S: StorageProvider> ProviderDisk<S> {
         Self { storage, dir, files: BTreeMap::new(), lock: None, is_read_only: false, may_create: false }
     }
 
-    /// Makes the directory read-only: barriers and the lock then succeed without any effect.
+    /// Makes the directory read-only: syncs and the lock then succeed without any effect.
     pub(crate) fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
     }

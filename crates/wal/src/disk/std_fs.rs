@@ -1,4 +1,4 @@
-//! The driver for the file system. It uses positional reads and writes, advisory locks, and real barriers.
+//! The driver for the file system. It uses positional reads and writes, advisory locks, and real syncs.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -66,7 +66,7 @@ impl StdDisk {
         handle.ok_or_else(|| io::Error::other(format!("{file} is not open")))
     }
 
-    /// The file, for a write or a barrier. If it is open for reading only, this returns a clear error, because the
+    /// The file, for a write or a sync. If it is open for reading only, this returns a clear error, because the
     /// kernel's own error does not mention permissions.
     fn file_to_write(&self, file: FileName) -> io::Result<&File> {
         if self.files.get(&file).is_some_and(|handle| !handle.is_writable) {

@@ -1,5 +1,5 @@
-//! Errors, one enum per operation. Each variant says whether the call can be repeated, what is lost, and whether the
-//! log is still usable.
+//! Errors, one enum per operation. Each variant says whether the call can be retried, which data is lost, and whether
+//! the log is still usable.
 
 use samestep_replay_traits::Index;
 
@@ -8,10 +8,10 @@ use crate::op::{DiskError, FileName};
 use crate::options::OptionsError;
 
 mod any;
-mod damage;
+mod corruption;
 
 pub use any::Error;
-pub use damage::{Damage, DamageKind};
+pub use corruption::{Damage, DamageKind};
 
 /// Why a log could not be opened.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -22,14 +22,14 @@ pub enum OpenError {
     Options(#[from] OptionsError),
     /// There is no log, and neither [`Options::log_id`](crate::Options#structfield.log_id) nor
     /// [`new_log_id`](crate::Options#structfield.new_log_id) is set to create one. Nothing was written.
-    #[error("there is no log in the folder: check the path, or create a log with `Wal::open_or_create`")]
+    #[error("there is no log in the directory: check the path, or create a log with `Wal::open_or_create`")]
     NotFound,
     /// The log is open in another process, or through another handle in this one. Try again when it is closed.
     #[error("the log is already open, in another process or through another handle: close it there first")]
     Locked,
     /// A file does not belong to the log that [`Options::log_id`](crate::Options::log_id) names, or the directory has
     /// files of two logs. Nothing was written.
-    #[error("{file} belongs to log {found}, not to {expected}: open another folder, or restore the file")]
+    #[error("{file} belongs to log {found}, not to {expected}: open another directory, or restore the file")]
     WrongLog {
         /// The file with the other identity.
         file: FileName,
@@ -48,11 +48,11 @@ pub enum OpenError {
         /// The lowest format version that a program must support to read the segment.
         min_reader: u16,
     },
-    /// Records that were durable are damaged or missing. Nothing was written. Further attempts fail in the same way.
-    /// Restore the file, or drop the damaged part with `samestep-wal repair`.
+    /// Records that were durable are corrupt or missing. Nothing was written. Further attempts fail in the same way.
+    /// Restore the file, or drop the corrupt part with `samestep-wal repair`.
     #[error(transparent)]
     Corrupt(#[from] Damage),
-    /// The last record is either a torn write, or was durable and damaged later. One flipped bit would explain the
+    /// The last record is either a torn write, or was durable and corrupted later. One flipped bit would explain the
     /// defect, but the record also has a disk sector of zeros, as a torn write does. Nothing was written.
     ///
     /// To drop the record, open the log with [`TailModel::Evidence`](crate::TailModel::Evidence). Its bytes stay in the
@@ -117,7 +117,7 @@ pub enum StageError {
 ///
 /// After an error, readers do not see the call's records.
 ///
-/// The next opening may still find them after [`Self::Poisoned`], and also after [`Self::NoSpace`] if the process died
+/// The next open may still find them after [`Self::Poisoned`], and also after [`Self::NoSpace`] if the process died
 /// before its next successful write. It then finds all of them, never only a part.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -216,7 +216,7 @@ pub enum TruncateError {
         /// The lowest index from which the log can be truncated.
         first: Index,
     },
-    /// The disk is full. Readers may no longer see the entries, but the next opening may find them again. Free some
+    /// The disk is full. Readers may no longer see the entries, but the next open may find them again. Free some
     /// space and repeat the call.
     #[error("the disk is full: free some space, for example by pruning, and repeat the call")]
     NoSpace(#[source] DiskError),
@@ -239,7 +239,7 @@ pub enum TruncateError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PruneError {
-    /// The disk is full. Readers no longer see the entries, but no file was removed, and the next opening may find them
+    /// The disk is full. Readers no longer see the entries, but no file was removed, and the next open may find them
     /// again. Free some space and repeat the call.
     #[error("the disk is full: free some space, and repeat the call")]
     NoSpace(#[source] DiskError),
@@ -308,9 +308,9 @@ pub enum ReadError {
         /// The index that the next record gets.
         next: Index,
     },
-    /// The entry cannot be read, because its segment is damaged. Further attempts fail in the same way. A reader or
-    /// follower returns no entries after this error: create a new one that starts after the damage. Other entries of
-    /// the segment may be unreadable, too. Other segments are not affected, and the log accepts new records.
+    /// The entry cannot be read, because its segment is corrupt. Further attempts fail in the same way. A reader or
+    /// follower returns no entries after this error: create a new one that starts after the corruption. Other entries
+    /// of the segment may be unreadable, too. Other segments are not affected, and the log accepts new records.
     #[error(transparent)]
     Corrupt(#[from] Damage),
     /// Records that were still in memory had to be written before the read, but the disk is full. These records are now

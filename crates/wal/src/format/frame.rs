@@ -12,8 +12,8 @@ pub(crate) const FRAME_HEADER_BYTES: usize = 40;
 pub(crate) const FLAG_MORE: u8 = 1;
 /// The state record was copied from the previous segment.
 pub(crate) const FLAG_CARRIED: u8 = 4;
-/// The frame does not promise that anything is durable.
-pub(crate) const NO_PROMISE: u32 = u32::MAX;
+/// The frame records no durable LSN.
+pub(crate) const NO_DURABLE_LSN: u32 = u32::MAX;
 
 /// The type of a frame. 7 and 8 are reserved, 0 is never valid.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl FrameHeader {
     /// segment.
     pub(crate) fn durable_offset(&self, offset: u64) -> Option<i64> {
         let distance = i64::from(self.durable_distance) * ALIGN.cast_signed();
-        (self.durable_distance != NO_PROMISE).then(|| offset.cast_signed() - distance)
+        (self.durable_distance != NO_DURABLE_LSN).then(|| offset.cast_signed() - distance)
     }
 
     pub(crate) fn has_more(&self) -> bool {
@@ -141,7 +141,7 @@ impl FrameKey {
         bound[32..36].copy_from_slice(&header.payload_crc.to_le_bytes());
         bound[36..40].copy_from_slice(&header.prev.to_le_bytes());
         // Inverted, so that the last eight bytes of a header are never nearly zero. If an unwritten sector replaces
-        // them by zeros, many bits then differ, and the damage does not look like a single flipped bit.
+        // them by zeros, many bits then differ, and the corruption does not look like a single flipped bit.
         bound[40..44].copy_from_slice(&(!header.durable_distance).to_le_bytes());
         bound[44] = header.kind as u8;
         bound[45] = header.flags;

@@ -9,7 +9,7 @@ use samestep_replay_traits::Index;
 
 use crate::id::{LogId, Lsn, SegmentId};
 
-/// First bytes of a segment. The top bit and the line ends reveal damage by transports that are not 8-bit clean.
+/// First bytes of a segment. The top bit and the line ends reveal corruption by transports that are not 8-bit clean.
 pub(crate) const SEGMENT_MAGIC: [u8; 8] = *b"\x89WAL\r\n\x1a\x01";
 /// First bytes of each slot of `wal.meta`.
 pub(crate) const META_MAGIC: [u8; 8] = *b"\x89WAM\r\n\x1a\x01";
@@ -67,7 +67,7 @@ pub(crate) struct SegmentHeader {
     pub(crate) capacity: u64,
     /// First index that was not pruned when the segment was started.
     pub(crate) live_first: Index,
-    /// End of the frames that were durable before this header: carried states and rehomed entries.
+    /// End of the frames that were durable before this header: carried states and relocated entries.
     pub(crate) head_end: u64,
 }
 
@@ -126,7 +126,7 @@ impl SegmentHeader {
             live_first: Index::new(u64_at(block, 80)),
             head_end: u64_at(block, 88),
         };
-        if header.is_sane() && u32_at(block, 68) == PAD_TIGHT {
+        if header.is_within_limits() && u32_at(block, 68) == PAD_TIGHT {
             HeaderRead::Valid(header)
         } else {
             HeaderRead::Bad
@@ -142,7 +142,7 @@ impl SegmentHeader {
 
     /// Checks limits that every writer keeps. If a header has a valid checksum but breaks them, this crate did not
     /// write it.
-    fn is_sane(&self) -> bool {
+    fn is_within_limits(&self) -> bool {
         let ends = [self.prev_end, self.capacity, self.head_end];
         let numbers = [self.id.get(), self.base_lsn.get(), self.first_index.get(), self.live_first.get()];
         self.flags & !FLAGS_KNOWN == 0
@@ -192,7 +192,7 @@ impl Meta {
         (self.sequence % 2) * BLOCK_END
     }
 
-    /// Reads both slots and returns the newest valid value. Also returns whether a damaged slot may have been newer.
+    /// Reads both slots and returns the newest valid value. Also returns whether a corrupt slot may have been newer.
     pub(crate) fn decode_best(file: &[u8]) -> MetaRead {
         let slots = [0, 1].map(|slot| {
             let block = file.get(slot * BLOCK_BYTES..(slot + 1) * BLOCK_BYTES).unwrap_or_default();
@@ -218,11 +218,11 @@ impl Meta {
             live_first: Index::new(u64_at(block, 56)),
             durable: Lsn::new(u64_at(block, 64)),
         };
-        meta.is_sane().then_some(meta)
+        meta.is_within_limits().then_some(meta)
     }
 
     /// Checks limits that every writer keeps.
-    fn is_sane(&self) -> bool {
+    fn is_within_limits(&self) -> bool {
         let numbers = [self.sequence, self.highest.get(), self.live_first.get(), self.durable.get()];
         self.lowest <= self.highest && numbers.iter().all(|number| *number <= NUMBER_LIMIT)
     }
@@ -232,7 +232,7 @@ impl Meta {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct MetaRead {
     pub(crate) best: Option<Meta>,
-    /// Both slots are undamaged, so `best` is the newest value that was ever durable.
+    /// Both slots are intact, so `best` is the newest value that was ever durable.
     pub(crate) intact: bool,
 }
 

@@ -41,7 +41,7 @@ impl Health {
 }
 
 impl Log {
-    /// Keeps the log as opening found it, drops all pending operations, and refuses every change.
+    /// Keeps the log as recovery found it, drops all pending operations, and refuses every change.
     pub(crate) fn freeze(&mut self) {
         let request = self.rotator.cancel_request();
         if let Some(in_place) = self.rotator.take_in_place() {
@@ -58,13 +58,13 @@ impl Log {
     }
 
     /// Whether the log is read-only.
-    pub(crate) fn is_frozen(&self) -> bool {
+    pub(crate) fn is_read_only(&self) -> bool {
         matches!(self.health, Health::ReadOnly(_))
     }
 
     /// Poisons the log, unless it is poisoned already. Records that were not written are lost, and are removed. If
     /// calls wait for durability, all unsynced records fail with the log and become invisible.
-    pub(super) fn break_with(&mut self, cause: DiskError) {
+    pub(super) fn poison_with(&mut self, cause: DiskError) {
         if !self.health.is_usable() {
             return;
         }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use crate::format::{to_u64, to_usize};
-use crate::log::pending::Renewal;
+use crate::log::pending::Rewrite;
 use crate::log::{Active, Log};
 use crate::op::{FileName, Op};
 
@@ -32,11 +32,11 @@ impl Log {
             for start in (0..part.len()).step_by(WRITE_BYTES) {
                 let bytes = part.slice(start..part.len().min(start + WRITE_BYTES));
                 let len = to_u64(bytes.len());
-                self.pending_ops.renew_more(Renewal::Copy { file, offset, bytes, is_kept });
+                self.pending_ops.push_rewrite(Rewrite::Copy { file, offset, bytes, is_kept });
                 offset += len;
             }
         }
-        self.pending_ops.renew_more(Renewal::Op(Op::SyncData { file }));
+        self.pending_ops.push_rewrite(Rewrite::Op(Op::SyncData { file }));
         self.active = active;
         true
     }

@@ -50,7 +50,7 @@ pub(crate) use in_place::InPlace;
 use next_op::InFlight;
 use pending::{MetaFile, PendingOps};
 use preallocated::Spare;
-pub(crate) use relocated::Rehomed;
+pub(crate) use relocated::Relocated;
 use retention::Retention;
 pub(crate) use rotation::RotationRequest;
 use rotation::Rotator;
@@ -82,11 +82,11 @@ pub struct Log {
 }
 
 impl Log {
-    /// Takes over the state that opening found. `start.requested` is the segment to start before anything else.
+    /// Takes over the state that recovery found. `start.requested` is the segment to start before anything else.
     pub(crate) fn new(options: Options, start: Start) -> Self {
         let meta = MetaFile::new(start.meta_next_sequence, start.meta_file_exists, start.meta_durable);
         let mut pending_ops = PendingOps::new(meta);
-        pending_ops.renew(start.renewals);
+        pending_ops.rewrite(start.rewrites);
         pending_ops.discard(start.discard);
         pending_ops.removals.add(start.removals);
         pending_ops.set_meta_dirty(start.meta_is_stale);
@@ -351,7 +351,7 @@ impl Log {
     }
 }
 
-/// The state that opening hands over to the open log.
+/// The state that recovery hands over to the open log.
 #[derive(Debug)]
 pub(crate) struct Start {
     pub(crate) log_id: LogId,
@@ -360,8 +360,8 @@ pub(crate) struct Start {
     pub(crate) states: BTreeMap<u16, StateRecord>,
     pub(crate) snapshot: Option<SnapshotMark>,
     pub(crate) live_first: Index,
-    /// Writes and barriers that come before all other work. They make durable what recovery accepted.
-    pub(crate) renewals: VecDeque<Op>,
+    /// Writes and syncs that come before all other work. They make durable what recovery accepted.
+    pub(crate) rewrites: VecDeque<Op>,
     pub(crate) requested: Option<RotationRequest>,
     pub(crate) in_place: Option<InPlace>,
     /// A segment file that was created but never activated.

@@ -1,7 +1,7 @@
 //! The order of operations: chooses the next one, and applies its outcome to the log.
 //!
-//! Pending operations come first. They rewrite the data that recovery accepted, write zeros over the traces of a failed write,
-//! remove a half-made segment, and write `wal.meta`. Then come the open group, its sync and a rotation. Optional
+//! Pending operations come first. They rewrite the data that recovery accepted, write zeros over the traces of a failed
+//! write, remove a half-made segment, and write `wal.meta`. Then come the open group, its sync and a rotation. Optional
 //! work comes between two groups, and last.
 
 use std::io;
@@ -26,7 +26,7 @@ pub(super) enum InFlight {
         end: u64,
         next: Index,
     },
-    Renew,
+    Rewrite,
     ScrubWrite,
     ScrubSync,
     DiscardRemove,
@@ -43,7 +43,7 @@ pub(super) enum InFlight {
     /// Preallocates the next segment. A failure does not concern the log.
     Spare,
     /// Its outcome does not matter.
-    Chore,
+    Optional,
 }
 
 impl Log {
@@ -58,7 +58,7 @@ impl Log {
             // Written bytes can still be made durable, and a caller may wait for that.
             self.next_sync()?
         } else if self.pending_ops.are_pending() {
-            self.pending_ops.next_duty(&self.meta(), self.active.id)
+            self.pending_ops.next_op(&self.meta(), self.active.id)
         } else {
             self.next_work()?
         };
@@ -89,7 +89,7 @@ impl Log {
                 self.complete(in_flight, op);
                 Ok(())
             }
-            Err(error) if is_forgivable(in_flight, &error) => {
+            Err(error) if is_harmless(in_flight, &error) => {
                 self.complete(in_flight, op);
                 Ok(())
             }
@@ -106,17 +106,17 @@ impl Log {
     pub fn abandon_op(&mut self) -> Result<(), Failure> {
         if self.in_flight.take().is_some() {
             let source = io::Error::other("the operation was abandoned, so its outcome is unknown").into();
-            self.break_with(DiskError { op: "finish an operation", file: None, source });
+            self.poison_with(DiskError { op: "finish an operation", file: None, source });
         }
         self.check_poison()
     }
 
-    /// Decides whether an opening succeeded although its operations failed. On a full disk, the log can still be read
+    /// Decides whether the log opens although the first operations failed. On a full disk, the log can still be read
     /// and pruned, provided that everything it shows is durable.
-    pub(crate) fn accept_opening(&self, result: Result<(), Failure>) -> Result<(), Failure> {
-        let is_there = self.active.id.get() > 0 && !self.rotator.is_busy();
+    pub(crate) fn finish_open(&self, result: Result<(), Failure>) -> Result<(), Failure> {
+        let has_segment = self.active.id.get() > 0 && !self.rotator.is_busy();
         match result {
-            Err(Failure::NoSpace(_)) if is_there && !self.pending_ops.has_renewals() => Ok(()),
+            Err(Failure::NoSpace(_)) if has_segment && !self.pending_ops.has_rewrites() => Ok(()),
             result => result,
         }
     }
@@ -156,16 +156,16 @@ impl Log {
 
     /// Poisons the log, unless it is poisoned already, because the driver failed and the state of the files is
     /// unknown.
-    pub(crate) fn break_down(&mut self, reason: &'static str) {
+    pub(crate) fn poison_by_driver(&mut self, reason: &'static str) {
         let source = io::Error::other(reason).into();
         self.in_flight = None;
-        self.break_with(DiskError { op: "continue", file: None, source });
+        self.poison_with(DiskError { op: "continue", file: None, source });
     }
 
     /// Optional work that must not wait until the log is idle, because a log under load never is.
-    fn next_upkeep(&mut self) -> Option<(InFlight, Op)> {
-        let chore = self.pending_ops.next_chore();
-        chore.or_else(|| Some((InFlight::Spare, self.next_inline_spare_op()?)))
+    fn next_maintenance(&mut self) -> Option<(InFlight, Op)> {
+        let push_optional = self.pending_ops.next_optional();
+        push_optional.or_else(|| Some((InFlight::Spare, self.next_inline_spare_op()?)))
     }
 
     fn next_work(&mut self) -> Option<(InFlight, Op)> {
@@ -173,8 +173,8 @@ impl Log {
             self.commits.request_sync(self.active.end);
         }
         if self.commits.wants_write(&self.active) {
-            if let Some(upkeep) = self.next_upkeep() {
-                return Some(upkeep);
+            if let Some(maintenance) = self.next_maintenance() {
+                return Some(maintenance);
             }
             let file = FileName::Segment(self.active.id);
             let buf = self.buffer.take();
@@ -183,16 +183,16 @@ impl Log {
             let in_flight = InFlight::WriteGroup { end, next, chain };
             return Some((in_flight, Op::WriteAt { file, offset: self.active.written, buf }));
         }
-        // A due barrier comes before a write that was requested in the meantime, and does not replace that write.
+        // A due sync comes before a write that was requested in the meantime, and does not replace that write.
         self.commits.retire_flush(&self.active);
         if let Some(sync) = self.next_sync() {
             return Some(sync);
         }
         self.commits.cancel_sync();
         if self.rotator.is_requested()
-            && let Some(upkeep) = self.next_upkeep()
+            && let Some(maintenance) = self.next_maintenance()
         {
-            return Some(upkeep);
+            return Some(maintenance);
         }
         if let Some(op) = self.next_rotation_op() {
             return Some((InFlight::Rotate, op));
@@ -200,10 +200,10 @@ impl Log {
         if let Some(removal) = self.pending_ops.next_removal() {
             return Some(removal);
         }
-        self.pending_ops.next_chore()
+        self.pending_ops.next_optional()
     }
 
-    /// The barrier for the written bytes, if one is requested.
+    /// The sync for the written bytes, if one is requested.
     fn next_sync(&mut self) -> Option<(InFlight, Op)> {
         if !self.commits.wants_sync(&self.active) {
             return None;
@@ -247,7 +247,7 @@ impl Log {
             _ => cause.is_no_space() || cause.is_refusal(),
         };
         if !is_retryable {
-            self.break_with(cause.clone());
+            self.poison_with(cause.clone());
             return Err(Failure::Poisoned(cause));
         }
         let failure = if cause.is_no_space() { Failure::NoSpace } else { Failure::Refused };
@@ -281,9 +281,9 @@ impl Log {
 
 /// Whether a failure has no effect: a file to be removed is already gone, or optional work failed, which only costs
 /// speed.
-fn is_forgivable(in_flight: InFlight, error: &io::Error) -> bool {
+fn is_harmless(in_flight: InFlight, error: &io::Error) -> bool {
     match in_flight {
-        InFlight::Chore => true,
+        InFlight::Optional => true,
         InFlight::Remove | InFlight::DiscardRemove => error.kind() == io::ErrorKind::NotFound,
         _ => false,
     }

@@ -14,21 +14,21 @@ use crate::op::{FileName, Op};
 /// Work that must be done before anything else is staged or acknowledged.
 #[derive(Debug)]
 pub(super) struct PendingOps {
-    renewals: VecDeque<Renewal>,
+    rewrites: VecDeque<Rewrite>,
     scrub: Option<Scrub>,
     discard: Option<Discard>,
     meta: MetaFile,
     pub(super) removals: Removals,
     /// Optional operations, whose outcome is ignored.
-    chores: VecDeque<Op>,
+    optional: VecDeque<Op>,
     /// An operation failed for lack of space or another transient reason. It is tried again after the caller's next
     /// request.
     is_stalled: bool,
 }
 
-/// Bytes to write again where they were read, or the barrier for them.
+/// Bytes to write again where they were read, or the sync for them.
 #[derive(Debug)]
-pub(super) enum Renewal {
+pub(super) enum Rewrite {
     Op(Op),
     /// Write these bytes again, or the same number of zeros if `is_kept` is false.
     Copy {
@@ -39,7 +39,7 @@ pub(super) enum Renewal {
     },
 }
 
-impl Renewal {
+impl Rewrite {
     fn op(&self) -> Op {
         match self {
             Self::Op(op) => op.clone(),
@@ -83,30 +83,30 @@ pub(super) struct MetaFile {
 impl PendingOps {
     pub(super) fn new(meta: MetaFile) -> Self {
         Self {
-            renewals: VecDeque::new(),
+            rewrites: VecDeque::new(),
             scrub: None,
             discard: None,
             meta,
             removals: Removals::default(),
-            chores: VecDeque::new(),
+            optional: VecDeque::new(),
             is_stalled: false,
         }
     }
 
-    pub(super) fn renew(&mut self, ops: VecDeque<Op>) {
-        self.renewals = ops.into_iter().map(Renewal::Op).collect();
+    pub(super) fn rewrite(&mut self, ops: VecDeque<Op>) {
+        self.rewrites = ops.into_iter().map(Rewrite::Op).collect();
     }
 
-    pub(super) fn renew_more(&mut self, renewal: Renewal) {
-        self.renewals.push_back(renewal);
+    pub(super) fn push_rewrite(&mut self, rewrite: Rewrite) {
+        self.rewrites.push_back(rewrite);
     }
 
     pub(super) fn discard(&mut self, id: Option<SegmentId>) {
         self.discard = id.map(Discard::Remove);
     }
 
-    pub(super) fn chore(&mut self, op: Op) {
-        self.chores.push_back(op);
+    pub(super) fn push_optional(&mut self, op: Op) {
+        self.optional.push_back(op);
     }
 
     pub(super) fn set_meta_dirty(&mut self, is_dirty: bool) {
@@ -133,15 +133,15 @@ impl PendingOps {
 
     /// Whether nothing is left to do, not even optional work.
     pub(super) fn are_done(&self) -> bool {
-        !self.are_pending() && self.removals.next_op().is_none() && self.chores.is_empty()
+        !self.are_pending() && self.removals.next_op().is_none() && self.optional.is_empty()
     }
 
     pub(super) fn are_pending(&self) -> bool {
-        !self.renewals.is_empty() || self.has_cleanup() || self.meta.is_pending()
+        !self.rewrites.is_empty() || self.has_cleanup() || self.meta.is_pending()
     }
 
-    pub(super) fn has_renewals(&self) -> bool {
-        !self.renewals.is_empty()
+    pub(super) fn has_rewrites(&self) -> bool {
+        !self.rewrites.is_empty()
     }
 
     /// Whether a failed write or rotation has left bytes or a file to remove.
@@ -164,10 +164,10 @@ impl PendingOps {
     }
 
     /// The next operation, if [`Self::are_pending`]. `meta` is the current content for `wal.meta`.
-    pub(super) fn next_duty(&self, meta: &Meta, active: SegmentId) -> (InFlight, Op) {
+    pub(super) fn next_op(&self, meta: &Meta, active: SegmentId) -> (InFlight, Op) {
         let active = FileName::Segment(active);
-        if let Some(renewal) = self.renewals.front() {
-            return (InFlight::Renew, renewal.op());
+        if let Some(rewrite) = self.rewrites.front() {
+            return (InFlight::Rewrite, rewrite.op());
         }
         if self.scrub.is_some() && self.removals.next_op().is_some() {
             // The zeros may need the space that these files occupy.
@@ -189,7 +189,7 @@ impl PendingOps {
             (None, Some(Discard::Sync)) => return (InFlight::DiscardSync, Op::SyncDir),
             (None, None) => {}
         }
-        self.meta.next_op(meta).expect("`next_duty` needs a pending operation")
+        self.meta.next_op(meta).expect("`next_op` needs a pending operation")
     }
 
     pub(super) fn next_removal(&self) -> Option<(InFlight, Op)> {
@@ -197,14 +197,14 @@ impl PendingOps {
         Some((if op == Op::SyncDir { InFlight::RemoveSync } else { InFlight::Remove }, op))
     }
 
-    pub(super) fn next_chore(&mut self) -> Option<(InFlight, Op)> {
-        self.chores.pop_front().map(|op| (InFlight::Chore, op))
+    pub(super) fn next_optional(&mut self) -> Option<(InFlight, Op)> {
+        self.optional.pop_front().map(|op| (InFlight::Optional, op))
     }
 
     /// Records that an operation which this type returned has succeeded.
     pub(super) fn complete(&mut self, in_flight: InFlight) {
         match in_flight {
-            InFlight::Renew => drop(self.renewals.pop_front()),
+            InFlight::Rewrite => drop(self.rewrites.pop_front()),
             InFlight::ScrubWrite => self.scrub = Some(Scrub::Sync),
             InFlight::ScrubSync => self.scrub = None,
             InFlight::DiscardRemove => self.discard = Some(Discard::Sync),
@@ -223,7 +223,7 @@ impl PendingOps {
             InFlight::MetaSync => self.meta.wants_sync = false,
             InFlight::MetaSyncDir => self.meta.wants_dir_sync = false,
             InFlight::Remove | InFlight::RemoveSync => self.removals.complete(),
-            InFlight::Chore => {}
+            InFlight::Optional => {}
             InFlight::WriteGroup { .. } | InFlight::SyncGroup { .. } | InFlight::Rotate | InFlight::Spare => {
                 panic!("{in_flight:?} must be completed by the log")
             }

@@ -11,7 +11,7 @@ use crate::read::segment_index::SegmentIndex;
 /// Entries that are being moved. They keep their indices. Until they are written, they stay in the memory into which
 /// they were read.
 #[derive(Debug)]
-pub(crate) struct Rehomed {
+pub(crate) struct Relocated {
     /// The content of the old segment.
     file: Bytes,
     /// The offsets of the entries in `file`.
@@ -20,7 +20,7 @@ pub(crate) struct Rehomed {
     next: Index,
 }
 
-impl Rehomed {
+impl Relocated {
     /// The `entries` of `file`, all of them verified.
     pub(crate) fn new(file: Bytes, entries: SegmentIndex) -> Self {
         let next = entries.first_index();

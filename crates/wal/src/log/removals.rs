@@ -10,7 +10,7 @@ use crate::op::{FileName, Op};
 pub(super) struct Removals {
     files: VecDeque<FileName>,
     wants_sync: bool,
-    /// A removal failed, and is tried again after the caller's next request. All other work goes on.
+    /// A removal failed, and is tried again after the caller's next request. All other work continues.
     pub(super) is_stalled: bool,
     /// The driver is about to take the files.
     is_held: bool,
@@ -53,7 +53,7 @@ impl Log {
         std::mem::take(&mut self.pending_ops.removals).files.into()
     }
 
-    /// Takes back the files that the driver could not remove, and requests the sync of the directory.
+    /// Queues again the files that the driver could not remove, and requests the sync of the directory.
     pub(crate) fn finish_removals(&mut self, remaining: Vec<FileName>) {
         self.pending_ops.removals.add(remaining);
         self.pending_ops.removals.wants_sync = true;

@@ -1,8 +1,14 @@
 //! Starts a new segment. Creation, growth, recovery and some truncations of a log all use this.
 //!
-//! The head (carried states and rehomed entries) becomes durable before the header is written. The segment exists
+//! The head (carried states and relocated entries) becomes durable before the header is written. The segment exists
 //! once its header is valid. So a valid header implies a complete head, and a crash before that leaves the log
 //! unchanged.
+//!
+//! | Crash | Left on disk | Recovery |
+//! |---|---|---|
+//! | before the header is durable | a zero or torn header | removes the file, and recovers the old segment |
+//! | before `wal.meta` is durable | an activated segment without acknowledged records | continues it |
+//! | before the old file is truncated | an old file as long as its capacity | reads it up to `prev_end` |
 
 use samestep_replay_traits::Index;
 
@@ -10,7 +16,7 @@ use crate::format::frame::{FLAG_CARRIED, FrameHeader, FrameKey, Kind, frame_byte
 use crate::format::{ALIGN, BLOCK_END, FLAG_PREV_TRUNCATES, FLAG_RECOVERY, SegmentHeader, to_u64};
 use crate::id::{Lsn, SegmentId};
 use crate::log::buffer::{append_frame, distance};
-use crate::log::relocated::Rehomed;
+use crate::log::relocated::Relocated;
 use crate::log::{Active, InPlace, Log, MARK_BYTES};
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
@@ -26,7 +32,7 @@ pub(crate) struct RotationRequest {
     /// Number of bytes that must fit after its head, for frames.
     pub(crate) reserve_bytes: u64,
     /// Entries of the old segment that are not proven durable there, and move to the new one.
-    pub(crate) rehomed: Option<Rehomed>,
+    pub(crate) relocated: Option<Relocated>,
     /// The new segment prunes everything before it.
     pub(crate) restarts: bool,
     /// A recovery requested the segment.
@@ -80,7 +86,7 @@ impl Rotator {
     fn complete_op(&mut self) -> Option<Rotation> {
         let rotation = self.running.as_mut().expect("a rotation must be in progress");
         match rotation.step.next() {
-            Some(_) if rotation.step == Step::WriteHead && rotation.rehomed.is_some() => {}
+            Some(_) if rotation.step == Step::WriteHead && rotation.relocated.is_some() => {}
             Some(step) => rotation.step = step,
             None => return self.running.take(),
         }
@@ -93,11 +99,11 @@ impl Rotator {
 struct Rotation {
     header: SegmentHeader,
     head: Head,
-    /// Rehomed entries that are not all written yet.
-    rehomed: Option<Rehomed>,
+    /// Relocated entries that are not all written yet.
+    relocated: Option<Relocated>,
     view: SegmentIndex,
     step: Step,
-    was_made_ahead: bool,
+    is_preallocated: bool,
     /// See [`RotationRequest::restarts`].
     restarts: bool,
 }
@@ -144,11 +150,11 @@ impl Log {
             let mut rotation = self.plan_rotation(request);
             if self.spare.take(rotation.header.id, rotation.header.capacity) {
                 rotation.step = Step::Open;
-                rotation.was_made_ahead = true;
+                rotation.is_preallocated = true;
             }
             self.rotator.running = Some(rotation);
         }
-        // Writing real zeros only pays if barriers are frequent.
+        // Writing real zeros only pays if syncs are frequent.
         let may_be_hole = !self.options.commit.is_durable_on_return();
         self.rotator.running.as_mut().map(|rotation| rotation.next_op(may_be_hole))
     }
@@ -169,19 +175,19 @@ impl Log {
             let header = frame_header(Kind::State, state.index, state.aux, slot, flags);
             head.push(header, &state.payload, crc32fast::hash(&state.payload));
         }
-        let rehomed_end = first_index.get() + request.rehomed.as_ref().map_or(0, Rehomed::len);
-        let mark = self.carried.snapshot.as_ref().filter(|mark| mark.index.get() < rehomed_end);
+        let relocated_end = first_index.get() + request.relocated.as_ref().map_or(0, Relocated::len);
+        let mark = self.carried.snapshot.as_ref().filter(|mark| mark.index.get() < relocated_end);
         if let Some(mark) = mark {
             let header = frame_header(Kind::Snapshot, mark.index, mark.aux, 0, FLAG_CARRIED);
             head.push(header, &mark.payload, crc32fast::hash(&mark.payload));
         }
-        // If the states fill the segment, records get as much room again. Otherwise, each append would start a new
+        // If the states fill the segment, records get as much space again. Otherwise, each append would start a new
         // segment and copy all states.
         let with_slack = head.end() + (head.end() - BLOCK_END).min(SLACK_BYTES_MAX);
         // Reserve memory for as many entries as in the old segment, to avoid reallocations.
         let mut view = SegmentIndex::with_capacity(first_index, self.active.view.len());
         let mut head_end = head.end();
-        for bytes in request.rehomed.iter().flat_map(Rehomed::frame_lens) {
+        for bytes in request.relocated.iter().flat_map(Relocated::frame_lens) {
             view.push(head_end);
             head_end += bytes;
         }
@@ -200,8 +206,8 @@ impl Log {
             live_first: if request.restarts { first_index } else { self.live_first() },
             head_end,
         };
-        let (rehomed, restarts) = (request.rehomed, request.restarts);
-        Rotation { header, head, rehomed, view, step: Step::Create, was_made_ahead: false, restarts }
+        let (relocated, restarts) = (request.relocated, request.restarts);
+        Rotation { header, head, relocated, view, step: Step::Create, is_preallocated: false, restarts }
     }
 
     /// Switches to the new segment, whose header is durable. This seals the old segment.
@@ -224,7 +230,7 @@ impl Log {
         if header.first_index < old.view.next_index() {
             self.truncations.push(header.first_index);
         }
-        // Rehomed entries still exist. All others from the new segment's end on are removed.
+        // Relocated entries still exist. All others from the new segment's end on are removed.
         self.carried.truncate(self.next_index());
         self.retention.truncate(header.first_index);
         self.pending_ops.set_meta_dirty(true);
@@ -241,19 +247,19 @@ impl Log {
             truncates: old.view.truncates(),
         };
         if rotation.restarts {
-            // The next opening finds the restart in this header until `wal.meta` records it.
+            // The next open finds the restart in this header until `wal.meta` records it.
             let files = self.retention.restart(header.live_first, old.id, header.id);
             self.pending_ops.removals.add(files);
             return;
         }
         let file = FileName::Segment(old.id);
-        self.pending_ops.chore(Op::SetLen { file, len: old.end.max(old.keep_until) });
-        self.pending_ops.chore(Op::Close { file });
+        self.pending_ops.push_optional(Op::SetLen { file, len: old.end.max(old.keep_until) });
+        self.pending_ops.push_optional(Op::Close { file });
         let buf = sidecar::encode(self.log_id, &sealed, &old.view);
         let file = FileName::Sidecar(old.id);
-        self.pending_ops.chore(Op::Create { file });
-        self.pending_ops.chore(Op::WriteAt { file, offset: 0, buf });
-        self.pending_ops.chore(Op::Close { file });
+        self.pending_ops.push_optional(Op::Create { file });
+        self.pending_ops.push_optional(Op::WriteAt { file, offset: 0, buf });
+        self.pending_ops.push_optional(Op::Close { file });
         self.retention.push(sealed);
     }
 }
@@ -265,7 +271,7 @@ impl Rotation {
         }
         if self.step == Step::WriteHead && self.head.bytes.is_empty() {
             // A preallocated file is durable already.
-            self.step = if self.was_made_ahead { Step::SyncDir } else { Step::SyncHead };
+            self.step = if self.is_preallocated { Step::SyncDir } else { Step::SyncHead };
         }
         let file = FileName::Segment(self.header.id);
         match self.step {
@@ -279,16 +285,16 @@ impl Rotation {
         }
     }
 
-    /// Encodes the next part of the rehomed entries. All of them together may be as large as the old segment.
+    /// Encodes the next part of the relocated entries. All of them together may be as large as the old segment.
     fn fill_head(&mut self) {
-        let Some(rehomed) = &mut self.rehomed else { return };
+        let Some(relocated) = &mut self.relocated else { return };
         while self.head.bytes.len() < HEAD_WRITE_BYTES
-            && let Some((old, payload)) = rehomed.next()
+            && let Some((old, payload)) = relocated.next()
         {
             let header = frame_header(Kind::Entry, Index::new(old.index), old.aux, old.slot, 0);
             self.head.push(header, payload, old.payload_crc);
         }
-        self.rehomed.take_if(|rehomed| rehomed.is_done());
+        self.relocated.take_if(|relocated| relocated.is_done());
     }
 }
 
@@ -303,7 +309,8 @@ struct Head {
 }
 
 impl Head {
-    /// Adds a frame. In a head, a frame promises only that all earlier segments are durable, which always holds.
+    /// Adds a frame. In a head, a frame's durable LSN is the start of its segment, because all earlier segments are
+    /// durable.
     fn push(&mut self, header: FrameHeader, payload: &[u8], payload_crc: u32) {
         let offset = self.end();
         let header = FrameHeader {

@@ -20,7 +20,7 @@ impl Log {
         // Most batches have one record.
         if let [record] = records {
             let bytes = self.check_record(record, first).map_err(StageError::Append)?;
-            self.make_room(bytes)?;
+            self.reserve(bytes)?;
             self.stage_entry(record, first.get(), 0);
             return Ok(first);
         }
@@ -37,7 +37,7 @@ impl Log {
         bytes: u64,
         records: impl Iterator<Item = (NewRecord<'a>, bool)>,
     ) -> Result<(), StageError> {
-        self.make_room(bytes)?;
+        self.reserve(bytes)?;
         for (record, is_last) in records {
             self.stage_entry(&record, self.next_index().get(), if is_last { 0 } else { FLAG_MORE });
         }
@@ -68,7 +68,7 @@ impl Log {
             return Err(StageError::Append(AppendError::TooLarge { bytes, bytes_max: STATE_BYTES_MAX }));
         }
         self.check_poison().map_err(|failure| StageError::Append(failure.into()))?;
-        self.make_room(frame_bytes(u32::try_from(bytes).expect("checked above")))?;
+        self.reserve(frame_bytes(u32::try_from(bytes).expect("checked above")))?;
         let body = Body { kind: Kind::State, index: record.index.get(), aux: record.aux, slot, flags: 0 };
         self.stage_frame(body, &record.payload, crc32fast::hash(&record.payload));
         self.active.count_append();
@@ -93,7 +93,7 @@ impl Log {
             self.rotator.request(RotationRequest { first_index: Some(from), ..RotationRequest::default() });
             return Ok(false);
         }
-        if self.make_room(frame_bytes(0)).is_err() {
+        if self.reserve(frame_bytes(0)).is_err() {
             return Ok(false);
         }
         let body = Body { kind: Kind::Truncate, index: from.get(), aux: 0, slot: 0, flags: 0 };
@@ -123,7 +123,7 @@ impl Log {
             return Err(SnapshotError::NotInLog { index, first, next });
         }
         self.check_poison()?;
-        match self.make_room(frame_bytes(u32::try_from(bytes).expect("checked above"))) {
+        match self.reserve(frame_bytes(u32::try_from(bytes).expect("checked above"))) {
             Ok(()) => {}
             Err(StageError::Full) => return Ok(false),
             Err(StageError::Append(error)) => {
@@ -217,10 +217,10 @@ impl Log {
         !rotates && !self.pending_ops.are_pending()
     }
 
-    /// Checks that the segment has room for `bytes` and a closing mark, and that the open group is not full. If one
+    /// Checks that the segment has space for `bytes` and a closing mark, and that the open group is not full. If one
     /// of these fails, requests a new segment or a write.
     #[inline]
-    fn make_room(&mut self, bytes: u64) -> Result<(), StageError> {
+    fn reserve(&mut self, bytes: u64) -> Result<(), StageError> {
         if !self.is_ready() {
             return Err(StageError::Full);
         }

@@ -1,4 +1,4 @@
-//! Takes back frames that were staged and cannot be written.
+//! Rolls back frames that were staged and cannot be written.
 
 use samestep_replay_traits::Index;
 
@@ -89,7 +89,7 @@ impl Undo {
 }
 
 impl Log {
-    fn take_back(&mut self, step: UndoStep) {
+    fn undo_step(&mut self, step: UndoStep) {
         match step {
             UndoStep::State { slot, old: Some(old) } => {
                 self.carried.states.insert(slot, old);
@@ -111,7 +111,7 @@ impl Log {
     /// Undoes the group that could not be written, and the open group after it.
     pub(super) fn roll_back(&mut self) {
         for step in std::mem::take(&mut self.undo.steps).into_iter().rev() {
-            self.take_back(step);
+            self.undo_step(step);
         }
         let base = self.undo.base;
         self.undo.writing = None;
@@ -122,7 +122,7 @@ impl Log {
         self.active.ends_with_mark = base.ends_with_mark;
         self.active.end = self.active.written;
         if self.active.durable == self.active.written {
-            // A barrier may have completed between a truncation and its rollback.
+            // A sync may have completed between a truncation and its rollback.
             self.active.durable_next = self.active.written_next;
         }
         self.buffer.clear();
@@ -141,9 +141,9 @@ impl Log {
         let written = self.undo.written.drain(..).map(|(_, step)| step);
         let steps: Vec<UndoStep> = written.chain(self.undo.steps.drain(..)).collect();
         for step in steps.into_iter().rev() {
-            // Only the next opening shows whether a truncation reached the disk.
+            // Only the next open shows whether a truncation reached the disk.
             if !matches!(step, UndoStep::Truncate { .. }) {
-                self.take_back(step);
+                self.undo_step(step);
             }
         }
     }

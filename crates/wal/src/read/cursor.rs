@@ -46,7 +46,7 @@ enum CursorState {
     /// Scans the headers of a segment with truncations, to find out which entries are dead.
     Indexing(Scan, SegmentIndex),
     /// Returns entries.
-    Lending(Lending),
+    Yielding(Yielding),
 }
 
 #[derive(Debug)]
@@ -72,17 +72,17 @@ pub(crate) enum Hint {
 }
 
 #[derive(Debug)]
-struct Lending {
+struct Yielding {
     scan: Scan,
     /// If present, only the entries in it are live.
     view: Option<SegmentIndex>,
     /// The scan jumped to the offset of this entry because of a hint, and has not checked the frame there yet.
     jumped_to: Option<Index>,
-    state: LendState,
+    state: YieldState,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LendState {
+enum YieldState {
     /// Moves to the next live entry.
     Moving,
     /// At an entry that was not returned yet.
@@ -113,7 +113,8 @@ impl Cursor {
     /// Like [`Self::with_chunk_bytes`], from the next read on.
     pub(crate) fn set_chunk_bytes(&mut self, bytes: u64) {
         self.chunk_bytes = bytes;
-        if let CursorState::Indexing(scan, _) | CursorState::Lending(Lending { scan, .. }) = &mut self.state {
+        if let CursorState::Indexing(scan, _) | CursorState::Yielding(Yielding { scan, .. }) = &mut self.state
+        {
             scan.set_chunk_bytes(bytes);
         }
     }
@@ -140,13 +141,13 @@ impl Cursor {
     ///
     /// # Errors
     ///
-    /// Damage, or a failed read. After an error, no later entry is returned: each call repeats the error.
+    /// Corruption, or a failed read. After an error, no later entry is returned: each call repeats the error.
     #[inline]
     pub fn seek(&mut self) -> Result<Option<Op>, ReadError> {
         if self.failed.is_none()
-            && let CursorState::Lending(lending) = &mut self.state
-            && lending.jumped_to.is_none()
-            && matches!(lending.find_live(), Ok(Peek::Frame))
+            && let CursorState::Yielding(yielding) = &mut self.state
+            && yielding.jumped_to.is_none()
+            && matches!(yielding.find_live(), Ok(Peek::Frame))
         {
             return Ok(None);
         }
@@ -163,16 +164,16 @@ impl Cursor {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        let CursorState::Lending(lending) = &mut self.state else { return Ok(None) };
-        if lending.state != LendState::Ready {
+        let CursorState::Yielding(yielding) = &mut self.state else { return Ok(None) };
+        if yielding.state != YieldState::Ready {
             return Ok(None);
         }
-        lending.state = LendState::Lent;
-        match lending.scan.payload() {
-            Ok(payload) => Ok(Some(entry_ref(lending.scan.header(), payload))),
-            Err(damage) => {
-                self.failed = Some(damage.clone().into());
-                Err(damage.into())
+        yielding.state = YieldState::Lent;
+        match yielding.scan.payload() {
+            Ok(payload) => Ok(Some(entry_ref(yielding.scan.header(), payload))),
+            Err(corruption) => {
+                self.failed = Some(corruption.clone().into());
+                Err(corruption.into())
             }
         }
     }
@@ -186,10 +187,10 @@ impl Cursor {
     pub fn take_owned(&mut self) -> Result<Option<Entry>, ReadError> {
         let Some(entry) = self.take()? else { return Ok(None) };
         let (index, aux, slot, payload_crc) = (entry.index, entry.aux, entry.slot, entry.payload_crc);
-        let CursorState::Lending(lending) = &mut self.state else {
+        let CursorState::Yielding(yielding) = &mut self.state else {
             panic!("the cursor must be in a segment")
         };
-        let payload = lending.scan.share_payload();
+        let payload = yielding.scan.share_payload();
         Ok(Some(Entry { index, aux, slot, payload_crc, payload }))
     }
 
@@ -197,7 +198,7 @@ impl Cursor {
     pub(crate) fn take_position(&mut self) -> Result<Option<usize>, ReadError> {
         let is_entry = self.take()?.is_some();
         match &self.state {
-            CursorState::Lending(lending) if is_entry => Ok(Some(lending.scan.position())),
+            CursorState::Yielding(yielding) if is_entry => Ok(Some(yielding.scan.position())),
             _ => Ok(None),
         }
     }
@@ -206,7 +207,7 @@ impl Cursor {
     pub(crate) fn share_chunk(&self) -> Bytes {
         match &self.state {
             CursorState::Indexing(scan, _) => scan.share_chunk(),
-            CursorState::Lending(lending) => lending.scan.share_chunk(),
+            CursorState::Yielding(yielding) => yielding.scan.share_chunk(),
             CursorState::Between | CursorState::Sidecar(..) | CursorState::Opening(..) => {
                 self.chunk.share(..)
             }
@@ -226,9 +227,9 @@ impl Cursor {
             }
             Ok(number) => self.complete(op, number),
         };
-        result.map_err(|damage| {
-            self.failed = Some(damage.clone().into());
-            damage.into()
+        result.map_err(|corruption| {
+            self.failed = Some(corruption.clone().into());
+            corruption.into()
         })
     }
 
@@ -239,9 +240,9 @@ impl Cursor {
             panic!("`handle_memory` needs the operation that opens a segment, not {op:?}")
         };
         let begun = Scan::of_memory(span, file).map(|scan| begin(scan, hint, self.indexes));
-        self.state = begun.map_err(|damage| {
-            self.failed = Some(damage.clone().into());
-            ReadError::from(damage)
+        self.state = begun.map_err(|corruption| {
+            self.failed = Some(corruption.clone().into());
+            ReadError::from(corruption)
         })?;
         Ok(())
     }
@@ -249,17 +250,17 @@ impl Cursor {
     /// Continues with `spans`. The first one may be the segment in which the cursor is.
     pub(crate) fn extend(&mut self, spans: Spans) {
         self.spans = spans.clone();
-        let CursorState::Lending(lending) = &mut self.state else { return };
-        let here = lending.scan.span().segment.id;
+        let CursorState::Yielding(yielding) = &mut self.state else { return };
+        let here = yielding.scan.span().segment.id;
         match self.spans.next() {
             Some(span) if span.segment.id == here => {
-                lending.scan.set_span(span);
+                yielding.scan.set_span(span);
                 // Truncated entries come before their truncation, and the cursor is already past it.
-                lending.view = None;
+                yielding.view = None;
             }
             _ => {
                 self.spans = spans;
-                lending.scan.cut();
+                yielding.scan.cut();
             }
         }
     }
@@ -268,7 +269,7 @@ impl Cursor {
     pub(crate) fn open_segment(&self) -> Option<SegmentId> {
         match &self.state {
             CursorState::Indexing(scan, _) => Some(scan.span().segment.id),
-            CursorState::Lending(lending) => Some(lending.scan.span().segment.id),
+            CursorState::Yielding(yielding) => Some(yielding.scan.span().segment.id),
             CursorState::Between | CursorState::Sidecar(..) | CursorState::Opening(..) => None,
         }
     }
@@ -276,14 +277,14 @@ impl Cursor {
     /// The offsets of the live entries in its segment, if the cursor had to index it.
     pub(crate) fn into_view(self) -> Option<SegmentIndex> {
         match self.state {
-            CursorState::Lending(lending) => lending.view,
+            CursorState::Yielding(yielding) => yielding.view,
             _ => None,
         }
     }
 
     /// Whether the cursor is at an entry that was not returned yet.
     pub(crate) fn is_ready(&self) -> bool {
-        matches!(&self.state, CursorState::Lending(lending) if lending.state == LendState::Ready)
+        matches!(&self.state, CursorState::Yielding(yielding) if yielding.state == YieldState::Ready)
     }
 
     #[cold]
@@ -291,9 +292,9 @@ impl Cursor {
         if let Some(error) = &self.failed {
             return Err(error.clone());
         }
-        self.advance().map_err(|damage| {
-            self.failed = Some(damage.clone().into());
-            damage.into()
+        self.advance().map_err(|corruption| {
+            self.failed = Some(corruption.clone().into());
+            corruption.into()
         })
     }
 
@@ -301,7 +302,7 @@ impl Cursor {
         match &self.state {
             CursorState::Sidecar(span, _) | CursorState::Opening(span, _) => span.explain(op, error),
             CursorState::Indexing(scan, _) => scan.span().explain(op, error),
-            CursorState::Lending(lending) => lending.scan.span().explain(op, error),
+            CursorState::Yielding(yielding) => yielding.scan.span().explain(op, error),
             CursorState::Between => ReadError::Disk(DiskError::new(op, error)),
         }
     }
@@ -318,9 +319,9 @@ impl Cursor {
                 scan.handle_read(op, number)?;
                 self.state = CursorState::Indexing(scan, view);
             }
-            CursorState::Lending(mut lending) => {
-                lending.scan.handle_read(op, number)?;
-                self.state = CursorState::Lending(lending);
+            CursorState::Yielding(mut yielding) => {
+                yielding.scan.handle_read(op, number)?;
+                self.state = CursorState::Yielding(yielding);
             }
         }
         Ok(())
@@ -351,18 +352,18 @@ impl Cursor {
                     if !offset.is_some_and(|offset| scan.jump(offset, scan.span().from)) {
                         scan.restart();
                     }
-                    self.state = CursorState::Lending(Lending::new(scan, Some(view)));
+                    self.state = CursorState::Yielding(Yielding::new(scan, Some(view)));
                 }
-                CursorState::Lending(lending) => match lending.find_live() {
-                    Ok(Peek::Read) => return Ok(Some(lending.scan.read())),
-                    Ok(Peek::Frame) if lending.lands() => return Ok(None),
+                CursorState::Yielding(yielding) => match yielding.find_live() {
+                    Ok(Peek::Read) => return Ok(Some(yielding.scan.read())),
+                    Ok(Peek::Frame) if yielding.lands() => return Ok(None),
                     Ok(Peek::End)
-                        if self.parks && lending.scan.span().is_active && !lending.scan.is_cut() =>
+                        if self.parks && yielding.scan.span().is_active && !yielding.scan.is_cut() =>
                     {
                         return Ok(None);
                     }
-                    Ok(Peek::End) if lending.jumped_to.is_none() => return Ok(Some(self.leave_segment())),
-                    Err(damage) if lending.jumped_to.is_none() => return Err(damage),
+                    Ok(Peek::End) if yielding.jumped_to.is_none() => return Ok(Some(self.leave_segment())),
+                    Err(corruption) if yielding.jumped_to.is_none() => return Err(corruption),
                     // The hint was wrong: scan the segment from its start.
                     _ => self.state = self.walk(),
                 },
@@ -371,40 +372,40 @@ impl Cursor {
     }
 
     fn leave_segment(&mut self) -> Op {
-        let CursorState::Lending(mut lending) = std::mem::replace(&mut self.state, CursorState::Between)
+        let CursorState::Yielding(mut yielding) = std::mem::replace(&mut self.state, CursorState::Between)
         else {
             panic!("the cursor must be in a segment")
         };
-        self.chunk = lending.scan.take_chunk().0.cleared();
-        Op::Close { file: FileName::Segment(lending.scan.span().segment.id) }
+        self.chunk = yielding.scan.take_chunk().0.cleared();
+        Op::Close { file: FileName::Segment(yielding.scan.span().segment.id) }
     }
 
     /// Restarts the same segment from its start, without hints.
     fn walk(&mut self) -> CursorState {
-        let CursorState::Lending(mut lending) = std::mem::replace(&mut self.state, CursorState::Between)
+        let CursorState::Yielding(mut yielding) = std::mem::replace(&mut self.state, CursorState::Between)
         else {
             panic!("the cursor must be in a segment")
         };
-        lending.scan.restart();
-        begin(lending.scan, Hint::None, self.indexes)
+        yielding.scan.restart();
+        begin(yielding.scan, Hint::None, self.indexes)
     }
 }
 
-impl Lending {
+impl Yielding {
     fn new(scan: Scan, view: Option<SegmentIndex>) -> Self {
-        Self { scan, view, jumped_to: None, state: LendState::Moving }
+        Self { scan, view, jumped_to: None, state: YieldState::Moving }
     }
 
     /// Moves to the next live and wanted entry. Stops earlier if a read is needed or the segment ends.
     #[inline]
     fn find_live(&mut self) -> Result<Peek, Damage> {
         match self.state {
-            LendState::Ready => return Ok(Peek::Frame),
-            LendState::Lent => {
+            YieldState::Ready => return Ok(Peek::Frame),
+            YieldState::Lent => {
                 self.scan.advance();
-                self.state = LendState::Moving;
+                self.state = YieldState::Moving;
             }
-            LendState::Moving => {}
+            YieldState::Moving => {}
         }
         loop {
             let peek = self.scan.peek(Part::Header)?;
@@ -414,7 +415,7 @@ impl Lending {
             if self.is_wanted() {
                 let peek = self.scan.peek(Part::Whole)?;
                 if peek == Peek::Frame {
-                    self.state = LendState::Ready;
+                    self.state = YieldState::Ready;
                 }
                 return Ok(peek);
             }
@@ -498,13 +499,13 @@ fn begin(mut scan: Scan, hint: Hint, indexes: bool) -> CursorState {
     if let Some(offset) = offset.filter(|_| is_enough)
         && scan.jump(offset, from)
     {
-        return CursorState::Lending(Lending { jumped_to: Some(from), ..Lending::new(scan, view) });
+        return CursorState::Yielding(Yielding { jumped_to: Some(from), ..Yielding::new(scan, view) });
     }
     if truncates || indexes {
         let view = SegmentIndex::new(scan.span().segment.first_index);
         return CursorState::Indexing(scan, view);
     }
-    CursorState::Lending(Lending::new(scan, None))
+    CursorState::Yielding(Yielding::new(scan, None))
 }
 
 /// Scans headers into `view` until a read is needed or the segment ends.
@@ -514,7 +515,7 @@ pub(crate) fn index_some(scan: &mut Scan, view: &mut SegmentIndex) -> Result<Pee
         if peek != Peek::Frame {
             return Ok(peek);
         }
-        view.apply(scan.offset(), scan.header()).map_err(|kind: DamageKind| scan.damage(kind))?;
+        view.apply(scan.offset(), scan.header()).map_err(|kind: DamageKind| scan.corruption(kind))?;
         scan.advance();
     }
 }

@@ -52,7 +52,7 @@ impl Lookup {
             return Ok(Some(op));
         }
         let entry = self.cursor.take_owned()?;
-        // According to the log, the entry is in this segment. If the segment ends without it, it is damaged.
+        // According to the log, the entry is in this segment. If the segment ends without it, it is corrupt.
         self.result = Some(entry.ok_or(Damage::new(self.segment, DamageKind::Sequence))?);
         Ok(None)
     }

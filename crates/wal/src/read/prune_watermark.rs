@@ -25,7 +25,7 @@ impl PruneWatermark {
     }
 
     /// If `segment` is pruned, returns the first index that is not.
-    pub(crate) fn first_behind(&self, segment: SegmentId) -> Option<Index> {
+    pub(crate) fn first_live_if_pruned(&self, segment: SegmentId) -> Option<Index> {
         let lowest = self.0.lowest.load(Ordering::Acquire);
         (segment.get() < lowest).then(|| Index::new(self.0.first.load(Ordering::Relaxed)))
     }

@@ -70,8 +70,8 @@ impl Scan {
     pub(crate) fn of_memory(span: Span, file: bytes::Bytes) -> Result<Self, Damage> {
         let file_bytes = to_u64(file.len());
         if file_bytes < span.segment.end {
-            let damage = Damage::new(span.segment.id, DamageKind::Length);
-            return Err(Damage { offset: file_bytes, ..damage });
+            let corruption = Damage::new(span.segment.id, DamageKind::Length);
+            return Err(Damage { offset: file_bytes, ..corruption });
         }
         Ok(Self { chunk: Chunk::mapped(file), ..Self::new(span, Chunk::default(), 0) })
     }
@@ -109,7 +109,7 @@ impl Scan {
             None => match self.peek_header() {
                 Ok(Peek::Frame) => self.current.as_ref().map_or(0, |frame| frame.header.payload_bytes),
                 Ok(other) => return Ok(other),
-                Err(kind) => return Err(self.damage(kind)),
+                Err(kind) => return Err(self.corruption(kind)),
             },
         };
         let frame_bytes = crate::format::frame::frame_bytes(payload_bytes);
@@ -144,7 +144,7 @@ impl Scan {
             return Ok(payload);
         }
         let identity = (header.kind == Kind::Entry).then_some((Index::new(header.index), header.aux));
-        Err(Damage { identity, ..self.damage(DamageKind::Payload) })
+        Err(Damage { identity, ..self.corruption(DamageKind::Payload) })
     }
 
     /// The same payload as [`Self::payload`], as a slice of the chunk. It must be verified already.
@@ -183,7 +183,7 @@ impl Scan {
         };
         let is_short = bytes_read < to_u64(buf.len());
         (self.chunk, self.chunk_at) = (Chunk::from(buf), offset);
-        if is_short { Err(self.damage(DamageKind::Length)) } else { Ok(()) }
+        if is_short { Err(self.corruption(DamageKind::Length)) } else { Ok(()) }
     }
 
     /// Takes the chunk that holds the current frame, and the offset of its first byte. The next peek needs a new
@@ -217,7 +217,7 @@ impl Scan {
         &self.span
     }
 
-    pub(crate) fn damage(&self, kind: DamageKind) -> Damage {
+    pub(crate) fn corruption(&self, kind: DamageKind) -> Damage {
         Damage { offset: self.at, ..Damage::new(self.span.segment.id, kind) }
     }
 

@@ -36,7 +36,7 @@ pub(crate) fn encode(log_id: LogId, segment: &Sealed, view: &SegmentIndex) -> Ve
     out
 }
 
-/// Decodes the sidecar of `segment`. Returns `None` if it is damaged or stale, or belongs to another segment.
+/// Decodes the sidecar of `segment`. Returns `None` if it is corrupt or stale, or belongs to another segment.
 pub(crate) fn decode(bytes: &[u8], log_id: LogId, segment: &Sealed) -> Option<SegmentIndex> {
     let (body, checksum) = bytes.split_last_chunk::<4>()?;
     let is_whole = body.len() >= HEADER_BYTES

@@ -45,7 +45,7 @@ pub struct Span {
 impl Span {
     /// Returns the reason for a failed read: a prune has removed the segment, or the disk failed.
     pub(crate) fn explain(&self, op: &Op, error: io::Error) -> ReadError {
-        match self.pruned.first_behind(self.segment.id) {
+        match self.pruned.first_live_if_pruned(self.segment.id) {
             Some(first) => ReadError::Pruned { first },
             None => ReadError::Disk(DiskError::new(op, error)),
         }

@@ -10,7 +10,7 @@ use samestep_replay_traits::Index;
 /// lower one follows.
 ///
 /// The length of the list is limited. Beyond the limit, the two oldest truncations are merged into one with the lower
-/// index and the later time. A follower that is far behind may therefore be sent back too far, but never too little.
+/// index and the later time. A follower that lags far may therefore be sent back too far, but never too little.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Truncations {
     count: u64,
@@ -54,7 +54,7 @@ mod tests {
 
     /// Compares with a plain list, for every time at which a follower may have checked last.
     #[test]
-    fn the_lowest_since_any_moment_is_known() {
+    fn lowest_truncation_since_any_count_is_known() {
         let mut truncations = Truncations::default();
         let mut all = Vec::new();
         for number in 0..300_u64 {
@@ -70,7 +70,7 @@ mod tests {
 
     /// Beyond the limit, the answer may be too low but is never too high.
     #[test]
-    fn a_long_list_errs_on_the_low_side() {
+    fn compacted_list_never_overestimates_the_index() {
         let mut truncations = Truncations::default();
         for from in 0..3000 {
             truncations.push(Index::new(from));

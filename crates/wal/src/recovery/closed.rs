@@ -1,4 +1,4 @@
-//! Reads the newest segment of a closed log piece by piece, without keeping it in memory.
+//! Reads the newest segment of a closed log chunk by chunk, without keeping it in memory.
 //!
 //! In a closed log, the newest segment's frames end at the position in `wal.meta`, and only zeros follow. Checking that
 //! takes one pass and hardly any memory. In all other cases, [`recover`](super::tail::recover) examines the segment as
@@ -8,7 +8,7 @@ use crate::format::frame::{FRAME_HEADER_BYTES, FrameKey};
 use crate::format::payload_crc::payload_crc;
 use crate::format::{BLOCK_END, SegmentHeader, is_zero, to_u64, to_usize};
 use crate::id::Lsn;
-use crate::recovery::tail::{Recovered, promise};
+use crate::recovery::tail::{Recovered, durable_offset_of};
 
 /// The walk through one segment.
 #[derive(Debug)]
@@ -18,10 +18,10 @@ pub(super) struct ClosedWalk {
     closed_at: u64,
     /// The content of the frames that were read so far. They end at `found.end`.
     found: Recovered,
-    /// Highest offset that the segment promises to be durable.
-    promised: u64,
+    /// Highest offset that the segment records as durable.
+    recorded: u64,
     is_batch_open: bool,
-    /// The first part of the frame at `found.end`, if a piece ended inside it. `needed` is the number of bytes that
+    /// The first part of the frame at `found.end`, if a chunk ended inside it. `needed` is the number of bytes that
     /// the next step needs.
     cut: Vec<u8>,
     needed: usize,
@@ -35,7 +35,7 @@ enum State {
     Frames,
     /// After the last frame.
     Zeros,
-    /// The log was not closed, or is damaged.
+    /// The log was not closed, or is corrupt.
     Refused,
 }
 
@@ -56,7 +56,7 @@ impl ClosedWalk {
             key: FrameKey::new(header.log_id, header.id),
             closed_at,
             found: Recovered::empty(header),
-            promised: header.head_end,
+            recorded: header.head_end,
             is_batch_open: false,
             cut: Vec::new(),
             needed: 0,
@@ -67,10 +67,10 @@ impl ClosedWalk {
 
     /// Takes the next bytes of the file, beginning with the header's block. Returns `false` if the log was not closed.
     #[must_use]
-    pub(super) fn take(&mut self, piece: &[u8]) -> bool {
-        let skipped = self.skips.min(piece.len());
+    pub(super) fn take(&mut self, chunk: &[u8]) -> bool {
+        let skipped = self.skips.min(chunk.len());
         self.skips -= skipped;
-        let mut rest = &piece[skipped..];
+        let mut rest = &chunk[skipped..];
         while !rest.is_empty() && self.state == State::Frames {
             if self.cut.is_empty() {
                 let used = self.step(rest);
@@ -102,13 +102,13 @@ impl ClosedWalk {
     pub(super) fn finish(mut self) -> Option<Recovered> {
         let is_whole = self.state != State::Refused && !self.is_batch_open && is_zero(&self.cut);
         let end = self.found.end;
-        if !is_whole || end != self.closed_at || self.promised > end {
+        if !is_whole || end != self.closed_at || self.recorded > end {
             return None;
         }
         self.found.proven = end;
         self.found.proven_chain = self.found.end_chain;
         self.found.proven_view = self.found.view.clone();
-        self.found.rehome_from = self.found.view.next_index();
+        self.found.relocate_from = self.found.view.next_index();
         self.found.nonzero_end = end;
         Some(self.found)
     }
@@ -147,7 +147,7 @@ impl ClosedWalk {
         if payload_crc(payload) != header.payload_crc || self.found.apply(at, header, payload).is_err() {
             return Step::Refused;
         }
-        self.promised = self.promised.max(promise(at, header));
+        self.recorded = self.recorded.max(durable_offset_of(at, header));
         self.is_batch_open = header.has_more();
         self.found.end = at + to_u64(bytes.len());
         self.found.end_chain = frame.checksum;

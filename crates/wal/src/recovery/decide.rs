@@ -1,18 +1,18 @@
-//! Takes the decisions of an opening, from the data that was read.
+//! Takes the decisions of recovery, from the data that was read.
 
 use std::collections::VecDeque;
 
 use bytes::Bytes;
 use samestep_replay_traits::Index;
 
-use super::{Found, Opening, Whole, fresh};
+use super::{Opening, SegmentBytes, SegmentFile, fresh};
 use crate::error::{Damage, DamageKind, OpenError};
 use crate::format::frame::FrameKey;
 use crate::format::{
     BLOCK_BYTES, BLOCK_END, FLAG_PREV_TRUNCATES, HeaderRead, SegmentHeader, to_u64, to_usize,
 };
 use crate::id::{LogId, Lsn, SegmentId};
-use crate::log::{Active, InPlace, Log, Rehomed, RotationRequest, Start};
+use crate::log::{Active, InPlace, Log, Relocated, RotationRequest, Start};
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::span::Sealed;
@@ -44,15 +44,15 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
     };
     let headers = check_segments(&opening, newest)?;
     let header = headers.last().expect("the newest segment must have a header");
-    let promised = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);
+    let recorded = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);
     let (recovered, bytes) = match found {
         Newest::Closed(recovered) => (Ok(recovered), Vec::new()),
-        Newest::Whole(Whole { bytes, nonzero_end }) => {
-            (recover(&bytes, nonzero_end, header, promised, opening.options.tail), bytes)
+        Newest::SegmentBytes(SegmentBytes { bytes, nonzero_end }) => {
+            (recover(&bytes, nonzero_end, header, recorded, opening.options.tail), bytes)
         }
     };
     let recovered = recovered.map_err(|stop| match stop {
-        Stop::Damage(damage) => OpenError::Corrupt(damage),
+        Stop::Corrupt(corruption) => OpenError::Corrupt(corruption),
         Stop::Ambiguous { offset, bytes } => OpenError::AmbiguousTail { segment: newest, offset, bytes },
     })?;
     let live_first = live_first(&opening, &headers, &recovered, newest)?;
@@ -75,7 +75,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
     let outcome = if recovered.is_clean() { OpenOutcome::Clean } else { OpenOutcome::Recovered };
     let mut report = report(&opening, outcome, tail);
     report.dropped_bytes = recovered.nonzero_end.saturating_sub(recovered.end);
-    report.rehomed_entries = recovered.view.next_index().get() - recovered.rehome_from.get();
+    report.rehomed_entries = recovered.view.next_index().get() - recovered.relocate_from.get();
     report.first_index = live_first;
     report.next_index = recovered.view.next_index();
     report.segment_count = headers.len();
@@ -89,7 +89,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         states: recovered.states,
         snapshot: recovered.snapshot,
         live_first,
-        renewals: renewals(&opening, newest),
+        rewrites: rewrites(&opening, newest),
         requested,
         in_place,
         discard,
@@ -104,7 +104,7 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
 
 /// The log's identity: from the options, or else from `wal.meta`, or else from the first valid segment header.
 fn expected_log_id(opening: &Opening) -> Option<LogId> {
-    let of_header = |found: &Found| match &found.header {
+    let of_header = |found: &SegmentFile| match &found.header {
         HeaderRead::Valid(header) => Some(header.log_id),
         _ => None,
     };
@@ -146,21 +146,21 @@ fn check_holds_nothing(opening: &Opening) -> Result<(), OpenError> {
 }
 
 /// Classifies a newest file without a valid header. If the segment was never activated, returns it for removal. If it
-/// has lost its header, that is damage.
+/// has lost its header, that is corruption.
 fn take_leftover(opening: &mut Opening, log_id: LogId) -> Result<Option<SegmentId>, OpenError> {
-    let Some((id, Whole { bytes, nonzero_end })) = opening.leftover.take() else { return Ok(None) };
+    let Some((id, SegmentBytes { bytes, nonzero_end })) = opening.leftover.take() else { return Ok(None) };
     let found = opening.found.remove(&id).expect("the leftover segment's header must be read first");
-    let damage = || OpenError::from(Damage::new(id, DamageKind::SegmentHeader));
+    let corruption = || OpenError::from(Damage::new(id, DamageKind::SegmentHeader));
     if is_named(opening, id) {
-        return Err(damage());
+        return Err(corruption());
     }
     if proves_activation(&bytes, nonzero_end, &FrameKey::new(log_id, id)) {
-        return Err(damage());
+        return Err(corruption());
     }
     // No record in a segment is acknowledged before an intact `wal.meta` names the segment. Without an intact
     // `wal.meta`, a header that is valid except for one bit was certainly in use.
-    if !opening.meta.intact && one_flip_heals(&found.block) {
-        return Err(damage());
+    if !opening.meta.intact && is_one_bit_from_valid(&found.block) {
+        return Err(corruption());
     }
     Ok(Some(id))
 }
@@ -175,17 +175,17 @@ fn take_pruned(opening: &mut Opening) -> Vec<FileName> {
 
 /// Checks that all segments exist, are in order and fit together. Returns their headers.
 fn check_segments(opening: &Opening, newest: SegmentId) -> Result<Vec<SegmentHeader>, OpenError> {
-    let damage = |id, kind| OpenError::from(Damage::new(id, kind));
+    let corruption = |id, kind| OpenError::from(Damage::new(id, kind));
     let Some(&lowest) = opening.found.keys().next() else {
         // According to `wal.meta`, all existing segments are pruned, and the remaining ones are missing.
-        return Err(damage(opening.meta.best.map_or(newest, |meta| meta.highest), DamageKind::Missing));
+        return Err(corruption(opening.meta.best.map_or(newest, |meta| meta.highest), DamageKind::Missing));
     };
     if let Some(meta) = opening.meta.best {
         if meta.highest > newest {
-            return Err(damage(meta.highest, DamageKind::Missing));
+            return Err(corruption(meta.highest, DamageKind::Missing));
         }
         if opening.meta.intact && meta.lowest < lowest {
-            return Err(damage(meta.lowest, DamageKind::Missing));
+            return Err(corruption(meta.lowest, DamageKind::Missing));
         }
     }
     let mut headers: Vec<SegmentHeader> = Vec::new();
@@ -193,15 +193,15 @@ fn check_segments(opening: &Opening, newest: SegmentId) -> Result<Vec<SegmentHea
     let mut previous_bytes = 0;
     for (&id, found) in &opening.found {
         if id != expected {
-            return Err(damage(expected, DamageKind::Missing));
+            return Err(corruption(expected, DamageKind::Missing));
         }
         let HeaderRead::Valid(header) = &found.header else {
-            return Err(damage(id, DamageKind::SegmentHeader));
+            return Err(corruption(id, DamageKind::SegmentHeader));
         };
         match headers.last() {
             Some(previous) => check_neighbours(previous, previous_bytes, header)?,
             None if id == SegmentId::FIRST && (header.prev_end, header.base_lsn.get()) != (0, 0) => {
-                return Err(damage(id, DamageKind::Order));
+                return Err(corruption(id, DamageKind::Order));
             }
             None => {}
         }
@@ -254,25 +254,25 @@ fn is_named(opening: &Opening, id: SegmentId) -> bool {
     opening.meta.best.is_some_and(|meta| meta.highest >= id)
 }
 
-/// Writes again, byte for byte, the blocks that opening relies on although they may exist only in the page cache.
+/// Writes again, byte for byte, the blocks that recovery relies on although they may exist only in the page cache.
 ///
-/// If the barrier of a write failed, reads return the written data until the next power cut, although it is on no
-/// medium. A later successful barrier proves nothing about it. Everything else that opening relies on was durable
+/// If the sync of a write failed, reads return the written data until the next power cut, although it is on no
+/// medium. A later successful sync proves nothing about it. Everything else that recovery relies on was durable
 /// before something later was written. There are two exceptions: the last slot of `wal.meta`, and a header that
 /// `wal.meta` does not name.
-fn renewals(opening: &Opening, newest: SegmentId) -> VecDeque<Op> {
+fn rewrites(opening: &Opening, newest: SegmentId) -> VecDeque<Op> {
     let mut ops = VecDeque::new();
-    let mut renew = |file, offset, block: &[u8]| {
+    let mut rewrite = |file, offset, block: &[u8]| {
         ops.push_back(Op::WriteAt { file, offset, buf: block.to_vec() });
         ops.push_back(Op::SyncData { file });
     };
     if !is_named(opening, newest) {
-        renew(FileName::Segment(newest), 0, &opening.found[&newest].block);
+        rewrite(FileName::Segment(newest), 0, &opening.found[&newest].block);
     }
     // Write the same slot: the other one holds the previous value, which is durable. A file that is too short is
     // created again.
     if let Some(meta) = opening.meta.best.filter(|_| is_meta_whole(opening)) {
-        renew(FileName::Meta, meta.slot_offset(), &opening.meta_block);
+        rewrite(FileName::Meta, meta.slot_offset(), &opening.meta_block);
     }
     ops
 }
@@ -317,22 +317,22 @@ fn continue_from(
     }
     let proven = active(&recovered.proven_view, recovered.proven, recovered.proven_chain);
     let proven = Active { keep_until: recovered.nonzero_end, ..proven };
-    let first_index = Some(recovered.rehome_from);
-    let unproven = recovered.view.part(&(recovered.rehome_from..recovered.view.next_index()));
-    let first_moved = unproven.offset_of(recovered.rehome_from);
+    let first_index = Some(recovered.relocate_from);
+    let unproven = recovered.view.part(&(recovered.relocate_from..recovered.view.next_index()));
+    let first_moved = unproven.offset_of(recovered.relocate_from);
     assert!(
         first_moved.is_none_or(|at| at >= recovered.proven),
         "a record that is proven durable must not be moved"
     );
-    let rehomed = Some(Rehomed::new(bytes.clone(), unproven));
-    let request = RotationRequest { first_index, rehomed, is_recovery: true, ..RotationRequest::default() };
+    let relocated = Some(Relocated::new(bytes.clone(), unproven));
+    let request = RotationRequest { first_index, relocated, is_recovery: true, ..RotationRequest::default() };
     let tail_end = recovered.nonzero_end.max(recovered.end);
     let tail = bytes.slice(to_usize(recovered.proven)..to_usize(tail_end).min(bytes.len()));
     (proven, Some(request), Some(InPlace { active: whole, tail, tail_start: recovered.proven }))
 }
 
 /// Whether the block is a valid header except for one flipped bit.
-fn one_flip_heals(block: &[u8]) -> bool {
+fn is_one_bit_from_valid(block: &[u8]) -> bool {
     let mut block = block.to_vec();
     (0..block.len().min(to_usize(BLOCK_END)) * 8).any(|bit| {
         // After the fields all bits must be zero, so only a set bit can have flipped.

@@ -1,8 +1,23 @@
-//! Opens a log, without I/O: requests reads and barriers, takes all decisions, and returns a core that is ready for
+//! Opens a log, without I/O: requests reads and syncs, takes all decisions, and returns a core that is ready for
 //! use.
 //!
 //! Nothing in the log is written before all decisions are taken. The resulting writes are the core's first
 //! operations.
+//!
+//! After a failed sync, the page cache shows data that is on no medium. Recovery relies only on the following:
+//!
+//! | Data | Why the medium has it |
+//! |---|---|
+//! | directory entries | the directory is synced before it is listed; a failed sync leaves its changes pending |
+//! | sealed segments up to `prev_end` | they were synced before the next header was written |
+//! | the head of the newest segment | it was synced before its header was written |
+//! | frames up to the highest durable LSN | that LSN is written after the sync that it describes |
+//! | later frames | they are relocated to a new segment |
+//! | the newest header | `wal.meta` names a segment only after its header is synced; otherwise it is rewritten |
+//! | the last slot of `wal.meta` | it is rewritten; the other slot was synced before it |
+//!
+//! Both rewrites come before a file is removed, a segment is started, or the other slot is written. They keep the same
+//! bytes, so a torn rewrite leaves a state that the failed write could have left, in which nothing was acknowledged.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -40,15 +55,15 @@ pub struct Opening {
     meta: MetaRead,
     /// The valid slot of `wal.meta` with the newest value, as it was read. Empty if there is none.
     meta_block: Vec<u8>,
-    found: BTreeMap<SegmentId, Found>,
+    found: BTreeMap<SegmentId, SegmentFile>,
     /// Segments whose headers are not read yet.
     unread: VecDeque<SegmentId>,
     /// The newest segment.
     newest: Option<(SegmentId, Newest)>,
     /// The content of a file after the newest segment that has no valid header.
-    leftover: Option<(SegmentId, Whole)>,
+    leftover: Option<(SegmentId, SegmentBytes)>,
     /// The file that is being read as a whole.
-    reading: Whole,
+    reading: SegmentBytes,
     read: u64,
     /// Reads that file without keeping it, if it is long and seems to have been closed.
     walk: Option<ClosedWalk>,
@@ -64,7 +79,7 @@ enum Newest {
     /// The log was closed: the segment's frames end at the position in `wal.meta`, and only zeros follow.
     Closed(Recovered),
     /// The segment must be examined in memory.
-    Whole(Whole),
+    SegmentBytes(SegmentBytes),
 }
 
 /// A file in memory.
@@ -72,13 +87,13 @@ enum Newest {
 /// Most of a newest segment consists of zeros. The memory is allocated as zeros, and only other bytes are written to
 /// it. So the zeros need neither physical memory nor time.
 #[derive(Debug, Default)]
-struct Whole {
+struct SegmentBytes {
     bytes: Vec<u8>,
     /// All bytes from this position on are zero.
     nonzero_end: usize,
 }
 
-impl Whole {
+impl SegmentBytes {
     fn zeros(bytes: u64) -> Self {
         Self { bytes: vec![0; to_usize(bytes)], nonzero_end: 0 }
     }
@@ -94,9 +109,9 @@ impl Whole {
     }
 }
 
-/// A segment's file as opening found it.
+/// A segment's file as recovery found it.
 #[derive(Debug)]
-struct Found {
+struct SegmentFile {
     bytes: u64,
     header: HeaderRead,
     /// The header's block, as it was read.
@@ -143,7 +158,7 @@ impl Opening {
             unread: VecDeque::new(),
             newest: None,
             leftover: None,
-            reading: Whole::default(),
+            reading: SegmentBytes::default(),
             read: 0,
             walk: None,
             buf: Vec::new(),
@@ -212,7 +227,7 @@ impl Opening {
             }
             Phase::OpenSegment(id) => {
                 let header = HeaderRead::Zero;
-                self.found.insert(id, Found { bytes: number, header, block: Vec::new() });
+                self.found.insert(id, SegmentFile { bytes: number, header, block: Vec::new() });
                 Phase::ReadHeader(id)
             }
             Phase::ReadHeader(id) => {
@@ -220,7 +235,7 @@ impl Opening {
                 let found = self.found.get_mut(&id).expect("the segment must be open");
                 found.header = SegmentHeader::decode(&block);
                 found.block = block;
-                self.end = self.doubtful_end(id);
+                self.end = self.end_to_verify(id);
                 if self.end.is_some() { Phase::ReadEnd(id) } else { Phase::CloseSegment(id) }
             }
             Phase::ReadEnd(id) => {
@@ -271,7 +286,7 @@ impl Opening {
                     self.found.get_mut(&id).expect("the segment must be open").header = HeaderRead::Bad;
                 }
                 if matches!(self.found[&id].header, HeaderRead::Valid(_)) {
-                    self.newest = Some((id, Newest::Whole(bytes)));
+                    self.newest = Some((id, Newest::SegmentBytes(bytes)));
                     Phase::Done
                 } else {
                     self.leftover = Some((id, bytes));
@@ -324,15 +339,20 @@ impl Opening {
     }
 
     fn start_reading(&mut self, id: SegmentId) {
-        self.reading =
-            if self.walk.is_some() { Whole::default() } else { Whole::zeros(self.found[&id].bytes) };
+        self.reading = if self.walk.is_some() {
+            SegmentBytes::default()
+        } else {
+            SegmentBytes::zeros(self.found[&id].bytes)
+        };
         self.read = 0;
     }
 
     /// Returns a walk for a long segment that seems to have been closed, to avoid holding it in memory. A short one
     /// takes only one read.
     fn closed_walk(&self, id: SegmentId) -> Option<ClosedWalk> {
-        let Found { bytes, header: HeaderRead::Valid(header), .. } = &self.found[&id] else { return None };
+        let SegmentFile { bytes, header: HeaderRead::Valid(header), .. } = &self.found[&id] else {
+            return None;
+        };
         let meta = self.meta.best.as_ref()?;
         let is_named = (meta.highest, meta.log_id) == (id, header.log_id) && header.id == id;
         if !is_named || *bytes <= READ_BYTES { None } else { ClosedWalk::new(header, meta.durable) }
@@ -341,8 +361,10 @@ impl Opening {
     /// Returns a search for the last frame of a sealed segment if the file's length does not show that it was sealed.
     /// Either it was never trimmed, perhaps because of a crash, or it is an old copy from when it was the newest,
     /// restored over a log that had continued.
-    fn doubtful_end(&self, id: SegmentId) -> Option<EndSearch> {
-        let Found { bytes, header: HeaderRead::Valid(header), .. } = &self.found[&id] else { return None };
+    fn end_to_verify(&self, id: SegmentId) -> Option<EndSearch> {
+        let SegmentFile { bytes, header: HeaderRead::Valid(header), .. } = &self.found[&id] else {
+            return None;
+        };
         let HeaderRead::Valid(next) = &self.found.get(&id.next())?.header else { return None };
         let are_neighbours = (header.id, next.id, header.log_id) == (id, id.next(), next.log_id);
         let are_neighbours = are_neighbours && next.follows(header);
@@ -374,7 +396,7 @@ impl Opening {
         let mut newest_first = self.found.iter().rev().skip(1);
         match newest_first.next() {
             None => Ok(Phase::Done),
-            Some((&id, Found { header: HeaderRead::Valid(_), .. })) => Ok(Phase::OpenWhole(id)),
+            Some((&id, SegmentFile { header: HeaderRead::Valid(_), .. })) => Ok(Phase::OpenWhole(id)),
             Some((&id, _)) => Err(Damage::new(id, DamageKind::SegmentHeader).into()),
         }
     }
@@ -412,7 +434,7 @@ fn fresh(options: Options, log_id: crate::LogId, discard: Option<SegmentId>, met
             states: BTreeMap::new(),
             snapshot: None,
             live_first: first,
-            renewals: VecDeque::new(),
+            rewrites: VecDeque::new(),
             requested: Some(crate::log::RotationRequest::default()),
             in_place: None,
             discard,

@@ -1,4 +1,4 @@
-//! The report of an opening.
+//! The report of opening a log.
 
 use samestep_replay_traits::Index;
 
@@ -28,7 +28,7 @@ pub struct RecoveryReport {
     pub removed_segments: usize,
     /// A segment whose file was created before a crash but never used, if there is one. Opening removes the file.
     pub discarded_segment: Option<SegmentId>,
-    /// Whether `wal.meta` was missing or damaged. If so, opening rebuilds it from the segments.
+    /// Whether `wal.meta` was missing or corrupt. If so, opening rebuilds it from the segments.
     pub is_meta_rebuilt: bool,
 }
 
@@ -50,11 +50,11 @@ pub enum OpenOutcome {
 pub enum TailFound {
     /// Nothing but zeros follows the last complete record.
     Empty,
-    /// Zeros with a single set bit, in a place that was never written. The bit is ignored.
+    /// Zeros with a single set bit, at an offset that was never written. The bit is ignored.
     StrayBit,
     /// A write that a crash interrupted. Its bytes are dropped.
     Torn,
-    /// Either a write that a crash interrupted, or a complete write that was damaged later: the two look the same.
+    /// Either a write that a crash interrupted, or a complete write that was corrupted later: the two look the same.
     /// Nothing proves that these bytes were durable, so they are dropped. See [`RecoveryReport::dropped_bytes`].
     Unexplained,
 }

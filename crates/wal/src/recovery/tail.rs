@@ -1,8 +1,8 @@
-//! Finds the end of the newest segment after a crash, and distinguishes a torn tail from damage.
+//! Finds the end of the newest segment after a crash, and distinguishes a torn tail from corruption.
 //!
 //! It never writes. Two positions decide: the end of the valid frames, and the end of the bytes that are *proven* to
 //! have been durable. The proof is a later frame, the segment's header or `wal.meta`. If the proven end is after the
-//! valid end, the log is damaged and nothing may be dropped. If the valid end is after the proven end, that is the
+//! valid end, the log is corrupt and nothing may be dropped. If the valid end is after the proven end, that is the
 //! normal trace of a crash.
 
 use std::collections::BTreeMap;
@@ -19,40 +19,40 @@ use crate::read::segment_index::{SegmentIndex, SnapshotMark, StateRecord};
 
 /// Reads the whole newest segment. Returns its end, the part that is proven durable, and its content.
 ///
-/// All bytes from `nonzero_end` on are zero. `promised` is the durable position that `wal.meta` records.
+/// All bytes from `nonzero_end` on are zero. `recorded` is the durable position that `wal.meta` records.
 pub(crate) fn recover(
     bytes: &[u8],
     nonzero_end: usize,
     header: &SegmentHeader,
-    promised: Lsn,
+    recorded: Lsn,
     model: TailModel,
 ) -> Result<Recovered, Stop> {
     let key = FrameKey::new(header.log_id, header.id);
     let front = scan_front(bytes, header, &key);
-    let promised = promised.get().saturating_sub(header.base_lsn.get());
+    let recorded = recorded.get().saturating_sub(header.base_lsn.get());
     let proven =
-        front.promised.max(promised).max(header.head_end).max(look_ahead(bytes, nonzero_end, &front, &key));
+        front.recorded.max(recorded).max(header.head_end).max(look_ahead(bytes, nonzero_end, &front, &key));
     if proven > front.end {
-        let mut damage = front.damage(header);
-        damage.proven_end = Some(proven);
-        return Err(Stop::Damage(damage));
+        let mut corruption = front.corruption(header);
+        corruption.proven_end = Some(proven);
+        return Err(Stop::Corrupt(corruption));
     }
     let nonzero_end = to_u64(nonzero_end);
     let tail = classify(bytes, &front, &key, nonzero_end, model).map_err(|kind| match kind {
-        Refusal::Rot => Stop::Damage(front.damage(header)),
+        Refusal::BitFlip => Stop::Corrupt(front.corruption(header)),
         Refusal::Ambiguous => {
             Stop::Ambiguous { offset: front.end, bytes: nonzero_end.saturating_sub(front.end) }
         }
     })?;
     let mut recovered = Recovered::new(header, &front, proven, tail, nonzero_end);
-    recovered.read_contents(bytes, header).map_err(Stop::Damage)?;
+    recovered.read_contents(bytes, header).map_err(Stop::Corrupt)?;
     Ok(recovered)
 }
 
 /// Whether a file without a valid header holds a frame which proves that it once had a durable header.
 ///
-/// Frames of a head are written before the header, and promise nothing after the start of their own segment. Every
-/// later frame promises at least the header.
+/// Frames of a head are written before the header, so their durable LSN is at most the start of their segment. That of
+/// every later frame covers at least the header.
 pub(crate) fn proves_activation(bytes: &[u8], nonzero_end: usize, key: &FrameKey) -> bool {
     valid_frames(bytes, nonzero_end, BLOCK_END, key).any(|(offset, header)| {
         header.durable_offset(offset).is_some_and(|end| end >= BLOCK_END.cast_signed())
@@ -62,7 +62,7 @@ pub(crate) fn proves_activation(bytes: &[u8], nonzero_end: usize, key: &FrameKey
 /// The reason for which a newest segment cannot be continued.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
-    Damage(Damage),
+    Corrupt(Damage),
     Ambiguous { offset: u64, bytes: u64 },
 }
 
@@ -85,13 +85,13 @@ pub(crate) struct Recovered {
     /// Contents up to `end`.
     pub(crate) view: SegmentIndex,
     /// Entries of `view` from this index on are not proven durable, and neither is any truncation below them.
-    pub(crate) rehome_from: Index,
+    pub(crate) relocate_from: Index,
     pub(crate) states: BTreeMap<u16, StateRecord>,
     pub(crate) snapshot: Option<SnapshotMark>,
 }
 
 impl Recovered {
-    fn new(header: &SegmentHeader, front: &Front, proven: u64, tail: Tail, nonzero_end: u64) -> Self {
+    fn new(header: &SegmentHeader, front: &ForwardScan, proven: u64, tail: Tail, nonzero_end: u64) -> Self {
         let (end, end_chain) = (front.end, front.end_chain);
         Self { end, end_chain, proven, tail, nonzero_end, ..Self::empty(header) }
     }
@@ -108,7 +108,7 @@ impl Recovered {
             ends_with_mark: false,
             proven_view: SegmentIndex::new(header.first_index),
             view: SegmentIndex::new(header.first_index),
-            rehome_from: header.first_index,
+            relocate_from: header.first_index,
             states: BTreeMap::new(),
             snapshot: None,
         }
@@ -127,7 +127,7 @@ impl Recovered {
             if offset == self.proven {
                 is_boundary = true;
                 self.proven_view = self.view.clone();
-                self.rehome_from = self.view.next_index();
+                self.relocate_from = self.view.next_index();
                 if offset == self.end {
                     break;
                 }
@@ -135,8 +135,8 @@ impl Recovered {
             let frame = FrameKey::decode_verified(&bytes[to_usize(offset)..]);
             let payload =
                 payload_of(bytes, offset, &frame.header).expect("the first pass must have read this payload");
-            let damage = |kind| Damage { offset, ..Damage::new(header.id, kind) };
-            self.apply(offset, &frame.header, payload).map_err(damage)?;
+            let corruption = |kind| Damage { offset, ..Damage::new(header.id, kind) };
+            self.apply(offset, &frame.header, payload).map_err(corruption)?;
             offset += frame.header.frame_bytes();
             if offset <= self.proven {
                 self.proven_chain = frame.checksum;
@@ -161,7 +161,7 @@ impl Recovered {
             Kind::Snapshot => self.snapshot = Some(SnapshotMark::new(header, payload)),
             Kind::Truncate => {
                 let from = Index::new(header.index);
-                self.rehome_from = self.rehome_from.min(from);
+                self.relocate_from = self.relocate_from.min(from);
                 self.snapshot.take_if(|mark| mark.index >= from);
             }
             Kind::Entry | Kind::Mark | Kind::Pad => {}
@@ -180,12 +180,12 @@ pub(crate) enum Tail {
     StrayBit,
     /// A write that a crash interrupted.
     Torn,
-    /// Either a write that a crash interrupted, or a complete write that was damaged later.
+    /// Either a write that a crash interrupted, or a complete write that was corrupted later.
     Unexplained,
 }
 
 /// The result of the first pass, from the front.
-struct Front {
+struct ForwardScan {
     /// End of the last complete batch.
     end: u64,
     end_chain: u32,
@@ -194,8 +194,8 @@ struct Front {
     /// Header checksum before the defect.
     defect_chain: u32,
     defect: Defect,
-    /// Highest offset that a valid header before or at the defect promises to be durable.
-    promised: u64,
+    /// Highest offset that a valid header before or at the defect records as durable.
+    recorded: u64,
 }
 
 enum Defect {
@@ -207,8 +207,8 @@ enum Defect {
     Payload(FrameHeader),
 }
 
-impl Front {
-    fn damage(&self, header: &SegmentHeader) -> Damage {
+impl ForwardScan {
+    fn corruption(&self, header: &SegmentHeader) -> Damage {
         let (kind, identity) = match &self.defect {
             Defect::Header => (DamageKind::FrameHeader, None),
             Defect::Chain => (DamageKind::Chain, None),
@@ -221,11 +221,11 @@ impl Front {
     }
 }
 
-fn scan_front(bytes: &[u8], header: &SegmentHeader, key: &FrameKey) -> Front {
+fn scan_front(bytes: &[u8], header: &SegmentHeader, key: &FrameKey) -> ForwardScan {
     let mut at = BLOCK_END;
     let mut chain = header.prev_chain;
     let (mut end, mut end_chain) = (at, chain);
-    let mut promised = 0;
+    let mut recorded = 0;
     let defect = loop {
         let rest = bytes.get(to_usize(at)..).unwrap_or_default();
         let Some(frame) = key.decode(at, rest) else { break Defect::Header };
@@ -233,7 +233,7 @@ fn scan_front(bytes: &[u8], header: &SegmentHeader, key: &FrameKey) -> Front {
             break Defect::Chain;
         }
         let Some(payload) = payload_of(bytes, at, &frame.header) else { break Defect::Header };
-        promised = promised.max(promise(at, &frame.header));
+        recorded = recorded.max(durable_offset_of(at, &frame.header));
         if payload_crc(payload) != frame.header.payload_crc {
             break Defect::Payload(frame.header);
         }
@@ -243,19 +243,19 @@ fn scan_front(bytes: &[u8], header: &SegmentHeader, key: &FrameKey) -> Front {
             (end, end_chain) = (at, chain);
         }
     };
-    Front { end, end_chain, defect_at: at, defect_chain: chain, defect, promised }
+    ForwardScan { end, end_chain, defect_at: at, defect_chain: chain, defect, recorded }
 }
 
-/// Highest offset that a frame after the defect promises to be durable. A frame is bound to its position, so copies
+/// Highest offset that a frame after the defect records as durable. A frame is bound to its position, so copies
 /// of frames inside payloads do not count.
-fn look_ahead(bytes: &[u8], nonzero_end: usize, front: &Front, key: &FrameKey) -> u64 {
+fn look_ahead(bytes: &[u8], nonzero_end: usize, front: &ForwardScan, key: &FrameKey) -> u64 {
     valid_frames(bytes, nonzero_end, front.defect_at, key)
-        .map(|(offset, header)| promise(offset, &header))
+        .map(|(offset, header)| durable_offset_of(offset, &header))
         .max()
         .unwrap_or(0)
 }
 
-pub(super) fn promise(offset: u64, header: &FrameHeader) -> u64 {
+pub(super) fn durable_offset_of(offset: u64, header: &FrameHeader) -> u64 {
     header.durable_offset(offset).map_or(0, |end| u64::try_from(end).unwrap_or(0))
 }
 
@@ -283,7 +283,7 @@ fn payload_of<'a>(bytes: &'a [u8], offset: u64, header: &FrameHeader) -> Option<
 
 enum Refusal {
     /// The last record was complete, and one of its bits has flipped since.
-    Rot,
+    BitFlip,
     /// A single flipped bit would explain the defect, but a sector of the record holds only zeros.
     Ambiguous,
 }
@@ -295,7 +295,7 @@ enum Refusal {
 /// be missing.
 fn classify(
     bytes: &[u8],
-    front: &Front,
+    front: &ForwardScan,
     key: &FrameKey,
     nonzero_end: u64,
     model: TailModel,
@@ -327,7 +327,7 @@ fn classify(
     match (has_zero_sector(bytes, start, end), flipped) {
         (_, Some(byte)) if is_missing(bytes, at, end, byte) => Ok(Tail::Unexplained),
         (true, Some(_)) => Err(Refusal::Ambiguous),
-        (false, Some(_)) => Err(Refusal::Rot),
+        (false, Some(_)) => Err(Refusal::BitFlip),
         (true, None) => Ok(Tail::Torn),
         (false, None) => Ok(Tail::Unexplained),
     }

@@ -1,4 +1,4 @@
-//! The findings of a verification: the problem, its place, the loss, and the remedy.
+//! The findings of a verification: the problem, its location, the loss, and the remedy.
 
 use std::fmt;
 
@@ -6,13 +6,13 @@ use crate::error::{Damage, DamageKind};
 use crate::id::LogId;
 use crate::op::{DiskError, FileName};
 
-/// A problem that the verification of a log found, and its place.
+/// A problem that the verification of a log found, and its location.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Finding {
     /// The file with the problem. `None` for [`Problem::ForeignName`], which has the name itself.
     pub file: Option<FileName>,
-    /// The offset of the first affected byte in the file. 0 if the problem has no single place.
+    /// The offset of the first affected byte in the file. 0 if the problem has no single offset.
     pub offset: u64,
     /// The kind of problem, with its details.
     pub problem: Problem,
@@ -21,7 +21,7 @@ pub struct Finding {
 impl Finding {
     pub(crate) fn new(file: Option<FileName>, problem: Problem) -> Self {
         let offset = match &problem {
-            Problem::Damage(damage) => damage.offset,
+            Problem::Damage(corruption) => corruption.offset,
             Problem::Ambiguous { offset, .. } | Problem::Torn { offset, .. } => *offset,
             _ => 0,
         };
@@ -45,7 +45,7 @@ impl Finding {
     /// lost.
     pub fn loss(&self) -> String {
         match &self.problem {
-            Problem::Damage(damage) => loss_of(damage),
+            Problem::Damage(corruption) => loss_of(corruption),
             Problem::Ambiguous { bytes, .. } => {
                 format!(
                     "the {bytes} bytes after the last valid record; nothing proves that they were acknowledged"
@@ -68,7 +68,7 @@ impl Finding {
     pub fn advice(&self) -> &'static str {
         match &self.problem {
             Problem::Damage(_) => {
-                "restore the file from a backup or a replica, or drop the damaged part of the log with `repair --accept-damage`"
+                "restore the file from a backup or a replica, or drop the corrupt part of the log with `repair --accept-damage`"
             }
             Problem::Ambiguous { .. } => {
                 "restore the file, or drop these bytes with `repair`, which keeps a copy"
@@ -76,13 +76,13 @@ impl Finding {
             Problem::WrongLog { .. } => "move the file back to the log it belongs to",
             Problem::Version { .. } => "use a newer release of samestep-wal",
             Problem::Unreadable(_) => "check the system's log, copy the disk, and verify the copy",
-            Problem::Meta { .. } => "nothing: the next opening rewrites the file",
+            Problem::Meta { .. } => "nothing: the next open rewrites the file",
             Problem::Sidecar => "nothing: the sidecar is only a cache, and readers scan the segment instead",
             Problem::Torn { .. } => {
-                "nothing: the next opening ignores these bytes, and leaves them in the old segment"
+                "nothing: the next open ignores these bytes, and leaves them in the old segment"
             }
-            Problem::Unproven { .. } => "nothing: the next opening copies these records into a new segment",
-            Problem::NeverActivated | Problem::Pruned => "nothing: the next opening removes the file",
+            Problem::Unproven { .. } => "nothing: the next open copies these records into a new segment",
+            Problem::NeverActivated | Problem::Pruned => "nothing: the next open removes the file",
             Problem::ForeignName { .. } => "nothing: the log ignores this file",
         }
     }
@@ -97,8 +97,8 @@ impl fmt::Display for Finding {
     }
 }
 
-fn loss_of(damage: &Damage) -> String {
-    match (damage.identity, damage.kind) {
+fn loss_of(corruption: &Damage) -> String {
+    match (corruption.identity, corruption.kind) {
         (Some((index, aux)), _) => format!("the payload of entry {index} (aux {aux}); its header is intact"),
         (None, DamageKind::Missing | DamageKind::SegmentHeader) => "every record of the segment".to_owned(),
         (None, DamageKind::Order) => "nothing, if files were swapped and are put back".to_owned(),
@@ -111,9 +111,9 @@ fn loss_of(damage: &Damage) -> String {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum Severity {
-    /// No data is damaged. The usual cause is a crash or a prune, and the next opening cleans up after it.
+    /// No data is corrupt. The usual cause is a crash or a prune, and the next open cleans up after it.
     Note,
-    /// Damage that loses nothing, because it is in a cache or in redundant data.
+    /// Corruption that loses nothing, because it is in a cache or in redundant data.
     Warning,
     /// Data is lost, may be lost, or cannot be read.
     Damage,
@@ -133,9 +133,9 @@ impl fmt::Display for Severity {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Problem {
-    /// Records or files are damaged or missing.
+    /// Records or files are corrupt or missing.
     Damage(Damage),
-    /// The newest segment ends with bytes that are either a torn write or a record that was damaged later. Nothing
+    /// The newest segment ends with bytes that are either a torn write or a record that was corrupted later. Nothing
     /// proves that these bytes were durable.
     Ambiguous {
         /// The end of the last valid record, as an offset in the file.
@@ -143,14 +143,14 @@ pub enum Problem {
         /// The number of bytes from the end of the last valid record to the last byte that is not zero.
         bytes: u64,
     },
-    /// The newest segment ends with a write that a crash interrupted. The next opening drops its bytes.
+    /// The newest segment ends with a write that a crash interrupted. The next open drops its bytes.
     Torn {
         /// The end of the last complete record, as an offset in the file.
         offset: u64,
         /// The number of bytes from the end of the last complete record to the last byte that is not zero.
         bytes: u64,
     },
-    /// The last records are complete, but nothing proves yet that they were durable. The next opening keeps them.
+    /// The last records are complete, but nothing proves yet that they were durable. The next open keeps them.
     Unproven {
         /// The total length of the unproven records, in bytes.
         bytes: u64,
@@ -167,16 +167,16 @@ pub enum Problem {
         /// The lowest format version that a program must support to read the segment.
         min_reader: u16,
     },
-    /// `wal.meta` is missing or damaged. No record is lost, and the next opening writes the file again.
+    /// `wal.meta` is missing or corrupt. No record is lost, and the next open writes the file again.
     Meta {
-        /// Whether the whole file is missing or damaged. If `false`, one of its two slots is still intact.
+        /// Whether the whole file is missing or corrupt. If `false`, one of its two slots is still intact.
         is_lost: bool,
     },
     /// A sidecar (`seg-*.wal.idx`) does not match its segment. It is only a cache, so no record is lost.
     Sidecar,
-    /// The file was created for a new segment and never used. The next opening removes it.
+    /// The file was created for a new segment and never used. The next open removes it.
     NeverActivated,
-    /// The file belongs to a pruned segment. The next opening removes it.
+    /// The file belongs to a pruned segment. The next open removes it.
     Pruned,
     /// The directory has a file that does not belong to a log.
     ForeignName {
@@ -190,10 +190,10 @@ pub enum Problem {
 impl fmt::Display for Problem {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Damage(damage) => damage.fmt(f),
+            Self::Damage(corruption) => corruption.fmt(f),
             Self::Ambiguous { offset, bytes } => write!(
                 f,
-                "the {bytes} bytes from byte {offset} on are either a torn write or a damaged record"
+                "the {bytes} bytes from byte {offset} on are either a torn write or a corrupt record"
             ),
             Self::Torn { offset, bytes } => write!(f, "{bytes} bytes of a torn write at byte {offset}"),
             Self::Unproven { bytes } => {
@@ -205,8 +205,8 @@ impl fmt::Display for Problem {
             Self::Version { min_reader } => {
                 write!(f, "the segment needs format version {min_reader}, which this release cannot read")
             }
-            Self::Meta { is_lost: true } => f.write_str("the file is missing or damaged"),
-            Self::Meta { is_lost: false } => f.write_str("one of the file's two slots is damaged"),
+            Self::Meta { is_lost: true } => f.write_str("the file is missing or corrupt"),
+            Self::Meta { is_lost: false } => f.write_str("one of the file's two slots is corrupt"),
             Self::Sidecar => f.write_str("the sidecar does not match its segment"),
             Self::NeverActivated => f.write_str("the file was created for a new segment, but never used"),
             Self::Pruned => f.write_str("the file belongs to a pruned segment"),

@@ -10,7 +10,7 @@ use crate::verify::{MetaSummary, Problem, SegmentSummary, Verify};
 
 impl Verify {
     /// Compares all headers and `wal.meta` after they were read, and lists the segments to check in full.
-    pub(super) fn judge_headers(&mut self) {
+    pub(super) fn check_headers(&mut self) {
         self.log_id = self.agreed_log_id();
         if !self.has_meta_file && !self.found.is_empty() {
             self.note(FileName::Meta, Problem::Meta { is_lost: true });
@@ -119,29 +119,29 @@ impl Verify {
             (lowest.get()..=newest.get()).map(SegmentId::new).filter(|id| !self.found.contains_key(id));
         let absent: Vec<SegmentId> = absent.take(MISSING_MAX).collect();
         for id in absent {
-            self.damage(Damage::new(id, DamageKind::Missing));
+            self.corruption(Damage::new(id, DamageKind::Missing));
         }
         // A crafted file may have contradictory bounds.
         let ids: Vec<SegmentId> =
             self.found.keys().copied().filter(|id| (lowest..=newest).contains(id)).collect();
-        let mut damages = Vec::new();
+        let mut corruptions = Vec::new();
         for id in ids {
             if self.misfits.contains(&id) {
                 continue;
             }
             let found = &self.found[&id];
             let Some(header) = valid(&found.header) else {
-                damages.push(Damage::new(id, DamageKind::SegmentHeader));
+                corruptions.push(Damage::new(id, DamageKind::SegmentHeader));
                 continue;
             };
             let previous = id.get().checked_sub(1).and_then(|before| self.found.get(&SegmentId::new(before)));
             if let Some(old) = previous.and_then(|old| valid(&old.header))
                 && !header.follows(old)
             {
-                damages.push(Damage::new(id, DamageKind::Order));
+                corruptions.push(Damage::new(id, DamageKind::Order));
             }
             if id == SegmentId::FIRST && (header.prev_end, header.base_lsn.get()) != (0, 0) {
-                damages.push(Damage::new(id, DamageKind::Order));
+                corruptions.push(Damage::new(id, DamageKind::Order));
             }
             let next = self
                 .found
@@ -153,17 +153,17 @@ impl Verify {
                 None => id == newest && !self.is_in_use && found.bytes != header.capacity,
             };
             if is_short {
-                damages.push(Damage { offset: found.bytes, ..Damage::new(id, DamageKind::Length) });
+                corruptions.push(Damage { offset: found.bytes, ..Damage::new(id, DamageKind::Length) });
             }
         }
-        for damage in damages {
-            self.misfits.extend((damage.kind != DamageKind::Length).then_some(damage.segment));
-            self.damage(damage);
+        for corruption in corruptions {
+            self.misfits.extend((corruption.kind != DamageKind::Length).then_some(corruption.segment));
+            self.corruption(corruption);
         }
     }
 
-    pub(super) fn damage(&mut self, damage: Damage) {
-        self.note(FileName::Segment(damage.segment), Problem::Damage(damage));
+    pub(super) fn corruption(&mut self, corruption: Damage) {
+        self.note(FileName::Segment(corruption.segment), Problem::Damage(corruption));
     }
 }
 

@@ -1,8 +1,8 @@
 //! Checks all files of a log without opening it.
 //!
-//! Opening a log stops at the first damage. [`Verify`] continues after it, and reports every problem with its place,
-//! the loss and the remedy. It never writes, syncs or locks. If another process may write to the log at the same time,
-//! call [`Verify::while_in_use`].
+//! Opening a log stops at the first corruption. [`Verify`] continues after it, and reports every problem with its
+//! location, the loss and the remedy. It never writes, syncs or locks. If another process may write to the log at the
+//! same time, call [`Verify::while_in_use`].
 //!
 //! [`Verify`] does no I/O: the caller performs the operations that [`Verify::poll_op`] returns. It holds one segment in
 //! memory at a time.
@@ -77,7 +77,7 @@ pub struct Summary {
     pub log_id: Option<LogId>,
     /// A summary of each segment file, oldest first.
     pub segments: Vec<SegmentSummary>,
-    /// The newest valid contents of `wal.meta`. `None` if the file is missing or damaged.
+    /// The newest valid contents of `wal.meta`. `None` if the file is missing or corrupt.
     pub meta: Option<MetaSummary>,
     /// The total length of all segment files.
     pub bytes: u64,
@@ -123,7 +123,7 @@ pub struct MetaSummary {
     pub live_first: Index,
     /// The position up to which the log was durable when `wal.meta` was written.
     pub durable: Lsn,
-    /// Whether all of `wal.meta` is intact. The file has two slots, which are written in turn, and one may be damaged.
+    /// Whether all of `wal.meta` is intact. The file has two slots, which are written in turn, and one may be corrupt.
     pub is_intact: bool,
 }
 
@@ -135,11 +135,11 @@ pub struct SegmentImage {
     pub id: SegmentId,
     /// The bytes of the whole file.
     pub bytes: Vec<u8>,
-    /// The frames with valid headers, in file order, including those after damaged parts.
+    /// The frames with valid headers, in file order, including those after corrupt parts.
     pub frames: Vec<FrameInfo>,
     /// The offset in the file at which the segment's records end. Frames after it are not part of the log.
     pub end: u64,
-    /// The offset up to which the segment is proven durable. It is greater than `end` only if the segment is damaged.
+    /// The offset up to which the segment is proven durable. It is greater than `end` only if the segment is corrupt.
     pub proven: u64,
     /// Whether the header is valid and fits the headers of the neighbouring segments.
     pub is_valid: bool,
@@ -201,7 +201,7 @@ impl Verify {
     }
 
     /// Prepares the verification for a log that another process may write to at the same time. Segments that are
-    /// started or pruned during the verification are then not reported as damage.
+    /// started or pruned during the verification are then not reported as corruption.
     #[must_use]
     pub fn while_in_use(mut self) -> Self {
         self.is_in_use = true;
@@ -352,7 +352,7 @@ impl Verify {
         }
         if !self.is_judged {
             self.is_judged = true;
-            self.judge_headers();
+            self.check_headers();
         }
         if self.depth == Depth::Headers {
             self.phase = Phase::Done;

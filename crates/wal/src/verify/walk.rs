@@ -1,4 +1,4 @@
-//! Checks the frames of a segment, and continues after damaged parts.
+//! Checks the frames of a segment, and continues after corrupt parts.
 
 use samestep_replay_traits::Index;
 
@@ -12,7 +12,7 @@ use crate::recovery::tail::{Stop, Tail, proves_activation, recover};
 use crate::verify::headers::valid;
 use crate::verify::{Problem, SegmentImage, Verify};
 
-/// A frame, which is one encoded record, with a valid header. Its payload may be damaged.
+/// A frame, which is one encoded record, with a valid header. Its payload may be corrupt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct FrameInfo {
@@ -108,23 +108,23 @@ impl Verify {
             end = sealed.end;
             proven = sealed.end;
             let is_short = to_u64(bytes.len()) < sealed.end;
-            for damage in walked.damages.iter().filter(|_| !is_short) {
-                self.damage(damage.clone());
+            for corruption in walked.corruptions.iter().filter(|_| !is_short) {
+                self.corruption(corruption.clone());
             }
-            if walked.damages.is_empty() && walked.end == sealed.end {
+            if walked.corruptions.is_empty() && walked.end == sealed.end {
                 if walked.chain == sealed.end_chain {
                     self.views.insert(id, walked.view);
                 } else {
-                    self.damage(Damage { offset: sealed.end, ..Damage::new(id, DamageKind::Chain) });
+                    self.corruption(Damage { offset: sealed.end, ..Damage::new(id, DamageKind::Chain) });
                 }
             }
         } else if is_valid && Some(id) == self.newest {
-            (end, proven) = self.judge_tail(&bytes, &header, &walked);
-        } else if is_valid && let Some(damage) = walked.damages.first() {
-            // The next segment is missing, so the end of this one is unknown. Only a damaged part before valid frames
-            // is certainly damage.
-            if walked.frames.iter().any(|frame| frame.offset > damage.offset) {
-                self.damage(damage.clone());
+            (end, proven) = self.check_tail(&bytes, &header, &walked);
+        } else if is_valid && let Some(corruption) = walked.corruptions.first() {
+            // The next segment is missing, so the end of this one is unknown. Only a corrupt part before valid frames
+            // is certainly corruption.
+            if walked.frames.iter().any(|frame| frame.offset > corruption.offset) {
+                self.corruption(corruption.clone());
             }
         }
         self.taken = Some(SegmentImage { id, bytes, frames: walked.frames, end, proven, is_valid });
@@ -138,7 +138,7 @@ impl Verify {
             .log_id
             .is_some_and(|log_id| proves_activation(&bytes, nonzero_len(&bytes), &FrameKey::new(log_id, id)));
         if is_behind && (is_activated || !is_last) {
-            self.damage(Damage::new(id, DamageKind::SegmentHeader));
+            self.corruption(Damage::new(id, DamageKind::SegmentHeader));
         } else if is_behind {
             self.note(FileName::Segment(id), Problem::NeverActivated);
         }
@@ -146,18 +146,18 @@ impl Verify {
         self.taken = Some(SegmentImage { id, bytes, frames, end: 0, proven: 0, is_valid: false });
     }
 
-    /// Applies the tail rule of an opening. Returns the end of the segment, and the offset up to which it is proven
+    /// Applies the tail rule of recovery. Returns the end of the segment, and the offset up to which it is proven
     /// durable.
-    fn judge_tail(&mut self, bytes: &[u8], header: &SegmentHeader, walked: &Walked) -> (u64, u64) {
+    fn check_tail(&mut self, bytes: &[u8], header: &SegmentHeader, walked: &Walked) -> (u64, u64) {
         // In a log in use, `wal.meta` may describe segments that are newer than the file list.
         let meta = self.meta.best.filter(|meta| !self.is_in_use || meta.highest == header.id);
-        let promised = meta.map_or(Lsn::default(), |meta| meta.durable);
-        let promised_here = promised.get().saturating_sub(header.base_lsn.get()).max(header.head_end);
+        let recorded = meta.map_or(Lsn::default(), |meta| meta.durable);
+        let recorded_offset = recorded.get().saturating_sub(header.base_lsn.get()).max(header.head_end);
         let file = FileName::Segment(header.id);
-        match recover(bytes, nonzero_len(bytes), header, promised, self.tail) {
+        match recover(bytes, nonzero_len(bytes), header, recorded, self.tail) {
             Ok(recovered) => {
-                if self.first_promised(header.id) > recovered.view.next_index() {
-                    self.damage(Damage::new(header.id, DamageKind::Sequence));
+                if self.recorded_live_first(header.id) > recovered.view.next_index() {
+                    self.corruption(Damage::new(header.id, DamageKind::Sequence));
                 }
                 let bytes = recovered.nonzero_end.saturating_sub(recovered.end);
                 let offset = recovered.end;
@@ -175,16 +175,18 @@ impl Verify {
                 self.note(file, Problem::Ambiguous { offset, bytes });
                 let before = walked.frames.iter().filter(|frame| frame.offset < offset);
                 let of_frames = before.filter_map(|frame| u64::try_from(frame.durable?).ok());
-                (offset, of_frames.fold(promised_here, u64::max).min(offset))
+                (offset, of_frames.fold(recorded_offset, u64::max).min(offset))
             }
-            Err(Stop::Damage(first)) => {
+            Err(Stop::Corrupt(first)) => {
                 let (at, proven) = (first.offset, first.proven_end.unwrap_or(0));
-                let more =
-                    walked.damages.iter().filter(|damage| damage.offset > at && damage.offset < proven);
+                let more = walked
+                    .corruptions
+                    .iter()
+                    .filter(|corruption| corruption.offset > at && corruption.offset < proven);
                 let more: Vec<Damage> = more.cloned().collect();
-                self.damage(first);
-                for damage in more {
-                    self.damage(damage);
+                self.corruption(first);
+                for corruption in more {
+                    self.corruption(corruption);
                 }
                 (batch_end(&walked.frames, at), proven)
             }
@@ -192,7 +194,7 @@ impl Verify {
     }
 
     /// The first index that is not pruned, from `wal.meta` and the headers. The log cannot end before it.
-    fn first_promised(&self, newest: SegmentId) -> Index {
+    fn recorded_live_first(&self, newest: SegmentId) -> Index {
         let meta = self.meta.best.filter(|meta| !self.is_in_use || meta.highest == newest);
         let headers = self.found.values().filter_map(|found| valid(&found.header));
         let of_headers = headers.filter(|header| header.id <= newest).map(|header| header.live_first);
@@ -212,19 +214,19 @@ fn batch_end(frames: &[FrameInfo], limit: u64) -> u64 {
 #[derive(Debug)]
 pub(crate) struct Walked {
     pub(crate) frames: Vec<FrameInfo>,
-    pub(crate) damages: Vec<Damage>,
+    pub(crate) corruptions: Vec<Damage>,
     /// The end of the last valid frame.
     pub(crate) end: u64,
     pub(crate) chain: u32,
     pub(crate) view: SegmentIndex,
 }
 
-/// Checks all frames from the first one to `limit`. After a damaged part, it searches for the next valid frame.
+/// Checks all frames from the first one to `limit`. After a corrupt part, it searches for the next valid frame.
 pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, key: &FrameKey, limit: u64) -> Walked {
     let limit = limit.min(to_u64(bytes.len()));
     let mut walked = Walked {
         frames: Vec::new(),
-        damages: Vec::new(),
+        corruptions: Vec::new(),
         end: BLOCK_END,
         chain: header.prev_chain,
         view: SegmentIndex::new(header.first_index),
@@ -236,24 +238,24 @@ pub(crate) fn walk(bytes: &[u8], header: &SegmentHeader, key: &FrameKey, limit: 
         let rest = &bytes[to_usize(at)..to_usize(limit)];
         let decoded = key.decode(at, rest).filter(|frame| to_usize(frame.header.frame_bytes()) <= rest.len());
         let Some(frame) = decoded else {
-            let damage = Damage { offset: at, ..Damage::new(header.id, DamageKind::FrameHeader) };
-            walked.damages.push(damage);
+            let corruption = Damage { offset: at, ..Damage::new(header.id, DamageKind::FrameHeader) };
+            walked.corruptions.push(corruption);
             let Some(next) = next_valid(bytes, at, limit, key) else { break };
             (at, is_found_again) = (next, true);
             continue;
         };
         let payload = &rest[FRAME_HEADER_BYTES..][..frame.header.payload_bytes as usize];
         let is_whole = crc32fast::hash(payload) == frame.header.payload_crc;
-        let damage = |kind| Damage { offset: at, ..Damage::new(header.id, kind) };
+        let corruption = |kind| Damage { offset: at, ..Damage::new(header.id, kind) };
         if !is_found_again && frame.header.prev != walked.chain {
-            walked.damages.push(damage(DamageKind::Chain));
+            walked.corruptions.push(corruption(DamageKind::Chain));
         } else if !is_whole {
             let is_entry = frame.header.kind == Kind::Entry;
             let identity = is_entry.then_some((Index::new(frame.header.index), frame.header.aux));
-            walked.damages.push(Damage { identity, ..damage(DamageKind::Payload) });
+            walked.corruptions.push(Damage { identity, ..corruption(DamageKind::Payload) });
         }
-        if walked.damages.is_empty() && walked.view.apply(at, &frame.header).is_err() {
-            walked.damages.push(damage(DamageKind::Sequence));
+        if walked.corruptions.is_empty() && walked.view.apply(at, &frame.header).is_err() {
+            walked.corruptions.push(corruption(DamageKind::Sequence));
         }
         walked.frames.push(FrameInfo {
             offset: at,

@@ -5,10 +5,10 @@ use std::cell::Cell;
 use std::sync::atomic::{AtomicIsize, AtomicUsize, Ordering};
 
 /// The system's allocator, which also records sizes.
-struct Watching;
+struct MeasuringAllocator;
 
 #[global_allocator]
-static ALLOCATOR: Watching = Watching;
+static ALLOCATOR: MeasuringAllocator = MeasuringAllocator;
 
 static LARGEST: AtomicUsize = AtomicUsize::new(0);
 /// The allocated bytes, and their maximum since [`peak_of`] began.
@@ -47,7 +47,7 @@ pub(crate) fn paused<T>(run: impl FnOnce() -> T) -> T {
     out
 }
 
-fn look_at(bytes: usize) {
+fn record(bytes: usize) {
     // A thread that ends may allocate after its thread-local variables are gone.
     if !IS_PAUSED.try_with(Cell::get).unwrap_or(true) {
         LARGEST.fetch_max(bytes, Ordering::Relaxed);
@@ -56,23 +56,23 @@ fn look_at(bytes: usize) {
 
 // SAFETY: every call is passed on unchanged to the system's allocator. Recording its size does not allocate, because
 // the thread-local variable has a constant initial value and no destructor.
-unsafe impl GlobalAlloc for Watching {
+unsafe impl GlobalAlloc for MeasuringAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        look_at(layout.size());
+        record(layout.size());
         count(layout.size().cast_signed());
         // SAFETY: the caller guarantees for `layout` exactly the conditions that the system's allocator requires.
         unsafe { System.alloc(layout) }
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        look_at(layout.size());
+        record(layout.size());
         count(layout.size().cast_signed());
         // SAFETY: as above.
         unsafe { System.alloc_zeroed(layout) }
     }
 
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, bytes: usize) -> *mut u8 {
-        look_at(bytes);
+        record(bytes);
         count(bytes.cast_signed() - layout.size().cast_signed());
         // SAFETY: `block` came from this allocator, that is from the system's.
         unsafe { System.realloc(block, layout, bytes) }

@@ -22,7 +22,7 @@ mod alloc;
 #[expect(dead_code, reason = "the tests of crashes and failures use more of it")]
 mod model;
 #[path = "../it/sample.rs"]
-#[expect(dead_code, reason = "other damage is tested elsewhere")]
+#[expect(dead_code, reason = "other corruption is tested elsewhere")]
 mod sample;
 #[path = "../support/mod.rs"]
 mod support;
@@ -57,9 +57,9 @@ fn flip_every_bit(image: &Image, model: &Model) -> Tally {
             flipped.get_mut(name).unwrap()[byte] ^= 1 << (bit % 8);
             let outcome = read(&flipped, &options, bit, &mut tally.largest);
             if bit.is_multiple_of(7) {
-                let damages = damages(&flipped);
+                let corruptions = corruptions(&flipped);
                 assert!(
-                    outcome.is_ok() || damages > 0,
+                    outcome.is_ok() || corruptions > 0,
                     "{name} bit {bit}: refused, and `verify` finds nothing"
                 );
             }
@@ -92,13 +92,13 @@ fn read(image: &Image, options: &Options, bit: usize, largest: &mut usize) -> Re
     }
     let files: usize = image.values().map(Vec::len).sum();
     if bit.is_multiple_of(23) {
-        let looked = Wal::open_read_only_on(unmeasured(image));
+        let opened = Wal::open_read_only_on(unmeasured(image));
         let found =
-            looked.map_err(drop).and_then(|(mut wal, _)| model::contents(&mut wal, by_index).map_err(drop));
+            opened.map_err(drop).and_then(|(mut wal, _)| model::contents(&mut wal, by_index).map_err(drop));
         assert_eq!(found, outcome.clone().map_err(drop), "bit {bit}: read only");
     }
     let asked = alloc::take_largest();
-    assert!(asked <= files + SLACK_BYTES, "bit {bit}: {asked} bytes are asked for, the files have {files}");
+    assert!(asked <= files + SLACK_BYTES, "bit {bit}: {asked} bytes are requested, the files have {files}");
     *largest = asked.max(*largest);
     outcome
 }
@@ -110,19 +110,19 @@ fn replay(disk: Hooked, options: &Options) {
     assert!(matches!(replayed, Ok(_) | Err(ReadError::Corrupt(_))), "{replayed:?}");
 }
 
-/// The number of damages that `verify` finds in `image`.
-fn damages(image: &Image) -> usize {
+/// The number of corruptions that `verify` finds in `image`.
+fn corruptions(image: &Image) -> usize {
     let mut disk = SimDisk::from_image(image);
     let mut verify = Verify::new(Depth::Frames, TailModel::Sector);
-    let mut damages = 0;
+    let mut corruptions = 0;
     while let Some(mut op) = verify.poll_op() {
         let outcome = disk.perform(&mut op);
         verify.handle_completion(op, outcome).unwrap();
         while let Some(finding) = verify.poll_finding() {
-            damages += usize::from(finding.severity() == Severity::Damage);
+            corruptions += usize::from(finding.severity() == Severity::Damage);
         }
     }
-    damages
+    corruptions
 }
 
 /// Makes the other tests of this binary wait, because all share the allocator.
@@ -131,7 +131,7 @@ fn alone() -> MutexGuard<'static, ()> {
     ALONE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// The memory that an opening may allocate beyond the size of the files: both slots of `wal.meta`, which may be
+/// The memory that recovery may allocate beyond the size of the files: both slots of `wal.meta`, which may be
 /// missing.
 const SLACK_BYTES: usize = 2 * 4096;
 
@@ -141,7 +141,7 @@ fn every_flipped_bit_of_a_closed_log_is_noticed() {
     flip_every_bit(&image, &model);
 }
 
-/// In a log that was never closed, all but the last record are proven durable. Damage to that one is refused, too.
+/// In a log that was never closed, all but the last record are proven durable. Corruption of that one is refused, too.
 #[test]
 fn every_flipped_bit_of_a_crashed_log_is_noticed() {
     let (image, model) = sample::log(false);
@@ -162,7 +162,7 @@ fn a_large_allocation_is_seen() {
 /// A process died with 12 MiB of unsynced records in the newest segment. Opening reads them into memory once, and
 /// copies them to the next segment in small steps.
 #[test]
-fn opening_after_a_crash_takes_the_memory_of_one_segment() {
+fn recovery_takes_the_memory_of_one_segment() {
     let _alone = alone();
     let dir = tempfile::tempdir().unwrap();
     let options = support::small().segment_bytes(16 << 20).commit(CommitPolicy::NoSync);

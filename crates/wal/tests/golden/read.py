@@ -3,13 +3,13 @@
 import struct, sys, zlib
 from pathlib import Path
 
-folder = Path(sys.argv[1])
-meta = max((m for m in (folder.joinpath("wal.meta").read_bytes()[s:s + 4096] for s in (0, 4096))
+directory = Path(sys.argv[1])
+meta = max((m for m in (directory.joinpath("wal.meta").read_bytes()[s:s + 4096] for s in (0, 4096))
             if struct.unpack_from("<I", m, 124)[0] == zlib.crc32(m[:124])), key=lambda m: struct.unpack_from("<Q", m, 32))
 lowest, highest, live_first = struct.unpack_from("<3Q", meta, 40)
 entries, states, files = {}, {}, []
 for number in range(lowest, highest + 1):
-    files.append(folder.joinpath(f"seg-{number:020}.wal").read_bytes())
+    files.append(directory.joinpath(f"seg-{number:020}.wal").read_bytes())
 for number, data in zip(range(lowest, highest + 1), files):
     assert struct.unpack_from("<I", data, 124)[0] == zlib.crc32(data[:124])
     first_index, = struct.unpack_from("<Q", data, 48)

@@ -16,7 +16,7 @@ proptest! {
 
     #[test]
     fn any_bytes_with_right_checksums_are_survived(data in vec(prop_oneof![Just(0_u8), Just(1), any::<u8>()], 0..2000)) {
-        survive(&data, Checksums::Mended);
+        survive(&data, Checksums::Fixed);
     }
 
     #[test]
@@ -28,7 +28,7 @@ proptest! {
 /// Found by fuzzing: without `wal.meta` and without valid headers, opening refused the log, but `verify` reported every
 /// segment as never used.
 #[test]
-fn segments_without_headers_are_damage_to_verify_too() {
+fn verify_reports_segments_without_headers_as_corrupt() {
     let mut data = vec![0];
     for segment_file in [1, 3, 5, 7, 9] {
         data.extend([segment_file, 0, 0, 4, 0]);
@@ -41,7 +41,7 @@ fn segments_without_headers_are_damage_to_verify_too() {
 /// Found by fuzzing: a `wal.meta` with a valid checksum said that every segment was pruned.
 #[test]
 fn a_meta_that_prunes_every_segment_is_survived() {
-    survive(include_bytes!("../findings/meta-prunes-every-segment"), Checksums::Mended);
+    survive(include_bytes!("../findings/meta-prunes-every-segment"), Checksums::Fixed);
 }
 
 /// The same with plausible numbers, and with numbers close to 2^64.
@@ -52,7 +52,7 @@ fn a_meta_beyond_every_segment_is_survived() {
         for field in 0..5 {
             data[1 + 32 + 8 * field..][..8].copy_from_slice(&u64::to_le_bytes(number));
         }
-        survive(&data, Checksums::Mended);
+        survive(&data, Checksums::Fixed);
     }
 }
 
@@ -66,7 +66,7 @@ fn headers_at_the_end_of_64_bits_are_survived() {
             for segment in [1, 3] {
                 data[1 + 200 * segment + field..][..8].copy_from_slice(&u64::to_le_bytes(number));
             }
-            survive(&data, Checksums::Mended);
+            survive(&data, Checksums::Fixed);
         }
     }
 }

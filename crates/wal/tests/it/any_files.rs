@@ -12,7 +12,7 @@ pub(crate) enum Checksums {
     /// The checksums stay as they are.
     AsTheyAre,
     /// The checksums are corrected.
-    Mended,
+    Fixed,
 }
 
 /// Splits `data` into files, and verifies, opens and reads them. It must not panic or read beyond the end of a file.
@@ -54,8 +54,8 @@ fn files(data: &[u8], checksums: Checksums) -> Image {
     let mut files = Image::new();
     for (number, name) in names.into_iter().enumerate() {
         let mut bytes = parts.next().unwrap_or_default().to_vec();
-        if checksums == Checksums::Mended {
-            mend(&name, (number as u64).div_ceil(2), &mut bytes);
+        if checksums == Checksums::Fixed {
+            fix_checksums(&name, (number as u64).div_ceil(2), &mut bytes);
         }
         files.insert(name, bytes);
     }
@@ -63,7 +63,7 @@ fn files(data: &[u8], checksums: Checksums) -> Image {
 }
 
 /// Writes the constant fields and corrects the checksums.
-fn mend(name: &str, id: u64, bytes: &mut Vec<u8>) {
+fn fix_checksums(name: &str, id: u64, bytes: &mut Vec<u8>) {
     if name.contains(".idx") {
         bytes.resize(bytes.len().max(72), 0);
         bytes[..8].copy_from_slice(b"\x89WAX\r\n\x1a\x01");
@@ -85,14 +85,14 @@ fn mend(name: &str, id: u64, bytes: &mut Vec<u8>) {
     } else {
         bytes[32..40].copy_from_slice(&id.to_le_bytes());
         bytes[68..80].copy_from_slice(&[8, 0, 0, 0, 0, 32, 0, 0, 0, 0, 0, 0]);
-        mend_frames(&frames, id, bytes);
+        fix_frames(&frames, id, bytes);
     }
     let checksum = crc32fast::hash(&bytes[..124]);
     bytes[124..128].copy_from_slice(&checksum.to_le_bytes());
 }
 
 /// Writes `data` as a chain of frames with short payloads and valid checksums.
-fn mend_frames(data: &[u8], id: u64, bytes: &mut [u8]) {
+fn fix_frames(data: &[u8], id: u64, bytes: &mut [u8]) {
     let mut at = 4096;
     let mut chain: [u8; 4] = bytes[64..68].try_into().expect("4 bytes");
     for part in data.chunks(48) {

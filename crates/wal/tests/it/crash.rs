@@ -1,7 +1,7 @@
 //! Enumerates crashes: records the operations of a script, and opens images that a crash may leave.
 //!
 //! After each operation, it tries many combinations of completed and lost writes. Each time, the log must open. It must
-//! have the state after some prefix of the calls, which includes all acknowledged ones. A second opening must agree.
+//! have the state after some prefix of the calls, which includes all acknowledged ones. A second open must agree.
 //! Then the same starts again from that image, so that crashes also interrupt the recovery and later appends.
 //!
 //! Both APIs are recorded at their lower boundary: `Wal` at its disk, and `AsyncWal` at a storage provider. The same
@@ -28,16 +28,16 @@ struct Recording {
 
 /// The API that runs the script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Face {
+pub(crate) enum Api {
     Blocking,
     Async,
 }
 
 /// Runs `calls` on a log in `image` with the contents `model`.
-fn record(face: Face, image: &Image, model: &Model, options: &Options, calls: &[Call]) -> Recording {
-    let mut recording = match face {
-        Face::Blocking => record_blocking(image, model, options, calls),
-        Face::Async => record_async(image, model, options, calls),
+fn record(api: Api, image: &Image, model: &Model, options: &Options, calls: &[Call]) -> Recording {
+    let mut recording = match api {
+        Api::Blocking => record_blocking(image, model, options, calls),
+        Api::Async => record_async(image, model, options, calls),
     };
     // When a call is acknowledged, all earlier ones are, too.
     let acked = &mut recording.acked;
@@ -88,7 +88,7 @@ fn wal_is_durable<D: Disk>(wal: &Wal<D>) -> bool {
 }
 
 pub(crate) struct Sweep {
-    face: Face,
+    api: Api,
     options: Options,
     tear: Tear,
     /// The maximum number of combinations after each operation, for the first crash and for later ones.
@@ -102,9 +102,9 @@ pub(crate) struct Sweep {
 }
 
 impl Sweep {
-    fn new(face: Face, options: Options, tear: Tear) -> Self {
+    fn new(api: Api, options: Options, tear: Tear) -> Self {
         Self {
-            face,
+            api,
             options,
             tear,
             limits: [size(LIMIT_SAMPLED, LIMIT), size(4, 12)],
@@ -124,7 +124,7 @@ impl Sweep {
     /// `before`.
     fn cycle(&mut self, image: &Image, before: &[Model], calls: &[Call], depth: usize) {
         let model = before.last().expect("there is one").clone();
-        let recording = record(self.face, image, &model, &self.options, calls);
+        let recording = record(self.api, image, &model, &self.options, calls);
         let disk = SimDisk::from_image(image);
         if image.is_empty() {
             *disk.0.borrow_mut() = State::default();
@@ -138,7 +138,7 @@ impl Sweep {
             let changes = count == 0 || changes_something(&recording.trace[count - 1]);
             let is_new = changes || last != Some((acked, begun));
             last = Some((acked, begun));
-            // Until the first call begins, the opening is still running, so the earlier states are allowed.
+            // Until the first call begins, recovery is still running, so the earlier states are allowed.
             let mut allowed: Vec<Model> = recording.models[acked..=begun.max(acked)].to_vec();
             if acked == 0 {
                 allowed.splice(0..0, before[..before.len() - 1].iter().cloned());
@@ -147,8 +147,9 @@ impl Sweep {
             let images = is_new.then(|| crash_images(&disk.0.borrow(), self.tear, limit));
             for image in images.into_iter().flatten() {
                 self.images += 1;
-                let told = Told { trace: &recording.trace[..count], seen: &disk.image(), image: &image };
-                let Some(found) = self.check(&image, &allowed, &told) else { continue };
+                let context =
+                    CrashContext { trace: &recording.trace[..count], seen: &disk.image(), image: &image };
+                let Some(found) = self.check(&image, &allowed, &context) else { continue };
                 if depth + 1 < self.cycles && self.images.is_multiple_of(self.every) {
                     let seed = 77 + u8::try_from(depth).unwrap();
                     let more = [
@@ -170,23 +171,23 @@ impl Sweep {
     }
 
     /// Opens `image` twice, checks that its contents are one of `allowed`, and returns them.
-    fn check(&mut self, image: &Image, allowed: &[Model], told: &Told<'_>) -> Option<Model> {
+    fn check(&mut self, image: &Image, allowed: &[Model], context: &CrashContext<'_>) -> Option<Model> {
         let disk = SimDisk::from_image(image);
         let (mut wal, report) = match Wal::open_on(disk.clone(), self.options.clone()) {
             Ok(opened) => opened,
             Err(OpenError::AmbiguousTail { .. } | OpenError::Corrupt(_)) if self.may_refuse() => {
                 // The sector model assumes that sectors are written completely. It refuses a torn sector rather than
-                // drop it. If only one bit is missing, it assumes damage.
+                // drop it. If only one bit is missing, it assumes corruption.
                 self.ambiguous += 1;
                 return None;
             }
-            Err(error) => panic!("{error}\n{told}"),
+            Err(error) => panic!("{error}\n{context}"),
         };
         let found = contents(&mut wal, ByIndex::No).unwrap();
-        assert!(allowed.contains(&found), "{found:#?}\nallowed: {allowed:#?}\n{report:?}\n{told}");
+        assert!(allowed.contains(&found), "{found:#?}\nallowed: {allowed:#?}\n{report:?}\n{context}");
         self.recovered += usize::from(report.outcome == samestep_wal::OpenOutcome::Recovered);
         if self.images.is_multiple_of(5) {
-            self.check_read_only(image, &found, told);
+            self.check_read_only(image, &found, context);
         }
         drop(wal);
         disk.unlock();
@@ -198,7 +199,7 @@ impl Sweep {
 
 impl Sweep {
     /// Opens `image` in read-only mode, which must show the same and change nothing.
-    fn check_read_only(&self, image: &Image, expected: &Model, told: &Told<'_>) {
+    fn check_read_only(&self, image: &Image, expected: &Model, context: &CrashContext<'_>) {
         let disk = SimDisk::from_image(image);
         let mut wal = match Wal::open_read_only_on(disk.clone()) {
             Ok((wal, _)) => wal,
@@ -207,9 +208,9 @@ impl Sweep {
             }
             // The crash interrupted the creation of the log.
             Err(OpenError::NotFound) if *expected == Model::new() => return,
-            Err(error) => panic!("read only: {error}\n{told}"),
+            Err(error) => panic!("read only: {error}\n{context}"),
         };
-        assert_eq!(&contents(&mut wal, ByIndex::Too).unwrap(), expected, "read only\n{told}");
+        assert_eq!(&contents(&mut wal, ByIndex::Too).unwrap(), expected, "read only\n{context}");
         wal.close().unwrap();
         assert!(!disk.take_trace().iter().any(changes_something));
     }
@@ -221,13 +222,13 @@ fn changes_something(op: &Op) -> bool {
 
 /// The operations before a crash, and the bytes that were lost, for the message of a failure. Prefixes are tried from
 /// the shortest one, so the first message has the shortest failing prefix.
-struct Told<'a> {
+struct CrashContext<'a> {
     trace: &'a [Op],
     seen: &'a Image,
     image: &'a Image,
 }
 
-impl fmt::Display for Told<'_> {
+impl fmt::Display for CrashContext<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, op) in self.trace.iter().enumerate() {
             let file = op.file().map(|file| file.to_string()).unwrap_or_default();
@@ -269,10 +270,10 @@ const IMAGES: [[usize; 2]; 6] =
     [[150, 100], [12_000, 12_000], [2_000, 1_700], [85_000, 110_000], [6_000, 6_000], [4_000, 4_000]];
 const _: () = assert!(images_of(0) >= 100_000 && images_of(1) >= 100_000);
 
-const fn images_of(face: usize) -> usize {
+const fn images_of(api: usize) -> usize {
     let (mut sum, mut sweep) = (0, 0);
     while sweep < IMAGES.len() {
-        sum += IMAGES[sweep][face];
+        sum += IMAGES[sweep][api];
         sweep += 1;
     }
     sum
@@ -302,7 +303,7 @@ const SCRIPT: [Call; 9] = [
 
 pub(crate) fn sweep(
     images_min: usize,
-    face: Face,
+    api: Api,
     commit: CommitPolicy,
     every: Option<u32>,
     tail: TailModel,
@@ -313,10 +314,10 @@ pub(crate) fn sweep(
     let images_min = at_least(images_min);
     options.tail = tail;
     options.buffer_bytes = 64;
-    let mut sweep = Sweep::new(face, options, tear);
+    let mut sweep = Sweep::new(api, options, tear);
     sweep.run(calls);
     println!(
-        "{face:?}: {} images of at least {images_min}, {} recovered, {} ambiguous",
+        "{api:?}: {} images of at least {images_min}, {} recovered, {} ambiguous",
         sweep.images, sweep.recovered, sweep.ambiguous
     );
     assert!(sweep.images >= images_min, "{} images", sweep.images);
@@ -334,8 +335,8 @@ fn both(
     calls: &[Call],
 ) -> [Sweep; 2] {
     let [blocking, asynchronous] = images_min;
-    [(blocking, Face::Blocking), (asynchronous, Face::Async)]
-        .map(|(images_min, face)| sweep(images_min, face, commit, every, tail, tear, calls))
+    [(blocking, Api::Blocking), (asynchronous, Api::Async)]
+        .map(|(images_min, api)| sweep(images_min, api, commit, every, tail, tear, calls))
 }
 
 #[test]
@@ -350,10 +351,10 @@ fn rotations_survive_every_torn_sector() {
 
 /// The thread scheduler decides how the operations of the two threads interleave, so each run tries another order.
 #[test]
-fn segments_made_ahead_survive_every_torn_sector() {
+fn preallocated_segments_survive_every_torn_sector() {
     let mut options = options(CommitPolicy::StrictSync, Some(2));
     options.prepares_segments = true;
-    let mut sweep = Sweep::new(Face::Blocking, options, Tear::Sectors);
+    let mut sweep = Sweep::new(Api::Blocking, options, Tear::Sectors);
     sweep.run(&SCRIPT);
     // The number of operations, and so of images, depends on when the preparing thread runs.
     assert!(sweep.images > SCRIPT.len() && sweep.recovered > 0, "{} images", sweep.images);
@@ -379,7 +380,7 @@ fn unsynced_commits_survive_every_torn_byte() {
 #[test]
 fn torn_bytes_are_at_worst_refused_by_the_sector_model() {
     let swept = both(IMAGES[5], CommitPolicy::StrictSync, None, TailModel::Sector, Tear::Bytes, &SCRIPT);
-    assert!(swept.iter().all(|face| face.ambiguous > 0), "the sector model must have something to refuse");
+    assert!(swept.iter().all(|api| api.ambiguous > 0), "the sector model must have something to refuse");
 }
 
 /// A replica installs snapshots that are newer than its log: twice beyond the end, and once at the end.

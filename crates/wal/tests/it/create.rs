@@ -70,8 +70,8 @@ fn creating_does_not_replace_records_of_an_unknown_log() {
     let mut bytes = fs::read(&segment).unwrap();
     bytes[..512].fill(0xee);
     fs::write(&segment, &bytes).unwrap();
-    let Err(OpenError::Corrupt(damage)) = Wal::open_or_create(&dir) else { panic!("it is damaged") };
-    assert_eq!(damage.kind, DamageKind::SegmentHeader);
+    let Err(OpenError::Corrupt(corruption)) = Wal::open_or_create(&dir) else { panic!("it is corrupt") };
+    assert_eq!(corruption.kind, DamageKind::SegmentHeader);
     assert_eq!(fs::read(&segment).unwrap(), bytes);
 }
 

@@ -87,14 +87,14 @@ fn fails_safely(on: FaultOn) {
             assert_eq!(contents(&mut wal, ByIndex::No).unwrap(), found, "fault {at}: served and not durable");
         }
         if !failed {
-            assert!(at > 20, "the script has barriers to fail");
+            assert!(at > 20, "the script has syncs to fail");
             break;
         }
     }
 }
 
 #[test]
-fn every_failed_barrier_poisons_and_loses_nothing() {
+fn every_failed_sync_poisons_and_loses_nothing() {
     fails_safely(FaultOn::Sync);
 }
 
@@ -178,7 +178,7 @@ fn a_disk_that_stays_full_for_a_while_is_retryable() {
 /// A record that did not fit on the disk is not part of the log. This holds even if all its bytes were written and the
 /// power is cut at once: zeros over them are durable before the call returns.
 #[test]
-fn a_power_cut_after_a_full_disk_shows_nothing_of_what_failed() {
+fn power_cut_after_a_full_disk_restores_no_failed_record() {
     let options = options(CommitPolicy::StrictSync, Some(4));
     let mut failures = 0;
     for (at, lands) in (0..70).flat_map(|at| [(at, 60), (at, 100)]) {
@@ -211,7 +211,7 @@ fn a_power_cut_after_a_full_disk_shows_nothing_of_what_failed() {
 /// The disk is full when the header of a new segment is written, but the header is written nevertheless. The old
 /// segment continues. After a crash, the new one must not be used.
 #[test]
-fn a_rotation_that_failed_leaves_no_segment_behind() {
+fn failed_rotation_leaves_no_segment() {
     let options = options(CommitPolicy::StrictSync, None);
     let disk = SimDisk::default();
     let (mut wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
@@ -236,7 +236,7 @@ fn a_rotation_that_failed_leaves_no_segment_behind() {
 
 /// After a log was created, no crash removes one of its files.
 #[test]
-fn a_created_log_has_all_its_names() {
+fn created_log_has_durable_directory_entries() {
     let disk = SimDisk::default();
     let (_wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, None)).unwrap();
     for image in crash_images(&disk.0.borrow(), Tear::Sectors, 64) {
@@ -247,7 +247,7 @@ fn a_created_log_has_all_its_names() {
 
 /// Also under policies by which an append does not wait for a sync. Only written records stay in the log.
 #[test]
-fn an_append_that_a_dead_disk_refused_is_not_counted() {
+fn append_that_a_failed_disk_refused_is_not_counted() {
     for commit in [CommitPolicy::NoSync, CommitPolicy::Interval(Duration::from_secs(3600))] {
         let disk = SimDisk::default();
         let (wal, _) = Wal::open_on(disk.clone(), options(commit, None).buffer_bytes(60)).unwrap();
@@ -267,7 +267,7 @@ fn an_append_that_a_dead_disk_refused_is_not_counted() {
 
 /// If a record's sync fails after a follower has returned the record, the follower reports it as truncated.
 #[test]
-fn a_refused_record_is_taken_back_from_followers() {
+fn followers_see_a_refused_record_as_truncated() {
     let disk = SimDisk::default();
     let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, None)).unwrap();
     wal.append(b"one").unwrap();

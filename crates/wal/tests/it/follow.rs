@@ -65,7 +65,7 @@ fn a_follower_continues_as_the_log_grows_and_rotates() {
 
 /// A record in the process's buffer is returned after it is written to the file.
 #[test]
-fn a_follower_sees_what_is_written() {
+fn follower_sees_written_entries() {
     let wal = open(CommitPolicy::NoSync, None);
     let mut follower = wal.follow(index(1));
     wal.append("a").unwrap();
@@ -125,7 +125,7 @@ fn a_follower_returns_entries_whose_truncation_failed() {
 
 /// Truncates within the newest segment and below it. The follower reports this once, and then returns the new entries.
 #[test]
-fn a_follower_learns_that_what_it_lent_was_truncated() {
+fn follower_reports_truncation_of_returned_entries() {
     for every in [None, Some(2)] {
         let wal = open(CommitPolicy::StrictSync, every);
         for letter in ["a", "b", "c", "d", "e"] {
@@ -180,7 +180,7 @@ fn a_follower_closes_a_truncated_segment() {
 }
 
 #[test]
-fn a_follower_that_is_overtaken_by_a_prune_is_told() {
+fn follower_overtaken_by_a_prune_returns_pruned() {
     let wal = open(CommitPolicy::StrictSync, Some(2));
     for letter in ["a", "b", "c", "d", "e"] {
         wal.append(letter).unwrap();
@@ -199,7 +199,7 @@ fn a_follower_that_is_overtaken_by_a_prune_is_told() {
 }
 
 #[test]
-fn the_asynchronous_face_follows_reads_ranges_and_marks_alike() {
+fn async_wal_supports_followers_ranges_and_snapshot_marks() {
     MemoryWorld::new(7).block_on(|world| async move {
         let options = options(CommitPolicy::StrictSync, Some(2));
         let (mut wal, _) = AsyncWal::open(world.storage().clone(), "log", options).await.unwrap();

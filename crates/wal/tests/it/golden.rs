@@ -19,7 +19,7 @@ fn dump(label: &str, bytes: &[u8]) -> String {
 }
 
 #[test]
-fn the_example_of_the_format_page_is_what_is_written() {
+fn written_bytes_match_the_example_of_the_format_page() {
     let disk = SimDisk::from_image(&Image::new());
     let (wal, _) = Wal::open_on(disk.clone(), crate::support::small()).unwrap();
     wal.append(NewRecord::new(b"a").with_aux(3)).unwrap();

@@ -63,7 +63,7 @@ fn the_ticket_that_fills_a_segment_performs_no_operation() {
 }
 
 #[test]
-fn tickets_behind_a_failed_rotation_fail_and_free_their_indices() {
+fn tickets_after_a_failed_rotation_fail_and_free_their_indices() {
     let (disk, full) = Switch::full_disk();
     let wal = disk.open(small());
     wal.append(&[1; 3900]).unwrap();

@@ -28,7 +28,7 @@ fn kept(options: Options, count: u64, last_call: fn(&Wal<SimDisk>)) -> (u64, u64
 }
 
 #[test]
-fn each_policy_loses_what_its_page_says() {
+fn each_policy_loses_only_the_documented_records() {
     let nothing_more: fn(&Wal<SimDisk>) = |_| {};
     let flush: fn(&Wal<SimDisk>) = |wal| wal.flush().unwrap();
     let sync: fn(&Wal<SimDisk>) = |wal| wal.sync().unwrap();

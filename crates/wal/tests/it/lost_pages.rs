@@ -42,14 +42,14 @@ fn opened_after_a_power_cut(image: &Image, options: &Options, when: &str) -> Mod
 
 /// For each third sync of the script, or each in the long mode, makes it fail, and calls `with` with the disk and the
 /// contents that a recovery may find. The unsynced bytes are lost, either completely or for the smaller part.
-fn after_each_failed_barrier(options: &Options, mut with: impl FnMut(SimDisk, Vec<Model>, usize)) {
+fn after_each_failed_sync(options: &Options, mut with: impl FnMut(SimDisk, Vec<Model>, usize)) {
     for lands in [0, 60] {
         for at in (0..).step_by(size(3, 1)) {
             let disk = empty_disk(Fault { lands, ..fault(FaultOn::Sync, at, io::ErrorKind::Other) });
             let (allowed, failed) = run_to_failure(&disk, options);
             disk.set_fault(None);
             if !failed {
-                assert!(at > 20, "the script has barriers to fail");
+                assert!(at > 20, "the script has syncs to fail");
                 break;
             }
             with(disk, allowed, at);
@@ -59,15 +59,15 @@ fn after_each_failed_barrier(options: &Options, mut with: impl FnMut(SimDisk, Ve
 
 /// After a power cut, all calls that the reopened log acknowledged are there, and everything that it returned before.
 #[test]
-fn a_log_reopened_after_a_failed_barrier_rests_on_the_medium() {
+fn log_reopened_after_a_failed_fsync_is_durable() {
     for options in variants() {
-        after_each_failed_barrier(&options, |disk, allowed, at| {
+        after_each_failed_sync(&options, |disk, allowed, at| {
             let mut wal = reopen(&disk, &options).unwrap();
             let mut model = contents(&mut wal, ByIndex::Too).unwrap();
-            assert!(allowed.contains(&model), "barrier {at}: {model:#?} {allowed:#?}");
+            assert!(allowed.contains(&model), "sync {at}: {model:#?} {allowed:#?}");
             for (number, call) in MORE.into_iter().enumerate() {
                 for image in crash_images(&disk.0.borrow(), Tear::Sectors, 8) {
-                    let when = format!("barrier {at}, before call {number}");
+                    let when = format!("sync {at}, before call {number}");
                     assert_eq!(opened_after_a_power_cut(&image, &options, &when), model, "{when}");
                 }
                 run(&mut wal, call).unwrap();
@@ -75,7 +75,7 @@ fn a_log_reopened_after_a_failed_barrier_rests_on_the_medium() {
             }
             wal.close().unwrap();
             for image in crash_images(&disk.0.borrow(), Tear::Sectors, 8) {
-                assert_eq!(opened_after_a_power_cut(&image, &options, "closed"), model, "barrier {at}");
+                assert_eq!(opened_after_a_power_cut(&image, &options, "closed"), model, "sync {at}");
             }
         });
     }
@@ -83,16 +83,16 @@ fn a_log_reopened_after_a_failed_barrier_rests_on_the_medium() {
 
 /// A sync of the reopening fails, too, and the log is opened a third time.
 #[test]
-fn an_opening_that_fails_too_is_repeated() {
+fn failed_recovery_can_be_retried() {
     for options in variants() {
-        after_each_failed_barrier(&options, |disk, allowed, at| {
+        after_each_failed_sync(&options, |disk, allowed, at| {
             for again in 0..40 {
                 let disk = disk.fork();
                 let second = fault(FaultOn::Sync, again, io::ErrorKind::Other);
                 disk.set_fault(Some(Fault { lands: 0, ..second }));
                 let failed = reopen(&disk, &options).is_err();
                 disk.set_fault(None);
-                let when = format!("barriers {at} and {again}");
+                let when = format!("syncs {at} and {again}");
                 for image in crash_images(&disk.0.borrow(), Tear::Sectors, 8) {
                     let found = opened_after_a_power_cut(&image, &options, &when);
                     assert!(allowed.contains(&found), "{when}: {found:#?} {allowed:#?}");
@@ -106,7 +106,7 @@ fn an_opening_that_fails_too_is_repeated() {
                     assert_eq!(opened_after_a_power_cut(&image, &options, &when), model, "{when}");
                 }
                 if !failed {
-                    assert!(again > 2, "an opening has barriers to fail");
+                    assert!(again > 2, "recovery has syncs to fail");
                     return;
                 }
             }
@@ -122,7 +122,7 @@ fn a_power_cut_while_the_log_is_reopened_loses_nothing() {
             if tear == Tear::Bytes && options.tail == TailModel::Sector {
                 continue;
             }
-            after_each_failed_barrier(&options, |disk, allowed, at| {
+            after_each_failed_sync(&options, |disk, allowed, at| {
                 let replayed = disk.fork();
                 replayed.unlock();
                 disk.take_trace();
@@ -130,7 +130,7 @@ fn a_power_cut_while_the_log_is_reopened_loses_nothing() {
                 for (number, mut op) in disk.take_trace().into_iter().enumerate() {
                     let _outcome = replayed.apply(&mut op);
                     for image in crash_images(&replayed.0.borrow(), tear, 24) {
-                        let when = format!("barrier {at}, {} is operation {number}", op.name());
+                        let when = format!("sync {at}, {} is operation {number}", op.name());
                         let found = opened_after_a_power_cut(&image, &options, &when);
                         assert!(allowed.contains(&found), "{when}: {found:#?} {allowed:#?}");
                     }

@@ -3,11 +3,11 @@
 
 mod any_bytes;
 mod any_files;
+mod async_api;
 mod boundaries;
+mod corruption;
 mod crash;
 mod create;
-mod damage;
-mod faces;
 mod faults;
 mod follow;
 mod golden;

@@ -184,7 +184,7 @@ pub(crate) fn contents<D: Disk>(
     }
     let next = wal.next_index().get();
     let first = wal.first_index().map_or(next, Index::get);
-    assert_eq!(entries.len() as u64, next - first, "every live entry is lent");
+    assert_eq!(entries.len() as u64, next - first, "every live entry is returned");
     let states = wal.states().map(|(slot, record)| (slot, record.payload.clone())).collect();
     let mark = wal.snapshot().map(|mark| (mark.index.get(), mark.aux, mark.payload.clone()));
     Ok(Model { first, entries, next, states, mark })
@@ -204,7 +204,7 @@ pub(crate) fn options(commit: CommitPolicy, every: Option<u32>) -> samestep_wal:
     options
 }
 
-/// Whether opening failed with an error that is allowed for damaged bytes.
+/// Whether opening failed with an error that is allowed for corrupt bytes.
 pub(crate) fn is_refusal(error: &OpenError) -> bool {
     matches!(
         error,

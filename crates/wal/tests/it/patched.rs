@@ -53,31 +53,31 @@ pub(crate) fn survive(data: &[u8]) {
             }
         }
     }
-    let damages = damages(&image);
+    let corruptions = corruptions(&image);
     for tail in [TailModel::Sector, TailModel::Evidence] {
         let mut options = sample::defaults();
         options.tail = tail;
         let by_index = if choice & 2 == 0 { ByIndex::No } else { ByIndex::Too };
         match sample::read_on(SimDisk::from_image(&image), &options, by_index) {
             Ok(found) => assert!(is_forged || MODELS.contains(&found), "{found:#?}"),
-            Err(error) => assert!(damages > 0, "refused, and `verify` finds nothing: {error}"),
+            Err(error) => assert!(corruptions > 0, "refused, and `verify` finds nothing: {error}"),
         }
     }
 }
 
-/// The number of damages that `verify` finds in `image`.
-fn damages(image: &Image) -> usize {
+/// The number of corruptions that `verify` finds in `image`.
+fn corruptions(image: &Image) -> usize {
     let mut disk = SimDisk::from_image(image);
     let mut verify = Verify::new(Depth::Frames, TailModel::Sector);
-    let mut damages = 0;
+    let mut corruptions = 0;
     while let Some(mut op) = verify.poll_op() {
         let outcome = disk.perform(&mut op);
         verify.handle_completion(op, outcome).expect("listing succeeds");
         while let Some(finding) = verify.poll_finding() {
-            damages += usize::from(finding.severity() == Severity::Damage);
+            corruptions += usize::from(finding.severity() == Severity::Damage);
         }
     }
-    damages
+    corruptions
 }
 
 /// Corrects the checksum of the header block around `at`, in a segment or in `wal.meta`.

@@ -73,7 +73,7 @@ impl<S: StorageProvider> StorageProvider for Refusing<S> {
     }
 }
 
-/// Opens a log twice and appends a record each time. The storage refuses from opening number `from` on.
+/// Opens a log twice and appends a record each time. The storage refuses from open number `from` on.
 fn open_twice(kind: ErrorKind, refuses_all: bool, from: u64) -> Result<(), OpenError> {
     MemoryWorld::new(1).block_on(|providers| async move {
         for number in 1..=2 {
@@ -96,7 +96,7 @@ fn a_log_opens_below_a_dir_that_cannot_be_read() {
 }
 
 #[test]
-fn a_log_opens_where_dirs_have_no_barrier() {
+fn log_opens_without_directory_fsync() {
     open_twice(ErrorKind::InvalidInput, true, 1).unwrap();
     assert!(matches!(open_twice(ErrorKind::Other, true, 2), Err(OpenError::Disk(_))));
 }

@@ -64,7 +64,7 @@ fn dir_digest(dir: &Path) -> String {
 }
 
 #[test]
-fn what_is_appended_is_read_again_after_reopening() {
+fn appended_records_are_read_after_reopen() {
     let dir = tempfile::tempdir().unwrap();
     let (wal, report) = Wal::open(dir.path(), small()).unwrap();
     assert_eq!(report.outcome, OpenOutcome::Created);

@@ -127,7 +127,7 @@ proptest! {
 
 /// If a node's term is lower than that of its log, a request for its vote makes Raft panic.
 #[test]
-fn the_hard_state_is_never_behind_the_log() {
+fn hard_state_never_lags_the_log() {
     for (stored, expected) in [((0, 0), (4, 0)), ((3, 2), (4, 0)), ((4, 2), (4, 2)), ((5, 1), (5, 1))] {
         let disk = Hooked::new(|_| Ok(()));
         let mut store = open(&disk, &snapshot(7, 1));

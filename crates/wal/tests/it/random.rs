@@ -84,11 +84,11 @@ pub(crate) fn is_durable_on_return(commit: CommitPolicy) -> bool {
 }
 
 /// The possible contents after a power cut: those at the last sync, and after each call since then.
-pub(crate) struct Past {
+pub(crate) struct CrashStates {
     models: Vec<Model>,
 }
 
-impl Past {
+impl CrashStates {
     pub(crate) fn new(model: Model) -> Self {
         Self { models: vec![model] }
     }
@@ -114,9 +114,9 @@ impl Past {
     /// Records that `found` is the state after a power cut. It must have all records up to `durable`.
     pub(crate) fn cut(&mut self, found: Model, durable: Option<Index>) {
         assert!(self.models.contains(&found), "{found:#?}\nis none of {:#?}", self.models);
-        let is_promised =
+        let is_guaranteed =
             |index: u64| index >= found.first && durable.is_some_and(|last| index <= last.get());
-        for (index, entry) in self.now().entries.iter().filter(|(index, _)| is_promised(**index)) {
+        for (index, entry) in self.now().entries.iter().filter(|(index, _)| is_guaranteed(**index)) {
             assert_eq!(found.entries.get(index), Some(entry), "entry {index} was durable");
         }
         self.models = vec![found];
@@ -130,14 +130,14 @@ struct Run {
     wal: Wal<SimDisk>,
     /// Each ticket, and whether its record was truncated.
     tickets: Vec<(Ticket<SimDisk>, bool)>,
-    past: Past,
+    past: CrashStates,
 }
 
 impl Run {
     fn new(options: Options) -> Self {
         let disk = SimDisk::from_image(&Image::new());
         let (wal, _) = Wal::open_on(disk.clone(), options.clone()).unwrap();
-        Self { disk, options, wal, tickets: Vec::new(), past: Past::new(Model::new()) }
+        Self { disk, options, wal, tickets: Vec::new(), past: CrashStates::new(Model::new()) }
     }
 
     fn step(mut self, step: Step) -> Self {
@@ -212,7 +212,7 @@ proptest! {
     #![proptest_config(config(32, 256))]
 
     #[test]
-    fn the_log_is_as_the_model(
+    fn wal_matches_the_model(
         steps in vec(step(), 1..60),
         every in prop_oneof![Just(None), (1..5_u32).prop_map(Some)],
         commit in policy(Duration::from_secs(3600)),

@@ -10,7 +10,7 @@ use samestep_provider_traits::{Providers, StorageProvider};
 use samestep_wal::{AsyncWal, CommitPolicy, Index, OpenOutcome, Options};
 
 use crate::model::{Call, Model, options};
-use crate::random::{Past, call, config, is_durable_on_return, policy};
+use crate::random::{CrashStates, call, config, is_durable_on_return, policy};
 use crate::recorder::{contents, try_run};
 
 #[derive(Clone, Copy, Debug)]
@@ -82,7 +82,7 @@ enum Edge {
 async fn live<S: StorageProvider>(
     storage: S,
     options: Options,
-    past: &mut Past,
+    past: &mut CrashStates,
     beginning: Edge,
     steps: &mut impl Iterator<Item = Step>,
 ) -> Edge {
@@ -128,7 +128,7 @@ proptest! {
     #![proptest_config(config(24, 192))]
 
     #[test]
-    fn the_asynchronous_face_is_as_the_model(
+    fn async_wal_matches_the_model(
         steps in vec(step(), 1..60),
         every in prop_oneof![Just(None), (1..5_u32).prop_map(Some)],
         commit in policy(Duration::from_millis(10)),
@@ -137,7 +137,7 @@ proptest! {
         options.buffer_bytes = 200;
         let mut steps = steps.into_iter();
         let mut world = MemoryWorld::new(1);
-        let mut past = Past::new(Model::new());
+        let mut past = CrashStates::new(Model::new());
         let mut edge = Edge::Script;
         loop {
             edge = world.block_on(|providers| {

@@ -39,7 +39,7 @@ fn first_left(error: &ReadError) -> u64 {
 }
 
 #[test]
-fn reads_that_meet_a_prune_say_so() {
+fn reads_that_race_with_a_prune_return_pruned() {
     type Read = fn(&Wal<Hooked>) -> u64;
     let reads: [(&str, Read); 6] = [
         ("read", |wal| first_left(&wal.read(Index::new(2)).unwrap_err())),
@@ -90,7 +90,7 @@ fn a_range_is_returned_whole_or_refused() {
 }
 
 #[test]
-fn an_asynchronous_reader_that_meets_a_prune_says_so() {
+fn async_reader_that_races_with_a_prune_returns_pruned() {
     MemoryWorld::new(1).block_on(|providers| async move {
         let options = options(CommitPolicy::StrictSync, Some(2));
         let (mut wal, _) = AsyncWal::open(providers.storage().clone(), "log", options).await.unwrap();

@@ -78,7 +78,7 @@ fn a_seek_reads_the_sidecar_and_not_the_segment_before_it() {
 
 /// The offsets in the newest segment are in memory.
 #[test]
-fn a_seek_in_the_newest_segment_reads_where_the_entry_stands() {
+fn seek_in_the_newest_segment_reads_at_the_entrys_offset() {
     let disk = SimDisk::from_image(&Image::new());
     let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, None)).unwrap();
     for number in 1..=5 {
@@ -90,9 +90,9 @@ fn a_seek_in_the_newest_segment_reads_where_the_entry_stands() {
     assert_eq!(reads(&disk), [(FileName::Segment(SegmentId::FIRST), 4096 + 3 * 144, 2 * 144)]);
 }
 
-/// With any damage to a sidecar, all reads return the same from every index.
+/// With any corruption of a sidecar, all reads return the same from every index.
 #[test]
-fn a_broken_sidecar_changes_nothing_that_is_read() {
+fn corrupt_sidecar_does_not_change_reads() {
     for truncates in [false, true] {
         let disk = log(truncates);
         let image = disk.image();
@@ -172,10 +172,10 @@ fn a_range_reads_nothing_after_its_last_entry() {
     for number in 1..=100 {
         wal.append(&payload(number, 500)).unwrap();
     }
-    for place in ["newest", "sealed"] {
+    for segment in ["newest", "sealed"] {
         disk.take_trace();
         assert_eq!(wal.entries(index(1)..index(3), 2000).unwrap().len(), 2);
-        assert_eq!(reads(&disk), [(FileName::Segment(SegmentId::FIRST), 4096, 4096)], "{place}");
+        assert_eq!(reads(&disk), [(FileName::Segment(SegmentId::FIRST), 4096, 4096)], "{segment}");
         wal.rotate().unwrap();
     }
 }

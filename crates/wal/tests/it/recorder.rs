@@ -24,16 +24,16 @@ const DIR: &str = "a/log";
 
 /// The recorded operations.
 #[derive(Clone, Debug, Default)]
-struct Tape(Rc<RefCell<Taped>>);
+struct SharedRecording(Rc<RefCell<Recording>>);
 
 #[derive(Debug, Default)]
-struct Taped {
+struct Recording {
     ops: Vec<Op>,
     /// The directories above the log that were synced since the log's directory was created.
     synced: BTreeSet<PathBuf>,
 }
 
-impl Tape {
+impl SharedRecording {
     fn push(&self, op: Op) {
         self.0.borrow_mut().ops.push(op);
     }
@@ -58,7 +58,7 @@ impl Tape {
 
 /// The log's file at `path`.
 fn name(path: &Path) -> FileName {
-    assert_eq!(path.parent(), Some(Path::new(DIR)), "the log stays in its folder");
+    assert_eq!(path.parent(), Some(Path::new(DIR)), "the log stays in its directory");
     FileName::parse(path.file_name().unwrap().to_str().unwrap()).unwrap()
 }
 
@@ -66,20 +66,20 @@ fn name(path: &Path) -> FileName {
 #[derive(Clone)]
 struct Recorder<S> {
     inner: S,
-    tape: Tape,
+    tape: SharedRecording,
 }
 
 #[derive(Clone)]
 struct RecordedFile<F> {
     inner: F,
     file: FileName,
-    tape: Tape,
+    tape: SharedRecording,
 }
 
 /// Records the unlock when it is dropped.
 struct RecordedLock<L> {
     _inner: L,
-    tape: Tape,
+    tape: SharedRecording,
 }
 
 impl<L> Drop for RecordedLock<L> {
@@ -246,10 +246,10 @@ pub(crate) fn record(
     MemoryWorld::new(1).block_on(|providers| async move {
         let inner = providers.storage().clone();
         put(&inner, image).await;
-        let tape = Tape::default();
+        let tape = SharedRecording::default();
         let storage = Recorder { inner, tape: tape.clone() };
         let (mut wal, _) = AsyncWal::open(storage, DIR, options.clone()).await.unwrap();
-        assert_eq!(wal.next_index().get(), model.next, "both faces recover alike");
+        assert_eq!(wal.next_index().get(), model.next, "both APIs recover alike");
         for &call in calls {
             let before = tape.len();
             try_run(&mut wal, call).await.unwrap();

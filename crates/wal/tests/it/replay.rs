@@ -65,7 +65,7 @@ fn segment(dir: &Path, number: u64) -> std::path::PathBuf {
 }
 
 #[test]
-fn threads_deliver_what_a_reader_lends() {
+fn parallel_replay_delivers_the_same_entries_as_a_reader() {
     let dir = tempfile::tempdir().unwrap();
     let mut wal = log(&dir.path().join("log"));
     for threads in [1, 2, 3, 8, 64] {
@@ -103,10 +103,10 @@ fn a_visitor_that_panics_ends_the_replay() {
     assert_eq!(*caught.unwrap_err().downcast_ref::<&str>().unwrap(), "by the visitor");
 }
 
-/// Two segments are damaged. With any number of threads, the first damage in log order is reported, after all entries
-/// before it.
+/// Two segments are corrupt. With any number of threads, the first corruption in log order is reported, after all
+/// entries before it.
 #[test]
-fn the_first_damage_in_the_log_is_the_one_reported() {
+fn the_first_corruption_in_the_log_is_the_one_reported() {
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
     let mut wal = log(&dir);

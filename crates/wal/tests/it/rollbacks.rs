@@ -9,7 +9,7 @@ use samestep_wal::{AsyncWal, CommitPolicy, Error, Index, StateRecord, SyncError,
 
 use crate::support::hooked::Hooked;
 use crate::support::small;
-use crate::switch::{Switch, elsewhere};
+use crate::switch::{Switch, on_another_thread};
 
 type Call = (&'static str, fn(&Wal<Hooked>) -> Result<(), Error>);
 
@@ -60,9 +60,9 @@ fn the_writer_gets_the_error_once_although_another_caller_met_it() {
             let other = wal.clone();
             wal.append(b"lost").unwrap();
             match sharing {
-                "handle" => elsewhere(|| lose_and_reuse(&wal, &full, write)),
+                "handle" => on_another_thread(|| lose_and_reuse(&wal, &full, write)),
                 "thread" => lose_and_reuse(&other, &full, write),
-                _ => elsewhere(|| lose_and_reuse(&other, &full, write)),
+                _ => on_another_thread(|| lose_and_reuse(&other, &full, write)),
             }
             let what = format!("{commit:?}, shared {sharing}: {}, then {name}", write.0);
             assert!(confirm(&wal).is_err_and(|error| error.is_no_space()), "{what}");
@@ -78,9 +78,9 @@ fn a_clone_that_syncs_or_closes_for_the_writer_gets_the_error() {
         let wal = disk.open(small().commit(CommitPolicy::NoSync));
         let other = wal.clone();
         wal.append(b"lost").unwrap();
-        elsewhere(|| lose_and_reuse(&other, &full, WRITES[4]));
+        on_another_thread(|| lose_and_reuse(&other, &full, WRITES[4]));
         let clone = wal.clone();
-        let outcome = elsewhere(move || if closes { clone.close() } else { clone.sync() });
+        let outcome = on_another_thread(move || if closes { clone.close() } else { clone.sync() });
         assert!(matches!(outcome, Err(SyncError::NoSpace(_))), "{outcome:?}");
     }
 }
@@ -90,12 +90,14 @@ fn callers_that_lost_nothing_can_append() {
     let (disk, full) = Switch::full_disk();
     let root = disk.open(small().commit(CommitPolicy::NoSync));
     let writer = root.clone();
-    elsewhere(|| writer.append(b"lost").and_then(|_| full.during(|| writer.append(&[7; 9000]))).unwrap_err());
+    on_another_thread(|| {
+        writer.append(b"lost").and_then(|_| full.during(|| writer.append(&[7; 9000]))).unwrap_err()
+    });
     root.append(b"kept").unwrap();
     let _first = root.clone();
     for _ in 0..3 {
         let request = root.clone();
-        elsewhere(move || request.sync()).unwrap();
+        on_another_thread(move || request.sync()).unwrap();
     }
 }
 
@@ -106,7 +108,7 @@ fn a_sync_reports_a_lost_record_unless_its_ticket_has() {
         let wal = disk.open(small());
         let other = wal.clone();
         let ticket = wal.append_ticket(b"lost").unwrap();
-        elsewhere(|| full.during(|| other.append(b"refused"))).unwrap_err();
+        on_another_thread(|| full.during(|| other.append(b"refused"))).unwrap_err();
         if is_reported {
             assert!(matches!(ticket.wait(), Err(SyncError::NoSpace(_))));
             assert!(matches!(ticket.wait(), Err(SyncError::NoSpace(_))));

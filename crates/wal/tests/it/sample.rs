@@ -1,4 +1,4 @@
-//! A small log for tests that damage it, and the possible results of reading it.
+//! A small log for tests that corrupt it, and the possible results of reading it.
 
 use samestep_wal::{CommitPolicy, Disk, Options, ReadError, Wal};
 

@@ -51,9 +51,9 @@ impl SmallDisk {
         let full = || Err(io::ErrorKind::StorageFull.into());
         match op {
             Op::WriteAt { file, offset, buf } => {
-                let room = usize::try_from(self.take(*file, *offset, buf.len() as u64)).unwrap();
-                if room < buf.len() {
-                    let part = buf[..room].to_vec();
+                let written = usize::try_from(self.take(*file, *offset, buf.len() as u64)).unwrap();
+                if written < buf.len() {
+                    let part = buf[..written].to_vec();
                     disk.perform(&mut Op::WriteAt { file: *file, offset: *offset, buf: part })?;
                     return full();
                 }
@@ -181,7 +181,7 @@ fn an_asynchronous_log_that_fills_its_disk_can_be_pruned() {
 /// A prune succeeds on a full disk. If it could not make staged records durable first, they are lost, and the next call
 /// reports it.
 #[test]
-fn an_asynchronous_prune_reports_records_that_it_took_back() {
+fn async_prune_reports_rolled_back_records() {
     let disk = MemoryDisk::new();
     MemoryWorld::with_disk(1, disk.clone()).block_on(|providers| async move {
         let options = small().commit(CommitPolicy::NoSync);
@@ -207,7 +207,7 @@ fn an_asynchronous_prune_reports_records_that_it_took_back() {
     });
 }
 
-/// Closing reports records that an earlier prune took back, even if the close itself fails, too.
+/// Closing reports records that an earlier prune rolled back, even if the close itself fails, too.
 #[test]
 fn an_asynchronous_close_reports_an_earlier_loss() {
     for fails_again in [false, true] {
@@ -296,10 +296,10 @@ fn a_recovery_without_space_survives_crashes() {
     disk.take(FileName::Lock, 0, 1 << 20);
     let before = disk.disk.image();
     let mut images = BTreeSet::new();
-    for barriers in 0..40 {
+    for syncs in 0..40 {
         let sim = SimDisk::from_image(&before);
         let full = SmallDisk { disk: sim.clone(), ..disk.clone() };
-        let opened = Wal::open_on(failing_after(full.handle(), barriers), options.clone());
+        let opened = Wal::open_on(failing_after(full.handle(), syncs), options.clone());
         images.extend(crash_images(&sim.0.borrow(), Tear::Sectors, 200));
         if let Ok((wal, report)) = opened {
             assert_eq!((report.outcome, wal.next_index()), (OpenOutcome::Recovered, Index::new(6)));
@@ -343,7 +343,7 @@ fn out_of_descriptors(counts: Arc<Mutex<(usize, usize)>>) -> Hooked {
 }
 
 #[test]
-fn a_passing_lack_of_descriptors_leaves_the_log_usable() {
+fn transient_emfile_leaves_the_log_usable() {
     let mut refused = 0;
     for at in 0..30 {
         for count in 1..4 {

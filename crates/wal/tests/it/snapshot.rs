@@ -6,7 +6,7 @@ use samestep_wal::{
     TailModel, Wal,
 };
 
-use crate::crash::{Face, sweep};
+use crate::crash::{Api, sweep};
 use crate::model::options;
 use crate::support::disk::{Image, SimDisk, Tear};
 
@@ -50,7 +50,7 @@ enum Ends {
 }
 
 #[test]
-fn the_last_mark_survives_rotations_prunes_and_openings() {
+fn last_mark_survives_rotation_prune_and_reopen() {
     for ends in [Ends::Closed, Ends::Crashed] {
         let (disk, wal) = six();
         assert_eq!(wal.snapshot(), None);
@@ -89,7 +89,7 @@ fn only_an_entry_in_the_log_can_be_marked() {
 
 /// Truncates within the newest segment and below it, and reopens the log after a close and after a crash.
 #[test]
-fn a_truncation_that_reaches_a_mark_takes_it_back() {
+fn truncation_that_reaches_a_mark_removes_it() {
     for ends in [Ends::Closed, Ends::Crashed] {
         for (mark, from, stays) in [(6, 6, false), (5, 6, true), (4, 3, false), (3, 4, true), (6, 1, false)] {
             for every in [None, Some(2)] {
@@ -132,7 +132,7 @@ mod crashes {
         for (images_min, every) in [(50, None), (500, Some(2))] {
             sweep(
                 images_min,
-                Face::Blocking,
+                Api::Blocking,
                 CommitPolicy::StrictSync,
                 every,
                 TailModel::Sector,
@@ -146,13 +146,13 @@ mod crashes {
     fn unsynced_marks_survive_every_torn_byte() {
         let mut calls = SCRIPT.to_vec();
         calls.insert(4, Call::Sync);
-        sweep(1_000, Face::Async, CommitPolicy::NoSync, Some(4), TailModel::Evidence, Tear::Bytes, &calls);
+        sweep(1_000, Api::Async, CommitPolicy::NoSync, Some(4), TailModel::Evidence, Tear::Bytes, &calls);
     }
 }
 
-/// A replica that was far behind installs a snapshot of entries that its log never had.
+/// A lagging replica installs a snapshot of entries that its log never had.
 #[test]
-fn a_log_restarts_behind_a_snapshot() {
+fn log_restarts_after_a_snapshot() {
     for ends in [Ends::Closed, Ends::Crashed] {
         let (disk, wal) = six();
         let state = StateRecord { index: index(1000), aux: 7, payload: b"term 7".to_vec() };

@@ -72,6 +72,6 @@ impl Switch {
 }
 
 /// Runs `act` on a new thread.
-pub(crate) fn elsewhere<T: Send>(act: impl FnOnce() -> T + Send) -> T {
+pub(crate) fn on_another_thread<T: Send>(act: impl FnOnce() -> T + Send) -> T {
     thread::scope(|scope| scope.spawn(act).join().unwrap())
 }

@@ -64,23 +64,23 @@ fn survives(commit: CommitPolicy, every: Option<u32>) {
         let wal = open(&disk, commit, every);
         let cuts = Mutex::new(Vec::new());
         let records_per_cut = size(100, 30);
-        let all = write(&wal, 64, 12, |promised| {
-            if promised.len() % records_per_cut == 0 {
+        let all = write(&wal, 64, 12, |acked| {
+            if acked.len() % records_per_cut == 0 {
                 // All records acknowledged before this point must be on the disk's image.
-                cuts.lock().unwrap().push((promised.clone(), disk.0.borrow().clone()));
+                cuts.lock().unwrap().push((acked.clone(), disk.0.borrow().clone()));
             }
         });
         assert_eq!(all.keys().copied().collect::<Vec<_>>(), (1..=64 * 12).collect::<Vec<_>>(), "dense");
-        for (promised, state) in &cuts.into_inner().unwrap() {
+        for (acked, state) in &cuts.into_inner().unwrap() {
             for image in crash_images(state, Tear::Sectors, 3) {
                 let wal = open(&SimDisk::from_image(&image), commit, every);
-                check(&wal, promised, &all, commit.is_durable());
+                check(&wal, acked, &all, commit.is_durable());
             }
         }
         let metrics = wal.metrics();
         assert_eq!(metrics.appended_records, 64 * 12);
         if commit.is_durable() {
-            assert!(metrics.sync_latency_ns.count() <= 64 * 12, "at most one barrier per record");
+            assert!(metrics.sync_latency_ns.count() <= 64 * 12, "at most one sync per record");
             assert_eq!(wal.durable_index(), wal.last_index());
         }
         wal.close().unwrap();
@@ -99,15 +99,15 @@ impl IsDurable for CommitPolicy {
     }
 }
 
-/// Checks that the log holds a prefix of `all`. If `is_durable` is set, it must have all records in `promised`.
-fn check(wal: &Wal<SimDisk>, promised: &Acked, all: &Acked, is_durable: bool) {
+/// Checks that the log holds a prefix of `all`. If `is_durable` is set, it must have all records in `acked`.
+fn check(wal: &Wal<SimDisk>, acked: &Acked, all: &Acked, is_durable: bool) {
     let mut wal = wal.clone();
     let found = contents(&mut wal, ByIndex::No).unwrap();
     for (index, (_, bytes)) in &found.entries {
         assert!(all.get(index).is_none_or(|expected| expected == bytes), "record {index} is another");
     }
     if is_durable {
-        for index in promised.keys() {
+        for index in acked.keys() {
             assert!(found.entries.contains_key(index), "record {index} was acknowledged and is lost");
         }
     }
@@ -187,7 +187,7 @@ pub(crate) fn gated(commit: CommitPolicy) -> (Wal<Hooked>, GateDisk, u64) {
 }
 
 #[test]
-fn the_next_group_fills_during_the_barrier_and_shares_one() {
+fn the_next_group_fills_during_the_sync_and_shares_one() {
     without_hanging(|| {
         let (wal, disk, passed) = gated(CommitPolicy::StrictSync);
         let shut = disk.gate.is_shut.lock().unwrap();
@@ -200,10 +200,10 @@ fn the_next_group_fills_during_the_barrier_and_shares_one() {
             while wal.next_index() < Index::new(65) {
                 thread::yield_now();
             }
-            assert_eq!(wal.durable_index(), None, "nothing is acknowledged before the barrier");
+            assert_eq!(wal.durable_index(), None, "nothing is acknowledged before the sync");
             drop(shut);
         });
-        assert_eq!(disk.gate.arrived.load(Ordering::Acquire), passed + 2, "63 records, one barrier");
+        assert_eq!(disk.gate.arrived.load(Ordering::Acquire), passed + 2, "63 records, one sync");
         assert_eq!(wal.durable_index(), Some(Index::new(64)));
         let metrics = wal.metrics();
         assert_eq!(metrics.group_records.max(), 63);
@@ -212,7 +212,7 @@ fn the_next_group_fills_during_the_barrier_and_shares_one() {
 }
 
 /// The device fails, or the leader panics. The leader and all threads of its group and of the next one must return.
-fn wakes_everybody(breaks: impl FnOnce(&GateDisk), leader_panics: bool) {
+fn wakes_all_waiters(breaks: impl FnOnce(&GateDisk), leader_panics: bool) {
     let (wal, disk, passed) = gated(CommitPolicy::StrictSync);
     let shut = disk.gate.is_shut.lock().unwrap();
     thread::scope(|scope| {
@@ -242,17 +242,17 @@ fn wakes_everybody(breaks: impl FnOnce(&GateDisk), leader_panics: bool) {
 }
 
 #[test]
-fn a_failed_barrier_wakes_everybody() {
+fn failed_fsync_wakes_all_waiters() {
     without_hanging(|| {
         let fault = Fault { on: FaultOn::Sync, at: 0, more: 0, kind: io::ErrorKind::Other, lands: 0 };
-        wakes_everybody(|disk| disk.disk.set_fault(Some(fault)), false);
+        wakes_all_waiters(|disk| disk.disk.set_fault(Some(fault)), false);
     });
 }
 
 #[test]
-fn a_leader_that_panics_strands_nobody() {
+fn leader_panic_wakes_all_waiters() {
     without_hanging(|| {
-        wakes_everybody(|disk| disk.gate.panics.store(true, Ordering::Release), true);
+        wakes_all_waiters(|disk| disk.gate.panics.store(true, Ordering::Release), true);
     });
 }
 
@@ -354,7 +354,7 @@ fn an_interval_syncs_an_idle_log() {
 /// Records that were acknowledged before they were durable are lost on a full disk. The next call reports this once,
 /// and the log continues.
 #[test]
-fn a_loss_in_the_background_is_told() {
+fn rollback_in_the_background_is_reported() {
     without_hanging(|| {
         let disk = SimDisk::from_image(&Image::new());
         let wal = open(&disk, CommitPolicy::Interval(Duration::from_millis(1)), None);
@@ -374,7 +374,7 @@ fn a_loss_in_the_background_is_told() {
 }
 
 #[test]
-fn slow_barriers_are_reported() {
+fn slow_syncs_are_reported() {
     let disk = SimDisk::from_image(&Image::new());
     let mut options = options(CommitPolicy::StrictSync, None);
     let calls = Arc::new(AtomicU64::new(0));
@@ -391,7 +391,7 @@ fn slow_barriers_are_reported() {
 
 /// A restart and a truncation move the end of the log, but make no entry durable.
 #[test]
-fn a_barrier_counts_only_its_own_entries() {
+fn a_sync_counts_only_its_own_entries() {
     let wal = open(&SimDisk::from_image(&Image::new()), CommitPolicy::StrictSync, None);
     wal.append(b"a").unwrap();
     wal.restart_at(Index::new(1000)).unwrap();

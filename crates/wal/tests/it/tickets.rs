@@ -57,7 +57,7 @@ fn tickets_are_waited_for_and_awaited_under_every_policy() {
                             let index = ticket.index();
                             let waited = if writer % 2 == 0 { ticket.wait() } else { block_on(ticket) };
                             assert_eq!(waited.unwrap(), index);
-                            assert!(wal.durable_index() >= Some(index), "no ticket before the barrier");
+                            assert!(wal.durable_index() >= Some(index), "no ticket before the sync");
                         }
                     });
                 }
@@ -68,7 +68,7 @@ fn tickets_are_waited_for_and_awaited_under_every_policy() {
 
 /// Some tickets are dropped during a sync, with and without a waiting task. The others are still notified.
 #[test]
-fn dropped_tickets_strand_nobody() {
+fn dropped_tickets_block_no_waiter() {
     without_hanging(|| {
         let (wal, disk, passed) = gated(CommitPolicy::StrictSync);
         let shut = disk.gate.is_shut.lock().unwrap();
@@ -102,7 +102,7 @@ impl Wake for Count {
 
 /// If a future moves from one task to another, only the last task is woken.
 #[test]
-fn the_last_waker_counts() {
+fn only_the_last_waker_is_woken() {
     without_hanging(|| {
         let (wal, disk, passed) = gated(CommitPolicy::NoSync);
         let shut = disk.gate.is_shut.lock().unwrap();
@@ -124,7 +124,7 @@ fn the_last_waker_counts() {
 }
 
 #[test]
-fn a_failed_barrier_fails_futures_too() {
+fn a_failed_sync_fails_futures_too() {
     without_hanging(|| {
         for commit in POLICIES {
             let disk = SimDisk::from_image(&Image::new());

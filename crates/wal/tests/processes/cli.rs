@@ -1,4 +1,4 @@
-//! Runs the command like a user, on logs that are closed, crashed, torn, damaged, pruned and in use.
+//! Runs the command like a user, on logs that are closed, crashed, torn, corrupt, pruned and in use.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -76,7 +76,7 @@ fn run(dir: &Path, args: &[&str]) -> String {
 }
 
 /// Runs a command that must not change anything.
-fn look(dir: &Path, args: &[&str], expected: &Expect) {
+fn check_read_only(dir: &Path, args: &[&str], expected: &Expect) {
     let before = fingerprint(dir);
     expected.assert_eq(&run(dir, args));
     assert!(before == fingerprint(dir), "{args:?} changed something");
@@ -86,7 +86,7 @@ fn look(dir: &Path, args: &[&str], expected: &Expect) {
 fn a_closed_log_is_sound() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
-    look(
+    check_read_only(
         &dir,
         &["inspect", "log"],
         &expect![[r#"
@@ -103,7 +103,7 @@ fn a_closed_log_is_sound() {
               3        8192       8576            8       newest
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
@@ -111,7 +111,7 @@ fn a_closed_log_is_sound() {
         sound: 2 segments, 11 frames, 12480 bytes
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["dump", "log", "--from", "8", "--to", "11"],
         &expect![[r#"
@@ -122,7 +122,7 @@ fn a_closed_log_is_sound() {
              3       4288  entry          11  aux 0 slot 0  8 bytes crc 8cf81408  "entry 11"  batch continues
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["dump", "log", "--kind", "state"],
         &expect![[r#"
@@ -131,7 +131,7 @@ fn a_closed_log_is_sound() {
              3       4096  state           4  aux 2 slot 1  4 bytes crc 5a108564  "vote"  carried over
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["dump", "log", "--json", "--kind", "mark"],
         &expect![[r#"
@@ -142,14 +142,14 @@ fn a_closed_log_is_sound() {
 }
 
 #[test]
-fn machines_get_json() {
+fn commands_print_json() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     let dump = run(&dir, &["dump", "--json", "log"]);
     for line in dump.lines().skip(1) {
         assert!(line.starts_with('{') && line.ends_with('}'), "{line}");
     }
-    look(
+    check_read_only(
         &dir,
         &["verify", "--json", "log"],
         &expect![[r#"
@@ -164,7 +164,7 @@ fn machines_get_json() {
         }
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["inspect", "--json", "log"],
         &expect![[r#"
@@ -225,12 +225,12 @@ fn machines_get_json() {
     );
 }
 
-/// A crash is not a finding, because the next opening recovers the log.
+/// A crash is not a finding, because the next open recovers the log.
 #[test]
 fn a_crashed_log_is_sound() {
     let _alone = crate::alone();
     let (_dir, dir) = log(false);
-    look(
+    check_read_only(
         &dir,
         &["inspect", "log"],
         &expect![[r#"
@@ -247,14 +247,14 @@ fn a_crashed_log_is_sound() {
                   3        8192       8576            8       newest
         "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
             exit 0
             note    seg-00000000000000000003.wal: the records in the last 96 bytes are complete, but not proven durable
                     lost: nothing
-                    do:   nothing: the next opening copies these records into a new segment
+                    do:   nothing: the next open copies these records into a new segment
             sound: 2 segments, 10 frames, 12480 bytes
         "#]],
     );
@@ -270,18 +270,18 @@ fn a_torn_tail_is_a_note() {
     let end = bytes.iter().rposition(|&byte| byte != 0).unwrap() + 1;
     bytes[end - 48..].fill(0);
     fs::write(&path, bytes).unwrap();
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
         exit 0
         note    seg-00000000000000000003.wal: 48 bytes of a torn write at byte 4288
                 lost: 48 bytes that were never acknowledged
-                do:   nothing: the next opening ignores these bytes, and leaves them in the old segment
+                do:   nothing: the next open ignores these bytes, and leaves them in the old segment
         sound: 2 segments, 9 frames, 12480 bytes
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["inspect", "log"],
         &expect![[r#"
@@ -302,7 +302,7 @@ fn a_torn_tail_is_a_note() {
 
 /// The last record has wrong bytes that neither a missing sector nor a flipped bit explains.
 #[test]
-fn the_plan_of_an_opening_names_all_dropped_bytes() {
+fn recovery_plan_counts_all_dropped_bytes() {
     let _alone = crate::alone();
     let (_dir, dir) = log(false);
     let path = segment(&dir, 3);
@@ -311,17 +311,17 @@ fn the_plan_of_an_opening_names_all_dropped_bytes() {
     bytes[end - 5..end].fill(0xee);
     fs::write(&path, bytes).unwrap();
     let text = run(&dir, &["inspect", "log"]);
-    assert!(text.contains("96 bytes of a torn write or a damaged record dropped\n"), "{text}");
+    assert!(text.contains("96 bytes of a torn write or a corrupt record dropped\n"), "{text}");
 }
 
 #[test]
-fn damaged_bounds_and_caches_are_warnings() {
+fn corrupt_bounds_and_caches_are_warnings() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     flip(&dir.join("wal.meta"), 4096 + 20);
     flip(&dir.join("seg-00000000000000000002.wal.idx"), 70);
     fs::write(dir.join("notes.txt"), "not ours").unwrap();
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
@@ -329,17 +329,17 @@ fn damaged_bounds_and_caches_are_warnings() {
         note    notes.txt does not belong to the log
                 lost: nothing
                 do:   nothing: the log ignores this file
-        warning wal.meta: one of the file's two slots is damaged
+        warning wal.meta: one of the file's two slots is corrupt
                 lost: nothing
-                do:   nothing: the next opening rewrites the file
+                do:   nothing: the next open rewrites the file
         warning seg-00000000000000000002.wal.idx: the sidecar does not match its segment
                 lost: nothing
                 do:   nothing: the sidecar is only a cache, and readers scan the segment instead
-        0 cases of damage, 2 warnings: 2 segments, 11 frames, 12480 bytes
+        0 cases of corruption, 2 warnings: 2 segments, 11 frames, 12480 bytes
     "#]],
     );
     fs::remove_file(dir.join("wal.meta")).unwrap();
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
@@ -347,16 +347,16 @@ fn damaged_bounds_and_caches_are_warnings() {
         note    notes.txt does not belong to the log
                 lost: nothing
                 do:   nothing: the log ignores this file
-        warning wal.meta: the file is missing or damaged
+        warning wal.meta: the file is missing or corrupt
                 lost: nothing
-                do:   nothing: the next opening rewrites the file
+                do:   nothing: the next open rewrites the file
         note    seg-00000000000000000003.wal: the records in the last 40 bytes are complete, but not proven durable
                 lost: nothing
-                do:   nothing: the next opening copies these records into a new segment
+                do:   nothing: the next open copies these records into a new segment
         warning seg-00000000000000000002.wal.idx: the sidecar does not match its segment
                 lost: nothing
                 do:   nothing: the sidecar is only a cache, and readers scan the segment instead
-        0 cases of damage, 2 warnings: 2 segments, 11 frames, 12480 bytes
+        0 cases of corruption, 2 warnings: 2 segments, 11 frames, 12480 bytes
     "#]],
     );
 }
@@ -371,12 +371,12 @@ fn names_of_files_cannot_change_the_terminal() {
 }
 
 #[test]
-fn a_log_in_use_can_be_looked_at_and_not_repaired() {
+fn log_in_use_can_be_inspected_but_not_repaired() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     let (wal, _) = Wal::open(&dir, Options::default()).unwrap();
     wal.append(b"entry 13").unwrap();
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
@@ -384,11 +384,11 @@ fn a_log_in_use_can_be_looked_at_and_not_repaired() {
         in use: another process has the log open; its newest records may be incomplete
         note    seg-00000000000000000003.wal: the records in the last 48 bytes are complete, but not proven durable
                 lost: nothing
-                do:   nothing: the next opening copies these records into a new segment
+                do:   nothing: the next open copies these records into a new segment
         sound: 2 segments, 12 frames, 12480 bytes
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "0"],
         &expect![[r#"
@@ -396,7 +396,7 @@ fn a_log_in_use_can_be_looked_at_and_not_repaired() {
         ! samestep-wal: the log is open in another process: close it there first
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["export", "log", "copy"],
         &expect![[r#"
@@ -411,12 +411,12 @@ fn a_log_in_use_can_be_looked_at_and_not_repaired() {
     assert_eq!(copy.read(Index::new(12)).unwrap().payload[..], b"entry 12"[..]);
 }
 
-/// A copy of a crashed log has all entries that an opening would find, and opens like a closed log.
+/// A copy of a crashed log has all entries that recovery would find, and opens like a closed log.
 #[test]
 fn an_export_is_consistent() {
     let _alone = crate::alone();
     let (_dir, dir) = log(false);
-    look(
+    check_read_only(
         &dir,
         &["export", "log", "copy"],
         &expect![[r#"
@@ -424,12 +424,12 @@ fn an_export_is_consistent() {
         2 segments up to position 12960
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["export", "log", "copy"],
         &expect![[r#"
         exit 1
-        ! samestep-wal: copy exists already: choose a new folder
+        ! samestep-wal: copy exists already: choose a new directory
     "#]],
     );
     let copy = dir.with_file_name("copy");
@@ -444,7 +444,7 @@ fn an_export_is_consistent() {
 /// Verifies and exports a log while a writer appends, rotates and prunes, with real files and processes. The unit tests
 /// of `export` try every interleaving.
 #[test]
-fn a_log_in_motion_is_verified_and_copied() {
+fn log_is_verified_and_exported_during_writes() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     let (wal, _) = Wal::open(&dir, crate::support::small()).unwrap();
@@ -480,10 +480,10 @@ fn a_log_in_motion_is_verified_and_copied() {
 const APPENDS_MAX: usize = 2000;
 
 #[test]
-fn mistakes_are_explained() {
+fn usage_errors_are_explained() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
-    look(
+    check_read_only(
         &dir,
         &["verify", "elsewhere"],
         &expect![[r#"
@@ -491,12 +491,12 @@ fn mistakes_are_explained() {
         ! samestep-wal: cannot access elsewhere: No such file or directory (os error 2)
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["verify", "."],
         &expect![[r#"
         exit 1
-        ! samestep-wal: there is no log in .: pass the folder with the seg-*.wal files
+        ! samestep-wal: there is no log in .: pass the directory with the seg-*.wal files
     "#]],
     );
     // Without its segments and `wal.meta`, a log is not sound but gone.

@@ -46,7 +46,7 @@ fn run_child(dir: &Path, what: &str, user: Option<u32>) {
 
 fn child_main() {
     match std::env::var("SAMESTEP_WAL_WHAT").unwrap().as_str() {
-        "changes folder" => {
+        "changes directory" => {
             let (wal, _) = Wal::open("one/log", options(1)).unwrap();
             append(&wal, 1, 1);
             std::env::set_current_dir("two").unwrap();
@@ -82,7 +82,7 @@ fn child_main() {
 }
 
 #[test]
-fn a_log_stays_in_its_dir_when_the_process_leaves() {
+fn log_stays_in_its_dir_after_chdir() {
     child::enter(child_main);
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
@@ -92,7 +92,7 @@ fn a_log_stays_in_its_dir_when_the_process_leaves() {
     let (other, _) = Wal::open(dir.path().join("two/one/log"), options(2)).unwrap();
     append(&other, 2, COUNT);
     other.close().unwrap();
-    run_child(dir.path(), "changes folder", None);
+    run_child(dir.path(), "changes directory", None);
     assert_holds(&dir.path().join("two/one/log"), 2, 1, COUNT + 1);
     assert_holds(&dir.path().join("one/log"), 1, 21, COUNT + 1);
 }
@@ -100,7 +100,7 @@ fn a_log_stays_in_its_dir_when_the_process_leaves() {
 /// The directory is renamed while the log is open, as with `mv log old; mv backup log`. Writes, reads and removals stay
 /// in `old`.
 #[test]
-fn a_log_stays_in_its_dir_when_that_is_renamed() {
+fn log_stays_in_its_dir_after_a_rename() {
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
     let (log, old, backup) = (dir.path().join("log"), dir.path().join("old"), dir.path().join("backup"));
@@ -124,7 +124,7 @@ fn a_log_stays_in_its_dir_when_that_is_renamed() {
 }
 
 #[test]
-fn removing_the_lock_file_lets_nobody_in() {
+fn log_stays_locked_after_the_lock_file_is_removed() {
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
     let (wal, _) = Wal::open(dir.path(), options(1)).unwrap();
@@ -138,7 +138,7 @@ fn removing_the_lock_file_lets_nobody_in() {
 
 /// If any file is not writable, opening the log fails.
 #[test]
-fn files_that_cannot_be_written_are_refused_at_opening() {
+fn open_fails_if_a_file_is_not_writable() {
     child::enter(child_main);
     let _alone = crate::alone();
     let dir = tempfile::tempdir().unwrap();
@@ -179,7 +179,7 @@ fn files_that_cannot_be_written_are_refused_at_opening() {
     assert_holds(&log, 1, 1, COUNT + 2);
 }
 
-/// Another handle appends and rotates meanwhile. Each read-only opening has all earlier records, and a prefix of the
+/// Another handle appends and rotates meanwhile. Each read-only handle has all earlier records, and a prefix of the
 /// log.
 #[test]
 fn a_log_in_use_can_be_read() {
@@ -192,20 +192,20 @@ fn a_log_in_use_can_be_read() {
         std::thread::scope(|scope| {
             let before = wal.next_index();
             scope.spawn(|| append(&wal, 1, 30));
-            let (look, _) = loop {
+            let (read_only, _) = loop {
                 match Wal::open_read_only(dir.path()) {
                     Err(OpenError::Locked) => {}
                     opened => break opened.unwrap(),
                 }
             };
-            assert!(look.next_index().get() + 1 >= before.get(), "one may still be in a buffer");
-            let mut reader = look.reader(Index::new(1)).unwrap();
+            assert!(read_only.next_index().get() + 1 >= before.get(), "one may still be in a buffer");
+            let mut reader = read_only.reader(Index::new(1)).unwrap();
             let mut next = 1;
             while let Some(entry) = reader.next_entry().unwrap() {
                 assert_eq!((entry.index.get(), entry.payload), (next, [1; 600].as_slice()));
                 next += 1;
             }
-            assert_eq!(look.next_index().get(), next);
+            assert_eq!(read_only.next_index().get(), next);
         });
     }
 }

@@ -8,10 +8,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 #[cfg(feature = "cli")]
 mod cli;
-mod deaths;
 mod dirs;
 #[cfg(target_os = "linux")]
 mod failed_fsync;
+mod kills;
 #[path = "../it/model.rs"]
 #[expect(dead_code, reason = "the tests in memory use more of it")]
 mod model;

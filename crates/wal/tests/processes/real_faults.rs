@@ -35,7 +35,7 @@ fn failing(dir: &Path, counts: fn(&Op) -> bool, kind: io::ErrorKind, at: usize) 
     })
 }
 
-fn is_barrier(op: &Op) -> bool {
+fn is_sync(op: &Op) -> bool {
     matches!(op, Op::SyncData { .. } | Op::SyncDir | Op::SyncParent)
 }
 
@@ -68,34 +68,34 @@ fn reopen(dir: &Path, allowed: &[Model], what: &str) {
 }
 
 #[test]
-fn every_barrier_that_fails_on_real_files_poisons() {
+fn every_sync_that_fails_on_real_files_poisons() {
     let _alone = crate::alone();
     for at in 0.. {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("log");
-        let disk = failing(&dir, is_barrier, io::ErrorKind::Other, at);
+        let disk = failing(&dir, is_sync, io::ErrorKind::Other, at);
         let mut wal = match Wal::open_on(disk, strict()) {
             Ok((wal, _)) => wal,
             Err(OpenError::Disk(_)) => {
-                reopen(&dir, &[Model::new()], &format!("barrier {at}"));
+                reopen(&dir, &[Model::new()], &format!("sync {at}"));
                 continue;
             }
             Err(error) => panic!("{error}"),
         };
         let (allowed, failure) = run_script(&mut wal);
         let Some(failure) = failure else {
-            assert!(at > 20, "the script has barriers to fail");
+            assert!(at > 20, "the script has syncs to fail");
             break;
         };
-        assert!(matches!(failure, CallError::Poisoned), "barrier {at}: {failure:?}");
+        assert!(matches!(failure, CallError::Poisoned), "sync {at}: {failure:?}");
         for call in SCRIPT {
             // Only calls that have nothing to do may succeed.
             let outcome = run(&mut wal, call);
             let has_nothing_to_do = matches!(call, Call::Truncate { .. } | Call::Prune { .. });
-            assert!(outcome.is_err() || has_nothing_to_do, "barrier {at}: {call:?} after a failed barrier");
+            assert!(outcome.is_err() || has_nothing_to_do, "sync {at}: {call:?} after a failed sync");
         }
         drop(wal);
-        reopen(&dir, &allowed, &format!("barrier {at}"));
+        reopen(&dir, &allowed, &format!("sync {at}"));
     }
 }
 

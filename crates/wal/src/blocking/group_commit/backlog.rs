@@ -53,7 +53,7 @@ impl Backlog {
     }
 
     /// Whether `count` more records with frames of `bytes` fit in the buffer and in one segment.
-    fn has_room(&self, log: &Log, count: usize, bytes: u64) -> bool {
+    fn has_capacity(&self, log: &Log, count: usize, bytes: u64) -> bool {
         let options = log.options();
         let every = options.force_rotate_every.map_or(u64::MAX, u64::from);
         to_u64(log.group_bytes()) + self.frame_bytes <= to_u64(options.group_bytes_max())
@@ -72,7 +72,7 @@ impl Backlog {
         self.tickets += 1;
     }
 
-    /// Stages all records. If that is impossible, the log has requested the operations that make room.
+    /// Stages all records. If that is impossible, the log has requested the operations that free capacity.
     fn stage(&self, log: &mut Log) -> bool {
         let mut rest = self.payloads.as_slice();
         let records = self.records.iter().map(|record| {
@@ -96,8 +96,9 @@ impl Fields {
         }
         let first = self.next_index();
         let bytes = self.log.check(records, first)?;
-        let has_room = self.backlog.as_ref().is_none_or(|all| all.has_room(&self.log, records.len(), bytes));
-        if !has_room || self.log.is_buffer_full() {
+        let has_capacity =
+            self.backlog.as_ref().is_none_or(|all| all.has_capacity(&self.log, records.len(), bytes));
+        if !has_capacity || self.log.is_buffer_full() {
             return Ok(None);
         }
         let backlog = self.backlog.get_or_insert_default();
@@ -107,7 +108,7 @@ impl Fields {
 }
 
 impl<D: Disk> Shared<D> {
-    /// Stages the backlog if the log has room. Returns whether there is no backlog any more.
+    /// Stages the backlog if the log has capacity. Returns whether there is no backlog any more.
     pub(super) fn stage_backlog(&self, state: &mut WalState) -> bool {
         if state.backlog.is_none() {
             return true;
@@ -137,7 +138,7 @@ impl<D: Disk> Shared<D> {
         };
         while state.is_deferred(&group) {
             // A failure goes to the tickets of the backlog.
-            (state, _) = self.make_room(state);
+            (state, _) = self.reserve(state);
         }
         state
     }

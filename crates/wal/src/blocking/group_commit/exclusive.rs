@@ -18,7 +18,7 @@ pub(crate) enum Exclusive {
 impl<D: Disk> Shared<D> {
     /// Takes exclusive access, after the present leader, and stages the backlog. Then calls `check`, and gives the
     /// access up if that fails. Otherwise, no other thread can stage until [`Self::release`].
-    pub(crate) fn seize(
+    pub(crate) fn acquire_exclusive(
         &self,
         kind: Exclusive,
         check: impl FnOnce(&mut WalState) -> Result<(), Failure>,
@@ -49,11 +49,11 @@ impl<D: Disk> Shared<D> {
         Ok(state)
     }
 
-    /// Ends the exclusive access that [`Self::seize`] took. Returns the lock, which was held throughout.
+    /// Ends the exclusive access that [`Self::acquire_exclusive`] took. Returns the lock, which was held throughout.
     pub(crate) fn release<'a>(&self, mut state: MutexGuard<'a, WalState>) -> MutexGuard<'a, WalState> {
         state.exclusive = None;
         self.stage_backlog(&mut state);
-        self.hand_on(&state);
+        self.hand_off(&state);
         if state.has_unsynced() {
             // The call may have staged the first unsynced bytes, with which the interval starts.
             self.start_interval(&state);

@@ -31,7 +31,7 @@ pub(super) struct Pending {
     /// Number of threads and futures that wait for the group, including the leader.
     waiters: usize,
     /// A waiting thread of this group is awake, or is woken soon after the leader leaves.
-    pub(super) has_guardian: bool,
+    pub(super) has_standby: bool,
 }
 
 impl Groups {
@@ -82,9 +82,9 @@ impl Groups {
         self.pending.back().map(|pending| &pending.group)
     }
 
-    /// The oldest group that has a guardian.
+    /// The oldest group that has a standby.
     pub(super) fn guarded(&self) -> Option<&Group> {
-        self.pending.iter().find(|pending| pending.has_guardian).map(|pending| &*pending.group)
+        self.pending.iter().find(|pending| pending.has_standby).map(|pending| &*pending.group)
     }
 
     /// For each group up to `written` that had to wait for its write, returns once when that wait began.
@@ -149,7 +149,7 @@ impl Groups {
 
 impl Pending {
     fn new(group: Arc<Group>, end: Lsn) -> Self {
-        Self { end, group, since: None, tickets: 0, waiters: 0, has_guardian: false }
+        Self { end, group, since: None, tickets: 0, waiters: 0, has_standby: false }
     }
 }
 

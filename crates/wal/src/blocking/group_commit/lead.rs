@@ -15,10 +15,10 @@ impl<D: Disk> Shared<D> {
     /// Gives up a turn to lead that this thread no longer needs. Wakes the next candidate, or performs the pending
     /// work if there is none.
     pub(crate) fn pass<'a>(&'a self, state: MutexGuard<'a, WalState>) {
-        if state.is_led() {
+        if state.is_claimed() {
             return;
         }
-        if !self.tell_successor(&state) && state.log.wants_work() {
+        if !self.wake_successor(&state) && state.log.wants_work() {
             drop(self.lead_for_others(state));
         }
     }
@@ -126,7 +126,7 @@ impl<D: Disk> Shared<D> {
         drop(disk);
         state.has_leader = false;
         seat.is_left = true;
-        self.hand_on(&state);
+        self.hand_off(&state);
         (state, result, outcomes)
     }
 
@@ -195,9 +195,9 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Wakes one thread that wants to lead, and all that want to stage.
-    pub(super) fn hand_on(&self, state: &WalState) {
+    pub(super) fn hand_off(&self, state: &WalState) {
         self.wake_preparer(state);
-        if !self.tell_successor(state) && state.log.wants_work() {
+        if !self.wake_successor(state) && state.log.wants_work() {
             // Only futures wait for it.
             self.wake_background(state);
         }
@@ -208,7 +208,7 @@ impl<D: Disk> Shared<D> {
 
     /// Wakes the next candidate. It leads, takes exclusive access, or wakes the next one. Returns `false` if there is
     /// none.
-    pub(super) fn tell_successor(&self, state: &WalState) -> bool {
+    pub(super) fn wake_successor(&self, state: &WalState) -> bool {
         if state.candidates > 0 {
             // If a call waits for exclusive access, only that one can continue.
             if state.exclusive.is_some() {
@@ -218,7 +218,7 @@ impl<D: Disk> Shared<D> {
             }
             return true;
         }
-        state.groups.guarded().inspect(|group| group.call_guardian()).is_some()
+        state.groups.guarded().inspect(|group| group.wake_standby()).is_some()
     }
 
     /// Returns when another thread passes the turn to lead to this one, or spuriously. See [`Self::pass`].
@@ -226,8 +226,8 @@ impl<D: Disk> Shared<D> {
         &'a self,
         mut state: MutexGuard<'a, WalState>,
     ) -> MutexGuard<'a, WalState> {
-        if !state.is_led() {
-            self.tell_successor(&state);
+        if !state.is_claimed() {
+            self.wake_successor(&state);
         }
         state.candidates += 1;
         state = wait(&self.leader_free, state);
@@ -235,15 +235,15 @@ impl<D: Disk> Shared<D> {
         state
     }
 
-    pub(super) fn lead_if_nobody_does<'a>(&'a self, state: MutexGuard<'a, WalState>) -> Result<(), Failure> {
-        if state.is_led() { Ok(()) } else { self.lead(state, Fields::has_successor).1 }
+    pub(super) fn lead_if_leaderless<'a>(&'a self, state: MutexGuard<'a, WalState>) -> Result<(), Failure> {
+        if state.is_claimed() { Ok(()) } else { self.lead(state, Fields::has_successor).1 }
     }
 
     /// Poisons the log after a panic, because the state of its files is unknown. Wakes all waiting threads with that
     /// error.
-    pub(super) fn break_down(&self, state: &mut WalState) {
+    pub(super) fn poison_by_driver(&self, state: &mut WalState) {
         let end = state.log.end_watermark();
-        state.log.break_down("a thread panicked while it used the log");
+        state.log.poison_by_driver("a thread panicked while it used the log");
         state.has_leader = false;
         state.is_led_in_background = false;
         state.exclusive = None;
@@ -270,7 +270,7 @@ impl<D: Disk> Drop for LeaderGuard<'_, D> {
     fn drop(&mut self) {
         if !self.is_left {
             let mut state = self.shared.lock();
-            self.shared.break_down(&mut state);
+            self.shared.poison_by_driver(&mut state);
         }
     }
 }

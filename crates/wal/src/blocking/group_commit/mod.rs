@@ -3,13 +3,13 @@
 //! A thread that needs work done becomes the *leader* if there is none. The leader takes operations from the core and
 //! performs them outside its lock, so that the next group fills in the meantime.
 //!
-//! The first non-leading thread that waits for a group is the group's *guardian*. It wakes when the leader leaves,
+//! The first non-leading thread that waits for a group is the group's *standby*. It wakes when the leader leaves,
 //! and ensures that some thread leads again. All other threads sleep until their group is settled.
 //!
 //! A leader leaves when it has reached its goal and another thread can continue, or when there is no work. Last of
 //! all, without a lock, it wakes the other threads of its group.
 //!
-//! Threads that a sync has woken soon append again. So the guardian of the next group waits for them, and the last
+//! Threads that a sync has woken soon append again. So the standby of the next group waits for them, and the last
 //! of them leads: see [`delay::CommitDelay`].
 
 use std::sync::{Arc, PoisonError};
@@ -90,7 +90,7 @@ impl<D: Disk> Shared<D> {
         self.state.lock().unwrap_or_else(|poisoned| {
             self.state.clear_poison();
             let mut state = poisoned.into_inner();
-            self.break_down(&mut state);
+            self.poison_by_driver(&mut state);
             state
         })
     }
@@ -100,21 +100,21 @@ impl<D: Disk> Shared<D> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `place` until it has staged something, and waits for room or makes it in between. Returns with the lock
-    /// held.
+    /// Calls `stage` until it has staged something, and in between waits for capacity or frees it. Returns with the
+    /// lock held.
     pub(crate) fn stage<'a, T>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
         writer: &Writer,
-        mut place: impl FnMut(&mut Log) -> Result<T, StageError>,
+        mut stage: impl FnMut(&mut Log) -> Result<T, StageError>,
     ) -> Result<(MutexGuard<'a, WalState>, T), AppendError> {
         loop {
             state.check_append(writer)?;
-            if let Some(staged) = self.try_stage(&mut state, &mut place)? {
+            if let Some(staged) = self.try_stage(&mut state, &mut stage)? {
                 return Ok((state, staged));
             }
             let result;
-            (state, result) = self.make_room(state);
+            (state, result) = self.reserve(state);
             result?;
         }
     }
@@ -139,22 +139,22 @@ impl<D: Disk> Shared<D> {
                 return Ok((state, first, group));
             }
             let result;
-            (state, result) = self.make_room(state);
+            (state, result) = self.reserve(state);
             result?;
         }
     }
 
-    /// Calls `place`, unless an exclusive call or the backlog comes first. Returns `None` if nothing was staged.
+    /// Calls `stage`, unless an exclusive call or the backlog comes first. Returns `None` if nothing was staged.
     fn try_stage<T>(
         &self,
         state: &mut WalState,
-        place: impl FnOnce(&mut Log) -> Result<T, StageError>,
+        stage: impl FnOnce(&mut Log) -> Result<T, StageError>,
     ) -> Result<Option<T>, AppendError> {
         if state.exclusive.is_some() || state.backlog.is_some() {
             return Ok(None);
         }
         let was_synced = !state.log.has_unsynced();
-        match place(&mut state.log) {
+        match stage(&mut state.log) {
             Ok(staged) => {
                 self.notify_staged(state, was_synced);
                 Ok(Some(staged))
@@ -176,11 +176,11 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Performs the operations that block the log, or waits for the thread that does. May return early.
-    fn make_room<'a>(
+    fn reserve<'a>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
     ) -> (MutexGuard<'a, WalState>, Result<(), Failure>) {
-        if !state.is_led() {
+        if !state.is_claimed() {
             return self.lead(state, |state| !state.log.is_blocked() && state.backlog.is_none());
         }
         state.blocked += 1;
@@ -222,7 +222,7 @@ impl<D: Disk> Shared<D> {
             let group = state.join(&self.clock);
             return self.wait(state, &group);
         }
-        self.lead_if_nobody_does(state)
+        self.lead_if_leaderless(state)
     }
 
     /// Waits until `index` is durable, even if it is not appended yet.

@@ -76,7 +76,7 @@ impl WalState {
         self.fast_until > 0 && self.losses.is_current(writer)
     }
 
-    /// Appends `record` if that takes only a place in the buffer. Otherwise changes nothing and returns `None`.
+    /// Appends `record` if that needs only a copy into the buffer. Otherwise changes nothing and returns `None`.
     #[inline]
     pub(crate) fn append_fast(&mut self, record: &NewRecord<'_>) -> Option<Index> {
         let Self { fields, fast_until } = self;
@@ -142,7 +142,7 @@ impl Fields {
     }
 
     /// Whether a thread leads or has exclusive access.
-    pub(crate) fn is_led(&self) -> bool {
+    pub(crate) fn is_claimed(&self) -> bool {
         self.has_leader || self.exclusive.is_some()
     }
 
@@ -231,7 +231,7 @@ impl Fields {
         }
     }
 
-    /// Offset up to which an append has only to place its record in the buffer. 0 if an append has more to do.
+    /// Offset up to which an append only has to copy its record into the buffer. 0 if an append has more to do.
     fn fast_until(&self) -> u64 {
         let is_open = !self.is_closed && self.exclusive.is_none() && self.backlog.is_none();
         // The first unsynced record wakes the background thread. Any record may wake a watcher or the preparer.

@@ -89,7 +89,7 @@ fn is_durable(wal: &Log, index: Index) {
 }
 
 #[test]
-fn writers_who_wait_in_three_ways_all_come_back() {
+fn all_three_kinds_of_wait_return() {
     under_all_schedules(|wal| {
         join(threads(wal, 3, |wal, writer| {
             for way in 0..3 {
@@ -109,7 +109,7 @@ fn writers_who_wait_in_three_ways_all_come_back() {
 }
 
 #[test]
-fn a_ticket_is_settled_although_nobody_else_asks_for_a_barrier() {
+fn ticket_settles_without_another_sync_request() {
     under_all_schedules(|wal| {
         join(threads(wal, 4, |wal, writer| {
             let ticket = wal.append_ticket(&[writer; 9]).unwrap();
@@ -120,7 +120,7 @@ fn a_ticket_is_settled_although_nobody_else_asks_for_a_barrier() {
 }
 
 #[test]
-fn who_wants_the_log_alone_gets_it() {
+fn exclusive_access_is_granted_under_load() {
     under_all_schedules(|wal| {
         let writers = threads(wal, 2, |wal, writer| {
             for record in 0..3 {
@@ -141,7 +141,7 @@ fn who_wants_the_log_alone_gets_it() {
 }
 
 #[test]
-fn a_flush_and_a_barrier_in_the_middle_of_a_rotation_leave_nothing_to_do() {
+fn a_flush_and_a_sync_in_the_middle_of_a_rotation_leave_nothing_to_do() {
     under_all_schedules(|wal| {
         for record in 0..3_u8 {
             wal.append(&[record; 200]).unwrap();
@@ -180,7 +180,7 @@ fn futures_and_threads_wait_for_one_log() {
 }
 
 #[test]
-fn a_segment_made_ahead_of_time_is_used_and_leaves_no_trace() {
+fn preallocated_segment_is_used_and_leaves_identical_files() {
     let used = Arc::new(AtomicUsize::new(0));
     for seed in schedules() {
         let used = Arc::clone(&used);
@@ -204,7 +204,7 @@ fn a_segment_made_ahead_of_time_is_used_and_leaves_no_trace() {
 }
 
 #[test]
-fn closing_answers_everybody() {
+fn close_completes_all_waiting_calls() {
     under_all_schedules(|wal| {
         let closing = threads(&wal.clone(), 1, |wal, _| {
             wal.append(b"before").unwrap();
@@ -244,7 +244,7 @@ fn closing_answers_everybody() {
 }
 
 #[test]
-fn a_full_disk_is_told_to_all_who_wait() {
+fn full_disk_is_reported_to_all_waiters() {
     for commit in POLICIES {
         // Defects here need several rare steps in a row, so run more schedules.
         for seed in 0..6 * schedules().end {
@@ -266,10 +266,10 @@ fn a_full_disk_is_told_to_all_who_wait() {
                     }
                 }));
                 disk.set_faults(Faults::default());
-                // If a barrier of the interval lost records, the next call reports it once.
+                // If a sync of the interval lost records, the next call reports it once.
                 let _told = wal.sync();
                 wal.sync().unwrap();
-                let index = wal.append(b"there is room again").unwrap();
+                let index = wal.append(b"there is space again").unwrap();
                 wal.sync().unwrap();
                 assert!(
                     index.get() > acknowledged.load(Ordering::Relaxed) as u64,
@@ -281,7 +281,7 @@ fn a_full_disk_is_told_to_all_who_wait() {
 }
 
 #[test]
-fn a_loss_that_no_wait_met_is_told_to_the_next_caller() {
+fn rollback_without_a_waiter_is_reported_to_the_next_caller() {
     for commit in [CommitPolicy::Interval(Duration::from_millis(1)), CommitPolicy::NoSync] {
         for seed in schedules() {
             scheduled::run(seed, move || {
@@ -293,8 +293,8 @@ fn a_loss_that_no_wait_met_is_told_to_the_next_caller() {
                     ..Faults::default()
                 });
                 let appended = Arc::new(AtomicUsize::new(0));
-                let told = Arc::new(AtomicUsize::new(0));
-                let (appends, refusals) = (Arc::clone(&appended), Arc::clone(&told));
+                let reported = Arc::new(AtomicUsize::new(0));
+                let (appends, refusals) = (Arc::clone(&appended), Arc::clone(&reported));
                 join(threads(&wal, 2, move |wal, writer| {
                     for record in 0..3 {
                         match wal.append(&[writer, record]) {
@@ -309,15 +309,15 @@ fn a_loss_that_no_wait_met_is_told_to_the_next_caller() {
                 disk.set_faults(Faults::default());
                 let other = wal.clone();
                 if wal.close().is_err() {
-                    told.fetch_add(1, Ordering::Relaxed);
+                    reported.fetch_add(1, Ordering::Relaxed);
                 }
                 assert!(matches!(other.sync(), Err(SyncError::Closed)), "closed in any case");
                 disk.unlock();
                 let records = open(&disk, commit, 50, seed).last_index().map_or(0, Index::get);
                 let is_lost = (appended.load(Ordering::Relaxed) as u64) > records;
                 assert!(
-                    !is_lost || told.load(Ordering::Relaxed) > 0,
-                    "{records} are left, and nobody was told"
+                    !is_lost || reported.load(Ordering::Relaxed) > 0,
+                    "{records} are left, and no call reported the loss"
                 );
             });
         }
@@ -325,7 +325,7 @@ fn a_loss_that_no_wait_met_is_told_to_the_next_caller() {
 }
 
 #[test]
-fn a_dead_disk_is_told_to_all_who_wait() {
+fn failed_disk_is_reported_to_all_waiters() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
@@ -352,19 +352,19 @@ fn a_dead_disk_is_told_to_all_who_wait() {
 /// Polls `future` on this thread, which sleeps between polls.
 fn block_on<F: Future>(future: F) -> F::Output {
     #[derive(Default)]
-    struct Bell {
+    struct Signal {
         rang: Mutex<bool>,
         changed: Condvar,
     }
 
-    impl Wake for Bell {
+    impl Wake for Signal {
         fn wake(self: Arc<Self>) {
             *self.rang.lock().unwrap() = true;
             self.changed.notify_all();
         }
     }
 
-    let bell = Arc::new(Bell::default());
+    let bell = Arc::new(Signal::default());
     let waker = Arc::clone(&bell).into();
     let mut future = pin!(future);
     loop {

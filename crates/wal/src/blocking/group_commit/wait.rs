@@ -16,13 +16,13 @@ impl<D: Disk> Shared<D> {
         state.check_sync(writer)?;
         state.log.request_flush()?;
         let state = self.wait_until_written(state)?;
-        self.lead_if_nobody_does(state)
+        self.lead_if_leaderless(state)
     }
 
     /// Like [`Self::flush`], but a failure that does not concern the staged records is left for later calls.
     pub(crate) fn write_staged<'a>(&'a self, state: MutexGuard<'a, WalState>) -> Result<(), Failure> {
         let state = self.wait_until_written(state)?;
-        if !state.is_led() {
+        if !state.is_claimed() {
             drop(self.lead_for_others(state));
         }
         Ok(())
@@ -42,7 +42,7 @@ impl<D: Disk> Shared<D> {
                 self.pass(state);
                 return Err(failure);
             }
-            if state.is_led() {
+            if state.is_claimed() {
                 let write = Arc::new(end);
                 state.awaited_writes.push(Arc::clone(&write));
                 state = self.wait_for_turn(state);
@@ -90,7 +90,7 @@ impl<D: Disk> Shared<D> {
     }
 
     fn settle<'a>(&'a self, mut state: MutexGuard<'a, WalState>, group: &Arc<Group>) -> Result<(), Failure> {
-        let mut is_guardian = false;
+        let mut is_standby = false;
         // The end of the wait for other threads, and the number that was missing when it began.
         let mut gathering = None;
         loop {
@@ -99,7 +99,7 @@ impl<D: Disk> Shared<D> {
                 self.pass(state);
                 return outcome;
             }
-            let Some(has_guardian) = state.groups.get_mut(group).map(|pending| pending.has_guardian) else {
+            let Some(has_standby) = state.groups.get_mut(group).map(|pending| pending.has_standby) else {
                 // The last leader is about to announce the outcome. The log may have failed since.
                 drop(state);
                 return group.wait().clone();
@@ -109,15 +109,15 @@ impl<D: Disk> Shared<D> {
                 self.pass(state);
                 return Err(failure);
             }
-            let is_left_to_others = has_guardian && !is_guardian;
+            let is_left_to_others = has_standby && !is_standby;
             let mut timeout = None;
-            if !state.is_led() {
+            if !state.is_claimed() {
                 if !is_left_to_others && state.missing() > 0 {
                     let now = self.clock.now();
                     let delay = &mut state.groups.delay;
                     let start = || (now.saturating_add(delay.max_wait()), delay.missing());
                     let (until, missing) = *gathering.get_or_insert_with(start);
-                    if is_guardian && now >= until {
+                    if is_standby && now >= until {
                         delay.give_up(missing);
                     }
                     timeout = Some(until.saturating_sub(now));
@@ -135,8 +135,8 @@ impl<D: Disk> Shared<D> {
                 drop(state);
                 return group.wait().clone();
             }
-            is_guardian = true;
-            state.groups.get_mut(group).expect("the lock was held since the check").has_guardian = true;
+            is_standby = true;
+            state.groups.get_mut(group).expect("the lock was held since the check").has_standby = true;
             drop(state);
             group.guard(timeout);
             if let Some(outcome) = group.outcome() {
@@ -159,7 +159,7 @@ impl<D: Disk> Shared<D> {
         {
             state.losses.record(&failure, None, tickets);
             // The thread that was woken to lead next may have belonged to this group.
-            self.hand_on(&state);
+            self.hand_off(&state);
         }
         if state.groups.contains(group) {
             return Some(self.announce(state, outcomes));

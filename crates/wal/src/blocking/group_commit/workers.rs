@@ -26,8 +26,8 @@ impl<D: Disk> Shared<D> {
         mut state: MutexGuard<'a, WalState>,
         deadline: Option<Duration>,
     ) -> MutexGuard<'a, WalState> {
-        if !state.is_led() {
-            self.tell_successor(&state);
+        if !state.is_claimed() {
+            self.wake_successor(&state);
         }
         state.background.sleeps = true;
         state = match deadline {
@@ -61,7 +61,7 @@ impl<D: Disk> Shared<D> {
         if state.groups.guarded().is_none() {
             self.wake_background(&state);
         } else if state.missing() == 0 {
-            self.tell_successor(&state);
+            self.wake_successor(&state);
         }
     }
 
@@ -103,7 +103,7 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Notifies a waiting rotation that an operation on its preallocated segment has ended.
-    pub(crate) fn tell_spared(&self) {
+    pub(crate) fn notify_spare_done(&self) {
         self.segment_ready.notify_all();
     }
 }

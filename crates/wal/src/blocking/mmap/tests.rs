@@ -64,19 +64,19 @@ fn mapping_grants_no_permission() {
     let wal = log(&dir);
     let first = segment(&dir, 1);
     fs::set_permissions(&first, fs::Permissions::from_mode(0o640)).unwrap();
-    // SAFETY: nobody else knows the directory.
+    // SAFETY: no other process knows the directory.
     unsafe { wal.map_sealed() }.unwrap();
     assert_eq!(fs::metadata(first).unwrap().permissions().mode() & 0o777, 0o440);
 }
 
 /// All ways of reading return the same entries. Only sealed segments are mapped, and their files are read-only.
 #[test]
-fn mapped_segments_are_read_alike() {
+fn mapped_segments_return_the_same_entries() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path().join("log");
     let mut wal = log(&dir);
     let before = sequential(&mut wal, 1).0;
-    // SAFETY: nobody else knows the directory.
+    // SAFETY: no other process knows the directory.
     let count = unsafe { wal.map_sealed() }.unwrap();
     assert!(count > 10);
     // SAFETY: as above.
@@ -104,9 +104,9 @@ fn mapped_segments_are_read_alike() {
     assert_eq!(sequential(&mut wal, 1).0.len(), 6);
 }
 
-/// Damage is found before a segment is mapped, even in dead entries. The file's mode then stays unchanged.
+/// Corruption is found before a segment is mapped, even in dead entries. The file's mode then stays unchanged.
 #[test]
-fn a_damaged_segment_is_not_mapped() {
+fn a_corrupt_segment_is_not_mapped() {
     let directory = tempfile::tempdir().unwrap();
     let dir = directory.path().join("log");
     let mut wal = log(&dir);
@@ -114,9 +114,9 @@ fn a_damaged_segment_is_not_mapped() {
     let at = bytes.windows(50).position(|window| *window == payload(200, 50)[..]).unwrap();
     bytes[at] ^= 1;
     fs::write(segment(&dir, 2), bytes).unwrap();
-    // SAFETY: nobody else knows the directory.
+    // SAFETY: no other process knows the directory.
     let error = unsafe { wal.map_sealed() }.unwrap_err();
-    assert!(matches!(error, ReadError::Corrupt(damage) if damage.segment == SegmentId::new(2)));
+    assert!(matches!(error, ReadError::Corrupt(corruption) if corruption.segment == SegmentId::new(2)));
     assert_ne!(fs::metadata(segment(&dir, 2)).unwrap().permissions().mode() & 0o222, 0);
     assert_eq!(sequential(&mut wal, 1).0.len(), 100, "the dead entry is not read");
 }

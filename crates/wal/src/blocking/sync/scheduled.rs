@@ -43,12 +43,12 @@ pub(crate) fn run(seed: u64, main: impl FnOnce() + Send + 'static) {
 
 /// The virtual time, in a thread that follows a schedule.
 pub(crate) fn now() -> Option<Duration> {
-    obeyed(|schedule, _| schedule.state.lock().unwrap().now)
+    with_schedule(|schedule, _| schedule.state.lock().unwrap().now)
 }
 
 /// Allows a switch to another thread.
 pub(crate) fn step() {
-    obeyed(|schedule, me| schedule.pause(me, Doing::Ready));
+    with_schedule(|schedule, me| schedule.pause(me, ThreadState::Ready));
 }
 
 struct Schedule {
@@ -57,7 +57,7 @@ struct Schedule {
 }
 
 struct State {
-    threads: Vec<(String, Doing)>,
+    threads: Vec<(String, ThreadState)>,
     running: usize,
     random: u64,
     /// The average number of steps, out of 8, that switch to another thread.
@@ -68,7 +68,7 @@ struct State {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Doing {
+enum ThreadState {
     Ready,
     /// Asleep until a wake-up at this address, or until a time.
     Waits {
@@ -82,7 +82,7 @@ thread_local! {
     static ME: RefCell<Option<(Arc<Schedule>, usize)>> = const { RefCell::new(None) };
 }
 
-fn obeyed<T>(act: impl FnOnce(&Arc<Schedule>, usize) -> T) -> Option<T> {
+fn with_schedule<T>(act: impl FnOnce(&Arc<Schedule>, usize) -> T) -> Option<T> {
     let me = ME.with_borrow(Clone::clone);
     me.map(|(schedule, id)| act(&schedule, id))
 }
@@ -105,7 +105,7 @@ impl Schedule {
     fn start(self: &Arc<Self>, name: &str, run: impl FnOnce() + Send + 'static) -> usize {
         let id = {
             let mut state = self.state.lock().unwrap();
-            state.threads.push((name.to_owned(), Doing::Ready));
+            state.threads.push((name.to_owned(), ThreadState::Ready));
             state.threads.len() - 1
         };
         let schedule = Arc::clone(self);
@@ -120,8 +120,8 @@ impl Schedule {
                 state.end =
                     Some(Err(format!("{} panicked: {}", state.threads[id].0, message.unwrap_or_default())));
             }
-            state.threads[id].1 = Doing::Over;
-            state.tell(end_of(id), usize::MAX);
+            state.threads[id].1 = ThreadState::Over;
+            state.notify(end_of(id), usize::MAX);
             state.choose();
             schedule.changed.notify_all();
         });
@@ -129,7 +129,7 @@ impl Schedule {
     }
 
     /// Sets the state of thread `me` and selects the next thread to run. Returns when it is the turn of `me`.
-    fn pause(&self, me: usize, doing: Doing) {
+    fn pause(&self, me: usize, doing: ThreadState) {
         let mut state = self.state.lock().unwrap();
         state.threads[me].1 = doing;
         state.choose();
@@ -147,8 +147,8 @@ impl Schedule {
         }
     }
 
-    fn tell(&self, at: usize, count: usize) {
-        self.state.lock().unwrap().tell(at, count);
+    fn notify(&self, at: usize, count: usize) {
+        self.state.lock().unwrap().notify(at, count);
     }
 }
 
@@ -161,29 +161,30 @@ impl State {
             return;
         }
         let deadlines = self.threads.iter().filter_map(|(_, doing)| match doing {
-            Doing::Waits { until, .. } => *until,
+            ThreadState::Waits { until, .. } => *until,
             _ => None,
         });
         let next_deadline = deadlines.min();
-        let is_anyone_ready = self.threads.iter().any(|(_, doing)| *doing == Doing::Ready);
+        let is_anyone_ready = self.threads.iter().any(|(_, doing)| *doing == ThreadState::Ready);
         if let Some(deadline) = next_deadline
             && (!is_anyone_ready || self.draw(16) == 0)
         {
             self.now = self.now.max(deadline);
             for (_, doing) in &mut self.threads {
-                if matches!(doing, Doing::Waits { until: Some(until), .. } if *until <= self.now) {
-                    *doing = Doing::Ready;
+                if matches!(doing, ThreadState::Waits { until: Some(until), .. } if *until <= self.now) {
+                    *doing = ThreadState::Ready;
                 }
             }
         }
-        let ready = |(_, doing): &(String, Doing)| *doing == Doing::Ready;
+        let ready = |(_, doing): &(String, ThreadState)| *doing == ThreadState::Ready;
         let count = self.threads.iter().filter(|thread| ready(thread)).count();
         if count == 0 {
-            let are_over = self.threads.iter().all(|(_, doing)| *doing == Doing::Over);
-            self.end = Some(if are_over { Ok(()) } else { Err("nobody can go on".to_owned()) });
+            let are_over = self.threads.iter().all(|(_, doing)| *doing == ThreadState::Over);
+            self.end =
+                Some(if are_over { Ok(()) } else { Err("deadlock: no thread can continue".to_owned()) });
             self.running = usize::MAX;
         } else if self.steps > STEPS_MAX {
-            self.end = Some(Err("they go on for ever".to_owned()));
+            self.end = Some(Err("livelock: the threads never finish".to_owned()));
             self.running = usize::MAX;
         } else if !self.threads.get(self.running).is_some_and(ready) || self.draw(8) < self.restlessness {
             let nth = self.draw(count);
@@ -193,15 +194,17 @@ impl State {
     }
 
     /// Wakes up to `count` threads that wait at `at`, selected at random.
-    fn tell(&mut self, at: usize, count: usize) {
+    fn notify(&mut self, at: usize, count: usize) {
         for _ in 0..count {
-            let waits = |doing: Doing| matches!(doing, Doing::Waits { at: there, .. } if there == at);
+            let waits =
+                |doing: ThreadState| matches!(doing, ThreadState::Waits { at: there, .. } if there == at);
             let waiting = self.threads.iter().filter(|(_, doing)| waits(*doing)).count();
             if waiting == 0 {
                 return;
             }
             let nth = self.draw(waiting);
-            self.threads.iter_mut().filter(|(_, doing)| waits(*doing)).nth(nth).unwrap().1 = Doing::Ready;
+            self.threads.iter_mut().filter(|(_, doing)| waits(*doing)).nth(nth).unwrap().1 =
+                ThreadState::Ready;
         }
     }
 
@@ -237,15 +240,15 @@ impl<T> Mutex<T> {
     pub(crate) fn lock(&self) -> LockResult<MutexGuard<'_, T>> {
         step();
         loop {
-            let is_obeyed = obeyed(|_, _| ()).is_some();
+            let is_obeyed = with_schedule(|_, _| ()).is_some();
             let locked =
                 if is_obeyed { self.0.try_lock() } else { self.0.lock().map_err(TryLockError::Poisoned) };
             match self.wrap(locked) {
                 Ok(guard) => return Ok(guard),
                 Err(TryLockError::Poisoned(poisoned)) => return Err(poisoned),
                 Err(TryLockError::WouldBlock) => {
-                    obeyed(|schedule, me| {
-                        schedule.pause(me, Doing::Waits { at: address(self), until: None });
+                    with_schedule(|schedule, me| {
+                        schedule.pause(me, ThreadState::Waits { at: address(self), until: None });
                     });
                 }
             }
@@ -287,7 +290,7 @@ pub(crate) struct MutexGuard<'a, T> {
 impl<T> Drop for MutexGuard<'_, T> {
     fn drop(&mut self) {
         drop(self.guard.take());
-        obeyed(|schedule, _| schedule.tell(address(self.mutex), usize::MAX));
+        with_schedule(|schedule, _| schedule.notify(address(self.mutex), usize::MAX));
     }
 }
 
@@ -332,12 +335,12 @@ impl Condvar {
 
     pub(crate) fn notify_one(&self) {
         self.0.notify_one();
-        obeyed(|schedule, _| schedule.tell(address(self), 1));
+        with_schedule(|schedule, _| schedule.notify(address(self), 1));
     }
 
     pub(crate) fn notify_all(&self) {
         self.0.notify_all();
-        obeyed(|schedule, _| schedule.tell(address(self), usize::MAX));
+        with_schedule(|schedule, _| schedule.notify(address(self), usize::MAX));
     }
 
     fn sleep<'a, T>(
@@ -346,11 +349,11 @@ impl Condvar {
         timeout: Option<Duration>,
     ) -> LockResult<MutexGuard<'a, T>> {
         let mutex = guard.mutex;
-        let slept = obeyed(|schedule, me| {
+        let slept = with_schedule(|schedule, me| {
             let until = timeout.map(|timeout| schedule.state.lock().unwrap().now + timeout);
             drop(guard.guard.take());
-            schedule.tell(address(mutex), usize::MAX);
-            schedule.pause(me, Doing::Waits { at: address(self), until });
+            schedule.notify(address(mutex), usize::MAX);
+            schedule.pause(me, ThreadState::Waits { at: address(self), until });
         });
         if slept.is_some() {
             return mutex.lock();
@@ -388,7 +391,7 @@ impl<T> OnceLock<T> {
     pub(crate) fn set(&self, value: T) -> Result<(), T> {
         step();
         let outcome = self.0.set(value);
-        obeyed(|schedule, _| schedule.tell(address(self), usize::MAX));
+        with_schedule(|schedule, _| schedule.notify(address(self), usize::MAX));
         outcome
     }
 
@@ -400,9 +403,9 @@ impl<T> OnceLock<T> {
         step();
         while self.0.get().is_none() {
             let pause = |schedule: &Arc<Schedule>, me| {
-                schedule.pause(me, Doing::Waits { at: address(self), until: None });
+                schedule.pause(me, ThreadState::Waits { at: address(self), until: None });
             };
-            if obeyed(pause).is_none() {
+            if with_schedule(pause).is_none() {
                 return self.0.wait();
             }
         }
@@ -420,7 +423,7 @@ pub(crate) enum Thread {
 impl Thread {
     #[expect(clippy::unnecessary_wraps, reason = "the real `Thread::spawn` can fail")]
     pub(crate) fn spawn(name: &str, run: impl FnOnce() + Send + 'static) -> io::Result<Self> {
-        let schedule = obeyed(|schedule, _| Arc::clone(schedule));
+        let schedule = with_schedule(|schedule, _| Arc::clone(schedule));
         Ok(match schedule {
             Some(schedule) => Self::Scheduled(schedule.start(name, run)),
             None => Self::Free(std::thread::spawn(run)),
@@ -431,10 +434,13 @@ impl Thread {
         match self {
             Self::Free(thread) => drop(thread.join()),
             Self::Scheduled(id) => {
-                let is_over =
-                    |schedule: &Arc<Schedule>, _| schedule.state.lock().unwrap().threads[id].1 == Doing::Over;
-                while obeyed(is_over) == Some(false) {
-                    obeyed(|schedule, me| schedule.pause(me, Doing::Waits { at: end_of(id), until: None }));
+                let is_over = |schedule: &Arc<Schedule>, _| {
+                    schedule.state.lock().unwrap().threads[id].1 == ThreadState::Over
+                };
+                while with_schedule(is_over) == Some(false) {
+                    with_schedule(|schedule, me| {
+                        schedule.pause(me, ThreadState::Waits { at: end_of(id), until: None })
+                    });
                 }
             }
         }
@@ -443,7 +449,7 @@ impl Thread {
     pub(crate) fn is_current(&self) -> bool {
         match self {
             Self::Free(thread) => thread.thread().id() == std::thread::current().id(),
-            Self::Scheduled(id) => obeyed(|_, me| me) == Some(*id),
+            Self::Scheduled(id) => with_schedule(|_, me| me) == Some(*id),
         }
     }
 }

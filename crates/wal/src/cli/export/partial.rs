@@ -76,8 +76,10 @@ fn clear(dir: &Path) -> Result<(), Failed> {
     let entries: Vec<fs::DirEntry> = fs::read_dir(dir).and_then(Iterator::collect).map_err(failed)?;
     let is_foreign = |entry: &&fs::DirEntry| entry.file_name().to_str().and_then(FileName::parse).is_none();
     if let Some(foreign) = entries.iter().find(is_foreign) {
-        let message =
-            format!("{} does not belong to an export: move it to another folder", foreign.path().display());
+        let message = format!(
+            "{} does not belong to an export: move it to another directory",
+            foreign.path().display()
+        );
         return Err(Failed::Refused(message));
     }
     entries.iter().try_for_each(|entry| fs::remove_file(entry.path())).map_err(failed)

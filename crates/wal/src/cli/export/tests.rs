@@ -23,7 +23,8 @@ use crate::recovery::report::OpenOutcome;
 use crate::verify::Depth;
 use crate::{Index, Wal};
 
-/// Names and files. A handle keeps its file after the name is removed.
+/// A directory with file descriptors: a handle keeps an open file after it is unlinked. The shared test disk resolves
+/// the name in each operation, so it cannot model a prune that races with a reader.
 #[derive(Clone, Debug, Default)]
 struct Files {
     shared: Arc<Mutex<Shared>>,
@@ -111,14 +112,14 @@ impl Disk for Files {
 
 /// The contents of a log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Holds {
+struct Contents {
     first: u64,
     next: u64,
     entries: BTreeMap<u64, Vec<u8>>,
     state: Option<Vec<u8>>,
 }
 
-impl Holds {
+impl Contents {
     fn of(wal: &Wal<Files>) -> Self {
         let next = wal.next_index();
         let first = wal.first_index().unwrap_or(next).get();
@@ -138,9 +139,9 @@ impl Holds {
 /// The operations of a writer, and the contents of the log after each of its calls.
 struct Recording {
     trace: Vec<Op>,
-    held: Vec<Holds>,
+    held: Vec<Contents>,
     /// The contents at the close, for each of the writer's two runs.
-    closed_with: Vec<Holds>,
+    closed_with: Vec<Contents>,
     /// The number of operations until the first close.
     closed: usize,
 }
@@ -153,7 +154,7 @@ fn record() -> Recording {
     options.segment_bytes = 8192;
     options.commit = CommitPolicy::NoSync;
     options.buffer_bytes = 0;
-    let mut held = vec![Holds { first: 1, next: 1, ..Holds::default() }];
+    let mut held = vec![Contents { first: 1, next: 1, ..Contents::default() }];
     let (mut closed, mut closed_with) = (0, Vec::new());
     let mut payload = 0_u8;
     for life in 0..2 {
@@ -172,7 +173,7 @@ fn record() -> Recording {
                 30 => drop(wal.append_batch(&[(&[payload; 7]).into(), (&[payload; 700]).into()]).unwrap()),
                 _ => drop(wal.append(&[payload; 400]).unwrap()),
             }
-            held.push(Holds::of(&wal));
+            held.push(Contents::of(&wal));
         }
         closed_with.extend(held.last().cloned());
         wal.close().unwrap();
@@ -238,12 +239,12 @@ impl Disk for Moving<'_> {
             Op::List { .. } | Op::Open { .. } | Op::ReadAt { .. } | Op::Close { .. } => {
                 self.files.perform(op)
             }
-            other => panic!("a look changes nothing: {other:?}"),
+            other => panic!("a pass must change nothing: {other:?}"),
         }
     }
 
     fn reader(&self) -> Self {
-        panic!("a look has one reader")
+        panic!("a pass has one reader")
     }
 }
 
@@ -262,8 +263,8 @@ fn paces(recording: &Recording, starts: impl Iterator<Item = usize>, mut run: im
         let steady =
             (0..STEPS_MAX).step_by(7).flat_map(|from| (1..4).map(move |ops| Pace::Steady { from, ops }));
         for pace in bursts.chain(steady) {
-            let told = format!("after {start} of {ops_max} operations, {pace:?}");
-            run(Moving::new(&recording.trace, start, pace), &told);
+            let context = format!("after {start} of {ops_max} operations, {pace:?}");
+            run(Moving::new(&recording.trace, start, pace), &context);
         }
     }
 }
@@ -273,29 +274,32 @@ const STEPS_MAX: usize = 60;
 const BURSTS: [usize; 6] = [1, 4, 9, 20, 60, usize::MAX];
 
 #[test]
-fn a_copy_of_a_log_in_motion_is_sound_and_what_the_log_was() {
+fn copy_during_writes_is_valid_and_equals_a_past_state() {
     let recording = record();
     let (mut copies, mut live, mut refusals) = (0, 0, 0);
-    paces(&recording, starts(&recording), |mut moving, told| {
+    paces(&recording, starts(&recording), |mut moving, context| {
         let mut dest = Files::default();
-        let promised = promised(&moving.files);
+        let recorded = recorded(&moving.files);
         match copy(&mut moving, &mut dest) {
             Ok(Copied { is_in_use, end, .. }) => {
                 copies += 1;
                 live += usize::from(is_in_use);
                 let opened = Wal::open_on(dest.reader(), Options::default());
-                let (wal, report) = opened.unwrap_or_else(|error| panic!("{told}: {error}"));
-                assert_eq!(report.outcome, OpenOutcome::Clean, "{told}");
-                let holds = Holds::of(&wal);
+                let (wal, report) = opened.unwrap_or_else(|error| panic!("{context}: {error}"));
+                assert_eq!(report.outcome, OpenOutcome::Clean, "{context}");
+                let holds = Contents::of(&wal);
                 let mut held = if is_in_use { &recording.held } else { &recording.closed_with }.iter();
-                assert!(held.any(|then| holds.was(then)), "{told}: {holds:?}");
-                assert!(end >= promised, "{told}: {end} is before what was durable at the start, {promised}");
+                assert!(held.any(|then| holds.was(then)), "{context}: {holds:?}");
+                assert!(
+                    end >= recorded,
+                    "{context}: {end} is before what was durable at the start, {recorded}"
+                );
             }
             Err(Failed::Refused(why)) if why.contains("changes faster") => {
                 refusals += 1;
-                assert!(dest.shared.lock().unwrap().names.is_empty(), "{told}: nothing is left");
+                assert!(dest.shared.lock().unwrap().names.is_empty(), "{context}: nothing is left");
             }
-            Err(error) => panic!("{told}: {error}"),
+            Err(error) => panic!("{context}: {error}"),
         }
     });
     println!("{copies} copies, {live} of a log in use, {refusals} refusals");
@@ -329,36 +333,36 @@ fn a_copy_begins_with_the_oldest_entry() {
 }
 
 /// The position up to which `wal.meta` says that everything is durable.
-fn promised(files: &Files) -> Lsn {
+fn recorded(files: &Files) -> Lsn {
     let meta = files.shared.lock().unwrap().names[&FileName::Meta].lock().unwrap().clone();
     Meta::decode_best(&meta).best.unwrap().durable
 }
 
 #[test]
-fn a_log_in_motion_is_never_called_damaged() {
+fn verify_during_writes_reports_no_corruption() {
     let recording = record();
-    let mut looks = 0;
-    paces(&recording, starts(&recording), |mut moving, told| {
+    let mut passes = 0;
+    paces(&recording, starts(&recording), |mut moving, context| {
         let survey = survey(&mut moving, Depth::Frames, |_, _| Ok(())).unwrap();
-        assert_eq!(survey.outcome(), Outcome::Sound, "{told}: {:?}", survey.findings);
-        looks += 1;
+        assert_eq!(survey.outcome(), Outcome::Sound, "{context}: {:?}", survey.findings);
+        passes += 1;
     });
-    assert!(looks > 1000);
+    assert!(passes > 1000);
 }
 
 #[test]
-fn no_opening_of_a_log_in_motion_is_said_to_be_refused() {
+fn dry_open_during_writes_reports_no_error() {
     let recording = record();
-    let (mut told, mut unknown) = (0, 0);
+    let (mut known, mut unknown) = (0, 0);
     paces(&recording, starts(&recording), |mut moving, why| match dry_open(&mut moving, TailModel::Sector) {
-        Opened::Succeeds(_) => told += 1,
+        Opened::Succeeds(_) => known += 1,
         Opened::IsUnknown => unknown += 1,
         Opened::IsRefused(error) => panic!("{why}: {error}"),
     });
-    assert!(told > 1000 && unknown < told / 10, "{told} known, {unknown} unknown");
+    assert!(known > 1000 && unknown < known / 10, "{known} known, {unknown} unknown");
 }
 
-/// Every ninth start after the first `wal.meta` was written, and every start around the close and the second opening.
+/// Every ninth start after the first `wal.meta` was written, and every start around the close and the second open.
 fn starts(recording: &Recording) -> impl Iterator<Item = usize> + use<> {
     let closed = recording.closed;
     let (from, to) = (closed - 12, closed + 40);

@@ -1,4 +1,4 @@
-//! A repair that keeps the newest part: the segments up to the last damaged one are removed, as if they were pruned.
+//! A repair that keeps the newest part: the segments up to the last corrupt one are removed, as if they were pruned.
 //!
 //! Each segment begins with the current states and the snapshot mark, and its header has its position. So the kept
 //! segments do not need the removed ones.
@@ -9,18 +9,18 @@ use std::path::Path;
 use samestep_replay_traits::Index;
 
 use super::super::{Failed, Survey};
-use super::plan::{Cut, Damages, Found, Plan};
+use super::plan::{CorruptOffsets, Cut, Found, Plan};
 use super::{files_of, old_meta, write_meta};
 use crate::format::{BLOCK_END, Meta, SegmentHeader};
 use crate::id::{Lsn, SegmentId};
 use crate::op::FileName;
 use crate::verify::FrameKind;
 
-/// The plan for a log that begins after the last damage. Returns `None` if the damage is in the newest segment, or if
-/// the segments after it are not complete.
-pub(super) fn plan(survey: &Survey, found: &Found, damages: &Damages) -> Option<Plan> {
-    let first = damages.last?.next();
-    if damages.ambiguous.is_some() {
+/// The plan for a log that begins after the last corruption. Returns `None` if the corruption is in the newest segment,
+/// or if the segments after it are not complete.
+pub(super) fn plan(survey: &Survey, found: &Found, corruptions: &CorruptOffsets) -> Option<Plan> {
+    let first = corruptions.last?.next();
+    if corruptions.ambiguous.is_some() {
         return None;
     }
     let headers: Vec<&SegmentHeader> = headers_from(found, first).collect();
@@ -46,7 +46,7 @@ pub(super) fn plan(survey: &Survey, found: &Found, damages: &Damages) -> Option<
 }
 
 pub(super) fn refused() -> Failed {
-    let what = "there is no sound segment after the last damage: use --keep oldest, or restore the files";
+    let what = "there is no sound segment after the last corruption: use --keep oldest, or restore the files";
     Failed::Refused(what.to_owned())
 }
 

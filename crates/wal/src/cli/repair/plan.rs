@@ -1,4 +1,4 @@
-//! The plan of a repair: where to cut, and what is lost.
+//! The plan of a repair: where to truncate, and the loss.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -92,7 +92,7 @@ pub(super) struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Cut {
     Nothing,
-    /// The unproven tail of the newest segment. The next opening drops it.
+    /// The unproven tail of the newest segment. The next open drops it.
     Tail {
         segment: SegmentId,
     },
@@ -109,27 +109,27 @@ pub(super) enum Cut {
     },
 }
 
-/// The places of damage that can be removed by cutting.
+/// The offsets of corruption that can be removed by cutting.
 #[derive(Debug, Default)]
-pub(super) struct Damages {
+pub(super) struct CorruptOffsets {
     pub(super) first: Option<(SegmentId, u64)>,
     pub(super) last: Option<SegmentId>,
     /// A tail of unknown origin, and its length in bytes.
     pub(super) ambiguous: Option<(SegmentId, u64)>,
 }
 
-impl Damages {
+impl CorruptOffsets {
     pub(super) fn of(survey: &Survey) -> Result<Self, Failed> {
-        let mut damages = Self::default();
+        let mut corruptions = Self::default();
         for finding in survey.findings.iter().filter(|finding| finding.severity() == Severity::Damage) {
             match (&finding.problem, finding.file) {
-                (Problem::Damage(damage), Some(FileName::Segment(id))) => {
-                    let place = (id, damage.offset);
-                    damages.first = Some(damages.first.map_or(place, |first| first.min(place)));
-                    damages.last = damages.last.max(Some(id));
+                (Problem::Damage(corruption), Some(FileName::Segment(id))) => {
+                    let location = (id, corruption.offset);
+                    corruptions.first = Some(corruptions.first.map_or(location, |first| first.min(location)));
+                    corruptions.last = corruptions.last.max(Some(id));
                 }
                 (Problem::Ambiguous { bytes, .. }, Some(FileName::Segment(id))) => {
-                    damages.ambiguous = Some((id, *bytes));
+                    corruptions.ambiguous = Some((id, *bytes));
                 }
                 _ => {
                     let advice = finding.advice();
@@ -137,21 +137,21 @@ impl Damages {
                 }
             }
         }
-        Ok(damages)
+        Ok(corruptions)
     }
 }
 
 impl Plan {
-    /// Keeps the part before the damage. If there is none, the error names the alternative `newest`.
+    /// Keeps the part before the corruption. If there is none, the error names the alternative `newest`.
     pub(super) fn new(
         survey: &Survey,
         found: &Found,
-        damages: &Damages,
+        corruptions: &CorruptOffsets,
         newest: Option<&Self>,
     ) -> Result<Self, Failed> {
-        let Some((segment, offset)) = damages.first else {
-            let cut = damages.ambiguous.map_or(Cut::Nothing, |(segment, _)| Cut::Tail { segment });
-            return Ok(Self { cut, bytes: damages.ambiguous.map_or(0, |(_, bytes)| bytes), entries: 0 });
+        let Some((segment, offset)) = corruptions.first else {
+            let cut = corruptions.ambiguous.map_or(Cut::Nothing, |(segment, _)| Cut::Tail { segment });
+            return Ok(Self { cut, bytes: corruptions.ambiguous.map_or(0, |(_, bytes)| bytes), entries: 0 });
         };
         let (segment, offset) = whole_before(found, segment, offset, newest)?;
         let (mut bytes, mut entries) = (0, 0);
@@ -166,10 +166,10 @@ impl Plan {
         // durable.
         let position =
             found.ends[&segment].header.as_ref().map_or(0, |header| header.base_lsn.get() + offset);
-        let (promised, highest) =
+        let (recorded, highest) =
             survey.summary.meta.map_or((0, segment), |meta| (meta.durable.get(), meta.highest));
         let blocks = BLOCK_END.saturating_mul(highest.get().saturating_sub(segment.get()));
-        let bytes = bytes.max(promised.saturating_sub(position).saturating_sub(blocks));
+        let bytes = bytes.max(recorded.saturating_sub(position).saturating_sub(blocks));
         Ok(Self { cut: Cut::At { segment, offset }, bytes, entries })
     }
 
@@ -193,7 +193,7 @@ impl Plan {
     }
 }
 
-/// The last position at or before the damage up to which everything is intact.
+/// The last position at or before the corruption up to which everything is intact.
 fn whole_before(
     found: &Found,
     segment: SegmentId,

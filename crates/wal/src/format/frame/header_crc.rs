@@ -36,7 +36,7 @@ mod tests {
 
     /// The result equals the checksum of seed, offset and header as one text.
     #[test]
-    fn goes_on_from_the_seed() {
+    fn checksum_continues_from_the_seed() {
         let fresh = crc32fast::Hasher::new();
         let mut header = [0_u8; 36];
         for round in 0_u32..2000 {

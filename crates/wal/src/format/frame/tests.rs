@@ -29,24 +29,24 @@ fn is_frame(log: LogId, segment: u64, offset: u64) -> bool {
 }
 
 #[test]
-fn a_header_is_read_as_it_was_written() {
+fn header_round_trips() {
     let key = FrameKey::new(LOG, SegmentId::new(4));
     let (bytes, checksum) = encode(&key);
     assert_eq!(key.decode(4096, &bytes), Some(DecodedFrame { header: header(), checksum }));
 }
 
 #[test]
-fn a_frame_of_another_log_is_none() {
+fn frame_of_another_log_is_rejected() {
     assert!(is_frame(LOG, 4, 4096) && !is_frame(OTHER, 4, 4096));
 }
 
 #[test]
-fn a_frame_of_another_segment_is_none() {
+fn frame_of_another_segment_is_rejected() {
     assert!(!is_frame(LOG, 5, 4096));
 }
 
 #[test]
-fn a_frame_at_another_offset_is_none() {
+fn frame_at_another_offset_is_rejected() {
     assert!(!is_frame(LOG, 4, 4104));
 }
 
@@ -63,7 +63,7 @@ fn every_bit_of_a_header_is_covered() {
 
 /// These bytes were made by hand from the description of the format, with another implementation of the checksum.
 #[test]
-fn a_header_is_these_bytes() {
+fn header_encodes_to_known_bytes() {
     let (bytes, _) = encode(&FrameKey::new(LOG, SegmentId::new(4)));
     assert_eq!(bytes, GOLDEN);
 }

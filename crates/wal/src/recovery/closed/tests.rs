@@ -38,16 +38,16 @@ fn append(dir: &std::path::Path, count: usize, is_closed: bool) -> Image {
     Image { segment, header, meta }
 }
 
-/// Walks through `image` in pieces of up to `piece` bytes.
-fn walk(image: &Image, piece: usize) -> Option<Recovered> {
+/// Walks through `image` in chunks of up to `chunk` bytes.
+fn walk(image: &Image, chunk: usize) -> Option<Recovered> {
     let mut walk = ClosedWalk::new(&image.header, image.meta.durable)?;
-    let goes_on = image.segment.chunks(piece).all(|piece| walk.take(piece));
+    let goes_on = image.segment.chunks(chunk).all(|chunk| walk.take(chunk));
     let found = walk.finish();
     assert!(goes_on || found.is_none(), "what was refused stays refused");
     found
 }
 
-fn look(image: &Image) -> Option<Recovered> {
+fn walk_closed(image: &Image) -> Option<Recovered> {
     let nonzero_end = nonzero_len(&image.segment);
     let found =
         recover(&image.segment, nonzero_end, &image.header, image.meta.durable, TailModel::Sector).ok()?;
@@ -59,29 +59,29 @@ fn contents(found: Recovered) -> String {
     format!("{:?}", Recovered { nonzero_end: 0, ..found })
 }
 
-const PIECES: [usize; 6] = [1, 7, 40, 333, 4096, 1 << 20];
+const CHUNK_SIZES: [usize; 6] = [1, 7, 40, 333, 4096, 1 << 20];
 
 #[test]
-fn a_closed_segment_is_read_in_pieces_of_any_size() {
+fn closed_segment_is_read_in_chunks_of_any_size() {
     let directory = tempfile::tempdir().unwrap();
     let image = append(directory.path(), 100, true);
-    for piece in PIECES {
-        assert_eq!(contents(walk(&image, piece).unwrap()), contents(look(&image).unwrap()));
+    for chunk in CHUNK_SIZES {
+        assert_eq!(contents(walk(&image, chunk).unwrap()), contents(walk_closed(&image).unwrap()));
     }
 }
 
 #[test]
-fn a_log_that_went_on_after_it_was_closed_is_left_to_a_closer_look() {
+fn appends_after_a_close_need_a_full_scan() {
     let directory = tempfile::tempdir().unwrap();
     append(directory.path(), 20, true);
     let image = append(directory.path(), 20, false);
-    for piece in PIECES {
-        assert!(walk(&image, piece).is_none());
+    for chunk in CHUNK_SIZES {
+        assert!(walk(&image, chunk).is_none());
     }
 }
 
 #[test]
-fn no_change_of_a_byte_goes_unnoticed() {
+fn every_changed_byte_is_detected() {
     let directory = tempfile::tempdir().unwrap();
     let mut image = append(directory.path(), 30, true);
     let end = nonzero_len(&image.segment);
@@ -89,13 +89,13 @@ fn no_change_of_a_byte_goes_unnoticed() {
         image.segment[at] ^= 0x10;
         // Zeros between two frames have no checksum.
         let found = walk(&image, 1000 + at % 50).map(contents);
-        assert_eq!(found, look(&image).map(contents), "byte {at}");
+        assert_eq!(found, walk_closed(&image).map(contents), "byte {at}");
         image.segment[at] ^= 0x10;
     }
 }
 
 #[test]
-fn a_segment_that_is_cut_short_is_left_to_a_closer_look() {
+fn short_segment_needs_a_full_scan() {
     let directory = tempfile::tempdir().unwrap();
     let mut image = append(directory.path(), 30, true);
     let end = to_usize(image.meta.durable.get() - image.header.base_lsn.get());

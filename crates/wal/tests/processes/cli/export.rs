@@ -8,7 +8,7 @@ use super::{log, run};
 
 /// Shells complete the names of directories with a slash.
 #[test]
-fn a_slash_behind_the_name_changes_nothing() {
+fn trailing_slash_in_the_destination_is_ignored() {
     let _alone = crate::alone();
     let (temp, dir) = log(true);
     for name in ["copy/", "./other//"] {
@@ -26,7 +26,7 @@ fn a_slash_behind_the_name_changes_nothing() {
 }
 
 #[test]
-fn what_a_killed_export_left_is_removed() {
+fn leftovers_of_a_killed_export_are_removed() {
     let _alone = crate::alone();
     let (temp, dir) = log(true);
     let partial = temp.path().join("copy.partial");

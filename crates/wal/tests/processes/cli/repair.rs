@@ -1,4 +1,4 @@
-//! `repair` on damaged, torn and incomplete logs.
+//! `repair` on corrupt, torn and incomplete logs.
 
 use std::fs;
 use std::process::Command;
@@ -6,26 +6,26 @@ use std::process::Command;
 use expect_test::expect;
 use samestep_wal::{Index, Options, StateRecord, Wal};
 
-use super::{fingerprint, flip, log, look, run, segment};
+use super::{check_read_only, fingerprint, flip, log, run, segment};
 
 #[test]
-fn rot_is_found_named_and_repaired_by_cutting() {
+fn bit_rot_is_reported_and_repaired_by_truncation() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     // The payload of the first entry in segment 3.
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
         exit 2
         damage  seg-00000000000000000003.wal: segment 3: damaged payload at byte 4144, durable up to byte 4424, record 8 with aux 0
                 lost: the payload of entry 8 (aux 0); its header is intact
-                do:   restore the file from a backup or a replica, or drop the damaged part of the log with `repair --accept-damage`
-        1 case of damage, 0 warnings: 2 segments, 11 frames, 12480 bytes
+                do:   restore the file from a backup or a replica, or drop the corrupt part of the log with `repair --accept-damage`
+        1 case of corruption, 0 warnings: 2 segments, 11 frames, 12480 bytes
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log"],
         &expect![[r#"
@@ -38,7 +38,7 @@ fn rot_is_found_named_and_repaired_by_cutting() {
         ! For more information, try '--help'.
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "10"],
         &expect![[r#"
@@ -48,7 +48,7 @@ fn rot_is_found_named_and_repaired_by_cutting() {
             ! samestep-wal: 280 bytes would be dropped, but the loss budget is 10: raise --loss-budget to accept the loss
         "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "4096"],
         &expect![[r#"
@@ -58,7 +58,7 @@ fn rot_is_found_named_and_repaired_by_cutting() {
             ! samestep-wal: the repair would drop records that may have been acknowledged: restore the files, or add --accept-damage
         "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "4096", "--accept-damage"],
         &expect![[r#"
@@ -80,7 +80,7 @@ fn rot_is_found_named_and_repaired_by_cutting() {
         let copy = fs::read(dir.join("quarantine/1").join(name)).unwrap();
         assert!(copy == before[&dir.join(name)].0, "{name} is kept as it was");
     }
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
@@ -93,10 +93,10 @@ fn rot_is_found_named_and_repaired_by_cutting() {
     assert_eq!(wal.state(1).unwrap().payload, b"vote");
 }
 
-/// The damage is before the first entry, among those that were pruned. The repair keeps no entry, and the next index
-/// does not go back.
+/// The corruption is before the first entry, among those that were pruned. The repair keeps no entry, and the next
+/// index does not go back.
 #[test]
-fn a_damaged_pruned_entry_leaves_an_empty_log() {
+fn a_corrupt_pruned_entry_leaves_an_empty_log() {
     let _alone = crate::alone();
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
@@ -170,7 +170,7 @@ fn a_log_stays_locked_until_its_repair_is_complete() {
 
 /// As with `| head`: the exit codes of `verify` and `inspect` are still right, and `repair` still repairs.
 #[test]
-fn a_reader_that_has_gone_changes_nothing_else() {
+fn closed_stdout_does_not_change_the_outcome() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
@@ -192,18 +192,18 @@ fn a_missing_segment_is_found_and_repaired() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     fs::remove_file(segment(&dir, 3)).unwrap();
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
         exit 2
         damage  seg-00000000000000000003.wal: segment 3: file is missing at byte 0
                 lost: every record of the segment
-                do:   restore the file from a backup or a replica, or drop the damaged part of the log with `repair --accept-damage`
-        1 case of damage, 0 warnings: 1 segments, 4 frames, 4288 bytes
+                do:   restore the file from a backup or a replica, or drop the corrupt part of the log with `repair --accept-damage`
+        1 case of corruption, 0 warnings: 1 segments, 4 frames, 4288 bytes
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["inspect", "log"],
         &expect![[r#"
@@ -225,14 +225,14 @@ fn a_missing_segment_is_found_and_repaired() {
     assert_eq!(wal.last_index(), Some(Index::new(7)));
 }
 
-/// Without the oldest segment, there is nothing before the damage to keep. With damage in the newest one, there is
-/// nothing after it.
+/// Without the oldest segment, there is nothing before the corruption to keep. With corruption in the newest one, there
+/// is nothing after it.
 #[test]
-fn what_cannot_be_repaired_is_refused() {
+fn repair_refuses_unrepairable_logs() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     fs::remove_file(segment(&dir, 2)).unwrap();
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "99999", "--accept-damage", "--apply"],
         &expect![[r#"
@@ -242,24 +242,24 @@ fn what_cannot_be_repaired_is_refused() {
     );
     let (_dir, dir) = log(true);
     flip(&segment(&dir, 3), 4096 + 48 + 40 + 3);
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--keep", "newest", "--loss-budget", "99999", "--accept-damage", "--apply"],
         &expect![[r#"
             exit 1
-            ! samestep-wal: there is no sound segment after the last damage: use --keep oldest, or restore the files
+            ! samestep-wal: there is no sound segment after the last corruption: use --keep oldest, or restore the files
         "#]],
     );
 }
 
-/// After damage in an old segment, either the earlier or the later segments can be kept.
+/// After corruption in an old segment, either the earlier or the later segments can be kept.
 #[test]
-fn rot_in_an_old_segment_is_repaired_at_either_side() {
+fn bit_rot_in_a_sealed_segment_is_repaired_keeping_either_side() {
     let _alone = crate::alone();
     let (_dir, dir) = log(true);
     // The payload of entry 7, the third in segment 2, after a state.
     flip(&segment(&dir, 2), 4096 + 48 + 48 + 48 + 40 + 3);
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "4096", "--accept-damage"],
         &expect![[r#"
@@ -270,7 +270,7 @@ fn rot_in_an_old_segment_is_repaired_at_either_side() {
         nothing was changed: add --apply to repair the log
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--keep", "newest", "--loss-budget", "100", "--accept-damage"],
         &expect![[r#"
@@ -280,7 +280,7 @@ fn rot_in_an_old_segment_is_repaired_at_either_side() {
             ! samestep-wal: 192 bytes would be dropped, but the loss budget is 100: raise --loss-budget to accept the loss
         "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--keep", "newest", "--loss-budget", "4096"],
         &expect![[r#"
@@ -316,7 +316,7 @@ fn rot_in_an_old_segment_is_repaired_at_either_side() {
         wal.close().unwrap();
     };
     check();
-    // Restores the old files, as if a crash had interrupted their removal. The next opening removes them.
+    // Restores the old files, as if a crash had interrupted their removal. The next open removes them.
     for path in &old {
         fs::write(path, &before[path].0).unwrap();
     }
@@ -325,9 +325,10 @@ fn rot_in_an_old_segment_is_repaired_at_either_side() {
     check();
 }
 
-/// Several damages with a missing file, and a later segment that begins at a lower index than the first kept one.
+/// Several corruptions, one of them a missing file, and a later segment that begins at a lower index than the first
+/// kept one.
 #[test]
-fn what_follows_the_last_damage_can_be_kept() {
+fn repair_can_keep_the_segments_after_the_last_corruption() {
     let _alone = crate::alone();
     let temp = tempfile::tempdir().unwrap();
     let dir = temp.path().join("log");
@@ -371,18 +372,18 @@ fn an_ambiguous_tail_is_dropped_within_the_budget() {
         *byte = !*byte;
     }
     fs::write(&path, bytes).unwrap();
-    look(
+    check_read_only(
         &dir,
         &["verify", "log"],
         &expect![[r#"
         exit 2
-        damage  seg-00000000000000000003.wal: the 96 bytes from byte 4288 on are either a torn write or a damaged record
+        damage  seg-00000000000000000003.wal: the 96 bytes from byte 4288 on are either a torn write or a corrupt record
                 lost: the 96 bytes after the last valid record; nothing proves that they were acknowledged
                 do:   restore the file, or drop these bytes with `repair`, which keeps a copy
-        1 case of damage, 0 warnings: 2 segments, 10 frames, 12480 bytes
+        1 case of corruption, 0 warnings: 2 segments, 10 frames, 12480 bytes
     "#]],
     );
-    look(
+    check_read_only(
         &dir,
         &["repair", "log", "--loss-budget", "8"],
         &expect![[r#"

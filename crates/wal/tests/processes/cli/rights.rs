@@ -8,9 +8,10 @@ use std::process::Command;
 use super::{flip, log, run, segment};
 use crate::dirs::USER;
 
-/// Removes the permission from each file in turn. The message names the file and the next step, and reports no damage.
+/// Removes the permission from each file in turn. The message names the file and the next step, and reports no
+/// corruption.
 #[test]
-fn a_file_that_cannot_be_read_is_not_damaged() {
+fn a_file_that_cannot_be_read_is_not_corrupt() {
     let _alone = crate::alone();
     let (temp, dir) = log(true);
     fs::set_permissions(temp.path(), Permissions::from_mode(0o755)).unwrap();

@@ -12,7 +12,7 @@ fn commit(delay: &mut CommitDelay, count: usize) {
 }
 
 #[test]
-fn one_writer_waits_for_nobody() {
+fn single_writer_has_no_commit_delay() {
     let mut delay = CommitDelay::default();
     for _ in 0..3 {
         commit(&mut delay, 1);
@@ -23,7 +23,7 @@ fn one_writer_waits_for_nobody() {
 }
 
 #[test]
-fn those_who_waited_for_the_last_sync_are_expected() {
+fn waiters_of_the_last_sync_are_expected() {
     let mut delay = CommitDelay::default();
     commit(&mut delay, 8);
     for missing in (0..8).rev() {
@@ -34,7 +34,7 @@ fn those_who_waited_for_the_last_sync_are_expected() {
 }
 
 #[test]
-fn those_who_came_during_a_sync_are_expected_with_the_others() {
+fn writers_that_arrive_during_a_sync_are_expected_too() {
     let mut delay = CommitDelay::default();
     (0..5).for_each(|_| delay.arrive());
     delay.handle_sync(SYNC_TIME);
@@ -43,7 +43,7 @@ fn those_who_came_during_a_sync_are_expected_with_the_others() {
 }
 
 #[test]
-fn writers_who_stay_away_cost_less_and_less() {
+fn delay_backs_off_if_writers_do_not_return() {
     let mut delay = CommitDelay::default();
     let mut waits = 0;
     for _ in 0..1000 {
@@ -53,14 +53,14 @@ fn writers_who_stay_away_cost_less_and_less() {
             waits += 1;
             delay.give_up(delay.missing());
         }
-        assert_eq!(delay.missing(), 0, "nobody waits twice for one sync");
+        assert_eq!(delay.missing(), 0, "no thread waits twice for one sync");
         delay.leave(1);
     }
     assert!((60..70).contains(&waits), "{waits} waits timed out");
 }
 
 #[test]
-fn a_few_who_are_late_change_little() {
+fn few_late_writers_cause_no_backoff() {
     let mut delay = CommitDelay::default();
     for _ in 0..10 {
         commit(&mut delay, 64);

@@ -8,8 +8,8 @@ use crate::disk::test_support::disk::{Image, SimDisk};
 use crate::disk::test_support::hooked::Hooked;
 use crate::op::Op;
 
-/// Controls a disk in memory. All handles share the files and the faults.
-#[derive(Debug, Default)]
+/// Controls a disk in memory. All clones and handles share the files and the faults.
+#[derive(Clone, Debug, Default)]
 pub(super) struct ScheduledDisk {
     disk: SimDisk,
     state: Arc<Mutex<State>>,
@@ -22,7 +22,7 @@ pub(super) struct Faults {
     pub(super) writes_before_full: Option<u64>,
     /// Number of writes that then fail, until there is space again.
     pub(super) full_for: u64,
-    /// Number of barriers that succeed. All later ones fail.
+    /// Number of syncs that succeed. All later ones fail.
     pub(super) syncs_before_error: Option<u64>,
     /// The system refuses to remove files.
     pub(super) refuses_removals: bool,

@@ -14,7 +14,7 @@ use crate::{CommitPolicy, LogId, Options, PruneError, SyncError, Wal};
 
 /// The log fails while threads wait until their records are written.
 #[test]
-fn a_flush_returns_when_the_disk_dies() {
+fn flush_returns_when_the_disk_fails() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
@@ -62,7 +62,7 @@ fn an_append_without_a_sync_fails_only_if_its_record_is_lost() {
 
 /// The disk is full when another thread writes the truncation. The call then fails, or the entries are gone.
 #[test]
-fn a_truncation_that_was_taken_back_is_not_acknowledged() {
+fn rolled_back_truncation_is_not_acknowledged() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::Group { max_bytes: 256 }] {
         for seed in schedules() {
             scheduled::run(seed, move || {
@@ -92,9 +92,9 @@ fn a_truncation_that_was_taken_back_is_not_acknowledged() {
     }
 }
 
-/// A file that cannot be removed does not concern records, whoever waits for them.
+/// A file that cannot be removed fails no call that waits for records.
 #[test]
-fn a_refused_removal_fails_no_append_and_strands_nobody() {
+fn refused_removal_fails_no_append_and_blocks_no_waiter() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {
@@ -148,7 +148,7 @@ fn a_refused_removal_fails_no_read() {
 /// A future requests a sync and is dropped. If the leader of another group then loses its record, the next call reports
 /// it.
 #[test]
-fn a_loss_after_the_goal_of_a_leader_is_told_to_the_next_caller() {
+fn rollback_after_the_leaders_goal_is_reported_to_the_next_caller() {
     for seed in 0..4 * schedules().end {
         scheduled::run(seed, move || {
             let disk = ScheduledDisk::default();
@@ -156,25 +156,25 @@ fn a_loss_after_the_goal_of_a_leader_is_told_to_the_next_caller() {
             block_on(wal.append_ticket(b"starts the background thread").unwrap()).unwrap();
             let faults = Faults { writes_before_full: Some(1), full_for: 1, ..Faults::default() };
             disk.set_faults(faults);
-            let told = Arc::new(Mutex::new(false));
-            let is_told = Arc::clone(&told);
+            let reported = Arc::new(Mutex::new(false));
+            let is_reported = Arc::clone(&reported);
             join(threads(&wal, 2, move |wal, thread| {
                 let mut ticket = wal.append_ticket(&[thread]).unwrap();
                 if thread == 0 {
-                    *is_told.lock().unwrap() |= ticket.wait().is_err();
+                    *is_reported.lock().unwrap() |= ticket.wait().is_err();
                 } else {
                     let _dropped = Pin::new(&mut ticket).poll(&mut Context::from_waker(Waker::noop()));
                 }
             }));
-            let is_told = *told.lock().unwrap() | wal.sync().is_err();
-            assert!(is_told || wal.last_index() == Some(Index::new(3)), "a record is lost");
+            let is_reported = *reported.lock().unwrap() | wal.sync().is_err();
+            assert!(is_reported || wal.last_index() == Some(Index::new(3)), "a record is lost");
         });
     }
 }
 
 /// A record can become durable just before the log fails. Its ticket then says so.
 #[test]
-fn a_durable_record_is_not_refused_when_the_disk_dies() {
+fn durable_record_is_acknowledged_when_the_disk_fails() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::Group { max_bytes: 256 }] {
         for seed in 0..4 * schedules().end {
             scheduled::run(seed, move || {

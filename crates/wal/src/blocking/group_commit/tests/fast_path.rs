@@ -43,7 +43,7 @@ fn each_rare_condition_alone_ends_the_fast_path() {
             // Only records that are not written are lost with it.
             state.log.request_flush().unwrap();
             perform_but_remove_nothing(&mut state.log);
-            state.log.break_down("a test");
+            state.log.poison_by_driver("a test");
         }),
         ("a rotation is requested", |state| state.log.request_rotate().unwrap()),
         ("a rotation is running", |state| {

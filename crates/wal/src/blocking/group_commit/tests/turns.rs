@@ -12,7 +12,7 @@ use crate::blocking::sync::scheduled;
 
 /// A leader may leave the rest of its work to a call that needs exclusive access and then has nothing to do.
 #[test]
-fn a_call_that_changes_nothing_strands_no_future() {
+fn no_op_call_leaves_no_future_pending() {
     for commit in POLICIES {
         for seed in schedules() {
             scheduled::run(seed, move || {

@@ -29,7 +29,7 @@ fn state(seed: u8) -> StateRecord {
 }
 
 #[test]
-fn both_faces_leave_the_same_bytes() {
+fn wal_and_async_wal_write_the_same_bytes() {
     let mut options = crate::support::small();
     options.force_rotate_every = Some(3);
     let disk = SimDisk::from_image(&Image::new());
@@ -60,7 +60,7 @@ fn both_faces_leave_the_same_bytes() {
 }
 
 #[test]
-fn the_asynchronous_face_survives_a_power_cut() {
+fn async_wal_survives_a_power_cut() {
     let world = MemoryWorld::new(1);
     let options = crate::support::small();
     world.block_on(|providers| {

@@ -1,4 +1,4 @@
-//! Damaged logs: flipped bits, torn tails, and moved, swapped or missing files.
+//! Corrupt logs: flipped bits, torn tails, and moved, swapped or missing files.
 
 use std::fmt::Write as _;
 
@@ -95,7 +95,7 @@ fn a_tail_torn_at_any_byte_keeps_all_before_it() {
 
 /// An error about acknowledged data has the segment, the offset and the record, and is the same each time.
 #[test]
-fn damage_names_the_record() {
+fn corruption_error_names_the_record() {
     let (mut image, _) = log(true);
     let newest = name(5);
     let end = image[&newest].iter().rposition(|&byte| byte != 0).unwrap();
@@ -103,21 +103,23 @@ fn damage_names_the_record() {
     image.get_mut(&newest).unwrap()[end - 40 - 10] ^= 0xff;
     for _ in 0..2 {
         let opened = Wal::open_on(SimDisk::from_image(&image), defaults());
-        let Err(OpenError::Corrupt(damage)) = opened else { panic!("damage must be refused") };
-        assert_eq!((damage.kind, damage.identity), (DamageKind::Payload, Some((Index::new(8), 12))));
-        assert!(damage.proven_end.is_some());
+        let Err(OpenError::Corrupt(corruption)) = opened else { panic!("corruption must be refused") };
+        assert_eq!((corruption.kind, corruption.identity), (DamageKind::Payload, Some((Index::new(8), 12))));
+        assert!(corruption.proven_end.is_some());
     }
 }
 
-/// A damaged payload in an older segment does not prevent an opening. Reading it returns the record's identity, and
-/// other records can still be read.
+/// A corrupt payload in an older segment does not prevent opening the log. Reading it returns the record's identity,
+/// and other records can still be read.
 #[test]
-fn rot_in_an_older_segment_is_found_when_it_is_read() {
+fn bit_rot_in_a_sealed_segment_is_detected_on_read() {
     let (mut image, _) = log(true);
     image.get_mut(&name(1)).unwrap()[4096 + 41] ^= 1;
     let (wal, _) = Wal::open_on(SimDisk::from_image(&image), defaults()).unwrap();
-    let Err(ReadError::Corrupt(damage)) = wal.read(Index::new(1)) else { panic!("rot must be noticed") };
-    assert_eq!(damage.identity, Some((Index::new(1), 1)));
+    let Err(ReadError::Corrupt(corruption)) = wal.read(Index::new(1)) else {
+        panic!("bit rot must be noticed")
+    };
+    assert_eq!(corruption.identity, Some((Index::new(1), 1)));
     wal.read(Index::new(2)).unwrap();
     let mut reader = wal.reader(Index::new(1)).unwrap();
     for _ in 0..2 {
@@ -127,7 +129,7 @@ fn rot_in_an_older_segment_is_found_when_it_is_read() {
 
 /// Swapped, moved and missing files, and files of another log.
 #[test]
-fn files_in_the_wrong_place_are_refused() {
+fn swapped_moved_and_missing_files_are_refused() {
     let (image, _) = log(true);
     let refuse = |what: &str, change: &dyn Fn(&mut Image)| {
         let mut changed = image.clone();
@@ -168,7 +170,7 @@ fn a_segment_of_a_foreign_log_is_refused() {
     }
 }
 
-/// Sidecars are only caches. All reads return the same if they are missing, damaged or swapped.
+/// Sidecars are only caches. All reads return the same if they are missing, corrupt or swapped.
 #[test]
 fn sidecars_are_never_trusted() {
     let (image, model) = log(true);
@@ -213,10 +215,10 @@ fn meta_is_rebuilt() {
     without.remove("wal.meta");
     assert_eq!(read_all(&without, &defaults()).unwrap(), model);
     for slot in 0..2 {
-        let mut damaged = image.clone();
-        damaged.get_mut("wal.meta").unwrap()[slot * 4096..][..4096].fill(0x55);
-        assert_eq!(read_all(&damaged, &defaults()).unwrap(), model);
-        let disk = SimDisk::from_image(&damaged);
+        let mut corrupt = image.clone();
+        corrupt.get_mut("wal.meta").unwrap()[slot * 4096..][..4096].fill(0x55);
+        assert_eq!(read_all(&corrupt, &defaults()).unwrap(), model);
+        let disk = SimDisk::from_image(&corrupt);
         let (wal, report) = Wal::open_on(disk.clone(), defaults()).unwrap();
         assert!(report.is_meta_rebuilt);
         wal.close().unwrap();
@@ -262,15 +264,15 @@ fn a_frame_out_of_its_chain_is_refused() {
     let mut newest = image.clone();
     forge_predecessor(&mut newest, 5, 4096 + 56);
     let opened = Wal::open_on(SimDisk::from_image(&newest), defaults());
-    let Err(OpenError::Corrupt(damage)) = opened else { panic!("a broken chain must be refused") };
-    assert_eq!((damage.kind, damage.offset), (DamageKind::Chain, 4096 + 56));
+    let Err(OpenError::Corrupt(corruption)) = opened else { panic!("a broken chain must be refused") };
+    assert_eq!((corruption.kind, corruption.offset), (DamageKind::Chain, 4096 + 56));
     // In an older segment, the chain is checked when it is read.
     let mut older = image;
     forge_predecessor(&mut older, 1, 4096);
     let (wal, _) = Wal::open_on(SimDisk::from_image(&older), defaults()).unwrap();
     let error = wal.reader(Index::new(1)).unwrap().next_entry().unwrap_err();
-    let ReadError::Corrupt(damage) = error else { panic!("a broken chain must be refused") };
-    assert_eq!((damage.kind, damage.offset), (DamageKind::Chain, 4096));
+    let ReadError::Corrupt(corruption) = error else { panic!("a broken chain must be refused") };
+    assert_eq!((corruption.kind, corruption.offset), (DamageKind::Chain, 4096));
 }
 
 #[test]
@@ -282,14 +284,14 @@ fn a_renamed_segment_is_refused() {
     let bytes = image.remove(&name(1)).unwrap();
     image.insert(name(2), bytes);
     let opened = Wal::open_on(SimDisk::from_image(&image), defaults());
-    let Err(OpenError::Corrupt(damage)) = opened else { panic!("a renamed segment must be refused") };
-    assert_eq!((damage.kind, damage.segment), (DamageKind::Order, SegmentId::new(2)));
+    let Err(OpenError::Corrupt(corruption)) = opened else { panic!("a renamed segment must be refused") };
+    assert_eq!((corruption.kind, corruption.segment), (DamageKind::Order, SegmentId::new(2)));
 }
 
 /// A segment of the same log with the same number but another history, as from an old backup. Opening notices it
 /// without reading the frames.
 #[test]
-fn a_segment_of_another_past_is_refused() {
+fn segment_of_a_divergent_history_is_refused() {
     let (image, _) = log(true);
     let disk = SimDisk::from_image(&Image::new());
     let (mut wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, Some(1))).unwrap();
@@ -303,15 +305,15 @@ fn a_segment_of_another_past_is_refused() {
     cut.get_mut(&name(3)).unwrap().truncate(4100);
     for (image, kind) in [(mixed, DamageKind::Order), (cut, DamageKind::Length)] {
         let opened = Wal::open_on(SimDisk::from_image(&image), defaults());
-        let Err(OpenError::Corrupt(damage)) = opened else { panic!("it must be refused: {kind}") };
-        assert_eq!(damage.kind, kind);
+        let Err(OpenError::Corrupt(corruption)) = opened else { panic!("it must be refused: {kind}") };
+        assert_eq!(corruption.kind, kind);
     }
 }
 
 /// The same, but only the last record differs. All frames form a valid chain, and only the header of the next segment
 /// shows the difference.
 #[test]
-fn a_segment_whose_last_record_is_of_another_past_is_refused() {
+fn segment_whose_last_record_diverges_is_refused() {
     let pasts = [9, 10].map(|last| {
         let disk = SimDisk::from_image(&Image::new());
         let (mut wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, Some(2))).unwrap();
@@ -326,15 +328,17 @@ fn a_segment_whose_last_record_is_of_another_past_is_refused() {
     image.retain(|name, _| !name.contains(".idx"));
     let (wal, _) = Wal::open_on(SimDisk::from_image(&image), defaults()).unwrap();
     let mut reader = wal.reader(Index::new(1)).unwrap();
-    let mut lent = 0;
+    let mut returned = 0;
     let error = loop {
         match reader.next_entry() {
-            Ok(entry) => lent += u64::from(entry.expect("the reader ends with an error").index.get() == 1),
+            Ok(entry) => {
+                returned += u64::from(entry.expect("the reader ends with an error").index.get() == 1)
+            }
             Err(error) => break error,
         }
     };
-    let ReadError::Corrupt(damage) = error else { panic!("it must be refused: {error}") };
-    assert_eq!((damage.kind, damage.segment, lent), (DamageKind::Chain, SegmentId::new(1), 1));
+    let ReadError::Corrupt(corruption) = error else { panic!("it must be refused: {error}") };
+    assert_eq!((corruption.kind, corruption.segment, returned), (DamageKind::Chain, SegmentId::new(1), 1));
 }
 
 /// The tail is torn within a sector, or has a foreign sector. Nothing proves that the record was acknowledged, so both
@@ -375,9 +379,9 @@ fn a_record_of_small_numbers_may_be_torn_anywhere() {
     let (before, start) = (image_with(&[]), 4096 + 40 + 16);
     let mut opened = 0;
     for (len, ones) in [(900, 1), (900, 2), (1400, 1), (470, 1), (450, 1)] {
-        for place in (0..len).step_by(8).chain(len - 8..len) {
+        for offset in (0..len).step_by(8).chain(len - 8..len) {
             let mut payload = vec![0; len];
-            payload[place] = 1;
+            payload[offset] = 1;
             payload[len / 2] |= ones >> 1;
             let after = image_with(&payload);
             for sector in start / 512..(start + 40 + len).div_ceil(512) {
@@ -385,7 +389,7 @@ fn a_record_of_small_numbers_may_be_torn_anywhere() {
                 let torn = sector * 512..(sector + 1) * 512;
                 image.get_mut(&name(1)).unwrap()[torn.clone()].copy_from_slice(&before[&name(1)][torn]);
                 let found =
-                    read_all(&image, &defaults()).unwrap_or_else(|error| panic!("{len}, {place}: {error}"));
+                    read_all(&image, &defaults()).unwrap_or_else(|error| panic!("{len}, {offset}: {error}"));
                 assert!((2..=3).contains(&found.next));
                 opened += 1;
             }

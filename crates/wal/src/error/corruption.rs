@@ -6,20 +6,20 @@ use samestep_replay_traits::Index;
 
 use crate::id::SegmentId;
 
-/// Damage in a segment: bytes are missing, or differ from those that were written. `Display` prints the kind and the
-/// place of the damage.
+/// Corruption in a segment: bytes are missing, or differ from those that were written. `Display` prints the kind and
+/// the location of the corruption.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub struct Damage {
-    /// The damaged segment.
+    /// The corrupt segment.
     pub segment: SegmentId,
-    /// The offset of the damage in the segment's file. For a damaged record, this is the start of its header.
+    /// The offset of the corruption in the segment's file. For a corrupt record, this is the start of its header.
     pub offset: u64,
-    /// The kind of damage.
+    /// The kind of corruption.
     pub kind: DamageKind,
     /// The offset up to which the segment is proven to have been durable, if there is a proof.
     pub proven_end: Option<u64>,
-    /// The index and `aux` (for example, the term) of the damaged entry, if its header is intact. A replica can then
+    /// The index and `aux` (for example, the term) of the corrupt entry, if its header is intact. A replica can then
     /// fetch the entry from another node.
     pub identity: Option<(Index, u64)>,
 }
@@ -43,7 +43,7 @@ impl fmt::Display for Damage {
     }
 }
 
-/// The kind of damage in a segment.
+/// The kind of corruption in a segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DamageKind {
@@ -70,6 +70,7 @@ pub enum DamageKind {
     Promise,
 }
 
+// These texts are part of the transcripts of the lanes: a change alters `determinism.lock`.
 impl fmt::Display for DamageKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {

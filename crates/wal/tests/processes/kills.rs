@@ -1,7 +1,7 @@
 //! Kills a real process that writes a log to real files.
 //!
 //! The test runs its own binary as a child. The child appends, rotates and prunes, and prints each acknowledged record.
-//! It is killed after some line, or exits between two disk operations, which may be within an opening, a rotation or a
+//! It is killed after some line, or exits between two disk operations, which may be within a recovery, a rotation or a
 //! prune. After each death, the test opens a copy of the log. The copy must have every acknowledged entry with its
 //! payload, and no other ones.
 #![expect(clippy::disallowed_methods, reason = "the environment sets the task of a child process")]
@@ -29,8 +29,8 @@ struct Acked {
     is_forgetful: bool,
 }
 
-/// Exits the process before the operation with number `steps_left`. Writes of records whose numbers are in `forgets` are
-/// skipped, but reported as successful.
+/// Exits the process before the operation with number `steps_left`. Writes of records whose numbers are in `forgets`
+/// are skipped, but reported as successful.
 fn exiting(disk: StdDisk, mut steps_left: u64, forgets: Range<u64>) -> Hooked<StdDisk> {
     let mut writes = 0;
     Hooked::wrap(disk, move |disk, op| {
@@ -63,7 +63,7 @@ fn options() -> Options {
 }
 
 /// The program of the child.
-fn write_until_death() {
+fn write_until_killed() {
     let dir = std::env::var("SAMESTEP_WAL_DIR").unwrap();
     let number = |name: &str| std::env::var(name).unwrap().parse::<u64>().unwrap();
     let forgets = number("SAMESTEP_WAL_FORGETS_FROM")..number("SAMESTEP_WAL_FORGETS_TO");
@@ -105,7 +105,7 @@ fn write_until_death() {
 
 /// How a child ends.
 #[derive(Clone, Debug)]
-struct Fate {
+struct ExitPlan {
     /// The child exits before this operation.
     steps: u64,
     /// The child is killed after this many lines.
@@ -114,25 +114,25 @@ struct Fate {
 }
 
 /// A child that skips no write, and ends in one of the two ways.
-fn honest(draw: &mut impl FnMut(u64) -> u64) -> Fate {
+fn without_skipped_writes(draw: &mut impl FnMut(u64) -> u64) -> ExitPlan {
     let is_killed = draw(2) == 0;
     let steps_max = if draw(2) == 0 { 40 } else { 260 };
     let steps = if is_killed { u64::MAX } else { draw(steps_max) };
-    Fate { steps, lines: if is_killed { draw(60) } else { u64::MAX }, forgets: 0..0 }
+    ExitPlan { steps, lines: if is_killed { draw(60) } else { u64::MAX }, forgets: 0..0 }
 }
 
 /// Runs a child to its end, and collects its output. Returns whether it died before its work was done.
-fn live_and_die(dir: &Path, fate: &Fate, acked: &mut Acked) -> bool {
+fn run_until_killed(dir: &Path, plan: &ExitPlan, acked: &mut Acked) -> bool {
     let mut child = child::command()
         .env("SAMESTEP_WAL_DIR", dir)
-        .env("SAMESTEP_WAL_STEPS", fate.steps.to_string())
-        .env("SAMESTEP_WAL_FORGETS_FROM", fate.forgets.start.to_string())
-        .env("SAMESTEP_WAL_FORGETS_TO", fate.forgets.end.to_string())
+        .env("SAMESTEP_WAL_STEPS", plan.steps.to_string())
+        .env("SAMESTEP_WAL_FORGETS_FROM", plan.forgets.start.to_string())
+        .env("SAMESTEP_WAL_FORGETS_TO", plan.forgets.end.to_string())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
         .unwrap();
-    let mut lines_left = fate.lines;
+    let mut lines_left = plan.lines;
     if lines_left == 0 {
         child.kill().unwrap();
     }
@@ -214,7 +214,7 @@ fn check(dir: &Path, acked: &Acked) -> Result<(), String> {
 }
 
 /// Pseudo-random numbers that are the same in each run.
-fn drawing(mut seed: u64) -> impl FnMut(u64) -> u64 {
+fn seeded_rng(mut seed: u64) -> impl FnMut(u64) -> u64 {
     move |below| {
         seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (seed >> 33) % below
@@ -223,35 +223,35 @@ fn drawing(mut seed: u64) -> impl FnMut(u64) -> u64 {
 
 /// Runs 24 deaths, 100 in the long mode, or the number in `SAMESTEP_WAL_DEATHS`.
 #[test]
-fn what_was_acknowledged_survives_every_death() {
-    child::enter(write_until_death);
+fn acknowledged_records_survive_every_kill() {
+    child::enter(write_until_killed);
     let _alone = crate::alone();
     let deaths: u64 =
         std::env::var("SAMESTEP_WAL_DEATHS").map_or(size(24, 100), |deaths| deaths.parse().unwrap());
-    let mut draw = drawing(1);
+    let mut draw = seeded_rng(1);
     let (mut died, mut checked) = (0, 0);
     while died < deaths {
         let temp = tempfile::tempdir().unwrap();
         let dir = temp.path().join("log");
         let mut acked = Acked::default();
         for life in 0..12 {
-            died += u64::from(live_and_die(&dir, &honest(&mut draw), &mut acked));
+            died += u64::from(run_until_killed(&dir, &without_skipped_writes(&mut draw), &mut acked));
             checked += 1;
             if let Err(error) = check(&dir, &acked) {
                 panic!("life {life}, death {died}: {error}");
             }
         }
     }
-    println!("{died} deaths, {checked} openings");
+    println!("{died} kills, {checked} opens");
 }
 
 /// The check itself works. It must detect a child that skips one write of records, or all from one on, and acknowledges
 /// those records. The child performs all syncs. A process that dies does not need them.
 #[test]
-fn a_write_that_is_left_out_is_noticed() {
-    child::enter(write_until_death);
+fn skipped_write_is_detected() {
+    child::enter(write_until_killed);
     let _alone = crate::alone();
-    let mut draw = drawing(5);
+    let mut draw = seeded_rng(5);
     let mut noticed = 0;
     let numbers = (0..20).step_by(size(4, 1));
     for number in numbers.clone() {
@@ -259,10 +259,10 @@ fn a_write_that_is_left_out_is_noticed() {
             let temp = tempfile::tempdir().unwrap();
             let dir = temp.path().join("log");
             let mut acked = Acked::default();
-            let fate = Fate { steps: 50 + 5 * number + draw(20), lines: u64::MAX, forgets };
-            live_and_die(&dir, &fate, &mut acked);
+            let plan = ExitPlan { steps: 50 + 5 * number + draw(20), lines: u64::MAX, forgets };
+            run_until_killed(&dir, &plan, &mut acked);
             let checked = check(&dir, &acked);
-            assert_eq!(checked.is_err(), acked.is_forgetful, "{fate:?}: {checked:?}");
+            assert_eq!(checked.is_err(), acked.is_forgetful, "{plan:?}: {checked:?}");
             noticed += usize::from(acked.is_forgetful);
         }
     }
