@@ -153,17 +153,17 @@ impl<D: Disk> Wal<D> {
         Ok(())
     }
 
-    /// Calls `stage` until it returns `true` (staged), and performs operations after each `false`. Nothing else is
+    /// Calls `add_frames` until it returns `true` (staged), and performs operations after each `false`. Nothing else is
     /// staged in the meantime.
     pub(super) fn stage_alone<E: From<Failure> + Clone + Into<Error>>(
         &self,
         kind: Exclusive,
-        mut stage: impl FnMut(&mut WalState) -> Result<bool, E>,
+        mut add_frames: impl FnMut(&mut WalState) -> Result<bool, E>,
     ) -> Result<(), E> {
         self.reporting(|shared, writer| {
             let mut state = shared.acquire_exclusive(kind, |state| state.check_append(writer))?;
             let result = loop {
-                match stage(&mut state) {
+                match add_frames(&mut state) {
                     Ok(true) => break Ok(()),
                     Ok(false) => {}
                     Err(error) => break Err(error),

@@ -332,7 +332,7 @@ fn segment_whose_last_record_diverges_is_refused() {
     let error = loop {
         match reader.next_entry() {
             Ok(entry) => {
-                returned += u64::from(entry.expect("the reader ends with an error").index.get() == 1)
+                returned += u64::from(entry.expect("the reader ends with an error").index.get() == 1);
             }
             Err(error) => break error,
         }

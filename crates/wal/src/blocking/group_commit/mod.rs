@@ -100,17 +100,17 @@ impl<D: Disk> Shared<D> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `stage` until it has staged something, and in between waits for capacity or frees it. Returns with the
-    /// lock held.
+    /// Calls `add_frames` until it has staged something, and in between waits for capacity or frees it. Returns with
+    /// the lock held.
     pub(crate) fn stage<'a, T>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
         writer: &Writer,
-        mut stage: impl FnMut(&mut Log) -> Result<T, StageError>,
+        mut add_frames: impl FnMut(&mut Log) -> Result<T, StageError>,
     ) -> Result<(MutexGuard<'a, WalState>, T), AppendError> {
         loop {
             state.check_append(writer)?;
-            if let Some(staged) = self.try_stage(&mut state, &mut stage)? {
+            if let Some(staged) = self.try_stage(&mut state, &mut add_frames)? {
                 return Ok((state, staged));
             }
             let result;
@@ -144,17 +144,17 @@ impl<D: Disk> Shared<D> {
         }
     }
 
-    /// Calls `stage`, unless an exclusive call or the backlog comes first. Returns `None` if nothing was staged.
+    /// Calls `add_frames`, unless an exclusive call or the backlog comes first. Returns `None` if nothing was staged.
     fn try_stage<T>(
         &self,
         state: &mut WalState,
-        stage: impl FnOnce(&mut Log) -> Result<T, StageError>,
+        add_frames: impl FnOnce(&mut Log) -> Result<T, StageError>,
     ) -> Result<Option<T>, AppendError> {
         if state.exclusive.is_some() || state.backlog.is_some() {
             return Ok(None);
         }
         let was_synced = !state.log.has_unsynced();
-        match stage(&mut state.log) {
+        match add_frames(&mut state.log) {
             Ok(staged) => {
                 self.notify_staged(state, was_synced);
                 Ok(Some(staged))

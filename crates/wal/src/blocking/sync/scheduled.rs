@@ -439,7 +439,7 @@ impl Thread {
                 };
                 while with_schedule(is_over) == Some(false) {
                     with_schedule(|schedule, me| {
-                        schedule.pause(me, ThreadState::Waits { at: end_of(id), until: None })
+                        schedule.pause(me, ThreadState::Waits { at: end_of(id), until: None });
                     });
                 }
             }
