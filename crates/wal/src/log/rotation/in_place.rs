@@ -23,7 +23,7 @@ pub(crate) struct InPlace {
 impl Log {
     /// Cancels the segment that the recovery was to start, and continues the old one. Returns false if that is
     /// impossible.
-    pub(super) fn recover_in_place(&mut self) -> bool {
+    pub(in crate::log) fn recover_in_place(&mut self) -> bool {
         let Some(InPlace { active, tail, tail_start }) = self.rotator.take_in_place() else { return false };
         let file = FileName::Segment(active.id);
         let unproven = to_usize(active.end - tail_start).min(tail.len());

@@ -16,7 +16,7 @@ use crate::op::{FileName, Op, ZERO_WRITE_BYTES};
 
 /// The state of the preallocated file for the segment after the newest.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Spare {
+pub(in crate::log) enum Spare {
     /// There is no such file.
     #[default]
     None,
@@ -38,7 +38,7 @@ pub(super) enum Spare {
 
 /// A spare that is not complete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Filling {
+pub(in crate::log) struct Filling {
     id: SegmentId,
     capacity: u64,
     /// Number of zeros written.
@@ -108,7 +108,7 @@ impl Log {
 
     /// Returns the next operation on the spare, if the log performs these itself and a slice is due. The slices are
     /// spread over the appends that fill the newest segment from 50 to 90 %.
-    pub(super) fn next_inline_spare_op(&mut self) -> Option<Op> {
+    pub(in crate::log) fn next_inline_spare_op(&mut self) -> Option<Op> {
         let options = &self.options;
         let is_inline = options.commit.is_durable_on_return() && !options.prepares_segments;
         if !is_inline
@@ -160,13 +160,13 @@ impl Log {
 
 impl Spare {
     /// Whether a preallocated file for segment `id` exists and has the required length. Afterwards there is no spare.
-    pub(super) fn take(&mut self, id: SegmentId, capacity: u64) -> bool {
+    pub(in crate::log) fn take(&mut self, id: SegmentId, capacity: u64) -> bool {
         std::mem::take(self) == Self::Ready { id, capacity }
     }
 
     /// Returns the preallocated file that a close must remove, if any. Without this, equal logs would not leave equal
     /// files.
-    pub(super) fn give_up(&mut self, active: SegmentId) -> Option<FileName> {
+    pub(in crate::log) fn give_up(&mut self, active: SegmentId) -> Option<FileName> {
         match std::mem::take(self) {
             Self::Filling(Filling { id, .. }) | Self::Ready { id, .. } | Self::Failed { id } => {
                 Some(FileName::Segment(id)).filter(|_| id > active)

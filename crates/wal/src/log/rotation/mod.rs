@@ -16,12 +16,19 @@ use crate::format::frame::{FLAG_CARRIED, FrameHeader, FrameKey, Kind, frame_byte
 use crate::format::{ALIGN, BLOCK_END, FLAG_PREV_TRUNCATES, FLAG_RECOVERY, SegmentHeader, to_u64};
 use crate::id::{Lsn, SegmentId};
 use crate::log::buffer::{append_frame, distance};
-use crate::log::relocated::Relocated;
-use crate::log::{Active, InPlace, Log, MARK_BYTES};
+use crate::log::{Active, Log, MARK_BYTES};
 use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
 use crate::read::span::Sealed;
+
+mod in_place;
+mod preallocated;
+mod relocated;
+
+pub(crate) use in_place::InPlace;
+pub(super) use preallocated::Spare;
+pub(crate) use relocated::Relocated;
 
 /// The properties of the new segment.
 #[derive(Debug, Default)]
