@@ -1,9 +1,22 @@
+//! Deterministic simulation testing for distributed systems. A first test needs only [`check`], [`SimContext`] and
+//! [`Chaos`].
+//!
+//! | Entry point | Use |
+//! | --- | --- |
+//! | [`check`] | Runs a test with many seeds, and explains each failure. [`Check`] changes its settings |
+//! | [`Test`] | Defines the servers, clients and invariants of a test |
+//! | [`SimContext`] | Gives a server or client its clock, tasks, network and files |
+//! | [`Chaos`] | Selects the faults |
+//! | [`SimWorld`] | A world that you step by hand, to test a single component |
+//!
+//! All other names are grouped by topic in the [modules](#modules). Those of moonpool-sim are in [`compat`].
+//!
 #![doc = include_str!("../README.md")]
 //!
 //! # Isolation
 //!
 //! A world opens no socket and no file, and reads no real clock, so a seed gives the same run on every machine. Outside
-//! of the runs, `check` reads environment variables, saves failures in a file, and repeats one run in a child process.
+//! of the runs, `check` reads environment variables, saves failures in a file, and reruns one seed in a child process.
 
 // From the bottom up: each module uses only those above it in this list.
 
@@ -32,7 +45,7 @@ pub mod providers;
 mod assertions;
 
 // The definition of a test: members, faults, checks.
-mod test;
+mod scenario;
 
 // One run of one seed.
 mod run;
@@ -44,56 +57,156 @@ pub mod report;
 mod campaign;
 
 // The interface of moonpool-sim 0.2.
-mod compat;
+pub mod compat;
 
-// Public paths to these modules. They have no code of their own.
-pub mod chaos;
-pub mod network;
-pub mod oracle;
-pub mod runner;
-pub mod sim;
-pub mod storage;
+// The remaining public modules group names by topic, and have no code of their own.
 
+/// Checks and injected faults in the source of a program under test, and the log of the faults that took effect.
+pub mod chaos {
+    pub use crate::assertions::{
+        AssertionStats, BuggifySite, CheckFailure, ContractViolation, Invariant, InvariantView, Site,
+        SiteKind, StateRegistry, buggify_sites, invariant_fn, sites,
+    };
+    #[doc(no_inline)]
+    pub use crate::compat::{
+        InvariantCheck, buggify_init, buggify_reset, get_assertion_results, panic_on_assertion_violations,
+        reset_assertion_results, validate_assertion_contracts,
+    };
+    pub use crate::kernel::fault_log::{FaultEvent, FaultFamily, FaultLog};
+
+    /// The functions that the macros of this crate call. Not for other callers.
+    #[doc(hidden)]
+    pub mod macro_support {
+        pub use crate::assertions::{
+            KnobValue, Number, buggify, check, check_all, check_each, check_numeric, knob,
+        };
+    }
+}
+
+/// The simulated network: its configuration, its faults, and the ways in which a test controls it.
+pub mod network {
+    #[doc(no_inline)]
+    pub use crate::compat::{Verdict, sample_duration};
+    pub use crate::net::{
+        ChaosConfiguration, ConnectFailureMode, LatencyDistribution, Message, MessageAction,
+        NetworkConfiguration, NetworkFaults, NetworkLimits, Partition, PartitionId, PartitionStrategy,
+    };
+    pub use crate::providers::SimNetwork;
+    pub use crate::providers::{SimNetworkProvider, SimTcpListener, SimTcpStream, SimUdpSocket};
+}
+
+/// Checks of client histories and replica logs, from the crate samestep-oracle. In a world, they use simulated time.
+pub mod oracle {
+    pub use samestep_oracle::{
+        Call, CallId, Explanation, History, KvHistory, LogAgreement, LogDisagreement, OpenCall, Register,
+        RegisterOperation, RegisterOutcome, ReplicaDivergence, ReplicaHashes, Specification, Verdict,
+        state_hash,
+    };
+}
+
+/// The parts of a [`Test`], and the results of its runs.
+pub mod runner {
+    pub use crate::campaign::IterationControl;
+    pub use crate::campaign::check::{CheckReport, replay, timeline};
+    pub use crate::campaign::replay_line::{Replay, ReplayParseError};
+    #[doc(no_inline)]
+    pub use crate::compat::{
+        IntoOutcome, LocalityConfig, Process, RebootKind, SimulationBuilder, SimulationMetrics,
+        SimulationReport, WorkloadRunner, WorkloadTopology, panic_on_assertion_violations,
+    };
+    pub use crate::failure::{Divergence, Failure, TaskState};
+    pub use crate::run::fresh_thread::on_fresh_thread;
+    pub use crate::scenario::attrition::{Attrition, AttritionScope};
+    pub use crate::scenario::cluster::ProcessFuture;
+    pub use crate::scenario::context::{LocalityInfo, Peer};
+    pub use crate::scenario::fault_injector::{FaultContext, FaultInjector};
+    pub use crate::scenario::{Count, Holds, Node};
+    #[doc(no_inline)]
+    pub use crate::{Chaos, Check, SimContext, Test, check};
+}
+
+/// The simulation engine: worlds, simulated time, events and traces.
+pub mod sim {
+    #[doc(no_inline)]
+    pub use crate::SimWorld;
+    #[doc(no_inline)]
+    pub use crate::compat::{
+        ConnectionStateChange, Event, EventQueue, NetworkOperation, ScheduledEvent, current_sim_seed,
+        get_current_sim_seed, reset_sim_rng, set_sim_seed, sim_random, sim_random_range,
+        sim_random_range_or_default,
+    };
+    pub use crate::failure::TaskPanic;
+    pub use crate::kernel::Down;
+    pub use crate::kernel::NodeId;
+    pub use crate::kernel::time::SimTime;
+    pub use crate::kernel::trace::{DiskOperation, TaskId, TraceEvent, Traced};
+    pub use crate::random::choice::{Chance, ChoiceFamily, ChoiceKey, Tape};
+    pub use crate::wall_clock::ClockConfiguration;
+    #[cfg(all(feature = "intercept", target_os = "linux"))]
+    pub use crate::world::intercept::{Intercepted, InterceptedCalls};
+    pub use crate::world::{SchedulePolicy, SimJoinHandle, SleepFuture, WeakSimWorld, WorldConfig};
+}
+
+/// The simulated disks, with their configuration and faults.
+pub mod storage {
+    pub use crate::disk::{
+        CrashConfiguration, DamageExtent, DiskFault, DiskFaultRates, DiskImage, FaultBudget,
+        StorageConfiguration,
+    };
+    pub use crate::providers::{SimFile, SimLock, SimStorageProvider};
+}
+
+// The entry points. Only these are documented at the root.
+pub use campaign::check::{Check, check};
+pub use scenario::Test;
+pub use scenario::context::SimContext;
+pub use scenario::fault_plan::Chaos;
+pub use world::SimWorld;
+
+#[doc(no_inline)]
 pub use chaos::{
     AssertionStats, BuggifySite, CheckFailure, ContractViolation, FaultEvent, FaultFamily, FaultLog,
-    Invariant, InvariantCheck, InvariantView, StateRegistry, buggify_init, buggify_reset, buggify_sites,
-    get_assertion_results, invariant_fn, panic_on_assertion_violations, reset_assertion_results,
+    Invariant, InvariantView, StateRegistry, buggify_sites, invariant_fn,
+};
+#[doc(no_inline)]
+pub use compat::{
+    CodecError, ConnectionStateChange, Endpoint, Event, EventQueue, IntoOutcome, InvariantCheck, JsonCodec,
+    LocalityConfig, MESSAGE_BYTES_MAX, MessageCodec, NetworkAddress, NetworkAddressParseError,
+    NetworkOperation, NetworkProvider, Process, RandomProvider, RebootKind, ScheduledEvent,
+    SimulationBuilder, SimulationError, SimulationMetrics, SimulationReport, SimulationResult, TaskProvider,
+    TcpListenerTrait, TimeProvider, UID, Verdict, WELL_KNOWN_RESERVED_COUNT, WellKnownToken, WorkloadRunner,
+    WorkloadTopology, buggify_init, buggify_reset, current_sim_seed, flags, get_assertion_results,
+    get_current_sim_seed, panic_on_assertion_violations, reset_assertion_results, reset_sim_rng,
+    sample_duration, set_sim_seed, sim_random, sim_random_range, sim_random_range_or_default,
     validate_assertion_contracts,
 };
-pub use compat::wire::{
-    CodecError, Endpoint, JsonCodec, MESSAGE_BYTES_MAX, MessageCodec, NetworkAddress,
-    NetworkAddressParseError, UID, WELL_KNOWN_RESERVED_COUNT, WellKnownToken, flags,
-};
-pub use error::{SimulationError, SimulationResult};
+#[doc(no_inline)]
 pub use network::{
     ChaosConfiguration, ConnectFailureMode, LatencyDistribution, Message, MessageAction,
     NetworkConfiguration, NetworkFaults, NetworkLimits, Partition, PartitionId, PartitionStrategy,
-    SimNetwork, Verdict, sample_duration,
+    SimNetwork,
 };
+#[doc(no_inline)]
 pub use providers::{
     SimFile, SimLock, SimNetworkProvider, SimProviders, SimRandomProvider, SimStorageProvider,
     SimTaskProvider, SimTcpListener, SimTcpStream, SimTimeProvider, SimUdpSocket,
 };
+#[doc(no_inline)]
 pub use runner::{
-    Attrition, AttritionScope, Chaos, Check, CheckReport, Count, Divergence, Failure, FaultContext,
-    FaultInjector, Holds, IntoOutcome, IterationControl, LocalityConfig, LocalityInfo, Node, Peer, Process,
-    ProcessFuture, RebootKind, Replay, ReplayParseError, SimContext, SimulationBuilder, SimulationMetrics,
-    SimulationReport, TaskState, Test, WorkloadRunner, WorkloadTopology, check, on_fresh_thread, replay,
-    timeline,
+    Attrition, AttritionScope, CheckReport, Count, Divergence, Failure, FaultContext, FaultInjector, Holds,
+    IterationControl, LocalityInfo, Node, Peer, ProcessFuture, Replay, ReplayParseError, TaskState,
+    on_fresh_thread, replay, timeline,
 };
 #[doc(no_inline)]
-pub use samestep_provider_traits::{
-    NetworkProvider, RandomProvider, TaskProvider, TcpListener as TcpListenerTrait, TimeProvider,
-};
 pub use sim::{
-    Chance, ChoiceFamily, ChoiceKey, ClockConfiguration, ConnectionStateChange, DiskOperation, Down, Event,
-    EventQueue, NetworkOperation, NodeId, SchedulePolicy, ScheduledEvent, SimJoinHandle, SimTime, SimWorld,
-    SleepFuture, Tape, TaskId, TaskPanic, TraceEvent, Traced, WeakSimWorld, WorldConfig, current_sim_seed,
-    get_current_sim_seed, reset_sim_rng, set_sim_seed, sim_random, sim_random_range,
-    sim_random_range_or_default,
+    Chance, ChoiceFamily, ChoiceKey, ClockConfiguration, DiskOperation, Down, NodeId, SchedulePolicy,
+    SimJoinHandle, SimTime, SleepFuture, Tape, TaskId, TaskPanic, TraceEvent, Traced, WeakSimWorld,
+    WorldConfig,
 };
 #[cfg(all(feature = "intercept", target_os = "linux"))]
+#[doc(no_inline)]
 pub use sim::{Intercepted, InterceptedCalls};
+#[doc(no_inline)]
 pub use storage::{
     CrashConfiguration, DamageExtent, DiskFault, DiskFaultRates, DiskImage, FaultBudget, StorageConfiguration,
 };

@@ -20,8 +20,8 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::report::Timeline;
 use crate::run::fresh_thread;
 use crate::run::phases::run_test;
-use crate::run::scenario::{Outcome, Request, Scenario};
-use crate::test::Test;
+use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::Test;
 
 /// Runs the test that `define` defines with 64 seeds, and panics if any run fails. To change settings, use [`Check`].
 ///

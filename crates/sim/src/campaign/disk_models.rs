@@ -2,7 +2,7 @@
 
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::stream::combine;
-use crate::run::scenario::{Outcome, Request, Scenario};
+use crate::run::request::{Outcome, Request, Scenario};
 
 /// A line that says whether the failure of `outcome` remains with ext4. Empty if the disk model cannot matter. The
 /// outcome must have its tape.

@@ -11,7 +11,7 @@ use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
 use crate::failure::Failure;
 use crate::random::choice::is_branched;
-use crate::run::scenario::Request;
+use crate::run::request::Request;
 
 impl Campaign<'_> {
     /// Adds a failed run to the report. `is_saved` says whether its replay line came from the user.

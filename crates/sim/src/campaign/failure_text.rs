@@ -11,8 +11,8 @@ use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun, run_again};
 use crate::failure::escaped;
 use crate::kernel::fault_log::{FaultEvent, FaultFamily, FaultLog};
 use crate::report::{excerpt, last_steps};
-use crate::run::scenario::{Outcome, Request, Scenario};
-use crate::test::crash_point::KINDS;
+use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::crash_point::KINDS;
 
 /// The full text for a campaign in which a run failed.
 pub(crate) fn failure_text(

@@ -24,7 +24,7 @@ use crate::campaign::determinism::Witness;
 use crate::campaign::environment::TestName;
 use crate::campaign::replay_line::Replay;
 use crate::kernel::trace::Keep;
-use crate::run::scenario::{Request, Scenario};
+use crate::run::request::{Request, Scenario};
 
 /// The role of the current process in the next check on this thread.
 #[derive(Debug)]

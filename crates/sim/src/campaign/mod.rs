@@ -31,7 +31,7 @@ use crate::campaign::shrink::Shrunk;
 use crate::failure::Failure;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
-use crate::run::scenario::{Outcome, Request, Scenario};
+use crate::run::request::{Outcome, Request, Scenario};
 
 pub(crate) use search::run;
 
@@ -202,7 +202,7 @@ mod tests {
     use crate::Test;
     use crate::campaign::check::test_scenario;
     use crate::kernel::trace::Keep;
-    use crate::run::scenario::{Outcome, Request, Scenario};
+    use crate::run::request::{Outcome, Request, Scenario};
 
     #[test]
     fn a_run_to_explain_is_made_once_and_compared_once() {

@@ -8,9 +8,9 @@ use std::time::Duration;
 use crate::disk::DiskImage;
 use crate::run::fresh_thread::on_fresh_thread;
 use crate::run::phases::run_test;
-use crate::run::scenario::Request;
-use crate::test::Test;
-use crate::test::context::SimContext;
+use crate::run::request::Request;
+use crate::scenario::Test;
+use crate::scenario::context::SimContext;
 
 impl DiskImage {
     /// Runs `fill` on a node with an empty disk, and returns its files, synced or not.

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use crate::campaign::determinism::{compare, compare_with_process};
 use crate::campaign::fresh_process::FreshProcess;
 use crate::failure::{Failure, escaped};
-use crate::run::scenario::{Outcome, Request, Scenario};
-use crate::test::cluster::with_causes;
+use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::cluster::with_causes;
 
 /// Runs a scenario, and repeats it on another thread with another heap layout. If `process` is given, also repeats it
 /// in a fresh process. A difference becomes the first failure of the run. Differences that occur by chance may not show

@@ -19,9 +19,9 @@ use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::stream::Stream;
-use crate::run::scenario::{Outcome, Request, Scenario};
-use crate::test::cluster::with_causes;
-use crate::test::crash_point::{CrashPoint, KINDS};
+use crate::run::request::{Outcome, Request, Scenario};
+use crate::scenario::cluster::with_causes;
+use crate::scenario::crash_point::{CrashPoint, KINDS};
 
 /// Runs the campaign.
 ///

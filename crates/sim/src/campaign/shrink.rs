@@ -12,7 +12,7 @@ use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
 use crate::random::stream::Stream;
-use crate::run::scenario::{Outcome, Request, Scenario};
+use crate::run::request::{Outcome, Request, Scenario};
 
 /// The result of shrinking.
 #[derive(Debug)]

@@ -24,14 +24,14 @@ use crate::compat::metrics::SimulationReport;
 use crate::disk::StorageConfiguration;
 use crate::net::{NetworkConfiguration, NetworkFaults};
 use crate::providers::SimProviders;
-use crate::run::scenario::Scenario;
-use crate::test::Finishers;
-use crate::test::attrition::Attrition;
-use crate::test::cluster::ProcessFuture;
-use crate::test::context::{LocalityInfo, SimContext};
-use crate::test::fault_injector::FaultInjector;
-use crate::test::fault_plan::Chaos;
-use crate::test::{Count, EndRule, Test};
+use crate::run::request::Scenario;
+use crate::scenario::Finishers;
+use crate::scenario::attrition::Attrition;
+use crate::scenario::cluster::ProcessFuture;
+use crate::scenario::context::{LocalityInfo, SimContext};
+use crate::scenario::fault_injector::FaultInjector;
+use crate::scenario::fault_plan::Chaos;
+use crate::scenario::{Count, EndRule, Test};
 
 /// The members that run the workload of a simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

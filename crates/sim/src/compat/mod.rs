@@ -1,5 +1,38 @@
-//! The interface of moonpool-sim 0.2: its builder, its reports, and its wire types.
+//! The interface of moonpool-sim 0.2, for programs that were written for it. New tests use [`check`](crate::check).
+//!
+//! Start at [`SimulationBuilder`]. Each name here is also exported at the root of the crate.
 
 pub(crate) mod builder;
 pub(crate) mod metrics;
 pub(crate) mod wire;
+
+pub use builder::{
+    IntoOutcome, LocalityConfig, Process, SimulationBuilder, WorkloadRunner, WorkloadTopology,
+};
+pub use metrics::{SimulationMetrics, SimulationReport, panic_on_assertion_violations};
+#[doc(no_inline)]
+pub use samestep_provider_traits::{
+    NetworkProvider, RandomProvider, TaskProvider, TcpListener as TcpListenerTrait, TimeProvider,
+};
+pub use wire::{
+    CodecError, Endpoint, JsonCodec, MESSAGE_BYTES_MAX, MessageCodec, NetworkAddress,
+    NetworkAddressParseError, UID, WELL_KNOWN_RESERVED_COUNT, WellKnownToken, flags,
+};
+
+pub use crate::assertions::{
+    InvariantCheck, buggify_init, buggify_reset, get_assertion_results, reset_assertion_results,
+    validate_assertion_contracts,
+};
+pub use crate::error::{SimulationError, SimulationResult};
+pub use crate::kernel::test_event::{
+    ConnectionStateChange, Event, EventQueue, NetworkOperation, ScheduledEvent,
+};
+/// The former name of [`MessageAction`](crate::network::MessageAction).
+#[doc(no_inline)]
+pub use crate::net::MessageAction as Verdict;
+pub use crate::scenario::attrition::RebootKind;
+pub use crate::world::sample_duration;
+pub use crate::world::thread_random::{
+    current_sim_seed, get_current_sim_seed, reset_sim_rng, set_sim_seed, sim_random, sim_random_range,
+    sim_random_range_or_default,
+};

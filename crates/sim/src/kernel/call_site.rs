@@ -1,5 +1,6 @@
 //! Finds the call site in a program that a call came from.
 
+use std::any::type_name_of_val;
 use std::env;
 use std::hint::black_box;
 use std::path::{Component, Path, PathBuf};
@@ -41,7 +42,7 @@ fn first_of_program(mut frames: impl Iterator<Item = Frame>, directory: &Path) -
 }
 
 fn awaits(frames: impl Iterator<Item = Frame>, directory: &Path) -> String {
-    let of_task = frames.take_while(|frame| !frame.function.ends_with("below_tasks"));
+    let of_task = frames.take_while(|frame| !frame.is_call_of(&below_tasks));
     let of_program = of_task.filter(|frame| !frame.is_machinery(directory));
     let lines: Vec<String> = of_program.take(AWAITS_MAX).map(|frame| frame.location()).collect();
     if lines.is_empty() { "an unknown place".to_owned() } else { lines.join(", from ") }
@@ -59,11 +60,11 @@ fn frames(directory: &Path) -> impl Iterator<Item = Frame> {
         true
     });
     let resolve = |address| {
-        let mut frames = Vec::new();
-        backtrace::resolve(address, |symbol| frames.push(Frame::of(symbol, directory)));
-        frames
+        let mut inlined = Vec::new();
+        backtrace::resolve(address, |symbol| inlined.push(Frame::of(symbol, directory)));
+        inlined
     };
-    addresses.into_iter().flat_map(resolve).skip_while(|frame| !frame.function.ends_with("frames")).skip(1)
+    addresses.into_iter().flat_map(resolve).skip_while(|frame| !frame.is_call_of(&frames)).skip(1)
 }
 
 struct Frame {
@@ -79,6 +80,12 @@ impl Frame {
             format!("{}:{line}{column}", file.strip_prefix(directory).unwrap_or(file).display())
         });
         Self { function: symbol.name().map_or("<unknown>".to_owned(), |name| format!("{name:#}")), location }
+    }
+
+    /// Whether this is a frame of `function`. The compiler supplies the name, so the function can be renamed or moved.
+    fn is_call_of<F>(&self, function: &F) -> bool {
+        // With debug information that has only lines, a symbol may lack its path.
+        type_name_of_val(function).rsplit("::").next().is_some_and(|name| self.function.ends_with(name))
     }
 
     /// The file without `.` and `..`, or the function if the file is unknown.
@@ -128,6 +135,7 @@ impl Frame {
 }
 
 const AWAITS_MAX: usize = 8;
+/// The directories of the crates that can be on the stack between a program and this file.
 const OUR_CRATES: [&str; 4] = ["sim", "interpose", "provider-adapters", "provider-traits"];
 const FUNCTIONS: [&str; 13] = [
     "std::",
@@ -149,7 +157,7 @@ const FUNCTIONS: [&str; 13] = [
 mod tests {
     use std::path::Path;
 
-    use super::{Frame, awaits, first_of_program};
+    use super::{FUNCTIONS, Frame, OUR_CRATES, awaits, first_of_program};
 
     const DIRECTORY: &str = "/home/me/app";
 
@@ -194,6 +202,18 @@ mod tests {
             ("{async_fn#0}", "src/lease.rs:3:4"),
         ];
         assert_eq!(of(&frames), "{async_fn#0} at src/lease.rs:3:4");
+    }
+
+    /// A crate that is renamed or moved would count as part of the program.
+    #[test]
+    fn our_crates_are_siblings_and_their_functions_are_listed() {
+        let own = Path::new(env!("CARGO_MANIFEST_DIR"));
+        // An unpacked package has no siblings.
+        let is_packaged = own.join("Cargo.toml.orig").exists();
+        for name in OUR_CRATES {
+            assert!(is_packaged || own.with_file_name(name).join("src/lib.rs").exists(), "{name}");
+            assert!(FUNCTIONS.contains(&&*format!("samestep_{}::", name.replace('-', "_"))), "{name}");
+        }
     }
 
     #[test]

@@ -51,7 +51,7 @@ impl Network {
 
     /// Sets groups of nodes, such as those of one tag or place, for partitions by group.
     pub(crate) fn set_groups(&mut self, groups: Vec<Vec<NodeId>>) {
-        self.groups = groups;
+        self.partitions.groups = groups;
     }
 
     /// Exempts the connection of `end` from random faults, except partitions and slow links.

@@ -3,7 +3,7 @@
 use std::task::{Poll, Waker};
 
 use super::link::NETWORK_PLACES;
-use super::slab::SlotId;
+use super::slab::{Slab, SlotId};
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::{Kernel, Wait};
@@ -14,9 +14,15 @@ pub(crate) struct CallId(SlotId);
 
 /// A call's state.
 #[derive(Debug, Default)]
-pub(super) struct Call {
+struct Call {
     due: Option<EventId>,
     waker: Option<Waker>,
+}
+
+/// The delayed calls in progress.
+#[derive(Debug, Default)]
+pub(crate) struct DelayedCalls {
+    calls: Slab<Call>,
 }
 
 impl Network {
@@ -24,17 +30,20 @@ impl Network {
     /// `None` if that is zero.
     pub(crate) fn begin_call<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) -> Option<CallId> {
         let nanos = self.settings.shape.sample(&mut kernel.choices, NETWORK_PLACES, self.settings.bind);
-        if nanos == 0 {
-            return None;
-        }
+        (nanos > 0).then(|| self.calls.begin(kernel, nanos))
+    }
+}
+
+impl DelayedCalls {
+    fn begin<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, nanos: u64) -> CallId {
         let (slot, call) = self.calls.claim();
         let id = CallId(slot);
         call.due = Some(kernel.schedule(nanos, NetDue::Call(id).into()));
-        Some(id)
+        id
     }
 
     /// Returns `Ready` when the call is complete.
-    pub(crate) fn poll_call(&self, id: CallId) -> Poll<()> {
+    pub(crate) fn poll(&self, id: CallId) -> Poll<()> {
         match self.calls.get(id.0) {
             Some(call) if call.due.is_some() => Poll::Pending,
             _ => Poll::Ready(()),
@@ -42,7 +51,7 @@ impl Network {
     }
 
     /// Wakes `waker` when the call is complete.
-    pub(crate) fn wait_for_call<E>(&mut self, kernel: &mut Kernel<E>, id: CallId, waker: Waker) {
+    pub(crate) fn wait<E>(&mut self, kernel: &mut Kernel<E>, id: CallId, waker: Waker) {
         match self.calls.get_mut(id.0) {
             Some(call) => {
                 kernel.wait(Wait::Lookup);
@@ -53,7 +62,7 @@ impl Network {
     }
 
     /// Removes the call, complete or not.
-    pub(crate) fn end_call<E>(&mut self, kernel: &mut Kernel<E>, id: CallId) {
+    pub(crate) fn remove<E>(&mut self, kernel: &mut Kernel<E>, id: CallId) {
         let Some(call) = self.calls.get_mut(id.0) else { return };
         kernel.discard(call.waker.take());
         if let Some(due) = call.due.take() {
@@ -63,7 +72,7 @@ impl Network {
     }
 
     /// Completes the call.
-    pub(super) fn call_is_over<E>(&mut self, kernel: &mut Kernel<E>, id: CallId) {
+    pub(super) fn complete<E>(&mut self, kernel: &mut Kernel<E>, id: CallId) {
         if let Some(call) = self.calls.get_mut(id.0) {
             call.due = None;
             kernel.wake(call.waker.take());

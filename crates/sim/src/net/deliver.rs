@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 
+use super::hosts::Power;
 use super::link::{Gate, LinkId, Stop};
-use super::nodes::Power;
 use super::{NetDue, Network};
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
@@ -37,7 +37,7 @@ impl Network {
             self.links[receiver.way_in].is_clear(kernel.now)
                 && self.links[receiver.link].partitions == 0
                 && flow.is_plain(kernel.now)
-                && self.rule.is_none()
+                && !self.filter.is_on()
                 && !self.settings.chaos.is_on
         };
         let is_plain =
@@ -98,12 +98,12 @@ impl Network {
             });
             return false;
         }
-        if self.rule.is_some() && !piece.is_judged {
+        if self.filter.is_on() && !piece.is_judged {
             flow.is_frozen = true;
-            self.questions.push_back(Question::Piece(id));
+            self.filter.submit(Question::Piece(id));
             return false;
         }
-        let host = &self.hosts[node.0 as usize];
+        let host = &self.hosts[node];
         let is_unheard = match fate {
             Fate::Vanished { boot } => host.power != Power::On || host.boot == boot,
             Fate::Absent => host.power == Power::Silent,
@@ -265,7 +265,7 @@ impl Network {
         let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
         let link = connection.end(id.side).link;
         let flow = connection.flow_mut(id.side);
-        if !flow.is_frozen || self.questions.contains(&Question::Piece(id)) {
+        if !flow.is_frozen || self.filter.is_pending(Question::Piece(id)) {
             return;
         }
         flow.is_frozen = false;

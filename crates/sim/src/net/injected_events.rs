@@ -5,9 +5,9 @@ use std::task::Poll;
 use super::slab::SlotId;
 use super::{NetDue, Network};
 use crate::kernel::Kernel;
+use crate::kernel::test_event::{ConnectionStateChange, NetworkOperation};
 use crate::net::tcp::connection::{EndId, Fate, PieceKind, Side};
 use crate::net::tcp::listen::ListenerId;
-use crate::world::{ConnectionStateChange, NetworkOperation};
 
 impl Network {
     /// Performs an injected operation on a connection. Does nothing if the connection is gone.
@@ -17,7 +17,7 @@ impl Network {
         connection: u64,
         operation: &NetworkOperation,
     ) {
-        let Some(connection) = self.connection_numbered(connection) else { return };
+        let Some(connection) = self.connections.find(connection) else { return };
         match operation {
             NetworkOperation::DataDelivery { data } => {
                 let mut rest = &data[..];
@@ -44,7 +44,7 @@ impl Network {
             }
             return;
         }
-        let Some(connection) = self.connection_numbered(id) else { return };
+        let Some(connection) = self.connections.find(id) else { return };
         let flows = Side::BOTH.map(|side| EndId { connection, side });
         let Some(state) = self.connections.get(connection) else { return };
         let links = Side::BOTH.map(|side| state.end(side).link);
@@ -109,10 +109,5 @@ impl Network {
     /// The number of an end's connection, if it still exists.
     pub(crate) fn connection_number(&self, end: EndId) -> Option<u64> {
         self.connections.get(end.connection).map(|connection| connection.number)
-    }
-
-    fn connection_numbered(&self, number: u64) -> Option<SlotId> {
-        let has_it = |id: &SlotId| self.connections.get(*id).is_some_and(|state| state.number == number);
-        self.connections.ids().into_iter().find(has_it)
     }
 }

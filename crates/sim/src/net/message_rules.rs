@@ -1,6 +1,7 @@
 //! Control of single messages by tests: rules that decide about each message, held links, and a list of all messages
 //! in flight.
 
+use std::collections::VecDeque;
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use super::{NetDue, Network};
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::config::latency::duration_nanos;
-use crate::net::tcp::connection::{EndId, PieceKind, Side};
+use crate::net::tcp::connection::{EndId, Piece, PieceKind};
 
 /// A message that was sent, but not delivered yet: a datagram, a piece of a TCP stream, or the opening or closing of a
 /// connection.
@@ -55,29 +56,53 @@ pub(crate) enum Question {
     Datagram(SlotId),
 }
 
+/// The test's rule, and the messages that await its decision.
+#[derive(Default)]
+pub(super) struct MessageFilter {
+    rule: Option<Rule>,
+    pending: VecDeque<Question>,
+}
+
+impl MessageFilter {
+    /// Whether a rule is set.
+    pub(super) const fn is_on(&self) -> bool {
+        self.rule.is_some()
+    }
+
+    /// Queues a message for the rule's decision.
+    pub(super) fn submit(&mut self, message: Question) {
+        self.pending.push_back(message);
+    }
+
+    /// Whether `message` awaits the rule's decision.
+    pub(super) fn is_pending(&self, message: Question) -> bool {
+        self.pending.contains(&message)
+    }
+}
+
 impl Network {
     /// Sets the rule that decides about each message on arrival, and returns the previous one. With `None`, all
     /// messages pass, including those that await a decision.
     pub(crate) fn set_rule(&mut self, rule: Option<Rule>) -> Option<Rule> {
         self.is_undisturbed = false;
-        std::mem::replace(&mut self.rule, rule)
+        std::mem::replace(&mut self.filter.rule, rule)
     }
 
     /// Whether any message awaits the rule's decision.
     pub(crate) fn has_questions(&self) -> bool {
-        !self.questions.is_empty()
+        !self.filter.pending.is_empty()
     }
 
     /// Returns the message that has awaited a decision longest, and the rule. The world calls the rule while nothing is
     /// borrowed, and reports the decision to [`Self::answer`].
     pub(crate) fn poll_question(&mut self) -> Option<(Question, Message, Option<Rule>)> {
-        while let Some(question) = self.questions.pop_front() {
+        while let Some(question) = self.filter.pending.pop_front() {
             let message = match question {
                 Question::Piece(flow) => self.messages_of(flow, 1).pop(),
                 Question::Datagram(slot) => self.datagram_message(slot),
             };
             if let Some(message) = message {
-                return Some((question, message, self.rule.clone()));
+                return Some((question, message, self.filter.rule.clone()));
             }
         }
         None
@@ -94,7 +119,7 @@ impl Network {
         match question {
             Question::Piece(flow) => self.answer_piece(kernel, flow, number, verdict),
             Question::Datagram(slot) => {
-                let Some(datagram) = self.datagrams.get_mut(slot) else { return };
+                let Some(datagram) = self.udp.datagrams.get_mut(slot) else { return };
                 let wait = match verdict {
                     MessageAction::Drop => return self.drop_datagram(kernel, slot),
                     MessageAction::Delay(wait) => duration_nanos(wait),
@@ -154,13 +179,9 @@ impl Network {
 
     /// All messages in flight, ordered by number.
     pub(crate) fn messages(&self) -> Vec<Message> {
-        let connections = self.connections.ids();
-        let flows =
-            connections.into_iter().flat_map(|connection| Side::BOTH.map(|side| EndId { connection, side }));
+        let flows = self.connections.ends();
         let mut all: Vec<Message> = flows.flat_map(|flow| self.messages_of(flow, usize::MAX)).collect();
-        let waiting: Vec<SlotId> = self.sockets.values().flat_map(super::udp::Socket::waiting).collect();
-        let under_way = self.datagrams.ids().into_iter().filter(|slot| !waiting.contains(slot));
-        all.extend(under_way.filter_map(|slot| self.datagram_message(slot)));
+        all.extend(self.udp.in_flight().filter_map(|slot| self.datagram_message(slot)));
         all.sort_by_key(|message| message.number);
         all
     }
@@ -171,7 +192,7 @@ impl Network {
         let (from, to) = (connection.end(flow.side).node, connection.end(flow.side.other()).node);
         let state = connection.flow(flow.side);
         let mut bytes = state.under_way();
-        let message = |piece: &crate::net::tcp::connection::Piece| {
+        let message = |piece: &Piece| {
             let count = if piece.kind == PieceKind::Data { piece.bytes as usize } else { 0 };
             let (payload, rest) = bytes.split_at(count);
             bytes = rest;
@@ -188,7 +209,7 @@ impl Network {
     }
 
     fn datagram_message(&self, slot: SlotId) -> Option<Message> {
-        let datagram = self.datagrams.get(slot)?;
+        let datagram = self.udp.datagrams.get(slot)?;
         let link = self.link(datagram.link);
         Some(Message {
             number: datagram.message,

@@ -10,21 +10,18 @@ pub(crate) mod config;
 mod control;
 pub(crate) mod delayed_calls;
 mod deliver;
+mod hosts;
 pub(crate) mod injected_events;
 mod link;
-mod links;
 pub(crate) mod message_rules;
-mod names;
 mod nodes;
 mod partition;
 pub(crate) mod random_faults;
 mod slab;
+mod socket_table;
 mod tcp;
 pub(crate) mod trace_events;
 mod udp;
-
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::net::{IpAddr, SocketAddr};
 
 pub use config::{
     ChaosConfiguration, ConnectFailureMode, LatencyDistribution, NetworkConfiguration, NetworkFaults,
@@ -38,16 +35,21 @@ pub(crate) use tcp::connection::EndId;
 pub(crate) use tcp::listen::{Accepted, ListenerId};
 pub(crate) use udp::SocketId;
 
-use crate::kernel::event_queue::EventId;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use config::resolved::Settings;
+use delayed_calls::DelayedCalls;
+use hosts::Hosts;
+use link::table::Links;
 use link::{Link, LinkId, link_between};
-use links::Links;
-use nodes::Host;
-use random_faults::Arrival;
-use slab::{Slab, SlotId};
-use tcp::connection::Connection;
+use message_rules::MessageFilter;
+use partition::Partitions;
+use random_faults::{Arrival, FaultSchedule};
+use slab::SlotId;
+use socket_table::SocketTable;
+use tcp::listen::Listener;
+use tcp::table::ConnectionTable;
+use udp::Udp;
 
 /// A scheduled event of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -80,35 +82,21 @@ pub(crate) enum NetDue {
     Swizzle { node: NodeId, until: SimTime },
 }
 
-/// The network of a world.
+/// The network of a world. Each part keeps its own state; the methods here are the steps that span several parts.
 pub(crate) struct Network {
     settings: Settings,
-    hosts: Vec<Host>,
+    hosts: Hosts,
     links: Links,
-    ips: BTreeMap<IpAddr, NodeId>,
-    names: BTreeMap<String, NodeId>,
-    groups: Vec<Vec<NodeId>>,
-    connections: Slab<Connection>,
-    /// The node, the peer's address and the local port of each connection.
-    connected: BTreeSet<(NodeId, SocketAddr, u16)>,
-    connections_made: u64,
-    listeners: Slab<tcp::listen::Listener>,
-    listening: BTreeMap<(NodeId, SocketAddr), ListenerId>,
-    sockets: Slab<udp::Socket>,
-    receiving: BTreeMap<(NodeId, SocketAddr), SocketId>,
-    datagrams: Slab<udp::Datagram>,
-    calls: Slab<delayed_calls::Call>,
+    connections: ConnectionTable,
+    listeners: SocketTable<Listener>,
+    pub(crate) udp: Udp,
+    pub(crate) calls: DelayedCalls,
+    partitions: Partitions,
+    faults: FaultSchedule,
+    filter: MessageFilter,
     messages_sent: u64,
-    partitions: BTreeMap<PartitionId, partition::Closed>,
-    partitions_made: u64,
-    no_partition_before: SimTime,
-    no_close_before: SimTime,
-    no_flip_before: SimTime,
-    arrivals: [Option<EventId>; Arrival::ALL.len()],
     /// Whether no fault ever closed, held or slowed anything, and no rule was set. Then nothing stops a piece.
     is_undisturbed: bool,
-    rule: Option<message_rules::Rule>,
-    questions: VecDeque<message_rules::Question>,
 }
 
 impl Network {
@@ -122,29 +110,16 @@ impl Network {
         Self {
             is_undisturbed: !settings.chaos.is_on,
             settings,
-            hosts: Vec::new(),
+            hosts: Hosts::default(),
             links: Links::new(),
-            ips: BTreeMap::new(),
-            names: BTreeMap::new(),
-            groups: Vec::new(),
-            connections: Slab::new(),
-            connected: BTreeSet::new(),
-            connections_made: 0,
-            listeners: Slab::new(),
-            listening: BTreeMap::new(),
-            sockets: Slab::new(),
-            receiving: BTreeMap::new(),
-            datagrams: Slab::new(),
-            calls: Slab::new(),
+            connections: ConnectionTable::default(),
+            listeners: SocketTable::default(),
+            udp: Udp::default(),
+            calls: DelayedCalls::default(),
+            partitions: Partitions::default(),
+            faults: FaultSchedule::default(),
+            filter: MessageFilter::default(),
             messages_sent: 0,
-            partitions: BTreeMap::new(),
-            partitions_made: 0,
-            no_partition_before: SimTime::ZERO,
-            no_close_before: SimTime::ZERO,
-            no_flip_before: SimTime::ZERO,
-            arrivals: [None; Arrival::ALL.len()],
-            rule: None,
-            questions: VecDeque::new(),
         }
     }
 
@@ -158,7 +133,7 @@ impl Network {
             NetDue::ConnectTimeout(end) => self.connect_timed_out(kernel, end),
             NetDue::Window(flow) => self.window_opened(kernel, flow),
             NetDue::Acceptable(listener) => self.acceptable(kernel, listener),
-            NetDue::Call(call) => self.call_is_over(kernel, call),
+            NetDue::Call(call) => self.calls.complete(kernel, call),
             NetDue::Datagram(datagram) => self.datagram_arrives(kernel, datagram),
             NetDue::Silence(link) => self.link_is_silent(kernel, link),
             NetDue::Heal(partition) => self.heal(kernel, partition),
@@ -184,7 +159,7 @@ impl std::fmt::Debug for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Network")
             .field("hosts", &self.hosts.len())
-            .field("connections_made", &self.connections_made)
+            .field("connections_made", &self.connections.attempts())
             .field("messages_sent", &self.messages_sent)
             .finish_non_exhaustive()
     }

@@ -1,11 +1,13 @@
 //! Partitions: the links they close, and the messages they stop.
 
+use std::collections::BTreeMap;
+
 use super::link::{LinkId, PARTITION_PLACE, link_between};
 use super::{NetDue, Network, PartitionStrategy};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
-use crate::net::tcp::connection::{EndId, Side};
+use crate::net::tcp::connection::{EndId, Fate, Side};
 use crate::random::choice::ChoiceFamily;
 
 /// Identifies a partition. Pass it to `SimNetwork::heal` to end the partition.
@@ -14,9 +16,54 @@ pub struct PartitionId(u64);
 
 /// The links that a partition closed, and the event that ends it, if any.
 #[derive(Debug)]
-pub(super) struct Closed {
+struct Closed {
     links: Vec<LinkId>,
     end: Option<EventId>,
+}
+
+/// The partitions in effect.
+#[derive(Debug, Default)]
+pub(super) struct Partitions {
+    active: BTreeMap<PartitionId, Closed>,
+    next_id: u64,
+    /// The groups of nodes for [`PartitionStrategy::Group`].
+    pub(super) groups: Vec<Vec<NodeId>>,
+}
+
+impl Partitions {
+    fn insert(&mut self, links: Vec<LinkId>) -> PartitionId {
+        let id = PartitionId(self.next_id);
+        self.next_id += 1;
+        self.active.insert(id, Closed { links, end: None });
+        id
+    }
+
+    /// Sets the event that heals a partition.
+    fn set_end(&mut self, id: PartitionId, end: EventId) {
+        if let Some(partition) = self.active.get_mut(&id) {
+            partition.end = Some(end);
+        }
+    }
+
+    /// Removes a partition and its scheduled end, and returns its links. Returns `None` if it was removed before.
+    fn remove<E>(&mut self, kernel: &mut Kernel<E>, id: PartitionId) -> Option<Vec<LinkId>> {
+        let partition = self.active.remove(&id)?;
+        if let Some(end) = partition.end {
+            kernel.events.cancel(end);
+        }
+        Some(partition.links)
+    }
+
+    /// All partitions, oldest first.
+    fn ids(&self) -> Vec<PartitionId> {
+        self.active.keys().copied().collect()
+    }
+
+    /// The partitions that close any of `links`, oldest first.
+    fn closing(&self, links: &[LinkId]) -> Vec<PartitionId> {
+        let closes_any = |closed: &Closed| closed.links.iter().any(|link| links.contains(link));
+        self.active.iter().filter(|(_, closed)| closes_any(closed)).map(|(id, _)| *id).collect()
+    }
 }
 
 /// A partition of the network: which nodes cannot reach each other.
@@ -50,7 +97,7 @@ pub enum Partition {
 impl Network {
     /// The links that `partition` closes.
     pub(crate) fn links_of(&self, partition: &Partition) -> Vec<LinkId> {
-        let all = self.node_ids();
+        let all = self.hosts.ids();
         let others = |some: &[NodeId]| -> Vec<NodeId> {
             all.iter().copied().filter(|node| !some.contains(node)).collect()
         };
@@ -73,7 +120,7 @@ impl Network {
         kernel: &mut Kernel<E>,
         strategy: PartitionStrategy,
     ) -> Vec<LinkId> {
-        let mut nodes = self.node_ids();
+        let mut nodes = self.hosts.ids();
         let count = nodes.len();
         if count < 2 {
             return Vec::new();
@@ -127,8 +174,12 @@ impl Network {
                     _ => Partition::OneWay { from: nodes[0], to: nodes[1] },
                 }
             }
-            PartitionStrategy::Group if self.groups.is_empty() => Partition::Isolate(nodes[pick(count)]),
-            PartitionStrategy::Group => Partition::Side(self.groups[pick(self.groups.len())].clone()),
+            PartitionStrategy::Group if self.partitions.groups.is_empty() => {
+                Partition::Isolate(nodes[pick(count)])
+            }
+            PartitionStrategy::Group => {
+                Partition::Side(self.partitions.groups[pick(self.partitions.groups.len())].clone())
+            }
         };
         self.links_of(&partition)
     }
@@ -150,10 +201,7 @@ impl Network {
             }
         }
         self.review_all_probes(kernel);
-        let id = PartitionId(self.partitions_made);
-        self.partitions_made += 1;
-        self.partitions.insert(id, Closed { links, end: None });
-        id
+        self.partitions.insert(links)
     }
 
     /// Closes `links` for `nanos`.
@@ -165,20 +213,15 @@ impl Network {
     ) -> PartitionId {
         let id = self.partition(kernel, links);
         let end = kernel.schedule(nanos, NetDue::Heal(id).into());
-        if let Some(partition) = self.partitions.get_mut(&id) {
-            partition.end = Some(end);
-        }
+        self.partitions.set_end(id, end);
         id
     }
 
     /// Reopens the links of a partition, except those that another partition closes. Does nothing if it was healed
     /// before.
     pub(crate) fn heal<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: PartitionId) {
-        let Some(partition) = self.partitions.remove(&id) else { return };
-        if let Some(end) = partition.end {
-            kernel.events.cancel(end);
-        }
-        for link in partition.links {
+        let Some(links) = self.partitions.remove(kernel, id) else { return };
+        for link in links {
             let state = self.link_mut(link);
             state.partitions -= 1;
             if !state.is_closed() {
@@ -193,14 +236,11 @@ impl Network {
 
     /// Ends all partitions, clogs and slow links, and releases all held messages.
     pub(crate) fn heal_all<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        let ids: Vec<PartitionId> = self.partitions.keys().copied().collect();
-        for id in ids {
+        for id in self.partitions.ids() {
             self.heal(kernel, id);
         }
-        for connection in self.connections.ids() {
-            for side in Side::BOTH {
-                self.unclog(kernel, EndId { connection, side });
-            }
+        for end in self.connections.ends() {
+            self.unclog(kernel, end);
         }
         for link in self.links.touched() {
             let state = &mut self.links[link];
@@ -212,15 +252,12 @@ impl Network {
                 self.release_datagrams(kernel, id);
             }
         }
-        self.unclog_datagrams(kernel);
+        self.udp.unclog(kernel);
     }
 
     /// Ends all partitions that close any of `links`.
     pub(super) fn heal_links<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, links: &[LinkId]) {
-        let closes_any = |closed: &Closed| closed.links.iter().any(|link| links.contains(link));
-        let ids: Vec<PartitionId> =
-            self.partitions.iter().filter(|(_, closed)| closes_any(closed)).map(|(id, _)| *id).collect();
-        for id in ids {
+        for id in self.partitions.closing(links) {
             self.heal(kernel, id);
         }
     }
@@ -241,10 +278,7 @@ impl Network {
                 let end = EndId { connection, side };
                 let Some(state) = self.connections.get(connection) else { continue };
                 let is_here = state.end(side).link == link || state.end(side.other()).link == link;
-                if is_here
-                    && state.end(side).fate == crate::net::tcp::connection::Fate::Open
-                    && state.fails_in_silence(side)
-                {
+                if is_here && state.end(side).fate == Fate::Open && state.fails_in_silence(side) {
                     let (node, number) = (state.end(side).node, state.number);
                     kernel.fault(FaultFamily::Partition, Some(node), || {
                         format!("connection {number} was reset by its keep-alive time-out")
@@ -253,10 +287,6 @@ impl Network {
                 }
             }
         }
-    }
-
-    pub(super) fn node_ids(&self) -> Vec<NodeId> {
-        self.hosts.iter().zip(0..).map(|(_, number)| NodeId(number)).collect()
     }
 }
 

@@ -1,7 +1,9 @@
 //! Random faults at rates per simulated second.
 
+use super::config::resolved::Rates;
 use super::link::{Place, link_between};
 use super::{NetDue, Network};
+use crate::kernel::event_queue::EventId;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::tcp::connection::{EndId, Fate, Side};
@@ -27,30 +29,60 @@ impl Arrival {
         [Self::Partition, Self::Clog, Self::Cut, Self::Swizzle, Self::Close, Self::HalfOpen, Self::SlowLink];
 }
 
-impl Network {
-    /// Starts random faults, as configured.
-    pub(crate) fn start_faults<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+/// The next arrival of each kind of random fault, and the cooldowns after faults.
+#[derive(Debug, Default)]
+pub(super) struct FaultSchedule {
+    arrivals: [Option<EventId>; Arrival::ALL.len()],
+    pub(super) no_partition_before: SimTime,
+    pub(super) no_close_before: SimTime,
+    pub(super) no_flip_before: SimTime,
+}
+
+impl FaultSchedule {
+    /// Schedules the first arrival of each kind that has none.
+    fn start<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, rates: &Rates) {
         for arrival in Arrival::ALL {
             if self.arrivals[arrival as usize].is_none() {
-                self.schedule_arrival(kernel, arrival);
+                self.schedule(kernel, rates, arrival);
             }
         }
     }
 
+    /// Schedules the next arrival of this kind, unless its rate is zero.
+    fn schedule<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, rates: &Rates, arrival: Arrival) {
+        let mean = rates.gaps[arrival as usize];
+        if mean == 0 {
+            return;
+        }
+        let value = kernel.choices.seeded(ChoiceFamily::Network, arrival as u32, 0..u64::MAX);
+        let event = kernel.schedule_background(exponential(value, mean), NetDue::Arrival(arrival).into());
+        self.arrivals[arrival as usize] = Some(event);
+    }
+
+    /// Cancels all arrivals.
+    fn cancel<E>(&mut self, kernel: &mut Kernel<E>) {
+        for event in self.arrivals.iter_mut().filter_map(Option::take) {
+            kernel.events.cancel(event);
+        }
+    }
+}
+
+impl Network {
+    /// Starts random faults, as configured.
+    pub(crate) fn start_faults<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+        self.faults.start(kernel, &self.settings.rates);
+    }
+
     /// Stops random faults, and heals all faults that are active.
     pub(crate) fn end_faults<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        for arrival in &mut self.arrivals {
-            if let Some(event) = arrival.take() {
-                kernel.events.cancel(event);
-            }
-        }
+        self.faults.cancel(kernel);
         self.settings.end_faults();
         self.heal_all(kernel);
     }
 
     /// Schedules the next fault of this kind. A choice decides whether the current one acts.
     pub(super) fn arrival_comes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival) {
-        self.schedule_arrival(kernel, arrival);
+        self.faults.schedule(kernel, &self.settings.rates, arrival);
         if !kernel.choices.happens(ChoiceFamily::Network, arrival as u32, Chance::ALWAYS) {
             return;
         }
@@ -75,18 +107,8 @@ impl Network {
         }
     }
 
-    fn schedule_arrival<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival) {
-        let mean = self.settings.rates.gaps[arrival as usize];
-        if mean == 0 {
-            return;
-        }
-        let value = kernel.choices.seeded(ChoiceFamily::Network, arrival as u32, 0..u64::MAX);
-        let event = kernel.schedule_background(exponential(value, mean), NetDue::Arrival(arrival).into());
-        self.arrivals[arrival as usize] = Some(event);
-    }
-
     fn partition_comes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        if kernel.now < self.no_partition_before {
+        if kernel.now < self.faults.no_partition_before {
             return;
         }
         let place = Arrival::Partition as u32;
@@ -97,7 +119,7 @@ impl Network {
             rates.partition_strategies[usize::try_from(number).expect("an index must fit a `usize`")];
         let nanos = rates.partition_time.pick(&mut kernel.choices, ChoiceFamily::Network, place);
         let pause = rates.partition_pause.pick(&mut kernel.choices, ChoiceFamily::Network, place);
-        self.no_partition_before = kernel.now.after_nanos(nanos.saturating_add(pause));
+        self.faults.no_partition_before = kernel.now.after_nanos(nanos.saturating_add(pause));
         let links = self.draw_partition(kernel, strategy);
         self.partition_for(kernel, links, nanos);
     }
@@ -115,7 +137,7 @@ impl Network {
     /// Cuts off some nodes one after the other, and reconnects them in another order.
     fn swizzle_comes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
         let (place, time) = (Arrival::Swizzle as u32, self.settings.rates.clog_time);
-        for node in self.node_ids() {
+        for node in self.hosts.ids() {
             if kernel.choices.pick(ChoiceFamily::Network, place, 2) == 0 {
                 continue;
             }
@@ -133,7 +155,7 @@ impl Network {
             return;
         }
         self.is_undisturbed = false;
-        for other in self.node_ids() {
+        for other in self.hosts.ids() {
             if other != node {
                 for id in [link_between(node, other), link_between(other, node)] {
                     let link = self.link_mut(id);
@@ -154,7 +176,7 @@ impl Network {
         let rates = &self.settings.rates;
         let by = rates.slow_link_delay.pick(&mut kernel.choices, ChoiceFamily::Network, place);
         let time = rates.slow_link_time.pick(&mut kernel.choices, ChoiceFamily::Network, place);
-        if from == to && self.hosts[from.0 as usize].runs_program {
+        if from == to && self.hosts[from].runs_program {
             return;
         }
         let until = kernel.now.after_nanos(time);

@@ -8,7 +8,7 @@ pub(crate) struct SlotId {
 }
 
 /// Values in slots. A released slot keeps its value, so that the next use takes over the buffers.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Slab<T> {
     entries: Vec<Entry<T>>,
     free: Vec<u32>,
@@ -22,11 +22,6 @@ struct Entry<T> {
 }
 
 impl<T: Default> Slab<T> {
-    /// Makes a slab without slots.
-    pub(crate) const fn new() -> Self {
-        Self { entries: Vec::new(), free: Vec::new() }
-    }
-
     /// Claims a slot. Its value is a default one, or the one that the previous use left.
     ///
     /// # Panics
@@ -87,7 +82,7 @@ mod tests {
 
     #[test]
     fn an_id_ends_with_its_use_and_the_memory_stays() {
-        let mut slab = Slab::<Vec<u8>>::new();
+        let mut slab = Slab::<Vec<u8>>::default();
         let (first, value) = slab.claim();
         value.extend([0; 100]);
         slab.release(first);

@@ -8,14 +8,14 @@ use std::task::{Poll, Waker};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::link::{Gate, LinkId, Place, Stop, link_between};
-use super::slab::SlotId;
+use super::slab::{Slab, SlotId};
+use super::socket_table::SocketTable;
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId, Wait};
 use crate::net::message_rules::Question;
-use crate::net::tcp::listen::{any_of, is_taken};
 use crate::net::trace_events;
 use crate::net::trace_events::SentMessage;
 use crate::random::choice::ChoiceFamily;
@@ -26,7 +26,7 @@ pub(crate) struct SocketId(pub(super) SlotId);
 
 /// State of a datagram socket.
 #[derive(Debug)]
-pub(super) struct Socket {
+struct Socket {
     node: NodeId,
     address: SocketAddr,
     mailbox: VecDeque<SlotId>,
@@ -36,13 +36,6 @@ pub(super) struct Socket {
 impl Default for Socket {
     fn default() -> Self {
         Self { node: NodeId(0), address: NOWHERE, mailbox: VecDeque::new(), receivers: Vec::new() }
-    }
-}
-
-impl Socket {
-    /// The datagrams in its mailbox.
-    pub(super) fn waiting(&self) -> impl Iterator<Item = SlotId> {
-        self.mailbox.iter().copied()
     }
 }
 
@@ -82,6 +75,85 @@ impl Default for Datagram {
     }
 }
 
+/// The UDP sockets of all nodes, and their datagrams.
+#[derive(Debug, Default)]
+pub(crate) struct Udp {
+    sockets: SocketTable<Socket>,
+    pub(super) datagrams: Slab<Datagram>,
+}
+
+impl Udp {
+    /// Passes the oldest waiting datagram to `take`, which returns the number of bytes it took.
+    pub(crate) fn receive(
+        &mut self,
+        socket: SocketId,
+        take: impl FnOnce(&[u8]) -> usize,
+    ) -> Poll<Result<(usize, SocketAddr), ErrorKind>> {
+        let Some(state) = self.sockets.get_mut(socket.0) else {
+            return Poll::Ready(Err(ErrorKind::NotConnected));
+        };
+        let Some(slot) = state.mailbox.pop_front() else { return Poll::Pending };
+        let datagram = self.datagrams.get(slot).expect("a datagram in a mailbox must exist");
+        let (count, from) = (take(&datagram.bytes), datagram.from);
+        self.datagrams.release(slot);
+        Poll::Ready(Ok((count, from)))
+    }
+
+    /// Wakes `waker` when there is a datagram.
+    pub(crate) fn wait_to_receive<E>(&mut self, kernel: &mut Kernel<E>, socket: SocketId, waker: Waker) {
+        kernel.wait(Wait::Datagram { socket: u64::from(socket.0.slot) });
+        match self.sockets.get_mut(socket.0) {
+            Some(state) if !state.receivers.iter().any(|other| other.will_wake(&waker)) => {
+                state.receivers.push(waker);
+            }
+            Some(_) => kernel.discard(Some(waker)),
+            None => kernel.wake(Some(waker)),
+        }
+    }
+
+    /// Closes a socket and drops the datagrams in its mailbox.
+    pub(crate) fn close<E>(&mut self, kernel: &mut Kernel<E>, socket: SocketId) {
+        let Some(state) = self.sockets.get_mut(socket.0) else { return };
+        let waiting = std::mem::take(&mut state.mailbox);
+        kernel.to_wake.append(&mut state.receivers);
+        let (node, address) = (state.node, state.address);
+        for slot in waiting {
+            self.datagrams.release(slot);
+        }
+        self.sockets.unbind(node, address);
+    }
+
+    /// Delivers the datagrams that wait for the end of a clog now.
+    pub(super) fn unclog<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+        let mut clogged = Vec::new();
+        for slot in self.datagrams.ids() {
+            let datagram = self.datagrams.get_mut(slot);
+            if let Some((message, event)) = datagram.and_then(|it| Some((it.message, it.clogged.take()?))) {
+                kernel.events.cancel(event);
+                clogged.push((message, slot));
+            }
+        }
+        clogged.sort_unstable();
+        for (_, slot) in clogged {
+            kernel.events.put(kernel.now, NetDue::Datagram(slot).into());
+        }
+    }
+
+    /// Closes all sockets of `node`.
+    pub(super) fn close_all<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
+        for (_, slot) in self.sockets.of_node(node).collect::<Vec<_>>() {
+            self.close(kernel, SocketId(slot));
+        }
+    }
+
+    /// The datagrams that have not reached a socket yet.
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = SlotId> {
+        let arrived: Vec<SlotId> =
+            self.sockets.values().flat_map(|socket| &socket.mailbox).copied().collect();
+        self.datagrams.ids().into_iter().filter(move |slot| !arrived.contains(slot))
+    }
+}
+
 impl Network {
     /// Opens a datagram socket on `wanted` at `node`.
     pub(crate) fn bind_datagrams(
@@ -90,13 +162,11 @@ impl Network {
         wanted: SocketAddr,
     ) -> Result<(SocketId, SocketAddr), ErrorKind> {
         let address =
-            self.free_address(node, wanted, |network, address| is_taken(&network.receiving, node, address))?;
-        let (slot, socket) = self.sockets.claim();
+            self.hosts.free_address(node, wanted, |address| self.udp.sockets.is_taken(node, address))?;
+        let (slot, socket) = self.udp.sockets.bind(node, address);
         socket.node = node;
         socket.address = address;
-        let id = SocketId(slot);
-        self.receiving.insert((node, address), id);
-        Ok((id, address))
+        Ok((SocketId(slot), address))
     }
 
     /// Sends a datagram. It is no error if no socket receives it.
@@ -111,12 +181,12 @@ impl Network {
         bytes: &[u8],
         to: SocketAddr,
     ) -> Result<usize, ErrorKind> {
-        let state = self.sockets.get(socket.0).ok_or(ErrorKind::NotConnected)?;
+        let state = self.udp.sockets.get(socket.0).ok_or(ErrorKind::NotConnected)?;
         let (node, mut from) = (state.node, state.address);
         if bytes.len() > self.settings.limits.datagram_bytes_max {
             return Err(ErrorKind::InvalidInput);
         }
-        let target = self.node_of(node, to.ip());
+        let target = self.hosts.node_of(node, to.ip());
         let message = self.messages_sent;
         self.messages_sent += 1;
         let digest = xxh3_64(bytes);
@@ -134,7 +204,7 @@ impl Network {
             return Ok(bytes.len());
         };
         if from.ip().is_unspecified() {
-            from.set_ip(self.local_ip(node, to.ip()));
+            from.set_ip(self.hosts.local_ip(node, to.ip()));
         }
         let link = link_between(node, target);
         let (place, is_stable) = (link.place(Place::Datagram), self.link(link).is_stable);
@@ -150,7 +220,7 @@ impl Network {
             if is_copy && !comes_twice {
                 break;
             }
-            let (slot, datagram) = self.datagrams.claim();
+            let (slot, datagram) = self.udp.datagrams.claim();
             datagram.bytes.clear();
             datagram.bytes.extend_from_slice(bytes);
             (datagram.from, datagram.to, datagram.link) = (from, to, link);
@@ -164,7 +234,7 @@ impl Network {
     /// Schedules the arrival of a datagram that is sent, or sent again after a hold.
     fn dispatch_datagram<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, slot: SlotId) {
         let reorder = self.settings.chaos.reorder;
-        let Some(datagram) = self.datagrams.get_mut(slot) else { return };
+        let Some(datagram) = self.udp.datagrams.get_mut(slot) else { return };
         let (id, bytes, message) = (datagram.link, datagram.bytes.len() as u64, datagram.message);
         let link = &mut self.links[id];
         let nanos = link.transit(&mut kernel.choices, &self.settings, kernel.now, bytes);
@@ -179,7 +249,7 @@ impl Network {
             link.last_datagram = arrival;
         }
         let (is_slow, from) = (link.slow_until > kernel.now, link.from);
-        let datagram = self.datagrams.get_mut(slot).expect("looked up above");
+        let datagram = self.udp.datagrams.get_mut(slot).expect("looked up above");
         datagram.arrival = arrival;
         kernel.events.put(arrival, NetDue::Datagram(slot).into());
         if is_slow {
@@ -189,7 +259,7 @@ impl Network {
 
     /// Handles the arrival time of a datagram.
     pub(super) fn datagram_arrives<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, slot: SlotId) {
-        let Some(datagram) = self.datagrams.get_mut(slot) else { return };
+        let Some(datagram) = self.udp.datagrams.get_mut(slot) else { return };
         datagram.clogged = None;
         let link = &self.links[datagram.link];
         let (message, node) = (datagram.message, link.to);
@@ -212,15 +282,13 @@ impl Network {
             }
             Gate::Until(_) | Gate::Open => {}
         }
-        if self.rule.is_some() && !datagram.is_judged {
-            self.questions.push_back(Question::Datagram(slot));
+        if self.filter.is_on() && !datagram.is_judged {
+            self.filter.submit(Question::Datagram(slot));
             return;
         }
         let address = datagram.to;
         let (digest, is_copy) = (datagram.digest, datagram.is_copy);
-        let socket = self.receiving.get(&(node, address));
-        let socket = socket.or_else(|| self.receiving.get(&(node, any_of(address)))).copied();
-        let socket = socket.and_then(|socket| self.sockets.get_mut(socket.0));
+        let socket = self.udp.sockets.find(node, address).and_then(|id| self.udp.sockets.get_mut(id));
         let Some(socket) = socket.filter(|socket| socket.mailbox.len() < self.settings.limits.mailbox) else {
             self.drop_datagram(kernel, slot);
             return;
@@ -231,7 +299,7 @@ impl Network {
         if is_copy {
             kernel.fault(FaultFamily::DatagramDuplicate, Some(node), || format!("message {message}"));
         }
-        let link = &mut self.links[self.datagrams.get(slot).expect("looked up above").link];
+        let link = &mut self.links[self.udp.datagrams.get(slot).expect("looked up above").link];
         if link.newest_datagram > message {
             let newest = link.newest_datagram;
             kernel.fault(FaultFamily::DatagramReorder, Some(node), || {
@@ -243,33 +311,17 @@ impl Network {
 
     /// Drops a datagram.
     pub(super) fn drop_datagram<E>(&mut self, kernel: &mut Kernel<E>, slot: SlotId) {
-        let Some(datagram) = self.datagrams.get(slot) else { return };
+        let Some(datagram) = self.udp.datagrams.get(slot) else { return };
         let node = self.links[datagram.link].to;
         trace_events::dropped(kernel, Some(node), datagram.message);
-        self.datagrams.release(slot);
-    }
-
-    /// Delivers the datagrams that wait for the end of a clog now.
-    pub(super) fn unclog_datagrams<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        let mut clogged = Vec::new();
-        for slot in self.datagrams.ids() {
-            let datagram = self.datagrams.get_mut(slot);
-            if let Some((message, event)) = datagram.and_then(|it| Some((it.message, it.clogged.take()?))) {
-                kernel.events.cancel(event);
-                clogged.push((message, slot));
-            }
-        }
-        clogged.sort_unstable();
-        for (_, slot) in clogged {
-            kernel.events.put(kernel.now, NetDue::Datagram(slot).into());
-        }
+        self.udp.datagrams.release(slot);
     }
 
     /// Sends the held datagrams of a link again, in their order.
     pub(super) fn release_datagrams<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, link: LinkId) {
         let mut held = Vec::new();
-        for slot in self.datagrams.ids() {
-            let Some(datagram) = self.datagrams.get_mut(slot) else { continue };
+        for slot in self.udp.datagrams.ids() {
+            let Some(datagram) = self.udp.datagrams.get_mut(slot) else { continue };
             if datagram.link == link && std::mem::take(&mut datagram.is_held) {
                 held.push((datagram.message, slot));
             }
@@ -278,47 +330,6 @@ impl Network {
         for (_, slot) in held {
             self.dispatch_datagram(kernel, slot);
         }
-    }
-
-    /// Passes the oldest waiting datagram to `take`, which returns the number of bytes it took.
-    pub(crate) fn receive_datagram(
-        &mut self,
-        socket: SocketId,
-        take: impl FnOnce(&[u8]) -> usize,
-    ) -> Poll<Result<(usize, SocketAddr), ErrorKind>> {
-        let Some(state) = self.sockets.get_mut(socket.0) else {
-            return Poll::Ready(Err(ErrorKind::NotConnected));
-        };
-        let Some(slot) = state.mailbox.pop_front() else { return Poll::Pending };
-        let datagram = self.datagrams.get(slot).expect("a datagram in a mailbox must exist");
-        let (count, from) = (take(&datagram.bytes), datagram.from);
-        self.datagrams.release(slot);
-        Poll::Ready(Ok((count, from)))
-    }
-
-    /// Wakes `waker` when there is a datagram.
-    pub(crate) fn wait_for_datagram<E>(&mut self, kernel: &mut Kernel<E>, socket: SocketId, waker: Waker) {
-        kernel.wait(Wait::Datagram { socket: u64::from(socket.0.slot) });
-        match self.sockets.get_mut(socket.0) {
-            Some(state) if !state.receivers.iter().any(|other| other.will_wake(&waker)) => {
-                state.receivers.push(waker);
-            }
-            Some(_) => kernel.discard(Some(waker)),
-            None => kernel.wake(Some(waker)),
-        }
-    }
-
-    /// Closes a socket and drops the datagrams in its mailbox.
-    pub(crate) fn close_socket<E>(&mut self, kernel: &mut Kernel<E>, socket: SocketId) {
-        let Some(state) = self.sockets.get_mut(socket.0) else { return };
-        let waiting = std::mem::take(&mut state.mailbox);
-        kernel.to_wake.append(&mut state.receivers);
-        let key = (state.node, state.address);
-        for slot in waiting {
-            self.datagrams.release(slot);
-        }
-        self.sockets.release(socket.0);
-        self.receiving.remove(&key);
     }
 }
 

@@ -505,8 +505,8 @@ impl UdpSocket for SimUdpSocket {
             let outcome = poll_in(
                 world,
                 cx,
-                |network, _| network.receive_datagram(id, |bytes| target.fill_from(bytes)),
-                |network, kernel, waker| network.wait_for_datagram(kernel, id, waker),
+                |network, _| network.udp.receive(id, |bytes| target.fill_from(bytes)),
+                |network, kernel, waker| network.udp.wait_to_receive(kernel, id, waker),
             );
             outcome.map(|received| (received, buf.take().expect("taken once")))
         })
@@ -524,7 +524,7 @@ impl UdpSocket for SimUdpSocket {
 
 impl Drop for SimUdpSocket {
     fn drop(&mut self) {
-        try_enter(self.world, |core| core.network.close_socket(&mut core.kernel, self.id));
+        try_enter(self.world, |core| core.network.udp.close(&mut core.kernel, self.id));
     }
 }
 
@@ -604,9 +604,9 @@ impl Future for Delay {
             self.call = enter(self.boot_id.world, |core| core.network.begin_call(&mut core.kernel));
         }
         let Some(call) = self.call else { return Poll::Ready(()) };
-        let ask = |network: &mut Network, _: &mut Kernel<Due>| network.poll_call(call).map(Ok);
+        let ask = |network: &mut Network, _: &mut Kernel<Due>| network.calls.poll(call).map(Ok);
         let over = poll_in(self.boot_id.world, cx, ask, |network, kernel, waker| {
-            network.wait_for_call(kernel, call, waker);
+            network.calls.wait(kernel, call, waker);
         });
         over.map(|_| ())
     }
@@ -615,7 +615,7 @@ impl Future for Delay {
 impl Drop for Delay {
     fn drop(&mut self) {
         if let Some(call) = self.call.take() {
-            try_enter(self.boot_id.world, |core| core.network.end_call(&mut core.kernel, call));
+            try_enter(self.boot_id.world, |core| core.network.calls.remove(&mut core.kernel, call));
         }
     }
 }

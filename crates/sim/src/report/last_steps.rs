@@ -8,7 +8,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::trace::{Keep, TraceEvent, Traced};
 use crate::report::Timeline;
 use crate::report::mark::Kind;
-use crate::run::scenario::Outcome;
+use crate::run::request::Outcome;
 
 /// The last steps before the first failure of `outcome`: messages, faults, disk operations, notes, and the lines where
 /// members waited. The events of `outcome` must have been kept. `again` repeats the run to record the lines. Returns an

@@ -10,7 +10,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::trace::TraceEvent;
 use crate::report::mark::{Mark, marks};
 use crate::report::{html, perfetto};
-use crate::run::scenario::Outcome;
+use crate::run::request::Outcome;
 use crate::world::SimWorld;
 
 /// The events of one run, to be shown as an HTML page or in Perfetto.

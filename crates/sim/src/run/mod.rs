@@ -227,6 +227,6 @@ const EVENTS_MAX: u64 = 100_000_000;
 
 pub(crate) mod fresh_thread;
 pub(crate) mod phases;
-pub(crate) mod scenario;
+pub(crate) mod request;
 #[cfg(test)]
 mod tests;

@@ -35,6 +35,7 @@ use crate::failure::Failure;
 use crate::failure::diagnostics::Diagnostics;
 use crate::kernel::fault_log::FaultLog;
 use crate::kernel::task_waker::{WorldId, set_wake};
+use crate::kernel::test_event::Event;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::{TaskId, TraceEvent, Traced};
 use crate::kernel::{Kernel, NodeId};
@@ -52,9 +53,6 @@ use crate::world::tasks::Tasks;
 use crate::world::thread_random::{Ambient, set_sim_seed};
 use crate::world::timers::TimeChaos;
 
-pub use crate::kernel::test_event::{
-    ConnectionStateChange, Event, EventQueue, NetworkOperation, ScheduledEvent,
-};
 pub use crate::world::config::WorldConfig;
 pub(crate) use crate::world::executor::Span;
 pub use crate::world::random_configuration::sample_duration;

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use crate::error::{SimulationError, SimulationResult};
 use crate::kernel::task_waker::WorldId;
+use crate::kernel::test_event::Event;
 use crate::world::registry::{BootId, find};
-use crate::world::{Event, SimWorld, SleepFuture};
+use crate::world::{SimWorld, SleepFuture};
 
 /// A handle to a [`SimWorld`] that does not keep the world alive, for use by tasks inside the world.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

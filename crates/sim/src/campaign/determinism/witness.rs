@@ -8,7 +8,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::trace::{Payloads, TraceEvent, Traced};
 use crate::kernel::trace_checkpoints::TraceCheckpoints;
 use crate::run::RunReport;
-use crate::run::scenario::Outcome;
+use crate::run::request::Outcome;
 
 impl Outcome {
     /// The data of this outcome that is compared with other runs.

@@ -9,7 +9,7 @@ use std::str::FromStr;
 
 use crate::campaign::replay_line::inputs::{Inputs, SEPARATOR};
 use crate::random::choice::{ChoiceFamily, ChoiceKey, FAMILIES, Tape};
-use crate::run::scenario::Request;
+use crate::run::request::Request;
 
 /// Identifies a run, so that it can be repeated. A failed run prints it as text, the replay line, in one of these
 /// forms:

@@ -6,8 +6,8 @@ use crate::campaign::shrink::{Limits, shrink, shrink_best};
 use crate::failure::Failure;
 use crate::random::choice::{Chance, ChoiceFamily, ChoiceKey, Choices, Tape};
 use crate::run::RunPlan;
+use crate::run::request::{Outcome, Request};
 use crate::run::run_one;
-use crate::run::scenario::{Outcome, Request};
 use crate::world::{SimWorld, WorldConfig};
 
 /// A run of 600 decisions that fails if two of them, and one value, are as they must be.

@@ -20,7 +20,7 @@ impl Network {
             Fate::Failed(_) => "was reset",
             _ => return None,
         };
-        let host = &self.hosts[peer.node.0 as usize];
+        let host = &self.hosts[peer.node];
         let name = &host.name;
         let subject = match end.side {
             Side::Near if peer.address.ip() == host.ip => format!("to {name}:{}", peer.address.port()),
@@ -42,10 +42,10 @@ impl Network {
 
     /// Where `node` listens, unless it does so at `wanted`.
     fn describe_listeners(&self, node: NodeId, wanted: SocketAddr) -> Option<String> {
-        if self.listener_at(node, wanted).is_some() {
+        if self.listeners.find(node, wanted).is_some() {
             return None;
         }
-        let addresses = || self.listening.keys().filter(|key| key.0 == node).map(|key| key.1);
+        let addresses = || self.listeners.of_node(node).map(|(address, _)| address);
         let at_port = addresses().filter(|address| address.port() == wanted.port());
         let ips: Vec<String> = at_port.map(|address| address.ip().to_string()).collect();
         if !ips.is_empty() {

@@ -1,8 +1,8 @@
 //! Listening sockets, and the connections that wait to be accepted.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::ErrorKind;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::task::{Poll, Waker};
 
 use super::connection::EndId;
@@ -62,14 +62,12 @@ impl Network {
         wanted: SocketAddr,
     ) -> Result<(ListenerId, SocketAddr), ErrorKind> {
         let address =
-            self.free_address(node, wanted, |network, address| is_taken(&network.listening, node, address))?;
-        let (slot, listener) = self.listeners.claim();
+            self.hosts.free_address(node, wanted, |address| self.listeners.is_taken(node, address))?;
+        let (slot, listener) = self.listeners.bind(node, address);
         listener.node = node;
         listener.address = address;
         listener.last_acceptable = SimTime::ZERO;
-        let id = ListenerId(slot);
-        self.listening.insert((node, address), id);
-        Ok((id, address))
+        Ok((ListenerId(slot), address))
     }
 
     /// Accepts the connection that has waited longest.
@@ -132,9 +130,8 @@ impl Network {
         let state = self.listeners.get_mut(listener.0)?;
         let waiting = std::mem::take(&mut state.backlog);
         kernel.to_wake.append(&mut state.acceptors);
-        let key = (state.node, state.address);
-        self.listeners.release(listener.0);
-        self.listening.remove(&key);
+        let (node, address) = (state.node, state.address);
+        self.listeners.unbind(node, address);
         Some(waiting)
     }
 
@@ -148,7 +145,7 @@ impl Network {
         link: LinkId,
     ) -> bool {
         let Some(state) = self.listeners.get_mut(listener.0) else { return false };
-        let least = if self.hosts[state.node.0 as usize].runs_program { SOMAXCONN } else { 0 };
+        let least = if self.hosts[state.node].runs_program { SOMAXCONN } else { 0 };
         if state.backlog.len() >= self.settings.limits.backlog.max(least) {
             return false;
         }
@@ -176,37 +173,6 @@ impl Network {
         }
         self.acceptable(kernel, listener);
     }
-
-    /// The socket that listens at `address` of `node`, or at all addresses with that port.
-    pub(crate) fn listener_at(&self, node: NodeId, address: SocketAddr) -> Option<ListenerId> {
-        let any = any_of(address);
-        self.listening.get(&(node, address)).or_else(|| self.listening.get(&(node, any))).copied()
-    }
-}
-
-/// Whether one of `sockets` keeps `node` from opening another one at `address`. As on Linux, a socket on all addresses
-/// takes its port on each of them.
-pub(in crate::net) fn is_taken<T>(
-    sockets: &BTreeMap<(NodeId, SocketAddr), T>,
-    node: NodeId,
-    address: SocketAddr,
-) -> bool {
-    let any = any_of(address);
-    if address == any {
-        let first = SocketAddr::new(Ipv4Addr::UNSPECIFIED.into(), 0);
-        let mut own = sockets.range((node, first)..).map(|(key, _)| key).take_while(|key| key.0 == node);
-        return own.any(|(_, other)| any_of(*other) == any);
-    }
-    sockets.contains_key(&(node, address)) || sockets.contains_key(&(node, any))
-}
-
-/// The unspecified address of the same family and port, at which a socket listens on all addresses of its node.
-pub(crate) fn any_of(address: SocketAddr) -> SocketAddr {
-    let ip = match address.ip() {
-        IpAddr::V4(_) => IpAddr::V4(Ipv4Addr::UNSPECIFIED),
-        IpAddr::V6(_) => IpAddr::V6(Ipv6Addr::UNSPECIFIED),
-    };
-    SocketAddr::new(ip, address.port())
 }
 
 /// The default of `net.core.somaxconn` on Linux.

@@ -6,6 +6,7 @@ pub(crate) mod listen;
 pub(crate) mod sender;
 pub(crate) mod stream;
 pub(crate) mod stream_faults;
+pub(super) mod table;
 mod timeouts;
 
 use std::io::ErrorKind;
@@ -18,7 +19,7 @@ use super::{NetDue, Network};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::tcp::connection::{Connection, End, EndId, Fate, PieceKind, Side, Writing};
-use crate::net::tcp::listen::Accepted;
+use crate::net::tcp::listen::{Accepted, ListenerId};
 use crate::net::trace_events;
 use crate::random::choice::ChoiceFamily;
 
@@ -35,19 +36,13 @@ impl Network {
         node: NodeId,
         address: SocketAddr,
     ) -> Result<Accepted, ErrorKind> {
-        let to = self.node_of(node, address.ip());
-        let number = self.connections_made;
-        self.connections_made += 1;
+        let to = self.hosts.node_of(node, address.ip());
+        let number = self.connections.next_number();
         trace_events::connecting(kernel, number, to);
         let to = to.ok_or(ErrorKind::HostUnreachable)?;
         let local = self.local_address(node, address);
         let links = [link_between(node, to), link_between(to, node)];
         let is_stable = self.link(links[0]).is_stable || self.link(links[1]).is_stable;
-        let (slot, connection) = self.connections.claim();
-        connection.number = number;
-        connection.is_stable = is_stable;
-        connection.is_refused = false;
-        connection.flows.iter_mut().for_each(connection::Flow::clear);
         let near = End {
             node,
             address: local,
@@ -58,12 +53,10 @@ impl Network {
             ..End::default()
         };
         let far = End { node: to, address, link: links[1], way_in: links[0], ..End::default() };
-        connection.ends = [near, far];
-        self.connected.insert((node, address, local.port()));
-        let end = EndId { connection: slot, side: Side::Near };
+        let end = self.connections.insert(number, [near, far], is_stable);
         let hangs = !is_stable && self.connect_fault(kernel, end) == ConnectFault::Hang;
         let timeout = kernel.schedule(self.settings.limits.connect, NetDue::ConnectTimeout(end).into());
-        self.connections.get_mut(slot).expect("claimed above").timeout = Some(timeout);
+        self.connections.get_mut(end.connection).expect("inserted above").timeout = Some(timeout);
         if hangs {
             return Ok(Accepted { end, local, peer: address });
         }
@@ -117,7 +110,7 @@ impl Network {
         if is_refused {
             kernel.fault(FaultFamily::ConnectRefused, Some(node), || format!("connection {number}"));
         }
-        let listener = if is_refused { None } else { self.listener_at(node, address) };
+        let listener = if is_refused { None } else { self.listeners.find(node, address).map(ListenerId) };
         let has_room = listener.is_some_and(|listener| self.queue_connection(kernel, listener, far, link));
         if has_room {
             let end = self.connections.get_mut(far.connection).expect("looked up above").end_mut(far.side);
@@ -270,9 +263,7 @@ impl Network {
         for event in events.chain([connection.timeout.take()]).flatten() {
             kernel.events.cancel(event);
         }
-        let [near, far] = &connection.ends;
-        self.connected.remove(&(near.node, far.address, near.address.port()));
-        self.connections.release(id);
+        self.connections.remove(id);
     }
 
     /// The node of `end`, for fault reports.

@@ -6,7 +6,7 @@ use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::NetDue;
 use crate::net::config::resolved::Settings;
-use crate::net::links::Links;
+use crate::net::link::table::Links;
 use crate::net::tcp::connection::{Connection, EndId, Piece, PieceKind};
 use crate::net::trace_events;
 use crate::net::trace_events::SentMessage;

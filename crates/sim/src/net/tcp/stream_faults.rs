@@ -23,7 +23,7 @@ impl Network {
         end: EndId,
     ) -> Result<(), ErrorKind> {
         let chance = self.settings.chaos.random_close;
-        if chance.is_never() || kernel.now < self.no_close_before {
+        if chance.is_never() || kernel.now < self.faults.no_close_before {
             return Ok(());
         }
         let Some(connection) = self.connections.get(end.connection) else { return Ok(()) };
@@ -31,7 +31,7 @@ impl Network {
         if !kernel.choices.happens(ChoiceFamily::Network, place, chance) {
             return Ok(());
         }
-        self.no_close_before = kernel.now.after_nanos(self.settings.chaos.random_close_pause);
+        self.faults.no_close_before = kernel.now.after_nanos(self.settings.chaos.random_close_pause);
         let explicit = self.settings.chaos.random_close_explicit;
         if kernel.choices.happens(ChoiceFamily::Network, place, explicit) {
             self.close_randomly(kernel, end, place);
@@ -113,12 +113,12 @@ impl Network {
     pub(crate) fn roll_partition<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, link: LinkId) {
         let chaos = &self.settings.chaos;
         let (chance, strategy, time) = (chaos.partition, chaos.partition_strategy, chaos.partition_time);
-        if chance.is_never() || kernel.now < self.no_partition_before {
+        if chance.is_never() || kernel.now < self.faults.no_partition_before {
             return;
         }
         if kernel.choices.happens(ChoiceFamily::Network, link.place(Place::Partition), chance) {
             let nanos = time.pick(&mut kernel.choices, ChoiceFamily::Network, link.place(Place::Partition));
-            self.no_partition_before = kernel.now.after_nanos(nanos);
+            self.faults.no_partition_before = kernel.now.after_nanos(nanos);
             let links = self.draw_partition(kernel, strategy);
             self.partition_for(kernel, links, nanos);
         }
@@ -129,7 +129,7 @@ impl Network {
     pub(crate) fn flip_bits<E>(&mut self, kernel: &mut Kernel<E>, id: EndId, piece: Piece) -> u64 {
         let chaos = &self.settings.chaos;
         let (chance, least, most) = (chaos.bit_flip, chaos.bit_flip_min, chaos.bit_flip_max);
-        if chance.is_never() || kernel.now < self.no_flip_before {
+        if chance.is_never() || kernel.now < self.faults.no_flip_before {
             return piece.digest;
         }
         let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
@@ -142,7 +142,7 @@ impl Network {
         if !kernel.choices.happens(ChoiceFamily::Network, place, chance) {
             return piece.digest;
         }
-        self.no_flip_before = kernel.now.after_nanos(chaos.bit_flip_pause);
+        self.faults.no_flip_before = kernel.now.after_nanos(chaos.bit_flip_pause);
         let mut count = least;
         while count < most && kernel.choices.happens(ChoiceFamily::Network, place, Chance::one_in(1, 2)) {
             count += 1;

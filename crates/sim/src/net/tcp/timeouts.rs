@@ -165,10 +165,8 @@ impl Network {
 
     /// Starts or stops the keep-alive time-outs that programs set, after links were closed or opened.
     pub(in crate::net) fn review_all_probes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        for connection in self.connections.ids() {
-            for side in Side::BOTH {
-                self.review_probes(kernel, EndId { connection, side });
-            }
+        for end in self.connections.ends() {
+            self.review_probes(kernel, end);
         }
     }
 

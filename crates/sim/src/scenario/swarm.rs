@@ -9,7 +9,7 @@ use crate::net::{
     ChaosConfiguration, ConnectFailureMode, NetworkConfiguration, NetworkFaults, PartitionStrategy,
 };
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
-use crate::test::attrition::Attrition;
+use crate::scenario::attrition::Attrition;
 use crate::wall_clock::ClockConfiguration;
 use crate::world::SchedulePolicy;
 

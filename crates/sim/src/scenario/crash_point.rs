@@ -12,7 +12,7 @@ use crate::disk::CrashKind;
 use crate::kernel::{Down, NodeId};
 use crate::providers::SimTimeProvider;
 use crate::random::choice::{ChoiceFamily, ChoiceKey, Choices, Tape, branch_key};
-use crate::test::cluster::Cluster;
+use crate::scenario::cluster::Cluster;
 use crate::world::{SimJoinHandle, SimWorld, enter};
 
 /// A crash of a server at one of its disk calls.

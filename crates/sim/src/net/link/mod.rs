@@ -1,5 +1,7 @@
 //! Links: one direction between two nodes, with its latency and the faults that close it.
 
+pub(super) mod table;
+
 use crate::kernel::NodeId;
 use crate::kernel::event_queue::EventId;
 use crate::kernel::time::SimTime;

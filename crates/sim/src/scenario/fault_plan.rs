@@ -8,9 +8,9 @@ use crate::disk::StorageConfiguration;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{NetworkConfiguration, NetworkFaults};
 use crate::random::choice::{Chance, Choices};
-use crate::test::attrition::Attrition;
-use crate::test::event_faults::EventFaults;
-use crate::test::swarm::Draw;
+use crate::scenario::attrition::Attrition;
+use crate::scenario::event_faults::EventFaults;
+use crate::scenario::swarm::Draw;
 use crate::wall_clock::ClockConfiguration;
 use crate::world::{SchedulePolicy, WorldConfig};
 

@@ -10,8 +10,8 @@ use crate::kernel::Down;
 use crate::kernel::setters::setters;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::ChoiceFamily;
-use crate::test::cluster::Cluster;
-use crate::test::context::Peer;
+use crate::scenario::cluster::Cluster;
+use crate::scenario::context::Peer;
 use crate::world::SimWorld;
 
 /// The name of [`Down`](crate::Down) in later versions of moonpool-sim.

@@ -27,10 +27,10 @@ use samestep_provider_traits::workload::Role;
 use crate::assertions::{Invariant, InvariantView, StateRegistry};
 use crate::disk::DiskImage;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
-use crate::test::cluster::{MemberPlan, OnError, ProcessFuture};
-use crate::test::context::{Peer, SimContext};
-use crate::test::fault_injector::FaultContext;
-use crate::test::fault_plan::Chaos;
+use crate::scenario::cluster::{MemberPlan, OnError, ProcessFuture};
+use crate::scenario::context::{Peer, SimContext};
+use crate::scenario::fault_injector::FaultContext;
+use crate::scenario::fault_plan::Chaos;
 use samestep_oracle::{History, KvHistory, Specification};
 
 /// The definition of a test: its servers, clients, faults and checks. [`check`](crate::check) creates it once per run.

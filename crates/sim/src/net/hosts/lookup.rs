@@ -3,10 +3,10 @@
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
-use super::Network;
-use super::link::{Place, link_between};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
+use crate::net::Network;
+use crate::net::link::{Place, link_between};
 use crate::random::choice::ChoiceFamily;
 
 /// Why a name lookup failed.
@@ -59,16 +59,7 @@ impl Network {
             kernel.fault(FaultFamily::LookupFailure, Some(node), || host.to_owned());
             return Err(LookupError::Failed(host.to_owned()));
         }
-        if let Some(found) = self.names.get(host) {
-            return Ok(vec![self.hosts[found.0 as usize].ip]);
-        }
-        let is_member = |name: &str| {
-            let number = name.strip_prefix(host).and_then(|rest| rest.strip_prefix('-'));
-            number
-                .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
-        };
-        let found: Vec<IpAddr> =
-            self.hosts.iter().filter(|host| is_member(&host.name)).map(|host| host.ip).collect();
+        let found = self.hosts.resolve(host);
         if found.is_empty() { Err(LookupError::Unknown(host.to_owned())) } else { Ok(found) }
     }
 }

@@ -22,8 +22,8 @@ use crate::failure::panic_hook::take_location;
 use crate::kernel::Down;
 use crate::kernel::NodeId;
 use crate::providers::SimTimeProvider;
-use crate::test::context::{Inner, LocalityInfo, Peer, SimContext};
-use crate::test::race::{Either, race};
+use crate::scenario::context::{Inner, LocalityInfo, Peer, SimContext};
+use crate::scenario::race::{Either, race};
 use crate::world::{SimJoinHandle, SimWorld, WeakSimWorld, enter};
 
 /// The work of a member during one boot.

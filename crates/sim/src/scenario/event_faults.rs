@@ -12,9 +12,9 @@ use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::net::config::latency::Nanos;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
-use crate::test::attrition::Attrition;
-use crate::test::cluster::Cluster;
-use crate::test::race::{Either, race};
+use crate::scenario::attrition::Attrition;
+use crate::scenario::cluster::Cluster;
+use crate::scenario::race::{Either, race};
 use crate::world::{SimWorld, enter};
 
 /// The faults at events in one run.

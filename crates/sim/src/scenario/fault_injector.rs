@@ -8,9 +8,9 @@ use samestep_provider_traits::workload::Role;
 use crate::kernel::Down;
 use crate::net::{Partition, PartitionId};
 use crate::random::choice::ChoiceFamily;
-use crate::test::cluster::Cluster;
-use crate::test::cluster::ProcessFuture;
-use crate::test::context::{LocalityInfo, Peer};
+use crate::scenario::cluster::Cluster;
+use crate::scenario::cluster::ProcessFuture;
+use crate::scenario::context::{LocalityInfo, Peer};
 use crate::world::SimWorld;
 
 /// A plan of faults that a test applies to its system.

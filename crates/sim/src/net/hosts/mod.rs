@@ -1,0 +1,146 @@
+//! The nodes of the network, with their names, addresses and ports.
+
+mod lookup;
+
+use std::collections::BTreeMap;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr};
+use std::ops::{Index, IndexMut};
+
+use crate::kernel::NodeId;
+
+/// A node's state in the network.
+#[derive(Debug)]
+pub(crate) struct Host {
+    pub(crate) name: String,
+    pub(crate) ip: IpAddr,
+    pub(crate) boot: u32,
+    pub(crate) power: Power,
+    /// Whether the node runs an ordinary program, which expects the sockets of Linux.
+    pub(crate) runs_program: bool,
+    last_port: u16,
+}
+
+/// Whether a node answers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Power {
+    On,
+    /// The node's programs have ended. Its operating system still refuses connections and sends resets.
+    Stopped,
+    /// The node is down, and nothing answers messages to it.
+    Silent,
+}
+
+impl Host {
+    pub(super) fn is_on(&self) -> bool {
+        self.power == Power::On
+    }
+}
+
+/// All hosts, by node, address and name.
+#[derive(Debug, Default)]
+pub(super) struct Hosts {
+    entries: Vec<Host>,
+    by_ip: BTreeMap<IpAddr, NodeId>,
+    by_name: BTreeMap<String, NodeId>,
+}
+
+impl Hosts {
+    /// Adds a host that is powered on. Nodes are added in the order of their numbers.
+    pub(super) fn add(&mut self, node: NodeId, ip: IpAddr, name: &str) {
+        assert_eq!(node.0 as usize, self.len(), "nodes must be added in the order of their numbers");
+        self.entries.push(Host {
+            name: name.to_owned(),
+            ip,
+            boot: 0,
+            power: Power::On,
+            runs_program: false,
+            last_port: 0,
+        });
+        self.by_ip.insert(ip, node);
+        self.by_name.insert(name.to_owned(), node);
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// All nodes, in order.
+    pub(super) fn ids(&self) -> Vec<NodeId> {
+        self.entries.iter().zip(0..).map(|(_, number)| NodeId(number)).collect()
+    }
+
+    /// The address of the host called `name`. Without such a host, those of all hosts called `name`, a hyphen and a
+    /// number.
+    fn resolve(&self, name: &str) -> Vec<IpAddr> {
+        if let Some(node) = self.by_name.get(name) {
+            return vec![self[*node].ip];
+        }
+        let is_member = |host: &&Host| {
+            let number = host.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
+            number
+                .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
+        };
+        self.entries.iter().filter(is_member).map(|host| host.ip).collect()
+    }
+
+    /// The node with the address `ip`, as seen from `from`.
+    pub(super) fn node_of(&self, from: NodeId, ip: IpAddr) -> Option<NodeId> {
+        if ip.is_loopback() || ip.is_unspecified() { Some(from) } else { self.by_ip.get(&ip).copied() }
+    }
+
+    /// The IP address that `from` uses towards `ip`.
+    pub(super) fn local_ip(&self, from: NodeId, ip: IpAddr) -> IpAddr {
+        if ip.is_loopback() { ip } else { self[from].ip }
+    }
+
+    /// Whether a socket of `node` may use the address `ip`.
+    fn has_ip(&self, node: NodeId, ip: IpAddr) -> bool {
+        ip.is_loopback() || ip.is_unspecified() || self[node].ip == ip
+    }
+
+    /// The next ephemeral port of a node: 49152 and up, in turn.
+    pub(super) fn next_port(&mut self, node: NodeId) -> u16 {
+        let host = &mut self[node];
+        host.last_port = host.last_port.wrapping_add(1).max(FIRST_FREE_PORT);
+        host.last_port
+    }
+
+    /// Finds an address for a socket that requested `wanted`. `is_taken` returns whether an address is in use.
+    pub(super) fn free_address(
+        &mut self,
+        node: NodeId,
+        wanted: SocketAddr,
+        is_taken: impl Fn(SocketAddr) -> bool,
+    ) -> Result<SocketAddr, ErrorKind> {
+        if !self.has_ip(node, wanted.ip()) {
+            return Err(ErrorKind::AddrNotAvailable);
+        }
+        if wanted.port() != 0 {
+            return if is_taken(wanted) { Err(ErrorKind::AddrInUse) } else { Ok(wanted) };
+        }
+        for _ in FIRST_FREE_PORT..=u16::MAX {
+            let address = SocketAddr::new(wanted.ip(), self.next_port(node));
+            if !is_taken(address) {
+                return Ok(address);
+            }
+        }
+        Err(ErrorKind::AddrInUse)
+    }
+}
+
+impl Index<NodeId> for Hosts {
+    type Output = Host;
+
+    fn index(&self, node: NodeId) -> &Host {
+        &self.entries[node.0 as usize]
+    }
+}
+
+impl IndexMut<NodeId> for Hosts {
+    fn index_mut(&mut self, node: NodeId) -> &mut Host {
+        &mut self.entries[node.0 as usize]
+    }
+}
+
+const FIRST_FREE_PORT: u16 = 49152;
