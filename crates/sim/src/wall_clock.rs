@@ -84,14 +84,14 @@ impl Clocks {
     /// Adds the clock of a new node. Nodes must be added in the order of their ids.
     pub(crate) fn node_added<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
         assert_eq!(node.0 as usize, self.nodes.len(), "nodes must be added in the order of their numbers");
-        let place = place_of(node);
+        let site = site_of(node);
         let choices = &mut kernel.choices;
         let offset_max = nanos(self.configuration.offset_max);
         let drift_ppm_max = i64::from(self.configuration.drift_ppm_max);
-        let ahead_nanos = signed(choices.pick(ChoiceFamily::Clock, place, outcomes(offset_max)));
-        let drift_ppm = signed(choices.pick(ChoiceFamily::Clock, place, outcomes(drift_ppm_max)));
+        let ahead_nanos = signed(choices.pick(ChoiceFamily::Clock, site, outcomes(offset_max)));
+        let drift_ppm = signed(choices.pick(ChoiceFamily::Clock, site, outcomes(drift_ppm_max)));
         let per_second = self.configuration.steps_per_second;
-        let steps = Arrivals::new(per_second, kernel.now, choices, ChoiceFamily::Clock, place);
+        let steps = Arrivals::new(per_second, kernel.now, choices, ChoiceFamily::Clock, site);
         let timer = SeedTimer::default();
         self.nodes.push(NodeClock { ahead_nanos, drift_ppm, since: kernel.now, steps, timer });
     }
@@ -134,8 +134,8 @@ impl Clocks {
         drift_nanos_max: u64,
     ) -> u64 {
         let now = kernel.now.as_nanos();
-        let (timer, place) = match node {
-            Some(node) => (&mut self.nodes[node.0 as usize].timer, place_of(node)),
+        let (timer, site) = match node {
+            Some(node) => (&mut self.nodes[node.0 as usize].timer, site_of(node)),
             None => (&mut self.of_test, 0),
         };
         // Each read advances the clock by at most half of the distance to its limit.
@@ -143,7 +143,7 @@ impl Clocks {
         let step = if drift_nanos_max == 0 {
             0
         } else {
-            kernel.choices.pick(ChoiceFamily::Clock, place, way / 2 + 1)
+            kernel.choices.pick(ChoiceFamily::Clock, site, way / 2 + 1)
         };
         timer.nanos = (timer.nanos + step).max(now);
         let (shown, ahead) = (timer.nanos, timer.nanos - now);
@@ -175,11 +175,11 @@ impl Clocks {
     }
 
     fn step_if_due<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
-        let place = place_of(node);
+        let site = site_of(node);
         let clock = &mut self.nodes[node.0 as usize];
-        if clock.steps.take(kernel.now, &mut kernel.choices, ChoiceFamily::Clock, place) {
+        if clock.steps.take(kernel.now, &mut kernel.choices, ChoiceFamily::Clock, site) {
             let most = nanos(self.configuration.step_max);
-            let by = signed(kernel.choices.pick(ChoiceFamily::Clock, place, outcomes(most)));
+            let by = signed(kernel.choices.pick(ChoiceFamily::Clock, site, outcomes(most)));
             self.step(kernel, node, by);
         }
     }
@@ -201,8 +201,8 @@ pub(crate) fn correct_time(now: SimTime) -> SystemTime {
     SystemTime::UNIX_EPOCH + WORLD_BEGAN + now.since_start()
 }
 
-/// Place 0 belongs to the test itself.
-fn place_of(node: NodeId) -> u32 {
+/// Site 0 belongs to the test itself.
+fn site_of(node: NodeId) -> u32 {
     node.0 + 1
 }
 
@@ -250,7 +250,7 @@ mod tests {
     }
 
     #[test]
-    fn clocks_are_right_unless_told_otherwise() {
+    fn clocks_are_exact_by_default() {
         let (mut kernel, mut clocks) = clocks(1, &ClockConfiguration::default());
         kernel.now = SimTime::from_nanos(1 << 50);
         assert_eq!((ahead(&mut clocks, &mut kernel, A), ahead(&mut clocks, &mut kernel, B)), (0, 0));
@@ -278,7 +278,7 @@ mod tests {
 
     /// A drift of 100 parts per million is 360 ms per hour.
     #[test]
-    fn a_clock_drifts_and_steps_as_it_is_told_to() {
+    fn a_clock_drifts_and_steps_on_request() {
         let (mut kernel, mut clocks) = clocks(1, &ClockConfiguration::default());
         clocks.drift(kernel.now, A, 100);
         clocks.drift(kernel.now, B, -100);
@@ -321,7 +321,7 @@ mod tests {
 
     /// The timer is never behind, never more than 100 ms ahead, never goes back, and differs between nodes.
     #[test]
-    fn the_seeds_timer_keeps_its_bounds() {
+    fn the_drifting_timer_stays_within_its_bounds() {
         let most = 100_000_000;
         let mut far = 0;
         for seed in 0..50 {

@@ -20,7 +20,7 @@ type Outcome = Result<(), Box<dyn Error>>;
 /// How long a lease lasts, unless it is released.
 const LEASE: Duration = Duration::from_millis(800);
 /// How long a client waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 const SERVER_PORT: u16 = 80;
 const JOURNAL_PORT: u16 = 81;
 /// The token and the value of the last write in the journal.
@@ -118,12 +118,12 @@ struct Server {
     context: SimContext,
     register: Rc<RefCell<Register>>,
     /// Whether a write is checked again after the wait for the journal.
-    is_mended: bool,
+    is_fixed: bool,
 }
 
 impl Server {
     /// Starts with the last write in the journal. After a reboot, waits until the lease of an earlier boot has ended.
-    async fn start(context: SimContext, is_mended: bool) -> io::Result<Self> {
+    async fn start(context: SimContext, is_fixed: bool) -> io::Result<Self> {
         let [_, token, value] = loop {
             match Self::ask_journal(&context, [0; 3]).await {
                 Ok(last) => break last,
@@ -136,7 +136,7 @@ impl Server {
         // The tokens of each boot are above those of earlier boots.
         let token = token.max(u64::from(context.boot()) << 32);
         let lease = Lease { token, ends_at: Duration::ZERO };
-        Ok(Self { context, register: Rc::new(RefCell::new(Register { lease, value })), is_mended })
+        Ok(Self { context, register: Rc::new(RefCell::new(Register { lease, value })), is_fixed })
     }
 
     async fn ask_journal(context: &SimContext, message: Message) -> io::Result<Message> {
@@ -180,7 +180,7 @@ impl Server {
             return Ok(Answer::Refused);
         }
         Self::ask_journal(&self.context, [1, token, value]).await?;
-        if self.is_mended && !self.is_held(token) {
+        if self.is_fixed && !self.is_held(token) {
             return Ok(Answer::Refused);
         }
         self.apply(token, value);
@@ -201,9 +201,9 @@ impl Server {
     }
 }
 
-async fn run_server(context: SimContext, is_mended: bool) -> Outcome {
+async fn run_server(context: SimContext, is_fixed: bool) -> Outcome {
     let listener = context.listen(SERVER_PORT).await?;
-    let server = Server::start(context.clone(), is_mended).await?;
+    let server = Server::start(context.clone(), is_fixed).await?;
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
         let connection = server.clone().serve(stream);
@@ -248,7 +248,7 @@ async fn run_client(context: SimContext) -> Outcome {
     let end = context.time().now() + Duration::from_secs(20);
     while context.time().now() < end {
         // After a lost connection or a late answer, the next session begins with a new lease.
-        let _session = context.time().timeout(PATIENCE, increment(&context)).await;
+        let _session = context.time().timeout(TIMEOUT, increment(&context)).await;
         context.sleep(Duration::from_millis(100)).await;
     }
     Ok(())
@@ -270,9 +270,9 @@ async fn increment(context: &SimContext) -> io::Result<()> {
     ask(Request::Release { token }).await.map(|_| ())
 }
 
-/// Two clients, under all faults of honest machines.
-pub(crate) fn define(test: &mut Test, is_mended: bool) {
-    let _server = test.node("server", 1, move |context| run_server(context, is_mended));
+/// Two clients, under all faults of the crash-recovery fault model.
+pub(crate) fn define(test: &mut Test, is_fixed: bool) {
+    let _server = test.node("server", 1, move |context| run_server(context, is_fixed));
     let _journal = test.node("journal", 1, run_journal);
     test.clients("client", 2, run_client);
     test.always("no lease writes after a later one", |view| {

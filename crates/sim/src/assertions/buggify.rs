@@ -1,5 +1,5 @@
-//! Places where a test can make a program misbehave, like `BUGGIFY` of FoundationDB. Each run activates some of the
-//! places, and an active place fires now and then. So a run has few kinds of misbehaviour, but sees each of them often.
+//! Sites where a test can make a program misbehave, like `BUGGIFY` of FoundationDB. Each run activates some of the
+//! sites, and an active site fires now and then. So a run has few kinds of misbehaviour, but sees each of them often.
 
 use std::fmt;
 use std::ops::Range;
@@ -10,8 +10,8 @@ use crate::assertions::current::{self, NoWorld};
 use crate::assertions::site::{Site, SiteKind};
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 
-/// Returns whether the program should misbehave at this place, this time. A place in the source is active in 25 % of
-/// the runs. An active place returns `true` in 25 % of the calls. To change both probabilities, call [`buggify_init`]
+/// Returns whether the program should misbehave at this site, this time. A site in the source is active in 25 % of
+/// the runs. An active site returns `true` in 25 % of the calls. To change both probabilities, call [`buggify_init`]
 /// or [`Chaos::buggify`](crate::Chaos::buggify). Outside of a simulation the result is always `false`.
 ///
 /// ```
@@ -21,7 +21,7 @@ use crate::random::choice::{Chance, ChoiceFamily, Choices};
 /// # flush();
 /// ```
 ///
-/// A place can have a name: `buggify!("short batch")`.
+/// A site can have a name: `buggify!("short batch")`.
 #[macro_export]
 macro_rules! buggify {
     ($($name:literal)?) => {
@@ -32,7 +32,7 @@ macro_rules! buggify {
     };
 }
 
-/// Like [`buggify!`], but with another probability that an active place returns `true`: `buggify_with_prob!(0.01)`.
+/// Like [`buggify!`], but with another probability that an active site returns `true`: `buggify_with_prob!(0.01)`.
 /// Range: 0.0 to 1.0.
 #[macro_export]
 macro_rules! buggify_with_prob {
@@ -65,11 +65,11 @@ macro_rules! buggify_knob {
     };
 }
 
-/// Turns [`buggify!`] on. A place is active in a run with `activation_probability`. An active place returns `true` with
+/// Turns [`buggify!`] on. A site is active in a run with `activation_probability`. An active site returns `true` with
 /// `firing_probability`. Both range from 0.0 to 1.0.
 ///
 /// Called within a run of a runner such as [`check`](crate::check), this applies to the rest of that run, and the
-/// active places are drawn again. Otherwise, it applies to each [`SimWorld`](crate::SimWorld) that this thread steps
+/// active sites are drawn again. Otherwise, it applies to each [`SimWorld`](crate::SimWorld) that this thread steps
 /// directly.
 pub fn buggify_init(activation_probability: f64, firing_probability: f64) {
     let buggify = Buggify::on(
@@ -90,7 +90,7 @@ pub(crate) fn disable_buggify() {
     current::with(|checks| checks.buggify = Buggify::default());
 }
 
-/// The [`buggify!`] places that were executed, with their statistics. Called within a run, this covers that run. Called
+/// The [`buggify!`] sites that were executed, with their statistics. Called within a run, this covers that run. Called
 /// outside of a run, it covers the tests and [`SimWorld`](crate::SimWorld)s that this thread has run since
 /// [`reset_assertion_results`](crate::reset_assertion_results), without single runs: see
 /// [`get_assertion_results`](crate::get_assertion_results).
@@ -98,17 +98,17 @@ pub fn buggify_sites() -> Vec<BuggifySite> {
     current::with(|checks| listing(checks))
 }
 
-/// Statistics of one [`buggify!`] place.
+/// Statistics of one [`buggify!`] site.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct BuggifySite {
-    /// The place in the source.
+    /// The location in the source.
     pub site: &'static Site,
-    /// Number of runs in which the place was active. It can fire only in these runs.
+    /// Number of runs in which the site was active. It can fire only in these runs.
     pub active_runs: u64,
-    /// Number of times the place was executed.
+    /// Number of times the site was executed.
     pub calls: u64,
-    /// Number of times the place made the program misbehave.
+    /// Number of times the site made the program misbehave.
     pub fired: u64,
 }
 
@@ -170,7 +170,7 @@ pub fn buggify(site: &'static Site, probability: Option<f64>) -> bool {
         let Some(chances) = checks.buggify.chances else { return false };
         let fires = is_active(checks, site, chances) && {
             let chance = probability.map_or(chances.firing, Chance::from_probability);
-            checks.buggify.decide(|choices| choices.happens(ChoiceFamily::Buggify, place(site), chance))
+            checks.buggify.decide(|choices| choices.happens(ChoiceFamily::Buggify, choice_site(site), chance))
         };
         checks.tally(site).stats.add(fires);
         fires
@@ -195,7 +195,9 @@ pub fn knob<T: KnobValue>(site: &'static Site, default: T, range: Range<T>) -> T
         let span = range.end.offset_from(range.start);
         let offset = match checks.tally(site).knob {
             Some(offset) => offset,
-            None => checks.buggify.decide(|choices| choices.pick(ChoiceFamily::Buggify, place(site), span)),
+            None => {
+                checks.buggify.decide(|choices| choices.pick(ChoiceFamily::Buggify, choice_site(site), span))
+            }
         };
         checks.tally(site).knob = Some(offset);
         range.start.at_offset(offset.min(span - 1))
@@ -207,7 +209,7 @@ fn is_active(checks: &mut Checks, site: &'static Site, chances: Chances) -> bool
         return is_active;
     }
     let decide =
-        |choices: &mut Choices| choices.happens(ChoiceFamily::Buggify, place(site), chances.activation);
+        |choices: &mut Choices| choices.happens(ChoiceFamily::Buggify, choice_site(site), chances.activation);
     let is_active = checks.buggify.decide(decide);
     let tally = checks.tally(site);
     tally.active = Some(is_active);
@@ -215,7 +217,7 @@ fn is_active(checks: &mut Checks, site: &'static Site, chances: Chances) -> bool
     is_active
 }
 
-fn place(site: &'static Site) -> u32 {
+fn choice_site(site: &'static Site) -> u32 {
     u32::try_from(site.index()).expect("a program must have fewer than 2^32 checks")
 }
 

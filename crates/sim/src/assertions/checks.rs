@@ -82,8 +82,8 @@ impl Checks {
             mine.absorb(other);
         }
         self.failure_count += other.failure_count;
-        let room = FAILURES_KEPT_MAX.saturating_sub(self.failures.len());
-        self.failures.extend(other.failures.iter().take(room).cloned());
+        let capacity = FAILURES_KEPT_MAX.saturating_sub(self.failures.len());
+        self.failures.extend(other.failures.iter().take(capacity).cloned());
     }
 
     /// Deletes all results, and keeps the `buggify` settings.
@@ -117,10 +117,11 @@ impl Checks {
         sites().iter().map(|&site| (site, self.tallies.get(site.index())))
     }
 
-    /// Number of sites at which a check held or `buggify` fired, plus the number of value combinations that were seen.
+    /// Number of sites at which a check passed or `buggify` fired, plus the number of value combinations that were
+    /// seen.
     pub(crate) fn reached(&self) -> usize {
-        let held = self.tallies.iter().filter(|tally| tally.stats.successes > 0).count();
-        held + self.tallies.iter().map(|tally| tally.stats.buckets.len()).sum::<usize>()
+        let passed = self.tallies.iter().filter(|tally| tally.stats.successes > 0).count();
+        passed + self.tallies.iter().map(|tally| tally.stats.buckets.len()).sum::<usize>()
     }
 
     /// Statistics by name. Checks with the same name are added up. Checks that were never executed are left out.

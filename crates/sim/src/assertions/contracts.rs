@@ -8,7 +8,7 @@ use crate::assertions::current;
 use crate::assertions::site::{Site, SiteKind};
 use crate::assertions::tally::AssertionStats;
 
-/// Returns a description of each check that broke its rule, such as a `sometimes` check that never held. [`SiteKind`]
+/// Returns a description of each check that broke its rule, such as a `sometimes` check that never passed. [`SiteKind`]
 /// lists the rules.
 ///
 /// Called within a run, this covers that run. Called outside of a run, it covers the tests and
@@ -36,7 +36,7 @@ pub enum ContractViolation {
     },
     /// A condition that should hold in some run held in no run. Use more seeds or more faults, or correct the check.
     NeverHeld {
-        /// The check that never held.
+        /// The check that never passed.
         site: &'static Site,
         /// Number of times the check was executed.
         checks: u64,
@@ -49,7 +49,7 @@ pub enum ContractViolation {
 }
 
 impl ContractViolation {
-    /// Whether a check failed. `false` if a check never held or was never executed, which more seeds can change.
+    /// Whether a check failed. `false` if a check never passed or was never executed, which more seeds can change.
     pub const fn is_failure(&self) -> bool {
         matches!(self, Self::Failed { .. })
     }
@@ -96,7 +96,7 @@ pub(crate) fn violations(checks: &Checks) -> Vec<ContractViolation> {
     checks.seen().map(|(site, tally)| (site, tally.map(|tally| &tally.stats))).filter_map(of_site).collect()
 }
 
-/// Whether there are `sometimes` checks in the modules under test, and each of them held in some run.
+/// Whether there are `sometimes` checks in the modules under test, and each of them passed in some run.
 pub(crate) fn all_sometimes_reached(checks: &Checks) -> bool {
     let is_sometimes = |kind| {
         matches!(
@@ -110,7 +110,7 @@ pub(crate) fn all_sometimes_reached(checks: &Checks) -> bool {
         .filter(|(site, _)| is_sometimes(site.kind()) && under_test.contains(site.module()))
         .map(|(_, tally)| tally.is_some_and(|tally| tally.stats.successes > 0))
         .peekable();
-    sites.peek().is_some() && sites.all(|held| held)
+    sites.peek().is_some() && sites.all(|passed| passed)
 }
 
 fn modules_under_test(checks: &Checks) -> BTreeSet<&'static str> {

@@ -51,13 +51,13 @@ pub(crate) fn with_world_choices<R>(f: impl FnOnce(&mut Choices) -> R) -> Result
 
 /// Fails the run of the current world, if there is one. Returns the time and the node of the failure.
 pub(crate) fn fail_world(name: &str, message: &str) -> (Option<SimTime>, Option<NodeId>) {
-    let told = current().and_then(|world| {
+    let result = current().and_then(|world| {
         try_enter(world, |core| {
             core.fail(Failure::Check { name: name.to_owned(), message: message.to_owned() });
             (Some(core.kernel.now), core.kernel.node)
         })
     });
-    told.unwrap_or_default()
+    result.unwrap_or_default()
 }
 
 /// The seed that this thread uses outside of a world.

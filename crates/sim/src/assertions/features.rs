@@ -15,8 +15,8 @@ pub(super) fn reached(site: &Site, values: &[i64]) {
     });
 }
 
-/// Records that a `sometimes` check held with these `values`, for the `count`-th time in this run.
-pub(super) fn held(site: &Site, values: &[i64], count: u64) {
+/// Records that a `sometimes` check passed with these `values`, for the `count`-th time in this run.
+pub(super) fn passed(site: &Site, values: &[i64], count: u64) {
     let Some(world) = current() else { return };
     let feature = feature(site, values);
     try_enter(world, |core| {

@@ -266,7 +266,7 @@ pub fn check(site: &'static Site, holds: bool, message: impl FnOnce() -> String)
         stats.successes
     });
     if holds && !is_strict(site.kind()) {
-        features::held(site, &[], successes);
+        features::passed(site, &[], successes);
     } else if holds && successes == 1 {
         features::reached(site, &[]);
     }
@@ -291,19 +291,19 @@ pub fn check_all(site: &'static Site, conditions: &[bool]) {
     if is_forwarded(site, || Evaluation::All(conditions.to_vec())) {
         return;
     }
-    let held = u32::try_from(conditions.iter().filter(|holds| **holds).count()).unwrap_or(u32::MAX);
-    let holds = held as usize == conditions.len();
+    let passed = u32::try_from(conditions.iter().filter(|holds| **holds).count()).unwrap_or(u32::MAX);
+    let holds = passed as usize == conditions.len();
     let (successes, frontier) = current::with(|checks| {
         let stats = &mut checks.tally(site).stats;
         stats.add(holds);
         let frontier = stats.frontier;
-        stats.frontier = frontier.max(held);
+        stats.frontier = frontier.max(passed);
         (stats.successes, frontier)
     });
     if holds {
-        features::held(site, &[], successes);
-    } else if held > frontier {
-        features::reached(site, &[held.into()]);
+        features::passed(site, &[], successes);
+    } else if passed > frontier {
+        features::reached(site, &[passed.into()]);
     }
 }
 
@@ -323,7 +323,7 @@ pub fn check_each(site: &'static Site, values: &[i64]) {
         *count += 1;
         *count
     });
-    features::held(site, values, count);
+    features::passed(site, values, count);
 }
 
 /// Records a failed check of a macro, an invariant or an oracle.

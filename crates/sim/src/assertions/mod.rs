@@ -1,7 +1,7 @@
-//! Code of this crate that runs within the program under test: places where it may misbehave (`buggify`), conditions
+//! Code of this crate that runs within the program under test: sites where it may misbehave (`buggify`), conditions
 //! that must hold (`always`), events that should happen in some run (`sometimes`), and the state that it publishes.
 //!
-//! Each such place is a [`Site`]. The linker collects all sites of the binary, so a site that no seed reaches is
+//! Each such line is a [`Site`]. The linker collects all sites of the binary, so a site that no seed reaches is
 //! reported. Each run has its own table of results per site. Outside of a run, the thread's own table is used.
 
 mod buggify;

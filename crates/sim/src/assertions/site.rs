@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{self, AtomicU32};
 
-/// A place in a program's source that has a check, such as `assert_always!`, or can inject a fault, such as `buggify!`.
+/// A line in a program's source that has a check, such as `assert_always!`, or can inject a fault, such as `buggify!`.
 pub struct Site {
     kind: SiteKind,
     name: &'static str,
@@ -67,14 +67,14 @@ impl Site {
         self.index.load(atomic::Ordering::Relaxed) as usize
     }
 
-    fn place(&self) -> (&'static str, u32, u32, &'static str) {
+    fn sort_key(&self) -> (&'static str, u32, u32, &'static str) {
         (self.file, self.line, self.column, self.name)
     }
 }
 
 impl PartialEq for Site {
     fn eq(&self, other: &Self) -> bool {
-        self.place() == other.place()
+        self.sort_key() == other.sort_key()
     }
 }
 
@@ -89,7 +89,7 @@ impl PartialOrd for Site {
 /// Sites are ordered by file, line and column.
 impl Ord for Site {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.place().cmp(&other.place())
+        self.sort_key().cmp(&other.sort_key())
     }
 }
 
@@ -130,7 +130,7 @@ pub enum SiteKind {
     SometimesAll,
     /// A line that at least one run should reach. The check receives values, and counts each combination of them.
     SometimesEach,
-    /// A place where a test can make the program misbehave.
+    /// A site where a test can make the program misbehave.
     Buggify,
 }
 
@@ -156,8 +156,8 @@ impl fmt::Display for SiteKind {
     }
 }
 
-/// All checks and `buggify!` places in the source of this program, ordered by file and line. On ELF and Mach-O targets,
-/// this includes places that were never executed.
+/// All checks and `buggify!` sites in the source of this program, ordered by file and line. On ELF and Mach-O targets,
+/// this includes sites that were never executed.
 pub fn sites() -> &'static [&'static Site] {
     registry::all()
 }

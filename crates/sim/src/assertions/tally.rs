@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub struct AssertionStats {
     /// Number of times the check was executed.
     pub total_checks: u64,
-    /// Number of times the check held.
+    /// Number of times the check passed.
     pub successes: u64,
     /// For a check of two numbers, such as `assert_always_less_than!`: the smallest and the largest `left - right` so
     /// far. `None` for other checks.
@@ -21,7 +21,7 @@ pub struct AssertionStats {
 }
 
 impl AssertionStats {
-    /// The percentage of executions in which the check held. 0 if it was never executed.
+    /// The percentage of executions in which the check passed. 0 if it was never executed.
     #[expect(clippy::cast_precision_loss, reason = "a percentage for people need not be exact")]
     pub fn success_rate(&self) -> f64 {
         if self.total_checks == 0 { 0.0 } else { self.successes as f64 * 100.0 / self.total_checks as f64 }

@@ -77,7 +77,7 @@ fn each_check_is_tallied_by_name() {
 }
 
 #[test]
-fn contracts_name_what_failed_what_never_held_and_what_never_ran() {
+fn contracts_report_failed_unsatisfied_and_unreached_checks() {
     let checks = tallied(Buggify::default(), || {
         program::counts(&[77]);
         silent::ask(false);
@@ -125,7 +125,7 @@ fn tables_of_runs_add_up() {
 }
 
 #[test]
-fn what_is_published_is_seen_by_the_seeds_functions() {
+fn published_state_is_visible_through_the_moonpool_functions() {
     crate::reset_assertion_results();
     publish(&tallied(Buggify::default(), || program::counts(&[77])));
     assert_eq!(crate::get_assertion_results()["77"].total_checks, 1);
@@ -134,28 +134,28 @@ fn what_is_published_is_seen_by_the_seeds_functions() {
     assert_eq!(crate::get_assertion_results().len(), 0);
 }
 
-fn two_places() -> (bool, bool) {
+fn two_sites() -> (bool, bool) {
     (crate::buggify!("first"), crate::buggify_with_prob!(1.0, "second"))
 }
 
 #[test]
 fn buggify_is_off_outside_of_a_simulation() {
-    let checks = tallied(Buggify::default(), || assert_eq!(two_places(), (false, false)));
+    let checks = tallied(Buggify::default(), || assert_eq!(two_sites(), (false, false)));
     assert_eq!(listing(&checks), []);
 }
 
 #[test]
-fn buggify_init_is_honoured_in_both_stages() {
+fn buggify_init_sets_both_probabilities() {
     let all = tallied(Buggify::default(), || {
         crate::buggify_init(1.0, 1.0);
-        assert_eq!(two_places(), (true, true));
+        assert_eq!(two_sites(), (true, true));
         crate::buggify_init(1.0, 0.0);
-        assert_eq!(two_places(), (false, true));
+        assert_eq!(two_sites(), (false, true));
         crate::buggify_init(0.0, 1.0);
-        assert_eq!(two_places(), (false, false));
+        assert_eq!(two_sites(), (false, false));
         crate::buggify_init(1.0, 1.0);
         crate::buggify_reset();
-        assert_eq!(two_places(), (false, false));
+        assert_eq!(two_sites(), (false, false));
     });
     let listed = listing(&all);
     let seen: Vec<_> = listed.iter().map(|s| (s.site.name(), s.active_runs, s.fired, s.calls)).collect();
@@ -163,7 +163,7 @@ fn buggify_init_is_honoured_in_both_stages() {
     assert!(listed[0].to_string().contains("tests.rs:"), "{}", listed[0]);
 }
 
-/// A quarter of the places is active, and an active place fires in a quarter of its calls. An inactive place never
+/// A quarter of the sites is active, and an active site fires in a quarter of its calls. An inactive site never
 /// fires.
 #[test]
 fn buggify_has_two_stages_of_a_quarter() {
@@ -186,7 +186,7 @@ fn buggify_has_two_stages_of_a_quarter() {
 }
 
 #[test]
-fn a_knob_is_turned_once_a_run() {
+fn a_knob_is_drawn_once_per_run() {
     let knob = || crate::buggify_knob!(1000_u32, 5..9, "knob");
     let checks = tallied(Buggify::default(), || assert_eq!(knob(), 1000));
     assert_eq!(listing(&checks), []);
@@ -236,21 +236,21 @@ fn state_is_shown_as_json_and_as_values() {
 
 /// The `Drop` of a replaced value uses the registry, so nothing may be borrowed then.
 #[test]
-fn what_is_shown_may_use_the_registry_in_its_drop() {
-    struct Says(StateRegistry);
-    impl Drop for Says {
+fn a_published_value_may_use_the_registry_in_its_drop() {
+    struct PublishOnDrop(StateRegistry);
+    impl Drop for PublishOnDrop {
         fn drop(&mut self) {
             self.0.register_state("dropped", json!(true));
         }
     }
     let state = StateRegistry::new();
-    state.publish("value", Says(state.clone()));
+    state.publish("value", PublishOnDrop(state.clone()));
     state.publish("value", 1);
     assert_eq!(state.get_state("dropped"), Some(json!(true)));
 }
 
 #[test]
-fn invariants_look_at_what_is_new_and_a_panic_is_a_failure() {
+fn invariants_see_new_events_and_a_panic_is_a_failure() {
     let state = StateRegistry::new();
     let looks = Rc::new(RefCell::new(Vec::new()));
     let seen = Rc::clone(&looks);

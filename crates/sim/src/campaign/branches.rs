@@ -1,4 +1,4 @@
-//! Learns between runs: repeats a run up to a rare feature, and continues it with other decisions.
+//! Learns between runs: replays a run up to a rare feature, and continues it with other decisions.
 //!
 //! A bug that needs several unlikely steps then costs about the sum of their odds, and not the product. The choice of
 //! the feature with the fewest runs follows AFLFast (Böhme, Pham and Roychoudhury, 2016).

@@ -9,9 +9,9 @@ use std::time::Duration;
 use crate::assertions::{AssertionStats, publish_checks};
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::failure_text::{failure_text, notes, reach_text, steps_text, warnings_text};
-use crate::campaign::fresh_process::{FreshProcess, Part, take_part};
+use crate::campaign::fresh_process::{FreshProcess, ProcessRole, enter_check};
 use crate::campaign::parallel::jobs_of_machine;
-use crate::campaign::progress::say;
+use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::{Replay, parse_line};
 use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl, run_again};
 use crate::failure::Failure;
@@ -28,7 +28,31 @@ use crate::scenario::Test;
 /// A run fails if a member or task returns an error or panics, if a check does not hold, if clients do not end in time,
 /// or if the world is deadlocked. Failures are grouped by their cause, such as the source line of a panic. The first
 /// run of each cause is shrunk: the test looks for the fewest random decisions that still fail with this cause. It
-/// prints the result with the command that repeats the run.
+/// prints the result with the command that reproduces the run.
+///
+/// ```
+/// use samestep_sim::{Chaos, SimContext, check};
+/// use std::time::Duration;
+///
+/// async fn server(context: SimContext) -> Result<(), Box<dyn std::error::Error>> {
+///     let listener = context.listen(80).await?;
+///     context.shutdown().requested().await;
+///     drop(listener);
+///     Ok(())
+/// }
+///
+/// check(|test| {
+///     let _server = test.node("server", 1, server);
+///     test.client("client", |context| async move {
+///         // Faults can make an attempt fail, but they are healed after 5 s.
+///         while context.connect("server:80").await.is_err() {
+///             context.sleep(Duration::from_millis(100)).await;
+///         }
+///         Ok(())
+///     });
+///     test.chaos(Chaos::swarm().for_secs(5));
+/// });
+/// ```
 ///
 /// | Variable | Effect |
 /// | --- | --- |
@@ -51,8 +75,8 @@ pub fn check(define: impl Fn(&mut Test) + Send + Sync) {
     Check::new().run(define);
 }
 
-/// Repeats a run of the test that `define` defines. `line` is a replay line: the text that a failure prints to repeat
-/// its run.
+/// Reproduces a run of the test that `define` defines. `line` is a replay line: the text that a failure prints to
+/// reproduce its run.
 ///
 /// # Panics
 ///
@@ -61,22 +85,33 @@ pub fn replay(line: &str, define: impl Fn(&mut Test) + Send + Sync) {
     let mut environment = Environment::default();
     let replay;
     (replay, environment.inputs) =
-        parse_line(line).unwrap_or_else(|error| panic!("cannot repeat run {line:?}: {error}"));
+        parse_line(line).unwrap_or_else(|error| panic!("cannot reproduce run {line:?}: {error}"));
     one_run(&test_scenario(&define), &replay, &environment, None);
 }
 
-/// Repeats a run of the test that `define` defines, and returns the run's events. `line` is a replay line: the text
-/// that a failure prints to repeat its run.
+/// Reproduces a run of the test that `define` defines, and returns the run's events. `line` is a replay line: the text
+/// that a failure prints to reproduce its run.
 ///
 /// # Panics
 ///
 /// If `line` is not a replay line.
 pub fn timeline(line: &str, define: impl Fn(&mut Test) + Send + Sync) -> Timeline {
-    let replay: Replay = line.parse().unwrap_or_else(|error| panic!("cannot repeat run {line:?}: {error}"));
+    let replay: Replay =
+        line.parse().unwrap_or_else(|error| panic!("cannot reproduce run {line:?}: {error}"));
     Timeline::of_outcome(line, &run_again(&test_scenario(&define), &replay, None, 0, None))
 }
 
 /// The settings of a test campaign: how many seeds to run, and how to handle failures. [`check`] uses the defaults.
+///
+/// ```
+/// use samestep_sim::Check;
+///
+/// let report = Check::new().seeds(4).without_regressions().report(|test| {
+///     test.client("client", |_| async { Err("out of stock".into()) });
+/// });
+/// assert!(!report.is_ok());
+/// assert!(report.text().contains("out of stock"));
+/// ```
 #[derive(Clone, Debug)]
 pub struct Check {
     master_seed: u64,
@@ -124,7 +159,7 @@ impl Check {
 
     /// Sets the number of runs. Default: 64.
     ///
-    /// The first 32 runs have new seeds. Up to half of the later ones are branches: they repeat a run up to a rare
+    /// The first 32 runs have new seeds. Up to half of the later ones are branches: they replay a run up to a rare
     /// check or sequence of disk calls, and continue with other random decisions.
     pub fn seeds(self, count: usize) -> Self {
         self.iterations(IterationControl::FixedCount(count))
@@ -154,13 +189,13 @@ impl Check {
         Self { jobs: Some(jobs), ..self }
     }
 
-    /// Sets the file in which failed runs are saved. Runs that the file already contains are repeated first. Default: a
+    /// Sets the file in which failed runs are saved. Runs that the file already contains run first. Default: a
     /// file in `sim-regressions/` beside the package's manifest.
     pub fn regressions(self, path: impl Into<PathBuf>) -> Self {
         Self { regressions: Regressions::At(path.into()), ..self }
     }
 
-    /// Does not save failed runs, and does not repeat runs that were saved earlier.
+    /// Does not save failed runs, and does not replay runs that were saved earlier.
     pub fn without_regressions(self) -> Self {
         Self { regressions: Regressions::None, ..self }
     }
@@ -212,7 +247,7 @@ impl Check {
     /// If a run fails, if an environment variable has an invalid value, or if the regression file cannot be read.
     pub fn run(&self, define: impl Fn(&mut Test) + Send + Sync) {
         let (test, scenario) = (TestName::current(), test_scenario(&define));
-        let Part::Own(process) = take_part(&test, &scenario) else { return };
+        let ProcessRole::Own(process) = enter_check(&test, &scenario) else { return };
         let environment = self.environment();
         let process = process.filter(|_| self.uses_process);
         if let Some(replay) = environment.one_run() {
@@ -224,13 +259,13 @@ impl Check {
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         assert!(report.failed.is_empty(), "{}", failure_text(&name, &test, &scenario, &report));
         let notes = notes(&report);
-        let said =
+        let output =
             format!("{name}: {} seeds passed\n{}{}", report.runs, notes.trim_start(), reach_text(&report));
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
-            eprint!("{said}");
+            eprint!("{output}");
         } else {
             // A test harness hides the printed text of a test that passes.
-            say(said.trim_end());
+            print_now(output.trim_end());
         }
     }
 
@@ -241,8 +276,8 @@ impl Check {
     /// If an environment variable has an invalid value, or if the regression file cannot be read.
     pub fn report(&self, define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
         let (test, scenario) = (TestName::current(), test_scenario(&define));
-        let Part::Own(process) = take_part(&test, &scenario) else {
-            return CheckReport { report: CampaignReport::default(), says: String::new() };
+        let ProcessRole::Own(process) = enter_check(&test, &scenario) else {
+            return CheckReport { report: CampaignReport::default(), text: String::new() };
         };
         let process = process.filter(|_| self.uses_process);
         let environment = self.environment();
@@ -251,8 +286,8 @@ impl Check {
         }
         let report = self.campaign(&environment, &test, &scenario, process, None);
         publish_checks(&report.checks);
-        let says = failure_text("check", &test, &scenario, &report);
-        CheckReport { report, says }
+        let output = failure_text("check", &test, &scenario, &report);
+        CheckReport { report, text: output }
     }
 
     fn environment(&self) -> Environment {
@@ -265,7 +300,7 @@ impl Check {
         test: &TestName,
         scenario: &dyn Scenario,
         process: Option<FreshProcess>,
-        tells: Option<String>,
+        reproduce_command: Option<String>,
     ) -> CampaignReport {
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let (master_seed, control) = environment.search(&name, self.master_seed, self.control);
@@ -276,7 +311,7 @@ impl Check {
             control,
             branches: true,
             crash_point_seeds: self.crash_point_seeds,
-            lists_runs: tells.is_none(),
+            lists_runs: reproduce_command.is_none(),
             jobs: environment.jobs.or(self.jobs).unwrap_or_else(jobs_of_machine),
             regressions: match &self.regressions {
                 Regressions::OfTest => test.regressions(),
@@ -285,7 +320,7 @@ impl Check {
             },
             shrink_runs_max: self.shrink_runs_max,
             shrink_time_max: environment.shrink_time_max.unwrap_or(self.shrink_time_max),
-            tells,
+            reproduce_command,
             stops_at_first_failure: self.stops_at_first_failure,
             check_every: environment.check_every.unwrap_or(self.compare_every),
             process,
@@ -305,7 +340,7 @@ impl Default for Check {
 #[derive(Debug)]
 pub struct CheckReport {
     report: CampaignReport,
-    says: String,
+    text: String,
 }
 
 impl CheckReport {
@@ -366,7 +401,7 @@ impl CheckReport {
 
     /// The text that [`check`] would print for this report.
     pub fn text(&self) -> &str {
-        &self.says
+        &self.text
     }
 }
 
@@ -398,54 +433,54 @@ pub(crate) fn show_run(
     process: Option<&FreshProcess>,
 ) -> Outcome {
     let outcome = with_watch(|| run_again(scenario, replay, environment.until_event, ATTEMPTS, process));
-    let mut said = String::new();
+    let mut output = String::new();
     let is_other = !outcome.fits(replay.config);
     if is_other {
-        said.push_str(
+        output.push_str(
             "this replay line was recorded with a different test configuration and may not reproduce the same run\n",
         );
     }
     let report = &outcome.report;
     let changes = environment.inputs.changes(&report.diagnostics);
     for change in &changes {
-        let _ = writeln!(said, "{change}");
+        let _ = writeln!(output, "{change}");
     }
     let (seed, ended_at, events, hash) = (report.seed, report.ended_at, report.events, report.hash);
     match (environment.until_event, &outcome.dump) {
         (Some(until), Some(dump)) => {
-            let _ = writeln!(said, "seed {seed}: stopped at {ended_at} after {until} events");
+            let _ = writeln!(output, "seed {seed}: stopped at {ended_at} after {until} events");
             let shown: Vec<_> = report.trace.iter().take_while(|event| event.number < until).collect();
             for event in &shown[shown.len().saturating_sub(EVENTS_SHOWN_MAX)..] {
-                let _ = writeln!(said, "event {} at {}: {:?}", event.number, event.time, event.what);
+                let _ = writeln!(output, "event {} at {}: {:?}", event.number, event.time, event.what);
             }
-            let _ = writeln!(said, "these tasks are there:\n{dump}");
+            let _ = writeln!(output, "these tasks are there:\n{dump}");
         }
         (until, _) => {
             let _ =
-                writeln!(said, "seed {seed}: ended at {ended_at} after {events} events, hash {hash:016x}");
+                writeln!(output, "seed {seed}: ended at {ended_at} after {events} events, hash {hash:016x}");
             if let Some(until) = until {
                 let _ = writeln!(
-                    said,
+                    output,
                     "the run ended before event {until}: set SIM_UNTIL_EVENT to a lower number"
                 );
             }
         }
     }
-    said.push_str(&steps_text(scenario, replay, &outcome));
+    output.push_str(&steps_text(scenario, replay, &outcome));
     for note in &outcome.notes {
-        let _ = writeln!(said, "{note}");
+        let _ = writeln!(output, "{note}");
     }
     let warnings = warnings_text(&report.diagnostics.warnings);
-    said.push_str(&warnings);
+    output.push_str(&warnings);
     if let Some(path) = &environment.timeline {
         let timeline = Timeline::of_outcome(&format!("seed {seed}"), &outcome);
-        let _ = writeln!(said, "{}", write_timeline(path, &timeline));
+        let _ = writeln!(output, "{}", write_timeline(path, &timeline));
     }
     if environment.one_run().is_some() || is_other || !changes.is_empty() || !warnings.is_empty() {
         // The user asked for this text, or must see it. A test harness would hide printed text if the test passes.
-        say(said.trim_end());
+        print_now(output.trim_end());
     } else {
-        eprint!("{said}");
+        eprint!("{output}");
     }
     outcome
 }

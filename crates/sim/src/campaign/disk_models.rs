@@ -1,4 +1,4 @@
-//! Repeats a failure that lost data with the disk model of ext4, so that users know whether it can hit their machines.
+//! Reruns a failure that lost data with the disk model of ext4, so that users know whether it can hit their machines.
 
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::stream::combine;

@@ -13,7 +13,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::campaign::IterationControl;
-use crate::campaign::progress::say;
+use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line, parse_seed};
 use crate::random::stream::combine;
@@ -138,7 +138,7 @@ impl Environment {
                 return master_seed;
             }
             let new = new_seed();
-            say(format_args!("{name}: searching with SIM_MASTER_SEED={new}"));
+            print_now(format_args!("{name}: searching with SIM_MASTER_SEED={new}"));
             new
         });
         let (number, shards) = self.shard.unwrap_or((1, 1));
@@ -163,7 +163,7 @@ impl Environment {
     }
 }
 
-/// The name and package of a test. They determine its regression file and the command that repeats it.
+/// The name and package of a test. They determine its regression file and the command that reproduces it.
 #[derive(Clone, Debug)]
 pub(crate) struct TestName {
     /// The test's name in the test harness.
@@ -281,25 +281,25 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_used_is_named() {
-        let said = |set| parse(set).unwrap_err().to_string();
+    fn an_invalid_value_is_named_in_the_error() {
+        let output = |set| parse(set).unwrap_err().to_string();
         assert_eq!(
-            said(&[("SIM_SEED", "x")]),
+            output(&[("SIM_SEED", "x")]),
             "SIM_SEED=\"x\" is invalid: expected a number from 0 to 2^64 - 1"
         );
         assert_eq!(
-            said(&[("SIM_SEEDS", "0")]),
+            output(&[("SIM_SEEDS", "0")]),
             "SIM_SEEDS=\"0\" is invalid: expected at least 1, because 0 would test nothing"
         );
-        assert_eq!(said(&[("SIM_JOBS", "-1")]), "SIM_JOBS=\"-1\" is invalid: expected a number");
-        assert_eq!(said(&[("SIM_CHECK", "")]), "SIM_CHECK=\"\" is invalid: expected a number");
-        assert!(said(&[("SIM_REPLAY", "7:node.1=2")]).contains("has the decision \"node.1=2\""));
+        assert_eq!(output(&[("SIM_JOBS", "-1")]), "SIM_JOBS=\"-1\" is invalid: expected a number");
+        assert_eq!(output(&[("SIM_CHECK", "")]), "SIM_CHECK=\"\" is invalid: expected a number");
+        assert!(output(&[("SIM_REPLAY", "7:node.1=2")]).contains("has the decision \"node.1=2\""));
         assert_eq!(
-            said(&[("SIM_SEED", "1"), ("SIM_UNTIL_EVENT", "?")]),
+            output(&[("SIM_SEED", "1"), ("SIM_UNTIL_EVENT", "?")]),
             "SIM_UNTIL_EVENT=\"?\" is invalid: expected a number"
         );
         assert_eq!(
-            said(&[("SIM_SEED", "1"), ("SIM_TIMELINE", "")]),
+            output(&[("SIM_SEED", "1"), ("SIM_TIMELINE", "")]),
             "SIM_TIMELINE=\"\" is invalid: expected a file name"
         );
         assert_eq!(parse(&[("SIM_SEED", "1"), ("SIM_REPLAY", "1")]).unwrap_err(), EnvironmentError::TwoRuns);
@@ -311,7 +311,7 @@ mod tests {
     }
 
     #[test]
-    fn the_command_repeats_a_test_that_is_ignored_by_default_too() {
+    fn the_command_also_reproduces_an_ignored_test() {
         let command = |includes_ignored| {
             let (test, package) = (Some("a::b".to_owned()), Some("p".to_owned()));
             TestName { test, package, manifest_dir: None, includes_ignored }.command()

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::campaign::progress::{Progress, say};
+use crate::campaign::progress::{Progress, print_now};
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::regressions::{self, RegressionsError};
@@ -39,10 +39,12 @@ impl Campaign<'_> {
     /// Reports a run, and saves it in the regression file. Then shrinks it, and replaces it with the shrunk run.
     fn explain(&mut self, run: &mut FailedRun, is_saved: bool) {
         let (first, what_failed) = (run.replay.clone(), run.failures[0].to_string());
-        if let Some(command) = &self.plan.tells {
+        if let Some(command) = &self.plan.reproduce_command {
             let (name, seed) = (&self.plan.name, run.seed);
-            let repeat = format!("SIM_REPLAY='{}' {command}", run.line());
-            say(format_args!("{name}: seed {seed} failed: {what_failed}\n  repeat it as it is:  {repeat}"));
+            let command = format!("SIM_REPLAY='{}' {command}", run.line());
+            print_now(format_args!(
+                "{name}: seed {seed} failed: {what_failed}\n  reproduce unshrunk with: {command}"
+            ));
         }
         let file = self.plan.regressions.as_deref().filter(|_| !is_saved);
         let added = file.filter(|path| {
@@ -73,7 +75,7 @@ impl Campaign<'_> {
         let progress = Progress::start(&self.plan.name);
         let time_max = self.plan.shrink_time_max.saturating_sub(self.shrinking);
         let is_late = |runs, choices| {
-            progress.tell_shrinking(replay.seed, runs, choices);
+            progress.report_shrinking(replay.seed, runs, choices);
             progress.elapsed() >= time_max
         };
         let limits = Limits { runs_max: self.plan.shrink_runs_max, is_late: &is_late };
@@ -87,7 +89,7 @@ impl Campaign<'_> {
     }
 }
 
-/// A longer tape is not printed. The replay line then repeats the run unshrunk.
+/// A longer tape is not printed. The replay line then reproduces the run unshrunk.
 const CHOICES_PRINTED_MAX: usize = 500;
 /// Number of failed runs after which a report that does not list all runs keeps only new causes.
 const FAILED_RUNS_KEPT: usize = 100;

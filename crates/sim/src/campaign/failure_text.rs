@@ -1,4 +1,4 @@
-//! Formats the failures of a campaign: the shrunk runs, and the commands that repeat them.
+//! Formats the failures of a campaign: the shrunk runs, and the commands that reproduce them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -22,54 +22,54 @@ pub(crate) fn failure_text(
     report: &CampaignReport,
 ) -> String {
     let (failed, runs) = (report.failed_runs(), report.runs);
-    let mut said = format!("{name}: {failed} of {runs} runs failed\n");
+    let mut output = format!("{name}: {failed} of {runs} runs failed\n");
     let (first, repeated): (Vec<&FailedRun>, Vec<_>) = report.failed.iter().partition(|run| run.is_first);
     let (shown, listed) = first.split_at(first.len().min(CAUSES_SHOWN_MAX));
     for (number, run) in (1..).zip(shown) {
         if first.len() > 1 {
             let (causes, count) = (first.len(), report.causes[&run.cause]);
-            let _ = write!(said, "\ncause {number} of {causes}, in {count} of the runs:");
+            let _ = write!(output, "\ncause {number} of {causes}, in {count} of the runs:");
         }
-        let _ = write!(said, "\n{}", run_text(test, scenario, run));
+        let _ = write!(output, "\n{}", run_text(test, scenario, run));
     }
     let listed: Vec<_> =
         listed.iter().take(CAUSES_LISTED_MAX).chain(repeated.iter().take(SHOWN_MAX)).collect();
     for run in &listed {
         let first = run.failures.first().map(ToString::to_string).unwrap_or_default();
         let line = escaped(first.lines().next().unwrap_or_default());
-        let _ = writeln!(said, "\nSIM_REPLAY='{}' {}\n  {line}", run.line(), test.command());
+        let _ = writeln!(output, "\nSIM_REPLAY='{}' {}\n  {line}", run.line(), test.command());
     }
     if failed > shown.len() + listed.len() {
-        let _ = writeln!(said, "\nand {} more", failed - shown.len() - listed.len());
+        let _ = writeln!(output, "\nand {} more", failed - shown.len() - listed.len());
     }
-    said.push_str(&notes(report));
+    output.push_str(&notes(report));
     if failed == 0 {
-        said.push_str(&reach_text(report));
+        output.push_str(&reach_text(report));
     }
-    said
+    output
 }
 
-/// Notes about a campaign that may have passed: faults that never took effect, checks that never held, and other
+/// Notes about a campaign that may have passed: faults that never took effect, checks that never passed, and other
 /// problems.
 pub(crate) fn notes(report: &CampaignReport) -> String {
-    let mut said = String::new();
+    let mut output = String::new();
     let inert = report.inert();
     if !inert.is_empty() {
         let names: Vec<&str> = inert.iter().map(|family| family.name()).collect();
-        let _ = writeln!(said, "\nthese faults were enabled, but never took effect: {}", names.join(", "));
+        let _ = writeln!(output, "\nthese faults were enabled, but never took effect: {}", names.join(", "));
     }
     for violation in report.violations() {
-        let _ = writeln!(said, "{violation}");
+        let _ = writeln!(output, "{violation}");
     }
     match report.crash_points {
         None => {}
-        Some(0) => said.push_str("no crash point was tried, because no server changed its disk\n"),
-        Some(count) => _ = writeln!(said, "{count} crash points were tried, each in {} ways", KINDS.len()),
+        Some(0) => output.push_str("no crash point was tried, because no server changed its disk\n"),
+        Some(count) => _ = writeln!(output, "{count} crash points were tried, each in {} ways", KINDS.len()),
     }
     for note in &report.notes {
-        let _ = writeln!(said, "{note}");
+        let _ = writeln!(output, "{note}");
     }
-    said + &warnings_text(&report.warnings)
+    output + &warnings_text(&report.warnings)
 }
 
 /// Says whether the search was still reaching new features. Empty if the test has none.
@@ -87,46 +87,47 @@ pub(crate) fn reach_text(report: &CampaignReport) -> String {
 
 /// One line per warning.
 pub(crate) fn warnings_text(warnings: &BTreeMap<String, String>) -> String {
-    let mut said = String::new();
+    let mut output = String::new();
     for message in warnings.values() {
-        let _ = writeln!(said, "warning: {}", escaped(message));
+        let _ = writeln!(output, "warning: {}", escaped(message));
     }
-    said
+    output
 }
 
 fn run_text(test: &TestName, scenario: &dyn Scenario, run: &FailedRun) -> String {
-    let mut said = String::new();
+    let mut output = String::new();
     let again = run_again(scenario, &run.replay, None, ATTEMPTS, None);
     let least = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
     let failures = if again.report.failures.is_empty() { least } else { &again.report.failures };
-    let _ = write!(said, "seed {}", run.seed);
+    let _ = write!(output, "seed {}", run.seed);
     if let Some(shrunk) = &run.shrunk {
         let (before, after) = (shrunk.choices_before, shrunk.tape.len());
         let cut = if shrunk.is_cut_short { ", stopped by a limit" } else { "" };
-        let _ = write!(said, ", shrunk from {before} random choices to {after} in {} runs{cut}", shrunk.runs);
+        let _ =
+            write!(output, ", shrunk from {before} random choices to {after} in {} runs{cut}", shrunk.runs);
     }
-    said.push('\n');
+    output.push('\n');
     for failure in failures.iter().take(SHOWN_MAX) {
-        let _ = writeln!(said, "  {failure}");
+        let _ = writeln!(output, "  {failure}");
         let mut checks = again.checks.failures().iter().filter(|check| check.name == failure.kind());
         if let Some(site) = checks.find_map(|check| check.site) {
-            let _ = writeln!(said, "    checked at {}:{}", site.file(), site.line());
+            let _ = writeln!(output, "    checked at {}:{}", site.file(), site.line());
         }
     }
     if let Some(tape) = run.replay.tape.as_ref().filter(|tape| tape.len() <= CHOICES_SHOWN_MAX) {
         for (key, value) in tape {
             let family = family_name(key.family);
-            let _ = writeln!(said, "  choice {family}.{}.{} = {value}", key.place, key.number);
+            let _ = writeln!(output, "  choice {family}.{}.{} = {value}", key.place, key.number);
         }
     }
-    said.push_str(&faults_text(&again.report.faults, &again.nodes));
-    said.push_str(&steps_text(scenario, &run.replay, &again));
+    output.push_str(&faults_text(&again.report.faults, &again.nodes));
+    output.push_str(&steps_text(scenario, &run.replay, &again));
     let command = test.command();
-    let _ = writeln!(said, "  ended at {}, event {}", again.report.ended_at, again.report.events);
-    said.push_str(&ext4_text(scenario, &again));
-    let _ = writeln!(said, "  repeat it:   SIM_REPLAY='{}' {command}", run.line());
-    let _ = writeln!(said, "  look at it:  SIM_TIMELINE=run.html SIM_REPLAY='{}' {command}", run.line());
-    said
+    let _ = writeln!(output, "  ended at {}, event {}", again.report.ended_at, again.report.events);
+    output.push_str(&ext4_text(scenario, &again));
+    let _ = writeln!(output, "  reproduce with: SIM_REPLAY='{}' {command}", run.line());
+    let _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html SIM_REPLAY='{}' {command}", run.line());
+    output
 }
 
 /// The last steps before the failure of `outcome`, whose events were kept.
@@ -135,7 +136,7 @@ pub(crate) fn steps_text(scenario: &dyn Scenario, replay: &Replay, outcome: &Out
 }
 
 fn faults_text(faults: &FaultLog, nodes: &[String]) -> String {
-    let mut said = String::new();
+    let mut output = String::new();
     // Each read of a drifting clock is a fault, and many would hide the others. Then only the last of a node stays.
     let (mut drifting, all_fit) = (BTreeSet::new(), faults.events().len() <= FAULTS_SHOWN_MAX);
     let is_shown = |fault: &&FaultEvent| {
@@ -146,7 +147,7 @@ fn faults_text(faults: &FaultLog, nodes: &[String]) -> String {
     // Only the faults near the failure are shown.
     let before = events.len().saturating_sub(FAULTS_SHOWN_MAX);
     if before > 0 {
-        let _ = writeln!(said, "  {before} earlier faults, then:");
+        let _ = writeln!(output, "  {before} earlier faults, then:");
     }
     for fault in &events[before..] {
         let node = fault.node.and_then(|node| nodes.get(node.0 as usize));
@@ -154,9 +155,9 @@ fn faults_text(faults: &FaultLog, nodes: &[String]) -> String {
         let colon = if fault.detail.is_empty() { "" } else { ": " };
         // The program chose the names of its files.
         let detail = excerpt(&fault.detail);
-        let _ = writeln!(said, "  {} {}{on}{colon}{detail}", fault.time, fault.family);
+        let _ = writeln!(output, "  {} {}{on}{colon}{detail}", fault.time, fault.family);
     }
-    said
+    output
 }
 
 /// How often the run is repeated to look for differences.

@@ -1,7 +1,7 @@
 //! Runs a seed in a fresh process, which has no statics from earlier runs.
 //!
 //! The process is the test's own binary, started with the arguments that make the test harness run only this test. An
-//! environment variable tells the process which check to run, and where to write the result. Earlier checks of the test
+//! environment variable selects the check to run, and where to write the result. Earlier checks of the test
 //! are skipped. After the run, the process writes the result to a file and exits.
 
 #![expect(
@@ -28,7 +28,7 @@ use crate::run::request::{Request, Scenario};
 
 /// The role of the current process in the next check on this thread.
 #[derive(Debug)]
-pub(crate) enum Part {
+pub(crate) enum ProcessRole {
     /// Run the check. If the test can be run by its name, a fresh process can repeat a run.
     Own(Option<FreshProcess>),
     /// Do nothing: this is a fresh process that was started for another check.
@@ -37,12 +37,12 @@ pub(crate) enum Part {
 
 /// Counts a check of the test that runs on this thread. In a process that was started for this check, makes the
 /// requested run and exits.
-pub(crate) fn take_part(test: &TestName, scenario: &dyn Scenario) -> Part {
+pub(crate) fn enter_check(test: &TestName, scenario: &dyn Scenario) -> ProcessRole {
     let number = CHECKS.replace(CHECKS.get() + 1);
     let Ok(asked) = std::env::var(VARIABLE) else {
-        return Part::Own(test.test.clone().map(|test| FreshProcess { test, number }));
+        return ProcessRole::Own(test.test.clone().map(|test| FreshProcess { test, number }));
     };
-    let asked: Asked = match serde_json::from_str(&asked) {
+    let asked: ChildRequest = match serde_json::from_str(&asked) {
         Ok(asked) => asked,
         Err(error) => {
             panic!(
@@ -52,7 +52,7 @@ pub(crate) fn take_part(test: &TestName, scenario: &dyn Scenario) -> Part {
         }
     };
     if asked.check != number {
-        return Part::None;
+        return ProcessRole::None;
     }
     asked.answer(scenario);
     process::exit(0)
@@ -91,7 +91,7 @@ pub(crate) enum FreshProcessError {
 
 /// A request to a fresh process.
 #[derive(Debug, Serialize, Deserialize)]
-struct Asked {
+struct ChildRequest {
     check: u32,
     run: String,
     keeps_tape: bool,
@@ -108,8 +108,8 @@ impl FreshProcess {
     /// Makes the run in a fresh process.
     pub(crate) fn run(&self, request: &Request, keep: Keep) -> Result<Witness, FreshProcessError> {
         let run = Replay { seed: request.seed, config: request.config, tape: request.tape.clone() };
-        let file = Scratch::new().map_err(FreshProcessError::Start)?;
-        let asked = Asked {
+        let file = TempFile::new().map_err(FreshProcessError::Start)?;
+        let asked = ChildRequest {
             check: self.number,
             run: run.to_string(),
             keeps_tape: request.keeps_tape,
@@ -133,7 +133,7 @@ impl FreshProcess {
     }
 }
 
-impl Asked {
+impl ChildRequest {
     fn answer(&self, scenario: &dyn Scenario) {
         let Self { run, keeps_tape, keep, file, .. } = self;
         let replay: Replay = run.parse().unwrap_or_else(|error| panic!("{run:?}: {error}"));
@@ -166,9 +166,9 @@ fn end_of(mut child: Child) -> Result<ExitStatus, FreshProcessError> {
 }
 
 /// A new file with a unique name. It is removed when dropped.
-struct Scratch(PathBuf);
+struct TempFile(PathBuf);
 
-impl Scratch {
+impl TempFile {
     fn new() -> io::Result<Self> {
         static MADE: AtomicU64 = AtomicU64::new(0);
         let number = MADE.fetch_add(1, Ordering::Relaxed);
@@ -193,7 +193,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for TempFile {
     fn drop(&mut self) {
         // The file may already be gone, if temporary files were cleaned up.
         let _gone = fs::remove_file(&self.0);

@@ -43,10 +43,10 @@ pub enum IterationControl {
     FixedCount(usize),
     /// Starts no more runs once this much real time has passed. At least one run is made.
     TimeLimit(Duration),
-    /// Stops when each `sometimes` check of the program has held in some run, or after this number of runs.
+    /// Stops when each `sometimes` check of the program has passed in some run, or after this number of runs.
     UntilAllSometimesReached(usize),
     /// Stops when `plateau_seeds` runs in a row have reached nothing new, or after `max_iterations` runs. A run reaches
-    /// something new if a check holds, a `buggify` place fires or a combination of values is seen for the first time.
+    /// something new if a check holds, a `buggify` site fires or a combination of values is seen for the first time.
     UntilCoverageStable {
         /// Number of runs in a row that reach nothing new.
         plateau_seeds: usize,
@@ -75,8 +75,8 @@ pub(crate) struct CampaignPlan {
     pub(crate) shrink_runs_max: u32,
     /// Maximum real time to shrink all failures together.
     pub(crate) shrink_time_max: Duration,
-    /// The command that repeats a run. If set, failures are also printed as soon as they happen.
-    pub(crate) tells: Option<String>,
+    /// The command that reproduces a run. If set, failures are also printed as soon as they happen.
+    pub(crate) reproduce_command: Option<String>,
     pub(crate) stops_at_first_failure: bool,
     /// One in this many seeds is run twice. 0 turns it off.
     pub(crate) check_every: u64,
@@ -128,7 +128,7 @@ pub(crate) struct FailedRun {
     pub(crate) failures: Vec<Failure>,
     /// The shrunk run that fails in the same way. Only the first run of each cause is shrunk.
     pub(crate) shrunk: Option<Shrunk>,
-    /// The line that repeats the failure: the shrunk run if there is one, otherwise the whole run.
+    /// The line that reproduces the failure: the shrunk run if there is one, otherwise the whole run.
     pub(crate) replay: Replay,
     /// The files of the machine that the whole run has read.
     inputs: Inputs,

@@ -42,7 +42,7 @@ pub(crate) fn run_in_order<T: Send>(
                 loop {
                     let number = next.fetch_add(1, Ordering::Relaxed);
                     if number >= count
-                        || !merged.comes_close_to(number)
+                        || !merged.wait_until_near(number)
                         || sender.send((number, run(number))).is_err()
                     {
                         break;
@@ -90,7 +90,7 @@ struct Progress {
 
 impl Merged {
     /// Waits until run `number` is fewer than [`AHEAD_MAX`] runs ahead. Returns `false` if no more runs are needed.
-    fn comes_close_to(&self, number: usize) -> bool {
+    fn wait_until_near(&self, number: usize) -> bool {
         let progress = self.progress.lock().unwrap_or_else(PoisonError::into_inner);
         let is_far = |progress: &mut Progress| !progress.is_over && number - progress.count >= AHEAD_MAX;
         let progress = self.has_changed.wait_while(progress, is_far).unwrap_or_else(PoisonError::into_inner);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn results_come_in_order_and_alike_on_any_number_of_threads() {
+    fn results_are_ordered_and_equal_on_any_number_of_threads() {
         let merged = |jobs, stop| {
             let mut merged = Vec::new();
             run_in_order(200, jobs, work, |number, result| {

@@ -10,7 +10,7 @@ use crate::campaign::branches::Reach;
 use crate::campaign::stopwatch::WallTimer;
 
 /// Prints a message at once.
-pub(crate) fn say(text: impl fmt::Display) {
+pub(crate) fn print_now(text: impl fmt::Display) {
     // An error means that standard error is closed. The message is then not needed.
     let _closed = writeln!(io::stderr(), "{text}");
 }
@@ -28,8 +28,8 @@ impl<'a> Progress<'a> {
     }
 
     /// Reports that `runs` of `count` runs were made, and that `failed` of them failed.
-    pub(crate) fn tell(&self, runs: usize, count: usize, failed: usize, reach: Reach) {
-        self.now_and_then(|seconds| {
+    pub(crate) fn report_runs(&self, runs: usize, count: usize, failed: usize, reach: Reach) {
+        self.print_throttled(|seconds| {
             let of = if count == usize::MAX { String::new() } else { format!(" of {count}") };
             let new = match reach.last_new {
                 0 => String::new(),
@@ -40,14 +40,16 @@ impl<'a> Progress<'a> {
     }
 
     /// Reports that `tried` of the `count` crash points of `seed` were tried.
-    pub(crate) fn tell_crash_points(&self, seed: u64, tried: usize, count: usize) {
-        self.now_and_then(|seconds| format!("{tried} of {count} crash points of seed {seed} in {seconds} s"));
+    pub(crate) fn report_crash_points(&self, seed: u64, tried: usize, count: usize) {
+        self.print_throttled(|seconds| {
+            format!("{tried} of {count} crash points of seed {seed} in {seconds} s")
+        });
     }
 
     /// Reports that the failure of `seed` is being shrunk. `runs` is the number of runs made, and `choices` the number
     /// of choices in the smallest run that still fails.
-    pub(crate) fn tell_shrinking(&self, seed: u64, runs: u32, choices: usize) {
-        self.now_and_then(|seconds| {
+    pub(crate) fn report_shrinking(&self, seed: u64, runs: u32, choices: usize) {
+        self.print_throttled(|seconds| {
             format!(
                 "shrinking the failure of seed {seed}: the smallest failing run has {choices} random choices, after \
                  {runs} runs in {seconds} s"
@@ -60,11 +62,11 @@ impl<'a> Progress<'a> {
         self.timer.elapsed()
     }
 
-    fn now_and_then(&self, text: impl FnOnce(u64) -> String) {
+    fn print_throttled(&self, text: impl FnOnce(u64) -> String) {
         let elapsed = self.timer.elapsed();
         if elapsed >= self.next.get() {
             self.next.set(elapsed + EVERY);
-            say(format_args!("{}: {}", self.name, text(elapsed.as_secs())));
+            print_now(format_args!("{}: {}", self.name, text(elapsed.as_secs())));
         }
     }
 }

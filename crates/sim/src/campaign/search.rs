@@ -109,7 +109,7 @@ impl Campaign<'_> {
                 corpus.learn(&generation[index], &outcome.report);
                 flow = self.take(outcome, wall, &generation[index], false);
                 has_enough = self.has_enough();
-                progress.tell(made, count, self.report.failed_runs(), corpus.reach());
+                progress.report_runs(made, count, self.report.failed_runs(), corpus.reach());
                 if has_enough { ControlFlow::Break(()) } else { flow }
             });
         }
@@ -169,7 +169,7 @@ impl Campaign<'_> {
             run_in_order(points.saturating_mul(KINDS.len()), plan.jobs, run, |index, (outcome, wall)| {
                 self.report.crash_points = Some(before + index / KINDS.len() + 1);
                 flow = self.take(outcome, wall, &replay(index), false);
-                progress.tell_crash_points(seed, index / KINDS.len() + 1, points);
+                progress.report_crash_points(seed, index / KINDS.len() + 1, points);
                 flow
             });
             flow?;

@@ -1,9 +1,9 @@
 //! Finds the fewest decisions that still make a run fail.
 //!
-//! A tape lists the decisions that were not plain, so a subset of it is a simpler run. Each step removes entries: first
-//! whole families, then whole places, then ever smaller pieces (Zeller and Hildebrandt, "Simplifying and isolating
-//! failure-inducing input", 2002). Then the values that are left are lowered towards plain. The number of nodes and the
-//! durations are decisions too.
+//! A tape lists the decisions with a non-default outcome, so a subset of it is a simpler run. Each step removes
+//! entries: first whole families, then whole sites, then ever smaller chunks (Zeller and Hildebrandt, "Simplifying and
+//! isolating failure-inducing input", 2002). Then the values that are left are lowered towards their defaults. The
+//! number of nodes and the durations are decisions too.
 
 use std::collections::BTreeSet;
 
@@ -61,15 +61,16 @@ pub(crate) fn shrink_best(
         // ones.
         let dropped = if attempt % 2 == 1 { seeds.next_u64() } else { 0 };
         let mut setup = best.tape.clone();
-        let mut place = 0_u32;
+        let mut rotation = 0_u32;
         setup.retain(|key, _| {
-            place += 1;
-            is_setup(key) && dropped.rotate_right(place) & 1 == 0
+            rotation += 1;
+            is_setup(key) && dropped.rotate_right(rotation) & 1 == 0
         });
         let setup = (attempt % 3 != 2).then_some(setup);
-        // Two of four attempts also use plain latencies and schedules. A fault at one moment of such a run is simpler.
-        let plain = if attempt % 4 > 1 { PLAIN } else { &[] };
-        let request = Request { setup, plain, keeps_tape: true, ..Request::of_seed(other) };
+        // Two of four attempts also use default latencies and schedules. A fault at one moment of such a run is
+        // simpler.
+        let defaulted = if attempt % 4 > 1 { DEFAULTED } else { &[] };
+        let request = Request { setup, defaulted, keeps_tape: true, ..Request::of_seed(other) };
         let outcome = scenario.run(&request);
         best.runs += 1;
         let is_divergence = cause == DIVERGENCE;
@@ -175,19 +176,19 @@ impl Search<'_> {
     fn drop_setup(&mut self) {
         let mut setup = self.tape().clone();
         setup.retain(|key, _| is_setup(key));
-        let mut plain: &'static [ChoiceFamily] = &[];
+        let mut defaulted: &'static [ChoiceFamily] = &[];
         for key in [None].into_iter().chain(setup.keys().copied().map(Some).collect::<Vec<_>>()) {
             let mut fewer = setup.clone();
-            let plainer = match key {
-                None => PLAIN,
+            let more_defaulted = match key {
+                None => DEFAULTED,
                 Some(key) => {
                     fewer.remove(&key);
-                    plain
+                    defaulted
                 }
             };
             let drawn = Request {
                 setup: Some(fewer.clone()),
-                plain: plainer,
+                defaulted: more_defaulted,
                 keeps_tape: true,
                 ..Request::of_seed(self.seed)
             };
@@ -198,7 +199,7 @@ impl Search<'_> {
             let outcome = self.run(&drawn);
             // The recorded tape must reproduce the run. It fails to do so only if the run is not deterministic.
             if self.fails(&outcome) && self.try_tape(outcome.report.tape) {
-                (setup, plain) = (fewer, plainer);
+                (setup, defaulted) = (fewer, more_defaulted);
             }
         }
     }
@@ -220,23 +221,23 @@ impl Search<'_> {
     /// Tries to remove each half, then each quarter, and so on. Returns whether anything was removed.
     fn drop_pieces(&mut self) -> bool {
         let before = self.tape().len();
-        let mut piece = before.div_ceil(2);
-        while piece > 0 {
+        let mut chunk = before.div_ceil(2);
+        while chunk > 0 {
             let mut start = 0;
             while start < self.tape().len() && !self.is_over() {
-                let keys: Vec<ChoiceKey> = self.tape().keys().skip(start).take(piece).copied().collect();
+                let keys: Vec<ChoiceKey> = self.tape().keys().skip(start).take(chunk).copied().collect();
                 let mut fewer = self.tape().clone();
                 fewer.retain(|key, _| !keys.contains(key));
                 if !self.try_tape(fewer) {
-                    start += piece;
+                    start += chunk;
                 }
             }
-            piece /= 2;
+            chunk /= 2;
         }
         self.tape().len() < before
     }
 
-    /// Tries to remove each decision and to renumber the later decisions of its place. If a fault does not happen, the
+    /// Tries to remove each decision and to renumber the later decisions of its site. If a fault does not happen, the
     /// program can need fewer decisions. For example, a complete write has no second write after it.
     fn drop_shifting(&mut self) -> bool {
         let before = self.tape().len();
@@ -276,7 +277,7 @@ impl Search<'_> {
         let pairs = keys
             .iter()
             .enumerate()
-            .flat_map(|(place, one)| keys[..place].iter().map(move |other| [one, other]));
+            .flat_map(|(index, one)| keys[..index].iter().map(move |other| [one, other]));
         for pair in pairs {
             let mut fewer = self.tape().clone();
             if pair.iter().all(|key| fewer.remove(key).is_some()) && self.try_tape(fewer) {
@@ -286,7 +287,7 @@ impl Search<'_> {
         false
     }
 
-    /// Tries to lower each value towards plain. Returns whether any value was lowered.
+    /// Tries to lower each value towards its default. Returns whether any value was lowered.
     fn lower_values(&mut self) -> bool {
         let mut has_lowered = false;
         if self.tape().len() > LOWERED_MAX {
@@ -330,7 +331,7 @@ fn is_setup(key: &ChoiceKey) -> bool {
 const SHIFTED_MAX: usize = 128;
 const SHIFT_MAX: u32 = 4;
 /// Families with many decisions, few of which matter.
-const PLAIN: &[ChoiceFamily] = &[ChoiceFamily::Latency, ChoiceFamily::Schedule];
+const DEFAULTED: &[ChoiceFamily] = &[ChoiceFamily::Latency, ChoiceFamily::Schedule];
 /// A failure with this many decisions is small enough to understand.
 const FEW: usize = 8;
 const OTHER_SEEDS_MAX: u32 = 400;

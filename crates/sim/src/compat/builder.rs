@@ -16,9 +16,9 @@ use crate::assertions::{InvariantCheck, JsonInvariant, publish_checks};
 use crate::campaign::check::{one_run, show_run, test_scenario};
 use crate::campaign::environment::{Environment, TestName};
 use crate::campaign::failure_text::{failure_text, warnings_text};
-use crate::campaign::fresh_process::{Part, take_part};
+use crate::campaign::fresh_process::{ProcessRole, enter_check};
 use crate::campaign::parallel::jobs_of_machine;
-use crate::campaign::progress::say;
+use crate::campaign::progress::print_now;
 use crate::campaign::{self, CampaignPlan, IterationControl};
 use crate::compat::metrics::SimulationReport;
 use crate::disk::StorageConfiguration;
@@ -263,7 +263,7 @@ impl SimulationBuilder {
         self
     }
 
-    /// Sets the probability that a `buggify` place is active in a run, and the probability that an active place fires.
+    /// Sets the probability that a `buggify` site is active in a run, and the probability that an active site fires.
     /// Default: 0.25 each.
     pub fn buggify(mut self, activation_probability: f64, firing_probability: f64) -> Self {
         self.settings.buggify = (activation_probability, firing_probability);
@@ -497,7 +497,9 @@ impl SimulationBuilder {
 
     fn simulate(&self, scenario: &dyn Scenario, on_failure: OnFailure) -> SimulationReport {
         let test = TestName::current();
-        let Part::Own(process) = take_part(&test, scenario) else { return SimulationReport::default() };
+        let ProcessRole::Own(process) = enter_check(&test, scenario) else {
+            return SimulationReport::default();
+        };
         let settings = &self.settings;
         let environment =
             if settings.reads_environment { Environment::read() } else { Environment::default() };
@@ -521,7 +523,7 @@ impl SimulationBuilder {
             regressions: None,
             shrink_runs_max: settings.shrink_runs_max,
             shrink_time_max: environment.shrink_time_max.unwrap_or(campaign::SHRINK_TIME_MAX),
-            tells: (on_failure == OnFailure::Panic).then(|| test.command()),
+            reproduce_command: (on_failure == OnFailure::Panic).then(|| test.command()),
             stops_at_first_failure: false,
             check_every: environment.check_every.unwrap_or(0),
             process,
@@ -532,7 +534,7 @@ impl SimulationBuilder {
         let is_well = on_failure == OnFailure::Report || report.failed.is_empty();
         assert!(is_well, "{}", failure_text(&name, &test, scenario, &report));
         if !report.warnings.is_empty() {
-            say(format_args!("{name}: {}", warnings_text(&report.warnings).trim_end()));
+            print_now(format_args!("{name}: {}", warnings_text(&report.warnings).trim_end()));
         }
         SimulationReport::of(&report)
     }
@@ -568,7 +570,7 @@ pub struct WorkloadRunner {
     clients: Option<Workloads>,
 }
 
-/// The number of workloads, the place where the program defines them, and a function that makes one from its number.
+/// The number of workloads, the source location that defines them, and a function that makes one from its number.
 type Workloads =
     (usize, &'static Location<'static>, Arc<dyn Fn(usize) -> Box<dyn AnyWorkload> + Send + Sync>);
 
@@ -627,8 +629,8 @@ impl WorkloadRunner {
             let name = role.to_string();
             test.add_at(defined_at, &name, Count::from(*count..=*count), role, move |context| {
                 let workload = make(context.number());
-                let place = context.number() + if role == Role::Client { servers } else { 0 };
-                Rc::clone(&stage).play(workload, context, (servers, clients), place)
+                let index = context.number() + if role == Role::Client { servers } else { 0 };
+                Rc::clone(&stage).play(workload, context, (servers, clients), index)
             });
         }
     }
@@ -677,27 +679,27 @@ impl Stage {
         mut workload: Box<dyn AnyWorkload>,
         context: SimContext,
         (servers, clients): (usize, usize),
-        place: usize,
+        index: usize,
     ) -> Result<(), Box<dyn Error>> {
         // Members that were added to the builder itself come before the workloads.
         let other_servers = context.servers().count() - servers;
         let other_clients = context.clients().count() - clients;
         let members = context.servers().skip(other_servers).chain(context.clients().skip(other_clients));
         let ips: Vec<_> = members.map(|peer| peer.ip).collect();
-        let topology = Topology::client_server(servers, clients, |place| SocketAddr::new(ips[place], PORT));
+        let topology = Topology::client_server(servers, clients, |index| SocketAddr::new(ips[index], PORT));
         let shutdown = context.shutdown().clone();
-        let context = WorkloadContext::new(context.providers(), topology, place, shutdown);
-        if let Some(before) = place.checked_sub(1) {
+        let context = WorkloadContext::new(context.providers(), topology, index, shutdown);
+        if let Some(before) = index.checked_sub(1) {
             self.set_up[before].requested().await;
         }
         workload.enter(Phase::Setup, &context).await?;
-        self.set_up[place].request();
+        self.set_up[index].request();
         if let Some(last) = self.set_up.last() {
             last.requested().await;
         }
         workload.enter(Phase::Run, &context).await?;
         let check = Box::pin(async move { workload.enter(Phase::Check, &context).await });
-        let before = self.checks.borrow_mut().insert(other_servers + other_clients + place, check);
+        let before = self.checks.borrow_mut().insert(other_servers + other_clients + index, check);
         drop(before);
         Ok(())
     }

@@ -44,13 +44,13 @@ pub struct SimulationReport {
     pub assertion_results: BTreeMap<String, AssertionStats>,
     /// Descriptions of the checks that failed.
     pub assertion_violations: Vec<String>,
-    /// Descriptions of the checks that never held, or that no run executed.
+    /// Descriptions of the checks that never passed, or that no run executed.
     pub coverage_violations: Vec<String>,
     /// Number of faults that took effect, by family.
     pub faults: BTreeMap<FaultFamily, u64>,
     /// Families of faults that were enabled in some run, but never took effect.
     pub inert_families: Vec<FaultFamily>,
-    /// The `buggify` places that were executed, with their statistics.
+    /// The `buggify` sites that were executed, with their statistics.
     pub buggify_sites: Vec<BuggifySite>,
 }
 

@@ -1,4 +1,4 @@
-//! Numbers the places at which a disk makes decisions.
+//! Numbers the sites at which a disk makes decisions.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -30,7 +30,7 @@ pub(super) enum ChoiceSite {
     CrashNames,
     CrashLengths,
     CrashSectors,
-    CrashUnderWay,
+    CrashInFlight,
 }
 
 impl ChoiceSite {

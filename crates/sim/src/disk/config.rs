@@ -47,15 +47,15 @@ pub struct StorageConfiguration {
     pub write_fault_probability: f64,
     /// For each sector with unsynced data, the probability that a crash fills it with random bytes. Default: 0.
     pub crash_fault_probability: f64,
-    /// Probability that a write goes to the wrong place in its file. Default: 0.
+    /// Probability that a write goes to the wrong offset in its file. Default: 0.
     pub misdirect_write_probability: f64,
-    /// Probability that a read returns bytes from the wrong place on the disk. Default: 0.
+    /// Probability that a read returns bytes from the wrong offset on the disk. Default: 0.
     pub misdirect_read_probability: f64,
     /// Probability that a write is acknowledged but never reaches the medium. Default: 0.
     pub phantom_write_probability: f64,
     /// Probability that a sync fails and loses the bytes that it should have made durable. Default: 0.
     pub sync_failure_probability: f64,
-    /// The probabilities that a crash loses or damages unsynced data. By default, a crash can lose any part of it.
+    /// The probabilities that a crash loses or corrupts unsynced data. By default, a crash can lose any part of it.
     pub crash: CrashConfiguration,
     /// Faults that occur at a rate per simulated second. Default: none.
     pub rates: DiskFaultRates,
@@ -97,7 +97,7 @@ setters!(StorageConfiguration {
     full_duration: Range<Duration>,
 });
 
-/// The probabilities that a crash loses or damages unsynced data. Synced data always survives a crash.
+/// The probabilities that a crash loses or corrupts unsynced data. Synced data always survives a crash.
 #[derive(Clone, Debug, PartialEq)]
 pub struct CrashConfiguration {
     /// Probability that a crash loses no data, as if only the process had died. Default: 0.25.
@@ -132,9 +132,9 @@ pub struct DiskFaultRates {
     pub short_reads_per_second: f64,
     /// Writes that write fewer bytes than requested. Default: 0.
     pub short_writes_per_second: f64,
-    /// Reads that return bytes from the wrong place on the disk. Default: 0.
+    /// Reads that return bytes from the wrong offset on the disk. Default: 0.
     pub misdirected_reads_per_second: f64,
-    /// Writes that go to the wrong place in their file. Default: 0.
+    /// Writes that go to the wrong offset in their file. Default: 0.
     pub misdirected_writes_per_second: f64,
     /// Writes that are acknowledged but never reach the medium. Default: 0.
     pub phantom_writes_per_second: f64,
@@ -305,7 +305,7 @@ mod tests {
 
     /// The figures are those in the documentation of moonpool-sim 0.8.
     #[test]
-    fn defaults_are_the_seeds() {
+    fn defaults_match_moonpool_sim() {
         let configuration = StorageConfiguration::default();
         assert_eq!((configuration.iops, configuration.bandwidth), (25_000, 150_000_000));
         assert_eq!(configuration.read_latency, Duration::from_micros(50)..Duration::from_micros(200));

@@ -48,8 +48,8 @@ pub(super) enum Load {
 
 impl Device {
     pub(super) fn new<E>(configuration: &StorageConfiguration, kernel: &mut Kernel<E>, node: NodeId) -> Self {
-        let mut arrivals = |per_second, place: ChoiceSite| {
-            Arrivals::new(per_second, kernel.now, &mut kernel.choices, ChoiceFamily::Disk, place.of(node))
+        let mut arrivals = |per_second, site: ChoiceSite| {
+            Arrivals::new(per_second, kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site.of(node))
         };
         Self {
             node,
@@ -79,8 +79,8 @@ impl Device {
             Load::Sync => (&self.sync_nanos, 0),
         };
         let latencies = latencies.clone();
-        let place = ChoiceSite::Latency.of(self.node);
-        let latency = kernel.choices.within(ChoiceFamily::Latency, place, latencies);
+        let site = ChoiceSite::Latency.of(self.node);
+        let latency = kernel.choices.within(ChoiceFamily::Latency, site, latencies);
         let transfer = u128::from(NANOS_PER_SECOND) * bytes as u128 / u128::from(self.bytes_per_second);
         let share = self.nanos_per_operation.saturating_add(u64::try_from(transfer).unwrap_or(u64::MAX));
         let factor = self.throttle(kernel);
@@ -101,9 +101,9 @@ impl Device {
 
     /// The earliest time at which the device works, after a stall.
     fn stall<E>(&mut self, kernel: &mut Kernel<E>) -> SimTime {
-        let place = ChoiceSite::Stall.of(self.node);
-        if self.stalls.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, place) {
-            let nanos = kernel.choices.within(ChoiceFamily::Disk, place, self.stall_nanos.clone());
+        let site = ChoiceSite::Stall.of(self.node);
+        if self.stalls.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site) {
+            let nanos = kernel.choices.within(ChoiceFamily::Disk, site, self.stall_nanos.clone());
             self.stalled_until = kernel.now.after_nanos(nanos.max(1));
             let until = self.stalled_until;
             kernel.fault(FaultFamily::DiskStall, Some(self.node), || format!("until {until}"));
@@ -113,11 +113,11 @@ impl Device {
 
     /// The factor by which the device is slower now.
     fn throttle<E>(&mut self, kernel: &mut Kernel<E>) -> u64 {
-        let place = ChoiceSite::Throttle.of(self.node);
-        if self.throttles.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, place) {
-            let nanos = kernel.choices.within(ChoiceFamily::Disk, place, self.throttle_nanos.clone());
+        let site = ChoiceSite::Throttle.of(self.node);
+        if self.throttles.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site) {
+            let nanos = kernel.choices.within(ChoiceFamily::Disk, site, self.throttle_nanos.clone());
             let factors = self.throttle_factors.start.max(2)..self.throttle_factors.end.max(3);
-            self.throttle_factor = kernel.choices.within(ChoiceFamily::Disk, place, factors);
+            self.throttle_factor = kernel.choices.within(ChoiceFamily::Disk, site, factors);
             self.throttled_until = kernel.now.after_nanos(nanos.max(1));
             let (until, factor) = (self.throttled_until, self.throttle_factor);
             kernel.fault(FaultFamily::DiskThrottle, Some(self.node), || {

@@ -1,6 +1,6 @@
-//! Limits the damage, so that enough copies of the same data stay intact.
+//! Limits the corruption, so that enough copies of the same data stay intact.
 //!
-//! If all copies of a record are damaged, no protocol can recover it, and a failing test shows no bug. The simulator of
+//! If all copies of a record are corrupt, no protocol can recover it, and a failing test shows no bug. The simulator of
 //! TigerBeetle has an atlas of faults for the same purpose.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -9,29 +9,29 @@ use std::path::{Path, PathBuf};
 
 use crate::kernel::NodeId;
 
-/// Limits the damage that disk faults do to replicated data: it lists the nodes that keep copies of the same data, and
-/// how many copies must stay undamaged.
+/// Limits the corruption that disk faults cause in replicated data: it lists the nodes that keep copies of the same
+/// data, and how many copies must stay intact.
 ///
-/// Damage is corruption or loss of durable bytes, or of bytes that were being written during a crash. Examples are
-/// flipped bits, noise, unreadable sectors, misdirected writes and wiped disks. A fault is left out if it would leave
-/// too few undamaged copies. Without a budget, no fault is left out.
+/// Corruption here is any change or loss of durable bytes, or of bytes that were being written during a crash. Examples
+/// are flipped bits, noise, unreadable sectors, misdirected writes and wiped disks. A fault is left out if it would
+/// leave too few intact copies. Without a budget, no fault is left out.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FaultBudget {
     sets: Vec<ReplicaSet>,
     extent: DamageExtent,
 }
 
-/// The part of a node's data that counts as damaged in a [`FaultBudget`] when a fault damages some of its bytes.
+/// The part of a node's data that counts as corrupt in a [`FaultBudget`] when a fault corrupts some of its bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum DamageExtent {
-    /// All data of the node counts as damaged. This is the default, and right for systems in which the files of the
+    /// All data of the node counts as corrupt. This is the default, and right for systems in which the files of the
     /// replicas differ.
     #[default]
     Disk,
-    /// Only the damaged file counts. Its copies are the files with the same path on other nodes.
+    /// Only the corrupt file counts. Its copies are the files with the same path on other nodes.
     File,
-    /// Only the damaged block counts. Its copies are the blocks at the same offset in the files with the same path on
+    /// Only the corrupt block counts. Its copies are the blocks at the same offset in the files with the same path on
     /// other nodes.
     Block {
         /// Length of a block in bytes. 0 counts as 1.
@@ -53,7 +53,7 @@ impl FaultBudget {
         Self { sets: Vec::new(), extent }
     }
 
-    /// Adds nodes that keep copies of the same data. At least `clean_copies_min` of these copies stay undamaged.
+    /// Adds nodes that keep copies of the same data. At least `clean_copies_min` of these copies stay intact.
     #[must_use]
     pub fn replicas(self, nodes: &[NodeId], clean_copies_min: usize) -> Self {
         let zones: Vec<_> = nodes.iter().zip(0..).map(|(node, zone)| (*node, zone)).collect();
@@ -61,7 +61,7 @@ impl FaultBudget {
     }
 
     /// Adds nodes that keep copies of the same data, each with the number of its zone, such as a machine, a rack or a
-    /// room. At least `clean_zones_min` zones stay undamaged. The nodes of a zone are expected to fail together, so
+    /// room. At least `clean_zones_min` zones stay intact. The nodes of a zone are expected to fail together, so
     /// they count as one copy.
     #[must_use]
     pub fn replicas_in_zones(mut self, nodes: &[(NodeId, u32)], clean_zones_min: usize) -> Self {
@@ -71,12 +71,12 @@ impl FaultBudget {
     }
 }
 
-/// The current damage, and the budget that limits it.
+/// The current corruption, and the budget that limits it.
 #[derive(Debug, Default)]
-pub(super) struct Atlas {
+pub(super) struct CorruptionMap {
     budget: FaultBudget,
-    /// For each extent, the damaged ranges of each node.
-    damage: BTreeMap<Extent, BTreeSet<(NodeId, PathBuf, u64, u64)>>,
+    /// For each extent, the corrupt ranges of each node.
+    ranges: BTreeMap<Extent, BTreeSet<(NodeId, PathBuf, u64, u64)>>,
     wiped: BTreeSet<NodeId>,
 }
 
@@ -87,7 +87,7 @@ enum Extent {
     Block(PathBuf, u64),
 }
 
-impl Atlas {
+impl CorruptionMap {
     pub(super) fn new(budget: FaultBudget) -> Self {
         Self { budget, ..Self::default() }
     }
@@ -105,61 +105,61 @@ impl Atlas {
 
     /// Whether `node` may lose its whole disk.
     pub(super) fn allows_wipe(&self, node: NodeId) -> bool {
-        // The wipe must be allowed for each extent that has damage, and for those that have none.
+        // The wipe must be allowed for each extent that has corruption, and for those that have none.
         let is_allowed = |set, extent| self.allows_in(set, node, extent);
         self.sets_of(node).all(|set| {
-            is_allowed(set, &Extent::Disk) && self.damage.keys().all(|extent| is_allowed(set, extent))
+            is_allowed(set, &Extent::Disk) && self.ranges.keys().all(|extent| is_allowed(set, extent))
         })
     }
 
     /// Records that `node` lost the bytes `range` of the file at `path`.
-    pub(super) fn damaged(&mut self, node: NodeId, path: &Path, range: &Range<u64>) {
+    pub(super) fn mark_corrupt(&mut self, node: NodeId, path: &Path, range: &Range<u64>) {
         if self.is_limited() {
             for extent in self.extents(path, range) {
                 let entry = (node, path.to_owned(), range.start, range.end);
-                self.damage.entry(extent).or_default().insert(entry);
+                self.ranges.entry(extent).or_default().insert(entry);
             }
         }
     }
 
-    /// Records that `node` lost its whole disk. The node counts as damaged from then on, because a full recovery cannot
+    /// Records that `node` lost its whole disk. The node counts as corrupt from then on, because a full recovery cannot
     /// be detected.
     pub(super) fn wiped(&mut self, node: NodeId) {
         self.wiped.insert(node);
-        self.forget(|(damaged, ..)| *damaged == node);
+        self.forget(|(owner, ..)| *owner == node);
     }
 
     /// Records that `node` wrote the bytes `range` of the file at `path` again.
     pub(super) fn repaired(&mut self, node: NodeId, path: &Path, range: &Range<u64>) {
-        self.forget(|(damaged, at, start, end)| {
-            *damaged == node && at == path && range.start <= *start && *end <= range.end
+        self.forget(|(owner, at, start, end)| {
+            *owner == node && at == path && range.start <= *start && *end <= range.end
         });
     }
 
-    /// Records that `node` renamed a file or directory. Its damage moves along. That of a replaced file still counts,
-    /// because a power cut can bring the file back.
+    /// Records that `node` renamed a file or directory. Its corruption moves along. That of a replaced file still
+    /// counts, because a power cut can bring the file back.
     pub(super) fn renamed(&mut self, node: NodeId, from: &Path, to: &Path) {
-        let entries = self.damage.values().flatten();
+        let entries = self.ranges.values().flatten();
         let moved: BTreeSet<_> =
-            entries.filter(|(damaged, at, ..)| *damaged == node && at.starts_with(from)).cloned().collect();
-        self.forget(|(damaged, at, ..)| *damaged == node && at.starts_with(from));
+            entries.filter(|(owner, at, ..)| *owner == node && at.starts_with(from)).cloned().collect();
+        self.forget(|(owner, at, ..)| *owner == node && at.starts_with(from));
         for (_, at, start, end) in moved {
             let within = at.components().skip(from.components().count());
             let path: PathBuf = to.components().chain(within).collect();
-            self.damaged(node, &path, &(start..end));
+            self.mark_corrupt(node, &path, &(start..end));
         }
     }
 
-    /// Whether there is damage that a write could repair.
-    pub(super) fn has_damage(&self) -> bool {
-        !self.damage.is_empty()
+    /// Whether there is corruption that a write could repair.
+    pub(super) fn has_corruption(&self) -> bool {
+        !self.ranges.is_empty()
     }
 
     fn forget(&mut self, is_over: impl Fn(&(NodeId, PathBuf, u64, u64)) -> bool) {
-        for entries in self.damage.values_mut() {
+        for entries in self.ranges.values_mut() {
             entries.retain(|entry| !is_over(entry));
         }
-        self.damage.retain(|_, entries| !entries.is_empty());
+        self.ranges.retain(|_, entries| !entries.is_empty());
     }
 
     fn sets_of(&self, node: NodeId) -> impl Iterator<Item = &ReplicaSet> {
@@ -167,8 +167,8 @@ impl Atlas {
     }
 
     fn allows_in(&self, set: &ReplicaSet, node: NodeId, extent: &Extent) -> bool {
-        let damaged = self.damage.get(extent).into_iter().flatten().map(|(node, ..)| node);
-        let nodes = damaged.chain(&self.wiped).chain([&node]);
+        let corrupt = self.ranges.get(extent).into_iter().flatten().map(|(node, ..)| node);
+        let nodes = corrupt.chain(&self.wiped).chain([&node]);
         let zones: BTreeSet<u32> = nodes.filter_map(|node| set.replicas.get(node).copied()).collect();
         let all: BTreeSet<u32> = set.replicas.values().copied().collect();
         all.len() - zones.len() >= set.clean_copies_min
@@ -191,7 +191,7 @@ impl Atlas {
 mod tests {
     use std::path::Path;
 
-    use super::{Atlas, DamageExtent, FaultBudget};
+    use super::{CorruptionMap, DamageExtent, FaultBudget};
     use crate::kernel::NodeId;
 
     fn nodes() -> [NodeId; 3] {
@@ -201,57 +201,58 @@ mod tests {
     #[test]
     fn two_of_three_copies_stay_clean() {
         let [a, b, c] = nodes();
-        let mut atlas = Atlas::new(FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2));
+        let mut corruption = CorruptionMap::new(FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2));
         let (log, other) = (Path::new("log"), Path::new("other"));
-        assert!(nodes().iter().all(|node| atlas.allows(*node, log, &(0..512))));
-        atlas.damaged(b, log, &(0..512));
-        assert!(atlas.allows(b, other, &(512..1024)), "its copy is damaged anyway");
-        assert!(!atlas.allows(a, other, &(0..512)) && !atlas.allows(c, log, &(4096..4608)));
-        assert!(!atlas.allows_wipe(a) && atlas.allows_wipe(b));
-        assert!(atlas.allows(NodeId(7), log, &(0..512)), "it is in no set");
-        atlas.repaired(b, log, &(0..512));
-        assert!(atlas.allows(a, log, &(0..512)));
-        atlas.wiped(c);
-        assert!(!atlas.allows(a, log, &(0..512)) && atlas.allows(c, log, &(0..512)));
+        assert!(nodes().iter().all(|node| corruption.allows(*node, log, &(0..512))));
+        corruption.mark_corrupt(b, log, &(0..512));
+        assert!(corruption.allows(b, other, &(512..1024)), "its copy is corrupt anyway");
+        assert!(!corruption.allows(a, other, &(0..512)) && !corruption.allows(c, log, &(4096..4608)));
+        assert!(!corruption.allows_wipe(a) && corruption.allows_wipe(b));
+        assert!(corruption.allows(NodeId(7), log, &(0..512)), "it is in no set");
+        corruption.repaired(b, log, &(0..512));
+        assert!(corruption.allows(a, log, &(0..512)));
+        corruption.wiped(c);
+        assert!(!corruption.allows(a, log, &(0..512)) && corruption.allows(c, log, &(0..512)));
     }
 
     /// The node writes each file under a temporary name first.
     #[test]
-    fn damage_moves_with_a_renamed_file() {
+    fn corruption_moves_with_a_renamed_file() {
         let [a, b, _] = nodes();
-        let mut atlas = Atlas::new(FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2));
+        let mut corruption = CorruptionMap::new(FaultBudget::new(DamageExtent::Disk).replicas(&nodes(), 2));
         let (new, log) = (Path::new("new"), Path::new("log"));
-        atlas.damaged(a, new, &(0..512));
-        atlas.renamed(a, new, log);
-        atlas.repaired(a, new, &(0..512));
-        assert!(!atlas.allows(b, log, &(0..512)), "the damaged file is now called log");
-        atlas.renamed(a, new, log);
-        assert!(!atlas.allows(b, log, &(0..512)), "a power cut can bring the replaced file back");
-        atlas.repaired(a, log, &(0..512));
-        assert!(atlas.allows(b, log, &(0..512)));
+        corruption.mark_corrupt(a, new, &(0..512));
+        corruption.renamed(a, new, log);
+        corruption.repaired(a, new, &(0..512));
+        assert!(!corruption.allows(b, log, &(0..512)), "the corrupt file is now called log");
+        corruption.renamed(a, new, log);
+        assert!(!corruption.allows(b, log, &(0..512)), "a power cut can bring the replaced file back");
+        corruption.repaired(a, log, &(0..512));
+        assert!(corruption.allows(b, log, &(0..512)));
     }
 
     #[test]
-    fn blocks_are_counted_apart() {
+    fn blocks_are_counted_separately() {
         let [a, b, _] = nodes();
         let extent = DamageExtent::Block { bytes: 4096 };
-        let mut atlas = Atlas::new(FaultBudget::new(extent).replicas(&nodes(), 2));
-        atlas.damaged(a, Path::new("log"), &(512..1024));
-        assert!(!atlas.allows(b, Path::new("log"), &(0..512)), "the same block");
-        assert!(atlas.allows(b, Path::new("log"), &(4096..4608)), "the next block");
-        assert!(!atlas.allows(b, Path::new("log"), &(3584..4608)), "both");
-        assert!(atlas.allows(b, Path::new("other"), &(512..1024)));
-        assert!(!atlas.allows_wipe(b));
+        let mut corruption = CorruptionMap::new(FaultBudget::new(extent).replicas(&nodes(), 2));
+        corruption.mark_corrupt(a, Path::new("log"), &(512..1024));
+        assert!(!corruption.allows(b, Path::new("log"), &(0..512)), "the same block");
+        assert!(corruption.allows(b, Path::new("log"), &(4096..4608)), "the next block");
+        assert!(!corruption.allows(b, Path::new("log"), &(3584..4608)), "both");
+        assert!(corruption.allows(b, Path::new("other"), &(512..1024)));
+        assert!(!corruption.allows_wipe(b));
     }
 
     #[test]
     fn a_zone_fails_as_one() {
         let zones: Vec<_> = (0..6).map(|node| (NodeId(node), node / 2)).collect();
-        let mut atlas = Atlas::new(FaultBudget::new(DamageExtent::File).replicas_in_zones(&zones, 2));
+        let mut corruption =
+            CorruptionMap::new(FaultBudget::new(DamageExtent::File).replicas_in_zones(&zones, 2));
         let log = Path::new("log");
-        atlas.damaged(NodeId(2), log, &(0..1));
-        assert!(atlas.allows(NodeId(3), log, &(0..1)), "its zone is damaged anyway");
-        assert!(!atlas.allows(NodeId(0), log, &(0..1)) && !atlas.allows(NodeId(5), log, &(0..1)));
-        assert!(atlas.allows(NodeId(5), Path::new("other"), &(0..1)));
+        corruption.mark_corrupt(NodeId(2), log, &(0..1));
+        assert!(corruption.allows(NodeId(3), log, &(0..1)), "its zone is corrupt anyway");
+        assert!(!corruption.allows(NodeId(0), log, &(0..1)) && !corruption.allows(NodeId(5), log, &(0..1)));
+        assert!(corruption.allows(NodeId(5), Path::new("other"), &(0..1)));
     }
 }

@@ -66,7 +66,7 @@ pub(super) struct Faults {
 /// One kind of fault.
 #[derive(Debug)]
 pub(super) struct Kind {
-    place: ChoiceSite,
+    site: ChoiceSite,
     arrivals: Arrivals,
     chance: Chance,
 }
@@ -85,9 +85,9 @@ impl Faults {
     pub(super) fn new<E>(configuration: &StorageConfiguration, kernel: &mut Kernel<E>, node: NodeId) -> Self {
         let rates = &configuration.rates;
         let (now, choices) = (kernel.now, &mut kernel.choices);
-        let mut kind = |place: ChoiceSite, per_second, probability| {
-            let arrivals = Arrivals::new(per_second, now, choices, ChoiceFamily::Disk, place.of(node));
-            Kind { place, arrivals, chance: Chance::from_probability(probability) }
+        let mut kind = |site: ChoiceSite, per_second, probability| {
+            let arrivals = Arrivals::new(per_second, now, choices, ChoiceFamily::Disk, site.of(node));
+            Kind { site, arrivals, chance: Chance::from_probability(probability) }
         };
         Self {
             node,
@@ -135,8 +135,8 @@ impl Faults {
     /// Whether a fault makes the disk full now, regardless of its free space.
     pub(super) fn is_full<E>(&mut self, kernel: &mut Kernel<E>) -> bool {
         if self.full.acts(self.node, kernel.now, &mut kernel.choices) {
-            let place = ChoiceSite::Full.of(self.node);
-            let nanos = kernel.choices.within(ChoiceFamily::Disk, place, self.full_nanos.clone());
+            let site = ChoiceSite::Full.of(self.node);
+            let nanos = kernel.choices.within(ChoiceFamily::Disk, site, self.full_nanos.clone());
             self.full_until = kernel.now.after_nanos(nanos.max(1));
         }
         kernel.now < self.full_until
@@ -146,8 +146,8 @@ impl Faults {
 impl Kind {
     /// Whether this fault acts on an operation now.
     pub(super) fn acts(&mut self, node: NodeId, now: SimTime, choices: &mut Choices) -> bool {
-        let place = self.place.of(node);
-        self.arrivals.take(now, choices, ChoiceFamily::Disk, place)
-            || choices.happens(ChoiceFamily::Disk, place, self.chance)
+        let site = self.site.of(node);
+        self.arrivals.take(now, choices, ChoiceFamily::Disk, site)
+            || choices.happens(ChoiceFamily::Disk, site, self.chance)
     }
 }

@@ -24,7 +24,7 @@ use super::Disk;
 use super::choice_site::ChoiceSite;
 use super::contents::Undo;
 use super::crash::CrashKind;
-use super::fault_budget::Atlas;
+use super::fault_budget::CorruptionMap;
 use super::operation::Request;
 use super::tree::InodeId;
 use crate::kernel::Kernel;
@@ -65,7 +65,7 @@ struct Record {
 
 /// The work of the journal after an operation.
 #[derive(Debug)]
-pub(super) enum Duty {
+pub(super) enum JournalAction {
     None,
     /// The sync of this file or directory commits.
     Commit(InodeId),
@@ -79,40 +79,43 @@ pub(super) enum Duty {
 
 impl Disk {
     /// Prepares the journal for an operation, if the disk has one.
-    pub(super) fn journal_before(&mut self, now: SimTime, request: &Request) -> Duty {
+    pub(super) fn journal_before(&mut self, now: SimTime, request: &Request) -> JournalAction {
         if self.journal.is_none() {
-            return Duty::None;
+            return JournalAction::None;
         }
         self.commit_if_due(now);
         let size = |inode, len_min| self.tree.file(inode).contents.before_change(len_min);
-        let resize = |inode, len_min| Duty::Resize(inode, size(inode, len_min));
-        let attributes =
-            |inode, new: &Attributes| Duty::Attributes(inode, new.mode.and(self.tree.metadata(inode).mode));
+        let resize = |inode, len_min| JournalAction::Resize(inode, size(inode, len_min));
+        let attributes = |inode, new: &Attributes| {
+            JournalAction::Attributes(inode, new.mode.and(self.tree.metadata(inode).mode))
+        };
         let file_at = |path| self.tree.find(path).ok().filter(|inode| self.tree.has_file(*inode));
         match request {
-            Request::SyncDir { path } => self.tree.find(path).map_or(Duty::None, Duty::Commit),
+            Request::SyncDir { path } => {
+                self.tree.find(path).map_or(JournalAction::None, JournalAction::Commit)
+            }
             Request::Sync { file, is_data_only }
                 if self.needs_commit(self.inode_of(*file), *is_data_only) =>
             {
-                Duty::Commit(self.inode_of(*file))
+                JournalAction::Commit(self.inode_of(*file))
             }
             Request::Write { file, .. } => {
-                Duty::Write(self.inode_of(*file), size(self.inode_of(*file), u64::MAX))
+                JournalAction::Write(self.inode_of(*file), size(self.inode_of(*file), u64::MAX))
             }
             Request::Allocate { file, .. } => resize(self.inode_of(*file), u64::MAX),
             Request::SetLen { file, length } => resize(self.inode_of(*file), *length),
             Request::Open { path, options } if options.creation() == Creation::Empty => {
-                file_at(path).map_or(Duty::None, |inode| resize(inode, 0))
+                file_at(path).map_or(JournalAction::None, |inode| resize(inode, 0))
             }
             Request::SetFileAttributes { file, attributes: new } => attributes(self.inode_of(*file), new),
             Request::SetAttributes { path, attributes: new } => {
-                self.tree.find(path).map_or(Duty::None, |inode| attributes(inode, new))
+                self.tree.find(path).map_or(JournalAction::None, |inode| attributes(inode, new))
             }
             Request::Rename { from, to } => match (file_at(from), file_at(to)) {
-                (Some(inode), Some(old)) if inode != old => Duty::Replace(inode),
-                _ => Duty::None,
+                (Some(inode), Some(old)) if inode != old => JournalAction::Replace(inode),
+                _ => JournalAction::None,
             },
-            _ => Duty::None,
+            _ => JournalAction::None,
         }
     }
 
@@ -120,16 +123,16 @@ impl Disk {
     pub(super) fn journal_after<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         request: &Request,
-        duty: Duty,
+        action: JournalAction,
         is_ok: bool,
     ) {
         let Some(journal) = &mut self.journal else { return };
         let now = kernel.now;
-        match duty {
+        match action {
             // A write that fails can have written a part.
-            Duty::Write(inode, before) => {
+            JournalAction::Write(inode, before) => {
                 journal.open(now).touched.insert(inode);
                 let contents = &self.tree.file(inode).contents;
                 if contents.is_resized_since(&before) {
@@ -140,12 +143,12 @@ impl Disk {
                 }
             }
             _ if !is_ok => {}
-            Duty::None => {}
-            Duty::Commit(inode) => {
+            JournalAction::None => {}
+            JournalAction::Commit(inode) => {
                 journal.extended.remove(&inode);
                 self.commit();
             }
-            Duty::Resize(inode, before) => {
+            JournalAction::Resize(inode, before) => {
                 let contents = &mut self.tree.file_mut(inode).contents;
                 if contents.len() == 0 {
                     journal.emptied.insert(inode);
@@ -156,23 +159,28 @@ impl Disk {
                     journal.open(now).push_size(inode, before);
                 }
             }
-            Duty::Attributes(inode, mode) => {
+            JournalAction::Attributes(inode, mode) => {
                 journal.open(now).touched.insert(inode);
                 if let Some(mode) = mode {
                     journal.open(now).push().mode = Some((inode, mode));
                 }
             }
-            Duty::Replace(inode) => self.write_back_in_order(kernel, atlas, inode),
+            JournalAction::Replace(inode) => self.write_back_in_order(kernel, corruption, inode),
         }
         self.record_entries(now, request);
     }
 
     /// Writes a file back that is closed after a truncation to zero.
-    pub(super) fn journal_close<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, inode: InodeId) {
+    pub(super) fn journal_close<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        corruption: &mut CorruptionMap,
+        inode: InodeId,
+    ) {
         if self.journal.as_mut().is_some_and(|journal| journal.emptied.remove(&inode)) {
             self.commit_if_due(kernel.now);
             if self.tree.has_file(inode) {
-                self.write_back_in_order(kernel, atlas, inode);
+                self.write_back_in_order(kernel, corruption, inode);
             }
         }
     }
@@ -201,7 +209,7 @@ impl Disk {
             if self.tree.has_file(inode)
                 && let Some(range) = self.tree.file_mut(inode).contents.undo(before)
             {
-                self.told(kernel, FaultFamily::TornWrite, inode, &range);
+                self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
             }
         }
         if let Some((inode, mode)) = record.mode
@@ -226,14 +234,19 @@ impl Disk {
 
     /// Writes a file to the medium if it waits for the allocation of blocks. Its new size is durable only with the
     /// current transaction.
-    fn write_back_in_order<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, inode: InodeId) {
+    fn write_back_in_order<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        corruption: &mut CorruptionMap,
+        inode: InodeId,
+    ) {
         if let Some(journal) = &mut self.journal
             && journal.extended.get(&inode) == Some(&true)
         {
             journal.extended.remove(&inode);
             let before = self.tree.file(inode).contents.before_change(u64::MAX);
             journal.open(kernel.now).push_size(inode, before);
-            self.write_back(kernel, atlas, inode, u64::MAX);
+            self.write_back(kernel, corruption, inode, u64::MAX);
         }
     }
 

@@ -1,11 +1,11 @@
-//! Simulated disks. Each node has directories and files behind a cache, a device with limited speed, and faults.
+//! Simulated disks. Each node has directories and files, a write-back cache, a device with limited speed, and faults.
 //!
 //! # Fault model
 //!
 //! Bytes, lengths and names stay in a cache until they are synced. Synced data survives a crash, unless another fault
-//! damages it. A crash decides separately for each unsynced name, each length, and each group of sectors that one write
-//! changed. A group can survive, be lost, or be mixed. In a mixed group, each sector is new, old, torn at the device's
-//! atomic unit, noise, or unreadable. Each fault that acts is logged with file, offset and length.
+//! corrupts it. A crash decides separately for each unsynced directory entry, each length, and each group of sectors
+//! that one write changed. A group can survive, be lost, or be mixed. In a mixed group, each sector is new, old, torn
+//! at the device's atomic unit, noise, or unreadable. Each fault that acts is logged with file, offset and length.
 //! [`StorageConfiguration`] has all faults.
 //!
 //! An open file stays usable after it is removed or renamed. A failed sync loses the sectors that it should write: no
@@ -43,9 +43,9 @@ use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::wall_clock::{Clocks, correct_time};
 
-use contents::{Flushed, Spare};
+use contents::{BufferPool, Flushed};
 use device::{Device, Load};
-use fault_budget::Atlas;
+use fault_budget::CorruptionMap;
 use faults::Faults;
 use journal::Journal;
 use tree::{InodeId, Tree};
@@ -55,7 +55,7 @@ pub(crate) use crash::CrashKind;
 pub use fault_budget::{DamageExtent, FaultBudget};
 pub use faults::DiskFault;
 pub use image::DiskImage;
-pub(crate) use operation::{Answer, Answered, OperationId, Request};
+pub(crate) use operation::{Completion, OperationId, Request, Response};
 use operation::{Operation, Operations, State};
 
 /// The disks of all nodes, and the operations in flight.
@@ -68,7 +68,7 @@ pub(crate) struct Disks {
     configuration: StorageConfiguration,
     nodes: Vec<Disk>,
     operations: Operations,
-    atlas: Atlas,
+    corruption: CorruptionMap,
     /// Whether the disks of nodes that are added have a [`Journal`].
     pub(crate) are_ext4: bool,
 }
@@ -109,7 +109,7 @@ struct Disk {
     capacity_bytes: u64,
     /// A lower bound of the free space. The exact number needs a look at each file.
     free_bytes_min: u64,
-    spare: Spare,
+    pool: BufferPool,
     /// Buffer for the sectors that a sync removes from the cache.
     flushed: Vec<Flushed>,
     next_crash: Option<CrashKind>,
@@ -141,9 +141,9 @@ impl Disks {
         Self { configuration, ..Self::default() }
     }
 
-    /// Limits the damage from now on.
+    /// Limits the corruption from now on.
     pub(crate) fn set_budget(&mut self, budget: FaultBudget) {
-        self.atlas = Atlas::new(budget);
+        self.corruption = CorruptionMap::new(budget);
     }
 
     /// Adds the disk of a new node, which is up. Nodes must be added in the order of their ids.
@@ -163,7 +163,7 @@ impl Disks {
             sector_bytes,
             capacity_bytes: configuration.capacity_bytes,
             free_bytes_min: 0,
-            spare: Spare::default(),
+            pool: BufferPool::default(),
             flushed: Vec::new(),
             next_crash: None,
             journal: self.are_ext4.then(Journal::default),
@@ -197,12 +197,12 @@ impl Disks {
         disk.tree.now = clocks.peek(kernel.now, node);
         disk.is_up = false;
         for mut operation in self.operations.take_all_of(node) {
-            if let State::UnderWay { due } = operation.state {
+            if let State::InFlight { due } = operation.state {
                 kernel.events.cancel(due);
                 match down {
-                    Down::Graceful => drop(disk.perform(kernel, &mut self.atlas, &mut operation)),
+                    Down::Graceful => drop(disk.perform(kernel, &mut self.corruption, &mut operation)),
                     Down::Crash | Down::CrashAndWipe => {
-                        disk.interrupt(kernel, &mut self.atlas, &mut operation);
+                        disk.crash_during(kernel, &mut self.corruption, &mut operation);
                     }
                 }
             }
@@ -213,11 +213,11 @@ impl Disks {
         disk.device.forget_queue(kernel.now);
         disk.names_busy_until = kernel.now;
         match down {
-            Down::Graceful => disk.close_all(kernel, &mut self.atlas),
-            Down::Crash => disk.crash(kernel, &mut self.atlas),
+            Down::Graceful => disk.close_all(kernel, &mut self.corruption),
+            Down::Crash => disk.crash(kernel, &mut self.corruption),
             Down::CrashAndWipe => {
                 disk.wipe();
-                self.atlas.wiped(node);
+                self.corruption.wiped(node);
             }
         }
     }
@@ -229,7 +229,7 @@ impl Disks {
 
     /// Whether the budget allows the node to lose its disk.
     pub(crate) fn allows_wipe(&self, node: NodeId) -> bool {
-        self.atlas.allows_wipe(node)
+        self.corruption.allows_wipe(node)
     }
 
     /// Starts an operation for boot number `boot` of `node`. `bytes` is the data of a write.
@@ -250,7 +250,7 @@ impl Disks {
             Ok(over) => {
                 let id = self.operations.next_id();
                 let due = kernel.events.put(over, DiskDue(id).into());
-                operation.state = State::UnderWay { due };
+                operation.state = State::InFlight { due };
                 if crash::is_crash_point(&operation.request) {
                     kernel.disk_call(node, operation.request.kind());
                 }
@@ -267,12 +267,12 @@ impl Disks {
         kernel: &mut Kernel<E>,
         id: OperationId,
         waker: Waker,
-    ) -> Poll<Answered> {
+    ) -> Poll<Completion> {
         let Some(operation) = self.operations.get_mut(id) else {
             kernel.discard(Some(waker));
-            return Poll::Ready(Answered { outcome: Err(is_gone()), buffer: Vec::new() });
+            return Poll::Ready(Completion { outcome: Err(is_gone()), buffer: Vec::new() });
         };
-        if matches!(operation.state, State::UnderWay { .. }) {
+        if matches!(operation.state, State::InFlight { .. }) {
             kernel.wait(operation.wait());
             kernel.discard(operation.waker.replace(waker));
             return Poll::Pending;
@@ -280,15 +280,15 @@ impl Disks {
         kernel.discard(Some(waker));
         let operation = self.operations.remove(id);
         kernel.discard(operation.waker);
-        let State::Over(outcome) = operation.state else { unreachable!("it is not under way") };
-        Poll::Ready(Answered { outcome, buffer: operation.buffer })
+        let State::Over(outcome) = operation.state else { unreachable!("it is not in flight") };
+        Poll::Ready(Completion { outcome, buffer: operation.buffer })
     }
 
     /// Records that the caller no longer waits for the operation. It still completes.
     pub(crate) fn abandon<E>(&mut self, kernel: &mut Kernel<E>, id: OperationId) {
         let Some(operation) = self.operations.get_mut(id) else { return };
         kernel.discard(operation.waker.take());
-        if matches!(operation.state, State::UnderWay { .. }) {
+        if matches!(operation.state, State::InFlight { .. }) {
             operation.is_abandoned = true;
             return;
         }
@@ -303,7 +303,7 @@ impl Disks {
         disk.tree.now = clocks.peek(kernel.now, operation.node);
         let before = (kernel.node.replace(operation.node), kernel.task);
         kernel.task = operation.task;
-        let outcome = disk.perform(kernel, &mut self.atlas, &mut operation);
+        let outcome = disk.perform(kernel, &mut self.corruption, &mut operation);
         (kernel.node, kernel.task) = before;
         operation.state = State::Over(outcome);
         kernel.wake(operation.waker.take());
@@ -341,7 +341,7 @@ impl Disks {
     pub(crate) fn drop_file<E>(&mut self, kernel: &mut Kernel<E>, file: FileId) {
         let disk = &mut self.nodes[file.node.0 as usize];
         if disk.is_up && disk.boot == file.boot {
-            disk.release(kernel, &mut self.atlas, file.handle);
+            disk.release(kernel, &mut self.corruption, file.handle);
         }
     }
 
@@ -366,8 +366,8 @@ impl Disks {
         let disk = &mut self.nodes[operation.node.0 as usize];
         let State::Over(outcome) = operation.state else { unreachable!("it is over") };
         match (outcome, operation.request) {
-            (Ok(Answer::File(file)), _) => disk.release(kernel, &mut self.atlas, file.handle),
-            (Ok(Answer::Lock(lock)), _) => self.unlock(lock),
+            (Ok(Response::File(file)), _) => disk.release(kernel, &mut self.corruption, file.handle),
+            (Ok(Response::Lock(lock)), _) => self.unlock(lock),
             (Err(error), Request::Write { file, .. }) => {
                 if let Some(handle) = disk.handle_mut(file) {
                     handle.dropped_error.get_or_insert(error);
@@ -475,22 +475,22 @@ impl Disk {
     }
 
     /// Removes one user of an open file, and closes it after the last one.
-    fn release<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, handle: u32) {
-        let place = &mut self.handles[handle as usize];
-        let Some(open) = place else { unreachable!("a file must stay open while it is in use") };
+    fn release<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap, handle: u32) {
+        let entry = &mut self.handles[handle as usize];
+        let Some(open) = entry else { unreachable!("a file must stay open while it is in use") };
         open.user_count -= 1;
         if open.user_count == 0 {
             let inode = open.inode;
-            *place = None;
-            self.journal_close(kernel, atlas, inode);
+            *entry = None;
+            self.journal_close(kernel, corruption, inode);
             self.tree.unuse_file(inode);
         }
     }
 
     /// Closes the files and releases the locks of a process that has ended.
-    fn close_all<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas) {
+    fn close_all<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap) {
         for inode in self.journal.iter().flat_map(Journal::emptied).collect::<Vec<_>>() {
-            self.journal_close(kernel, atlas, inode);
+            self.journal_close(kernel, corruption, inode);
         }
         self.tree.release_all();
     }

@@ -41,7 +41,7 @@ pub(crate) enum Request {
 
 /// The result of a successful operation.
 #[derive(Clone, Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Done,
     Count(usize),
     File(FileId),
@@ -54,8 +54,8 @@ pub(crate) enum Answer {
 
 /// A completed operation. The buffer contains the bytes of a read.
 #[derive(Debug)]
-pub(crate) struct Answered {
-    pub(crate) outcome: io::Result<Answer>,
+pub(crate) struct Completion {
+    pub(crate) outcome: io::Result<Response>,
     pub(crate) buffer: Vec<u8>,
 }
 
@@ -87,8 +87,8 @@ pub(super) struct Operation {
 #[derive(Debug)]
 pub(super) enum State {
     New,
-    UnderWay { due: EventId },
-    Over(io::Result<Answer>),
+    InFlight { due: EventId },
+    Over(io::Result<Response>),
 }
 
 /// All operations that are in flight, or complete but not polled yet, and buffers for reuse.

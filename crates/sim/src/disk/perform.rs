@@ -8,12 +8,12 @@ use samestep_provider_traits::{Access, Creation, OpenOptions, Space};
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::faults::DiskFault;
-use super::operation::{Answer, Operation, Request};
+use super::operation::{Operation, Request, Response};
 use super::tree::InodeId;
 use super::write::Write;
 use super::{Disk, FileId, LockId};
 use crate::disk::choice_site::ChoiceSite;
-use crate::disk::fault_budget::Atlas;
+use crate::disk::fault_budget::CorruptionMap;
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::{NO_FILE, Traced};
@@ -24,15 +24,15 @@ impl Disk {
     pub(super) fn perform<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         operation: &mut Operation,
-    ) -> io::Result<Answer> {
-        let duty = self.journal_before(kernel.now, &operation.request);
-        let outcome = self.operate(kernel, atlas, operation);
-        self.journal_after(kernel, atlas, &operation.request, duty, outcome.is_ok());
+    ) -> io::Result<Response> {
+        let action = self.journal_before(kernel.now, &operation.request);
+        let outcome = self.operate(kernel, corruption, operation);
+        self.journal_after(kernel, corruption, &operation.request, action, outcome.is_ok());
         record(kernel, operation, &outcome);
         if let Some(file) = operation.request.file() {
-            self.release(kernel, atlas, file.handle);
+            self.release(kernel, corruption, file.handle);
         }
         outcome
     }
@@ -40,9 +40,9 @@ impl Disk {
     fn operate<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         operation: &mut Operation,
-    ) -> io::Result<Answer> {
+    ) -> io::Result<Response> {
         if let Request::Write { file, offset } = &mut operation.request
             && self.handle_mut(*file).expect("a file must stay open while it is in use").is_append
         {
@@ -57,7 +57,7 @@ impl Disk {
                 let inode = self.find_to_open(path, *options)?;
                 self.tree.use_file(inode)?;
                 let file = self.add_handle(inode, *options);
-                return Ok(Answer::File(file));
+                return Ok(Response::File(file));
             }
             Request::Lock { path } => {
                 let inode = self.find_to_open(path, OpenOptions::read_write().create())?;
@@ -66,18 +66,18 @@ impl Disk {
                     self.tree.unuse_file(inode);
                     return Err(ErrorKind::WouldBlock.into());
                 }
-                return Ok(Answer::Lock(LockId { node: self.node, boot: self.boot, inode }));
+                return Ok(Response::Lock(LockId { node: self.node, boot: self.boot, inode }));
             }
             Request::CreateDirAll { path } => self.tree.create_dir_all(path)?,
             Request::Rename { from, to } => {
                 self.tree.rename(from, to)?;
-                if atlas.has_damage() {
-                    atlas.renamed(self.node, from, to);
+                if corruption.has_corruption() {
+                    corruption.renamed(self.node, from, to);
                 }
             }
-            Request::Exchange { a, b } => self.exchange(atlas, a, b)?,
+            Request::Exchange { a, b } => self.exchange(corruption, a, b)?,
             Request::CreateEntry { path, entry } => self.tree.create_entry(path, entry)?,
-            Request::ReadLink { path } => return self.tree.read_link(path).map(Answer::Path),
+            Request::ReadLink { path } => return self.tree.read_link(path).map(Response::Path),
             Request::SetAttributes { path, attributes } => {
                 self.tree.set_attributes(self.tree.find(path)?, *attributes);
             }
@@ -86,17 +86,17 @@ impl Disk {
             }
             Request::Remove { path } => self.tree.remove(path)?,
             Request::RemoveDir { path } => self.tree.remove_dir(path)?,
-            Request::List { path } => return self.tree.list(path).map(Answer::List),
+            Request::List { path } => return self.tree.list(path).map(Response::List),
             Request::Metadata { path } => {
                 let inode = self.tree.find(path)?;
-                return Ok(Answer::Metadata(self.tree.metadata(inode)));
+                return Ok(Response::Metadata(self.tree.metadata(inode)));
             }
             Request::SyncDir { path } => {
                 self.tree.find(path)?;
                 if self.faults.sync_failure.acts(self.node, kernel.now, &mut kernel.choices) {
                     let path = path.clone();
                     kernel.fault(FaultFamily::SyncFailure, Some(self.node), || {
-                        format!("names of folder {}", path.display())
+                        format!("entries of directory {}", path.display())
                     });
                     return Err(io::Error::other(DiskFault::Sync));
                 }
@@ -104,19 +104,19 @@ impl Disk {
             }
             Request::Space => {
                 let total = self.capacity_bytes;
-                return Ok(Answer::Space(Space::new(total, total.saturating_sub(self.tree.used_bytes()))));
+                return Ok(Response::Space(Space::new(total, total.saturating_sub(self.tree.used_bytes()))));
             }
             Request::Read { file, offset, bytes } => {
                 let (file, offset, bytes) = (*file, *offset, *bytes);
                 return self
-                    .read(kernel, atlas, file, offset, bytes, &mut operation.buffer)
-                    .map(Answer::Count);
+                    .read(kernel, corruption, file, offset, bytes, &mut operation.buffer)
+                    .map(Response::Count);
             }
             Request::Write { file, offset } => {
                 let write = Write { file: *file, offset: *offset, number: operation.write_number };
-                return self.write(kernel, &write, &operation.buffer).map(Answer::Count);
+                return self.write(kernel, &write, &operation.buffer).map(Response::Count);
             }
-            Request::Sync { file, .. } => self.sync(kernel, atlas, *file, operation.write_number)?,
+            Request::Sync { file, .. } => self.sync(kernel, corruption, *file, operation.write_number)?,
             Request::Allocate { file, length } => {
                 self.allocate(kernel, *file, *length, operation.write_number)?;
             }
@@ -125,11 +125,11 @@ impl Disk {
                 check_length(*length, 0)?;
                 let inode = self.inode_of(*file);
                 let contents = &mut self.tree.file_mut(inode).contents;
-                contents.set_len(*length, operation.write_number, &mut self.spare);
+                contents.set_len(*length, operation.write_number, &mut self.pool);
                 self.tree.touch(inode);
             }
             Request::FileMetadata { file } => {
-                return Ok(Answer::Metadata(self.tree.metadata(self.inode_of(*file))));
+                return Ok(Response::Metadata(self.tree.metadata(self.inode_of(*file))));
             }
             Request::Close { file } => {
                 let handle = self.handle_mut(*file).expect("a file must stay open while it is in use");
@@ -139,15 +139,15 @@ impl Disk {
                 }
             }
         }
-        Ok(Answer::Done)
+        Ok(Response::Done)
     }
 
-    fn exchange(&mut self, atlas: &mut Atlas, a: &Path, b: &Path) -> io::Result<()> {
+    fn exchange(&mut self, corruption: &mut CorruptionMap, a: &Path, b: &Path) -> io::Result<()> {
         self.tree.exchange(a, b)?;
         // No request has an absolute path.
         let aside = Path::new("/");
         for (from, to) in [(a, aside), (b, a), (aside, b)] {
-            atlas.renamed(self.node, from, to);
+            corruption.renamed(self.node, from, to);
         }
         Ok(())
     }
@@ -162,13 +162,13 @@ impl Disk {
         self.check_writable(file)?;
         check_length(length, 0)?;
         let inode = self.inode_of(file);
-        if length > self.tree.file(inode).contents.room() {
-            self.take_room(kernel, inode, length, length)?;
+        if length > self.tree.file(inode).contents.allocated() {
+            self.reserve_space(kernel, inode, length, length)?;
         }
         let contents = &mut self.tree.file_mut(inode).contents;
         contents.reserve(length);
         if length > contents.len() {
-            contents.set_len(length, write, &mut self.spare);
+            contents.set_len(length, write, &mut self.pool);
             self.tree.touch(inode);
         }
         Ok(())
@@ -185,7 +185,7 @@ impl Disk {
                 self.tree.touch(inode);
                 let file = self.tree.use_file(inode)?;
                 file.write_count += 1;
-                file.contents.set_len(0, file.write_count, &mut self.spare);
+                file.contents.set_len(0, file.write_count, &mut self.pool);
                 self.tree.unuse_file(inode);
                 Ok(inode)
             }
@@ -202,12 +202,12 @@ impl Disk {
     pub(super) fn shorter<E>(
         &self,
         kernel: &mut Kernel<E>,
-        place: ChoiceSite,
+        site: ChoiceSite,
         count: usize,
         unit: usize,
     ) -> usize {
         let units = (count.div_ceil(unit) - 1) as u64;
-        let fewer = kernel.choices.pick(ChoiceFamily::Disk, place.of(self.node), units);
+        let fewer = kernel.choices.pick(ChoiceFamily::Disk, site.of(self.node), units);
         usize::try_from(units - fewer).expect("at most a buffer") * unit
     }
 
@@ -236,18 +236,18 @@ impl Disk {
         if handle.is_direct { self.sector_bytes } else { 1 }
     }
 
-    pub(super) fn may_damage(&self, atlas: &Atlas, inode: InodeId, range: &Range<u64>) -> bool {
-        !atlas.is_limited() || atlas.allows(self.node, &self.tree.path_of(inode), range)
+    pub(super) fn may_corrupt(&self, corruption: &CorruptionMap, inode: InodeId, range: &Range<u64>) -> bool {
+        !corruption.is_limited() || corruption.allows(self.node, &self.tree.path_of(inode), range)
     }
 
-    pub(super) fn damaged(&self, atlas: &mut Atlas, inode: InodeId, range: &Range<u64>) {
-        if atlas.is_limited() {
-            atlas.damaged(self.node, &self.tree.path_of(inode), range);
+    pub(super) fn mark_corrupt(&self, corruption: &mut CorruptionMap, inode: InodeId, range: &Range<u64>) {
+        if corruption.is_limited() {
+            corruption.mark_corrupt(self.node, &self.tree.path_of(inode), range);
         }
     }
 
     /// Logs a fault that acted on bytes of a file.
-    pub(super) fn told<E>(
+    pub(super) fn log_fault<E>(
         &self,
         kernel: &mut Kernel<E>,
         family: FaultFamily,
@@ -266,7 +266,7 @@ impl Disk {
     }
 }
 
-fn record<E>(kernel: &mut Kernel<E>, operation: &Operation, outcome: &io::Result<Answer>) {
+fn record<E>(kernel: &mut Kernel<E>, operation: &Operation, outcome: &io::Result<Response>) {
     let (mut offset, mut bytes) = (0, 0);
     let digest = match &operation.request {
         Request::Read { offset: at, .. } | Request::Write { offset: at, .. } => {
@@ -302,8 +302,8 @@ fn record<E>(kernel: &mut Kernel<E>, operation: &Operation, outcome: &io::Result
 }
 
 /// The digest of the bytes that the operation moved. Stores their number in `bytes`.
-fn digest_of_moved(buffer: &[u8], outcome: &io::Result<Answer>, bytes: &mut u64) -> u64 {
-    let Ok(Answer::Count(count)) = outcome else { return 0 };
+fn digest_of_moved(buffer: &[u8], outcome: &io::Result<Response>, bytes: &mut u64) -> u64 {
+    let Ok(Response::Count(count)) = outcome else { return 0 };
     *bytes = *count as u64;
     xxh3_64(&buffer[..*count])
 }

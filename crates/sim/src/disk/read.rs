@@ -7,7 +7,7 @@ use super::faults::DiskFault;
 use super::tree::InodeId;
 use super::{Disk, FileId};
 use crate::disk::choice_site::ChoiceSite;
-use crate::disk::fault_budget::Atlas;
+use crate::disk::fault_budget::CorruptionMap;
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::ChoiceFamily;
@@ -16,7 +16,7 @@ impl Disk {
     pub(super) fn read<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         file: FileId,
         offset: u64,
         bytes: usize,
@@ -30,17 +30,17 @@ impl Disk {
             return Ok(0);
         }
         let range = offset..offset + there as u64;
-        self.decay(kernel, atlas, inode, &range);
+        self.decay(kernel, corruption, inode, &range);
         let fails = self.faults.read_error.acts(self.node, kernel.now, &mut kernel.choices);
         if fails || self.tree.file(inode).contents.is_bad(range.clone()) {
-            self.told(kernel, FaultFamily::ReadError, inode, &range);
+            self.log_fault(kernel, FaultFamily::ReadError, inode, &range);
             return Err(io::Error::other(DiskFault::Read { offset, bytes: there as u64 }));
         }
         let unit = self.unit(file);
         let mut count = there;
         if there > unit && self.faults.short_read.acts(self.node, kernel.now, &mut kernel.choices) {
             count = self.shorter(kernel, ChoiceSite::ShortRead, there, unit);
-            self.told(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..range.end));
+            self.log_fault(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..range.end));
         }
         buffer.clear();
         buffer.resize(count, 0);
@@ -51,7 +51,7 @@ impl Disk {
         Ok(count)
     }
 
-    /// Replaces the bytes that were read from `offset` with those of another place, if they differ.
+    /// Replaces the bytes that were read from `offset` with those of another offset, if they differ.
     fn misdirect<E>(&mut self, kernel: &mut Kernel<E>, inode: InodeId, offset: u64, buffer: &mut [u8]) {
         let (file, sector) = self.some_sector(kernel, ChoiceSite::MisdirectedRead);
         let (Some(file), size) = (file, self.sector_bytes as u64) else { return };
@@ -61,66 +61,74 @@ impl Disk {
         if other != buffer {
             buffer.copy_from_slice(&other);
             let range = offset..offset + buffer.len() as u64;
-            self.told(kernel, FaultFamily::MisdirectedRead, inode, &range);
+            self.log_fault(kernel, FaultFamily::MisdirectedRead, inode, &range);
         }
     }
 
-    /// Applies the faults that damage durable bytes before a read of `range`. Some damage this range, others any file.
-    fn decay<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, inode: InodeId, range: &Range<u64>) {
-        let place = ChoiceSite::Read.of(self.node);
-        if kernel.choices.happens(ChoiceFamily::Disk, place, self.faults.read_flip) {
-            let bit = kernel.choices.within(ChoiceFamily::Disk, place, range.start * 8..range.end * 8);
-            self.rot(kernel, atlas, inode, bit);
+    /// Applies the faults that corrupt durable bytes before a read of `range`. Some corrupt this range, others any
+    /// file.
+    fn decay<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        corruption: &mut CorruptionMap,
+        inode: InodeId,
+        range: &Range<u64>,
+    ) {
+        let site = ChoiceSite::Read.of(self.node);
+        if kernel.choices.happens(ChoiceFamily::Disk, site, self.faults.read_flip) {
+            let bit = kernel.choices.within(ChoiceFamily::Disk, site, range.start * 8..range.end * 8);
+            self.rot(kernel, corruption, inode, bit);
         }
         if self.faults.bit_rot.acts(self.node, kernel.now, &mut kernel.choices) {
             let (file, sector) = self.some_sector(kernel, ChoiceSite::BitRot);
             let bits = self.sector_bytes as u64 * 8;
             let bit = kernel.choices.pick(ChoiceFamily::Disk, ChoiceSite::BitRot.of(self.node), bits);
             if let Some(file) = file {
-                self.rot(kernel, atlas, file, sector * bits + bit);
+                self.rot(kernel, corruption, file, sector * bits + bit);
             }
         }
         if self.faults.latent_error.acts(self.node, kernel.now, &mut kernel.choices) {
             let (file, sector) = self.some_sector(kernel, ChoiceSite::LatentError);
             if let Some(file) = file {
-                self.spoil(kernel, atlas, file, sector);
+                self.make_unreadable(kernel, corruption, file, sector);
             }
         }
     }
 
-    fn rot<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, inode: InodeId, bit: u64) {
+    fn rot<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap, inode: InodeId, bit: u64) {
         let range = bit / 8..bit / 8 + 1;
-        if self.may_damage(atlas, inode, &range) && self.tree.file_mut(inode).contents.flip_durable(bit) {
-            self.damaged(atlas, inode, &range);
-            self.told(kernel, FaultFamily::BitRot, inode, &range);
+        if self.may_corrupt(corruption, inode, &range) && self.tree.file_mut(inode).contents.flip_durable(bit)
+        {
+            self.mark_corrupt(corruption, inode, &range);
+            self.log_fault(kernel, FaultFamily::BitRot, inode, &range);
         }
     }
 
     /// Makes a sector unreadable.
-    pub(super) fn spoil<E>(
+    pub(super) fn make_unreadable<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         inode: InodeId,
         sector: u64,
     ) {
         let range = self.sector_range(sector);
-        if self.may_damage(atlas, inode, &range) {
-            self.tree.file_mut(inode).contents.spoil(sector);
-            self.damaged(atlas, inode, &range);
-            self.told(kernel, FaultFamily::LatentError, inode, &range);
+        if self.may_corrupt(corruption, inode, &range) {
+            self.tree.file_mut(inode).contents.make_unreadable(sector);
+            self.mark_corrupt(corruption, inode, &range);
+            self.log_fault(kernel, FaultFamily::LatentError, inode, &range);
         }
     }
 
     /// Draws a file and a sector on its medium. Returns no file if none has bytes on the medium.
-    fn some_sector<E>(&self, kernel: &mut Kernel<E>, place: ChoiceSite) -> (Option<InodeId>, u64) {
-        let place = place.of(self.node);
+    fn some_sector<E>(&self, kernel: &mut Kernel<E>, site: ChoiceSite) -> (Option<InodeId>, u64) {
+        let site = site.of(self.node);
         let stored = || self.tree.files().filter(|(_, file)| file.contents.media_sectors() > 0);
         let count = stored().count() as u64;
-        let number = kernel.choices.pick(ChoiceFamily::Disk, place, count);
+        let number = kernel.choices.pick(ChoiceFamily::Disk, site, count);
         let chosen = stored().zip(0..).find(|(_, at)| *at == number).map(|(file, _)| file);
         let Some((inode, file)) = chosen else { return (None, 0) };
-        let sector = kernel.choices.pick(ChoiceFamily::Disk, place, file.contents.media_sectors());
+        let sector = kernel.choices.pick(ChoiceFamily::Disk, site, file.contents.media_sectors());
         (Some(inode), sector)
     }
 }

@@ -2,12 +2,12 @@
 
 use std::io;
 
-use super::contents::{Fate, Flushed};
+use super::contents::{Flushed, WriteEffect};
 use super::faults::DiskFault;
 use super::tree::InodeId;
 use super::{Disk, FileId};
 use crate::disk::choice_site::ChoiceSite;
-use crate::disk::fault_budget::Atlas;
+use crate::disk::fault_budget::CorruptionMap;
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::choice::ChoiceFamily;
@@ -16,7 +16,7 @@ impl Disk {
     pub(super) fn sync<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         file: FileId,
         write: u64,
     ) -> io::Result<()> {
@@ -32,7 +32,7 @@ impl Disk {
             self.fail_sync(kernel, inode, write);
             return Err(io::Error::other(DiskFault::Sync));
         }
-        self.write_back(kernel, atlas, inode, write);
+        self.write_back(kernel, corruption, inode, write);
         Ok(())
     }
 
@@ -40,15 +40,15 @@ impl Disk {
     pub(super) fn write_back<E>(
         &mut self,
         kernel: &mut Kernel<E>,
-        atlas: &mut Atlas,
+        corruption: &mut CorruptionMap,
         inode: InodeId,
         write: u64,
     ) {
         let mut flushed = std::mem::take(&mut self.flushed);
         self.tree.file_mut(inode).contents.flush(write, &mut flushed);
         for sector in flushed.drain(..) {
-            self.flush(kernel, atlas, inode, &sector);
-            self.spare.give(sector.bytes);
+            self.flush(kernel, corruption, inode, &sector);
+            self.pool.give(sector.bytes);
         }
         self.flushed = flushed;
     }
@@ -59,10 +59,10 @@ impl Disk {
             handle.is_poisoned = true;
         }
         for range in &lost {
-            self.told(kernel, FaultFamily::SyncFailure, inode, range);
+            self.log_fault(kernel, FaultFamily::SyncFailure, inode, range);
         }
         if lost.is_empty() {
-            self.told(kernel, FaultFamily::SyncFailure, inode, &(0..0));
+            self.log_fault(kernel, FaultFamily::SyncFailure, inode, &(0..0));
         }
         if kernel.choices.pick(ChoiceFamily::Disk, ChoiceSite::SyncFailure.of(self.node), 2) == 1 {
             self.tree.file_mut(inode).contents.forget_lost();
@@ -70,60 +70,66 @@ impl Disk {
     }
 
     /// Writes one sector to the medium, or applies the fault that was drawn for it.
-    fn flush<E>(&mut self, kernel: &mut Kernel<E>, atlas: &mut Atlas, inode: InodeId, flushed: &Flushed) {
+    fn flush<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        corruption: &mut CorruptionMap,
+        inode: InodeId,
+        flushed: &Flushed,
+    ) {
         let (sector, size) = (flushed.sector, self.sector_bytes as u64);
         let range = self.sector_range(sector);
         let contents = &self.tree.file(inode).contents;
         let sectors = contents.media_sectors().max(contents.len().div_ceil(size)).max(1);
-        let (family, target) = match flushed.fate {
-            Fate::Phantom => (FaultFamily::PhantomWrite, None),
-            Fate::Misdirected { sectors: further } => {
+        let (family, target) = match flushed.effect {
+            WriteEffect::Phantom => (FaultFamily::PhantomWrite, None),
+            WriteEffect::Misdirected { sectors: further } => {
                 (FaultFamily::MisdirectedWrite, Some((sector + further) % sectors))
             }
-            Fate::Flipped { .. } => (FaultFamily::BitRot, Some(sector)),
-            Fate::Lands | Fate::Lost => return self.land(atlas, inode, flushed),
+            WriteEffect::Flipped { .. } => (FaultFamily::BitRot, Some(sector)),
+            WriteEffect::Written | WriteEffect::Lost => return self.persist(corruption, inode, flushed),
         };
         let reaches = target.unwrap_or(sector);
         let both = range.start.min(reaches * size)..range.end.max((reaches + 1) * size);
         let is_moved = target.is_some_and(|target| target != sector);
-        let is_seen = match flushed.fate {
-            Fate::Flipped { .. } => true,
-            Fate::Misdirected { .. } if !is_moved => false,
+        let is_seen = match flushed.effect {
+            WriteEffect::Flipped { .. } => true,
+            WriteEffect::Misdirected { .. } if !is_moved => false,
             _ => *self.tree.file(inode).contents.on_medium(sector) != *flushed.bytes,
         };
-        if !is_seen || !self.may_damage(atlas, inode, &both) {
-            return self.land(atlas, inode, flushed);
+        if !is_seen || !self.may_corrupt(corruption, inode, &both) {
+            return self.persist(corruption, inode, flushed);
         }
-        match (flushed.fate, target) {
-            (Fate::Flipped { bit }, _) => {
+        match (flushed.effect, target) {
+            (WriteEffect::Flipped { bit }, _) => {
                 let mut bytes = flushed.bytes.clone();
                 bytes[usize::try_from(bit / 8).expect("within a sector")] ^= 1 << (bit % 8);
-                self.tree.file_mut(inode).contents.land(sector, &bytes);
+                self.tree.file_mut(inode).contents.persist(sector, &bytes);
             }
             (_, Some(target)) => {
-                self.tree.file_mut(inode).contents.land(target, &flushed.bytes);
+                self.tree.file_mut(inode).contents.persist(target, &flushed.bytes);
                 let range = self.sector_range(target);
-                self.damaged(atlas, inode, &range);
-                self.told(kernel, family, inode, &range);
+                self.mark_corrupt(corruption, inode, &range);
+                self.log_fault(kernel, family, inode, &range);
             }
             (_, None) => {}
         }
-        self.damaged(atlas, inode, &range);
-        self.told(kernel, family, inode, &range);
+        self.mark_corrupt(corruption, inode, &range);
+        self.log_fault(kernel, family, inode, &range);
     }
 
-    /// Writes one sector to the medium. Damage counts as repaired only where the program wrote, because the other bytes
-    /// were read from the medium.
-    fn land(&mut self, atlas: &mut Atlas, inode: InodeId, flushed: &Flushed) {
+    /// Writes one sector to the medium. Corruption counts as repaired only where the program wrote, because the other
+    /// bytes were read from the medium.
+    fn persist(&mut self, corruption: &mut CorruptionMap, inode: InodeId, flushed: &Flushed) {
         let contents = &mut self.tree.file_mut(inode).contents;
-        contents.land(flushed.sector, &flushed.bytes);
-        if atlas.has_damage() {
+        contents.persist(flushed.sector, &flushed.bytes);
+        if corruption.has_corruption() {
             let (len, sector) = (contents.len(), self.sector_range(flushed.sector));
             let start = sector.start + flushed.written.start as u64;
             let end = sector.start + flushed.written.end as u64;
             // Nothing beyond the end of the file needs a repair.
             let end = if end < len { end } else { sector.end };
-            atlas.repaired(self.node, &self.tree.path_of(inode), &(start..end));
+            corruption.repaired(self.node, &self.tree.path_of(inode), &(start..end));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, ErrorKind};
 
-use super::contents::Fate;
+use super::contents::WriteEffect;
 use super::faults::DiskFault;
 use super::perform::check_length;
 use super::tree::InodeId;
@@ -42,15 +42,15 @@ impl Disk {
             count = usize::try_from(landed).expect("at most a buffer") * unit;
         } else if count > unit && self.faults.short_write.acts(self.node, kernel.now, &mut kernel.choices) {
             count = self.shorter(kernel, ChoiceSite::ShortWrite, count, unit);
-            self.told(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..end));
+            self.log_fault(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..end));
         }
-        let room = self.tree.file(inode).contents.room();
-        if count > 0 && offset + count as u64 > room {
-            let least = offset.max(room) + unit as u64;
-            let end = match self.take_room(kernel, inode, least, offset + count as u64) {
+        let allocated = self.tree.file(inode).contents.allocated();
+        if count > 0 && offset + count as u64 > allocated {
+            let least = offset.max(allocated) + unit as u64;
+            let end = match self.reserve_space(kernel, inode, least, offset + count as u64) {
                 Ok(end) => end,
                 // Bytes within the allocated space need no more space.
-                Err(_) if offset < room => room,
+                Err(_) if offset < allocated => allocated,
                 Err(error) => return Err(error),
             };
             let fits = usize::try_from(end - offset).expect("at most a buffer");
@@ -59,58 +59,58 @@ impl Disk {
                 return Err(ErrorKind::StorageFull.into());
             }
         }
-        let fate = self.fate(kernel, count);
+        let effect = self.effect(kernel, count);
         let contents = &mut self.tree.file_mut(inode).contents;
         if count > 0 {
-            contents.write(offset, &bytes[..count], number, fate, &mut self.spare);
+            contents.write(offset, &bytes[..count], number, effect, &mut self.pool);
             self.tree.touch(inode);
         }
         if fails {
-            self.told(kernel, FaultFamily::WriteError, inode, &(offset..end));
+            self.log_fault(kernel, FaultFamily::WriteError, inode, &(offset..end));
             return Err(io::Error::other(DiskFault::Write { offset, bytes: bytes.len() as u64 }));
         }
         Ok(count)
     }
 
     /// Draws what will happen to the bytes of a write when they are synced.
-    fn fate<E>(&mut self, kernel: &mut Kernel<E>, bytes: usize) -> Fate {
-        let place = ChoiceSite::Write.of(self.node);
+    fn effect<E>(&mut self, kernel: &mut Kernel<E>, bytes: usize) -> WriteEffect {
+        let site = ChoiceSite::Write.of(self.node);
         if self.faults.phantom_write.acts(self.node, kernel.now, &mut kernel.choices) {
-            return Fate::Phantom;
+            return WriteEffect::Phantom;
         }
         if self.faults.misdirected_write.acts(self.node, kernel.now, &mut kernel.choices) {
-            let place = ChoiceSite::MisdirectedWrite.of(self.node);
-            let sectors = kernel.choices.within(ChoiceFamily::Disk, place, 1..MISDIRECTED_SECTORS_MAX);
-            return Fate::Misdirected { sectors };
+            let site = ChoiceSite::MisdirectedWrite.of(self.node);
+            let sectors = kernel.choices.within(ChoiceFamily::Disk, site, 1..MISDIRECTED_SECTORS_MAX);
+            return WriteEffect::Misdirected { sectors };
         }
-        if kernel.choices.happens(ChoiceFamily::Disk, place, self.faults.write_flip) {
+        if kernel.choices.happens(ChoiceFamily::Disk, site, self.faults.write_flip) {
             let bits = (bytes.min(self.sector_bytes) * 8) as u64;
-            return Fate::Flipped { bit: kernel.choices.pick(ChoiceFamily::Disk, place, bits) };
+            return WriteEffect::Flipped { bit: kernel.choices.pick(ChoiceFamily::Disk, site, bits) };
         }
-        Fate::Lands
+        WriteEffect::Written
     }
 
     /// Allocates space for the file up to `end`, or at least up to `least`. Returns the end of the allocated space.
-    pub(super) fn take_room<E>(
+    pub(super) fn reserve_space<E>(
         &mut self,
         kernel: &mut Kernel<E>,
         inode: InodeId,
         least: u64,
         end: u64,
     ) -> io::Result<u64> {
-        let room = self.tree.file(inode).contents.room();
+        let allocated = self.tree.file(inode).contents.allocated();
         let is_full = self.faults.is_full(kernel);
-        if self.free_bytes_min < end - room {
+        if self.free_bytes_min < end - allocated {
             self.free_bytes_min = self.capacity_bytes.saturating_sub(self.tree.used_bytes());
         }
-        let reach = if is_full { room } else { room.saturating_add(self.free_bytes_min).min(end) };
-        self.free_bytes_min -= reach - room;
+        let reach = if is_full { allocated } else { allocated.saturating_add(self.free_bytes_min).min(end) };
+        self.free_bytes_min -= reach - allocated;
         if reach < end {
-            self.told(kernel, FaultFamily::NoSpace, inode, &(reach..end));
+            self.log_fault(kernel, FaultFamily::NoSpace, inode, &(reach..end));
         }
         if reach < least { Err(ErrorKind::StorageFull.into()) } else { Ok(reach) }
     }
 }
 
-/// A misdirected write goes to a place fewer than this many sectors further on.
+/// A misdirected write goes to an offset fewer than this many sectors further on.
 const MISDIRECTED_SECTORS_MAX: u64 = 64;

@@ -88,10 +88,10 @@ pub enum Failure {
         /// All tasks that have not ended.
         tasks: Vec<TaskState>,
     },
-    /// A thread outside of the simulation woke a task. The seed cannot repeat the time of this wake-up, so it was
+    /// A thread outside of the simulation woke a task. The seed cannot reproduce the time of this wake-up, so it was
     /// ignored.
     #[error(
-        "task {task:?} was woken by a thread outside of the simulation, at a time that the seed cannot repeat"
+        "task {task:?} was woken by a thread outside of the simulation, at a time that the seed cannot reproduce"
     )]
     ForeignWake {
         /// The name of the task that was woken.
@@ -101,7 +101,7 @@ pub enum Failure {
     /// `intercept`.
     #[error("the program started a thread in {site}, and the seed does not control when this thread runs")]
     EscapedThread {
-        /// The place in the program where the thread was started.
+        /// The call site where the thread was started.
         site: String,
     },
     /// A second run with the same seed and decisions differed from the first.
@@ -209,8 +209,8 @@ struct Lines<'a>(&'a [TaskState]);
 
 impl fmt::Display for Lines<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (place, task) in self.0.iter().enumerate() {
-            let end = if place + 1 < self.0.len() { "\n" } else { "" };
+        for (index, task) in self.0.iter().enumerate() {
+            let end = if index + 1 < self.0.len() { "\n" } else { "" };
             write!(f, "  {task}{end}")?;
         }
         Ok(())

@@ -143,7 +143,7 @@ mod tests {
     use crate::kernel::trace::TaskId;
 
     #[test]
-    fn who_computes_for_long_is_named_again_and_again() {
+    fn a_long_poll_is_reported_repeatedly() {
         let (busy, other) = (Arc::new(Activity::new(7)), Arc::new(Activity::new(8)));
         busy.add_node("server");
         busy.add_node("calculator");

@@ -34,7 +34,7 @@ fn directory() -> PathBuf {
 
 #[cfg(any(test, all(feature = "intercept", target_os = "linux")))]
 fn first_of_program(mut frames: impl Iterator<Item = Frame>, directory: &Path) -> String {
-    match frames.find(|frame| !frame.is_machinery(directory)) {
+    match frames.find(|frame| !frame.is_internal(directory)) {
         Some(Frame { function, location: None }) => function,
         Some(frame) => format!("{} at {}", frame.function, frame.location()),
         None => "unknown".to_owned(),
@@ -43,9 +43,9 @@ fn first_of_program(mut frames: impl Iterator<Item = Frame>, directory: &Path) -
 
 fn awaits(frames: impl Iterator<Item = Frame>, directory: &Path) -> String {
     let of_task = frames.take_while(|frame| !frame.is_call_of(&below_tasks));
-    let of_program = of_task.filter(|frame| !frame.is_machinery(directory));
+    let of_program = of_task.filter(|frame| !frame.is_internal(directory));
     let lines: Vec<String> = of_program.take(AWAITS_MAX).map(|frame| frame.location()).collect();
-    if lines.is_empty() { "an unknown place".to_owned() } else { lines.join(", from ") }
+    if lines.is_empty() { "an unknown location".to_owned() } else { lines.join(", from ") }
 }
 
 /// The callers of this function, innermost first, inlined ones included. Files below `directory` are relative to it.
@@ -104,7 +104,7 @@ impl Frame {
 
     /// Whether the frame belongs to Samestep or the standard library. If debug information has only lines, inlined
     /// functions have no path; the file then decides.
-    fn is_machinery(&self, directory: &Path) -> bool {
+    fn is_internal(&self, directory: &Path) -> bool {
         let is_standard = self.location.as_ref().is_some_and(|location| {
             location.starts_with("/rustc/") || location.contains("/rustlib/src/rust/")
         });
@@ -228,6 +228,6 @@ mod tests {
             let awaits = awaits(stack(&frames).chain(unresolved), DIRECTORY.as_ref());
             assert_eq!(awaits, "src/wire.rs:9:1, from src/lease.rs:3:4");
         }
-        assert_eq!(awaits(stack(&[]), DIRECTORY.as_ref()), "an unknown place");
+        assert_eq!(awaits(stack(&[]), DIRECTORY.as_ref()), "an unknown location");
     }
 }

@@ -1,4 +1,4 @@
-//! The features that a run reached, such as a check that held or a sequence of disk calls.
+//! The features that a run reached, such as a check that passed or a sequence of disk calls.
 
 use std::collections::BTreeMap;
 

@@ -4,7 +4,7 @@ use crate::kernel::time::SimTime;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::random::stream::exponential;
 
-/// The arrivals of one kind of fault at one place. A fault that has arrived waits until something asks for it. The
+/// The arrivals of one kind of fault at one site. A fault that has arrived waits until something asks for it. The
 /// gap to the next fault starts at that moment.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arrivals {
@@ -21,12 +21,12 @@ impl Arrivals {
         now: SimTime,
         choices: &mut Choices,
         family: ChoiceFamily,
-        place: u32,
+        site: u32,
     ) -> Self {
         let mean_gap_nanos = mean_gap_nanos(per_second);
         let mut arrivals = Self { mean_gap_nanos, next: SimTime::ZERO };
         if mean_gap_nanos > 0 {
-            arrivals.draw_next(now, choices, family, place);
+            arrivals.draw_next(now, choices, family, site);
         }
         arrivals
     }
@@ -38,17 +38,17 @@ impl Arrivals {
         now: SimTime,
         choices: &mut Choices,
         family: ChoiceFamily,
-        place: u32,
+        site: u32,
     ) -> bool {
         if self.mean_gap_nanos == 0 || now < self.next {
             return false;
         }
-        self.draw_next(now, choices, family, place);
-        choices.happens(family, place, Chance::ALWAYS)
+        self.draw_next(now, choices, family, site);
+        choices.happens(family, site, Chance::ALWAYS)
     }
 
-    fn draw_next(&mut self, now: SimTime, choices: &mut Choices, family: ChoiceFamily, place: u32) {
-        let gap = exponential(choices.seeded(family, place, 0..u64::MAX), self.mean_gap_nanos);
+    fn draw_next(&mut self, now: SimTime, choices: &mut Choices, family: ChoiceFamily, site: u32) {
+        let gap = exponential(choices.seeded(family, site, 0..u64::MAX), self.mean_gap_nanos);
         self.next = now.after_nanos(gap.max(1));
     }
 }
@@ -71,12 +71,12 @@ mod tests {
 
     #[test]
     fn rates_are_kept() {
-        let (family, place) = (ChoiceFamily::Disk, 3);
+        let (family, site) = (ChoiceFamily::Disk, 3);
         let mut choices = Choices::drawn(7);
-        let mut arrivals = Arrivals::new(20.0, SimTime::ZERO, &mut choices, family, place);
+        let mut arrivals = Arrivals::new(20.0, SimTime::ZERO, &mut choices, family, site);
         // Ask every millisecond for a thousand seconds.
         let taken = (0..1_000_000)
-            .filter(|ms| arrivals.take(SimTime::from_nanos(ms * 1_000_000), &mut choices, family, place))
+            .filter(|ms| arrivals.take(SimTime::from_nanos(ms * 1_000_000), &mut choices, family, site))
             .count();
         // 20 000 are expected, less 1 % for the half millisecond that each fault waits on average. The bounds allow
         // six standard deviations.
@@ -84,15 +84,15 @@ mod tests {
     }
 
     #[test]
-    fn what_is_off_never_comes_and_an_empty_tape_takes_none() {
-        let (family, place) = (ChoiceFamily::Disk, 0);
+    fn no_fault_arrives_at_rate_zero_or_with_an_empty_tape() {
+        let (family, site) = (ChoiceFamily::Disk, 0);
         for rate in [0.0, -1.0, f64::NAN] {
             let mut choices = Choices::drawn(1);
-            let mut arrivals = Arrivals::new(rate, SimTime::ZERO, &mut choices, family, place);
-            assert!(!arrivals.take(SimTime::MAX, &mut choices, family, place));
+            let mut arrivals = Arrivals::new(rate, SimTime::ZERO, &mut choices, family, site);
+            assert!(!arrivals.take(SimTime::MAX, &mut choices, family, site));
         }
         let mut choices = Choices::taped(1, Tape::new());
-        let mut arrivals = Arrivals::new(1e6, SimTime::ZERO, &mut choices, family, place);
-        assert!(!arrivals.take(SimTime::MAX, &mut choices, family, place));
+        let mut arrivals = Arrivals::new(1e6, SimTime::ZERO, &mut choices, family, site);
+        assert!(!arrivals.take(SimTime::MAX, &mut choices, family, site));
     }
 }

@@ -22,7 +22,7 @@ pub enum FaultFamily {
     BitFlip,
     /// A connection attempt was refused.
     ConnectRefused,
-    /// A connection attempt was not answered, so it ended with a time-out.
+    /// A connection attempt was not answered, so it ended with a timeout.
     ConnectHang,
     /// A write accepted fewer bytes than it was given.
     PartialWrite,
@@ -76,9 +76,9 @@ pub enum FaultFamily {
     NoSpace,
     /// A read or write moved fewer bytes than requested.
     ShortIo,
-    /// A read returned bytes from the wrong place on the disk.
+    /// A read returned bytes from the wrong offset on the disk.
     MisdirectedRead,
-    /// A write changed the wrong place in its file.
+    /// A write changed the wrong offset in its file.
     MisdirectedWrite,
     /// A write was acknowledged but never reached the disk.
     PhantomWrite,
@@ -244,9 +244,9 @@ mod tests {
     use super::FaultFamily;
 
     #[test]
-    fn families_are_in_order_and_named_apart() {
-        for (place, family) in FaultFamily::ALL.into_iter().enumerate() {
-            assert_eq!(family as usize, place, "{family}");
+    fn families_are_in_order_and_have_distinct_names() {
+        for (index, family) in FaultFamily::ALL.into_iter().enumerate() {
+            assert_eq!(family as usize, index, "{family}");
         }
         let mut names: Vec<_> = FaultFamily::ALL.iter().map(|family| family.name()).collect();
         names.sort_unstable();

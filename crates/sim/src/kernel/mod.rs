@@ -68,7 +68,7 @@ pub(crate) enum Wait {
     Connect { connection: u64 },
     /// Bytes of a connection, or its end.
     Read { connection: u64 },
-    /// Room to write to a connection.
+    /// Window space to write to a connection.
     Write { connection: u64 },
     /// A datagram.
     Datagram { socket: u64 },

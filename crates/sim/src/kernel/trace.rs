@@ -93,7 +93,7 @@ pub enum Traced {
         /// The connection's number.
         connection: u64,
     },
-    /// A message was sent: a piece of a stream, or a datagram.
+    /// A message was sent: a TCP segment, or a datagram.
     Sent {
         /// The message's number in the run. [`Traced::Delivered`] and [`Traced::Dropped`] refer to it.
         message: u64,
@@ -194,7 +194,7 @@ impl DiskOperation {
             Self::Read => "read",
             Self::Write => "write",
             Self::Sync => "sync",
-            Self::SyncDir => "folder sync",
+            Self::SyncDir => "directory sync",
             Self::Rename => "rename",
             Self::Remove => "removal",
             Self::Resize => "resize",
@@ -219,7 +219,7 @@ pub(crate) enum Keep {
     All,
     /// Like [`Self::All`], but at most this many events. Of a run with more, at least the last tenth of this number.
     Last(usize),
-    /// The places in the program where these nodes wait, from event `from` on.
+    /// The call sites where these nodes wait, from event `from` on.
     Waits {
         /// The nodes.
         nodes: Vec<NodeId>,
@@ -385,7 +385,7 @@ impl Trace {
         self.kept.as_ref().map(|kept| kept.payloads.clone()).unwrap_or_default()
     }
 
-    /// The places where nodes waited; empty if they are not kept.
+    /// The call sites where nodes waited; empty if they are not kept.
     pub(crate) fn waits(&self) -> Vec<WaitSite> {
         let waits = self.kept.as_ref().and_then(|kept| kept.waits.as_ref());
         waits.map(|waits| waits.sites.clone()).unwrap_or_default()
@@ -397,7 +397,7 @@ impl Trace {
     }
 }
 
-/// The time and place of an event.
+/// The time, node and task of an event.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct At {
     pub(crate) time: SimTime,
@@ -414,7 +414,7 @@ const fn fold(a: u64, b: u64) -> u64 {
     (product as u64) ^ ((product >> 64) as u64) ^ a.wrapping_add(b.rotate_left(32))
 }
 
-/// Used in place of a file's number if an operation has only a name.
+/// Used instead of a file's number if an operation has only a name.
 pub(crate) const NO_FILE: u64 = u64::MAX;
 /// Maximum number of events whose bytes are kept, and of bytes for each.
 const PAYLOADS_MAX: u64 = 16;

@@ -25,10 +25,10 @@ impl TraceCheckpoints {
         }
         self.hashes.push(hash);
         if self.hashes.len() == CHECKPOINTS_MAX {
-            let mut place = 0;
+            let mut index = 0;
             self.hashes.retain(|_| {
-                place += 1;
-                place % 2 == 0
+                index += 1;
+                index % 2 == 0
             });
             self.every *= 2;
         }
@@ -38,18 +38,18 @@ impl TraceCheckpoints {
     /// difference up to its last checkpoint, the range is one interval and one event long.
     pub(crate) fn first_difference(&self, other: &Self) -> Range<u64> {
         let step = self.every.max(other.every);
-        let at = |checkpoints: &Self, place: u64| {
-            let place = usize::try_from((place + 1) * step / checkpoints.every - 1).ok()?;
-            checkpoints.hashes.get(place).copied()
+        let at = |checkpoints: &Self, index: u64| {
+            let index = usize::try_from((index + 1) * step / checkpoints.every - 1).ok()?;
+            checkpoints.hashes.get(index).copied()
         };
-        let mut place = 0;
-        while let (Some(one), Some(another)) = (at(self, place), at(other, place)) {
+        let mut index = 0;
+        while let (Some(one), Some(another)) = (at(self, index), at(other, index)) {
             if one != another {
-                return place * step..(place + 1) * step;
+                return index * step..(index + 1) * step;
             }
-            place += 1;
+            index += 1;
         }
-        place * step..(place + 1) * step + 1
+        index * step..(index + 1) * step + 1
     }
 }
 
@@ -92,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn there_are_never_many() {
+    fn the_number_of_checkpoints_is_bounded() {
         assert!(run(10_000_000, u64::MAX).hashes.len() < CHECKPOINTS_MAX);
     }
 }

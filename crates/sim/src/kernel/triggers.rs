@@ -153,8 +153,8 @@ impl<E> Kernel<E> {
         };
         let chance = Chance::one_in(1, rarity.saturating_mul(weight));
         // Each class counts its own decisions, so a shrunk run can keep a fault while it changes other code paths.
-        let offset = u32::try_from(scale(class, u64::from(PLACES - 1))).unwrap_or(0);
-        if self.choices.happens(ChoiceFamily::Event, fault_place(fired.node) + 1 + offset, chance) {
+        let offset = u32::try_from(scale(class, u64::from(SITES - 1))).unwrap_or(0);
+        if self.choices.happens(ChoiceFamily::Event, fault_site(fired.node) + 1 + offset, chance) {
             self.triggers.fired.push_back(fired);
             let waker = self.triggers.waker.take();
             self.wake(waker);
@@ -162,9 +162,9 @@ impl<E> Kernel<E> {
     }
 }
 
-/// The place of the decisions on the kind and the duration of the faults of `node`. Those of its classes follow it.
-pub(crate) const fn fault_place(node: NodeId) -> u32 {
-    node.0 * PLACES
+/// The site of the decisions on the kind and the duration of the faults of `node`. Those of its classes follow it.
+pub(crate) const fn fault_site(node: NodeId) -> u32 {
+    node.0 * SITES
 }
 
 /// Appends `event` to a history of three.
@@ -172,8 +172,8 @@ const fn pushed(history: u32, event: u8) -> u32 {
     (history << 8 | event as u32) & 0xff_ffff
 }
 
-/// Number of places per node.
-const PLACES: u32 = 100;
+/// Number of sites per node.
+const SITES: u32 = 100;
 /// The first code of a send in a history. Lower codes are disk calls.
 const SENDS: u8 = 128;
 /// Maximum number of classes per node. Events of further classes trigger no fault.

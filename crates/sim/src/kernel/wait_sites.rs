@@ -3,7 +3,7 @@
 use crate::kernel::time::SimTime;
 use crate::kernel::{NodeId, call_site};
 
-/// A wait of a task, and its place in the program.
+/// A wait of a task, and its call site.
 #[derive(Clone, Debug)]
 pub(crate) struct WaitSite {
     /// The number of earlier events.

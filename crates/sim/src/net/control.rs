@@ -11,7 +11,7 @@ use crate::net::config::latency::{Nanos, duration_nanos};
 use crate::net::tcp::connection::EndId;
 
 impl Network {
-    /// Sets the latency of messages from one node to another, in place of the configured one. Handshakes keep the
+    /// Sets the latency of messages from one node to another, instead of the configured one. Handshakes keep the
     /// configured latency.
     pub(crate) fn set_latency(&mut self, from: NodeId, to: NodeId, latency: &Range<Duration>) {
         let link = self.link_mut(link_between(from, to));
@@ -49,7 +49,7 @@ impl Network {
         }
     }
 
-    /// Sets groups of nodes, such as those of one tag or place, for partitions by group.
+    /// Sets groups of nodes, such as those of one tag or zone, for partitions by group.
     pub(crate) fn set_groups(&mut self, groups: Vec<Vec<NodeId>>) {
         self.partitions.groups = groups;
     }
@@ -65,7 +65,7 @@ impl Network {
     /// are off for the connection.
     pub(crate) fn cut<E>(&mut self, kernel: &Kernel<E>, end: EndId, duration: Duration) {
         for flow in [end, end.other()] {
-            self.stand_still(kernel, flow, duration_nanos(duration));
+            self.stall(kernel, flow, duration_nanos(duration));
         }
     }
 

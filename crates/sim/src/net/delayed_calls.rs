@@ -2,7 +2,7 @@
 
 use std::task::{Poll, Waker};
 
-use super::link::NETWORK_PLACES;
+use super::link::NETWORK_SITES;
 use super::slab::{Slab, SlotId};
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
@@ -26,10 +26,10 @@ pub(crate) struct DelayedCalls {
 }
 
 impl Network {
-    /// Starts a call that takes the configured bind latency, drawn at the latency place of the first link. Returns
+    /// Starts a call that takes the configured bind latency, drawn at the latency site of the first link. Returns
     /// `None` if that is zero.
     pub(crate) fn begin_call<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) -> Option<CallId> {
-        let nanos = self.settings.shape.sample(&mut kernel.choices, NETWORK_PLACES, self.settings.bind);
+        let nanos = self.settings.shape.sample(&mut kernel.choices, NETWORK_SITES, self.settings.bind);
         (nanos > 0).then(|| self.calls.begin(kernel, nanos))
     }
 }

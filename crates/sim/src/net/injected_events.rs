@@ -6,7 +6,7 @@ use super::slab::SlotId;
 use super::{NetDue, Network};
 use crate::kernel::Kernel;
 use crate::kernel::test_event::{ConnectionStateChange, NetworkOperation};
-use crate::net::tcp::connection::{EndId, Fate, PieceKind, Side};
+use crate::net::tcp::connection::{EndId, SegmentKind, Side, TcpState};
 use crate::net::tcp::listen::ListenerId;
 
 impl Network {
@@ -22,11 +22,11 @@ impl Network {
             NetworkOperation::DataDelivery { data } => {
                 let mut rest = &data[..];
                 let near = EndId { connection, side: Side::Near };
-                while let Poll::Ready(Ok(count @ 1..)) = self.write_what_fits(kernel, near, rest) {
+                while let Poll::Ready(Ok(count @ 1..)) = self.try_write(kernel, near, rest) {
                     rest = &rest[count..];
                 }
             }
-            NetworkOperation::ProcessSendBuffer => self.hurry_both(kernel, connection),
+            NetworkOperation::ProcessSendBuffer => self.deliver_both_now(kernel, connection),
         }
     }
 
@@ -50,13 +50,13 @@ impl Network {
         let links = Side::BOTH.map(|side| state.end(side).link);
         match change {
             ConnectionStateChange::ConnectionReady => {
-                let hangs = state.end(Side::Near).fate == Fate::Connecting
-                    && state.end(Side::Far).fate == Fate::Absent
-                    && state.flow(Side::Near).pieces.is_empty();
+                let hangs = state.end(Side::Near).tcp_state == TcpState::Connecting
+                    && state.end(Side::Far).tcp_state == TcpState::Absent
+                    && state.flow(Side::Near).segments.is_empty();
                 if hangs {
-                    self.launch(kernel, flows[0], PieceKind::Syn);
+                    self.send_control(kernel, flows[0], SegmentKind::Syn);
                 }
-                self.hurry_both(kernel, connection);
+                self.deliver_both_now(kernel, connection);
             }
             ConnectionStateChange::ClogClear => {
                 for flow in flows {
@@ -71,35 +71,35 @@ impl Network {
         }
     }
 
-    /// Ends all clogs of a flow. A piece that waited for them is delivered now.
+    /// Ends all clogs of a flow. A segment that waited for them is delivered now.
     pub(super) fn unclog<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {
         let Some(connection) = self.connections.get_mut(id.connection) else { return };
         let flow = connection.flow_mut(id.side);
-        flow.standstill_until = kernel.now.min(flow.standstill_until);
-        // The clog may have been extended since it delayed the piece.
+        flow.stalled_until = kernel.now.min(flow.stalled_until);
+        // The clog may have been extended since it delayed the segment.
         if flow.clogged_until > kernel.now
-            && let (Some(piece), Some(due)) = (flow.pieces.front_mut(), flow.due)
-            && piece.arrival == flow.clogged_until
+            && let (Some(segment), Some(due)) = (flow.segments.front_mut(), flow.due)
+            && segment.arrival == flow.clogged_until
         {
-            piece.arrival = kernel.now;
+            segment.arrival = kernel.now;
             kernel.events.cancel(due);
             flow.due = Some(kernel.events.put(kernel.now, NetDue::Arrive(id).into()));
         }
     }
 
-    fn hurry_both<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, connection: SlotId) {
+    fn deliver_both_now<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, connection: SlotId) {
         for side in Side::BOTH {
-            self.hurry(kernel, EndId { connection, side });
+            self.deliver_now(kernel, EndId { connection, side });
         }
     }
 
-    /// Lets all pieces in flight arrive now, unless something stops them.
-    fn hurry<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {
+    /// Lets all segments in flight arrive now, unless something stops them.
+    fn deliver_now<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {
         let Some(connection) = self.connections.get_mut(id.connection) else { return };
         let flow = connection.flow_mut(id.side);
         let Some(due) = flow.due else { return };
-        for piece in &mut flow.pieces {
-            piece.arrival = piece.arrival.min(kernel.now);
+        for segment in &mut flow.segments {
+            segment.arrival = segment.arrival.min(kernel.now);
         }
         flow.last_arrival = flow.last_arrival.min(kernel.now);
         kernel.events.cancel(due);

@@ -11,9 +11,9 @@ use super::{NetDue, Network};
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::config::latency::duration_nanos;
-use crate::net::tcp::connection::{EndId, Piece, PieceKind};
+use crate::net::tcp::connection::{EndId, SegmentKind, TcpSegment};
 
-/// A message that was sent, but not delivered yet: a datagram, a piece of a TCP stream, or the opening or closing of a
+/// A message that was sent, but not delivered yet: a datagram, a TCP segment, or the opening or closing of a
 /// connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -39,8 +39,8 @@ pub enum MessageAction {
     Pass,
     /// Deliver the message this much later. Later bytes of the same stream wait for it.
     Delay(Duration),
-    /// Drop the message. A datagram is then lost. A piece of a stream is sent again after 200 ms. If it is dropped
-    /// again, each wait is twice as long as the one before, up to 12.8 s. If the piece does not pass within the
+    /// Drop the message. A datagram is then lost. A TCP segment is sent again after 200 ms. If it is dropped
+    /// again, each wait is twice as long as the one before, up to 12.8 s. If the segment does not pass within the
     /// [`retransmission_timeout`](crate::NetworkLimits#structfield.retransmission_timeout), the connection is reset.
     Drop,
 }
@@ -50,9 +50,9 @@ pub(crate) type Rule = Rc<dyn Fn(&Message) -> MessageAction>;
 
 /// A message that awaits the rule's decision.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Question {
-    /// The first piece of a flow.
-    Piece(EndId),
+pub(crate) enum PendingMessage {
+    /// The first segment of a flow.
+    Segment(EndId),
     Datagram(SlotId),
 }
 
@@ -60,7 +60,7 @@ pub(crate) enum Question {
 #[derive(Default)]
 pub(super) struct MessageFilter {
     rule: Option<Rule>,
-    pending: VecDeque<Question>,
+    pending: VecDeque<PendingMessage>,
 }
 
 impl MessageFilter {
@@ -70,12 +70,12 @@ impl MessageFilter {
     }
 
     /// Queues a message for the rule's decision.
-    pub(super) fn submit(&mut self, message: Question) {
+    pub(super) fn submit(&mut self, message: PendingMessage) {
         self.pending.push_back(message);
     }
 
     /// Whether `message` awaits the rule's decision.
-    pub(super) fn is_pending(&self, message: Question) -> bool {
+    pub(super) fn is_pending(&self, message: PendingMessage) -> bool {
         self.pending.contains(&message)
     }
 }
@@ -89,49 +89,49 @@ impl Network {
     }
 
     /// Whether any message awaits the rule's decision.
-    pub(crate) fn has_questions(&self) -> bool {
+    pub(crate) fn has_pending_messages(&self) -> bool {
         !self.filter.pending.is_empty()
     }
 
     /// Returns the message that has awaited a decision longest, and the rule. The world calls the rule while nothing is
-    /// borrowed, and reports the decision to [`Self::answer`].
-    pub(crate) fn poll_question(&mut self) -> Option<(Question, Message, Option<Rule>)> {
-        while let Some(question) = self.filter.pending.pop_front() {
-            let message = match question {
-                Question::Piece(flow) => self.messages_of(flow, 1).pop(),
-                Question::Datagram(slot) => self.datagram_message(slot),
+    /// borrowed, and reports the decision to [`Self::apply_action`].
+    pub(crate) fn poll_pending_message(&mut self) -> Option<(PendingMessage, Message, Option<Rule>)> {
+        while let Some(pending) = self.filter.pending.pop_front() {
+            let message = match pending {
+                PendingMessage::Segment(flow) => self.messages_of(flow, 1).pop(),
+                PendingMessage::Datagram(slot) => self.datagram_message(slot),
             };
             if let Some(message) = message {
-                return Some((question, message, self.filter.rule.clone()));
+                return Some((pending, message, self.filter.rule.clone()));
             }
         }
         None
     }
 
     /// Applies the rule's decision about message `number`.
-    pub(crate) fn answer<E: From<NetDue>>(
+    pub(crate) fn apply_action<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
-        question: Question,
+        pending: PendingMessage,
         number: u64,
         verdict: MessageAction,
     ) {
-        match question {
-            Question::Piece(flow) => self.answer_piece(kernel, flow, number, verdict),
-            Question::Datagram(slot) => {
+        match pending {
+            PendingMessage::Segment(flow) => self.apply_to_segment(kernel, flow, number, verdict),
+            PendingMessage::Datagram(slot) => {
                 let Some(datagram) = self.udp.datagrams.get_mut(slot) else { return };
                 let wait = match verdict {
                     MessageAction::Drop => return self.drop_datagram(kernel, slot),
                     MessageAction::Delay(wait) => duration_nanos(wait),
                     MessageAction::Pass => 0,
                 };
-                datagram.is_judged = true;
+                datagram.has_passed_rule = true;
                 kernel.schedule(wait, NetDue::Datagram(slot).into());
             }
         }
     }
 
-    fn answer_piece<E: From<NetDue>>(
+    fn apply_to_segment<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
         flow: EndId,
@@ -140,24 +140,26 @@ impl Network {
     ) {
         let Some(connection) = self.connections.get_mut(flow.connection) else { return };
         let state = connection.flow_mut(flow.side);
-        let Some(piece) = state.pieces.front_mut().filter(|piece| piece.message == number) else { return };
+        let Some(segment) = state.segments.front_mut().filter(|segment| segment.message == number) else {
+            return;
+        };
         let wait = match verdict {
             MessageAction::Drop => {
-                let wait = RETRANSMISSION_NANOS << piece.drops.min(6);
-                piece.drops = piece.drops.saturating_add(1);
+                let wait = RETRANSMISSION_NANOS << segment.drops.min(6);
+                segment.drops = segment.drops.saturating_add(1);
                 wait
             }
             MessageAction::Delay(wait) => duration_nanos(wait),
             MessageAction::Pass => 0,
         };
-        piece.is_judged = verdict != MessageAction::Drop;
-        piece.arrival = kernel.now.after_nanos(wait);
+        segment.has_passed_rule = verdict != MessageAction::Drop;
+        segment.arrival = kernel.now.after_nanos(wait);
         state.is_frozen = false;
         state.due = Some(kernel.schedule(wait, NetDue::Arrive(flow).into()));
         if verdict == MessageAction::Drop {
-            self.expect_no_answer(kernel, flow);
-        } else if let Some(give_up) = state.give_up.take() {
-            kernel.events.cancel(give_up);
+            self.start_retransmission_timeout(kernel, flow);
+        } else if let Some(retransmission_timeout) = state.retransmission_timeout.take() {
+            kernel.events.cancel(retransmission_timeout);
         }
     }
 
@@ -191,21 +193,21 @@ impl Network {
         let Some(connection) = self.connections.get(flow.connection) else { return Vec::new() };
         let (from, to) = (connection.end(flow.side).node, connection.end(flow.side.other()).node);
         let state = connection.flow(flow.side);
-        let mut bytes = state.under_way();
-        let message = |piece: &Piece| {
-            let count = if piece.kind == PieceKind::Data { piece.bytes as usize } else { 0 };
+        let mut bytes = state.in_flight();
+        let message = |segment: &TcpSegment| {
+            let count = if segment.kind == SegmentKind::Data { segment.bytes as usize } else { 0 };
             let (payload, rest) = bytes.split_at(count);
             bytes = rest;
             Message {
-                number: piece.message,
+                number: segment.message,
                 from,
                 to,
                 connection: Some(connection.number),
                 payload: payload.to_vec(),
-                arrival: piece.arrival,
+                arrival: segment.arrival,
             }
         };
-        state.pieces.iter().take(count_max).map(message).collect()
+        state.segments.iter().take(count_max).map(message).collect()
     }
 
     fn datagram_message(&self, slot: SlotId) -> Option<Message> {
@@ -222,5 +224,5 @@ impl Network {
     }
 }
 
-/// Delay of the first retransmission of a dropped piece: the minimum of Linux.
+/// Delay of the first retransmission of a dropped segment: the minimum of Linux.
 const RETRANSMISSION_NANOS: u64 = 200_000_000;

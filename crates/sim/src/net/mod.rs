@@ -3,8 +3,8 @@
 //! A state machine over the kernel's time and choices, without I/O. Calls of programs are methods that return at
 //! once, or report that the caller has to wait. Due events enter through [`Network::handle_due`].
 //!
-//! The bytes of a stream stay in one buffer from write to read, and travel as pieces. A closed link freezes the
-//! pieces that would pass it, because TCP retransmits unacknowledged data. They are sent again when the link opens.
+//! The bytes of a stream stay in one buffer from write to read, and travel as segments. A closed link freezes the
+//! segments that would pass it, because TCP retransmits unacknowledged data. They are sent again when the link opens.
 //! So only a bit flip can change a byte, and no fault drops bytes from the middle of a stream.
 pub(crate) mod config;
 mod control;
@@ -54,17 +54,17 @@ use udp::Udp;
 /// A scheduled event of the network.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NetDue {
-    /// The first piece of a flow is due.
+    /// The first segment of a flow is due.
     Arrive(EndId),
-    /// The data of a flow was not acknowledged before the retransmission time-out.
-    GiveUp(EndId),
-    /// An end heard nothing from its peer before the keep-alive time-out.
+    /// The data of a flow was not acknowledged before the retransmission timeout.
+    RetransmissionTimeout(EndId),
+    /// An end heard nothing from its peer before the keep-alive timeout.
     KeepAlive(EndId),
-    /// The peer of an end was unreachable for the keep-alive time-out that the program set.
+    /// The peer of an end was unreachable for the keep-alive timeout that the program set.
     ProbesFailed(EndId),
-    /// An attempt to connect was not answered before its time-out.
+    /// An attempt to connect was not answered before its timeout.
     ConnectTimeout(EndId),
-    /// The writer of a flow learns that there is room in the window.
+    /// The writer of a flow learns that there is space in the window.
     Window(EndId),
     /// A connection can be accepted.
     Acceptable(ListenerId),
@@ -72,7 +72,7 @@ pub(crate) enum NetDue {
     Call(CallId),
     /// A datagram is due.
     Datagram(SlotId),
-    /// A link was closed for the whole keep-alive time-out, so its idle connections fail.
+    /// A link was closed for the whole keep-alive timeout, so its idle connections fail.
     Silence(LinkId),
     /// A partition with a duration ends.
     Heal(PartitionId),
@@ -95,7 +95,7 @@ pub(crate) struct Network {
     faults: FaultSchedule,
     filter: MessageFilter,
     messages_sent: u64,
-    /// Whether no fault ever closed, held or slowed anything, and no rule was set. Then nothing stops a piece.
+    /// Whether no fault ever closed, held or slowed anything, and no rule was set. Then nothing stops a segment.
     is_undisturbed: bool,
 }
 
@@ -127,7 +127,7 @@ impl Network {
     pub(crate) fn handle_due<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, due: NetDue) {
         match due {
             NetDue::Arrive(flow) => self.arrive(kernel, flow),
-            NetDue::GiveUp(flow) => self.give_up(kernel, flow),
+            NetDue::RetransmissionTimeout(flow) => self.retransmission_timeout(kernel, flow),
             NetDue::KeepAlive(end) => self.keep_alive_failed(kernel, end),
             NetDue::ProbesFailed(end) => self.probes_failed(kernel, end),
             NetDue::ConnectTimeout(end) => self.connect_timed_out(kernel, end),
@@ -137,7 +137,7 @@ impl Network {
             NetDue::Datagram(datagram) => self.datagram_arrives(kernel, datagram),
             NetDue::Silence(link) => self.link_is_silent(kernel, link),
             NetDue::Heal(partition) => self.heal(kernel, partition),
-            NetDue::Arrival(arrival) => self.arrival_comes(kernel, arrival),
+            NetDue::Arrival(arrival) => self.handle_arrival(kernel, arrival),
             NetDue::Swizzle { node, until } => self.clog_node(kernel, node, until),
         }
     }

@@ -3,12 +3,12 @@
 use std::net::{IpAddr, SocketAddr};
 
 use super::hosts::Power;
-use super::link::{SILENT_CRASH_PLACE, link_between};
+use super::link::{SILENT_CRASH_SITE, link_between};
 use super::{ListenerId, NetDue, Network};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
-use crate::net::tcp::connection::{EndId, Fate, Side};
+use crate::net::tcp::connection::{EndId, Side, TcpState};
 use crate::random::choice::ChoiceFamily;
 
 /// How a node goes down, as far as the network is concerned.
@@ -30,9 +30,8 @@ impl Network {
         if self.settings.pair_latency.end > 0 {
             for other in (0..count).map(NodeId) {
                 let [there, back] = Self::link_ids_between(node, other);
-                let place = PAIR_PLACES + there.0;
-                let latency =
-                    self.settings.pair_latency.pick(&mut kernel.choices, ChoiceFamily::Setup, place);
+                let site = PAIR_SITES + there.0;
+                let latency = self.settings.pair_latency.pick(&mut kernel.choices, ChoiceFamily::Setup, site);
                 for link in [there, back] {
                     self.link_mut(link).pair_latency = latency;
                     self.link_mut(link).note_change();
@@ -51,7 +50,7 @@ impl Network {
     ) {
         let chance = self.settings.limits.silent_crash;
         let is_silent = leaving == Leaving::Crashing
-            && kernel.choices.happens(ChoiceFamily::Network, SILENT_CRASH_PLACE, chance);
+            && kernel.choices.happens(ChoiceFamily::Network, SILENT_CRASH_SITE, chance);
         self.hosts[node].power = if is_silent { Power::Silent } else { Power::Stopped };
         for (_, slot) in self.listeners.of_node(node).collect::<Vec<_>>() {
             self.forget_listener(kernel, ListenerId(slot));
@@ -95,24 +94,24 @@ impl Network {
     pub(crate) fn vanish<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) -> bool {
         let Some(connection) = self.connections.get_mut(end.connection) else { return false };
         let state = connection.end_mut(end.side);
-        if matches!(state.fate, Fate::Absent | Fate::Vanished { .. }) {
+        if matches!(state.tcp_state, TcpState::Absent | TcpState::Vanished { .. }) {
             return false;
         }
-        let was_seen = state.fate == Fate::Open;
+        let was_seen = state.tcp_state == TcpState::Open;
         let node = state.node;
-        state.fate = Fate::Vanished { boot: self.hosts[node].boot };
+        state.tcp_state = TcpState::Vanished { boot: self.hosts[node].boot };
         state.is_owned = false;
         kernel.wake(state.reader.take());
         kernel.wake(state.writer.take());
         let number = connection.number;
         let flow = connection.flow_mut(end.side);
         if flow.is_frozen {
-            self.drop_pieces(kernel, end);
+            self.drop_segments(kernel, end);
         }
         let other = end.other();
         let connection = self.connections.get_mut(end.connection).expect("looked up above");
         let peer = connection.end(other.side);
-        let acts = was_seen && peer.is_owned && peer.fate == Fate::Open;
+        let acts = was_seen && peer.is_owned && peer.tcp_state == TcpState::Open;
         if was_seen {
             // A peer that still connects can get the answer that is in flight, and is then connected to nothing.
             self.expect_silence(kernel, other);
@@ -149,5 +148,5 @@ impl Network {
     }
 }
 
-/// First setup place of the choices for latencies between pairs.
-const PAIR_PLACES: u32 = 64;
+/// First setup site of the choices for latencies between pairs.
+const PAIR_SITES: u32 = 64;

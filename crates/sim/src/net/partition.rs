@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::link::{LinkId, PARTITION_PLACE, link_between};
+use super::link::{LinkId, PARTITION_SITE, link_between};
 use super::{NetDue, Network, PartitionStrategy};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
-use crate::net::tcp::connection::{EndId, Fate, Side};
+use crate::net::tcp::connection::{EndId, Side, TcpState};
 use crate::random::choice::ChoiceFamily;
 
 /// Identifies a partition. Pass it to `SimNetwork::heal` to end the partition.
@@ -126,13 +126,13 @@ impl Network {
             return Vec::new();
         }
         let mut pick = |bound: usize| {
-            let value = kernel.choices.pick(ChoiceFamily::Network, PARTITION_PLACE, bound as u64);
+            let value = kernel.choices.pick(ChoiceFamily::Network, PARTITION_SITE, bound as u64);
             usize::try_from(value).expect("an index must fit a `usize`")
         };
-        let some_at_random = |nodes: &mut Vec<NodeId>, some: usize, pick: &mut dyn FnMut(usize) -> usize| {
-            for place in 0..some {
-                let other = place + pick(nodes.len() - place);
-                nodes.swap(place, other);
+        let shuffle_prefix = |nodes: &mut Vec<NodeId>, some: usize, pick: &mut dyn FnMut(usize) -> usize| {
+            for index in 0..some {
+                let other = index + pick(nodes.len() - index);
+                nodes.swap(index, other);
             }
         };
         let partition = match strategy {
@@ -141,34 +141,34 @@ impl Network {
             }
             PartitionStrategy::UniformSize => {
                 let some = 1 + pick(count - 1);
-                some_at_random(&mut nodes, some, &mut pick);
+                shuffle_prefix(&mut nodes, some, &mut pick);
                 nodes.truncate(some);
                 Partition::Side(nodes)
             }
             PartitionStrategy::IsolateSingle => Partition::Isolate(nodes[pick(count)]),
             PartitionStrategy::Bridge => {
-                some_at_random(&mut nodes, count, &mut pick);
+                shuffle_prefix(&mut nodes, count, &mut pick);
                 nodes.pop();
                 let other = nodes.split_off(nodes.len() / 2);
                 Partition::Between(nodes, other)
             }
             PartitionStrategy::Ring => {
-                some_at_random(&mut nodes, count, &mut pick);
+                shuffle_prefix(&mut nodes, count, &mut pick);
                 Partition::Ring(nodes)
             }
             PartitionStrategy::MajorityRing => {
-                some_at_random(&mut nodes, count, &mut pick);
+                shuffle_prefix(&mut nodes, count, &mut pick);
                 let closed = beyond_neighbours(&nodes, (count / 2).div_ceil(2));
                 return closed.into_iter().map(|(from, to)| link_between(from, to)).collect();
             }
             PartitionStrategy::MajorityMinority => {
                 let minority = ((count - 1) / 2).max(1);
-                some_at_random(&mut nodes, minority, &mut pick);
+                shuffle_prefix(&mut nodes, minority, &mut pick);
                 nodes.truncate(minority);
                 Partition::Side(nodes)
             }
             PartitionStrategy::Pair | PartitionStrategy::OneWay => {
-                some_at_random(&mut nodes, 2, &mut pick);
+                shuffle_prefix(&mut nodes, 2, &mut pick);
                 match strategy {
                     PartitionStrategy::Pair => Partition::Pair(nodes[0], nodes[1]),
                     _ => Partition::OneWay { from: nodes[0], to: nodes[1] },
@@ -267,7 +267,7 @@ impl Network {
         self.link(link_between(from, to)).is_closed()
     }
 
-    /// Fails the connections over a link that was closed for the whole keep-alive time-out.
+    /// Fails the connections over a link that was closed for the whole keep-alive timeout.
     pub(super) fn link_is_silent<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, link: LinkId) {
         self.link_mut(link).silence = None;
         if !self.link(link).is_closed() {
@@ -278,10 +278,10 @@ impl Network {
                 let end = EndId { connection, side };
                 let Some(state) = self.connections.get(connection) else { continue };
                 let is_here = state.end(side).link == link || state.end(side.other()).link == link;
-                if is_here && state.end(side).fate == Fate::Open && state.fails_in_silence(side) {
+                if is_here && state.end(side).tcp_state == TcpState::Open && state.fails_in_silence(side) {
                     let (node, number) = (state.end(side).node, state.number);
                     kernel.fault(FaultFamily::Partition, Some(node), || {
-                        format!("connection {number} was reset by its keep-alive time-out")
+                        format!("connection {number} was reset by its keep-alive timeout")
                     });
                     self.keep_alive_failed(kernel, end);
                 }

@@ -1,12 +1,12 @@
 //! Random faults at rates per simulated second.
 
 use super::config::resolved::Rates;
-use super::link::{Place, link_between};
+use super::link::{LinkFault, link_between};
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
-use crate::net::tcp::connection::{EndId, Fate, Side};
+use crate::net::tcp::connection::{EndId, Side, TcpState};
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::random::stream::exponential;
 
@@ -81,68 +81,68 @@ impl Network {
     }
 
     /// Schedules the next fault of this kind. A choice decides whether the current one acts.
-    pub(super) fn arrival_comes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival) {
+    pub(super) fn handle_arrival<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival) {
         self.faults.schedule(kernel, &self.settings.rates, arrival);
         if !kernel.choices.happens(ChoiceFamily::Network, arrival as u32, Chance::ALWAYS) {
             return;
         }
         match arrival {
-            Arrival::Partition => self.partition_comes(kernel),
-            Arrival::Clog => self.connection_stands_still(kernel, arrival, &Side::BOTH[..1]),
-            Arrival::Cut => self.connection_stands_still(kernel, arrival, &Side::BOTH),
-            Arrival::Swizzle => self.swizzle_comes(kernel),
+            Arrival::Partition => self.start_partition(kernel),
+            Arrival::Clog => self.stall_connection(kernel, arrival, &Side::BOTH[..1]),
+            Arrival::Cut => self.stall_connection(kernel, arrival, &Side::BOTH),
+            Arrival::Swizzle => self.start_swizzle(kernel),
             Arrival::Close => {
-                if let Some(end) = self.some_end(kernel, arrival) {
+                if let Some(end) = self.pick_end(kernel, arrival) {
                     let link = self.connections.get(end.connection).map(|state| state.end(end.side).link);
-                    let place = link.unwrap_or_default().place(Place::Close);
-                    self.close_randomly(kernel, end, place);
+                    let site = link.unwrap_or_default().site(LinkFault::Close);
+                    self.close_randomly(kernel, end, site);
                 }
             }
             Arrival::HalfOpen => {
-                if let Some(end) = self.some_end(kernel, arrival) {
+                if let Some(end) = self.pick_end(kernel, arrival) {
                     self.sever(kernel, end);
                 }
             }
-            Arrival::SlowLink => self.link_is_slow(kernel),
+            Arrival::SlowLink => self.slow_link(kernel),
         }
     }
 
-    fn partition_comes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+    fn start_partition<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
         if kernel.now < self.faults.no_partition_before {
             return;
         }
-        let place = Arrival::Partition as u32;
+        let site = Arrival::Partition as u32;
         let rates = &self.settings.rates;
         let strategies = rates.partition_strategies.len();
-        let number = kernel.choices.pick(ChoiceFamily::Network, place, strategies as u64);
+        let number = kernel.choices.pick(ChoiceFamily::Network, site, strategies as u64);
         let strategy =
             rates.partition_strategies[usize::try_from(number).expect("an index must fit a `usize`")];
-        let nanos = rates.partition_time.pick(&mut kernel.choices, ChoiceFamily::Network, place);
-        let pause = rates.partition_pause.pick(&mut kernel.choices, ChoiceFamily::Network, place);
+        let nanos = rates.partition_time.pick(&mut kernel.choices, ChoiceFamily::Network, site);
+        let pause = rates.partition_pause.pick(&mut kernel.choices, ChoiceFamily::Network, site);
         self.faults.no_partition_before = kernel.now.after_nanos(nanos.saturating_add(pause));
         let links = self.draw_partition(kernel, strategy);
         self.partition_for(kernel, links, nanos);
     }
 
-    fn connection_stands_still<E>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival, sides: &[Side]) {
-        let Some(end) = self.some_end(kernel, arrival) else { return };
+    fn stall_connection<E>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival, sides: &[Side]) {
+        let Some(end) = self.pick_end(kernel, arrival) else { return };
         let time = self.settings.rates.clog_time;
         let nanos = time.pick(&mut kernel.choices, ChoiceFamily::Network, arrival as u32);
         for side in sides {
             let flow = if *side == Side::Near { end } else { end.other() };
-            self.stand_still(kernel, flow, nanos);
+            self.stall(kernel, flow, nanos);
         }
     }
 
     /// Cuts off some nodes one after the other, and reconnects them in another order.
-    fn swizzle_comes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
-        let (place, time) = (Arrival::Swizzle as u32, self.settings.rates.clog_time);
+    fn start_swizzle<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+        let (site, time) = (Arrival::Swizzle as u32, self.settings.rates.clog_time);
         for node in self.hosts.ids() {
-            if kernel.choices.pick(ChoiceFamily::Network, place, 2) == 0 {
+            if kernel.choices.pick(ChoiceFamily::Network, site, 2) == 0 {
                 continue;
             }
-            let start = time.pick(&mut kernel.choices, ChoiceFamily::Network, place) - time.start;
-            let end = start.saturating_add(time.pick(&mut kernel.choices, ChoiceFamily::Network, place));
+            let start = time.pick(&mut kernel.choices, ChoiceFamily::Network, site) - time.start;
+            let end = start.saturating_add(time.pick(&mut kernel.choices, ChoiceFamily::Network, site));
             let until = kernel.now.after_nanos(end);
             kernel.schedule_background(start, NetDue::Swizzle { node, until }.into());
         }
@@ -165,17 +165,17 @@ impl Network {
         }
     }
 
-    fn link_is_slow<E>(&mut self, kernel: &mut Kernel<E>) {
-        let place = Arrival::SlowLink as u32;
+    fn slow_link<E>(&mut self, kernel: &mut Kernel<E>) {
+        let site = Arrival::SlowLink as u32;
         let nodes = self.hosts.len() as u64;
         let mut node = || {
-            let number = kernel.choices.pick(ChoiceFamily::Network, place, nodes);
+            let number = kernel.choices.pick(ChoiceFamily::Network, site, nodes);
             NodeId(u32::try_from(number).expect("a node's number must fit into a `u32`"))
         };
         let (from, to) = (node(), node());
         let rates = &self.settings.rates;
-        let by = rates.slow_link_delay.pick(&mut kernel.choices, ChoiceFamily::Network, place);
-        let time = rates.slow_link_time.pick(&mut kernel.choices, ChoiceFamily::Network, place);
+        let by = rates.slow_link_delay.pick(&mut kernel.choices, ChoiceFamily::Network, site);
+        let time = rates.slow_link_time.pick(&mut kernel.choices, ChoiceFamily::Network, site);
         if from == to && self.hosts[from].runs_program {
             return;
         }
@@ -187,11 +187,13 @@ impl Network {
     }
 
     /// Chooses an end of an open connection that is not exempt from random faults.
-    fn some_end<E>(&self, kernel: &mut Kernel<E>, arrival: Arrival) -> Option<EndId> {
+    fn pick_end<E>(&self, kernel: &mut Kernel<E>, arrival: Arrival) -> Option<EndId> {
         let mut ends = Vec::new();
         for connection in self.connections.ids() {
             let state = self.connections.get(connection)?;
-            if !state.is_stable && state.ends.iter().all(|end| end.is_owned && end.fate == Fate::Open) {
+            if !state.is_stable
+                && state.ends.iter().all(|end| end.is_owned && end.tcp_state == TcpState::Open)
+            {
                 ends.extend(Side::BOTH.map(|side| EndId { connection, side }));
             }
         }

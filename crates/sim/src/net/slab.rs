@@ -81,7 +81,7 @@ mod tests {
     use super::Slab;
 
     #[test]
-    fn an_id_ends_with_its_use_and_the_memory_stays() {
+    fn a_reused_slot_has_a_new_id_and_keeps_its_buffer() {
         let mut slab = Slab::<Vec<u8>>::default();
         let (first, value) = slab.claim();
         value.extend([0; 100]);

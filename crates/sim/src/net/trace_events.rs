@@ -5,8 +5,8 @@ use crate::kernel::{Kernel, NodeId};
 
 /// The current node starts `connection` to `to`.
 pub(super) fn connecting<E>(kernel: &mut Kernel<E>, connection: u64, to: Option<NodeId>) {
-    let place = to.map_or(u64::MAX, |node| u64::from(node.0));
-    kernel.record([CONNECTING, connection, place, 0], || Traced::Connecting { connection, to });
+    let target = to.map_or(u64::MAX, |node| u64::from(node.0));
+    kernel.record([CONNECTING, connection, target, 0], || Traced::Connecting { connection, to });
 }
 
 /// `connection` is established, as seen by its end at `node`.
@@ -20,9 +20,13 @@ pub(super) fn connected<E>(kernel: &mut Kernel<E>, node: NodeId, connection: u64
 pub(super) fn sent<E>(kernel: &mut Kernel<E>, node: NodeId, message: &SentMessage, payload: &[u8]) {
     let &SentMessage { number, connection, kind, to, bytes, digest } = message;
     let kind = u64::from(kind.unwrap_or(u8::MAX));
-    let place = to.map_or(u64::from(u32::MAX), |node| u64::from(node.0));
-    let words =
-        [SENT | (kind << 16) | (place << 32), number, connection.unwrap_or(u64::MAX) ^ (bytes << 40), digest];
+    let target = to.map_or(u64::from(u32::MAX), |node| u64::from(node.0));
+    let words = [
+        SENT | (kind << 16) | (target << 32),
+        number,
+        connection.unwrap_or(u64::MAX) ^ (bytes << 40),
+        digest,
+    ];
     kernel.record_on(Some(node), words, || Traced::Sent { message: number, connection, to, bytes, digest });
     kernel.record_payload(payload);
     kernel.send(node, to, bytes);

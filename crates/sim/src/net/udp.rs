@@ -7,7 +7,7 @@ use std::task::{Poll, Waker};
 
 use xxhash_rust::xxh3::xxh3_64;
 
-use super::link::{Gate, LinkId, Place, Stop, link_between};
+use super::link::{Gate, LinkFault, LinkId, Stop, link_between};
 use super::slab::{Slab, SlotId};
 use super::socket_table::SocketTable;
 use super::{NetDue, Network};
@@ -15,7 +15,7 @@ use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId, Wait};
-use crate::net::message_rules::Question;
+use crate::net::message_rules::PendingMessage;
 use crate::net::trace_events;
 use crate::net::trace_events::SentMessage;
 use crate::random::choice::ChoiceFamily;
@@ -50,7 +50,7 @@ pub(super) struct Datagram {
     pub(super) digest: u64,
     pub(super) arrival: SimTime,
     is_copy: bool,
-    pub(super) is_judged: bool,
+    pub(super) has_passed_rule: bool,
     /// Whether a test holds it.
     pub(super) is_held: bool,
     /// Event at which it arrives again, because its link is clogged.
@@ -68,7 +68,7 @@ impl Default for Datagram {
             digest: 0,
             arrival: SimTime::ZERO,
             is_copy: false,
-            is_judged: false,
+            has_passed_rule: false,
             is_held: false,
             clogged: None,
         }
@@ -207,17 +207,17 @@ impl Network {
             from.set_ip(self.hosts.local_ip(node, to.ip()));
         }
         let link = link_between(node, target);
-        let (place, is_stable) = (link.place(Place::Datagram), self.link(link).is_stable);
+        let (site, is_stable) = (link.site(LinkFault::Datagram), self.link(link).is_stable);
         let chaos = &self.settings.chaos;
         let (loss, duplicate) = (chaos.loss, chaos.duplicate);
-        if !is_stable && kernel.choices.happens(ChoiceFamily::Network, place, loss) {
+        if !is_stable && kernel.choices.happens(ChoiceFamily::Network, site, loss) {
             kernel.fault(FaultFamily::DatagramLoss, Some(target), || format!("message {message}"));
             trace_events::dropped(kernel, Some(target), message);
             return Ok(bytes.len());
         }
-        let comes_twice = !is_stable && kernel.choices.happens(ChoiceFamily::Network, place, duplicate);
+        let is_duplicated = !is_stable && kernel.choices.happens(ChoiceFamily::Network, site, duplicate);
         for is_copy in [false, true] {
-            if is_copy && !comes_twice {
+            if is_copy && !is_duplicated {
                 break;
             }
             let (slot, datagram) = self.udp.datagrams.claim();
@@ -225,7 +225,7 @@ impl Network {
             datagram.bytes.extend_from_slice(bytes);
             (datagram.from, datagram.to, datagram.link) = (from, to, link);
             (datagram.message, datagram.digest, datagram.is_copy) = (message, digest, is_copy);
-            (datagram.is_judged, datagram.is_held) = (false, false);
+            (datagram.has_passed_rule, datagram.is_held) = (false, false);
             self.dispatch_datagram(kernel, slot);
         }
         Ok(bytes.len())
@@ -239,11 +239,11 @@ impl Network {
         let link = &mut self.links[id];
         let nanos = link.transit(&mut kernel.choices, &self.settings, kernel.now, bytes);
         let mut arrival = kernel.now.after_nanos(nanos).max(link.last_datagram);
-        let place = id.place(Place::Datagram);
-        if !link.is_stable && kernel.choices.happens(ChoiceFamily::Network, place, reorder) {
+        let site = id.site(LinkFault::Datagram);
+        if !link.is_stable && kernel.choices.happens(ChoiceFamily::Network, site, reorder) {
             // Later datagrams do not wait for this one.
             let way = self.settings.way;
-            let late = kernel.choices.within(ChoiceFamily::Network, place, 1..4 * way.end.max(1));
+            let late = kernel.choices.within(ChoiceFamily::Network, site, 1..4 * way.end.max(1));
             arrival = arrival.after_nanos(late);
         } else {
             link.last_datagram = arrival;
@@ -282,8 +282,8 @@ impl Network {
             }
             Gate::Until(_) | Gate::Open => {}
         }
-        if self.filter.is_on() && !datagram.is_judged {
-            self.filter.submit(Question::Datagram(slot));
+        if self.filter.is_on() && !datagram.has_passed_rule {
+            self.filter.submit(PendingMessage::Datagram(slot));
             return;
         }
         let address = datagram.to;

@@ -123,8 +123,8 @@ impl Providers for SimProviders {
     /// Records the decision as a choice of the run. Shrinking removes it if the failure does not need it.
     fn decide(&self, kind: u32, bound: u64) -> u64 {
         let node = self.boot_id.node.map_or(0, |node| node.0 + 1);
-        let place = PROGRAMS + node * KINDS + kind.min(KINDS - 1);
-        enter(self.boot_id.world, |core| core.kernel.choices.pick(ChoiceFamily::Schedule, place, bound))
+        let site = PROGRAMS + node * KINDS + kind.min(KINDS - 1);
+        enter(self.boot_id.world, |core| core.kernel.choices.pick(ChoiceFamily::Schedule, site, bound))
     }
 
     fn start_program(&self) -> Host {
@@ -180,7 +180,7 @@ impl Providers for SimProviders {
     }
 }
 
-/// First place of programs' choices, after those of the world's own tasks.
+/// First site of programs' choices, after those of the world's own tasks.
 const PROGRAMS: u32 = 8;
 const KINDS: u32 = 8;
 

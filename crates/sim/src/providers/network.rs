@@ -46,7 +46,7 @@ impl NetworkProvider for SimNetworkProvider {
         let boot_id = self.boot_id;
         async move {
             Delay::new(boot_id).await;
-            let bound = at_home(boot_id, |network, _, node| network.listen(node, address))?;
+            let bound = with_network(boot_id, |network, _, node| network.listen(node, address))?;
             let (id, address) = bound?;
             Ok(SimTcpListener { world: boot_id.world, id, address })
         }
@@ -55,7 +55,8 @@ impl NetworkProvider for SimNetworkProvider {
     fn connect(&self, address: SocketAddr) -> impl Future<Output = io::Result<SimTcpStream>> + use<> {
         let boot_id = self.boot_id;
         async move {
-            let begun = at_home(boot_id, |network, kernel, node| network.connect(kernel, node, address))?;
+            let begun =
+                with_network(boot_id, |network, kernel, node| network.connect(kernel, node, address))?;
             let begun = begun.inspect_err(|_| {
                 note_error(boot_id, format!("connection to {address} failed; no node has this address"));
             });
@@ -78,7 +79,7 @@ impl NetworkProvider for SimNetworkProvider {
         let boot_id = self.boot_id;
         async move {
             Delay::new(boot_id).await;
-            let bound = at_home(boot_id, |network, _, node| network.bind_datagrams(node, address))?;
+            let bound = with_network(boot_id, |network, _, node| network.bind_datagrams(node, address))?;
             let (id, address) = bound?;
             Ok(SimUdpSocket { world: boot_id.world, id, address })
         }
@@ -88,7 +89,7 @@ impl NetworkProvider for SimNetworkProvider {
         let (boot_id, host) = (self.boot_id, host.to_owned());
         async move {
             Delay::new(boot_id).await;
-            let found = at_home(boot_id, |network, kernel, node| network.lookup(kernel, node, &host))?;
+            let found = with_network(boot_id, |network, kernel, node| network.lookup(kernel, node, &host))?;
             let found = found.inspect_err(|error| note_error(boot_id, error.to_string()));
             let ips = found.map_err(|error| io::Error::new(error.kind(), error))?;
             Ok(ips.into_iter().map(|ip| SocketAddr::new(ip, port)).collect())
@@ -112,7 +113,7 @@ fn note_error(boot_id: BootId, message: String) {
 }
 
 /// Runs `body` on the network if the node still runs this boot. Otherwise returns `NetworkDown`.
-fn at_home<R>(
+fn with_network<R>(
     boot_id: BootId,
     body: impl FnOnce(&mut Network, &mut Kernel<Due>, NodeId) -> R,
 ) -> io::Result<R> {
@@ -218,11 +219,11 @@ impl TcpStream for SimTcpStream {
         let mut buf = Some(buf);
         poll_fn(move |cx| {
             let target = buf.as_mut().expect("the future was polled after it was ready");
-            let room = target.bytes_total();
-            let outcome = end.poll_read(cx, room, |bytes| target.fill_from(bytes));
+            let len_max = target.bytes_total();
+            let outcome = end.poll_read(cx, len_max, |bytes| target.fill_from(bytes));
             outcome.map(|count| {
                 let mut buf = buf.take().expect("taken once");
-                if matches!(count, Ok(0)) && room > 0 {
+                if matches!(count, Ok(0)) && len_max > 0 {
                     buf.fill_from(&[]);
                 }
                 (count, buf)
@@ -325,10 +326,10 @@ impl<B: IoBufMut> Future for ReadExact<B> {
             if *filled >= *total {
                 break Ok(());
             }
-            match end.poll_read(cx, *total - *filled, |bytes| fill_behind(buf, *filled, bytes)) {
+            match end.poll_read(cx, *total - *filled, |bytes| append_to(buf, *filled, bytes)) {
                 Poll::Pending => return Poll::Pending,
                 Poll::Ready(Ok(0)) => {
-                    fill_behind(buf, *filled, &[]);
+                    append_to(buf, *filled, &[]);
                     break Err(io::ErrorKind::UnexpectedEof.into());
                 }
                 Poll::Ready(Ok(count)) => *filled += count,
@@ -382,7 +383,7 @@ struct End {
 /// Copies `bytes` into a buffer after its first `filled` bytes. Returns how many fitted.
 #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
 #[inline(always)]
-fn fill_behind<B: IoBufMut>(buf: &mut Option<B>, filled: usize, bytes: &[u8]) -> usize {
+fn append_to<B: IoBufMut>(buf: &mut Option<B>, filled: usize, bytes: &[u8]) -> usize {
     if filled > 0 {
         return fill_rest(buf, filled, bytes);
     }
@@ -400,17 +401,17 @@ fn fill_rest<B: IoBufMut>(buf: &mut Option<B>, filled: usize, bytes: &[u8]) -> u
 }
 
 impl End {
-    /// Passes at most `room` arrived bytes to `take`. If there are none, registers the task's waker.
+    /// Passes at most `len_max` arrived bytes to `take`. If there are none, registers the task's waker.
     #[inline]
     fn poll_read(
         &self,
         cx: &Context<'_>,
-        room: usize,
+        len_max: usize,
         take: impl FnOnce(&[u8]) -> usize,
     ) -> Poll<io::Result<usize>> {
         let mut is_ours = true;
         let read = enter(self.world, |WorldState { network, kernel, .. }| {
-            network.read(kernel, self.id, room, take, || {
+            network.read(kernel, self.id, len_max, take, || {
                 let waker = TaskRef::clone_of(cx.waker());
                 is_ours = waker.is_some();
                 waker
@@ -427,11 +428,11 @@ impl End {
         enter(self.world, |core| core.network.wait_to_read(&mut core.kernel, self.id, waker));
     }
 
-    /// Writes from the front of `bytes`. If there is no room, registers the task's waker.
+    /// Writes from the front of `bytes`. If there is no space, registers the task's waker.
     #[inline(never)]
     fn poll_write(&self, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = enter(self.world, |WorldState { network, kernel, .. }| {
-            network.write_at_once(kernel, self.id, bytes)
+            network.try_write_inline(kernel, self.id, bytes)
         });
         if written.is_pending() {
             self.write_or_wait(cx, bytes)
@@ -440,7 +441,7 @@ impl End {
         }
     }
 
-    /// Retries after [`Self::poll_write`] found no room. Only this slow path needs a waker.
+    /// Retries after [`Self::poll_write`] found no space. Only this slow path needs a waker.
     #[cold]
     fn write_or_wait(&self, cx: &Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let written = enter_with_waker(self.world, cx, |WorldState { network, kernel, .. }, waker| {

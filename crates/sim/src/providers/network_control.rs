@@ -40,7 +40,7 @@ impl SimWorld {
 
 impl SimNetwork {
     /// Starts a partition, which lasts until [`Self::heal`] ends it. Datagrams are lost. Streams stall, and continue
-    /// without loss after the partition, unless a time-out of [`NetworkLimits`](crate::NetworkLimits) resets the
+    /// without loss after the partition, unless a timeout of [`NetworkLimits`](crate::NetworkLimits) resets the
     /// connection first.
     pub fn partition(&self, partition: &Partition) -> PartitionId {
         self.with(|network, kernel| {
@@ -73,7 +73,7 @@ impl SimNetwork {
         self.with(|network, _| network.is_partitioned(from, to))
     }
 
-    /// Sets the latency of messages from one node to another, in place of the configured latency. Connection handshakes
+    /// Sets the latency of messages from one node to another, instead of the configured latency. Connection handshakes
     /// keep the configured latency.
     pub fn set_latency(&self, from: NodeId, to: NodeId, latency: &Range<Duration>) {
         self.with(|network, _| network.set_latency(from, to, latency));
@@ -120,7 +120,7 @@ impl SimNetwork {
     }
 
     /// Makes the connection of `stream` half open: neither end receives anything from the other, nor a reset. Each end
-    /// fails when its time-outs have passed. Returns `true` if both ends were open. Otherwise returns `false`, and
+    /// fails when its timeouts have passed. Returns `true` if both ends were open. Otherwise returns `false`, and
     /// changes nothing.
     pub fn make_half_open(&self, stream: &SimTcpStream) -> bool {
         let mut acted = false;

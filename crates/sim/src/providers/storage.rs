@@ -13,7 +13,7 @@ use samestep_provider_traits::{
     Space, StorageProvider, relative_path,
 };
 
-use crate::disk::{Answer, Answered, DiskImage, FileId, LockId, OperationId, Request};
+use crate::disk::{Completion, DiskImage, FileId, LockId, OperationId, Request, Response};
 use crate::world::registry::{BootId, enter, try_enter};
 
 /// Access to the files on a node's simulated disk, from one boot until the node goes down. [`StorageConfiguration`]
@@ -72,7 +72,7 @@ impl StorageProvider for SimStorageProvider {
     fn open(&self, path: &Path, options: OpenOptions) -> impl Future<Output = io::Result<SimFile>> + use<> {
         let (boot_id, call) = (self.boot_id, self.at(path, |path| Request::Open { path, options }));
         async move {
-            let Answer::File(file) = call?.await? else { unreachable!("expected a file") };
+            let Response::File(file) = call?.await? else { unreachable!("expected a file") };
             let direct = options
                 .is_direct()
                 .then(|| enter(boot_id.world, |core| core.disks.direct_alignment(file.node)));
@@ -100,7 +100,7 @@ impl StorageProvider for SimStorageProvider {
     fn list(&self, path: &Path) -> impl Future<Output = io::Result<Vec<DirEntry>>> + use<> {
         let call = self.at(path, |path| Request::List { path });
         async move {
-            let Answer::List(entries) = call?.await? else { unreachable!("expected a list") };
+            let Response::List(entries) = call?.await? else { unreachable!("expected a list") };
             Ok(entries)
         }
     }
@@ -116,7 +116,7 @@ impl StorageProvider for SimStorageProvider {
     fn lock(&self, path: &Path) -> impl Future<Output = io::Result<SimLock>> + use<> {
         let (boot_id, call) = (self.boot_id, self.at(path, |path| Request::Lock { path }));
         async move {
-            let Answer::Lock(lock) = call?.await? else { unreachable!("expected a lock") };
+            let Response::Lock(lock) = call?.await? else { unreachable!("expected a lock") };
             Ok(SimLock { boot_id, lock })
         }
     }
@@ -124,7 +124,7 @@ impl StorageProvider for SimStorageProvider {
     fn space(&self) -> impl Future<Output = io::Result<Space>> + use<> {
         let call = Call::new(self.boot_id, Request::Space);
         async move {
-            let Answer::Space(space) = call.await? else { unreachable!("expected the free space") };
+            let Response::Space(space) = call.await? else { unreachable!("expected the free space") };
             Ok(space)
         }
     }
@@ -142,7 +142,7 @@ impl StorageProvider for SimStorageProvider {
     fn read_link(&self, path: &Path) -> impl Future<Output = io::Result<PathBuf>> + use<> {
         let call = self.at(path, |path| Request::ReadLink { path });
         async move {
-            let Answer::Path(target) = call?.await? else { unreachable!("expected a path") };
+            let Response::Path(target) = call?.await? else { unreachable!("expected a path") };
             Ok(target)
         }
     }
@@ -209,7 +209,7 @@ impl File for SimFile {
                 return (Err(error), buf);
             }
             let mut call = Call::new(open.boot_id, Request::Read { file: open.file, offset, bytes });
-            let Answered { outcome, buffer } = Submitted(&mut call, &[]).await;
+            let Completion { outcome, buffer } = Submitted(&mut call, &[]).await;
             let count = outcome.map(|_| buf.fill_from(&buffer));
             // No borrow of the world is held while the program's buffer is filled.
             try_enter(open.boot_id.world, |core| core.disks.give_buffer(buffer));
@@ -226,10 +226,10 @@ impl File for SimFile {
                 return (Err(error), buf);
             }
             let mut call = Call::new(open.boot_id, Request::Write { file: open.file, offset });
-            let Answered { outcome, buffer } = Submitted(&mut call, bytes).await;
+            let Completion { outcome, buffer } = Submitted(&mut call, bytes).await;
             try_enter(open.boot_id.world, |core| core.disks.give_buffer(buffer));
             let count = outcome.map(|answer| match answer {
-                Answer::Count(count) => count,
+                Response::Count(count) => count,
                 _ => unreachable!("expected a number of bytes"),
             });
             (count, buf)
@@ -315,7 +315,7 @@ async fn done(call: io::Result<Call>) -> io::Result<()> {
 }
 
 async fn metadata(call: io::Result<Call>) -> io::Result<Metadata> {
-    let Answer::Metadata(metadata) = call?.await? else { unreachable!("expected metadata") };
+    let Response::Metadata(metadata) = call?.await? else { unreachable!("expected metadata") };
     Ok(metadata)
 }
 
@@ -327,7 +327,7 @@ struct Call {
 
 enum Stage {
     New(Request),
-    UnderWay(OperationId),
+    InFlight(OperationId),
     Over,
 }
 
@@ -336,29 +336,29 @@ impl Call {
         Self { boot_id, stage: Stage::New(request) }
     }
 
-    fn poll_with(&mut self, bytes: &[u8], cx: &Context<'_>) -> Poll<Answered> {
+    fn poll_with(&mut self, bytes: &[u8], cx: &Context<'_>) -> Poll<Completion> {
         let stage = std::mem::replace(&mut self.stage, Stage::Over);
         let Some(node) = self.boot_id.node else {
-            return Poll::Ready(Answered { outcome: Err(no_disk()), buffer: Vec::new() });
+            return Poll::Ready(Completion { outcome: Err(no_disk()), buffer: Vec::new() });
         };
         let (boot, waker) = (self.boot_id.boot, cx.waker().clone());
         let (polled, id) = enter(self.boot_id.world, |core| {
             let id = match stage {
                 Stage::New(request) => core.disks.submit(&mut core.kernel, (node, boot), request, bytes),
-                Stage::UnderWay(id) => id,
+                Stage::InFlight(id) => id,
                 Stage::Over => panic!("the future of a disk operation was polled after it was ready"),
             };
             (core.disks.poll(&mut core.kernel, id, waker), id)
         });
         if polled.is_pending() {
-            self.stage = Stage::UnderWay(id);
+            self.stage = Stage::InFlight(id);
         }
         polled
     }
 }
 
 impl Future for Call {
-    type Output = io::Result<Answer>;
+    type Output = io::Result<Response>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         self.poll_with(&[], cx).map(|answered| answered.outcome)
@@ -367,7 +367,7 @@ impl Future for Call {
 
 impl Drop for Call {
     fn drop(&mut self) {
-        if let Stage::UnderWay(id) = self.stage {
+        if let Stage::InFlight(id) = self.stage {
             try_enter(self.boot_id.world, |core| core.disks.abandon(&mut core.kernel, id));
         }
     }
@@ -377,9 +377,9 @@ impl Drop for Call {
 struct Submitted<'a>(&'a mut Call, &'a [u8]);
 
 impl Future for Submitted<'_> {
-    type Output = Answered;
+    type Output = Completion;
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Answered> {
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Completion> {
         let bytes = self.1;
         self.0.poll_with(bytes, cx)
     }

@@ -1,9 +1,9 @@
 //! All decisions of a simulated world, drawn from the seed or replayed from a tape.
 //!
-//! Each decision has a default outcome, 0: no fault, the shortest latency, first come first served. Internal comments
-//! call this outcome plain. A [`Tape`] lists the decisions with other outcomes. A shorter tape is a simpler run, so a
-//! shrinker only removes entries. A decision is identified by its family, its place (a node, a link, a site) and its
-//! number at that place. Removing an entry therefore shifts few others.
+//! Each decision has a default outcome, 0: no fault, the shortest latency, first come first served. A [`Tape`] lists
+//! the decisions with other outcomes. A shorter tape is a simpler run, so a shrinker only removes entries. A decision
+//! is identified by its family, its site (a node, a link, a `buggify!` call) and its number at that site. Removing
+//! an entry therefore shifts few others.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -61,14 +61,15 @@ pub(crate) const FAMILIES: [ChoiceFamily; 11] = [
     ChoiceFamily::Branch,
 ];
 
-/// Identifies a random decision of a run by its family, its place, and its number at that place.
+/// Identifies a random decision of a run by its family, its site, and its number at that site.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct ChoiceKey {
     /// The subject of the decision.
     pub family: ChoiceFamily,
-    /// The number of the node, link or site that the decision is about. Each family numbers its places from 0.
+    /// The site of the decision: the node, link or `buggify!` call that it is about. Each family numbers its sites from
+    /// 0.
     pub place: u32,
-    /// The number of earlier decisions of the same family at the same place.
+    /// The number of earlier decisions of the same family at the same site.
     pub number: u32,
 }
 
@@ -127,11 +128,11 @@ impl Chance {
 #[derive(Debug)]
 pub(crate) struct Choices {
     root: Stream,
-    /// The state of each place in each family, with its stream and the number of decisions made.
-    places: [Sparse<ChoiceSite>; FAMILIES.len()],
+    /// The state of each site in each family, with its stream and the number of decisions made.
+    sites: [Sparse<ChoiceSite>; FAMILIES.len()],
     source: Source,
     /// One bit per family. If it is set, all decisions of the family have their default outcome.
-    plain: u16,
+    defaulted: u16,
     made: u64,
     /// The branched tape that selected this run, if any.
     branches: Tape,
@@ -179,8 +180,9 @@ impl Choices {
     }
 
     /// Also gives all decisions of these families their default outcome, when decisions are recorded or replayed.
-    pub(crate) fn with_plain(mut self, families: &[ChoiceFamily]) -> Self {
-        self.plain = families.iter().fold(self.plain, |plain, family| plain | 1 << *family as u16);
+    pub(crate) fn with_defaulted(mut self, families: &[ChoiceFamily]) -> Self {
+        self.defaulted =
+            families.iter().fold(self.defaulted, |defaulted, family| defaulted | 1 << *family as u16);
         self
     }
 
@@ -192,9 +194,9 @@ impl Choices {
     fn from_source(seed: u64, source: Source) -> Self {
         Self {
             root: Stream::from_seed(seed).fork("choices"),
-            places: [const { Sparse::new() }; FAMILIES.len()],
+            sites: [const { Sparse::new() }; FAMILIES.len()],
             source,
-            plain: 0,
+            defaulted: 0,
             made: 0,
             branches: Tape::new(),
             next_branch: u64::MAX,
@@ -207,38 +209,38 @@ impl Choices {
     /// decision.
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    pub(crate) fn pick(&mut self, family: ChoiceFamily, place: u32, bound: u64) -> u64 {
+    pub(crate) fn pick(&mut self, family: ChoiceFamily, site: u32, bound: u64) -> u64 {
         if bound < 2 {
             return 0;
         }
-        self.decide(family, place, |value| scale(value, bound)).min(bound - 1)
+        self.decide(family, site, |value| scale(value, bound)).min(bound - 1)
     }
 
     /// Picks a value in `range`. The default outcome is its start.
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    pub(crate) fn within(&mut self, family: ChoiceFamily, place: u32, range: Range<u64>) -> u64 {
-        range.start + self.pick(family, place, range.end.saturating_sub(range.start))
+    pub(crate) fn within(&mut self, family: ChoiceFamily, site: u32, range: Range<u64>) -> u64 {
+        range.start + self.pick(family, site, range.end.saturating_sub(range.start))
     }
 
     /// Decides whether an event with this chance happens. The default outcome is `false`. If the chance is 0, returns
     /// `false`, and does not count as a decision.
     #[inline]
-    pub(crate) fn happens(&mut self, family: ChoiceFamily, place: u32, chance: Chance) -> bool {
-        !chance.is_never() && self.decide(family, place, |value| u64::from((value >> 32) < chance.0)) != 0
+    pub(crate) fn happens(&mut self, family: ChoiceFamily, site: u32, chance: Chance) -> bool {
+        !chance.is_never() && self.decide(family, site, |value| u64::from((value >> 32) < chance.0)) != 0
     }
 
     /// A decision that is never drawn. It has its default outcome, 0, unless the tape has another one.
-    pub(crate) fn given(&mut self, family: ChoiceFamily, place: u32) -> u64 {
-        let given = self.branches.get(&ChoiceKey { family, place, number: 0 }).copied();
-        self.decide(family, place, |_| given.unwrap_or(0))
+    pub(crate) fn given(&mut self, family: ChoiceFamily, site: u32) -> u64 {
+        let given = self.branches.get(&ChoiceKey { family, place: site, number: 0 }).copied();
+        self.decide(family, site, |_| given.unwrap_or(0))
     }
 
     /// A value in `range` that the seed alone determines, such as the arrival time of a fault. It is not a decision.
-    pub(crate) fn seeded(&mut self, family: ChoiceFamily, place: u32, range: Range<u64>) -> u64 {
+    pub(crate) fn seeded(&mut self, family: ChoiceFamily, site: u32, range: Range<u64>) -> u64 {
         let root = self.root;
-        let place = self.place(family, place);
-        let value = place.seeded.get_or_insert_with(|| root.fork("seeded").fork_number(place.key)).next_u64();
+        let state = self.site_mut(family, site);
+        let value = state.seeded.get_or_insert_with(|| root.fork("seeded").fork_number(state.key)).next_u64();
         range.start + scale(value, range.end.saturating_sub(range.start))
     }
 
@@ -258,20 +260,20 @@ impl Choices {
 
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    fn decide(&mut self, family: ChoiceFamily, place: u32, outcome: impl FnOnce(u64) -> u64) -> u64 {
+    fn decide(&mut self, family: ChoiceFamily, site: u32, outcome: impl FnOnce(u64) -> u64) -> u64 {
         if self.made == self.next_branch {
             self.branch();
         }
         self.made += 1;
         let salt = self.salt;
-        let stream = &mut self.place(family, place).choices;
+        let stream = &mut self.site_mut(family, site).choices;
         let number = stream.drawn();
         let value = outcome(stream.next_salted(salt));
         if matches!(self.source, Source::Drawn) {
             return value;
         }
         let number = u32::try_from(number).unwrap_or(u32::MAX);
-        self.taped_or_kept(ChoiceKey { family, place, number }, value)
+        self.taped_or_kept(ChoiceKey { family, place: site, number }, value)
     }
 
     /// Begins the branch of the next decision, if it has one, and finds the branch after it.
@@ -290,7 +292,7 @@ impl Choices {
     #[cold]
     #[inline(never)]
     fn taped_or_kept(&mut self, key: ChoiceKey, drawn: u64) -> u64 {
-        if self.plain & 1 << key.family as u16 != 0 {
+        if self.defaulted & 1 << key.family as u16 != 0 {
             return 0;
         }
         match &mut self.source {
@@ -308,10 +310,10 @@ impl Choices {
 
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    fn place(&mut self, family: ChoiceFamily, place: u32) -> &mut ChoiceSite {
+    fn site_mut(&mut self, family: ChoiceFamily, site: u32) -> &mut ChoiceSite {
         let root = &self.root;
-        self.places[family as usize].get_or_make(place, |place| {
-            let key = (u64::from(family as u8) << 32) | u64::from(place);
+        self.sites[family as usize].get_or_make(site, |site| {
+            let key = (u64::from(family as u8) << 32) | u64::from(site);
             ChoiceSite { key, choices: root.fork_number(key), seeded: None }
         })
     }
@@ -358,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn a_branch_repeats_its_parent_up_to_its_start_and_can_be_recorded() {
+    fn a_branch_replays_its_parent_up_to_its_start_and_can_be_recorded() {
         let mut parent = some_choices(&mut Choices::drawn(11));
         let mut branches = super::Tape::new();
         for (decisions, salt) in [(30, 5), (90, 6)] {
@@ -375,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_tape_is_plain() {
+    fn an_empty_tape_gives_default_outcomes() {
         let mut choices = Choices::taped(11, super::Tape::new());
         assert_eq!(choices.pick(ChoiceFamily::Schedule, 0, 5), 0);
         assert_eq!(choices.within(ChoiceFamily::Latency, 0, 100..200), 100);

@@ -50,19 +50,18 @@ impl<T> Sparse<T> {
             self.near.extend((first_missing..=number).map(make));
             return &mut self.near[number as usize];
         }
-        let place = number as usize;
-        if place >= self.index.len() {
+        let at = number as usize;
+        if at >= self.index.len() {
             // Zeroed memory that is never touched costs nothing.
-            let mut index = vec![0; (place + 1).next_power_of_two()];
+            let mut index = vec![0; (at + 1).next_power_of_two()];
             index[..self.index.len()].copy_from_slice(&self.index);
             self.index = index;
         }
-        if self.index[place] == 0 {
+        if self.index[at] == 0 {
             self.far.push(make(number));
-            self.index[place] =
-                u32::try_from(self.far.len()).expect("a list must have fewer than 2^32 values");
+            self.index[at] = u32::try_from(self.far.len()).expect("a list must have fewer than 2^32 values");
         }
-        &mut self.far[self.index[place] as usize - 1]
+        &mut self.far[self.index[at] as usize - 1]
     }
 }
 

@@ -32,7 +32,7 @@ pub(crate) fn last_steps(outcome: &Outcome, again: &dyn Fn(Keep) -> Outcome) -> 
     steps.sort_by_key(|step| step.order);
     let names: Vec<&str> = members.iter().map(|node| timeline.node_name(Some(*node))).collect();
     let width = names.iter().map(|name| name.len()).max().unwrap_or(0);
-    let mut text = format!("  what {} did and saw last:\n", names.join(" and "));
+    let mut text = format!("  last events on {}:\n", names.join(" and "));
     for Step { time, member, text: what, .. } in &steps {
         let _ = writeln!(text, "    {time}  {:width$}  {}", timeline.node_name(Some(*member)), excerpt(what));
     }

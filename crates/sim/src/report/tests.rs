@@ -63,7 +63,7 @@ fn some_run() -> Timeline {
 
 /// Checks the fields that the format requires for each phase.
 #[test]
-fn perfetto_is_given_what_its_format_asks_for() {
+fn perfetto_output_has_the_required_fields() {
     let trace: Value = serde_json::from_str(&some_run().to_perfetto()).unwrap();
     assert_eq!(trace["displayTimeUnit"], "ns");
     assert_eq!(trace["otherData"]["seed"], "18446744073709551615");
@@ -100,7 +100,7 @@ fn perfetto_is_given_what_its_format_asks_for() {
 
 /// Readers attach the start of an arrow to the last slice before it on the same thread.
 #[test]
-fn each_arrow_stands_behind_its_own_message_though_many_are_sent_at_once() {
+fn each_arrow_follows_its_own_message_when_many_are_sent_at_once() {
     let (now, later) = (SimTime::from_nanos(5), SimTime::from_nanos(9));
     let sent = |message| Traced::Sent { message, connection: None, to: Some(NodeId(1)), bytes: 1, digest: 1 };
     // The last of them is lost, and the first comes twice.
@@ -122,7 +122,7 @@ fn each_arrow_stands_behind_its_own_message_though_many_are_sent_at_once() {
 }
 
 #[test]
-fn the_page_is_whole_and_asks_for_nothing() {
+fn the_page_is_self_contained() {
     let page = some_run().to_html();
     assert!(page.contains("<title>a &lt;run&gt; &amp; {{DATA}} more</title>"));
     for mark in ["src=", "href=", "@import", "url(", "http:", "https:", "fetch(", "XMLHttpRequest", "{{TITLE"]
@@ -144,7 +144,7 @@ fn the_page_is_whole_and_asks_for_nothing() {
 }
 
 #[test]
-fn a_dump_says_what_each_task_waits_for() {
+fn a_task_dump_lists_the_wait_of_each_task() {
     let world = SimWorld::with_config(WorldConfig::new(1));
     let node = world.add_node("alpha", "10.0.0.1".parse().unwrap());
     let time = *world.providers(node).time();

@@ -61,7 +61,7 @@ fn begin_run(seed: u64) {
 }
 
 /// Marks this thread as new, so that the next run can use it.
-pub(crate) fn offer_thread() {
+pub(crate) fn mark_thread_fresh() {
     #[cfg(all(feature = "intercept", target_os = "linux"))]
     IS_FRESH.set(true);
 }

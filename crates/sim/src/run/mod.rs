@@ -139,7 +139,7 @@ fn run_to_end(
     let limit = SimTime::ZERO.after(plan.time_limit);
     let mut span = Span { limit, events: 0 };
     loop {
-        let went_on = world.shared.go_on(span);
+        let went_on = world.shared.run_span(span);
         if !plan.is_watched {
             span.events = plan.stop_at_event.unwrap_or(u64::MAX).min(plan.events_max.saturating_add(1));
         }

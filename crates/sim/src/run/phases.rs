@@ -68,7 +68,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let scope = Scope::enter(&checks);
     let setup = |world: &SimWorld| {
         if let Err(message) = defined {
-            // The message names the place in the test. A new panic would add the place of this line.
+            // The message names the line in the test. A new panic would add this line.
             resume_unwind(Box::new(format!("the test's definition panicked: {message}")));
         }
         enter(world.shared.id, |core| {
@@ -106,7 +106,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
 
 fn world_config(request: &Request, faults: &Faults, test: &Test) -> WorldConfig {
     let mut config = faults.configure(WorldConfig::new(request.seed));
-    config.plain = request.plain;
+    config.defaulted = request.defaulted;
     (config.tape, config.keeps_tape) = (request.tape.clone(), request.keeps_tape);
     WorldConfig { wants_events: wants_events(test), ..config.keep(request.keep.clone()) }
 }
@@ -181,7 +181,7 @@ impl Phases {
             self.liveness().await;
         }
         self.crash_point.finish(&self.cluster, crash).await;
-        self.wind_up().await?;
+        self.tear_down().await?;
         self.audit().await?;
         self.check();
         self.cluster.request_shutdown();
@@ -227,7 +227,7 @@ impl Phases {
     }
 
     /// Asks members that still run to end, then runs the final steps of members.
-    async fn wind_up(&self) -> Result<(), String> {
+    async fn tear_down(&self) -> Result<(), String> {
         let is_told = self.end_rule == EndRule::FirstClient || !self.finishers.borrow().is_empty();
         if !is_told {
             return Ok(());
@@ -235,10 +235,10 @@ impl Phases {
         self.cluster.request_shutdown();
         self.cluster.all_end_within(GRACE).await;
         let finishers = std::mem::take(&mut *self.finishers.borrow_mut());
-        for (place, finisher) in finishers {
+        for (index, finisher) in finishers {
             let Some(world) = self.cluster.world() else { return Ok(()) };
-            let name = self.cluster.peer(place).name.clone();
-            let task = world.spawn(Some(self.cluster.node(place)), &name, async move {
+            let name = self.cluster.peer(index).name.clone();
+            let task = world.spawn(Some(self.cluster.node(index)), &name, async move {
                 finisher.await.map_err(|error| with_causes(error.as_ref()))
             });
             drop(world);
@@ -272,7 +272,7 @@ impl Phases {
         if !self.work_ends_within(self.liveness_limit).await {
             let Some(world) = self.cluster.world() else { return };
             let who = if self.cluster.has_clients() {
-                self.cluster.clients_at_work().join(", ")
+                self.cluster.unfinished_clients().join(", ")
             } else {
                 "the run has no client that could end it: add one, which may only sleep; it was".to_owned()
             };
@@ -285,11 +285,11 @@ impl Phases {
     }
 
     async fn audit(&mut self) -> Result<(), String> {
-        let place = self.cluster.auditor();
+        let index = self.cluster.auditor();
         for (name, auditor) in std::mem::take(&mut self.auditors) {
-            let (Some(place), Some(world)) = (place, self.cluster.world()) else { return Ok(()) };
-            let audit = auditor(self.cluster.context(&world, place, Shutdown::new()));
-            let node = self.cluster.node(place);
+            let (Some(index), Some(world)) = (index, self.cluster.world()) else { return Ok(()) };
+            let audit = auditor(self.cluster.context(&world, index, Shutdown::new()));
+            let node = self.cluster.node(index);
             let Name { text: name, defined_at } = name;
             let task = world.spawn_at(defined_at, Some(node), &name, async move {
                 audit.await.map_err(|error| with_causes(error.as_ref()))

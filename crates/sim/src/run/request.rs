@@ -36,7 +36,7 @@ pub(crate) struct Request {
     /// The decisions of the setup, which happen before the world exists. The others are drawn.
     pub(crate) setup: Option<Tape>,
     /// Families whose decisions all have their default outcome.
-    pub(crate) plain: &'static [ChoiceFamily],
+    pub(crate) defaulted: &'static [ChoiceFamily],
     /// If set, the disks follow ext4 although the test does not ask for it. Unless the value is 0, their decisions are
     /// drawn with it as the salt, and not taken from the tape.
     pub(crate) ext4_variant: Option<u64>,
@@ -56,7 +56,7 @@ impl Request {
             config: None,
             tape: None,
             setup: None,
-            plain: &[],
+            defaulted: &[],
             ext4_variant: None,
             keeps_tape: false,
             keep: Keep::Hash,

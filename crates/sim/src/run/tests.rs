@@ -33,7 +33,7 @@ fn only_failure(report: &RunReport) -> &Failure {
 }
 
 #[test]
-fn a_test_that_ends_well_passes() {
+fn a_test_without_errors_passes() {
     let report = run(|world| {
         let time = SimTimeProvider::new(world);
         world.spawn(None, "main", async move {
@@ -91,16 +91,16 @@ fn a_panic_anywhere_is_a_failure() {
     for report in [in_main, in_another, on_a_node, at_the_end] {
         let Failure::Panic(panic) = only_failure(&report) else { panic!("{report:?}") };
         assert_eq!(panic.message, "here");
-        assert!(panic.location.as_ref().is_some_and(|place| place.contains("tests.rs")), "{panic:?}");
+        assert!(panic.location.as_ref().is_some_and(|location| location.contains("tests.rs")), "{panic:?}");
     }
 }
 
-/// Nobody awaits the task, so its output is dropped when the task ends.
+/// The task is not awaited, so its output is dropped when the task ends.
 #[test]
 fn a_panic_of_a_dropped_output_is_a_failure() {
     let report = run(|world| {
         drop(world.spawn(None, "other", async { Bomb }));
-        waits_for_ever(world)
+        waits_forever(world)
     });
     let Failure::Panic(panic) = only_failure(&report) else { panic!("{report:?}") };
     assert_eq!((&*panic.name, &*panic.message), ("other", "here"));
@@ -179,7 +179,7 @@ impl Drop for Bomb {
 }
 
 #[test]
-fn a_deadlock_names_who_waits_for_what() {
+fn a_deadlock_lists_each_task_and_its_wait() {
     let report = run(|world| {
         let node = world.add_node("server", IpAddr::V4(Ipv4Addr::LOCALHOST));
         drop(world.spawn(Some(node), "lost", pending::<()>()));
@@ -199,11 +199,11 @@ fn a_deadlock_names_who_waits_for_what() {
 /// Background events, such as the next random fault, do not count: a world in which only they are pending is
 /// deadlocked.
 #[test]
-fn what_comes_by_itself_does_not_hide_a_deadlock() {
+fn background_events_do_not_hide_a_deadlock() {
     let report = run(|world| {
         let event = crate::world::due_event::Due::Put(Box::new(crate::Event::Shutdown));
         world.shared.core.borrow_mut().kernel.schedule_background(1_000_000_000, event);
-        waits_for_ever(world)
+        waits_forever(world)
     });
     assert!(matches!(only_failure(&report), Failure::Deadlock { .. }), "{report:?}");
 }
@@ -226,7 +226,7 @@ fn endless_timers_reach_the_deadline() {
 #[test]
 fn too_many_events_are_a_failure() {
     let plan = RunPlan { events_max: 500, ..plan() };
-    let report = run_one(&plan, sleeps_for_ever, &mut |_| {});
+    let report = run_one(&plan, sleeps_forever, &mut |_| {});
     assert!(matches!(only_failure(&report), Failure::TooManyEvents { .. }), "{report:?}");
     assert!((500..510).contains(&report.events), "{}", report.events);
 }
@@ -247,7 +247,7 @@ fn tasks_that_spin_are_a_failure() {
 #[test]
 fn a_run_stops_at_the_event_that_was_asked_for() {
     let plan = RunPlan { stop_at_event: Some(100), ..plan() };
-    let report = run_one(&plan, sleeps_for_ever, &mut |_| {});
+    let report = run_one(&plan, sleeps_forever, &mut |_| {});
     assert_eq!(report.failures, []);
     assert!((100..110).contains(&report.events), "{}", report.events);
 }
@@ -255,7 +255,7 @@ fn a_run_stops_at_the_event_that_was_asked_for() {
 #[test]
 fn a_check_after_an_instant_ends_the_run_there() {
     let calls = Cell::new(0);
-    let report = run_one(&plan(), sleeps_for_ever, &mut |world| {
+    let report = run_one(&plan(), sleeps_forever, &mut |world| {
         calls.set(calls.get() + 1);
         if calls.get() == 5 {
             world.fail(Failure::Check { name: "five".to_owned(), message: "reached".to_owned() });
@@ -263,7 +263,7 @@ fn a_check_after_an_instant_ends_the_run_there() {
     });
     assert!(matches!(only_failure(&report), Failure::Check { .. }), "{report:?}");
     assert_eq!(calls.get(), 5);
-    let report = run_one(&plan(), sleeps_for_ever, &mut |_| panic!("an oracle's own"));
+    let report = run_one(&plan(), sleeps_forever, &mut |_| panic!("an oracle's own"));
     assert!(matches!(only_failure(&report), Failure::Check { .. }), "{report:?}");
 }
 
@@ -279,7 +279,7 @@ fn a_main_task_that_is_killed_is_a_failure() {
 }
 
 #[test]
-fn a_run_that_failed_leaves_nothing_behind() {
+fn a_failed_run_drops_all_its_state() {
     let held = Rc::new(());
     let inside = Rc::clone(&held);
     let first = run(move |world| {
@@ -291,7 +291,7 @@ fn a_run_that_failed_leaves_nothing_behind() {
     });
     assert_eq!(Rc::strong_count(&held), 1);
     let again = |report: &RunReport| (report.hash, report.failures.clone());
-    let second = run(waits_for_ever);
+    let second = run(waits_forever);
     assert_eq!(first.trace, second.trace);
     assert_eq!(again(&first).0, again(&second).0);
 }
@@ -302,7 +302,7 @@ fn checked(define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
 }
 
 #[test]
-fn a_panic_of_the_definition_names_its_place_in_the_test() {
+fn a_panic_in_the_definition_reports_its_source_location() {
     let report = checked(|_| panic!("cannot be defined"));
     let failure = report.failures().next().unwrap().to_string();
     assert!(failure.contains("cannot be defined, at ") && failure.contains("tests.rs"), "{failure}");
@@ -323,7 +323,7 @@ fn a_test_may_have_the_longest_limits() {
 }
 
 #[test]
-fn a_run_without_clients_says_what_it_lacks() {
+fn a_run_without_clients_fails_with_a_hint() {
     let report = checked(|test| {
         let _server = test.node("server", 1, |context| async move {
             context.shutdown().requested().await;
@@ -346,7 +346,7 @@ fn each_member_is_named_with_the_line_that_adds_it() {
 
 /// The first run keeps events only for invariants. A repeated run keeps all of them.
 #[test]
-fn checks_see_the_same_events_in_a_repeated_run() {
+fn checks_see_the_same_events_in_a_rerun() {
     for has_invariant in [false, true] {
         let define = |test: &mut Test| {
             test.client("client", |context| async move {
@@ -367,7 +367,7 @@ fn checks_see_the_same_events_in_a_repeated_run() {
 
 /// The server ends with an error after faults are healed. Its restart is a crash, which may lose unsynced data.
 #[test]
-fn a_restart_after_faults_are_healed_damages_no_sector() {
+fn a_restart_after_faults_are_healed_corrupts_no_sector() {
     let crash = CrashConfiguration::default().clean_probability(0.0).lose_all_probability(0.0);
     let storage = StorageConfiguration::default()
         .crash(crash.latent_error_probability(0.5))
@@ -398,11 +398,11 @@ fn a_restart_after_faults_are_healed_damages_no_sector() {
     assert_eq!(report.acted(FaultFamily::CrashGarbage), 0);
 }
 
-fn waits_for_ever(world: &SimWorld) -> Main {
+fn waits_forever(world: &SimWorld) -> Main {
     world.spawn(None, "main", pending())
 }
 
-fn sleeps_for_ever(world: &SimWorld) -> Main {
+fn sleeps_forever(world: &SimWorld) -> Main {
     let time = SimTimeProvider::new(world);
     world.spawn(None, "main", async move {
         loop {

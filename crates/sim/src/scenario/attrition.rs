@@ -103,18 +103,19 @@ impl Default for Attrition {
 }
 
 impl Attrition {
-    pub(super) fn concerns(&self, peer: &Peer) -> bool {
+    pub(super) fn applies_to(&self, peer: &Peer) -> bool {
         let has_tag = |(key, value): &(String, String)| peer.tag(key) == Some(value);
         peer.role == Role::Server && self.tag.as_ref().is_none_or(has_tag)
     }
 
-    /// The servers that a fault of the member at `place` hits. `None` if the member cannot be hit now.
-    pub(super) fn victims(&self, cluster: &Cluster, place: usize, is_pause: bool) -> Option<Vec<usize>> {
-        let together = together(cluster, place, self.scope);
-        let (down, count) = cluster.group_of(place);
+    /// The servers that a fault of the member at `index` hits. `None` if the member cannot be hit now.
+    pub(super) fn victims(&self, cluster: &Cluster, index: usize, is_pause: bool) -> Option<Vec<usize>> {
+        let together = together(cluster, index, self.scope);
+        let (down, count) = cluster.group_of(index);
         let down_max = self.down_max.unwrap_or(if count < 3 { 1 } else { (count - 1) / 2 });
-        let has_room = (down_max > 0 || is_pause) && down + together.len() <= down_max.max(together.len());
-        (has_room && cluster.is_running(place)).then_some(together)
+        let is_within_limit =
+            (down_max > 0 || is_pause) && down + together.len() <= down_max.max(together.len());
+        (is_within_limit && cluster.is_running(index)).then_some(together)
     }
 
     fn kinds(&self) -> Vec<Kind> {
@@ -141,41 +142,47 @@ pub(crate) fn start(world: &SimWorld, cluster: &Cluster, attrition: &Attrition) 
     if kinds.is_empty() {
         return;
     }
-    for place in 0..cluster.len() {
-        if attrition.concerns(cluster.peer(place)) && leads(cluster, place, attrition) {
+    for index in 0..cluster.len() {
+        if attrition.applies_to(cluster.peer(index)) && leads(cluster, index, attrition) {
             let (cluster, attrition, kinds) = (cluster.clone(), attrition.clone(), kinds.clone());
             let time = SimTimeProvider::new(world);
             drop(world.spawn(None, "attrition", async move {
-                wear(&cluster, place, &attrition, &kinds, time).await;
+                run_attrition(&cluster, index, &attrition, &kinds, time).await;
             }));
         }
     }
 }
 
-async fn wear(cluster: &Cluster, place: usize, attrition: &Attrition, kinds: &[Kind], time: SimTimeProvider) {
-    let decisions = u32::try_from(place).expect("a test must have fewer than 2^32 members");
+async fn run_attrition(
+    cluster: &Cluster,
+    index: usize,
+    attrition: &Attrition,
+    kinds: &[Kind],
+    time: SimTimeProvider,
+) {
+    let site = u32::try_from(index).expect("a test must have fewer than 2^32 members");
     loop {
         let Some(world) = cluster.world() else { return };
         // Without a gap, a server that cannot be hit now would be tried endlessly at the same instant.
-        let gap = seeded(&world, decisions, &attrition.every).max(GAP_MIN);
+        let gap = seeded(&world, site, &attrition.every).max(GAP_MIN);
         drop(world);
         if !cluster.faults_go_on_after(gap).await {
             return;
         }
         let Some(world) = cluster.world() else { return };
-        let Some(kind) = pick(&world, decisions, kinds) else { continue };
-        let Some(together) = attrition.victims(cluster, place, matches!(kind, Kind::Pause)) else { continue };
-        let within = |range: &Range<Duration>| within(&world, decisions, range);
+        let Some(kind) = pick(&world, site, kinds) else { continue };
+        let Some(together) = attrition.victims(cluster, index, matches!(kind, Kind::Pause)) else { continue };
+        let within = |range: &Range<Duration>| within(&world, site, range);
         let away = match kind {
             Kind::Pause => {
-                for place in &together {
-                    world.pause(cluster.node(*place));
+                for index in &together {
+                    world.pause(cluster.node(*index));
                 }
                 within(&attrition.pause_duration)
             }
             Kind::Down(how) => {
-                for place in &together {
-                    cluster.take_down(*place, how);
+                for index in &together {
+                    cluster.take_down(*index, how);
                 }
                 within(&attrition.recovery)
             }
@@ -189,51 +196,51 @@ async fn wear(cluster: &Cluster, place: usize, attrition: &Attrition, kinds: &[K
         drop(world);
         time.sleep(away).await;
         let Some(world) = cluster.world() else { return };
-        for place in together {
-            world.resume(cluster.node(place));
-            cluster.bring_up(place);
+        for index in together {
+            world.resume(cluster.node(index));
+            cluster.bring_up(index);
         }
     }
 }
 
-/// Whether the member at `place` decides for all members that go down with it.
-fn leads(cluster: &Cluster, place: usize, attrition: &Attrition) -> bool {
-    let mut together = together(cluster, place, attrition.scope).into_iter();
-    together.find(|place| attrition.concerns(cluster.peer(*place))) == Some(place)
+/// Whether the member at `index` decides for all members that go down with it.
+fn leads(cluster: &Cluster, index: usize, attrition: &Attrition) -> bool {
+    let mut together = together(cluster, index, attrition.scope).into_iter();
+    together.find(|index| attrition.applies_to(cluster.peer(*index))) == Some(index)
 }
 
-fn together(cluster: &Cluster, place: usize, scope: AttritionScope) -> Vec<usize> {
-    let key = |place: usize| {
-        let locality = cluster.peer(place).locality?;
+fn together(cluster: &Cluster, index: usize, scope: AttritionScope) -> Vec<usize> {
+    let key = |index: usize| {
+        let locality = cluster.peer(index).locality?;
         match scope {
             AttritionScope::PerProcess => None,
             AttritionScope::PerMachine => Some((locality.data_centre, locality.zone, locality.machine)),
             AttritionScope::PerZone => Some((locality.data_centre, locality.zone, 0)),
         }
     };
-    match key(place) {
-        None => vec![place],
+    match key(index) {
+        None => vec![index],
         mine => (0..cluster.len()).filter(|other| key(*other) == mine).collect(),
     }
 }
 
-fn pick(world: &SimWorld, place: u32, kinds: &[Kind]) -> Option<Kind> {
+fn pick(world: &SimWorld, site: u32, kinds: &[Kind]) -> Option<Kind> {
     let choices = &mut world.shared.core.borrow_mut().kernel.choices;
     // By default, nothing happens, so that shrinking can remove the fault. If the decision is drawn, the fault always
     // happens.
-    let acts = choices.happens(ChoiceFamily::Node, place, crate::random::choice::Chance::ALWAYS);
-    let kind = choices.pick(ChoiceFamily::Node, place, kinds.len() as u64);
+    let acts = choices.happens(ChoiceFamily::Node, site, crate::random::choice::Chance::ALWAYS);
+    let kind = choices.pick(ChoiceFamily::Node, site, kinds.len() as u64);
     acts.then(|| kinds[usize::try_from(kind).unwrap_or(0)])
 }
 
-fn seeded(world: &SimWorld, place: u32, range: &Range<Duration>) -> Duration {
+fn seeded(world: &SimWorld, site: u32, range: &Range<Duration>) -> Duration {
     let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-    Duration::from_nanos(choices.seeded(ChoiceFamily::Node, place, nanos(range)))
+    Duration::from_nanos(choices.seeded(ChoiceFamily::Node, site, nanos(range)))
 }
 
-fn within(world: &SimWorld, place: u32, range: &Range<Duration>) -> Duration {
+fn within(world: &SimWorld, site: u32, range: &Range<Duration>) -> Duration {
     let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-    Duration::from_nanos(choices.within(ChoiceFamily::Node, place, nanos(range)))
+    Duration::from_nanos(choices.within(ChoiceFamily::Node, site, nanos(range)))
 }
 
 fn nanos(range: &Range<Duration>) -> Range<u64> {

@@ -124,17 +124,17 @@ impl Cluster {
 
     /// Starts all members with this role, except the auditor.
     pub(crate) fn start_all(&self, role: Role) {
-        for place in 0..self.len() {
-            if self.peer(place).role == role && !self.shared.members[place].plan.is_auditor {
-                self.start(place);
+        for index in 0..self.len() {
+            if self.peer(index).role == role && !self.shared.members[index].plan.is_auditor {
+                self.start(index);
             }
         }
     }
 
     /// Starts a member that is not running. Its node must be up.
-    fn start(&self, place: usize) {
+    fn start(&self, index: usize) {
         let Ok(world) = self.shared.world.upgrade() else { return };
-        let member = &self.shared.members[place];
+        let member = &self.shared.members[index];
         if member.has_ended.replace(false) {
             // A plan of faults booted the client again, so the test waits for it again.
             self.shared.clients_left.set(self.shared.clients_left.get() + 1);
@@ -143,25 +143,26 @@ impl Cluster {
             enter(world.shared.id, |core| core.diagnostics.restarting.insert(member.node));
         }
         let shutdown = Shutdown::new();
-        let context = self.context(&world, place, shutdown.clone());
+        let context = self.context(&world, index, shutdown.clone());
         let (cluster, body) = (self.clone(), Rc::clone(&member.plan.body));
         let contains_panics = member.plan.is_panic_an_error;
         let (defined_at, name) = (member.plan.defined_at, &member.plan.peer.name);
         let task = world.spawn_at(defined_at, Some(member.node), name, async move {
-            let outcome = if contains_panics { Contained(body(context)).await } else { body(context).await };
-            cluster.ended(place, outcome);
+            let outcome =
+                if contains_panics { CatchUnwind(body(context)).await } else { body(context).await };
+            cluster.ended(index, outcome);
         });
         let before = member.running.borrow_mut().replace(Running { shutdown, task });
         drop(before);
     }
 
     /// Returns the context for the member's current boot.
-    pub(crate) fn context(&self, world: &SimWorld, place: usize, shutdown: Shutdown) -> SimContext {
-        let node = self.shared.members[place].node;
+    pub(crate) fn context(&self, world: &SimWorld, index: usize, shutdown: Shutdown) -> SimContext {
+        let node = self.shared.members[index].node;
         SimContext::new(Inner {
             providers: world.providers(node),
             node,
-            me: place,
+            me: index,
             peers: Rc::clone(&self.shared.peers),
             auditor: self.auditor(),
             boot: world.boot_count(node),
@@ -171,9 +172,9 @@ impl Cluster {
         })
     }
 
-    fn ended(&self, place: usize, outcome: Result<(), Box<dyn Error>>) {
+    fn ended(&self, index: usize, outcome: Result<(), Box<dyn Error>>) {
         let Ok(world) = self.shared.world.upgrade() else { return };
-        let Member { plan, has_ended, .. } = &self.shared.members[place];
+        let Member { plan, has_ended, .. } = &self.shared.members[index];
         if plan.is_auditor {
             // A plan of faults booted it. Its checks run later.
             return;
@@ -185,7 +186,7 @@ impl Cluster {
             Ok(()) => {}
             Err(error) => {
                 if let (Role::Server, OnError::Restart(after)) = (plan.peer.role, plan.on_error) {
-                    self.restart_after(&world, place, after);
+                    self.restart_after(&world, index, after);
                     return;
                 }
                 let message = format!("{}: {}", plan.peer.name, with_causes(error.as_ref()));
@@ -202,19 +203,19 @@ impl Cluster {
         }
     }
 
-    fn restart_after(&self, world: &SimWorld, place: usize, after: Duration) {
+    fn restart_after(&self, world: &SimWorld, index: usize, after: Duration) {
         let cluster = self.clone();
         let time = SimTimeProvider::new(world);
         drop(world.spawn(None, "restart", async move {
-            cluster.take_down(place, Down::Crash);
+            cluster.take_down(index, Down::Crash);
             time.sleep(after).await;
-            cluster.bring_up(place);
+            cluster.bring_up(index);
         }));
     }
 
     /// Kills a member at once.
-    pub(crate) fn take_down(&self, place: usize, how: Down) {
-        let member = &self.shared.members[place];
+    pub(crate) fn take_down(&self, index: usize, how: Down) {
+        let member = &self.shared.members[index];
         if let Ok(world) = self.shared.world.upgrade() {
             world.kill(member.node, how);
         }
@@ -222,64 +223,64 @@ impl Cluster {
         drop(running);
     }
 
-    /// Requests the shutdown of the members at `places`. Kills them together when all of them have ended, or after
+    /// Requests the shutdown of the members at `indices`. Kills them together when all of them have ended, or after
     /// `grace`.
-    pub(crate) async fn shut_down(&self, places: &[usize], grace: Duration) {
+    pub(crate) async fn shut_down(&self, indices: &[usize], grace: Duration) {
         let Ok(world) = self.shared.world.upgrade() else { return };
         let time = SimTimeProvider::new(&world);
         drop(world);
         let until = time.now() + grace;
-        for place in places {
-            self.request_shutdown_of(*place);
+        for index in indices {
+            self.request_shutdown_of(*index);
         }
-        let is_ending = |place: &usize| self.is_at_work(*place) && self.is_leaving(*place);
-        while places.iter().any(is_ending) && time.now() < until {
+        let is_ending = |index: &usize| self.is_unfinished(*index) && self.is_leaving(*index);
+        while indices.iter().any(is_ending) && time.now() < until {
             time.sleep((grace / 20).max(Duration::from_micros(1))).await;
         }
         // Healing has booted the members again.
-        for place in places.iter().filter(|place| self.is_leaving(**place) && !self.is_healed()) {
-            self.take_down(*place, Down::Graceful);
+        for index in indices.iter().filter(|index| self.is_leaving(**index) && !self.is_healed()) {
+            self.take_down(*index, Down::Graceful);
         }
     }
 
     /// Shuts down a member like [`Self::shut_down`]. If faults are healed meanwhile, the member is booted again at
     /// once.
-    pub(crate) async fn shut_down_until_healed(&self, place: usize, grace: Duration) {
+    pub(crate) async fn shut_down_until_healed(&self, index: usize, grace: Duration) {
         let healed = self.shared.healed.clone();
-        race(healed.requested(), self.shut_down(&[place], grace)).await;
+        race(healed.requested(), self.shut_down(&[index], grace)).await;
     }
 
     /// Boots all members again that were asked to end. Otherwise, they would go down later.
     fn end_shutdowns(&self) {
         let auditor = self.auditor();
-        (0..self.len()).filter(|place| Some(*place) != auditor).for_each(|place| self.end_shutdown(place));
+        (0..self.len()).filter(|index| Some(*index) != auditor).for_each(|index| self.end_shutdown(index));
     }
 
-    fn end_shutdown(&self, place: usize) {
-        if self.is_leaving(place) {
-            self.take_down(place, Down::Graceful);
-            self.bring_up(place);
+    fn end_shutdown(&self, index: usize) {
+        if self.is_leaving(index) {
+            self.take_down(index, Down::Graceful);
+            self.bring_up(index);
         }
     }
 
     /// Whether the member was asked to end, and was not booted again since. Also `true` if it does not run.
-    fn is_leaving(&self, place: usize) -> bool {
-        let running = self.shared.members[place].running.borrow();
+    fn is_leaving(&self, index: usize) -> bool {
+        let running = self.shared.members[index].running.borrow();
         running.as_ref().is_none_or(|running| running.shutdown.is_requested())
     }
 
-    fn is_at_work(&self, place: usize) -> bool {
-        let running = self.shared.members[place].running.borrow();
+    fn is_unfinished(&self, index: usize) -> bool {
+        let running = self.shared.members[index].running.borrow();
         running.as_ref().is_some_and(|running| !running.task.is_finished())
     }
 
     /// Boots and starts a member that is down. Has no effect on a member that is up.
-    pub(crate) fn bring_up(&self, place: usize) {
+    pub(crate) fn bring_up(&self, index: usize) {
         let Ok(world) = self.shared.world.upgrade() else { return };
-        let node = self.shared.members[place].node;
+        let node = self.shared.members[index].node;
         if !world.is_up(node) {
             world.boot(node);
-            self.start(place);
+            self.start(index);
         }
     }
 
@@ -291,10 +292,10 @@ impl Cluster {
     /// Boots all members that are down or shutting down, and resumes those that are paused.
     pub(crate) fn heal(&self) {
         self.shared.healed.request();
-        for place in 0..self.len() {
-            self.bring_up(place);
+        for index in 0..self.len() {
+            self.bring_up(index);
             if let Ok(world) = self.shared.world.upgrade() {
-                world.resume(self.node(place));
+                world.resume(self.node(index));
             }
         }
         self.end_shutdowns();
@@ -302,11 +303,11 @@ impl Cluster {
 
     /// Requests the shutdown of all members.
     pub(crate) fn request_shutdown(&self) {
-        (0..self.len()).for_each(|place| self.request_shutdown_of(place));
+        (0..self.len()).for_each(|index| self.request_shutdown_of(index));
     }
 
-    fn request_shutdown_of(&self, place: usize) {
-        let running = &self.shared.members[place].running;
+    fn request_shutdown_of(&self, index: usize) {
+        let running = &self.shared.members[index].running;
         let shutdown = running.borrow().as_ref().map(|running| running.shutdown.clone());
         if let Some(shutdown) = shutdown {
             shutdown.request();
@@ -320,9 +321,12 @@ impl Cluster {
     }
 
     /// Names of the clients that have not ended.
-    pub(crate) fn clients_at_work(&self) -> Vec<&str> {
-        let places = (0..self.len()).filter(|place| self.peer(*place).role == Role::Client);
-        places.filter(|place| self.is_at_work(*place)).map(|place| self.peer(place).name.as_str()).collect()
+    pub(crate) fn unfinished_clients(&self) -> Vec<&str> {
+        let indices = (0..self.len()).filter(|index| self.peer(*index).role == Role::Client);
+        indices
+            .filter(|index| self.is_unfinished(*index))
+            .map(|index| self.peer(index).name.as_str())
+            .collect()
     }
 
     /// Waits until all clients have ended, at most for `limit`. Returns whether they have.
@@ -346,7 +350,7 @@ impl Cluster {
         let time = SimTimeProvider::new(&world);
         drop(world);
         let until = time.now() + limit;
-        while (0..self.len()).any(|place| self.is_at_work(place)) && time.now() < until {
+        while (0..self.len()).any(|index| self.is_unfinished(index)) && time.now() < until {
             time.sleep(limit / 100).await;
         }
     }
@@ -368,38 +372,38 @@ impl Cluster {
         self.shared.members.len()
     }
 
-    pub(crate) fn peer(&self, place: usize) -> &Peer {
-        &self.shared.members[place].plan.peer
+    pub(crate) fn peer(&self, index: usize) -> &Peer {
+        &self.shared.members[index].plan.peer
     }
 
     pub(crate) fn peers(&self) -> &[Peer] {
         &self.shared.peers
     }
 
-    pub(crate) fn place_of(&self, name: &str) -> Option<usize> {
+    pub(crate) fn index_of(&self, name: &str) -> Option<usize> {
         self.shared.peers.iter().position(|peer| peer.name == name)
     }
 
-    pub(crate) fn node(&self, place: usize) -> NodeId {
-        self.shared.members[place].node
+    pub(crate) fn node(&self, index: usize) -> NodeId {
+        self.shared.members[index].node
     }
 
     /// Number of other members in the member's group that are down, paused or shutting down, and the size of the group.
-    pub(crate) fn group_of(&self, place: usize) -> (usize, usize) {
-        let group = self.shared.members[place].plan.group;
-        let places = || (0..self.len()).filter(move |other| self.shared.members[*other].plan.group == group);
+    pub(crate) fn group_of(&self, index: usize) -> (usize, usize) {
+        let group = self.shared.members[index].plan.group;
+        let indices = || (0..self.len()).filter(move |other| self.shared.members[*other].plan.group == group);
         let is_away =
-            |other: &usize| *other != place && (!self.is_running(*other) || self.is_leaving(*other));
-        (places().filter(is_away).count(), places().count())
+            |other: &usize| *other != index && (!self.is_running(*other) || self.is_leaving(*other));
+        (indices().filter(is_away).count(), indices().count())
     }
 
     /// Whether the member is up, and not paused.
-    pub(crate) fn is_running(&self, place: usize) -> bool {
-        self.shared.world.upgrade().is_ok_and(|world| world.is_running(self.node(place)))
+    pub(crate) fn is_running(&self, index: usize) -> bool {
+        self.shared.world.upgrade().is_ok_and(|world| world.is_running(self.node(index)))
     }
 
     /// The member on `node`, if there is one.
-    pub(crate) fn place_of_node(&self, node: NodeId) -> Option<usize> {
+    pub(crate) fn index_of_node(&self, node: NodeId) -> Option<usize> {
         self.shared.members.iter().position(|member| member.node == node)
     }
 
@@ -408,8 +412,8 @@ impl Cluster {
         self.shared.healed.requested().await;
     }
 
-    pub(crate) fn is_up(&self, place: usize) -> bool {
-        self.shared.world.upgrade().is_ok_and(|world| world.is_up(self.node(place)))
+    pub(crate) fn is_up(&self, index: usize) -> bool {
+        self.shared.world.upgrade().is_ok_and(|world| world.is_up(self.node(index)))
     }
 
     pub(crate) fn world(&self) -> Option<SimWorld> {
@@ -428,9 +432,9 @@ impl fmt::Debug for Cluster {
 }
 
 /// A member whose panics are turned into errors.
-struct Contained(ProcessFuture);
+struct CatchUnwind(ProcessFuture);
 
-impl Future for Contained {
+impl Future for CatchUnwind {
     type Output = Result<(), Box<dyn Error>>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {

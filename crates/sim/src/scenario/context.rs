@@ -20,6 +20,28 @@ use crate::world::registry;
 
 /// Gives a member (a server or a client) access to its simulated world, its own name and address, and the other
 /// members. A member receives a new context at each boot. Clones are handles to the same boot.
+///
+/// ```
+/// use samestep_provider_traits::{TcpListener, TcpStream};
+/// use samestep_sim::{SimContext, check};
+///
+/// async fn server(context: SimContext) -> Result<(), Box<dyn std::error::Error>> {
+///     let listener = context.listen(80).await?;
+///     loop {
+///         let (stream, _) = listener.accept().await?;
+///         stream.write_all(context.name().as_bytes().to_vec()).await.0?;
+///     }
+/// }
+///
+/// check(|test| {
+///     let _server = test.node("server", 1, server);
+///     test.client("client", |context| async move {
+///         let stream = context.connect("server:80").await?;
+///         assert_eq!(stream.read_exact(vec![0; 6]).await.1, b"server");
+///         Ok(())
+///     });
+/// });
+/// ```
 #[derive(Clone)]
 pub struct SimContext {
     inner: Rc<Inner>,
@@ -30,7 +52,7 @@ pub(crate) struct Inner {
     pub(crate) node: NodeId,
     pub(crate) me: usize,
     pub(crate) peers: Rc<[Peer]>,
-    /// The place of the auditor, which the test does not define.
+    /// The index of the auditor, which the test does not define.
     pub(crate) auditor: Option<usize>,
     pub(crate) boot: u32,
     pub(crate) last_down: Option<Down>,
@@ -137,8 +159,8 @@ impl SimContext {
         let addresses = self.network().lookup(name, port).await?;
         let first = if addresses.len() > 1 { self.random().random_range(0..addresses.len()) } else { 0 };
         let mut outcome = Err(io::Error::from(ErrorKind::NotFound));
-        for place in 0..addresses.len() {
-            outcome = self.network().connect(addresses[(first + place) % addresses.len()]).await;
+        for index in 0..addresses.len() {
+            outcome = self.network().connect(addresses[(first + index) % addresses.len()]).await;
             if outcome.is_ok() {
                 break;
             }
@@ -174,7 +196,7 @@ impl SimContext {
     /// All other members, in the order in which the test defines them.
     pub fn peers(&self) -> impl Iterator<Item = &Peer> {
         let me = self.inner.me;
-        self.members().filter(move |(place, _)| *place != me).map(|(_, peer)| peer)
+        self.members().filter(move |(index, _)| *index != me).map(|(_, peer)| peer)
     }
 
     /// All servers, including this member if it is one.
@@ -187,10 +209,10 @@ impl SimContext {
         self.members().map(|(_, peer)| peer).filter(|peer| peer.role == Role::Client)
     }
 
-    /// The members that the test defines, with their places. The auditor is not among them.
+    /// The members that the test defines, with their indices. The auditor is not among them.
     fn members(&self) -> impl Iterator<Item = (usize, &Peer)> {
         let auditor = self.inner.auditor;
-        self.inner.peers.iter().enumerate().filter(move |(place, _)| Some(*place) != auditor)
+        self.inner.peers.iter().enumerate().filter(move |(index, _)| Some(*index) != auditor)
     }
 
     /// The member with this name, if there is one.

@@ -28,23 +28,23 @@ pub(crate) struct CrashPoint {
 impl CrashPoint {
     /// The crash point that the tape of a run selects.
     pub(crate) fn given(choices: &mut Choices) -> Self {
-        let [call, kind] = [CALL, KIND].map(|place| choices.given(ChoiceFamily::Setup, place));
+        let [call, kind] = [CALL, KIND].map(|site| choices.given(ChoiceFamily::Setup, site));
         Self { call, kind }
     }
 
     /// The tape that adds this crash to the run of a seed.
     pub(crate) fn tape(self) -> Tape {
-        let key = |place| ChoiceKey { family: ChoiceFamily::Setup, place, number: 0 };
+        let key = |site| ChoiceKey { family: ChoiceFamily::Setup, place: site, number: 0 };
         Tape::from([(key(CALL), self.call), (key(KIND), self.kind), (branch_key(0), 0)])
     }
 
     /// Starts to count the disk calls of servers. Returns the task that waits for the crash point, if there is one.
     pub(crate) fn start(self, world: &SimWorld, cluster: &Cluster) -> Option<SimJoinHandle<()>> {
-        let servers = (0..cluster.len()).filter(|place| cluster.peer(*place).role == Role::Server);
+        let servers = (0..cluster.len()).filter(|index| cluster.peer(*index).role == Role::Server);
         let id = world.shared.id;
         enter(id, |core| {
             let points = &mut core.kernel.triggers.crash_points;
-            (points.servers, points.wanted) = (servers.map(|place| cluster.node(place)).collect(), self.call);
+            (points.servers, points.wanted) = (servers.map(|index| cluster.node(index)).collect(), self.call);
         });
         let hit = poll_fn(move |cx| {
             let waker = cx.waker().clone();
@@ -79,16 +79,16 @@ impl CrashPoint {
     async fn crash(self, cluster: &Cluster, nodes: &[NodeId]) {
         let Some(world) = cluster.world() else { return };
         let kind = usize::try_from(self.kind).ok().and_then(|kind| KINDS.get(kind)).unwrap_or(&KINDS[0]);
-        let places: Vec<usize> = nodes.iter().filter_map(|node| cluster.place_of_node(*node)).collect();
-        for place in &places {
-            world.shared.core.borrow_mut().disks.set_next_crash(cluster.node(*place), *kind);
-            cluster.take_down(*place, Down::Crash);
+        let indices: Vec<usize> = nodes.iter().filter_map(|node| cluster.index_of_node(*node)).collect();
+        for index in &indices {
+            world.shared.core.borrow_mut().disks.set_next_crash(cluster.node(*index), *kind);
+            cluster.take_down(*index, Down::Crash);
         }
         let time = SimTimeProvider::new(&world);
         drop(world);
         time.sleep(DOWN_TIME).await;
-        for place in places {
-            cluster.bring_up(place);
+        for index in indices {
+            cluster.bring_up(index);
         }
         time.sleep(RECOVERY_TIME).await;
     }

@@ -7,7 +7,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::kernel::fault_log::FaultFamily;
-use crate::kernel::triggers::{Fired, Source, fault_place};
+use crate::kernel::triggers::{Fired, Source, fault_site};
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::net::config::latency::Nanos;
@@ -98,7 +98,7 @@ impl EventFaults {
             Source::Send | Source::Check => self.families[draw.index(self.families.len())?],
         };
         // Some windows open after the event, such as between a sync and the answer that depends on it.
-        if draw.with(|choices, place| choices.happens(ChoiceFamily::Event, place, Chance::one_in(1, 4)))? {
+        if draw.with(|choices, site| choices.happens(ChoiceFamily::Event, site, Chance::one_in(1, 4)))? {
             cluster.faults_go_on_after(draw.duration(&DELAY)?).await;
         }
         if cluster.is_healed() {
@@ -106,7 +106,7 @@ impl EventFaults {
         }
         match family {
             FaultFamily::Partition => self.partition(&draw, fired.peer),
-            _ => self.take_away(&draw, family == FaultFamily::Pause).await,
+            _ => self.crash_or_pause(&draw, family == FaultFamily::Pause).await,
         }
     }
 
@@ -126,28 +126,28 @@ impl EventFaults {
         Some(())
     }
 
-    async fn take_away(&self, draw: &Draw<'_>, is_pause: bool) -> Option<()> {
+    async fn crash_or_pause(&self, draw: &Draw<'_>, is_pause: bool) -> Option<()> {
         let (cluster, attrition) = (draw.cluster, &self.attrition);
-        let place =
-            cluster.place_of_node(draw.node).filter(|place| attrition.concerns(cluster.peer(*place)))?;
-        let victims = attrition.victims(cluster, place, is_pause)?;
+        let index =
+            cluster.index_of_node(draw.node).filter(|index| attrition.applies_to(cluster.peer(*index)))?;
+        let victims = attrition.victims(cluster, index, is_pause)?;
         let away = draw.duration(match is_pause {
             true => &attrition.pause_duration,
             false if attrition.recovery == Attrition::default().recovery => &RECOVERY,
             false => &attrition.recovery,
         })?;
-        for place in &victims {
+        for index in &victims {
             if is_pause {
-                cluster.world()?.pause(cluster.node(*place));
+                cluster.world()?.pause(cluster.node(*index));
             } else {
-                cluster.take_down(*place, Down::Crash);
+                cluster.take_down(*index, Down::Crash);
             }
         }
         self.note_fault(&cluster.world()?, draw.node);
         if cluster.faults_go_on_after(away).await {
-            for place in victims {
-                cluster.world()?.resume(cluster.node(place));
-                cluster.bring_up(place);
+            for index in victims {
+                cluster.world()?.resume(cluster.node(index));
+                cluster.bring_up(index);
             }
         }
         Some(())
@@ -170,11 +170,11 @@ impl Draw<'_> {
     fn with<T>(&self, draw: impl FnOnce(&mut Choices, u32) -> T) -> Option<T> {
         let world = self.cluster.world()?;
         let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-        Some(draw(choices, fault_place(self.node)))
+        Some(draw(choices, fault_site(self.node)))
     }
 
     fn index(&self, count: usize) -> Option<usize> {
-        usize::try_from(self.with(|choices, place| choices.pick(ChoiceFamily::Event, place, count as u64))?)
+        usize::try_from(self.with(|choices, site| choices.pick(ChoiceFamily::Event, site, count as u64))?)
             .ok()
     }
 
@@ -190,7 +190,7 @@ impl Draw<'_> {
     }
 }
 
-/// The place of the first decision of the setup.
+/// The site of the first decision of the setup.
 const SETUP: u32 = 5_000;
 const DISK_RARITIES: [u32; 5] = [0, 2, 3, 6, 20];
 const SEND_RARITIES: [u32; 4] = [0, 0, 4, 32];

@@ -88,17 +88,17 @@ impl FaultContext {
     /// Takes a member down. With [`Down::Graceful`] the member is notified first and has 2 s to end. If the member is
     /// already down, nothing happens.
     pub async fn kill(&self, name: &str, how: Down) {
-        let place = self.place(name);
+        let index = self.index(name);
         match how {
             _ if self.cluster.is_healed() => {}
-            Down::Graceful => self.cluster.shut_down_until_healed(place, DEFAULT_GRACE).await,
-            Down::Crash | Down::CrashAndWipe => self.cluster.take_down(place, how),
+            Down::Graceful => self.cluster.shut_down_until_healed(index, DEFAULT_GRACE).await,
+            Down::Crash | Down::CrashAndWipe => self.cluster.take_down(index, how),
         }
     }
 
     /// Boots a member that is down. If the member is up, nothing happens.
     pub fn boot(&self, name: &str) {
-        self.cluster.bring_up(self.place(name));
+        self.cluster.bring_up(self.index(name));
     }
 
     /// Takes a member down, and boots it again when the time `away` has passed.
@@ -110,7 +110,7 @@ impl FaultContext {
 
     /// Pauses a member: its tasks do not run until [`Self::resume`] is called.
     pub fn pause(&self, name: &str) {
-        let node = self.cluster.node(self.place(name));
+        let node = self.cluster.node(self.index(name));
         if !self.cluster.is_healed() {
             self.world().pause(node);
         }
@@ -118,24 +118,24 @@ impl FaultContext {
 
     /// Resumes a paused member.
     pub fn resume(&self, name: &str) {
-        self.world().resume(self.cluster.node(self.place(name)));
+        self.world().resume(self.cluster.node(self.index(name)));
     }
 
     /// Starts a partition between two members: neither reaches the other.
     pub fn partition(&self, one: &str, other: &str) -> PartitionId {
-        let node = |name| self.cluster.node(self.place(name));
+        let node = |name| self.cluster.node(self.index(name));
         self.close(Partition::Pair(node(one), node(other)))
     }
 
     /// Starts a partition between a member and all others.
     pub fn isolate(&self, name: &str) -> PartitionId {
-        self.close(Partition::Isolate(self.cluster.node(self.place(name))))
+        self.close(Partition::Isolate(self.cluster.node(self.index(name))))
     }
 
     /// Starts a partition between these members and all others. Use it with members of a [tag](Self::tagged) or a
     /// [location](Self::located).
     pub fn part<'a>(&self, names: impl IntoIterator<Item = &'a str>) -> PartitionId {
-        let nodes = names.into_iter().map(|name| self.cluster.node(self.place(name))).collect();
+        let nodes = names.into_iter().map(|name| self.cluster.node(self.index(name))).collect();
         self.close(Partition::Side(nodes))
     }
 
@@ -157,12 +157,12 @@ impl FaultContext {
 
     /// Number of members that are down.
     pub fn dead_count(&self) -> usize {
-        (0..self.cluster.len()).filter(|place| !self.cluster.is_up(*place)).count()
+        (0..self.cluster.len()).filter(|index| !self.cluster.is_up(*index)).count()
     }
 
     /// Whether a member is up. A paused member is up.
     pub fn is_up(&self, name: &str) -> bool {
-        self.cluster.is_up(self.place(name))
+        self.cluster.is_up(self.index(name))
     }
 
     /// The simulated world.
@@ -174,8 +174,8 @@ impl FaultContext {
         self.cluster.world().expect("`FaultContext::world` needs a world that has not ended")
     }
 
-    fn place(&self, name: &str) -> usize {
-        self.cluster.place_of(name).unwrap_or_else(|| {
+    fn index(&self, name: &str) -> usize {
+        self.cluster.index_of(name).unwrap_or_else(|| {
             panic!("the test has no member {name:?}: use a name from `FaultContext::members`");
         })
     }

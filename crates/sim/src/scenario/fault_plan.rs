@@ -19,7 +19,7 @@ use crate::world::{SchedulePolicy, WorldConfig};
 /// ```
 /// use samestep_sim::Chaos;
 ///
-/// // Each seed turns on about half of the faults that a program must survive on honest machines, for 30 s.
+/// // Each seed turns on about half of the faults of the crash-recovery fault model, for 30 s.
 /// let chaos = Chaos::swarm().for_secs(30);
 /// # let _ = chaos;
 /// ```
@@ -50,7 +50,7 @@ impl Chaos {
     /// time. A fault that is always on would hide the bugs that show only without it (Groce and others, "Swarm
     /// testing", 2012).
     ///
-    /// The faults are those that a program must survive on honest machines:
+    /// These are the faults of the crash-recovery fault model:
     /// - servers: crashes that lose data that was not synced, shutdowns, pauses
     /// - connections: failed attempts, random closes, stalls, partial reads and writes, partitions
     /// - all messages: a latency of up to 200 ms, unless the test leaves out `slow-link` or `clog`
@@ -69,7 +69,7 @@ impl Chaos {
     }
 
     /// Turns on no faults except those that [`Self::attrition`], [`Self::network`], [`Self::storage`] and
-    /// [`Self::clocks`] set, for 30 s of simulated time. `buggify` places can still fire: see [`Self::buggify`].
+    /// [`Self::clocks`] set, for 30 s of simulated time. `buggify` sites can still fire: see [`Self::buggify`].
     pub fn none() -> Self {
         Self {
             duration: Duration::from_secs(30),
@@ -134,7 +134,7 @@ impl Chaos {
         Self { clocks: Some(configuration), ..self }
     }
 
-    /// Sets the probability that a `buggify` place is active in a run, and the probability that an active place fires.
+    /// Sets the probability that a `buggify` site is active in a run, and the probability that an active site fires.
     /// Default: 0.25 each. Range: 0.0 to 1.0.
     pub fn buggify(self, activation_probability: f64, firing_probability: f64) -> Self {
         let chance = Chance::from_probability;

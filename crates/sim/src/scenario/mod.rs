@@ -37,6 +37,22 @@ use samestep_oracle::{History, KvHistory, Specification};
 ///
 /// If members and checks share a value, create it in the definition, so that each run has its own. An `Rc<Cell<..>>` is
 /// enough, because a run uses only one thread.
+///
+/// ```
+/// use samestep_sim::{Test, check};
+///
+/// fn define(test: &mut Test) {
+///     test.clients("worker", 1..=3, |context| async move {
+///         let done = context.state().get("done").unwrap_or(0_u32);
+///         context.state().publish("done", done + 1);
+///         Ok(())
+///     });
+///     let state = test.state();
+///     test.always("at most three finish", move |_| state.get("done").unwrap_or(0_u32) <= 3);
+/// }
+///
+/// check(define);
+/// ```
 pub struct Test {
     pub(crate) choices: Choices,
     pub(crate) members: Vec<MemberPlan>,
@@ -331,9 +347,9 @@ impl Test {
         self.describe(&(name, count));
         let group = self.groups;
         self.groups += 1;
-        let place = u32::try_from(group).expect("a test must have fewer than 2^32 kinds of members");
+        let site = u32::try_from(group).expect("a test must have fewer than 2^32 kinds of members");
         let spread = (count.max - count.min + 1) as u64;
-        let more = self.choices.pick(ChoiceFamily::Setup, COUNTS + place, spread);
+        let more = self.choices.pick(ChoiceFamily::Setup, COUNTS + site, spread);
         let count_now = count.min + usize::try_from(more).unwrap_or(0);
         let body: Rc<dyn Fn(SimContext) -> ProcessFuture> =
             Rc::new(move |context| -> Pin<Box<dyn Future<Output = _>>> { Box::pin(run(context)) });
@@ -450,7 +466,7 @@ impl<V: Holds, F: FnMut(&InvariantView<'_>) -> V> Invariant for StateInvariant<F
     }
 }
 
-/// The final steps of members, by place. They run after the members were asked to end.
+/// The final steps of members, by index. They run after the members were asked to end.
 pub(crate) type Finishers = Rc<RefCell<BTreeMap<usize, ProcessFuture>>>;
 
 /// When the workload of a run is complete.
@@ -462,10 +478,10 @@ pub(crate) enum EndRule {
     FirstClient,
 }
 
-/// Place numbers of the decisions on counts and configurations. They follow those of faults.
+/// Site numbers of the decisions on counts and configurations. They follow those of faults.
 const COUNTS: u32 = 3_000;
 const DRAWN: u32 = 4_000;
-/// Place number of the decisions of [`Test::some_of`]. Lower numbers belong to [`Test::pick`] and to injectors.
+/// Site number of the decisions of [`Test::some_of`]. Lower numbers belong to [`Test::pick`] and to injectors.
 const SOME_OF: u32 = 2;
 
 #[cfg(test)]

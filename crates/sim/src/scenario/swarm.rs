@@ -175,7 +175,7 @@ impl Draw<'_> {
     }
 }
 
-/// Place numbers of the decisions. Those of strengths follow those of families.
+/// Site numbers of the decisions. Those of strengths follow those of families.
 const STRENGTHS: u32 = 1_000;
 const SCHEDULE: u32 = 2_000;
 const LATENCY: u32 = 2_001;

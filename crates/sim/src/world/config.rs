@@ -24,7 +24,7 @@ pub struct WorldConfig {
     pub(crate) tape: Option<Tape>,
     pub(crate) keeps_tape: bool,
     /// Families whose decisions always have their default outcome.
-    pub(crate) plain: &'static [ChoiceFamily],
+    pub(crate) defaulted: &'static [ChoiceFamily],
     pub(crate) keep: Keep,
     /// Whether the test inspects events, so that all of them are kept.
     pub(crate) wants_events: bool,
@@ -46,7 +46,7 @@ impl WorldConfig {
             schedule: SchedulePolicy::default(),
             tape: None,
             keeps_tape: false,
-            plain: &[],
+            defaulted: &[],
             keep: Keep::Hash,
             wants_events: false,
             polls_per_instant_max: POLLS_PER_INSTANT_MAX,
@@ -103,7 +103,7 @@ impl WorldConfig {
         Self { network_faults, ..self }
     }
 
-    /// Sets the limits of the network, such as time-outs and the sizes of buffers. Default: those of
+    /// Sets the limits of the network, such as timeouts and the sizes of buffers. Default: those of
     /// `NetworkLimits::default()`.
     pub fn network_limits(self, network_limits: NetworkLimits) -> Self {
         Self { network_limits, ..self }
@@ -122,7 +122,7 @@ impl WorldConfig {
     }
 
     pub(super) fn into_state(self) -> WorldState {
-        let mut choices = Choices::of(self.seed, self.tape, self.keeps_tape).with_plain(self.plain);
+        let mut choices = Choices::of(self.seed, self.tape, self.keeps_tape).with_defaulted(self.defaulted);
         let keeps_all = self.wants_events || self.keep == Keep::All;
         let trace = Trace::new(&self.keep, self.wants_events);
         let keeps_faults = keeps_all || matches!(self.keep, Keep::Last(_));
@@ -149,7 +149,7 @@ impl WorldConfig {
             polls_per_instant_max: self.polls_per_instant_max,
             events_max: u64::MAX,
             is_spinning: false,
-            has_news: false,
+            has_promoted: false,
             polls: 0,
             polls_before_instant: 0,
             schedule,

@@ -36,7 +36,7 @@ impl SimWorld {
             let how = if keeps_disk { Down::Crash } else { how };
             state.state = NodeState::Down;
             state.last_down = Some(how);
-            state.held.clear();
+            state.deferred.clear();
             state.busy_until = SimTime::ZERO;
             let family = match how {
                 Down::Graceful => FaultFamily::GracefulReboot,
@@ -103,16 +103,16 @@ impl SimWorld {
             return;
         }
         state.state = NodeState::Up;
-        let held = mem::take(&mut state.held);
+        let deferred = mem::take(&mut state.deferred);
         let before = core.kernel.node.replace(node);
         core.kernel.record([u64::from(b'r'), 0, 0, 0], || Traced::NodeResumed);
-        if !held.is_empty() {
-            let tasks = held.len();
+        if !deferred.is_empty() {
+            let tasks = deferred.len();
             core.kernel.fault(FaultFamily::Pause, Some(node), || format!("{tasks} ready tasks had to wait"));
         }
         core.kernel.node = before;
         let mut ready = self.shared.ready.borrow_mut();
-        for slot in held {
+        for slot in deferred {
             let generation = ready.generation(slot);
             ready.wake(slot, generation);
         }
@@ -201,15 +201,15 @@ impl WorldState {
 
 impl Shared {
     /// Passes the messages that arrived to the test's rule, with nothing borrowed.
-    pub(crate) fn judge_messages(&self) {
+    pub(crate) fn apply_message_rule(&self) {
         loop {
-            let question = self.core.borrow_mut().network.poll_question();
-            let Some((question, message, rule)) = question else { return };
+            let pending = self.core.borrow_mut().network.poll_pending_message();
+            let Some((pending, message, rule)) = pending else { return };
             self.is_judging.set(true);
             let verdict = rule.map_or(MessageAction::Pass, |rule| rule(&message));
             self.is_judging.set(false);
             let WorldState { network, kernel, .. } = &mut *self.core.borrow_mut();
-            network.answer(kernel, question, message.number, verdict);
+            network.apply_action(kernel, pending, message.number, verdict);
         }
     }
 }

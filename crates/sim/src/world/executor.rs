@@ -90,19 +90,19 @@ impl Shared {
     /// Runs ready tasks, advances to the next event if it is due by `limit`, handles all events due then, and runs
     /// ready tasks again. Returns whether there was such an event, or a failure before it.
     pub(crate) fn step(&self, limit: SimTime) -> bool {
-        self.go_on(Span { limit, events: 0 })
+        self.run_span(Span { limit, events: 0 })
     }
 
     /// Takes one step, and further steps until `span` ends. Returns whether it took a step.
     ///
     /// It also stops when only background events are left, and after an instant in which a task ended, anything
     /// failed, or another thread woke a task. The caller can then react before time advances.
-    pub(crate) fn go_on(&self, span: Span) -> bool {
+    pub(crate) fn run_span(&self, span: Span) -> bool {
         let _current = make_current(self.id);
         {
             let mut core = self.core.borrow_mut();
             let mut ready = self.ready.borrow_mut();
-            core.has_news = false;
+            core.has_promoted = false;
             if !core.kernel.is_quiet() || !ready.is_empty() || self.foreign.is_any() {
                 drop((core, ready));
                 if self.run_ready_and_fail() {
@@ -115,9 +115,9 @@ impl Shared {
             if !core.handle_next_instant(span.limit, &mut ready) {
                 return false;
             }
-            if core.network.has_questions() {
+            if core.network.has_pending_messages() {
                 drop((core, ready));
-                self.judge_messages();
+                self.apply_message_rule();
                 self.run_ready();
                 return true;
             }
@@ -176,7 +176,7 @@ impl Shared {
         let removed = {
             let mut core = self.core.borrow_mut();
             let removed = core.tasks.remove(slot);
-            core.has_news = true;
+            core.has_promoted = true;
             if let Some(task) = &removed {
                 let id = task.id.0;
                 core.kernel.record([u64::from(b'E'), id, 2, 0], || Traced::TaskEnded { panicked: false });
@@ -227,7 +227,7 @@ impl Shared {
             let is_it = self.ready.borrow().generation(wake.task.slot()) == wake.task.generation();
             let name =
                 core.tasks.get_mut(wake.task.slot()).filter(|_| is_it).map(|task| task.name.to_string());
-            core.has_news = true;
+            core.has_promoted = true;
             core.foreign_wakes.push(name.unwrap_or_else(|| "a task that has ended".to_owned()));
         }
     }
@@ -281,7 +281,7 @@ impl Shared {
                 Next::Over => return,
                 Next::Judge => {
                     self.activity.end();
-                    self.judge_messages();
+                    self.apply_message_rule();
                     if self.foreign.is_any() {
                         self.note_foreign_wakes();
                     }
@@ -309,14 +309,14 @@ impl Shared {
         while ready.is_empty() && core.kernel.to_wake.is_empty() && core.kernel.to_drop.is_empty() {
             match core.kernel.woken[..] {
                 [] => {
-                    let is_over = core.has_news
+                    let is_over = core.has_promoted
                         || core.kernel.trace.count() >= span.events
                         || core.kernel.events.is_idle()
                         || self.foreign.is_any();
                     if is_over || !core.handle_next_instant(span.limit, ready) {
                         return Next::Over;
                     }
-                    if core.network.has_questions() {
+                    if core.network.has_pending_messages() {
                         return Next::Judge;
                     }
                 }
@@ -411,7 +411,7 @@ impl Shared {
             let is_there = ready.generation(task.slot()) == task.generation();
             core.schedule.polled(false);
             let removed = if is_there { core.tasks.remove(task.slot()) } else { None };
-            core.has_news = true;
+            core.has_promoted = true;
             if let Some(task_that_ended) = &removed {
                 ready.close(task.slot());
                 let panicked = panic.is_some();
@@ -490,7 +490,7 @@ impl WorldState {
         let Some(node) = task.node else { return true };
         let node = self.nodes.get_mut(node);
         if node.state == NodeState::Paused {
-            node.held.push(reference.slot());
+            node.deferred.push(reference.slot());
             return false;
         }
         if node.poll_nanos > 0 && task.turn == SlowTurn::None {
@@ -548,34 +548,34 @@ impl WorldState {
         }
         let fence = self.kernel.events.fence();
         let (mut limit, mut has_come) = (limit, false);
-        while let Some((time, place)) = self.kernel.events.next_due(limit, fence) {
+        while let Some((time, entry)) = self.kernel.events.next_due(limit, fence) {
             if time > self.kernel.now {
                 self.kernel.now = time;
                 self.polls_before_instant = self.polls;
             }
             (limit, has_come) = (time, true);
-            // Pieces of streams and timers are the most frequent events.
-            match place {
+            // TCP segments and timers are the most frequent events.
+            match entry {
                 Some(Due::Net(NetDue::Arrive(flow))) => {
                     let flow = *flow;
-                    mem::forget(place.take());
+                    mem::forget(entry.take());
                     self.kernel.node = None;
                     self.kernel.task = None;
                     self.network.arrive(&mut self.kernel, flow);
                 }
                 Some(Due::Timer(_)) => {
-                    if let Some(Due::Timer(timer)) = place.take() {
+                    if let Some(Due::Timer(timer)) = entry.take() {
                         self.timer_fired(timer);
                     }
                 }
                 _ => {
-                    if let Some(due) = place.take() {
+                    if let Some(due) = entry.take() {
                         self.handle(due, ready);
                     }
                 }
             }
-            if let Some(news) = self.kernel.events.take_news() {
-                look_at_tasks(news, &self.tasks, ready);
+            if let Some(news) = self.kernel.events.take_promoted() {
+                prefetch_tasks(news, &self.tasks, ready);
             }
         }
         if has_come {
@@ -649,7 +649,7 @@ impl WorldState {
 /// Reads part of each task that the next timers will wake. The processor then fetches these tasks from memory in
 /// parallel, instead of one by one when each is polled.
 #[cold]
-fn look_at_tasks<'a>(next: impl Iterator<Item = &'a Due>, tasks: &Tasks, ready: &Ready) {
+fn prefetch_tasks<'a>(next: impl Iterator<Item = &'a Due>, tasks: &Tasks, ready: &Ready) {
     for due in next {
         if let Due::Timer(timer) = due
             && let Some(task) = TaskRef::of(&timer.waker)

@@ -71,6 +71,16 @@ pub use crate::world::weak_world::WeakSimWorld;
 /// The same seed gives the same run, unless the program uses something that outlives the world, such as the keys
 /// that the standard `HashMap` keeps for its thread. To compare runs of such a program, start each one with
 /// [`on_fresh_thread`](crate::on_fresh_thread).
+///
+/// ```
+/// use samestep_sim::SimWorld;
+/// use std::time::Duration;
+///
+/// let world = SimWorld::new_with_seed(7);
+/// world.spawn(None, "sleeper", world.sleep(Duration::from_secs(3600)));
+/// world.run_until_empty();
+/// assert!(world.now() >= Duration::from_secs(3600));
+/// ```
 #[derive(Clone)]
 pub struct SimWorld {
     pub(crate) shared: Rc<Shared>,
@@ -110,7 +120,7 @@ pub(crate) struct WorldState {
     /// Whether tasks were still ready when a limit on polls or events was reached at the current instant.
     pub(crate) is_spinning: bool,
     /// Whether a task ended or anything failed since the world last started to advance.
-    has_news: bool,
+    has_promoted: bool,
     pub(crate) polls: u64,
     polls_before_instant: u64,
     schedule: Schedule,
@@ -188,7 +198,7 @@ impl SimWorld {
         core.disks.configure(&mut core.kernel, node, configuration);
     }
 
-    /// Limits the damage that disk faults may do from now on, see [`FaultBudget`].
+    /// Limits the corruption that disk faults may cause from now on, see [`FaultBudget`].
     pub fn set_fault_budget(&self, budget: FaultBudget) {
         self.shared.core.borrow_mut().disks.set_budget(budget);
     }
@@ -233,7 +243,7 @@ impl SimWorld {
     /// themselves or each other without end.
     pub fn run_until_empty(&self) {
         loop {
-            self.shared.go_on(Span { limit: SimTime::MAX, events: u64::MAX });
+            self.shared.run_span(Span { limit: SimTime::MAX, events: u64::MAX });
             if !self.has_pending_events() || self.is_spinning() {
                 return;
             }
@@ -242,7 +252,7 @@ impl SimWorld {
 
     /// Takes steps until simulated time `time`. The clock then shows `time`, or a later time if it was already later.
     pub fn run_until(&self, time: SimTime) {
-        while self.shared.go_on(Span { limit: time, events: u64::MAX }) {}
+        while self.shared.run_span(Span { limit: time, events: u64::MAX }) {}
         let core = &mut *self.shared.core.borrow_mut();
         if time > core.kernel.now {
             core.kernel.now = time;
@@ -275,7 +285,7 @@ impl SimWorld {
     pub fn block_on<T: 'static>(&self, task: &mut SimJoinHandle<T>) -> Option<Result<T, JoinError>> {
         while !task.is_finished() && !self.is_spinning() {
             // It also stops when another task ends.
-            let went_on = self.shared.go_on(Span { limit: SimTime::MAX, events: u64::MAX });
+            let went_on = self.shared.run_span(Span { limit: SimTime::MAX, events: u64::MAX });
             if !went_on || !self.has_pending_events() {
                 break;
             }
@@ -423,7 +433,7 @@ impl WorldState {
         let name = || failure.kind().to_owned();
         self.kernel.record([u64::from(b'!'), kind, 0, 0], || Traced::CheckFailed { name: name() });
         self.failures.push(failure);
-        self.has_news = true;
+        self.has_promoted = true;
     }
 
     /// The random numbers of a boot, or of the test itself.

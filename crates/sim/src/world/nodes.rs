@@ -22,7 +22,7 @@ pub(crate) struct Node {
     pub(super) poll_nanos: u64,
     pub(super) busy_until: SimTime,
     /// Tasks that became ready while the node was paused.
-    pub(super) held: Vec<u32>,
+    pub(super) deferred: Vec<u32>,
     /// The root of this boot's random numbers.
     pub(crate) random: Stream,
     /// The random numbers for code that draws without a provider.
@@ -56,7 +56,7 @@ impl Nodes {
             last_down: None,
             poll_nanos: 0,
             busy_until: SimTime::ZERO,
-            held: Vec::new(),
+            deferred: Vec::new(),
             random: random_of_boot(seed, id, 0),
             ambient: Ambient::of_part(seed, random_of_boot(seed, id, 0)),
         });

@@ -29,8 +29,8 @@ pub(crate) struct Ready {
 struct Flags {
     generation: u32,
     queue: Queue,
-    /// The task's place in its queue, or its ticket.
-    place: u32,
+    /// The task's position in its queue, or its ticket.
+    position: u32,
     is_taken: bool,
     woke_itself: bool,
 }
@@ -50,7 +50,7 @@ impl Ready {
         let index = slot as usize;
         if index == self.slots.len() {
             let queue = Queue::None;
-            self.slots.push(Flags { generation: 0, queue, place: 0, is_taken: false, woke_itself: false });
+            self.slots.push(Flags { generation: 0, queue, position: 0, is_taken: false, woke_itself: false });
         }
         self.slots[index].is_taken = true;
         self.queue(slot);
@@ -65,8 +65,8 @@ impl Ready {
         flags.is_taken = false;
         self.count -= usize::from(queue != Queue::None);
         match queue {
-            Queue::Round => self.round.remove(flags.place),
-            Queue::NextRound => self.next_round[flags.place as usize] = Round::GONE,
+            Queue::Round => self.round.remove(flags.position),
+            Queue::NextRound => self.next_round[flags.position as usize] = Round::GONE,
             // The ticket in the heap is now invalid.
             Queue::ByPriority | Queue::None => {}
         }
@@ -90,7 +90,7 @@ impl Ready {
         let flags = &mut self.slots[slot as usize];
         flags.queue = Queue::NextRound;
         // There are at most 2^20 tasks.
-        flags.place = u32::try_from(self.next_round.len()).unwrap_or(u32::MAX);
+        flags.position = u32::try_from(self.next_round.len()).unwrap_or(u32::MAX);
         self.next_round.push(slot);
         self.count += 1;
     }
@@ -123,9 +123,9 @@ impl Ready {
     /// Takes the first task for which `is_it` returns `true`, or else the one that has waited longest.
     pub(super) fn take_first(&mut self, is_it: impl Fn(u32) -> bool) -> Option<u32> {
         self.begin_round();
-        let place = self.round.find(is_it).or_else(|| self.round.find(|_| true))?;
-        let slot = self.round.slot(place);
-        self.round.remove(place);
+        let position = self.round.find(is_it).or_else(|| self.round.find(|_| true))?;
+        let slot = self.round.slot(position);
+        self.round.remove(position);
         Some(self.taken(slot))
     }
 
@@ -136,12 +136,12 @@ impl Ready {
             let ticket = self.next_ticket;
             self.next_ticket += 1;
             let flags = &mut self.slots[slot as usize];
-            (flags.queue, flags.place) = (Queue::ByPriority, ticket);
+            (flags.queue, flags.position) = (Queue::ByPriority, ticket);
             self.by_priority.push(Reverse((priority(slot), ticket, slot)));
         }
         while let Some(Reverse((_, ticket, slot))) = self.by_priority.pop() {
             let flags = &self.slots[slot as usize];
-            if flags.queue == Queue::ByPriority && flags.place == ticket {
+            if flags.queue == Queue::ByPriority && flags.position == ticket {
                 return Some(self.taken(slot));
             }
         }
@@ -162,7 +162,7 @@ impl Ready {
     fn begin_round(&mut self) {
         for slot in self.next_round.drain(..).filter(|slot| *slot != Round::GONE) {
             let flags = &mut self.slots[slot as usize];
-            (flags.queue, flags.place) = (Queue::Round, self.round.push(slot));
+            (flags.queue, flags.position) = (Queue::Round, self.round.push(slot));
         }
     }
 

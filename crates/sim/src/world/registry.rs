@@ -107,9 +107,9 @@ pub(crate) fn make_current(world: WorldId) -> CurrentGuard {
 fn make_last(world: WorldId) {
     WORLDS.with(|worlds| {
         let mut worlds = worlds.borrow_mut();
-        if let Some(place) = worlds.iter().position(|shared| shared.id == world) {
+        if let Some(index) = worlds.iter().position(|shared| shared.id == world) {
             let last = worlds.len() - 1;
-            worlds.swap(place, last);
+            worlds.swap(index, last);
             LAST.set(Some(world));
         }
     });
@@ -147,8 +147,8 @@ pub(super) fn remove(world: WorldId) {
     LAST.set(None);
     let removed = WORLDS.with(|worlds| {
         let mut worlds = worlds.borrow_mut();
-        let place = worlds.iter().position(|shared| shared.id == world)?;
-        let removed = worlds.swap_remove(place);
+        let index = worlds.iter().position(|shared| shared.id == world)?;
+        let removed = worlds.swap_remove(index);
         if worlds.is_empty() {
             // The list has no destructor, so free its memory here.
             *worlds = Vec::new();

@@ -7,11 +7,11 @@
 #[derive(Debug, Default)]
 pub(crate) struct Round {
     slots: Vec<u32>,
-    /// All places before this one are gaps.
+    /// All indices before this one are gaps.
     first: usize,
     left: usize,
-    /// A Fenwick tree: `counts[i]` is the number of remaining slots in the `i & i.wrapping_neg()` places that end
-    /// before place `i`. Empty until it is needed.
+    /// A Fenwick tree: `counts[i]` is the number of remaining slots in the `i & i.wrapping_neg()` indices that end
+    /// before index `i`. Empty until it is needed.
     counts: Vec<u32>,
 }
 
@@ -29,25 +29,25 @@ impl Round {
         self.left == 0
     }
 
-    /// Adds a slot and returns its place.
+    /// Adds a slot and returns its index.
     pub(super) fn push(&mut self, slot: u32) -> u32 {
-        let place = self.slots.len();
+        let index = self.slots.len();
         self.slots.push(slot);
         self.left += 1;
         self.counts.clear();
-        u32::try_from(place).expect("a round must have fewer than 2^32 places")
+        u32::try_from(index).expect("a round must have fewer than 2^32 indices")
     }
 
-    /// The slot at `place`.
-    pub(super) fn slot(&self, place: u32) -> u32 {
-        self.slots[place as usize]
+    /// The slot at `index`.
+    pub(super) fn slot(&self, index: u32) -> u32 {
+        self.slots[index as usize]
     }
 
-    /// The place of the first slot for which `is_it` returns `true`.
+    /// The index of the first slot for which `is_it` returns `true`.
     pub(super) fn find(&self, is_it: impl Fn(u32) -> bool) -> Option<u32> {
-        let mut places = (self.first..).zip(&self.slots[self.first..]);
-        let (place, _) = places.find(|(_, slot)| **slot != Self::GONE && is_it(**slot))?;
-        u32::try_from(place).ok()
+        let mut indices = (self.first..).zip(&self.slots[self.first..]);
+        let (index, _) = indices.find(|(_, slot)| **slot != Self::GONE && is_it(**slot))?;
+        u32::try_from(index).ok()
     }
 
     /// Removes and returns the nth remaining slot, counted from 0.
@@ -55,24 +55,24 @@ impl Round {
         if nth >= self.left {
             return None;
         }
-        let place = if nth == 0 {
+        let index = if nth == 0 {
             self.first
         } else if self.slots.len() - self.first <= FEW {
-            let left = (self.first..self.slots.len()).filter(|place| self.slots[*place] != Self::GONE);
+            let left = (self.first..self.slots.len()).filter(|index| self.slots[*index] != Self::GONE);
             left.into_iter().nth(nth)?
         } else {
-            self.place_of(nth)
+            self.index_of(nth)
         };
-        let slot = self.slots[place];
-        self.remove(u32::try_from(place).ok()?);
+        let slot = self.slots[index];
+        self.remove(u32::try_from(index).ok()?);
         Some(slot)
     }
 
-    /// Removes the slot at `place`.
-    pub(super) fn remove(&mut self, place: u32) {
-        let place = place as usize;
-        debug_assert_ne!(self.slots[place], Self::GONE, "a slot must be removed only once");
-        self.slots[place] = Self::GONE;
+    /// Removes the slot at `index`.
+    pub(super) fn remove(&mut self, index: u32) {
+        let index = index as usize;
+        debug_assert_ne!(self.slots[index], Self::GONE, "a slot must be removed only once");
+        self.slots[index] = Self::GONE;
         self.left -= 1;
         if self.left == 0 {
             self.slots.clear();
@@ -83,30 +83,30 @@ impl Round {
         while self.slots[self.first] == Self::GONE {
             self.first += 1;
         }
-        let mut node = place + 1;
+        let mut node = index + 1;
         while let Some(count) = self.counts.get_mut(node) {
             *count -= 1;
             node += node & node.wrapping_neg();
         }
     }
 
-    /// The place of the nth remaining slot.
-    fn place_of(&mut self, nth: usize) -> usize {
+    /// The index of the nth remaining slot.
+    fn index_of(&mut self, nth: usize) -> usize {
         if self.counts.is_empty() {
             self.count();
         }
-        let (mut place, mut rest) = (0, nth);
+        let (mut index, mut rest) = (0, nth);
         let mut step = (self.counts.len() - 1).next_power_of_two();
         while step > 0 {
-            if let Some(count) = self.counts.get(place + step).map(|count| *count as usize)
+            if let Some(count) = self.counts.get(index + step).map(|count| *count as usize)
                 && count <= rest
             {
-                place += step;
+                index += step;
                 rest -= count;
             }
             step /= 2;
         }
-        place
+        index
     }
 
     #[cold]
@@ -131,7 +131,7 @@ mod tests {
 
     /// Compares the queue with a plain list.
     #[test]
-    fn the_nth_is_the_nth_that_is_left() {
+    fn take_counts_only_remaining_slots() {
         let mut random = Stream::from_seed(3);
         for size in [1, 5, 64, 65, 100, 1000] {
             let (mut round, mut list) = (Round::default(), Vec::new());
@@ -145,9 +145,9 @@ mod tests {
                 let nth = draw(list.len());
                 let slot = list.remove(nth);
                 if draw(4) == 0 {
-                    let place = round.find(|other| other == slot).unwrap();
-                    assert_eq!(round.slot(place), slot);
-                    round.remove(place);
+                    let index = round.find(|other| other == slot).unwrap();
+                    assert_eq!(round.slot(index), slot);
+                    round.remove(index);
                 } else {
                     assert_eq!(round.take(nth), Some(slot));
                 }

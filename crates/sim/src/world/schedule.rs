@@ -68,9 +68,9 @@ impl Schedule {
             SchedulePolicy::Random => {
                 let waiting = ready.round_len();
                 // Usually only one task is ready, and there is nothing to choose.
-                let place =
+                let index =
                     if waiting < 2 { 0 } else { choices.pick(ChoiceFamily::Schedule, ORDER, waiting as u64) };
-                ready.take(usize::try_from(place).unwrap_or(0))
+                ready.take(usize::try_from(index).unwrap_or(0))
             }
             SchedulePolicy::Pct { .. } => ready.take_by_priority(|slot| tasks.priority(slot)),
             SchedulePolicy::Replay(order) => {
@@ -105,7 +105,7 @@ impl Schedule {
     }
 }
 
-/// Places of the choices: order within a round, priorities of tasks, points of priority changes.
+/// Sites of the choices: order within a round, priorities of tasks, points of priority changes.
 const ORDER: u32 = 0;
 const PRIORITIES: u32 = 1;
 const CHANGES: u32 = 2;

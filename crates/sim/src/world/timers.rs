@@ -188,11 +188,11 @@ impl WorldState {
 
     fn delayed(&mut self, deadline: SimTime, node: Option<NodeId>) -> SimTime {
         let TimeChaos { delay, delay_nanos_max, .. } = self.time_chaos;
-        let place = node.map_or(0, |node| node.0 + 1);
-        if !self.kernel.choices.happens(ChoiceFamily::Latency, place, delay) {
+        let site = node.map_or(0, |node| node.0 + 1);
+        if !self.kernel.choices.happens(ChoiceFamily::Latency, site, delay) {
             return deadline;
         }
-        let ratio = self.kernel.choices.pick(ChoiceFamily::Latency, place, 1 << 32);
+        let ratio = self.kernel.choices.pick(ChoiceFamily::Latency, site, 1 << 32);
         let longer = scale_by_power(delay_nanos_max, ratio);
         if longer > 0 {
             self.kernel.fault(FaultFamily::BuggifiedDelay, node, || format!("{longer} ns longer"));

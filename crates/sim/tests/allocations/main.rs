@@ -41,7 +41,7 @@ fn timers_and_turns_allocate_nothing() {
         let endless = async move {
             loop {
                 let pause = Duration::from_micros(random.random_range(1..1000));
-                // The time-out does not expire, so its timer must be removed.
+                // The timeout does not expire, so its timer must be removed.
                 let limited = inside.time().timeout(Duration::from_secs(1), inside.time().sleep(pause));
                 limited.await.unwrap();
                 inside.task().yield_now().await;
@@ -99,7 +99,7 @@ fn requests_over_tcp_allocate_nothing() {
 }
 
 #[test]
-fn a_write_allocates_room_for_its_bytes_and_a_read_and_a_sync_nothing() {
+fn a_write_allocates_only_its_bytes_and_reads_and_syncs_allocate_nothing() {
     let (world, [node]) = world_of_nodes();
     let inside = node.clone();
     let writes = Rc::new(Cell::new(0));

@@ -110,7 +110,7 @@ mod linux {
     }
 
     #[test]
-    fn a_plain_web_server_with_the_date_is_its_seeds() {
+    fn a_web_server_that_reads_the_date_is_deterministic() {
         check(|test| {
             let _server = test.node("server", 1, serve);
             test.client("client", ask);
@@ -138,7 +138,7 @@ mod linux {
     }
 
     #[test]
-    fn worlds_on_fresh_threads_are_their_seeds() {
+    fn worlds_on_fresh_threads_are_deterministic() {
         for seed in 0..8 {
             let hash = || on_fresh_thread(seed, || hash_of(seed, keys));
             assert_eq!(hash(), hash(), "seed {seed}");
@@ -147,7 +147,7 @@ mod linux {
 
     /// Only the first world on a thread requests the keys of its maps.
     #[test]
-    fn a_world_that_does_the_same_without_asking_has_the_same_trace() {
+    fn intercepted_calls_do_not_change_the_trace() {
         let numbers = || {
             let mut numbers = keys();
             numbers.sort_unstable();
@@ -159,7 +159,7 @@ mod linux {
 
     /// The maps are used in the program and in the definition of the test, before there is a world.
     #[test]
-    fn the_order_of_hash_maps_is_the_seeds() {
+    fn the_seed_determines_hash_map_order() {
         check(|test| {
             let defined = keys();
             test.client("client", move |context| {

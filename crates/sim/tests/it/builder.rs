@@ -41,7 +41,7 @@ fn each_member_of_the_topology_runs_the_workload() {
 }
 
 #[test]
-fn the_first_client_that_ends_ends_the_run_and_the_others_are_told() {
+fn the_first_client_to_finish_shuts_down_the_others() {
     let report = quiet().topology(TWO_AND_ONE).run(|ctx: SimContext| async move {
         if ctx.name() == "client-0" {
             ctx.sleep(Duration::from_secs(1)).await;
@@ -83,7 +83,7 @@ fn by_default_half_of_all_connects_fail() {
 }
 
 #[test]
-fn a_failing_run_is_loud_and_run_report_only_tells() {
+fn run_panics_on_failure_and_run_report_does_not() {
     let workload = |ctx: SimContext| async move {
         ctx.sleep(Duration::from_millis(1)).await;
         Err::<(), _>("no answer")
@@ -117,7 +117,7 @@ mod coin {
 }
 
 #[test]
-fn runs_go_on_until_all_that_happens_sometimes_has_happened() {
+fn runs_continue_until_all_sometimes_checks_have_passed() {
     let until = |control| quiet().jobs(1).run_count(control).run(|_| async { coin::toss() });
     let report = until(IterationControl::UntilAllSometimesReached(1000));
     assert!((1..200).contains(&report.iterations), "{}", report.iterations);
@@ -129,7 +129,7 @@ fn runs_go_on_until_all_that_happens_sometimes_has_happened() {
 }
 
 #[test]
-fn invariants_over_json_are_looked_at_and_violations_panic_on_request() {
+fn json_invariants_are_checked_and_violations_panic_on_request() {
     let check: InvariantCheck = Box::new(|states, _| {
         let leaders = states.values().filter(|state| **state == serde_json::json!("leader")).count();
         assert!(leaders < 2, "{leaders} leaders");
@@ -150,7 +150,7 @@ fn invariants_over_json_are_looked_at_and_violations_panic_on_request() {
 }
 
 #[test]
-fn buggify_places_are_active_in_a_quarter_of_runs_and_listed() {
+fn buggify_sites_are_active_in_a_quarter_of_runs_and_listed() {
     let report = quiet().set_iterations(400).run(|_| async {
         for _ in 0..20 {
             let _ = buggify!("slow path");

@@ -78,7 +78,7 @@ fn an_echo_passes_under_a_swarm_of_faults() {
 }
 
 #[test]
-fn jobs_do_not_matter() {
+fn the_number_of_jobs_does_not_change_results() {
     let hashes = |jobs| Check::new().seeds(8).jobs(jobs).without_regressions().report(echo_test).hashes();
     assert_eq!(hashes(1), hashes(2));
 }
@@ -188,7 +188,7 @@ fn each_way_to_fail_fails_its_seed_and_the_next_seed_runs() {
     assert_eq!(events[0].to_string(), "no b: b");
 }
 
-/// Fails if two of ten places misbehave in one run.
+/// Fails if two of ten sites misbehave in one run.
 fn two_of_ten(test: &mut Test) {
     let _servers = test.node("server", 1..=3, serve);
     client(test, async |context| {
@@ -209,14 +209,14 @@ fn a_bug_of_two_faults_shrinks_to_just_those_two() {
     let check = Check::new().seeds(200).stop_at_first_failure().without_regressions().ignore_environment();
     let report = check.report(two_of_ten);
     let (line, choices) = report.replays().next().expect("one seed in sixteen");
-    // Each of the two places is active and fires once.
+    // Each of the two sites is active and fires once.
     assert_eq!(choices, Some(4), "{}", report.text());
     assert_eq!(line.matches("buggify.").count(), 4, "{line}");
     assert_eq!(report.failures().next().unwrap().to_string(), "client: both");
 }
 
 #[test]
-fn a_failure_is_kept_and_run_first_until_it_is_mended() {
+fn a_failure_is_saved_and_runs_first_until_it_is_fixed() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("two.txt");
     let check = || Check::new().regressions(&path).ignore_environment();
@@ -224,11 +224,11 @@ fn a_failure_is_kept_and_run_first_until_it_is_mended() {
     assert!(first.runs() > 1 && !first.is_ok());
     let again = check().seeds(1).stop_at_first_failure().report(two_of_ten);
     assert_eq!((again.runs(), again.is_ok()), (1, false), "{}", again.text());
-    let mended = check().seeds(1).report(|test| {
+    let fixed = check().seeds(1).report(|test| {
         let _servers = test.node("server", 1..=3, serve);
         client(test, async |_| Ok(()));
     });
-    assert_eq!((mended.runs(), mended.is_ok()), (2, true), "{}", mended.text());
+    assert_eq!((fixed.runs(), fixed.is_ok()), (2, true), "{}", fixed.text());
 }
 
 /// Gate 10, for campaigns: the number of threads does not change the hash. The expected hash was recorded once. It

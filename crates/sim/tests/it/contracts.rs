@@ -45,28 +45,28 @@ fn worlds() -> Vec<Fresh> {
 }
 
 #[test]
-fn time_keeps_the_contract() {
+fn time_passes_the_contract_suite() {
     for world in worlds() {
         contract::check(&world, &contract::time::cases());
     }
 }
 
 #[test]
-fn tasks_keep_the_contract() {
+fn tasks_pass_the_contract_suite() {
     for world in worlds() {
         contract::check(&world, &contract::task::cases());
     }
 }
 
 #[test]
-fn randomness_keeps_the_contract() {
+fn randomness_passes_the_contract_suite() {
     for world in worlds() {
         contract::check(&world, &contract::random::cases());
     }
 }
 
 #[test]
-fn the_network_keeps_the_contract() {
+fn the_network_passes_the_contract_suite() {
     for seed in 0..samestep_test_support::size(4, 20) {
         let config = WorldConfig::new(seed);
         contract::check(&Fresh { config }, &contract::network::cases());

@@ -105,7 +105,7 @@ fn a_saved_line_names_the_files_that_have_changed() {
 }
 
 #[test]
-fn a_divergence_lists_what_the_seed_does_not_decide() {
+fn a_divergence_lists_uncontrolled_inputs() {
     static RUNS: AtomicU64 = AtomicU64::new(0);
     let report = search(1).check_every(1).report(|test| {
         test.client("user", |node| async move {
@@ -163,7 +163,7 @@ fn checks_of_another_process_count_in_the_run() {
 }
 
 #[test]
-fn a_saved_run_is_never_skipped_in_silence() {
+fn a_saved_run_is_never_skipped_silently() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("saved.txt");
     let idle = |test: &mut Test| test.client("idle", |_| async { Ok(()) });

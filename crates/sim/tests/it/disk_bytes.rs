@@ -27,9 +27,9 @@ struct Model {
     /// The contents since then, oldest first. They include those of operations that did not complete.
     since: Vec<Vec<u8>>,
     /// The contents that the program will see when the operation in flight has completed.
-    under_way: Option<Vec<u8>>,
+    in_flight: Option<Vec<u8>>,
     /// Ranges of bytes that a logged fault explains.
-    told: Vec<(usize, usize)>,
+    logged: Vec<(usize, usize)>,
 }
 
 impl Model {
@@ -38,18 +38,18 @@ impl Model {
         let mut next = self.seen.clone();
         next.resize(next.len().max(end), 0);
         next[offset..end].copy_from_slice(bytes);
-        self.under_way = Some(next);
+        self.in_flight = Some(next);
     }
 
     fn begin_set_len(&mut self, len: usize) {
         let mut next = self.seen.clone();
         next.resize(len, 0);
-        self.under_way = Some(next);
+        self.in_flight = Some(next);
     }
 
     /// The operation in flight has succeeded.
     fn end(&mut self) {
-        self.seen = self.under_way.take().expect("something is under way");
+        self.seen = self.in_flight.take().expect("something is in flight");
         self.since.push(self.seen.clone());
     }
 
@@ -58,24 +58,24 @@ impl Model {
         self.since.clear();
     }
 
-    fn is_told(&self, at: usize) -> bool {
-        self.told.iter().any(|(from, to)| (*from..*to).contains(&at))
+    fn is_logged(&self, at: usize) -> bool {
+        self.logged.iter().any(|(from, to)| (*from..*to).contains(&at))
     }
 
     /// All contents that the file can have after a power cut, including those of the write in flight.
     fn candidates(&self) -> Vec<Vec<u8>> {
         let mut all = vec![self.durable.clone()];
         all.extend(self.since.iter().cloned());
-        all.extend(self.under_way.clone());
+        all.extend(self.in_flight.clone());
         all
     }
 
-    /// Checks the contents after a crash: each byte must have been in the file at that place since the last sync.
+    /// Checks the contents after a crash: each byte must have been in the file at that offset since the last sync.
     fn check(&self, found: &[u8], what: &str) {
         let candidates = self.candidates();
         let lengths = candidates.iter().map(Vec::len);
         let (shortest, longest) = (lengths.clone().min().unwrap_or(0), lengths.max().unwrap_or(0));
-        let is_len_told = self.is_told(found.len()) || self.is_told(found.len().saturating_sub(1));
+        let is_len_told = self.is_logged(found.len()) || self.is_logged(found.len().saturating_sub(1));
         assert!(
             (shortest..=longest).contains(&found.len()) || is_len_told,
             "{what}: {} bytes, none of {shortest}..={longest}",
@@ -84,7 +84,7 @@ impl Model {
         for (at, byte) in found.iter().enumerate() {
             let had = |contents: &Vec<u8>| contents.get(at).copied().unwrap_or(0) == *byte;
             assert!(
-                candidates.iter().any(had) || self.is_told(at),
+                candidates.iter().any(had) || self.is_logged(at),
                 "{what}: byte {at} is {byte}, which it never was since the last sync: it was {:?}",
                 candidates.iter().map(|contents| contents.get(at)).collect::<Vec<_>>()
             );
@@ -141,7 +141,7 @@ async fn program(providers: SimProviders, models: Models, has_faults: bool) {
                     model.end();
                 } else {
                     // The disk is full, so nothing is written.
-                    model.under_way = None;
+                    model.in_flight = None;
                 }
             }
             7 if !has_faults => {
@@ -185,10 +185,10 @@ async fn contents(providers: SimProviders, path: &'static str) -> Vec<u8> {
     let mut found = Vec::new();
     // Reads byte by byte where a sector is unreadable, to get the others.
     while found.len() < len {
-        let room = 64.min(len - found.len());
-        match file.read_at(Vec::with_capacity(room), found.len() as u64).await {
+        let capacity = 64.min(len - found.len());
+        match file.read_at(Vec::with_capacity(capacity), found.len() as u64).await {
             (Ok(count), bytes) => found.extend_from_slice(&bytes[..count]),
-            (Err(_), _) => found.resize(found.len() + room, UNREADABLE),
+            (Err(_), _) => found.resize(found.len() + capacity, UNREADABLE),
         }
     }
     found
@@ -210,16 +210,16 @@ fn listen(world: &SimWorld, models: &Models, seen: &mut usize) {
             FaultFamily::SyncFailure,
         ];
         if destroys.contains(&fault.family) {
-            let (path, offset, bytes) = place_of(&fault.detail);
+            let (path, offset, bytes) = extent_of(&fault.detail);
             let number = FILES.iter().position(|name| *name == path).expect("a file of ours");
-            models.borrow_mut()[number].told.push((offset, offset + bytes));
+            models.borrow_mut()[number].logged.push((offset, offset + bytes));
         }
     }
     *seen = faults.events().len();
 }
 
 /// Parses a detail such as "d/c, offset 512, 1024 bytes".
-fn place_of(detail: &str) -> (&str, usize, usize) {
+fn extent_of(detail: &str) -> (&str, usize, usize) {
     let mut parts = detail.split(", ");
     let path = parts.next().unwrap();
     let offset = parts.next().unwrap().strip_prefix("offset ").unwrap().parse().unwrap();
@@ -232,13 +232,13 @@ fn place_of(detail: &str) -> (&str, usize, usize) {
 struct Bytes {
     lost: usize,
     durable: usize,
-    damaged: usize,
+    corrupt: usize,
 }
 
 fn run(seed: u64, storage: &StorageConfiguration) -> Bytes {
     let has_faults = storage.rates != DiskFaultRates::default();
     let mut numbers = Numbers(seed);
-    let honest = StorageConfiguration {
+    let fault_free = StorageConfiguration {
         crash: storage.crash.clone(),
         atomic_bytes: storage.atomic_bytes,
         ..StorageConfiguration::fast_local()
@@ -252,7 +252,7 @@ fn run(seed: u64, storage: &StorageConfiguration) -> Bytes {
     let node = world.add_node("node", IpAddr::V4(Ipv4Addr::LOCALHOST));
     let models = Models::default();
     let mut result = Bytes::default();
-    let mut told = 0;
+    let mut logged = 0;
     let mut task = world.spawn(Some(node), "create", create_all(*world.providers(node).storage()));
     world.block_on(&mut task).unwrap().unwrap();
     for _ in 0..3 {
@@ -265,13 +265,13 @@ fn run(seed: u64, storage: &StorageConfiguration) -> Bytes {
         let lives = Duration::from_micros(numbers.below(60_000));
         world.run_until(SimTime::ZERO.after(world.now() + lives));
         assert!(world.panics().is_empty(), "seed {seed}: {:?}", world.panics());
-        listen(&world, &models, &mut told);
+        listen(&world, &models, &mut logged);
         let faults_before = world.faults().events().len();
         world.kill(node, Down::Crash);
         let torn = torn_since(&world, faults_before);
-        listen(&world, &models, &mut told);
+        listen(&world, &models, &mut logged);
         world.boot(node);
-        world.configure_storage(node, &honest);
+        world.configure_storage(node, &fault_free);
         for (number, path) in FILES.into_iter().enumerate() {
             let mut task = world.spawn(Some(node), "reader", contents(world.providers(node), path));
             let found = world.block_on(&mut task).unwrap().unwrap();
@@ -281,15 +281,15 @@ fn run(seed: u64, storage: &StorageConfiguration) -> Bytes {
             model.check(&found, &what);
             result.lost += lost(model, &found, &torn[number], &what);
             result.durable += model.durable.len();
-            result.damaged += (0..found.len()).filter(|at| model.is_told(*at)).count();
+            result.corrupt += (0..found.len()).filter(|at| model.is_logged(*at)).count();
             // The data of the operation in flight can be there in part from now on. After a crash that lost nothing,
             // the data that is there need not be durable.
-            let under_way = model.under_way.take();
-            model.since.extend(under_way);
+            let in_flight = model.in_flight.take();
+            model.since.extend(in_flight);
             model.since.push(found.clone());
             model.seen = found;
         }
-        listen(&world, &models, &mut told);
+        listen(&world, &models, &mut logged);
     }
     result
 }
@@ -299,11 +299,11 @@ fn run(seed: u64, storage: &StorageConfiguration) -> Bytes {
 fn lost(model: &Model, found: &[u8], torn: &[(usize, usize)], what: &str) -> usize {
     let mut lost = 0;
     for at in 0..found.len().max(model.seen.len()) {
-        let is_under_way = model.under_way.as_ref().is_some_and(|next| next.get(at) != model.seen.get(at));
-        if found.get(at) != model.seen.get(at) && !is_under_way && !model.is_told(at) {
+        let is_in_flight = model.in_flight.as_ref().is_some_and(|next| next.get(at) != model.seen.get(at));
+        if found.get(at) != model.seen.get(at) && !is_in_flight && !model.is_logged(at) {
             lost += 1;
             let is_on_record = torn.iter().any(|(from, to)| (*from..*to).contains(&at));
-            assert!(is_on_record, "{what}: byte {at} was lost, and no fault told of it: {torn:?}");
+            assert!(is_on_record, "{what}: byte {at} was lost, and no fault was logged: {torn:?}");
         }
     }
     lost
@@ -314,7 +314,7 @@ fn torn_since(world: &SimWorld, seen: usize) -> [Vec<(usize, usize)>; 3] {
     let mut torn: [Vec<(usize, usize)>; 3] = Default::default();
     for fault in &world.faults().events()[seen..] {
         if fault.family == FaultFamily::TornWrite {
-            let (path, offset, bytes) = place_of(&fault.detail);
+            let (path, offset, bytes) = extent_of(&fault.detail);
             let number = FILES.iter().position(|name| *name == path).expect("a file of ours");
             torn[number].push((offset, offset + bytes));
         }
@@ -334,7 +334,7 @@ fn synced_bytes_are_never_lost_and_unsynced_ones_sometimes() {
         let seen = run(seed, &storage);
         losing += u64::from(seen.lost > 0);
         durable += seen.durable;
-        assert_eq!(seen.damaged, 0, "seed {seed}: damage without a fault that is on");
+        assert_eq!(seen.corrupt, 0, "seed {seed}: corruption without a fault that is on");
     }
     println!(
         "{losing} of {seeds} seeds lost bytes that were not synced; {durable} synced bytes were all there"
@@ -345,9 +345,9 @@ fn synced_bytes_are_never_lost_and_unsynced_ones_sometimes() {
 
 /// All faults that destroy durable bytes are on. Each byte that changed must be in the range of a logged fault.
 #[test]
-fn durable_bytes_change_by_faults_on_record_alone() {
+fn only_logged_faults_change_durable_bytes() {
     let seeds = seeds::count(200);
-    let (mut damaged, mut durable) = (0, 0);
+    let (mut corrupt, mut durable) = (0, 0);
     for seed in 0..seeds {
         let storage = StorageConfiguration {
             crash_fault_probability: 0.02,
@@ -373,9 +373,9 @@ fn durable_bytes_change_by_faults_on_record_alone() {
             ..storage
         };
         let seen = run(seed, &storage);
-        damaged += seen.damaged;
+        corrupt += seen.corrupt;
         durable += seen.durable;
     }
-    println!("{seeds} seeds: {damaged} bytes in the ranges of faults, {durable} durable bytes");
-    assert!(damaged > 0 && damaged * 2 < durable, "{damaged} of {durable} bytes are explained by faults");
+    println!("{seeds} seeds: {corrupt} bytes in the ranges of faults, {durable} durable bytes");
+    assert!(corrupt > 0 && corrupt * 2 < durable, "{corrupt} of {durable} bytes are explained by faults");
 }

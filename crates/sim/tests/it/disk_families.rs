@@ -21,18 +21,18 @@ struct Family {
 }
 
 /// A disk that loses nothing, not even in a crash.
-fn honest() -> StorageConfiguration {
+fn fault_free() -> StorageConfiguration {
     let crash = CrashConfiguration { clean_probability: 1.0, ..CrashConfiguration::default() };
     StorageConfiguration { crash, ..StorageConfiguration::default() }
 }
 
 fn lossy(mut crash: CrashConfiguration) -> StorageConfiguration {
     crash.clean_probability = 0.0;
-    StorageConfiguration { crash, ..honest() }
+    StorageConfiguration { crash, ..fault_free() }
 }
 
 fn at_rates(rates: DiskFaultRates) -> StorageConfiguration {
-    StorageConfiguration { rates, ..honest() }
+    StorageConfiguration { rates, ..fault_free() }
 }
 
 fn disk(name: &'static str, counted: FaultFamily, storage: StorageConfiguration) -> Family {
@@ -40,7 +40,7 @@ fn disk(name: &'static str, counted: FaultFamily, storage: StorageConfiguration)
 }
 
 fn clock(name: &'static str, counted: FaultFamily, clocks: ClockConfiguration) -> Family {
-    Family { name, counted, storage: honest(), clocks }
+    Family { name, counted, storage: fault_free(), clocks }
 }
 
 /// High enough for some faults in the fraction of a second that the program runs.
@@ -76,12 +76,12 @@ fn families() -> Vec<Family> {
             at_rates(DiskFaultRates { sync_failures_per_second: OFTEN, ..none() })
         }),
         disk("syncs that fail, of so many", FaultFamily::SyncFailure, {
-            StorageConfiguration { sync_failure_probability: 0.3, ..honest() }
+            StorageConfiguration { sync_failure_probability: 0.3, ..fault_free() }
         }),
-        disk("little room", FaultFamily::NoSpace, {
-            StorageConfiguration { capacity_bytes: 10_000, ..honest() }
+        disk("little space", FaultFamily::NoSpace, {
+            StorageConfiguration { capacity_bytes: 10_000, ..fault_free() }
         }),
-        disk("no room for a time", FaultFamily::NoSpace, {
+        disk("no space for a time", FaultFamily::NoSpace, {
             at_rates(DiskFaultRates { full_disks_per_second: OFTEN, ..none() })
         }),
         disk("short reads", FaultFamily::ShortIo, {
@@ -94,28 +94,28 @@ fn families() -> Vec<Family> {
             at_rates(DiskFaultRates { misdirected_reads_per_second: OFTEN, ..none() })
         }),
         disk("misdirected reads, of so many", FaultFamily::MisdirectedRead, {
-            StorageConfiguration { misdirect_read_probability: 0.3, ..honest() }
+            StorageConfiguration { misdirect_read_probability: 0.3, ..fault_free() }
         }),
         disk("misdirected writes", FaultFamily::MisdirectedWrite, {
             at_rates(DiskFaultRates { misdirected_writes_per_second: OFTEN, ..none() })
         }),
         disk("misdirected writes, of so many", FaultFamily::MisdirectedWrite, {
-            StorageConfiguration { misdirect_write_probability: 0.3, ..honest() }
+            StorageConfiguration { misdirect_write_probability: 0.3, ..fault_free() }
         }),
         disk("phantom writes", FaultFamily::PhantomWrite, {
             at_rates(DiskFaultRates { phantom_writes_per_second: OFTEN, ..none() })
         }),
         disk("phantom writes, of so many", FaultFamily::PhantomWrite, {
-            StorageConfiguration { phantom_write_probability: 0.3, ..honest() }
+            StorageConfiguration { phantom_write_probability: 0.3, ..fault_free() }
         }),
         disk("rot", FaultFamily::BitRot, {
             at_rates(DiskFaultRates { bit_rots_per_second: OFTEN, ..none() })
         }),
         disk("rot, of so many reads", FaultFamily::BitRot, {
-            StorageConfiguration { read_fault_probability: 0.3, ..honest() }
+            StorageConfiguration { read_fault_probability: 0.3, ..fault_free() }
         }),
         disk("rot, of so many writes", FaultFamily::BitRot, {
-            StorageConfiguration { write_fault_probability: 0.3, ..honest() }
+            StorageConfiguration { write_fault_probability: 0.3, ..fault_free() }
         }),
         disk("stalls", FaultFamily::DiskStall, {
             at_rates(DiskFaultRates { stalls_per_second: OFTEN, ..none() })
@@ -209,7 +209,7 @@ fn each_family_acts_and_can_be_switched_off() {
         let mut acting = 0;
         for seed in 0..8 {
             let on = || WorldConfig::new(seed).storage(storage.clone()).clocks(clocks.clone());
-            let off = || WorldConfig::new(seed).storage(honest());
+            let off = || WorldConfig::new(seed).storage(fault_free());
             let (saw_on, [count_on, any_on], _) = run(on(), counted);
             let (saw_off, count_off, _) = run(off(), counted);
             assert_eq!(count_off, [0, 0], "{name}: acted although it is off");
@@ -221,7 +221,7 @@ fn each_family_acts_and_can_be_switched_off() {
             acting += u64::from(count_on > 0);
 
             // The size of the disk is not a decision, so the tape cannot turn off a disk that is too small.
-            if storage.capacity_bytes == honest().capacity_bytes {
+            if storage.capacity_bytes == fault_free().capacity_bytes {
                 let (plain_on, count_on, tape) = run(on().replay(Tape::new()), counted);
                 let (plain_off, ..) = run(off().replay(Tape::new()), counted);
                 assert_eq!(count_on, [0, 0], "{name}: acted without a decision");

@@ -119,7 +119,7 @@ fn a_failed_sync_loses_its_bytes_and_poisons_the_open_file() {
 
 /// A write to a sector during its sync does not remove earlier data from the sync.
 #[test]
-fn a_sync_covers_what_was_written_before_it_though_more_comes_meanwhile() {
+fn a_sync_covers_earlier_writes_despite_concurrent_ones() {
     for seed in 0..20 {
         let (world, node) = world_with(seed, losing());
         run(&world, node, |providers| async move {
@@ -160,7 +160,7 @@ fn a_sync_waits_for_slow_writes() {
 }
 
 #[test]
-fn the_error_of_a_dropped_write_is_told_once_by_a_sync() {
+fn a_sync_reports_the_error_of_a_dropped_write_once() {
     let rates = DiskFaultRates { write_errors_per_second: 1e9, ..DiskFaultRates::default() };
     let (world, node) = world_with(5, StorageConfiguration::default());
     let file = run(&world, node, |providers| async move { create(&providers, "f").await });
@@ -203,7 +203,7 @@ fn a_failed_write_leaves_any_part_of_it() {
 }
 
 #[test]
-fn a_full_disk_stores_what_fits_and_recovers() {
+fn a_full_disk_accepts_a_short_write_and_recovers() {
     let (world, node) =
         world_with(1, StorageConfiguration { capacity_bytes: 10, ..StorageConfiguration::default() });
     run(&world, node, |providers| async move {
@@ -211,20 +211,20 @@ fn a_full_disk_stores_what_fits_and_recovers() {
         assert_eq!(file.write_at(vec![1; 8], 0).await.0.unwrap(), 8);
         assert_eq!(file.write_at(vec![2; 8], 8).await.0.unwrap(), 2);
         assert_eq!(file.write_at(vec![2; 8], 10).await.0.unwrap_err().kind(), ErrorKind::StorageFull);
-        assert_eq!(file.write_at(vec![3; 8], 0).await.0.unwrap(), 8, "bytes that are there need no room");
+        assert_eq!(file.write_at(vec![3; 8], 0).await.0.unwrap(), 8, "bytes that are there need no space");
         assert_eq!(file.write_at(vec![3; 8], 5).await.0.unwrap(), 5);
         assert_eq!(file.allocate(11).await.unwrap_err().kind(), ErrorKind::StorageFull);
         assert_eq!(providers.storage().space().await.unwrap().available, 0);
         file.set_len(1).await.unwrap();
         assert_eq!(file.write_at(vec![4; 8], 1).await.0.unwrap(), 8);
         file.set_len(1 << 30).await.unwrap();
-        assert_eq!(file.metadata().await.unwrap().len, 1 << 30, "a hole needs no room");
+        assert_eq!(file.metadata().await.unwrap().len, 1 << 30, "a hole needs no space");
     });
     assert_eq!(world.faults().count(FaultFamily::NoSpace), 4);
 }
 
 #[test]
-fn a_write_before_a_hole_takes_room_only_for_its_own_bytes() {
+fn a_write_before_a_hole_allocates_only_its_own_bytes() {
     let (world, node) =
         world_with(1, StorageConfiguration { capacity_bytes: 10, ..StorageConfiguration::default() });
     run(&world, node, |providers| async move {
@@ -236,7 +236,7 @@ fn a_write_before_a_hole_takes_room_only_for_its_own_bytes() {
     });
 }
 
-/// The disk has more room than any file may take.
+/// The disk has more space than any file may take.
 #[test]
 fn no_file_grows_beyond_the_maximum_length() {
     let (world, node) =
@@ -252,7 +252,7 @@ fn no_file_grows_beyond_the_maximum_length() {
 }
 
 #[test]
-fn a_removed_file_gives_its_room_back_when_it_is_closed_and_the_removal_durable() {
+fn an_unlinked_file_frees_its_space_once_closed_and_durably_removed() {
     let (world, node) =
         world_with(1, StorageConfiguration { capacity_bytes: 10, ..StorageConfiguration::default() });
     run(&world, node, |providers| async move {
@@ -269,7 +269,7 @@ fn a_removed_file_gives_its_room_back_when_it_is_closed_and_the_removal_durable(
 }
 
 #[test]
-fn a_direct_file_wants_whole_sectors() {
+fn direct_io_requires_whole_sectors() {
     let (world, node) =
         world_with(1, StorageConfiguration { sector_bytes: 4096, ..StorageConfiguration::default() });
     run(&world, node, |providers| async move {
@@ -368,7 +368,7 @@ fn a_lost_truncation_brings_all_old_bytes_back() {
 }
 
 #[test]
-fn bytes_that_come_back_take_their_room_again() {
+fn bytes_restored_by_a_crash_use_space_again() {
     let (world, node) = world_with(1, StorageConfiguration { capacity_bytes: 10, ..losing() });
     run(&world, node, |providers| async move {
         let file = create(&providers, "f").await;
@@ -414,7 +414,7 @@ fn sectors_are_torn_at_their_atomicity() {
     assert!(kinds.iter().all(|count| *count > 20), "old, new, torn: {kinds:?}");
 }
 
-/// Data rots on three nodes, but two undamaged copies remain.
+/// Data rots on three nodes, but two intact copies remain.
 #[test]
 fn a_budget_keeps_enough_copies_clean() {
     let rotting = StorageConfiguration { read_fault_probability: 0.5, ..StorageConfiguration::default() };
@@ -424,22 +424,22 @@ fn a_budget_keeps_enough_copies_clean() {
         if is_limited {
             world.set_fault_budget(FaultBudget::new(DamageExtent::Disk).replicas(&nodes, 2));
         }
-        let damaged = Rc::new(RefCell::new(0));
+        let corrupt = Rc::new(RefCell::new(0));
         for node in &nodes {
             world.configure_storage(*node, &rotting);
-            let damaged = Rc::clone(&damaged);
+            let corrupt = Rc::clone(&corrupt);
             run(&world, *node, |providers| async move {
                 let file = create(&providers, "f").await;
                 file.write_all_and_sync(vec![b'o'; 4096], 0).await.0.unwrap();
-                let mut is_damaged = false;
+                let mut is_corrupt = false;
                 for _ in 0..50 {
                     let (_, bytes) = file.read_at(Vec::with_capacity(4096), 0).await;
-                    is_damaged |= bytes != vec![b'o'; 4096];
+                    is_corrupt |= bytes != vec![b'o'; 4096];
                 }
-                *damaged.borrow_mut() += usize::from(is_damaged);
+                *corrupt.borrow_mut() += usize::from(is_corrupt);
             });
         }
-        assert!(expected.contains(&*damaged.borrow()), "{damaged:?} copies are damaged");
+        assert!(expected.contains(&*corrupt.borrow()), "{corrupt:?} copies are corrupt");
         let wiped = nodes.iter().filter(|node| {
             world.kill(**node, Down::CrashAndWipe);
             world.last_down(**node) == Some(Down::CrashAndWipe)
@@ -448,14 +448,14 @@ fn a_budget_keeps_enough_copies_clean() {
     }
 }
 
-/// A log is damaged and then grows within the same sector. Its damaged bytes stay as they are, so they still count.
+/// A log is corrupted and then grows within the same sector. Its corrupt bytes stay as they are, so they still count.
 #[test]
-fn a_write_beside_damaged_bytes_does_not_repair_them() {
+fn a_write_beside_corrupt_bytes_does_not_repair_them() {
     let rotting = StorageConfiguration { read_fault_probability: 1.0, ..StorageConfiguration::default() };
     let world = SimWorld::with_config(WorldConfig::new(1).storage(rotting));
     let nodes: Vec<NodeId> = ["a", "b", "c"].iter().map(|name| node_of(&world, name)).collect();
     world.set_fault_budget(FaultBudget::new(DamageExtent::Disk).replicas(&nodes, 2));
-    for (node, is_damaged) in [(nodes[0], true), (nodes[1], false)] {
+    for (node, is_corrupt) in [(nodes[0], true), (nodes[1], false)] {
         let bytes = run(&world, node, |providers| async move {
             let file = create(&providers, "log").await;
             file.write_all_and_sync(vec![b'o'; 100], 0).await.0.unwrap();
@@ -463,7 +463,7 @@ fn a_write_beside_damaged_bytes_does_not_repair_them() {
             file.write_all_and_sync(vec![b'n'; 100], 100).await.0.unwrap();
             bytes
         });
-        assert_eq!(bytes != [b'o'; 100], is_damaged, "{node}");
+        assert_eq!(bytes != [b'o'; 100], is_corrupt, "{node}");
     }
 }
 
@@ -517,5 +517,5 @@ fn the_monotonic_clock_never_goes_back() {
     assert_eq!(world.faults().count(FaultFamily::ClockStep), 2);
     crash(&world, a);
     let (_, wall_3) = clocks(a);
-    assert!(wall_3 > wall_b + second * 99, "a reboot does not mend it");
+    assert!(wall_3 > wall_b + second * 99, "a reboot does not fix it");
 }

@@ -19,7 +19,7 @@ use crate::seeds::{self, node_of};
 struct Model {
     files: BTreeMap<u64, Vec<NameThen>>,
     /// The change in flight: the files, and the names that they get.
-    under_way: Vec<(u64, Option<PathBuf>)>,
+    in_flight: Vec<(u64, Option<PathBuf>)>,
 }
 
 /// A name, and the directories that the change to this name affected.
@@ -39,12 +39,12 @@ impl Model {
     /// Starts to give `file` the name `to`. The file that had this name loses it.
     fn begin(&mut self, file: u64, to: Option<&PathBuf>) {
         let replaced = to.and_then(|to| self.file_at(to)).filter(|other| *other != file);
-        self.under_way = replaced.map(|other| (other, None)).into_iter().collect();
-        self.under_way.push((file, to.cloned()));
+        self.in_flight = replaced.map(|other| (other, None)).into_iter().collect();
+        self.in_flight.push((file, to.cloned()));
     }
 
     fn end(&mut self) {
-        for (file, to) in std::mem::take(&mut self.under_way) {
+        for (file, to) in std::mem::take(&mut self.in_flight) {
             let from =
                 self.files.get(&file).and_then(|states| states.last()).and_then(|(name, _)| name.as_ref());
             let touched = [from.and_then(|from| dir_of(from)), to.as_ref().and_then(|to| dir_of(to))];
@@ -134,7 +134,7 @@ fn run(seed: u64) -> (u64, u64) {
     let storage = StorageConfiguration { crash, ..StorageConfiguration::default() };
     let world = SimWorld::with_config(WorldConfig::new(seed).keep_trace().storage(storage));
     let node = node_of(&world, "node");
-    let mut task = world.spawn(Some(node), "folders", make_dirs(world.providers(node)));
+    let mut task = world.spawn(Some(node), "directories", make_dirs(world.providers(node)));
     world.block_on(&mut task).unwrap().unwrap();
     let (model, next_file) = (Rc::new(RefCell::new(Model::default())), Rc::new(RefCell::new(1)));
     let mut numbers = seeds::Numbers(seed);
@@ -170,17 +170,17 @@ fn run(seed: u64) -> (u64, u64) {
 
 fn check(seed: u64, model: &mut Model, found: &BTreeMap<PathBuf, Option<u64>>) {
     model.files.retain(|_, states| !states.is_empty());
-    let under_way = std::mem::take(&mut model.under_way);
+    let in_flight = std::mem::take(&mut model.in_flight);
     for (file, states) in &model.files {
         let mut names: Vec<Option<&PathBuf>> = states.iter().map(|(name, _)| name.as_ref()).collect();
-        names.extend(under_way.iter().filter(|(other, _)| other == file).map(|(_, name)| name.as_ref()));
+        names.extend(in_flight.iter().filter(|(other, _)| other == file).map(|(_, name)| name.as_ref()));
         let here: Vec<_> =
             found.iter().filter(|(_, found)| **found == Some(*file)).map(|(path, _)| path).collect();
         assert!(here.len() <= 1, "seed {seed}: file {file} has the names {here:?}");
         let is_unwritten = here.is_empty() && found.values().any(Option::is_none);
         assert!(
             names.contains(&here.first().copied()) || is_unwritten,
-            "seed {seed}: file {file} is at {here:?}, and was at {names:?} since its folder was synced"
+            "seed {seed}: file {file} is at {here:?}, and was at {names:?} since its directory was synced"
         );
     }
 }
@@ -230,6 +230,6 @@ fn a_file_that_is_moved_to_a_new_dir_keeps_a_name() {
         });
         let (old, new) = world.block_on(&mut task).unwrap().unwrap();
         assert!(old != new, "seed {seed}: old name {old}, new name {new}, synced {is_synced}");
-        assert!(new || !is_synced, "seed {seed}: the synced folder still has the file");
+        assert!(new || !is_synced, "seed {seed}: the synced directory still has the file");
     }
 }

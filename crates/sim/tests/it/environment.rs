@@ -27,7 +27,7 @@ fn child_with(name: &str, variables: &[(&str, &str)]) -> Output {
 
 /// The output of the child, which must pass.
 #[track_caller]
-fn said(name: &str, variables: &[(&str, &str)]) -> String {
+fn output_of(name: &str, variables: &[(&str, &str)]) -> String {
     let output = child_with(name, variables);
     let text = text_of(&output);
     assert!(output.status.success(), "{text}");
@@ -48,74 +48,74 @@ fn text_of(output: &Output) -> String {
 }
 
 /// The words after `key: ` in the output of the child.
-fn told<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
+fn values_of<'a>(text: &'a str, key: &str) -> Vec<&'a str> {
     let line = text.lines().find_map(|line| line.split_once(&format!("{key}: ")));
     line.unwrap_or_else(|| panic!("no {key} in {text}")).1.split_whitespace().collect()
 }
 
 #[test]
 fn without_variables_a_check_runs_64_seeds_and_one_in_16_twice() {
-    let text = said("counts", &[]);
-    assert_eq!((told(&text, "seeds"), told(&text, "runs")), (vec!["64"], vec!["68"]));
+    let text = output_of("counts", &[]);
+    assert_eq!((values_of(&text, "seeds"), values_of(&text, "runs")), (vec!["64"], vec!["68"]));
 }
 
 #[test]
-fn sim_seeds_is_how_many_seeds_are_run() {
-    let text = said("counts", &[("SIM_SEEDS", "5")]);
-    assert_eq!((told(&text, "seeds"), told(&text, "runs")), (vec!["5"], vec!["6"]));
-    assert_eq!(told(&said("builds", &[("SIM_SEEDS", "7")]), "seeds").len(), 7);
+fn sim_seeds_sets_the_number_of_runs() {
+    let text = output_of("counts", &[("SIM_SEEDS", "5")]);
+    assert_eq!((values_of(&text, "seeds"), values_of(&text, "runs")), (vec!["5"], vec!["6"]));
+    assert_eq!(values_of(&output_of("builds", &[("SIM_SEEDS", "7")]), "seeds").len(), 7);
 }
 
 #[test]
-fn sim_jobs_is_on_how_many_threads() {
+fn sim_jobs_sets_the_number_of_threads() {
     let most = |jobs| {
-        let text = said("counts", &[("SIM_JOBS", jobs), ("SIM_CHECK", "0"), ("OVERLAPPING_RUNS", jobs)]);
-        told(&text, "most at once")[0].parse::<u64>().unwrap()
+        let text = output_of("counts", &[("SIM_JOBS", jobs), ("SIM_CHECK", "0"), ("OVERLAPPING_RUNS", jobs)]);
+        values_of(&text, "most at once")[0].parse::<u64>().unwrap()
     };
     assert_eq!(most("1"), 1);
     assert_eq!(most("3"), 3);
 }
 
 #[test]
-fn sim_check_is_how_many_seeds_are_run_twice() {
-    let runs = |every| told(&said("counts", &[("SIM_CHECK", every)]), "runs")[0].to_owned();
+fn sim_check_sets_the_share_of_seeds_that_run_twice() {
+    let runs = |every| values_of(&output_of("counts", &[("SIM_CHECK", every)]), "runs")[0].to_owned();
     assert_eq!(["0", "1", "32"].map(runs), ["64", "128", "66"]);
     let text = complained("diverges", &[("SIM_CHECK", "1")]);
     assert!(text.contains("differ: something is not decided by the seed"), "{text}");
-    assert!(said("diverges", &[("SIM_CHECK", "0")]).contains("1 passed"));
+    assert!(output_of("diverges", &[("SIM_CHECK", "0")]).contains("1 passed"));
 }
 
 #[test]
-fn sim_seed_is_the_one_seed_that_is_run() {
-    let text = said("counts", &[("SIM_SEED", "7")]);
+fn sim_seed_selects_a_single_seed() {
+    let text = output_of("counts", &[("SIM_SEED", "7")]);
     assert!(text.contains("seed 7: ended at "), "{text}");
     let hash = |text: &str| text.split("hash ").nth(1).map(|rest| rest[..16].to_owned()).unwrap();
-    assert_eq!(hash(&text), hash(&said("counts", &[("SIM_SEED", "0x7")])));
-    assert_ne!(hash(&text), hash(&said("counts", &[("SIM_SEED", "8")])));
-    assert_eq!(told(&said("builds", &[("SIM_SEED", "7")]), "seeds"), ["7"]);
-    assert_eq!(told(&said("workloads", &[("SIM_SEED", "7")]), "seeds"), ["7"]);
+    assert_eq!(hash(&text), hash(&output_of("counts", &[("SIM_SEED", "0x7")])));
+    assert_ne!(hash(&text), hash(&output_of("counts", &[("SIM_SEED", "8")])));
+    assert_eq!(values_of(&output_of("builds", &[("SIM_SEED", "7")]), "seeds"), ["7"]);
+    assert_eq!(values_of(&output_of("workloads", &[("SIM_SEED", "7")]), "seeds"), ["7"]);
 }
 
-/// A campaign fails, and prints a line that repeats the shrunk run.
+/// A campaign fails, and prints a line that reproduces the shrunk run.
 #[test]
-fn sim_replay_is_the_run_that_a_failure_printed() {
+fn sim_replay_reproduces_a_printed_failure() {
     let text = complained("fails", &[]);
     let line =
-        text.split("repeat it:   SIM_REPLAY='").nth(1).and_then(|rest| rest.split('\'').next()).unwrap();
+        text.split("reproduce with: SIM_REPLAY='").nth(1).and_then(|rest| rest.split('\'').next()).unwrap();
     assert!(line.ends_with("=1"), "{line}");
     let again = complained("fails", &[("SIM_REPLAY", line)]);
     assert!(again.contains("it was unlucky") && again.contains("failed"), "{again}");
     assert!(!again.contains("runs failed"), "a campaign was made: {again}");
     // If all decisions are plain, the run passes.
     let plain = format!("{}:", line.split(':').next().unwrap());
-    assert!(said("fails", &[("SIM_REPLAY", &plain)]).contains("ended at "));
-    let builds = said("builds", &[("SIM_REPLAY", "9:")]);
-    assert_eq!(told(&builds, "seeds"), ["9"]);
+    assert!(output_of("fails", &[("SIM_REPLAY", &plain)]).contains("ended at "));
+    let builds = output_of("builds", &[("SIM_REPLAY", "9:")]);
+    assert_eq!(values_of(&builds, "seeds"), ["9"]);
 }
 
 /// The failure must not depend on the output that a test harness captures, because that would be lost.
 #[test]
-fn a_test_that_is_stopped_while_it_shrinks_has_told_and_kept_its_failure() {
+fn a_failure_is_printed_and_saved_before_shrinking() {
     let dir = tempfile::tempdir().unwrap();
     let mut child = Command::new(std::env::current_exe().unwrap());
     child.args(["--exact", "environment::child::is_stopped"]).env(CHILD_KEY, "1").env("TMPDIR", dir.path());
@@ -130,15 +130,15 @@ fn a_test_that_is_stopped_while_it_shrinks_has_told_and_kept_its_failure() {
 }
 
 #[test]
-fn sim_shrink_is_for_how_long_failures_are_shrunk() {
+fn sim_shrink_limits_the_time_to_shrink() {
     let text = complained("fails", &[("SIM_SHRINK", "0")]);
-    assert!(!text.contains("shrunk from") && text.contains("repeat it:   SIM_REPLAY='"), "{text}");
+    assert!(!text.contains("shrunk from") && text.contains("reproduce with: SIM_REPLAY='"), "{text}");
     assert!(complained("fails", &[("SIM_SHRINK", "300")]).contains("shrunk from"));
 }
 
 #[test]
 fn sim_until_event_ends_the_run_and_dumps_its_tasks() {
-    let text = said("counts", &[("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", "12")]);
+    let text = output_of("counts", &[("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", "12")]);
     assert!(text.contains("event 11 at ") && text.contains("these tasks are there:"), "{text}");
     assert!(text.contains("waits for a timer until"), "{text}");
 }
@@ -148,21 +148,21 @@ fn sim_until_event_ends_the_run_and_dumps_its_tasks() {
 fn sim_until_event_ends_a_short_run_in_the_middle_of_an_instant() {
     for name in ["counts", "reports", "builds", "workloads"] {
         for until in [1_u32, 3, 5] {
-            let text = said(name, &[("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", &until.to_string())]);
+            let text = output_of(name, &[("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", &until.to_string())]);
             let has = |event: u32| text.contains(&format!("event {event} at "));
             assert!(has(until - 1) && !has(until), "{name} until {until}: {text}");
             assert!(text.contains("these tasks are there:"), "{name} until {until}: {text}");
         }
     }
-    let text = said("reports", &[("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", "1000000")]);
+    let text = output_of("reports", &[("SIM_SEED", "7"), ("SIM_UNTIL_EVENT", "1000000")]);
     assert!(text.contains("the run ended before event 1000000"), "{text}");
 }
 
 #[test]
-fn sim_timeline_is_heard_by_a_report_too() {
+fn sim_timeline_also_applies_to_a_report() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("run.html");
-    said("reports", &[("SIM_SEED", "7"), ("SIM_TIMELINE", path.to_str().unwrap())]);
+    output_of("reports", &[("SIM_SEED", "7"), ("SIM_TIMELINE", path.to_str().unwrap())]);
     assert!(std::fs::read_to_string(path).unwrap().starts_with("<!doctype html>"));
 }
 
@@ -171,15 +171,15 @@ fn sim_timeline_writes_the_run_to_a_file() {
     let dir = tempfile::tempdir().unwrap();
     let write = |name: &str| {
         let path = dir.path().join(name);
-        said("counts", &[("SIM_SEED", "7"), ("SIM_TIMELINE", path.to_str().unwrap())]);
+        output_of("counts", &[("SIM_SEED", "7"), ("SIM_TIMELINE", path.to_str().unwrap())]);
         std::fs::read_to_string(path).unwrap()
     };
     assert!(write("run.html").starts_with("<!doctype html>"));
     let json: serde_json::Value = serde_json::from_str(&write("run.json")).unwrap();
     assert!(json["traceEvents"].as_array().unwrap().len() > 5);
-    let missing = Path::new("no/such/folder/run.html");
-    let text = said("counts", &[("SIM_SEED", "7"), ("SIM_TIMELINE", missing.to_str().unwrap())]);
-    assert!(text.contains("cannot write the timeline to no/such/folder/run.html: "), "{text}");
+    let missing = Path::new("no/such/directory/run.html");
+    let text = output_of("counts", &[("SIM_SEED", "7"), ("SIM_TIMELINE", missing.to_str().unwrap())]);
+    assert!(text.contains("cannot write the timeline to no/such/directory/run.html: "), "{text}");
 }
 
 #[test]
@@ -209,7 +209,7 @@ fn a_value_that_cannot_be_used_fails_the_test_and_is_named() {
 /// The run depends on values that differ between processes: the process id, and the addresses of statics.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the planted bug")]
-fn what_only_another_process_sees_is_found() {
+fn a_divergence_between_processes_is_detected() {
     use samestep_sim::{Check, Test};
 
     let check = || Check::new().seeds(20).without_regressions().ignore_environment();
@@ -235,7 +235,7 @@ fn what_only_another_process_sees_is_found() {
 
 /// A test that does not reach its check when it is run again passes, and reports that.
 #[test]
-fn a_test_that_cannot_be_run_twice_says_so() {
+fn a_failed_rerun_in_a_fresh_process_is_reported() {
     if is_started_by_a_check() {
         // The child process must end before the check.
     } else {
@@ -353,13 +353,15 @@ mod child {
         SimulationBuilder::new().network(NetworkConfiguration::without_faults())
     }
 
-    fn tell(seeds: &[u64]) {
+    fn print_seeds(seeds: &[u64]) {
         println!("\nseeds: {}", seeds.iter().map(u64::to_string).collect::<Vec<_>>().join(" "));
     }
 
     #[test]
     fn builds() {
-        tell(&quiet().run(|context| async move { context.sleep(Duration::from_millis(1)).await }).seeds_used);
+        print_seeds(
+            &quiet().run(|context| async move { context.sleep(Duration::from_millis(1)).await }).seeds_used,
+        );
     }
 
     struct Sleeps;
@@ -373,6 +375,6 @@ mod child {
 
     #[test]
     fn workloads() {
-        tell(&quiet().workloads().clients(1, |_| Sleeps).run().seeds_used);
+        print_seeds(&quiet().workloads().clients(1, |_| Sleeps).run().seeds_used);
     }
 }

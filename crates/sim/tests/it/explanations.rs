@@ -43,32 +43,35 @@ fn request() -> Vec<u8> {
 }
 
 #[test]
-fn two_runs_that_move_other_bytes_are_told_with_these_bytes() {
-    fn assert_told<R: Future<Output = Outcome> + 'static>(what: &str, client: fn(SimContext) -> R) {
+fn a_divergence_in_a_payload_shows_the_differing_bytes() {
+    fn assert_reported<R: Future<Output = Outcome> + 'static>(what: &str, client: fn(SimContext) -> R) {
         let text = text_of(1, |test| {
             let _server = test.node("server", 1, keep);
             test.client("client", client);
         });
-        let told: Vec<&str> = text.lines().filter(|line| line.contains(what)).collect();
-        assert_eq!(told.len(), 2, "{text}");
-        assert!(told[0].starts_with("  first   bytes ") && told[1].starts_with("  second  bytes "), "{text}");
-        assert_ne!(told[0].split_once(what), told[1].split_once(what), "{text}");
+        let reported: Vec<&str> = text.lines().filter(|line| line.contains(what)).collect();
+        assert_eq!(reported.len(), 2, "{text}");
+        assert!(
+            reported[0].starts_with("  first   bytes ") && reported[1].starts_with("  second  bytes "),
+            "{text}"
+        );
+        assert_ne!(reported[0].split_once(what), reported[1].split_once(what), "{text}");
     }
-    assert_told("..request 1", |context| async move {
+    assert_reported("..request 1", |context| async move {
         let socket = context.network().bind_udp(format!("{}:0", context.my_ip()).parse()?).await?;
         socket.send_to(request(), format!("{}:53", context.my_ip()).parse()?).await.0?;
         Ok(())
     });
-    assert_told("..request 1", |context| async move {
+    assert_reported("..request 1", |context| async move {
         context.connect("server:80").await?.write_all(request()).await.0?;
         Ok(())
     });
-    assert_told("..request 1", |context| async move {
+    assert_reported("..request 1", |context| async move {
         let file = context.storage().open("file".as_ref(), OpenOptions::read_write().create()).await?;
         file.write_all_at(request(), 0).await.0?;
         Ok(())
     });
-    assert_told("snapshot-1", |context| async move {
+    assert_reported("snapshot-1", |context| async move {
         let request = request();
         let number = String::from_utf8_lossy(&request[5_008..5_011]).into_owned();
         let path = format!("snapshot-{number}");
@@ -79,7 +82,7 @@ fn two_runs_that_move_other_bytes_are_told_with_these_bytes() {
 
 /// Each step names its member, and each wait names the source line.
 #[test]
-fn the_last_steps_of_the_member_that_failed_and_of_its_partner_are_told() {
+fn the_report_shows_the_last_events_of_the_failed_member_and_its_peer() {
     let text = text_of(0, |test| {
         let _server = test.node("server", 1, keep);
         let _bystander = test.node("bystander", 1, keep);
@@ -104,7 +107,7 @@ fn the_last_steps_of_the_member_that_failed_and_of_its_partner_are_told() {
     let read = line_of("stream.read_exact(vec![0]).await.0?;").unwrap() + 1;
     for expected in [
         "crash on server".to_owned(),
-        "what client and server did and saw last:".to_owned(),
+        "last events on client and server:".to_owned(),
         "  client  sends 5 bytes to server".to_owned(),
         format!(r"  client  output: \u{{1b}}[31mconnected {}..", "x".repeat(272)),
         format!("explanations.rs:{read}:"),
@@ -127,7 +130,7 @@ fn a_dump_names_the_lines_where_the_test_started_its_tasks() {
         let code = format!("// {name}");
         let line =
             include_str!("explanations.rs").lines().position(|line| line.ends_with(&code)).unwrap() + 1;
-        let told = text.lines().find(|line| line.contains(&format!("\"{name}\""))).unwrap();
-        assert!(told.contains(&format!("explanations.rs:{line}:")), "line {line} is not in {told}");
+        let reported = text.lines().find(|line| line.contains(&format!("\"{name}\""))).unwrap();
+        assert!(reported.contains(&format!("explanations.rs:{line}:")), "line {line} is not in {reported}");
     }
 }

@@ -57,7 +57,7 @@ fn set<const N: usize>(names: [&str; N]) -> BTreeSet<String> {
 }
 
 #[test]
-fn partitions_by_group_part_the_members_of_one_tag_from_all_others() {
+fn partitions_by_group_isolate_the_members_of_one_tag() {
     check(10, |test| {
         let _servers = test.node("server", 4, idle).tag("rack", &["a", "b"]);
         test.client("user", |context| async move {
@@ -115,7 +115,7 @@ impl FaultInjector for Looks {
 }
 
 #[test]
-fn partitions_by_group_part_machines_and_zones() {
+fn partitions_by_group_isolate_machines_and_zones() {
     let locality = LocalityConfig { data_centres: 1, zones: 2, machines: 2, processes: 1 };
     let report = SimulationBuilder::new()
         .network(NetworkConfiguration::without_faults())
@@ -133,7 +133,7 @@ fn partitions_by_group_part_machines_and_zones() {
 }
 
 #[test]
-fn an_injector_parts_members_by_tag_and_by_place() {
+fn an_injector_partitions_members_by_tag_and_by_locality() {
     check(1, |test| {
         let _servers = test.node("server", 4, idle).tag("rack", &["a", "b"]);
         test.client("user", |context| async move {
@@ -209,8 +209,8 @@ fn disks_are_drawn_for_each_run_of_a_random_configuration() {
     assert!(of_disks(&random) >= 3, "{random}");
     assert_eq!(of_disks(&report(SimulationBuilder::new())), 0);
     // A disk configuration that the test sets is not replaced by a random one.
-    let told = SimulationBuilder::new().use_random_config().storage(StorageConfiguration::default());
-    assert_eq!(of_disks(&report(told)), 0);
+    let configured = SimulationBuilder::new().use_random_config().storage(StorageConfiguration::default());
+    assert_eq!(of_disks(&report(configured)), 0);
 }
 
 /// Wall clocks jump only while faults act.

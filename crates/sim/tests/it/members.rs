@@ -35,7 +35,7 @@ fn panics(test: &mut Test, restarts: bool, elsewhere: bool) {
 }
 
 #[test]
-fn a_server_that_panics_boots_again_if_it_is_told_to() {
+fn restarts_on_panic_reboots_a_server_that_panics() {
     let restarted = check(|test| panics(test, true, false));
     assert!(restarted.is_ok(), "{}", restarted.text());
     let failed = check(|test| panics(test, false, false));

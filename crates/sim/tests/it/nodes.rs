@@ -105,7 +105,7 @@ fn the_end_of_a_node_ends_joins_on_other_nodes() {
 }
 
 #[test]
-fn a_paused_node_stands_still_and_goes_on() {
+fn a_paused_node_runs_nothing_until_it_resumes() {
     let (world, node) = world_of_one_node(6);
     let ticks = ticker(&world, node);
     after(&world, MS * 3);
@@ -153,7 +153,7 @@ fn polls_of_a_slow_node_take_their_time_one_after_the_other() {
 /// minutes.
 #[test]
 #[cfg(target_os = "linux")]
-fn thousands_of_nodes_and_of_ready_tasks_take_no_longer_each() {
+fn cost_per_task_is_constant_with_thousands_of_nodes_and_tasks() {
     let world = SimWorld::new_with_seed(1);
     let ended = Rc::new(Cell::new(0));
     for number in 0..5_000_u32 {

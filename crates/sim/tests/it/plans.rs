@@ -38,7 +38,7 @@ fn assert_passes(define: impl Fn(&mut Test) + Send + Sync) {
 }
 
 #[test]
-fn a_plan_that_loops_for_ever_ends_when_faults_are_healed() {
+fn a_plan_that_loops_forever_ends_when_faults_are_healed() {
     assert_passes(|test| {
         test.chaos(Chaos::none().for_secs(10));
         test.inject("partitions", |faults| async move {
@@ -53,7 +53,7 @@ fn a_plan_that_loops_for_ever_ends_when_faults_are_healed() {
 }
 
 #[test]
-fn what_a_plan_does_after_that_harms_nothing() {
+fn a_plan_injects_nothing_after_faults_are_healed() {
     assert_passes(|test| {
         test.chaos(Chaos::none().for_secs(10));
         test.inject("late", |faults| async move {
@@ -71,7 +71,7 @@ fn what_a_plan_does_after_that_harms_nothing() {
 }
 
 #[test]
-fn a_server_that_is_told_to_end_when_faults_are_healed_is_booted_again() {
+fn a_server_that_shuts_down_when_faults_are_healed_is_rebooted() {
     assert_passes(|test| {
         test.chaos(Chaos::none().for_secs(10));
         test.inject("shutdown", |faults| async move {
@@ -83,7 +83,7 @@ fn a_server_that_is_told_to_end_when_faults_are_healed_is_booted_again() {
 }
 
 #[test]
-fn a_plan_hears_that_faults_are_over_and_can_look_at_the_end() {
+fn a_plan_is_notified_of_the_heal_and_can_check_the_final_state() {
     assert_passes(|test| {
         let has_ended = Rc::new(Cell::new(false));
         let ended = Rc::clone(&has_ended);

@@ -18,7 +18,7 @@ use crate::world::world_of_one_node;
 const MS: Duration = Duration::from_millis(1);
 
 #[test]
-fn a_seed_decides_what_is_drawn() {
+fn the_seed_determines_random_values() {
     set_sim_seed(42);
     let drawn: Vec<u64> = (0..100).map(|_| sim_random()).collect();
     let ranged = sim_random_range(100..1000);
@@ -67,7 +67,7 @@ fn nodes_draw_from_streams_of_their_own() {
 }
 
 #[test]
-fn a_random_provider_is_its_seed() {
+fn a_random_provider_is_determined_by_its_seed() {
     let draw = |seed| SimRandomProvider::new(seed).fork("dice").random_range(0..1_000_000_u32);
     assert_eq!(draw(1), draw(1));
     assert_ne!(draw(1), draw(2));
@@ -115,7 +115,7 @@ fn counts_polls(world: &SimWorld) -> (Rc<Cell<u32>>, u64) {
 }
 
 #[test]
-fn events_that_a_test_puts_in_wake_tasks() {
+fn injected_events_wake_tasks() {
     let world = SimWorld::new();
     let (first, task_id) = counts_polls(&world);
     let (second, _) = counts_polls(&world);

@@ -101,7 +101,7 @@ impl Providers for Ours {
 }
 
 #[test]
-fn storage_keeps_the_contract_over_twenty_seeds() {
+fn storage_passes_the_contract_suite_with_twenty_seeds() {
     for seed in 0..20 {
         contract::check(&Fresh { config: WorldConfig::new(seed) }, &contract::storage::cases());
         let harness = Fresh { config: WorldConfig::new(seed) };
@@ -112,7 +112,7 @@ fn storage_keeps_the_contract_over_twenty_seeds() {
 
 /// Each crash loses data, and sectors are large. So sectors are torn, and groups of sectors are rolled back.
 #[test]
-fn storage_keeps_the_contract_when_every_crash_loses_something() {
+fn storage_passes_the_contract_suite_when_every_crash_loses_data() {
     let crash = CrashConfiguration { clean_probability: 0.0, ..CrashConfiguration::default() };
     let storage = StorageConfiguration {
         sector_bytes: 4096,

@@ -78,7 +78,7 @@ fn some_work(world: &SimWorld) -> Vec<u64> {
 }
 
 #[test]
-fn a_seed_is_a_run() {
+fn the_same_seed_gives_the_same_run() {
     for policy in [SchedulePolicy::Fifo, SchedulePolicy::Random, SchedulePolicy::Pct { depth: 3 }] {
         let run = |seed| {
             let world = SimWorld::with_config(WorldConfig::new(seed).schedule(policy.clone()).keep_trace());
@@ -122,7 +122,7 @@ fn worlds_side_by_side_do_not_disturb_each_other() {
 }
 
 #[test]
-fn a_tape_and_an_order_give_the_run_again() {
+fn a_tape_and_a_task_order_reproduce_the_run() {
     let recorded = SimWorld::with_config(WorldConfig::new(9).keep_tape().keep_trace());
     let expected = some_work(&recorded);
     assert!(!recorded.tape().is_empty());
@@ -222,7 +222,7 @@ fn a_wake_from_another_thread_is_found() {
 }
 
 #[test]
-fn a_waker_that_outlives_its_world_wakes_nobody() {
+fn a_waker_that_outlives_its_world_does_nothing() {
     let world = SimWorld::new();
     let slot: Rc<RefCell<Option<Waker>>> = Rc::default();
     let kept = Rc::clone(&slot);
@@ -282,7 +282,7 @@ impl Drop for Starts {
 }
 
 #[test]
-fn tasks_that_wake_each_other_for_ever_do_not_hang_the_world() {
+fn tasks_that_wake_each_other_forever_do_not_hang_the_world() {
     let world = SimWorld::with_config(WorldConfig::new(0).polls_per_instant_max(1000));
     let tasks = SimTaskProvider::new(&world);
     let turns = Rc::new(Cell::new(0));
@@ -313,7 +313,7 @@ fn run_until_goes_to_that_time_and_no_further() {
 
 /// Each call of `run_until` goes to a new instant, also if no event is due there.
 #[test]
-fn polls_are_counted_anew_after_run_until() {
+fn run_until_resets_the_poll_count() {
     let world = SimWorld::with_config(WorldConfig::new(0).polls_per_instant_max(10));
     for instant in 1..100 {
         let task = world.spawn(None, "short", async {});
@@ -322,7 +322,7 @@ fn polls_are_counted_anew_after_run_until() {
     }
 }
 
-/// Random faults go on for ever, but none of them ends what the program waits for.
+/// Random faults continue forever, but none of them ends the wait of the program.
 #[test]
 fn a_stuck_task_is_found_while_random_faults_go_on() {
     let faults = NetworkFaults { partitions_per_second: 1.0, ..NetworkFaults::default() };

@@ -25,6 +25,6 @@ fn define(test: &mut Test) {
 }
 
 #[test]
-fn a_clock_of_the_machine_is_found() {
+fn a_read_of_the_real_clock_is_detected() {
     is_found_unless_intercepted(&["divergence"], define);
 }

@@ -1,6 +1,6 @@
 //! Systems with one bug each, of a kind that ordinary tests miss. With the default faults, a campaign of at most 1,000
 //! seeds must find the bug. This must succeed for 19 of 20 master seeds, or for all four in a usual run. The failure
-//! must be shrunk to at most ten choices, and the printed line must repeat it.
+//! must be shrunk to at most ten choices, and the printed line must reproduce it.
 
 mod backoff;
 mod counter;
@@ -39,7 +39,7 @@ pub(crate) fn is_found(kinds: &[&str], define: impl Fn(&mut Test) + Send + Sync 
         seeds.push(report.runs());
         let kind = report.failures().next().unwrap().kind();
         assert!(kinds.contains(&kind), "master seed {master_seed}: {}", report.text());
-        let choices = choices.unwrap_or_else(|| panic!("not repeated: {}", report.text()));
+        let choices = choices.unwrap_or_else(|| panic!("not reproduced: {}", report.text()));
         assert!(choices <= 10, "master seed {master_seed}: {choices} choices: {}", report.text());
         shrunk.push(choices);
         let repeated = catch_unwind(std::panic::AssertUnwindSafe(|| samestep_sim::replay(&line, define)));

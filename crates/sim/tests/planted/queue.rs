@@ -16,23 +16,23 @@ use crate::{Outcome, Words, is_found, is_sound, receive, send};
 #[derive(Default)]
 struct Notify {
     waiting: RefCell<Option<Waker>>,
-    is_told: Cell<bool>,
+    is_notified: Cell<bool>,
 }
 
 impl Notify {
-    fn tell(&self, keeps: bool) {
+    fn notify_one(&self, keeps: bool) {
         match self.waiting.borrow_mut().take() {
             Some(waker) => {
-                self.is_told.set(true);
+                self.is_notified.set(true);
                 waker.wake();
             }
-            None => self.is_told.set(keeps),
+            None => self.is_notified.set(keeps),
         }
     }
 
-    async fn told(&self) {
+    async fn notified(&self) {
         poll_fn(|cx| {
-            if self.is_told.take() {
+            if self.is_notified.take() {
                 return Poll::Ready(());
             }
             *self.waiting.borrow_mut() = Some(cx.waker().clone());
@@ -59,7 +59,7 @@ async fn serve(context: SimContext, keeps: bool) -> Outcome {
         context.task().spawn("connection", async move {
             while let Ok(request) = receive(&stream).await {
                 queue.jobs.borrow_mut().push_back((request, stream.clone()));
-                queue.notify.tell(keeps);
+                queue.notify.notify_one(keeps);
             }
         });
     }
@@ -77,7 +77,7 @@ async fn work(context: &SimContext, queue: &Queue) -> std::io::Result<()> {
             let _gone = send(&stream, [number, served]).await;
         }
         log.write_all_at(Box::new(served.to_le_bytes()), 0).await.0?;
-        queue.notify.told().await;
+        queue.notify.notified().await;
     }
 }
 

@@ -22,14 +22,14 @@ async fn sum(numbers: u64) -> u64 {
     let theirs = Arc::clone(&job);
     thread::spawn(move || {
         let result = (1..=numbers).sum();
-        let mut job = theirs.lock().expect("nobody panics with it");
+        let mut job = theirs.lock().expect("no thread panics with the lock");
         job.result = Some(result);
         if let Some(waker) = job.waiting.take() {
             waker.wake();
         }
     });
     poll_fn(|cx| {
-        let mut job = job.lock().expect("nobody panics with it");
+        let mut job = job.lock().expect("no thread panics with the lock");
         if let Some(result) = job.result {
             return Poll::Ready(result);
         }
@@ -53,6 +53,6 @@ fn define(test: &mut Test) {
 }
 
 #[test]
-fn a_thread_that_was_left_is_found() {
+fn a_background_thread_is_detected() {
     is_found(&["divergence", "foreign wake", "liveness", "deadlock", "thread"], define);
 }

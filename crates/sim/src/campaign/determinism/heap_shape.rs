@@ -23,8 +23,8 @@ impl Shuffled {
                 kept.extend(blocks.pop());
             }
             while !holes.is_empty() {
-                let place = scale(random.next_u64(), holes.len() as u64);
-                drop(holes.swap_remove(usize::try_from(place).unwrap_or(0)));
+                let index = scale(random.next_u64(), holes.len() as u64);
+                drop(holes.swap_remove(usize::try_from(index).unwrap_or(0)));
             }
         }
         Self { _kept: kept }

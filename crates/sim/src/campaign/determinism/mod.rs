@@ -11,7 +11,7 @@ use std::thread;
 use crate::campaign::determinism::heap_shape::Shuffled;
 use crate::failure::Divergence;
 use crate::kernel::trace::Keep;
-use crate::run::fresh_thread::offer_thread;
+use crate::run::fresh_thread::mark_thread_fresh;
 pub(crate) use witness::Witness;
 
 /// Makes the run, and keeps the requested data.
@@ -23,8 +23,9 @@ pub(crate) type Run<'a> = dyn Fn(Keep) -> Witness + Sync + 'a;
 ///
 /// [`Divergence`] if the runs differ.
 pub(crate) fn compare(first: &Witness, run: &Run<'_>) -> Result<(), Box<Divergence>> {
-    let there = |attempt, keep| Ok::<_, Never>(elsewhere(first.seed, attempt, || run(keep)));
-    let Ok(divergence) = Comparison { place: "on another thread and heap", run, there: &there }.of(first);
+    let there = |attempt, keep| Ok::<_, Never>(on_perturbed_thread(first.seed, attempt, || run(keep)));
+    let Ok(divergence) =
+        Comparison { environment: "on another thread and heap", run, there: &there }.of(first);
     divergence.map_or(Ok(()), Err)
 }
 
@@ -39,15 +40,15 @@ pub(crate) fn compare_with_process<E>(
     process: &dyn Fn(Keep) -> Result<Witness, E>,
 ) -> Result<Option<Box<Divergence>>, E> {
     let there = |_, keep| process(keep);
-    Comparison { place: "in a process of its own", run, there: &there }.of(first)
+    Comparison { environment: "in a process of its own", run, there: &there }.of(first)
 }
 
-/// Compares runs that are made here with runs that are made at another place.
+/// Compares runs that are made here with runs that are made in another environment.
 struct Comparison<'a, E> {
-    /// Describes the other place.
-    place: &'static str,
+    /// Describes the other environment.
+    environment: &'static str,
     run: &'a Run<'a>,
-    /// Makes the run at the other place. The first argument is the number of the attempt, from 0.
+    /// Makes the run at the other environment. The first argument is the number of the attempt, from 0.
     there: &'a dyn Fn(u64, Keep) -> Result<Witness, E>,
 }
 
@@ -62,11 +63,11 @@ impl<E> Comparison<'_, E> {
         for attempt in 1..=ATTEMPTS {
             let pair = if is_long { self.bisect(attempt)? } else { self.whole(attempt)? };
             if let Some(pair) = pair {
-                let (left, right) = self.look_closer(attempt, pair)?;
-                return Ok(Some(Box::new(left.divergence_from(&right, self.place))));
+                let (left, right) = self.record_payloads(attempt, pair)?;
+                return Ok(Some(Box::new(left.divergence_from(&right, self.environment))));
             }
         }
-        Ok(Some(Box::new(first.divergence_from(&second, self.place))))
+        Ok(Some(Box::new(first.divergence_from(&second, self.environment))))
     }
 
     /// Two runs that differ, with all their events.
@@ -95,7 +96,7 @@ impl<E> Comparison<'_, E> {
 
     /// Repeats both runs to record the bytes that the first differing event moved. Returns the given pair if the runs
     /// do not differ there again.
-    fn look_closer(&self, attempt: u64, pair: (Witness, Witness)) -> Result<(Witness, Witness), E> {
+    fn record_payloads(&self, attempt: u64, pair: (Witness, Witness)) -> Result<(Witness, Witness), E> {
         let Some(number) = pair.0.differing_move(&pair.1) else { return Ok(pair) };
         let window = number.saturating_sub(EVENTS_BEFORE)..number + 1;
         let again = ((self.run)(Keep::Window(window.clone())), (self.there)(!attempt, Keep::Window(window))?);
@@ -105,11 +106,11 @@ impl<E> Comparison<'_, E> {
 }
 
 /// Calls `run` on a new thread, with a heap that is full of holes.
-fn elsewhere(seed: u64, attempt: u64, run: impl FnOnce() -> Witness + Send) -> Witness {
+fn on_perturbed_thread(seed: u64, attempt: u64, run: impl FnOnce() -> Witness + Send) -> Witness {
     thread::scope(|scope| {
         let run = scope.spawn(move || {
             let _holes = Shuffled::new(seed ^ attempt);
-            offer_thread();
+            mark_thread_fresh();
             run()
         });
         run.join().expect("a run must catch the panics of its test")
@@ -119,7 +120,7 @@ fn elsewhere(seed: u64, attempt: u64, run: impl FnOnce() -> Witness + Send) -> W
 /// An error that cannot occur.
 enum Never {}
 
-/// Maximum number of repetitions to find the place of a difference.
+/// Maximum number of repetitions to locate a difference.
 const ATTEMPTS: u64 = 5;
 /// Shorter runs keep all events to find the difference. Longer ones keep only the events around it.
 const EVENTS_KEPT_MAX: u64 = 50_000;

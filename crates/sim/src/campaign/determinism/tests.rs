@@ -59,7 +59,7 @@ fn found(numbers: fn() -> Vec<u64>) -> usize {
 }
 
 #[test]
-fn a_sound_program_is_its_seed() {
+fn a_deterministic_program_has_no_divergence() {
     let setup = |world: &SimWorld| {
         let (time, tasks, random) =
             (SimTimeProvider::new(world), SimTaskProvider::new(world), SimRandomProvider::of_world(world));
@@ -94,18 +94,18 @@ fn the_order_of_a_hash_map_is_found() {
 
 #[test]
 fn the_order_of_addresses_is_found() {
-    let places = || {
+    let addresses = || {
         let values: Vec<Rc<u64>> = (0..16).map(Rc::new).collect();
         let mut by_address: Vec<_> = values.iter().collect();
         by_address.sort_by_key(|value| Rc::as_ptr(value).addr());
         by_address.into_iter().map(|value| **value).collect()
     };
-    assert_eq!(found(places), 10);
+    assert_eq!(found(addresses), 10);
 }
 
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the test must detect the clock")]
-fn a_clock_of_the_machine_is_found() {
+fn a_read_of_the_real_clock_is_detected() {
     let nanos = || {
         let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
         let nanos = u64::from(now.unwrap().subsec_nanos());
@@ -122,7 +122,7 @@ fn a_static_of_an_earlier_run_is_found() {
 }
 
 #[test]
-fn the_first_event_that_differs_is_told_with_both_sides() {
+fn the_first_divergent_event_is_reported_from_both_runs() {
     static RUNS: AtomicU64 = AtomicU64::new(0);
     let setup =
         |world: &SimWorld| sleeps(world, || vec![1, 2, 3, 4, 10 + RUNS.fetch_add(1, Ordering::Relaxed), 6]);
@@ -153,7 +153,7 @@ fn the_first_event_that_differs_in_a_long_run_is_found_between_two_hashes() {
         })
     };
     let divergence = check_determinism(&plan(1), &setup).unwrap_err();
-    // Two runs show the difference, two find its place, and two record the events there. None keeps all events.
+    // Two runs show the difference, two locate it, and two record the events there. None keeps all events.
     assert_eq!(RUNS.load(Ordering::Relaxed), 6);
     let (first, second) = (divergence.first.clone().unwrap(), divergence.second.clone().unwrap());
     assert!(first.number > EVENTS_KEPT_MAX && first.number == second.number, "{first:?}");
@@ -182,7 +182,7 @@ fn a_long_run_that_ends_early_differs_where_it_ends() {
 
 /// The difference is at another event in each run, so only its existence can be reported.
 #[test]
-fn what_differs_elsewhere_each_time_is_still_told() {
+fn a_divergence_at_a_varying_event_is_still_reported() {
     static RUNS: AtomicU64 = AtomicU64::new(0);
     let setup = |world: &SimWorld| {
         sleeps(world, || {
@@ -224,7 +224,7 @@ fn events_that_only_one_run_kept_are_no_difference() {
 }
 
 #[test]
-fn a_run_from_a_process_is_compared_and_its_lack_is_an_error() {
+fn a_child_process_run_is_compared_and_a_missing_one_is_an_error() {
     let setup = |world: &SimWorld| sleeps(world, || vec![1, 2, 3]);
     let report = check_determinism(&plan(1), &setup).unwrap();
     let (same, other) =

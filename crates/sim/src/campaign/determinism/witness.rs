@@ -87,14 +87,14 @@ impl Witness {
         (both_moved && first.number == second.number).then_some(first.number)
     }
 
-    /// Describes the difference from `other`, a run of the same seed that was made at `place`.
-    pub(super) fn divergence_from(&self, other: &Self, place: &str) -> Divergence {
+    /// Describes the difference from `other`, a run of the same seed that was made in `environment`.
+    pub(super) fn divergence_from(&self, other: &Self, environment: &str) -> Divergence {
         let same = self.common_events(other);
         // If only one of the runs kept its events, they do not show where the runs differ.
         let are_kept = !self.trace.is_empty() && !other.trace.is_empty();
         let event = |run: &Self| run.trace.get(same).filter(|_| are_kept).cloned();
         let (first, second) = (event(self), event(other));
-        let mut note = format!("first run: {}; second run, {place}: {}", end_of(self), end_of(other));
+        let mut note = format!("first run: {}; second run, {environment}: {}", end_of(self), end_of(other));
         if self.hash == other.hash && self.tables != other.tables {
             note.push_str("; no event differs, but the results of checks or the published state do:");
             note.push_str(&differing_lines(&self.tables, &other.tables));

@@ -11,7 +11,7 @@ use crate::campaign::replay_line::inputs::{Inputs, SEPARATOR};
 use crate::random::choice::{ChoiceFamily, ChoiceKey, FAMILIES, Tape};
 use crate::run::request::Request;
 
-/// Identifies a run, so that it can be repeated. A failed run prints it as text, the replay line, in one of these
+/// Identifies a run, so that it can be reproduced. A failed run prints it as text, the replay line, in one of these
 /// forms:
 /// - `7` or `7@00000000000000ab`: the run of seed 7, in which the seed makes all random decisions. The part after `@`
 ///   is a hash of the run's configuration.
@@ -102,8 +102,8 @@ impl fmt::Display for Replay {
         }
         let Some(tape) = &self.tape else { return Ok(()) };
         f.write_str(":")?;
-        for (place, (key, value)) in tape.iter().enumerate() {
-            let comma = if place == 0 { "" } else { "," };
+        for (index, (key, value)) in tape.iter().enumerate() {
+            let comma = if index == 0 { "" } else { "," };
             write!(f, "{comma}{}.{}.{}={value}", family_name(key.family), key.place, key.number)?;
         }
         Ok(())
@@ -192,7 +192,7 @@ mod tests {
     use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
 
     #[test]
-    fn a_line_is_read_as_it_was_written() {
+    fn a_replay_line_round_trips() {
         let key = |family, place, number| ChoiceKey { family, place, number };
         let tape = Tape::from([
             (key(ChoiceFamily::Node, 2, 0), 1),

@@ -219,7 +219,7 @@ mod tests {
 
     /// A file cannot replace a directory.
     #[test]
-    fn a_write_that_fails_leaves_nothing_behind() {
+    fn a_failed_write_leaves_no_partial_output() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("taken.txt");
         std::fs::create_dir(&path).unwrap();
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_run_takes_the_place_of_the_first_with_its_own_words() {
+    fn the_shrunk_run_replaces_the_original_and_its_comment() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("echo.txt");
         std::fs::write(&path, "3 # mine\n# a remark").unwrap();

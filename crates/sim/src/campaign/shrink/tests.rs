@@ -61,7 +61,7 @@ fn runs(runs_max: u32) -> Limits<'static> {
 #[test]
 fn two_faults_shrink_to_just_those_two_and_the_least_value() {
     let key = |family, place, number| ChoiceKey { family, place, number };
-    // Numbers 17 and 300 of all are numbers 8 of place 1 and 150 of place 0.
+    // Numbers 17 and 300 of all are numbers 8 of site 1 and 150 of site 0.
     let expected = Tape::from([
         (key(ChoiceFamily::Network, 0, 150), 1),
         (key(ChoiceFamily::Network, 1, 8), 1),
@@ -87,7 +87,7 @@ fn a_run_that_does_not_fail_again_is_not_shrunk() {
 }
 
 #[test]
-fn it_ends_when_it_has_run_often_enough() {
+fn shrinking_stops_at_the_run_limit() {
     let seed = (0..1_000).find(|seed| two_faults(&Request::of_seed(*seed)).failure().is_some()).unwrap();
     let outcome = two_faults(&Request { keeps_tape: true, ..Request::of_seed(seed) });
     let shrunk = shrink(&two_faults, seed, outcome.report.tape.clone(), "both", runs(5)).unwrap();
@@ -95,7 +95,7 @@ fn it_ends_when_it_has_run_often_enough() {
 }
 
 #[test]
-fn it_ends_when_its_time_is_over_and_keeps_what_it_has() {
+fn shrinking_stops_at_the_time_limit_and_keeps_its_best_run() {
     let seed = (0..1_000).find(|seed| two_faults(&Request::of_seed(*seed)).failure().is_some()).unwrap();
     let outcome = two_faults(&Request { keeps_tape: true, ..Request::of_seed(seed) });
     let limits = Limits { runs_max: 2_000, is_late: &|runs, _| runs >= 12 };

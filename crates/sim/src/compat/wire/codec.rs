@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn json_is_the_plain_one() {
+    fn the_codec_writes_standard_json() {
         let put = Put { key: 7, value: "a\"b".into() };
         let bytes = JsonCodec.encode(&put).unwrap();
         assert_eq!(bytes, br#"{"key":7,"value":"a\"b"}"#);
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_message_is_an_error_with_its_cause() {
+    fn a_malformed_message_is_an_error_with_its_cause() {
         let error = JsonCodec.decode::<Put>(br#"{"key":7}"#).unwrap_err();
         assert!(matches!(error, CodecError::Decode(_)));
         assert!(error.source().unwrap().to_string().contains("missing field `value`"), "{error:?}");
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn an_enemy_exhausts_neither_stack_nor_memory() {
+    fn hostile_input_exhausts_neither_stack_nor_memory() {
         let deep = "[".repeat(1 << 20);
         assert!(matches!(JsonCodec.decode::<serde_json::Value>(deep.as_bytes()), Err(CodecError::Decode(_))));
         let long = vec![b' '; MESSAGE_BYTES_MAX + 1];

@@ -62,7 +62,7 @@ mod tests {
     use super::UID;
 
     #[test]
-    fn well_known_ones_have_a_first_half_of_ones() {
+    fn well_known_ids_have_a_first_half_of_ones() {
         assert_eq!(UID::well_known(42), UID::new(0xffff_ffff_ffff_ffff, 42));
         assert!(UID::well_known(0).is_well_known());
         assert!(!UID::new(0, 42).is_well_known());

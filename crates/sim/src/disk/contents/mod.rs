@@ -5,7 +5,7 @@ mod undo;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use crate::disk::medium::{Media, PIECE_BYTES};
+use crate::disk::medium::{CHUNK_BYTES, Media};
 
 pub(super) use undo::Undo;
 
@@ -30,9 +30,9 @@ pub(super) struct Contents {
     /// Numbers of the unreadable sectors on the medium, in order.
     bad: Vec<u64>,
     /// Length up to which space is allocated on the device.
-    room: u64,
-    /// The largest `room` before a truncation since the last sync.
-    room_before_cut: u64,
+    allocated: u64,
+    /// The largest `allocated` before a truncation since the last sync.
+    allocated_before_cut: u64,
     /// The end of the written bytes. Beyond it, the file is a hole or preallocated.
     written_end: u64,
 }
@@ -46,7 +46,7 @@ pub(super) struct Cached {
     pub(super) first_write: u64,
     /// Number of the last write to the sector. A crash first treats sectors with the same last write as a group.
     pub(super) last_write: u64,
-    pub(super) fate: Fate,
+    pub(super) effect: WriteEffect,
     /// Bytes that were replaced since the sector was read from the medium. If there are gaps between them, some are
     /// missing here.
     written: Range<usize>,
@@ -54,9 +54,9 @@ pub(super) struct Cached {
 
 /// What happens to a cached sector when it is synced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Fate {
+pub(super) enum WriteEffect {
     /// It is written to the medium.
-    Lands,
+    Written,
     /// One bit, counted from the start of the sector, is flipped on the way.
     Flipped { bit: u64 },
     /// It is never written, and the sync reports success.
@@ -72,7 +72,7 @@ pub(super) enum Fate {
 pub(super) struct Flushed {
     pub(super) sector: u64,
     pub(super) bytes: Box<[u8]>,
-    pub(super) fate: Fate,
+    pub(super) effect: WriteEffect,
     /// Bytes of the sector that writes replaced. The others may be those of the medium.
     pub(super) written: Range<usize>,
 }
@@ -89,8 +89,8 @@ impl Contents {
             cut_from: u64::MAX,
             cached: BTreeMap::new(),
             bad: Vec::new(),
-            room: 0,
-            room_before_cut: 0,
+            allocated: 0,
+            allocated_before_cut: 0,
             written_end: 0,
         }
     }
@@ -100,7 +100,7 @@ impl Contents {
         let (len, mut media) = (bytes.len() as u64, Media::default());
         media.write(0, bytes);
         let empty = Self::new(sector_bytes);
-        Self { media, durable_len: len, len, len_least: len, room: len, written_end: len, ..empty }
+        Self { media, durable_len: len, len, len_least: len, allocated: len, written_end: len, ..empty }
     }
 
     /// A file that has the bytes of this one on the medium. The two share them until one is written.
@@ -110,39 +110,54 @@ impl Contents {
         for cached in self.cached.values() {
             media.write(cached.sector * self.sector_bytes as u64, &cached.bytes);
         }
-        let &Self { len, room, written_end, .. } = self;
-        Self { media, durable_len: len, len, len_least: len, room, written_end, ..Self::new(sector_bytes) }
+        let &Self { len, allocated, written_end, .. } = self;
+        Self {
+            media,
+            durable_len: len,
+            len,
+            len_least: len,
+            allocated,
+            written_end,
+            ..Self::new(sector_bytes)
+        }
     }
 
     /// Writes `bytes` at `offset` into the cache, and extends the file if needed. `write` is the number of the write.
-    pub(super) fn write(&mut self, offset: u64, bytes: &[u8], write: u64, fate: Fate, spare: &mut Spare) {
-        self.put(offset, bytes, write, fate, spare);
+    pub(super) fn write(
+        &mut self,
+        offset: u64,
+        bytes: &[u8],
+        write: u64,
+        effect: WriteEffect,
+        pool: &mut BufferPool,
+    ) {
+        self.put(offset, bytes, write, effect, pool);
         self.jump_to(offset);
         let end = offset + bytes.len() as u64;
         self.len = self.len.max(end);
         // The file may be longer, with a hole at its end that takes no space.
-        self.room = self.room.max(end);
+        self.allocated = self.allocated.max(end);
         self.written_end = self.written_end.max(end);
     }
 
-    /// Truncates the file, or extends it with zeros. Moves the buffers of truncated sectors to `spare`.
-    pub(super) fn set_len(&mut self, len: u64, write: u64, spare: &mut Spare) {
+    /// Truncates the file, or extends it with zeros. Moves the buffers of truncated sectors to `pool`.
+    pub(super) fn set_len(&mut self, len: u64, write: u64, pool: &mut BufferPool) {
         if len < self.len {
             let size = self.sector_bytes as u64;
             let end_of_sector = len.next_multiple_of(size);
             if !len.is_multiple_of(size) {
                 // The rest of the last sector becomes zeros, like all bytes beyond the end.
                 let zeros = vec![0; to_index(end_of_sector.min(self.len) - len)];
-                self.put(len, &zeros, write, Fate::Lands, spare);
+                self.put(len, &zeros, write, WriteEffect::Written, pool);
             }
             let removed = self.cached.split_off(&(end_of_sector / size));
             for cached in removed.into_values() {
-                spare.give(cached.bytes);
+                pool.give(cached.bytes);
             }
             self.written_end = self.written_end.min(len);
             self.cut_from = self.cut_from.min(end_of_sector);
-            self.room_before_cut = self.room_before_cut.max(self.room);
-            self.room = self.room.min(len);
+            self.allocated_before_cut = self.allocated_before_cut.max(self.allocated);
+            self.allocated = self.allocated.min(len);
             self.jumps.truncate(self.jumps.partition_point(|jump| jump.start < len));
             if let Some(last) = self.jumps.last_mut() {
                 last.end = last.end.min(len);
@@ -155,18 +170,18 @@ impl Contents {
 
     /// Allocates space on the device for all bytes before `len`.
     pub(super) fn reserve(&mut self, len: u64) {
-        self.room = self.room.max(len);
+        self.allocated = self.allocated.max(len);
     }
 
     /// Removes from the cache the sectors that were changed up to write number `write`, in order. The caller must put
-    /// them on the medium with [`Self::land`]. Makes the length durable.
+    /// them on the medium with [`Self::persist`]. Makes the length durable.
     pub(super) fn flush(&mut self, write: u64, flushed: &mut Vec<Flushed>) {
         self.make_length_durable();
         self.cached.retain(|&sector, cached| {
-            let is_flushed = cached.first_write <= write && cached.fate != Fate::Lost;
+            let is_flushed = cached.first_write <= write && cached.effect != WriteEffect::Lost;
             if is_flushed {
                 let (bytes, written) = (std::mem::take(&mut cached.bytes), cached.written.clone());
-                flushed.push(Flushed { sector, bytes, fate: cached.fate, written });
+                flushed.push(Flushed { sector, bytes, effect: cached.effect, written });
             }
             !is_flushed
         });
@@ -176,8 +191,8 @@ impl Contents {
     pub(super) fn lose(&mut self, write: u64) -> Vec<Range<u64>> {
         let mut lost = Ranges::default();
         for cached in self.cached.values_mut() {
-            if cached.first_write <= write && cached.fate != Fate::Lost {
-                cached.fate = Fate::Lost;
+            if cached.first_write <= write && cached.effect != WriteEffect::Lost {
+                cached.effect = WriteEffect::Lost;
                 lost.add(sector_range(cached.sector, self.sector_bytes));
             }
         }
@@ -186,13 +201,13 @@ impl Contents {
 
     /// Removes lost sectors from the cache, so that reads return the bytes on the medium again.
     pub(super) fn forget_lost(&mut self) {
-        self.cached.retain(|_, cached| cached.fate != Fate::Lost);
+        self.cached.retain(|_, cached| cached.effect != WriteEffect::Lost);
     }
 
     /// Writes a sector to the medium, and makes it readable again. Returns whether the bytes changed.
-    pub(super) fn land(&mut self, sector: u64, bytes: &[u8]) -> bool {
-        if let Ok(place) = self.bad.binary_search(&sector) {
-            self.bad.remove(place);
+    pub(super) fn persist(&mut self, sector: u64, bytes: &[u8]) -> bool {
+        if let Ok(index) = self.bad.binary_search(&sector) {
+            self.bad.remove(index);
         }
         self.media.write(sector * self.sector_bytes as u64, bytes)
     }
@@ -207,9 +222,9 @@ impl Contents {
     }
 
     /// Makes a sector of the medium unreadable.
-    pub(super) fn spoil(&mut self, sector: u64) {
-        if let Err(place) = self.bad.binary_search(&sector) {
-            self.bad.insert(place, sector);
+    pub(super) fn make_unreadable(&mut self, sector: u64) {
+        if let Err(index) = self.bad.binary_search(&sector) {
+            self.bad.insert(index, sector);
         }
     }
 
@@ -234,11 +249,11 @@ impl Contents {
     pub(super) fn data(&self, range: &Range<u64>) -> impl Iterator<Item = (u64, Vec<u8>)> {
         let Range { start, end } = *range;
         let cached =
-            self.cached_in(range).map(|cached| cached.sector * self.sector_bytes as u64 / PIECE_BYTES);
-        let pieces: BTreeSet<u64> = self.media.pieces_in(range).chain(cached).collect();
-        pieces.into_iter().filter_map(move |piece| {
-            let offset = start.max(piece * PIECE_BYTES);
-            let mut bytes = vec![0; to_index(end.min((piece + 1) * PIECE_BYTES).saturating_sub(offset))];
+            self.cached_in(range).map(|cached| cached.sector * self.sector_bytes as u64 / CHUNK_BYTES);
+        let chunks: BTreeSet<u64> = self.media.chunks_in(range).chain(cached).collect();
+        chunks.into_iter().filter_map(move |chunk| {
+            let offset = start.max(chunk * CHUNK_BYTES);
+            let mut bytes = vec![0; to_index(end.min((chunk + 1) * CHUNK_BYTES).saturating_sub(offset))];
             self.read(offset, &mut bytes);
             bytes.iter().any(|byte| *byte != 0).then_some((offset, bytes))
         })
@@ -258,8 +273,8 @@ impl Contents {
         self.len
     }
 
-    pub(super) fn room(&self) -> u64 {
-        self.room
+    pub(super) fn allocated(&self) -> u64 {
+        self.allocated
     }
 
     /// Number of sectors on the medium.
@@ -296,20 +311,21 @@ impl Contents {
     /// bytes that were truncated since the last sync come back.
     pub(super) fn after_crash(&mut self, len: u64, is_cut_lost: bool, sectors: Vec<(u64, Box<[u8]>)>) {
         if is_cut_lost {
-            self.room = self.room.max(self.room_before_cut);
+            self.allocated = self.allocated.max(self.allocated_before_cut);
         } else {
             self.apply_cut();
         }
-        self.room_before_cut = 0;
+        self.allocated_before_cut = 0;
         self.cut_from = u64::MAX;
         self.cached.clear();
         self.jumps.clear();
         for (sector, bytes) in sectors {
-            self.land(sector, &bytes);
+            self.persist(sector, &bytes);
         }
         self.media.truncate(len);
         self.written_end = self.written_end.min(len);
-        (self.len, self.durable_len, self.len_least, self.room) = (len, len, len, self.room.min(len));
+        (self.len, self.durable_len, self.len_least, self.allocated) =
+            (len, len, len, self.allocated.min(len));
     }
 
     /// The bytes of `sector` on the medium. Truncated bytes are zeros.
@@ -326,33 +342,41 @@ impl Contents {
         bytes
     }
 
-    fn put(&mut self, offset: u64, bytes: &[u8], write: u64, fate: Fate, spare: &mut Spare) {
+    fn put(&mut self, offset: u64, bytes: &[u8], write: u64, effect: WriteEffect, pool: &mut BufferPool) {
         let size = self.sector_bytes as u64;
         let mut rest = bytes;
         let mut at = offset;
         while !rest.is_empty() {
             let (sector, within) = (at / size, to_index(at % size));
             let count = rest.len().min(self.sector_bytes - within);
-            let cached = self.cache(sector, write, spare);
+            let cached = self.cache(sector, write, pool);
             cached.bytes[within..within + count].copy_from_slice(&rest[..count]);
             cached.written = joined(&cached.written, within..within + count);
             cached.last_write = write;
-            cached.fate = fate;
+            cached.effect = effect;
             rest = &rest[count..];
             at += count as u64;
         }
     }
 
     /// Returns the sector in the cache. If it is not there, reads it from the medium first.
-    fn cache(&mut self, sector: u64, write: u64, spare: &mut Spare) -> &mut Cached {
+    fn cache(&mut self, sector: u64, write: u64, pool: &mut BufferPool) -> &mut Cached {
         let cached = self.cached.entry(sector).or_insert_with(|| {
-            let mut bytes = spare.take(self.sector_bytes);
+            let mut bytes = pool.take(self.sector_bytes);
             self.media.read_below(self.cut_from, sector * self.sector_bytes as u64, &mut bytes);
-            Cached { sector, bytes, first_write: write, last_write: write, fate: Fate::Lands, written: 0..0 }
+            Cached {
+                sector,
+                bytes,
+                first_write: write,
+                last_write: write,
+                effect: WriteEffect::Written,
+                written: 0..0,
+            }
         });
         // A lost sector must be written again as a whole, so it counts from this write on. Otherwise the earliest write
         // counts, because writes can complete out of order.
-        cached.first_write = if cached.fate == Fate::Lost { write } else { cached.first_write.min(write) };
+        cached.first_write =
+            if cached.effect == WriteEffect::Lost { write } else { cached.first_write.min(write) };
         cached
     }
 
@@ -376,7 +400,7 @@ impl Contents {
     fn make_length_durable(&mut self) {
         self.jumps.clear();
         self.apply_cut();
-        (self.durable_len, self.len_least, self.room_before_cut) = (self.len, self.len, 0);
+        (self.durable_len, self.len_least, self.allocated_before_cut) = (self.len, self.len, 0);
     }
 
     fn apply_cut(&mut self) {
@@ -400,9 +424,9 @@ pub(super) struct CrashParts<'a> {
 
 /// Buffers of sectors, for reuse.
 #[derive(Debug, Default)]
-pub(super) struct Spare(Vec<Box<[u8]>>);
+pub(super) struct BufferPool(Vec<Box<[u8]>>);
 
-impl Spare {
+impl BufferPool {
     pub(super) fn take(&mut self, len: usize) -> Box<[u8]> {
         self.0.pop().filter(|bytes| bytes.len() == len).unwrap_or_else(|| vec![0; len].into())
     }

@@ -11,7 +11,7 @@ use crate::disk::medium::Media;
 pub(in crate::disk) struct Undo {
     len: u64,
     durable_len: u64,
-    room: u64,
+    allocated: u64,
     written_end: u64,
     tail: Option<Tail>,
 }
@@ -32,8 +32,8 @@ impl Contents {
             let cached = cached.map(|(sector, cached)| (*sector, cached.clone())).collect();
             Tail { len: len_min, media: self.media.tail(len_min), cached }
         });
-        let &Self { len, durable_len, room, written_end, .. } = self;
-        Undo { len, durable_len, room, written_end, tail }
+        let &Self { len, durable_len, allocated, written_end, .. } = self;
+        Undo { len, durable_len, allocated, written_end, tail }
     }
 
     /// Whether the length has changed since `before`, or a write needed a new block.
@@ -43,7 +43,7 @@ impl Contents {
 
     /// Whether a write since `before` needed a block that was not preallocated.
     pub(in crate::disk) fn needs_blocks_since(&self, before: &Undo) -> bool {
-        self.room > before.room.next_multiple_of(BLOCK_BYTES)
+        self.allocated > before.allocated.next_multiple_of(BLOCK_BYTES)
     }
 
     /// Puts the length on the medium, without the cached sectors.
@@ -61,7 +61,7 @@ impl Contents {
         self.cached.split_off(&start.div_ceil(size));
         self.media.truncate(start);
         self.jumps.retain(|jump| jump.end <= before.len);
-        (self.len, self.room, self.written_end) = (before.len, before.room, before.written_end);
+        (self.len, self.allocated, self.written_end) = (before.len, before.allocated, before.written_end);
         (self.durable_len, self.len_least) = (before.durable_len, before.durable_len);
         let Some(tail) = before.tail else { return is_changed.then_some(start..end) };
         self.cached.split_off(&(tail.len / size));

@@ -53,7 +53,7 @@ impl Tree {
         let changes = std::mem::take(&mut self.changes);
         let is_synced = changes.iter().map(|change| is_in(&change.from) || is_in(&change.to)).collect();
         let named = self.durable_dirs();
-        for (change, is_synced) in with_those_they_need(changes, is_synced, &named) {
+        for (change, is_synced) in with_dependencies(changes, is_synced, &named) {
             if is_synced {
                 // A synced change supersedes earlier changes of the same file or name. Otherwise a power cut could
                 // still apply those.
@@ -110,7 +110,7 @@ impl Tree {
         let changes = std::mem::take(&mut self.changes);
         let kept = changes.iter().map(|_| is_kept()).collect();
         let named = self.durable_dirs();
-        for (change, is_kept) in with_those_they_need(changes, kept, &named) {
+        for (change, is_kept) in with_dependencies(changes, kept, &named) {
             if is_kept {
                 self.make_durable(&change);
             }
@@ -138,7 +138,7 @@ impl Tree {
     }
 
     /// Whether a power cut could leave an entry with this name.
-    pub(super) fn may_come_back(&self, name: &Name) -> bool {
+    pub(super) fn may_reappear(&self, name: &Name) -> bool {
         matches!(&self.inodes[&name.0], Inode::Dir { durable, .. } if durable.contains_key(&name.1))
             || self.changes.iter().any(|change| change.to.as_ref() == Some(name))
     }
@@ -255,7 +255,7 @@ impl Tree {
 ///
 /// The files and directories in `named` have durable names, and must keep one. So a rename of one of them needs the
 /// creation of the directory that it is moved to, and of the directories around that one.
-fn with_those_they_need(
+fn with_dependencies(
     changes: Vec<Change>,
     mut chosen: Vec<bool>,
     named: &BTreeMap<InodeId, InodeId>,

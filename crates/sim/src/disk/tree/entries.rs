@@ -66,7 +66,7 @@ impl Tree {
             }
             let name = (directory, name.to_owned());
             // The program has removed or renamed an entry of this name, which would have been the preloaded one.
-            if self.may_come_back(&name) {
+            if self.may_reappear(&name) {
                 break;
             }
             let id = self.allocate(match (names.peek(), bytes) {

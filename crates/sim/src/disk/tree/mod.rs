@@ -169,7 +169,7 @@ impl Tree {
 
     /// Number of bytes for which space is allocated.
     pub(super) fn used_bytes(&self) -> u64 {
-        self.files().map(|(_, file)| file.contents.room()).sum()
+        self.files().map(|(_, file)| file.contents.allocated()).sum()
     }
 
     /// A path of the file, or its number if it has no name. Only for messages, because it is slow.
@@ -236,14 +236,14 @@ impl Tree {
     fn entries_mut(&mut self, dir: InodeId) -> &mut Entries {
         match self.inodes.get_mut(&dir) {
             Some(Inode::Dir { entries, .. }) => entries,
-            _ => unreachable!("a folder is kept while a name or a change leads there"),
+            _ => unreachable!("a directory is kept while an entry or a change refers to it"),
         }
     }
 
     fn durable_mut(&mut self, dir: InodeId) -> &mut Entries {
         match self.inodes.get_mut(&dir) {
             Some(Inode::Dir { durable, .. }) => durable,
-            _ => unreachable!("a folder is kept while a name or a change leads there"),
+            _ => unreachable!("a directory is kept while an entry or a change refers to it"),
         }
     }
 }

@@ -7,7 +7,7 @@ use std::mem;
 
 use crate::kernel::time::SimTime;
 use near::Near;
-use wheel::{Bucket, Place, Wheel};
+use wheel::{Bucket, Position, Wheel};
 
 /// Events ordered by due time; events due at the same time keep their insertion order.
 ///
@@ -29,8 +29,8 @@ pub(crate) struct Queue<E> {
     len: usize,
     next_order: u64,
     background: usize,
-    /// Whether events moved to `near` from a queue larger than the caches since the last [`Self::take_news`].
-    has_news: bool,
+    /// Whether events moved to `near` from a queue larger than the caches since the last [`Self::take_promoted`].
+    has_promoted: bool,
 }
 
 /// Identifies an event in a queue.
@@ -55,10 +55,10 @@ struct Slot<E> {
     time: SimTime,
     /// The insertion order of the event in this slot, or [`VACANT`].
     order: u64,
-    /// The bucket and place of the key in the wheel; `Bucket::NONE` while the key is in `near`. In a free slot,
-    /// `place` holds the next free slot.
+    /// The bucket and position of the key in the wheel; `Bucket::NONE` while the key is in `near`. In a free slot,
+    /// `position` holds the next free slot.
     bucket: Bucket,
-    place: Place,
+    position: Position,
     is_background: bool,
     event: Option<E>,
 }
@@ -76,7 +76,7 @@ impl<E> Queue<E> {
             len: 0,
             next_order: 0,
             background: 0,
-            has_news: false,
+            has_promoted: false,
         }
     }
 
@@ -102,7 +102,7 @@ impl<E> Queue<E> {
         if slot.bucket == Bucket::NONE {
             self.near.remove(Key::new(slot.time, id.order, id.slot));
         } else {
-            self.wheel.take_back(&mut self.slots, id.slot);
+            self.wheel.remove_key(&mut self.slots, id.slot);
             if self.wheel.is_empty() {
                 self.horizon = SimTime::MAX;
             }
@@ -111,13 +111,13 @@ impl<E> Queue<E> {
     }
 
     /// Removes the next event if it is due at or before `time` and was added before `fence`. The caller must take
-    /// the event out of the returned place at once.
+    /// the event out of the returned slot at once.
     #[expect(clippy::inline_always, reason = "short, and called for every message")]
     #[inline(always)]
     pub(crate) fn next_due(&mut self, time: SimTime, fence: Fence) -> Option<(SimTime, &mut Option<E>)> {
         let key = match self.near.first() {
             Some(key) => key,
-            None => self.come_near(time)?,
+            None => self.promote(time)?,
         };
         if key.time() > time || key.order() >= fence.0 {
             return None;
@@ -145,8 +145,8 @@ impl<E> Queue<E> {
 
     /// The next few events, if they have just moved to `near` and the queue is too large for the CPU caches.
     #[inline]
-    pub(crate) fn take_news(&mut self) -> Option<impl Iterator<Item = &E>> {
-        if !mem::take(&mut self.has_news) {
+    pub(crate) fn take_promoted(&mut self) -> Option<impl Iterator<Item = &E>> {
+        if !mem::take(&mut self.has_promoted) {
             return None;
         }
         let slots = self.near.as_slice().iter().take(NEAR_MAX).map(|key| &self.slots[key.slot() as usize]);
@@ -175,7 +175,7 @@ impl<E> Queue<E> {
         }
         let number = self.free;
         let slot = &mut self.slots[number as usize];
-        self.free = slot.place.next_free();
+        self.free = slot.position.next_free();
         slot.time = time;
         slot.order = order;
         slot.is_background = is_background;
@@ -187,7 +187,7 @@ impl<E> Queue<E> {
         if time < self.horizon || self.wheel.is_empty() {
             self.near.insert(key);
             if self.near.len() > NEAR_MAX {
-                self.move_away();
+                self.demote();
             }
         } else {
             self.wheel.file(&mut self.slots, key);
@@ -204,7 +204,7 @@ impl<E> Queue<E> {
             time: SimTime::ZERO,
             order: VACANT,
             bucket: Bucket::NONE,
-            place: Place::of_free(NONE),
+            position: Position::of_free(NONE),
             is_background: false,
             event: None,
         });
@@ -215,7 +215,7 @@ impl<E> Queue<E> {
     fn vacate(&mut self, number: u32) -> Option<&mut Option<E>> {
         let slot = self.slots.get_mut(number as usize)?;
         slot.order = VACANT;
-        slot.place = Place::of_free(self.free);
+        slot.position = Position::of_free(self.free);
         self.free = number;
         self.len -= 1;
         self.background -= usize::from(slot.is_background);
@@ -225,7 +225,7 @@ impl<E> Queue<E> {
     /// Moves the later half of `near` to the wheel. Events due at the same time stay together, so there may be
     /// nothing to move.
     #[cold]
-    fn move_away(&mut self) {
+    fn demote(&mut self) {
         let keys = self.near.as_slice();
         let (Some(first), Some(last)) = (self.near.first(), self.near.last()) else { return };
         if first.time() == last.time() {
@@ -240,20 +240,20 @@ impl<E> Queue<E> {
             self.wheel.begin_at(self.now.min(first.time()));
         }
         horizon = horizon.max(self.wheel.now());
-        let place = keys.partition_point(|key| key.time() < horizon);
-        for key in &keys[place..] {
+        let index = keys.partition_point(|key| key.time() < horizon);
+        for key in &keys[index..] {
             self.wheel.file(&mut self.slots, *key);
         }
-        if place < keys.len() {
+        if index < keys.len() {
             self.horizon = horizon;
-            self.near.truncate(place);
+            self.near.truncate(index);
         }
     }
 
     /// Moves the earliest events to `near`, unless their bucket starts after `time`, and returns their first key.
     #[cold]
     #[inline(never)]
-    fn come_near(&mut self, time: SimTime) -> Option<Key> {
+    fn promote(&mut self, time: SimTime) -> Option<Key> {
         loop {
             let (bucket, start) = self.wheel.first()?;
             if start > time {
@@ -268,7 +268,7 @@ impl<E> Queue<E> {
                     }
                 }
                 self.near.sort();
-                self.has_news = self.len > CACHED;
+                self.has_promoted = self.len > CACHED;
                 self.horizon = if self.wheel.is_empty() { SimTime::MAX } else { Wheel::end(bucket, start) };
                 return self.near.first();
             }
@@ -284,7 +284,7 @@ impl<E> Queue<E> {
 
 #[expect(clippy::cast_possible_truncation, reason = "each part of the key is masked to its own bits")]
 impl Key {
-    /// Fills unused places.
+    /// Fills unused entries.
     const ZERO: Self = Self(0);
 
     const fn new(time: SimTime, order: u64, slot: u32) -> Self {

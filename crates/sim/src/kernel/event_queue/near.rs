@@ -46,19 +46,19 @@ impl Near {
         self.keys.push(key);
         let keys = &mut self.keys[self.head..];
         // The new key goes after keys that are due at the same time.
-        for place in (1..keys.len()).rev() {
-            let before = keys[place - 1];
+        for index in (1..keys.len()).rev() {
+            let before = keys[index - 1];
             if before.time() <= key.time() {
                 break;
             }
-            (keys[place - 1], keys[place]) = (key, before);
+            (keys[index - 1], keys[index]) = (key, before);
         }
     }
 
     /// Removes `key` if it is present.
     pub(super) fn remove(&mut self, key: Key) {
-        if let Ok(place) = self.keys[self.head..].binary_search(&key) {
-            self.keys.remove(self.head + place);
+        if let Ok(index) = self.keys[self.head..].binary_search(&key) {
+            self.keys.remove(self.head + index);
         }
         if self.head >= self.keys.len() {
             self.keys.clear();
@@ -76,9 +76,9 @@ impl Near {
         self.keys[self.head..].sort_unstable();
     }
 
-    /// Removes all keys from `place` on.
-    pub(super) fn truncate(&mut self, place: usize) {
-        self.keys.truncate(self.head + place);
+    /// Removes all keys from `index` on.
+    pub(super) fn truncate(&mut self, index: usize) {
+        self.keys.truncate(self.head + index);
     }
 
     /// The remaining keys.
@@ -93,8 +93,8 @@ impl Near {
 
     #[cold]
     fn insert_among_many(&mut self, key: Key) {
-        let place = self.as_slice().partition_point(|other| *other < key);
-        self.keys.insert(self.head + place, key);
+        let index = self.as_slice().partition_point(|other| *other < key);
+        self.keys.insert(self.head + index, key);
     }
 
     /// Moves the remaining keys to the front, unless they are more than the taken ones.

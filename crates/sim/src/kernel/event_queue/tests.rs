@@ -4,8 +4,8 @@ use crate::kernel::time::SimTime;
 use crate::random::stream::{Stream, scale};
 
 fn take(queue: &mut Queue<u64>, time: SimTime, fence: Fence) -> Option<(SimTime, u64)> {
-    let (time, place) = queue.next_due(time, fence)?;
-    Some((time, place.take().expect("it was in the queue")))
+    let (time, entry) = queue.next_due(time, fence)?;
+    Some((time, entry.take().expect("it was in the queue")))
 }
 
 /// A queue, and a sorted list that must always agree with it.
@@ -23,13 +23,13 @@ impl Both {
 
     fn put(&mut self, time: SimTime) {
         let id = self.queue.put(time, self.put);
-        let place = self.list.partition_point(|(other, ..)| *other <= time);
-        self.list.insert(place, (time, self.put, id));
+        let index = self.list.partition_point(|(other, ..)| *other <= time);
+        self.list.insert(index, (time, self.put, id));
         self.put += 1;
     }
 
-    fn cancel(&mut self, place: usize) {
-        let (_, number, id) = self.list.remove(place);
+    fn cancel(&mut self, index: usize) {
+        let (_, number, id) = self.list.remove(index);
         assert_eq!(self.queue.cancel(id), Some(number));
         assert_eq!(self.queue.cancel(id), None);
     }
@@ -44,8 +44,8 @@ impl Both {
         self.now = expected.map_or(self.now, |(time, _)| time);
     }
 
-    /// Checks that each event has exactly one place, and that nothing else is stored.
-    fn check_places(&self) {
+    /// Checks that each event has exactly one position, and that nothing else is stored.
+    fn check_positions(&self) {
         let filed = self.queue.slots.iter().filter(|slot| slot.bucket != Bucket::NONE).count();
         assert_eq!(
             self.queue.near.len() + filed,
@@ -72,52 +72,52 @@ fn check_against_list(seed: u64, spread: u64, is_from_now_on: bool, most: usize)
                 both.put(time);
             }
             6..9 if !both.list.is_empty() => {
-                let place = usize::try_from(draw(both.list.len() as u64)).unwrap();
-                both.cancel(place);
+                let index = usize::try_from(draw(both.list.len() as u64)).unwrap();
+                both.cancel(index);
             }
             _ => both.take(),
         }
         if step % 64 == 0 {
-            both.check_places();
+            both.check_positions();
         }
     }
     while !both.list.is_empty() {
         both.take();
     }
-    both.check_places();
+    both.check_positions();
 }
 
 #[test]
-fn it_is_a_sorted_list_of_few() {
+fn queue_matches_a_sorted_list_with_few_events() {
     check_against_list(1, 500, true, NEAR_MAX / 2);
 }
 
 #[test]
-fn it_is_a_sorted_list_around_the_number_that_is_near() {
+fn queue_matches_a_sorted_list_around_the_near_capacity() {
     check_against_list(2, 1_000_000_000, true, NEAR_MAX + 6);
 }
 
 #[test]
-fn it_is_a_sorted_list_of_many() {
+fn queue_matches_a_sorted_list_with_many_events() {
     check_against_list(3, 1_000_000_000, true, 5000);
     check_against_list(4, 500, true, 5000);
 }
 
 #[test]
-fn it_is_a_sorted_list_to_the_end_of_time() {
+fn queue_matches_a_sorted_list_up_to_the_maximum_time() {
     check_against_list(5, u64::MAX, true, 5000);
     check_against_list(6, u64::MAX, false, 5000);
 }
 
 #[test]
-fn it_is_a_sorted_list_of_any_times() {
+fn queue_matches_a_sorted_list_for_any_times() {
     check_against_list(7, 500, false, 5000);
     check_against_list(8, 1_000_000_000_000, false, 5000);
 }
 
 /// If `near` grew, each insertion into the sorted array would cost more.
 #[test]
-fn few_are_near_however_many_are_put_in() {
+fn the_near_list_stays_short_with_many_events() {
     let mut random = Stream::from_seed(9);
     for spread in [1_000_000, 1_000_000_000, 1_000_000_000_000] {
         let mut queue = Queue::new();
@@ -138,7 +138,7 @@ fn few_are_near_however_many_are_put_in() {
 
 /// Events due at the same time all come near together, however many there are, in insertion order.
 #[test]
-fn an_instant_may_have_many() {
+fn an_instant_may_have_many_events() {
     let mut both = Both::new();
     for number in 0..1000 {
         both.put(SimTime::from_nanos(1_000_000));
@@ -153,35 +153,35 @@ fn an_instant_may_have_many() {
     while !both.list.is_empty() {
         both.take();
     }
-    both.check_places();
+    both.check_positions();
 }
 
 /// Nothing is left of a cancelled event, near or far. Programs that set a time limit for each call cancel nearly
 /// all of their events.
 #[test]
-fn what_was_taken_back_leaves_nothing() {
+fn cancelled_events_leave_no_entries() {
     let mut both = Both::new();
     for number in 0..10 * NEAR_MAX as u64 {
         both.put(SimTime::from_nanos(number * number * 1000));
     }
-    both.check_places();
+    both.check_positions();
     assert!(!both.queue.wheel.is_empty() && both.queue.near.len() > 1, "some are near, and some far");
     let slots = both.queue.slots.len();
     while both.list.len() > 1 {
         // Cancel at both ends and in the middle, in turn.
         both.cancel([0, both.list.len() - 1, both.list.len() / 2][both.list.len() % 3]);
-        both.check_places();
+        both.check_positions();
     }
     for _ in 0..10_000 {
         both.put(SimTime::from_nanos(3_600_000_000_000));
         both.cancel(both.list.len() - 1);
     }
-    both.check_places();
+    both.check_positions();
     assert_eq!(both.queue.slots.len(), slots, "slots are used again");
 }
 
 #[test]
-fn background_is_nothing_to_wait_for() {
+fn background_events_do_not_count_as_pending() {
     let mut queue = Queue::new();
     let background = queue.put_background(SimTime::ZERO, 1);
     assert!(queue.is_idle());
@@ -194,7 +194,7 @@ fn background_is_nothing_to_wait_for() {
 }
 
 #[test]
-fn a_fence_keeps_out_what_comes_after_it() {
+fn a_fence_excludes_events_added_after_it() {
     let mut queue = Queue::new();
     queue.put(SimTime::ZERO, 1);
     let fence = queue.fence();

@@ -26,7 +26,7 @@ pub(super) struct Wheel {
     occupied: [u64; LEVELS],
 }
 
-/// Some keys of a bucket. Only the first chunk of a bucket may have free places.
+/// Some keys of a bucket. Only the first chunk of a bucket may have free entries.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Chunk {
     keys: [Key; CHUNK_KEYS],
@@ -35,9 +35,9 @@ pub(super) struct Chunk {
     next: u32,
 }
 
-/// The place of a key in the wheel: its chunk and the index there. In a free slot, the number of the next free slot.
+/// The position of a key in the wheel: its chunk and the index there. In a free slot, the number of the next free slot.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Place(u32);
+pub(super) struct Position(u32);
 
 /// A bucket of a wheel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -98,7 +98,7 @@ impl Wheel {
         chunk.keys[chunk.len as usize] = key;
         let slot = &mut slots[key.slot() as usize];
         slot.bucket = bucket;
-        slot.place = Place::new(head, chunk.len);
+        slot.position = Position::new(head, chunk.len);
         chunk.len += 1;
         self.occupied[level as usize] |= 1 << digit;
         self.levels |= 1 << level;
@@ -118,16 +118,16 @@ impl Wheel {
     }
 
     /// Removes the key of slot `number` from its bucket. The last key of the bucket's first chunk fills the gap.
-    pub(super) fn take_back<E>(&mut self, slots: &mut [Slot<E>], number: u32) {
-        let Slot { place, bucket, .. } = slots[number as usize];
+    pub(super) fn remove_key<E>(&mut self, slots: &mut [Slot<E>], number: u32) {
+        let Slot { position, bucket, .. } = slots[number as usize];
         slots[number as usize].bucket = Bucket::NONE;
         let head = self.heads[bucket.0 as usize];
         let first = &mut self.chunks[head as usize];
         first.len -= 1;
         let (last, next, is_empty) = (first.keys[first.len as usize], first.next, first.len == 0);
         if last.slot() != number {
-            self.chunks[place.chunk()].keys[place.index()] = last;
-            slots[last.slot() as usize].place = place;
+            self.chunks[position.chunk()].keys[position.index()] = last;
+            slots[last.slot() as usize].position = position;
         }
         if is_empty {
             self.chunks[head as usize].next = self.free;
@@ -213,13 +213,13 @@ impl Chunk {
     }
 }
 
-impl Place {
-    /// The place in a free slot that is followed by slot `next` in the free list.
+impl Position {
+    /// The position in a free slot that is followed by slot `next` in the free list.
     pub(super) const fn of_free(next: u32) -> Self {
         Self(next)
     }
 
-    /// The next free slot after the one with this place.
+    /// The next free slot after the one with this position.
     pub(super) const fn next_free(self) -> u32 {
         self.0
     }
@@ -243,7 +243,7 @@ const fn digit_of(time: u64, level: u32) -> u32 {
     (time >> (level * DIGIT_BITS)) as u32 & DIGIT_MASK
 }
 
-/// Number of bits of a place that hold the index in the chunk. The others hold the chunk's number.
+/// Number of bits of a position that hold the index in the chunk. The others hold the chunk's number.
 const CHUNK_BITS: u32 = 4;
 /// Makes a chunk four cache lines long.
 const CHUNK_KEYS: usize = 15;

@@ -30,11 +30,11 @@ impl Nanos {
     /// Draws a value uniformly. An empty range gives its start.
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    pub(crate) fn pick(self, choices: &mut Choices, family: ChoiceFamily, place: u32) -> u64 {
+    pub(crate) fn pick(self, choices: &mut Choices, family: ChoiceFamily, site: u32) -> u64 {
         if self.end <= self.start {
             return self.start;
         }
-        choices.within(family, place, self.start..self.end)
+        choices.within(family, site, self.start..self.end)
     }
 }
 
@@ -48,32 +48,32 @@ pub(crate) struct Shape {
 }
 
 impl Shape {
-    /// Draws a latency from `range` at `place`. An empty range takes no choice.
+    /// Draws a latency from `range` at `site`. An empty range takes no choice.
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    pub(crate) fn sample(&self, choices: &mut Choices, place: u32, range: Nanos) -> u64 {
+    pub(crate) fn sample(&self, choices: &mut Choices, site: u32, range: Nanos) -> u64 {
         match self.distribution {
-            LatencyDistribution::Uniform => range.pick(choices, ChoiceFamily::Latency, place),
-            _ => self.sample_uneven(choices, place, range),
+            LatencyDistribution::Uniform => range.pick(choices, ChoiceFamily::Latency, site),
+            _ => self.sample_uneven(choices, site, range),
         }
     }
 
     #[cold]
-    fn sample_uneven(&self, choices: &mut Choices, place: u32, range: Nanos) -> u64 {
+    fn sample_uneven(&self, choices: &mut Choices, site: u32, range: Nanos) -> u64 {
         let width = range.end.saturating_sub(range.start);
         if width == 0 {
             return range.start;
         }
         match self.distribution {
-            LatencyDistribution::Uniform => range.pick(choices, ChoiceFamily::Latency, place),
+            LatencyDistribution::Uniform => range.pick(choices, ChoiceFamily::Latency, site),
             LatencyDistribution::Exponential => {
-                let value = choices.pick(ChoiceFamily::Latency, place, 1 << 32);
+                let value = choices.pick(ChoiceFamily::Latency, site, 1 << 32);
                 // The default outcome, 0, must give the lowest latency, so the bits are inverted.
                 range.start.saturating_add(exponential(!(value << 32), width / 2))
             }
             LatencyDistribution::Bimodal => {
-                let value = range.pick(choices, ChoiceFamily::Latency, place);
-                if choices.happens(ChoiceFamily::Latency, place, self.slow) {
+                let value = range.pick(choices, ChoiceFamily::Latency, site);
+                if choices.happens(ChoiceFamily::Latency, site, self.slow) {
                     permille(value, self.slow_permille)
                 } else {
                     value
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn each_shape_has_its_range_and_a_plain_start() {
+    fn each_distribution_stays_in_range_and_defaults_to_its_minimum() {
         let range = Nanos { start: 100, end: 200 };
         let most = |distribution| {
             let mut choices = Choices::drawn(1);

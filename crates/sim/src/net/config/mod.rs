@@ -112,7 +112,7 @@ pub struct ChaosConfiguration {
     /// How a partition from [`Self::partition_probability`](Self#structfield.partition_probability) divides the nodes.
     /// Default: at random.
     pub partition_strategy: PartitionStrategy,
-    /// Probability that bits are flipped in a piece of a stream when the piece is delivered. Default: 0.0001. Counted
+    /// Probability that bits are flipped in a TCP segment when the segment is delivered. Default: 0.0001. Counted
     /// as `bit-flip`.
     pub bit_flip_probability: f64,
     /// Minimum number of bits that are flipped at once. Half of the faults flip this number of bits, a quarter flip one
@@ -134,7 +134,7 @@ pub struct ChaosConfiguration {
     /// so are all bytes that it sends later. Default: 0.00001. Counted as `random-close`.
     ///
     /// A reset then reaches both ends, only this end, or only the other end, with equal probability. An end that gets
-    /// no reset fails when its time-outs have passed, see [`NetworkLimits`].
+    /// no reset fails when its timeouts have passed, see [`NetworkLimits`].
     pub random_close_probability: f64,
     /// Time after a random close during which no read or write breaks another connection. Default: 5 s.
     pub random_close_cooldown: Duration,
@@ -357,7 +357,7 @@ pub enum ConnectFailureMode {
     AlwaysFail,
     /// A fraction of the attempts fails, set by
     /// [`ChaosConfiguration::connect_failure_probability`](ChaosConfiguration#structfield.connect_failure_probability).
-    /// Half of the failed attempts are refused, and half get no answer before the connect time-out.
+    /// Half of the failed attempts are refused, and half get no answer before the connect timeout.
     Probabilistic,
 }
 
@@ -538,7 +538,7 @@ setters!(NetworkLimits {
 });
 
 /// Windows of 64 KiB, 128 connections per backlog, and 1024 datagrams per socket of at most 65,507 bytes. The
-/// time-outs are 30 s to connect, 20 s for retransmission and 60 s for keep-alive. Half of all crashes are silent.
+/// timeouts are 30 s to connect, 20 s for retransmission and 60 s for keep-alive. Half of all crashes are silent.
 impl Default for NetworkLimits {
     fn default() -> Self {
         Self {

@@ -219,5 +219,5 @@ fn permille_of(factor: f64) -> u64 {
     (factor.max(0.0) * 1000.0).round() as u64
 }
 
-/// Traces record the length of a piece in 24 bits.
+/// Traces record the length of a segment in 24 bits.
 const WINDOW_BYTES_MAX: usize = (1 << 24) - 1;

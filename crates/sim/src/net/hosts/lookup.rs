@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::Network;
-use crate::net::link::{Place, link_between};
+use crate::net::link::{LinkFault, link_between};
 use crate::random::choice::ChoiceFamily;
 
 /// Why a name lookup failed.
@@ -54,8 +54,8 @@ impl Network {
             return Err(LookupError::Malformed(host.to_owned()));
         }
         let chance = self.settings.chaos.lookup_failure;
-        let place = link_between(node, node).place(Place::Connect);
-        if kernel.choices.happens(ChoiceFamily::Network, place, chance) {
+        let site = link_between(node, node).site(LinkFault::Connect);
+        if kernel.choices.happens(ChoiceFamily::Network, site, chance) {
             kernel.fault(FaultFamily::LookupFailure, Some(node), || host.to_owned());
             return Err(LookupError::Failed(host.to_owned()));
         }

@@ -34,7 +34,7 @@ impl LinkId {
 /// those about another.
 #[derive(Clone, Copy, Debug)]
 #[repr(u32)]
-pub(crate) enum Place {
+pub(crate) enum LinkFault {
     Close,
     Clog,
     Partition,
@@ -46,23 +46,23 @@ pub(crate) enum Place {
 }
 
 impl LinkId {
-    /// The place of this link's latencies. Lower places belong to clocks and timers.
-    pub(crate) const fn latency_place(self) -> u32 {
-        NETWORK_PLACES + self.0
+    /// The site of this link's latencies. Lower sites belong to clocks and timers.
+    pub(crate) const fn latency_site(self) -> u32 {
+        NETWORK_SITES + self.0
     }
 
-    /// The place of decisions on this link.
-    pub(crate) const fn place(self, of: Place) -> u32 {
-        NETWORK_PLACES + self.0 * 8 + of as u32
+    /// The site of decisions on this link.
+    pub(crate) const fn site(self, of: LinkFault) -> u32 {
+        NETWORK_SITES + self.0 * 8 + of as u32
     }
 }
 
-/// First place of decisions on links. Decisions of the whole network have lower places.
-pub(crate) const NETWORK_PLACES: u32 = 32;
-/// Decides whether a node's crash is silent. The places below are those of random faults, by their numbers.
-pub(crate) const SILENT_CRASH_PLACE: u32 = 16;
+/// First site of decisions on links. Decisions of the whole network have lower sites.
+pub(crate) const NETWORK_SITES: u32 = 32;
+/// Decides whether a node's crash is silent. The sites below are those of random faults, by their numbers.
+pub(crate) const SILENT_CRASH_SITE: u32 = 16;
 /// Decides how a partition divides the nodes.
-pub(crate) const PARTITION_PLACE: u32 = 17;
+pub(crate) const PARTITION_SITE: u32 = 17;
 
 /// One direction between two nodes. Latencies are in nanoseconds.
 #[derive(Debug)]
@@ -72,7 +72,7 @@ pub(crate) struct Link {
     pub(crate) to: NodeId,
     /// Additional latency, the same in both directions of a pair.
     pub(crate) pair_latency: u64,
-    /// Latency set by a test, in place of the configured one.
+    /// Latency set by a test, instead of the configured one.
     pub(crate) latency: Option<Nanos>,
     /// Additional latency set by a test.
     pub(crate) delay: u64,
@@ -111,7 +111,7 @@ pub(crate) enum Gate {
     Closed(Stop),
 }
 
-/// Why a piece cannot pass.
+/// Why a segment cannot pass.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stop {
     /// A partition closed the link.
@@ -199,7 +199,7 @@ impl Link {
         if self.is_special {
             return self.special_transit(choices, settings, now, bytes);
         }
-        settings.shape.sample(choices, self.id.latency_place(), settings.way)
+        settings.shape.sample(choices, self.id.latency_site(), settings.way)
     }
 
     #[cold]
@@ -212,7 +212,7 @@ impl Link {
         bytes: u64,
     ) -> u64 {
         let range = self.latency.unwrap_or(settings.way);
-        let nanos = settings.shape.sample(choices, self.id.latency_place(), range);
+        let nanos = settings.shape.sample(choices, self.id.latency_site(), range);
         let mut nanos = nanos.saturating_add(self.pair_latency).saturating_add(self.delay);
         if self.slow_until > now {
             nanos = nanos.saturating_add(self.slow_by);
@@ -229,7 +229,7 @@ impl Link {
 
     /// Draws the latency in nanoseconds of one direction of a handshake that starts now.
     pub(crate) fn handshake(&mut self, choices: &mut Choices, settings: &Settings) -> u64 {
-        let whole = settings.shape.sample(choices, self.id.latency_place(), settings.connect);
+        let whole = settings.shape.sample(choices, self.id.latency_site(), settings.connect);
         permille((whole / 2).saturating_add(self.pair_latency).saturating_add(self.delay), self.factor)
     }
 }

@@ -91,10 +91,10 @@ impl Connection {
 pub(crate) struct End {
     pub(crate) node: NodeId,
     pub(crate) address: SocketAddr,
-    /// This end sends on `link`, and receives on `way_in`.
+    /// This end sends on `link`, and receives on `link_in`.
     pub(crate) link: LinkId,
-    pub(crate) way_in: LinkId,
-    pub(crate) fate: Fate,
+    pub(crate) link_in: LinkId,
+    pub(crate) tcp_state: TcpState,
     /// Whether a program, or the backlog of a listening socket, owns the end. Without an owner, the operating system
     /// answers the messages to it.
     pub(crate) is_owned: bool,
@@ -110,8 +110,8 @@ impl Default for End {
             node: NodeId(0),
             address: SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0),
             link: LinkId(0),
-            way_in: LinkId(0),
-            fate: Fate::Absent,
+            link_in: LinkId(0),
+            tcp_state: TcpState::Absent,
             is_owned: false,
             timeouts: Timeouts::default(),
             reader: None,
@@ -122,7 +122,7 @@ impl Default for End {
 
 /// State of one end of a connection.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Fate {
+pub(crate) enum TcpState {
     /// This end does not exist yet, because no request to connect has arrived.
     Absent,
     /// This end waits for an answer to its attempt to connect.
@@ -147,24 +147,24 @@ pub(crate) struct Flow {
     pub(crate) read_offset: u64,
     /// Position up to which the writer knows that all bytes were read.
     pub(crate) credited: u64,
-    pub(crate) pieces: VecDeque<Piece>,
-    /// Event at which the first piece is handled.
+    pub(crate) segments: VecDeque<TcpSegment>,
+    /// Event at which the first segment is handled.
     pub(crate) due: Option<EventId>,
-    /// Whether the first piece is stopped until something changes.
+    /// Whether the first segment is stopped until something changes.
     pub(crate) is_frozen: bool,
     /// Event at which the writer gives up on unacknowledged data.
-    pub(crate) give_up: Option<EventId>,
-    /// Event at which the writer learns that there is room in the window.
+    pub(crate) retransmission_timeout: Option<EventId>,
+    /// Event at which the writer learns that there is space in the window.
     pub(crate) window: Option<EventId>,
     /// Whether the writer can still write.
     pub(crate) writing: Writing,
     /// Whether the end of the stream has arrived.
     pub(crate) has_ended: bool,
-    /// Whether all pieces in flight, and all later ones, are lost.
+    /// Whether all segments in flight, and all later ones, are lost.
     pub(crate) is_severed: bool,
     pub(crate) last_arrival: SimTime,
-    pub(crate) standstill_until: SimTime,
-    /// New arrival time of the last piece that a clog or standstill delayed.
+    pub(crate) stalled_until: SimTime,
+    /// New arrival time of the last segment that a clog or stall delayed.
     pub(crate) clogged_until: SimTime,
 }
 
@@ -182,23 +182,23 @@ pub(crate) enum Writing {
 
 /// A unit of delivery in a stream.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Piece {
+pub(crate) struct TcpSegment {
     pub(crate) arrival: SimTime,
     /// The number of the message in the run.
     pub(crate) message: u64,
     pub(crate) digest: u64,
     pub(crate) bytes: u32,
-    pub(crate) kind: PieceKind,
-    /// Whether the test's rule has decided to deliver the piece.
-    pub(crate) is_judged: bool,
-    /// How often the test's rule has dropped the piece. After each drop, the piece is sent again.
+    pub(crate) kind: SegmentKind,
+    /// Whether the test's rule has decided to deliver the segment.
+    pub(crate) has_passed_rule: bool,
+    /// How often the test's rule has dropped the segment. After each drop, the segment is sent again.
     pub(crate) drops: u8,
 }
 
-/// Kind of piece.
+/// Kind of segment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
-pub(crate) enum PieceKind {
+pub(crate) enum SegmentKind {
     Syn,
     SynAck,
     Refuse,
@@ -211,15 +211,15 @@ impl Flow {
     /// Resets the flow for a new connection, and keeps the memory of its buffers.
     pub(crate) fn clear(&mut self) {
         let mut bytes = std::mem::take(&mut self.bytes);
-        let mut pieces = std::mem::take(&mut self.pieces);
+        let mut segments = std::mem::take(&mut self.segments);
         bytes.clear();
-        pieces.clear();
-        *self = Self { bytes, pieces, ..Self::default() };
+        segments.clear();
+        *self = Self { bytes, segments, ..Self::default() };
     }
 
     /// Whether only its link could stop this flow.
-    pub(crate) fn is_plain(&self, now: SimTime) -> bool {
-        !self.is_severed && self.standstill_until <= now
+    pub(crate) fn is_unobstructed(&self, now: SimTime) -> bool {
+        !self.is_severed && self.stalled_until <= now
     }
 
     /// Number of bytes that were written and not read.
@@ -242,12 +242,12 @@ impl Flow {
     }
 
     /// The bytes in flight.
-    pub(crate) fn under_way(&self) -> &[u8] {
+    pub(crate) fn in_flight(&self) -> &[u8] {
         &self.bytes[self.head + self.arrived..]
     }
 
-    /// The bytes of a piece that starts `start` bytes after the oldest unread one.
-    pub(crate) fn piece_mut(&mut self, start: usize, count: usize) -> &mut [u8] {
+    /// The bytes of a segment that starts `start` bytes after the oldest unread one.
+    pub(crate) fn segment_mut(&mut self, start: usize, count: usize) -> &mut [u8] {
         let from = self.head + start;
         &mut self.bytes[from..from + count]
     }
@@ -271,23 +271,23 @@ impl Flow {
         self.advance(self.arrived);
     }
 
-    /// Discards the bytes and pieces in flight.
-    pub(crate) fn forget_under_way(&mut self) {
+    /// Discards the bytes and segments in flight.
+    pub(crate) fn forget_in_flight(&mut self) {
         self.bytes.truncate(self.head + self.arrived);
-        self.pieces.clear();
+        self.segments.clear();
     }
 
-    /// Discards the first piece in flight, which has `count` bytes. Bytes that arrived before can still be read. For
+    /// Discards the first segment in flight, which has `count` bytes. Bytes that arrived before can still be read. For
     /// the writer's window, the lost bytes count as read.
-    pub(crate) fn lose_piece(&mut self, count: usize) {
+    pub(crate) fn lose_segment(&mut self, count: usize) {
         let start = self.head + self.arrived;
         self.bytes.drain(start..start + count);
         self.read_offset += count as u64;
     }
 
-    /// Discards an arrived piece of `count` bytes, as its end does not read. Unread bytes before it are discarded
+    /// Discards an arrived segment of `count` bytes, as its end does not read. Unread bytes before it are discarded
     /// too.
-    pub(crate) fn forget_piece(&mut self, count: usize) {
+    pub(crate) fn forget_segment(&mut self, count: usize) {
         self.arrived += count;
         self.forget_arrived();
     }

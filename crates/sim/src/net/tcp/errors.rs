@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 use std::net::SocketAddr;
 
-use super::connection::{EndId, Fate, Side};
+use super::connection::{EndId, Side, TcpState};
 use crate::kernel::NodeId;
 use crate::net::Network;
 
@@ -12,12 +12,12 @@ impl Network {
     pub(crate) fn describe_failure(&self, end: EndId) -> Option<(NodeId, String)> {
         let connection = self.connections.get(end.connection)?;
         let (own, peer) = (connection.end(end.side), connection.end(end.side.other()));
-        let outcome = match own.fate {
-            Fate::Connecting if own.is_owned => "got no answer",
-            Fate::Failed(ErrorKind::ConnectionRefused) => "refused",
-            Fate::Failed(ErrorKind::TimedOut) => "timed out",
-            Fate::Failed(_) if self.has_keep_alive_expired(end) => "timed out",
-            Fate::Failed(_) => "was reset",
+        let outcome = match own.tcp_state {
+            TcpState::Connecting if own.is_owned => "got no answer",
+            TcpState::Failed(ErrorKind::ConnectionRefused) => "refused",
+            TcpState::Failed(ErrorKind::TimedOut) => "timed out",
+            TcpState::Failed(_) if self.has_keep_alive_expired(end) => "timed out",
+            TcpState::Failed(_) => "was reset",
             _ => return None,
         };
         let host = &self.hosts[peer.node];
@@ -29,9 +29,9 @@ impl Network {
         };
         let reason = if !host.is_on() {
             format!("; {name} is down")
-        } else if [own.link, own.way_in].iter().any(|link| self.link(*link).is_closed()) {
+        } else if [own.link, own.link_in].iter().any(|link| self.link(*link).is_closed()) {
             format!("; a partition cuts off {name}")
-        } else if own.fate == Fate::Failed(ErrorKind::ConnectionRefused) {
+        } else if own.tcp_state == TcpState::Failed(ErrorKind::ConnectionRefused) {
             let listeners = self.describe_listeners(peer.node, peer.address);
             listeners.map(|listeners| format!("; {name} listens on {listeners}")).unwrap_or_default()
         } else {

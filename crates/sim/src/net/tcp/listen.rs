@@ -149,8 +149,8 @@ impl Network {
         if state.backlog.len() >= self.settings.limits.backlog.max(least) {
             return false;
         }
-        let place = link.latency_place();
-        let wait = self.settings.shape.sample(&mut kernel.choices, place, self.settings.accept);
+        let site = link.latency_site();
+        let wait = self.settings.shape.sample(&mut kernel.choices, site, self.settings.accept);
         let acceptable = kernel.now.after_nanos(wait).max(state.last_acceptable);
         state.last_acceptable = acceptable;
         state.backlog.push_back((end, acceptable));

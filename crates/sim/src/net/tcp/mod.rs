@@ -13,12 +13,12 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::task::Poll;
 
-use super::link::{Place, link_between};
+use super::link::{LinkFault, link_between};
 use super::slab::SlotId;
 use super::{NetDue, Network};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
-use crate::net::tcp::connection::{Connection, End, EndId, Fate, PieceKind, Side, Writing};
+use crate::net::tcp::connection::{Connection, End, EndId, SegmentKind, Side, TcpState, Writing};
 use crate::net::tcp::listen::{Accepted, ListenerId};
 use crate::net::trace_events;
 use crate::random::choice::ChoiceFamily;
@@ -47,12 +47,12 @@ impl Network {
             node,
             address: local,
             link: links[0],
-            way_in: links[1],
-            fate: Fate::Connecting,
+            link_in: links[1],
+            tcp_state: TcpState::Connecting,
             is_owned: true,
             ..End::default()
         };
-        let far = End { node: to, address, link: links[1], way_in: links[0], ..End::default() };
+        let far = End { node: to, address, link: links[1], link_in: links[0], ..End::default() };
         let end = self.connections.insert(number, [near, far], is_stable);
         let hangs = !is_stable && self.connect_fault(kernel, end) == ConnectFault::Hang;
         let timeout = kernel.schedule(self.settings.limits.connect, NetDue::ConnectTimeout(end).into());
@@ -60,7 +60,7 @@ impl Network {
         if hangs {
             return Ok(Accepted { end, local, peer: address });
         }
-        self.launch(kernel, end, PieceKind::Syn);
+        self.send_control(kernel, end, SegmentKind::Syn);
         if self.settings.chaos.is_on {
             self.roll_partition(kernel, links[0]);
         }
@@ -74,12 +74,12 @@ impl Network {
         }
         let connection = self.connections.get_mut(end.connection).expect("the connection must exist");
         let (node, number) = (connection.end(end.side).node, connection.number);
-        let place = connection.end(end.side).link.place(Place::Connect);
-        if !kernel.choices.happens(ChoiceFamily::Network, place, chance) {
+        let site = connection.end(end.side).link.site(LinkFault::Connect);
+        if !kernel.choices.happens(ChoiceFamily::Network, site, chance) {
             return ConnectFault::None;
         }
         let hangs = self.settings.chaos.connect_failure_mode == super::ConnectFailureMode::Probabilistic
-            && kernel.choices.pick(ChoiceFamily::Network, place, 2) == 1;
+            && kernel.choices.pick(ChoiceFamily::Network, site, 2) == 1;
         if hangs {
             kernel.fault(FaultFamily::ConnectHang, Some(node), || format!("connection {number}"));
             ConnectFault::Hang
@@ -92,10 +92,10 @@ impl Network {
     /// The outcome of an attempt to connect.
     pub(crate) fn connect_outcome(&self, end: EndId) -> Poll<Result<(), ErrorKind>> {
         let state = self.connections.get(end.connection).map(|connection| connection.end(end.side));
-        match state.map(|end| (end.fate, end.is_owned)) {
-            Some((Fate::Connecting, true)) => Poll::Pending,
-            Some((Fate::Open, true)) => Poll::Ready(Ok(())),
-            Some((Fate::Failed(kind), _)) => Poll::Ready(Err(kind)),
+        match state.map(|end| (end.tcp_state, end.is_owned)) {
+            Some((TcpState::Connecting, true)) => Poll::Pending,
+            Some((TcpState::Open, true)) => Poll::Ready(Ok(())),
+            Some((TcpState::Failed(kind), _)) => Poll::Ready(Err(kind)),
             _ => Poll::Ready(Err(ErrorKind::NotConnected)),
         }
     }
@@ -111,15 +111,15 @@ impl Network {
             kernel.fault(FaultFamily::ConnectRefused, Some(node), || format!("connection {number}"));
         }
         let listener = if is_refused { None } else { self.listeners.find(node, address).map(ListenerId) };
-        let has_room = listener.is_some_and(|listener| self.queue_connection(kernel, listener, far, link));
-        if has_room {
+        let is_queued = listener.is_some_and(|listener| self.queue_connection(kernel, listener, far, link));
+        if is_queued {
             let end = self.connections.get_mut(far.connection).expect("looked up above").end_mut(far.side);
-            end.fate = Fate::Open;
+            end.tcp_state = TcpState::Open;
             end.is_owned = true;
             trace_events::connected(kernel, node, number);
-            self.launch(kernel, far, PieceKind::SynAck);
+            self.send_control(kernel, far, SegmentKind::SynAck);
         } else {
-            self.launch(kernel, far, PieceKind::Refuse);
+            self.send_control(kernel, far, SegmentKind::Refuse);
         }
     }
 
@@ -138,10 +138,10 @@ impl Network {
         }
         let end = connection.end_mut(near.side);
         let node = end.node;
-        if end.fate == Fate::Connecting {
+        if end.tcp_state == TcpState::Connecting {
             match outcome {
                 Ok(()) => {
-                    end.fate = Fate::Open;
+                    end.tcp_state = TcpState::Open;
                     kernel.wake(end.reader.take());
                     trace_events::connected(kernel, node, number);
                 }
@@ -158,8 +158,8 @@ impl Network {
     pub(super) fn connect_timed_out<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         connection.timeout = None;
-        if connection.end(end.side).fate == Fate::Connecting {
-            self.drop_pieces(kernel, end);
+        if connection.end(end.side).tcp_state == TcpState::Connecting {
+            self.drop_segments(kernel, end);
             self.fail_end(kernel, end, ErrorKind::TimedOut);
             self.release_if_unseen(kernel, end.connection);
         }
@@ -170,10 +170,10 @@ impl Network {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let number = connection.number;
         let state = connection.end_mut(end.side);
-        if !matches!(state.fate, Fate::Open | Fate::Connecting) {
+        if !matches!(state.tcp_state, TcpState::Open | TcpState::Connecting) {
             return;
         }
-        state.fate = Fate::Failed(kind);
+        state.tcp_state = TcpState::Failed(kind);
         let node = state.node;
         state.timeouts.cancel(kernel);
         kernel.wake(state.reader.take());
@@ -186,20 +186,20 @@ impl Network {
     /// bytes arrived that were not read, they are lost, and the peer gets a reset.
     pub(crate) fn close_end<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
         self.leave(kernel, end, |connection| {
-            if connection.flow(end.side.other()).arrived > 0 { PieceKind::Reset } else { PieceKind::Fin }
+            if connection.flow(end.side.other()).arrived > 0 { SegmentKind::Reset } else { SegmentKind::Fin }
         });
     }
 
     /// Aborts the connection at once with a reset, even if written bytes are in flight.
     pub(crate) fn abort<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
-        self.leave(kernel, end, |_| PieceKind::Reset);
+        self.leave(kernel, end, |_| SegmentKind::Reset);
     }
 
     fn leave<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
         end: EndId,
-        farewell: impl FnOnce(&Connection) -> PieceKind,
+        last_segment: impl FnOnce(&Connection) -> SegmentKind,
     ) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let number = connection.number;
@@ -208,16 +208,16 @@ impl Network {
             return;
         }
         state.is_owned = false;
-        let (node, fate) = (state.node, state.fate);
+        let (node, tcp_state) = (state.node, state.tcp_state);
         state.timeouts.cancel(kernel);
         kernel.wake(state.reader.take());
         kernel.wake(state.writer.take());
-        if matches!(fate, Fate::Open | Fate::Connecting) {
-            let farewell = farewell(connection);
+        if matches!(tcp_state, TcpState::Open | TcpState::Connecting) {
+            let last_segment = last_segment(connection);
             connection.flow_mut(end.side.other()).forget_arrived();
-            trace_events::closed(kernel, node, number, farewell == PieceKind::Reset);
-            match farewell {
-                PieceKind::Fin => self.send_fin(kernel, end),
+            trace_events::closed(kernel, node, number, last_segment == SegmentKind::Reset);
+            match last_segment {
+                SegmentKind::Fin => self.send_fin(kernel, end),
                 _ => self.send_reset(kernel, end),
             }
         }
@@ -230,7 +230,7 @@ impl Network {
         let flow = connection.flow_mut(end.side);
         if flow.writing == Writing::On {
             flow.writing = Writing::Ended;
-            self.launch(kernel, end, PieceKind::Fin);
+            self.send_control(kernel, end, SegmentKind::Fin);
         }
     }
 
@@ -240,7 +240,7 @@ impl Network {
         let flow = connection.flow_mut(end.side);
         if flow.writing != Writing::Reset {
             flow.writing = Writing::Reset;
-            self.launch(kernel, end, PieceKind::Reset);
+            self.send_control(kernel, end, SegmentKind::Reset);
         }
     }
 
@@ -251,15 +251,19 @@ impl Network {
             return;
         }
         // An attempt to connect whose program is gone still opens a connection at the peer.
-        let is_syn_under_way = connection.end(Side::Far).fate == Fate::Absent
-            && connection.flow(Side::Near).pieces.front().is_some_and(|piece| piece.kind == PieceKind::Syn);
-        if is_syn_under_way {
+        let is_syn_in_flight = connection.end(Side::Far).tcp_state == TcpState::Absent
+            && connection
+                .flow(Side::Near)
+                .segments
+                .front()
+                .is_some_and(|segment| segment.kind == SegmentKind::Syn);
+        if is_syn_in_flight {
             return;
         }
         let events = connection
             .flows
             .iter_mut()
-            .flat_map(|flow| [flow.due.take(), flow.give_up.take(), flow.window.take()]);
+            .flat_map(|flow| [flow.due.take(), flow.retransmission_timeout.take(), flow.window.take()]);
         for event in events.chain([connection.timeout.take()]).flatten() {
             kernel.events.cancel(event);
         }

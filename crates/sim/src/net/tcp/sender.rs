@@ -1,4 +1,4 @@
-//! Sending of pieces.
+//! Sending of segments.
 
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -7,11 +7,11 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::net::NetDue;
 use crate::net::config::resolved::Settings;
 use crate::net::link::table::Links;
-use crate::net::tcp::connection::{Connection, EndId, Piece, PieceKind};
+use crate::net::tcp::connection::{Connection, EndId, SegmentKind, TcpSegment};
 use crate::net::trace_events;
 use crate::net::trace_events::SentMessage;
 
-/// The parts of a network, beside the connection, that sending a piece needs.
+/// The parts of a network, beside the connection, that sending a segment needs.
 pub(crate) struct Sender<'a> {
     pub(crate) links: &'a mut Links,
     pub(crate) settings: &'a Settings,
@@ -19,7 +19,7 @@ pub(crate) struct Sender<'a> {
 }
 
 impl Sender<'_> {
-    /// Sends a piece with these bytes from `end` of `connection`.
+    /// Sends a segment with these bytes from `end` of `connection`.
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
     pub(crate) fn send<E: From<NetDue>>(
@@ -27,13 +27,13 @@ impl Sender<'_> {
         kernel: &mut Kernel<E>,
         connection: &mut Connection,
         end: EndId,
-        kind: PieceKind,
+        kind: SegmentKind,
         bytes: &[u8],
     ) {
         let link = &mut self.links[connection.end(end.side).link];
         let length = bytes.len() as u64;
         let nanos = match kind {
-            PieceKind::Syn | PieceKind::SynAck | PieceKind::Refuse => {
+            SegmentKind::Syn | SegmentKind::SynAck | SegmentKind::Refuse => {
                 link.handshake(&mut kernel.choices, self.settings)
             }
             _ => link.transit(&mut kernel.choices, self.settings, kernel.now, length),
@@ -45,17 +45,17 @@ impl Sender<'_> {
         if flow.due.is_none() && !flow.is_frozen {
             flow.due = Some(kernel.events.put(arrival, NetDue::Arrive(end).into()));
         }
-        let digest = if kind == PieceKind::Data { xxh3_64(bytes) } else { 0 };
+        let digest = if kind == SegmentKind::Data { xxh3_64(bytes) } else { 0 };
         flow.put(bytes);
         let message = *self.messages_sent;
         *self.messages_sent = message + 1;
-        flow.pieces.push_back(Piece {
+        flow.segments.push_back(TcpSegment {
             arrival,
             message,
             digest,
-            bytes: u32::try_from(length).expect("a piece of a stream must be shorter than 2^32 bytes"),
+            bytes: u32::try_from(length).expect("a TCP segment must be shorter than 2^32 bytes"),
             kind,
-            is_judged: false,
+            has_passed_rule: false,
             drops: 0,
         });
         let sent = SentMessage {

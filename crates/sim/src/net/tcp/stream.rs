@@ -3,17 +3,17 @@
 use std::io::ErrorKind;
 use std::task::{Poll, Waker};
 
-use super::connection::{Connection, EndId, Fate, PieceKind, Side, Writing};
+use super::connection::{Connection, EndId, SegmentKind, Side, TcpState, Writing};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, Wait};
-use crate::net::link::Place;
+use crate::net::link::LinkFault;
 use crate::net::tcp::sender::Sender;
 use crate::net::{NetDue, Network};
 use crate::random::choice::ChoiceFamily;
 
 impl Network {
-    /// Passes arrived bytes to `take`, which gets at least one byte and returns the number it took, at most `room`.
-    /// Returns 0 at the end of the stream, or if `room` is 0.
+    /// Passes arrived bytes to `take`, which gets at least one byte and returns the number it took, at most `len_max`.
+    /// Returns 0 at the end of the stream, or if `len_max` is 0.
     ///
     /// If no bytes have arrived, registers the waker that `waker` returns. If it returns `None`, the caller must call
     /// [`Self::wait_to_read`].
@@ -25,14 +25,14 @@ impl Network {
         &mut self,
         kernel: &mut Kernel<E>,
         end: EndId,
-        room: usize,
+        len_max: usize,
         take: impl FnOnce(&[u8]) -> usize,
         waker: impl FnOnce() -> Option<Waker>,
     ) -> Poll<Result<usize, ErrorKind>> {
         let Some(mut connection) = self.connections.get_mut(end.connection) else {
             return Poll::Ready(Err(ErrorKind::NotConnected));
         };
-        let mut most = match readable(connection, end.side, room) {
+        let mut most = match readable(connection, end.side, len_max) {
             Poll::Ready(Ok(most)) if most > 0 => most,
             Poll::Pending => {
                 if let Some(waker) = waker() {
@@ -54,7 +54,7 @@ impl Network {
         let count = take(&flow.readable()[..most]);
         flow.advance(count);
         if connection.end(writer).writer.is_some() {
-            self.tell_window(kernel, end.other());
+            self.send_window_update(kernel, end.other());
         }
         Poll::Ready(Ok(count))
     }
@@ -82,12 +82,12 @@ impl Network {
         }
         let state = connection.end(end.side);
         let (node, link, number) = (state.node, state.link, connection.number);
-        let way_in = connection.end(end.side.other()).link;
+        let link_in = connection.end(end.side.other()).link;
         self.roll_close(kernel, end)?;
         self.roll_clog(kernel, end.other(), link);
         let chaos = &self.settings.chaos;
-        let place = way_in.place(Place::PartialRead);
-        let most = part_of(kernel, place, chaos.partial_read, chaos.partial_read_max, count);
+        let site = link_in.site(LinkFault::PartialRead);
+        let most = part_of(kernel, site, chaos.partial_read, chaos.partial_read_max, count);
         if most < count {
             kernel.fault(FaultFamily::PartialRead, Some(node), || {
                 format!("connection {number}: {most} of {count} bytes")
@@ -97,7 +97,7 @@ impl Network {
     }
 
     /// Sends bytes from the front of `bytes`, and returns how many: at least one, unless `bytes` is empty. If the
-    /// window is full, wakes `waker` when there is room.
+    /// window is full, wakes `waker` when there is space.
     ///
     /// # Errors
     ///
@@ -110,7 +110,7 @@ impl Network {
         bytes: &[u8],
         waker: impl FnOnce() -> Waker,
     ) -> Poll<Result<usize, ErrorKind>> {
-        let written = self.write_what_fits(kernel, end, bytes);
+        let written = self.try_write(kernel, end, bytes);
         if written.is_pending()
             && let Some(connection) = self.connections.get_mut(end.connection)
         {
@@ -121,19 +121,19 @@ impl Network {
 
     /// Like [`Self::write`], but registers no waker. A waker that is already registered stays.
     #[inline(never)]
-    pub(crate) fn write_what_fits<E: From<NetDue>>(
+    pub(crate) fn try_write<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
         end: EndId,
         bytes: &[u8],
     ) -> Poll<Result<usize, ErrorKind>> {
-        self.write_at_once(kernel, end, bytes)
+        self.try_write_inline(kernel, end, bytes)
     }
 
-    /// Like [`Self::write_what_fits`], but inlined into the caller of most writes.
+    /// Like [`Self::try_write`], but inlined into the caller of most writes.
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
-    pub(crate) fn write_at_once<E: From<NetDue>>(
+    pub(crate) fn try_write_inline<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
         end: EndId,
@@ -142,17 +142,17 @@ impl Network {
         let Some(mut connection) = self.connections.get_mut(end.connection) else {
             return Poll::Ready(Err(ErrorKind::NotConnected));
         };
-        let hears = self.is_undisturbed || {
-            let way_back = &self.links[connection.end(end.side).way_in];
-            !way_back.is_closed() && !way_back.is_held
+        let gets_updates = self.is_undisturbed || {
+            let return_link = &self.links[connection.end(end.side).link_in];
+            !return_link.is_closed() && !return_link.is_held
         };
-        let room = match room_to_write(connection, end.side, hears, self.settings.limits.window) {
+        let len_max = match window_space(connection, end.side, gets_updates, self.settings.limits.window) {
             Err(kind) => return Poll::Ready(Err(kind)),
             Ok(_) if bytes.is_empty() => return Poll::Ready(Ok(0)),
             Ok(0) => return Poll::Pending,
-            Ok(room) => room,
+            Ok(len_max) => len_max,
         };
-        let mut count = room.min(bytes.len());
+        let mut count = len_max.min(bytes.len());
         if self.settings.chaos.is_on {
             count = match self.write_faults(kernel, end, count) {
                 Ok(count) => count,
@@ -165,7 +165,7 @@ impl Network {
             settings: &self.settings,
             messages_sent: &mut self.messages_sent,
         };
-        sender.send(kernel, connection, end, PieceKind::Data, &bytes[..count]);
+        sender.send(kernel, connection, end, SegmentKind::Data, &bytes[..count]);
         Poll::Ready(Ok(count))
     }
 
@@ -187,8 +187,8 @@ impl Network {
         self.roll_close(kernel, end)?;
         self.roll_clog(kernel, end, link);
         let chaos = &self.settings.chaos;
-        let place = link.place(Place::PartialWrite);
-        let most = part_of(kernel, place, chaos.partial_write, chaos.partial_write_max, count);
+        let site = link.site(LinkFault::PartialWrite);
+        let most = part_of(kernel, site, chaos.partial_write, chaos.partial_write_max, count);
         if most < count {
             kernel.fault(FaultFamily::PartialWrite, Some(node), || {
                 format!("connection {number}: {most} of {count} bytes")
@@ -211,7 +211,7 @@ impl Network {
         match connection.end(end.side) {
             state if !state.is_owned => Err(ErrorKind::NotConnected),
             state => {
-                if let Fate::Failed(kind) = state.fate {
+                if let TcpState::Failed(kind) = state.tcp_state {
                     return Err(kind);
                 }
                 self.send_fin(kernel, end);
@@ -222,10 +222,10 @@ impl Network {
 
     /// Schedules the window update that wakes the waiting writer of `flow`. If the link back to the writer is closed or
     /// held, the update is sent when the link opens.
-    pub(crate) fn tell_window<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, flow: EndId) {
+    pub(crate) fn send_window_update<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, flow: EndId) {
         let Some(connection) = self.connections.get_mut(flow.connection) else { return };
-        let way_back = connection.end(flow.side.other()).link;
-        let link = &mut self.links[way_back];
+        let return_link = connection.end(flow.side.other()).link;
+        let link = &mut self.links[return_link];
         let state = connection.flow_mut(flow.side);
         if state.window.is_some() || link.is_closed() || link.is_held {
             return;
@@ -234,7 +234,7 @@ impl Network {
         state.window = Some(kernel.schedule(nanos, NetDue::Window(flow).into()));
     }
 
-    /// Wakes the writer, because there is room.
+    /// Wakes the writer, because there is space.
     pub(crate) fn window_opened<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, flow: EndId) {
         let Some(connection) = self.connections.get_mut(flow.connection) else { return };
         connection.flow_mut(flow.side).window = None;
@@ -254,52 +254,52 @@ impl Connection {
     fn wait_to_read<E>(&mut self, kernel: &mut Kernel<E>, side: Side, waker: Waker) {
         let connection = self.number;
         let state = self.end_mut(side);
-        kernel.wait(match state.fate {
-            Fate::Connecting => Wait::Connect { connection },
+        kernel.wait(match state.tcp_state {
+            TcpState::Connecting => Wait::Connect { connection },
             _ => Wait::Read { connection },
         });
         kernel.discard(state.reader.replace(waker));
     }
 
-    /// Wakes `waker` when the end at `side` has room to write. The end must have an owner.
+    /// Wakes `waker` when the end at `side` can write. The end must have an owner.
     fn wait_to_write<E>(&mut self, kernel: &mut Kernel<E>, side: Side, waker: Waker) {
         kernel.wait(Wait::Write { connection: self.number });
         kernel.discard(self.end_mut(side).writer.replace(waker));
     }
 }
 
-/// The number of bytes that the end at `side` can read now, at most `room`; 0 at the end of the stream.
-fn readable(connection: &Connection, side: Side, room: usize) -> Poll<Result<usize, ErrorKind>> {
+/// The number of bytes that the end at `side` can read now, at most `len_max`; 0 at the end of the stream.
+fn readable(connection: &Connection, side: Side, len_max: usize) -> Poll<Result<usize, ErrorKind>> {
     let state = connection.end(side);
     if !state.is_owned {
         return Poll::Ready(Err(ErrorKind::NotConnected));
     }
-    if room == 0 {
+    if len_max == 0 {
         return Poll::Ready(Ok(0));
     }
-    if let Fate::Failed(kind) = state.fate {
+    if let TcpState::Failed(kind) = state.tcp_state {
         return Poll::Ready(Err(kind));
     }
     let flow = connection.flow(side.other());
     if flow.arrived == 0 && !flow.has_ended {
         return Poll::Pending;
     }
-    Poll::Ready(Ok(flow.arrived.min(room)))
+    Poll::Ready(Ok(flow.arrived.min(len_max)))
 }
 
-/// The free room in the window of the flow that the end at `side` writes. `hears` is whether window updates from the
-/// reader arrive.
-fn room_to_write(
+/// The free space in the window of the flow that the end at `side` writes. `gets_updates` is whether window updates
+/// from the reader arrive.
+fn window_space(
     connection: &mut Connection,
     side: Side,
-    hears: bool,
+    gets_updates: bool,
     window: usize,
 ) -> Result<usize, ErrorKind> {
     let state = connection.end(side);
     if !state.is_owned {
         return Err(ErrorKind::NotConnected);
     }
-    if let Fate::Failed(kind) = state.fate {
+    if let TcpState::Failed(kind) = state.tcp_state {
         return Err(kind);
     }
     let flow = connection.flow_mut(side);
@@ -307,7 +307,7 @@ fn room_to_write(
         return Err(ErrorKind::BrokenPipe);
     }
     // While the writer does not wait, it gets window updates without delay. Over a closed link, it gets none.
-    if hears {
+    if gets_updates {
         flow.credited = flow.read_offset;
     }
     let outstanding = usize::try_from(flow.outstanding()).unwrap_or(usize::MAX);
@@ -317,16 +317,16 @@ fn room_to_write(
 /// The number of bytes, out of `count`, that an operation moves. If `chance` makes it partial, that is 1 to `most`.
 fn part_of<E>(
     kernel: &mut Kernel<E>,
-    place: u32,
+    site: u32,
     chance: crate::random::choice::Chance,
     most: u64,
     count: usize,
 ) -> usize {
-    if count < 2 || !kernel.choices.happens(ChoiceFamily::Network, place, chance) {
+    if count < 2 || !kernel.choices.happens(ChoiceFamily::Network, site, chance) {
         return count;
     }
     let most = usize::try_from(most).unwrap_or(usize::MAX).min(count - 1);
-    let fewer = kernel.choices.pick(ChoiceFamily::Network, place, most as u64);
+    let fewer = kernel.choices.pick(ChoiceFamily::Network, site, most as u64);
     // The default outcome is the longest part.
     most - usize::try_from(fewer).expect("a length must fit into a `usize`")
 }

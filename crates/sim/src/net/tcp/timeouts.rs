@@ -1,20 +1,20 @@
-//! Time-outs of an open connection: retransmission, the simulator's keep-alive, and those that a program sets.
+//! Timeouts of an open connection: retransmission, the simulator's keep-alive, and those that a program sets.
 
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use super::connection::{Connection, EndId, Fate, Side};
+use super::connection::{Connection, EndId, Side, TcpState};
 use crate::kernel::Kernel;
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::config::latency::duration_nanos;
 use crate::net::{NetDue, Network};
 
-/// The time-outs of one end. Durations are in nanoseconds.
+/// The timeouts of one end. Durations are in nanoseconds.
 #[derive(Debug, Default)]
 pub(crate) struct Timeouts {
     keep_alive: KeepAlive,
-    /// Replaces the retransmission time-out.
+    /// Replaces the retransmission timeout.
     pub(crate) user: Option<u64>,
     /// Event at which a reset arrives, or the simulator's keep-alive expires.
     due: Option<EventId>,
@@ -42,7 +42,7 @@ impl Timeouts {
         }
     }
 
-    /// The error of a time-out. A program that has set one gets the error of Linux.
+    /// The error of a timeout. A program that has set one gets the error of Linux.
     fn error(&self) -> ErrorKind {
         let is_default = self.keep_alive == KeepAlive::Simulator && self.user.is_none();
         if is_default { ErrorKind::ConnectionReset } else { ErrorKind::TimedOut }
@@ -52,7 +52,7 @@ impl Timeouts {
 impl Connection {
     /// Whether the end at `side` fails when the simulator's keep-alive expires.
     pub(in crate::net) fn fails_in_silence(&self, side: Side) -> bool {
-        let (end, is_retransmitting) = (self.end(side), self.flow(side).give_up.is_some());
+        let (end, is_retransmitting) = (self.end(side), self.flow(side).retransmission_timeout.is_some());
         let fails = match end.timeouts.keep_alive {
             KeepAlive::Simulator => !is_retransmitting || end.timeouts.user.is_none(),
             // Even without keep-alive, Linux probes a zero window, and gives up.
@@ -79,7 +79,7 @@ impl Network {
         self.review_probes(kernel, end);
     }
 
-    /// Replaces the retransmission time-out of `end`, and restarts it if it runs. Zero restores the default.
+    /// Replaces the retransmission timeout of `end`, and restarts it if it runs. Zero restores the default.
     pub(crate) fn set_user_timeout<E: From<NetDue>>(
         &mut self,
         kernel: &mut Kernel<E>,
@@ -88,9 +88,9 @@ impl Network {
     ) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         connection.end_mut(end.side).timeouts.user = Some(duration_nanos(timeout)).filter(|nanos| *nanos > 0);
-        if let Some(event) = connection.flow_mut(end.side).give_up.take() {
+        if let Some(event) = connection.flow_mut(end.side).retransmission_timeout.take() {
             kernel.events.cancel(event);
-            self.expect_no_answer(kernel, end);
+            self.start_retransmission_timeout(kernel, end);
         }
     }
 
@@ -99,17 +99,21 @@ impl Network {
     }
 
     /// Fails an end whose data was not acknowledged in time.
-    pub(in crate::net) fn give_up<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
+    pub(in crate::net) fn retransmission_timeout<E: From<NetDue>>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        end: EndId,
+    ) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
-        connection.flow_mut(end.side).give_up = None;
+        connection.flow_mut(end.side).retransmission_timeout = None;
         let error = connection.end(end.side).timeouts.error();
-        self.drop_pieces(kernel, end);
+        self.drop_segments(kernel, end);
         self.fail_end(kernel, end, error);
         self.expect_silence(kernel, end.other());
         self.release_if_unseen(kernel, end.connection);
     }
 
-    /// Starts the keep-alive time-outs of `end`, because nothing will arrive from its peer any more.
+    /// Starts the keep-alive timeouts of `end`, because nothing will arrive from its peer any more.
     pub(in crate::net) fn expect_silence<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
         self.schedule_failure(kernel, end, self.settings.limits.keep_alive);
         self.peer_is_gone(kernel, end);
@@ -127,7 +131,7 @@ impl Network {
     pub(in crate::net) fn keep_alive_failed<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let fails = connection.fails_in_silence(end.side);
-        let is_retransmitting = connection.flow(end.side).give_up.is_some();
+        let is_retransmitting = connection.flow(end.side).retransmission_timeout.is_some();
         let state = connection.end_mut(end.side);
         let timeouts = &mut state.timeouts;
         timeouts.due = None;
@@ -135,12 +139,12 @@ impl Network {
             true if state.is_owned => ErrorKind::ConnectionReset,
             false if fails => {
                 timeouts.has_expired |=
-                    state.fate == Fate::Open && !is_retransmitting && state.writer.is_none();
+                    state.tcp_state == TcpState::Open && !is_retransmitting && state.writer.is_none();
                 timeouts.error()
             }
             _ => return,
         };
-        self.drop_pieces(kernel, end);
+        self.drop_segments(kernel, end);
         self.fail_end(kernel, end, error);
         self.peer_is_gone(kernel, end.other());
     }
@@ -155,15 +159,15 @@ impl Network {
         }
         if !state.timeouts.is_peer_gone {
             kernel.fault(FaultFamily::Partition, Some(state.node), || {
-                format!("connection {number} was closed by its keep-alive time-out")
+                format!("connection {number} was closed by its keep-alive timeout")
             });
         }
-        self.drop_pieces(kernel, end);
+        self.drop_segments(kernel, end);
         self.fail_end(kernel, end, ErrorKind::TimedOut);
         self.expect_silence(kernel, end.other());
     }
 
-    /// Starts or stops the keep-alive time-outs that programs set, after links were closed or opened.
+    /// Starts or stops the keep-alive timeouts that programs set, after links were closed or opened.
     pub(in crate::net) fn review_all_probes<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
         for end in self.connections.ends() {
             self.review_probes(kernel, end);
@@ -174,9 +178,12 @@ impl Network {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let state = connection.end_mut(end.side);
         let KeepAlive::After(nanos) = state.timeouts.keep_alive else { return };
-        let is_partitioned = [state.link, state.way_in].iter().any(|link| self.links[*link].is_closed());
+        let is_partitioned = [state.link, state.link_in].iter().any(|link| self.links[*link].is_closed());
         let due = &mut state.timeouts.probes_due;
-        if state.is_owned && state.fate == Fate::Open && (is_partitioned || state.timeouts.is_peer_gone) {
+        if state.is_owned
+            && state.tcp_state == TcpState::Open
+            && (is_partitioned || state.timeouts.is_peer_gone)
+        {
             due.get_or_insert_with(|| kernel.schedule(nanos, NetDue::ProbesFailed(end).into()));
         } else if let Some(event) = due.take() {
             kernel.events.cancel(event);
@@ -193,7 +200,7 @@ impl Network {
     fn schedule_failure<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, end: EndId, nanos: u64) {
         let Some(connection) = self.connections.get_mut(end.connection) else { return };
         let state = connection.end_mut(end.side);
-        if !state.is_owned || !matches!(state.fate, Fate::Open | Fate::Connecting) {
+        if !state.is_owned || !matches!(state.tcp_state, TcpState::Open | TcpState::Connecting) {
             return;
         }
         // The earlier of two deadlines counts, and the keep-alive limit is the latest possible one.

@@ -17,8 +17,8 @@ fn fill_random(bytes: &mut [u8]) -> bool {
     let drawn = intercept(Intercepted::RandomBytes, |core| core.intercepted.random.next_u64());
     let Some(key) = drawn.or_else(|| outside(Stream::next_u64)) else { return false };
     let words = Stream::from_seed(key);
-    for (place, chunk) in (0..).zip(bytes.chunks_mut(8)) {
-        chunk.copy_from_slice(&words.nth(place).to_le_bytes()[..chunk.len()]);
+    for (index, chunk) in (0..).zip(bytes.chunks_mut(8)) {
+        chunk.copy_from_slice(&words.nth(index).to_le_bytes()[..chunk.len()]);
     }
     true
 }

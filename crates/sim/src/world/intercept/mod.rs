@@ -5,7 +5,7 @@
 //! instead of the C library's functions, and they call the hooks here. In a world, random bytes come from the seed
 //! and clocks show simulated time. Third-party code that uses them is therefore deterministic too. A thread is
 //! started, but fails the run, because the simulator cannot control when it runs. Each call is counted, with the
-//! places in the program that it came from.
+//! call sites that it came from.
 //!
 //! Some code keeps such values in thread-local statics: a hash map its keys, a web server the date. Each run of a
 //! campaign therefore has its own thread, see [`crate::run::fresh_thread`]. There, [`begin_run`] also takes random
@@ -50,7 +50,7 @@ impl fmt::Display for Intercepted {
     }
 }
 
-/// The number of intercepted requests of one kind in a world, and the places that they came from.
+/// The number of intercepted requests of one kind in a world, and the call sites that they came from.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct InterceptedCalls {
@@ -58,7 +58,7 @@ pub struct InterceptedCalls {
     pub what: Intercepted,
     /// The number of requests of this kind.
     pub count: u64,
-    /// The distinct places in the program that the first requests came from. Each has the function, file and line, as
+    /// The distinct call sites that the first requests came from. Each has the function, file and line, as
     /// far as symbols are available.
     pub sites: Vec<String>,
 }

@@ -46,7 +46,7 @@ fn clocks_show_simulated_time_and_are_counted() {
 
 #[test]
 #[expect(clippy::disallowed_types, clippy::disallowed_methods, reason = "what is to be caught")]
-fn keys_of_hash_maps_are_the_seeds() {
+fn the_seed_determines_hash_map_keys() {
     // A thread keeps its keys after its first map, so each world needs its own thread.
     let order = || {
         let thread = std::thread::spawn(|| {

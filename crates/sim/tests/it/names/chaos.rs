@@ -22,9 +22,9 @@ fn buggify_acts_between_init_and_reset() {
     assert_eq!(fires(), (false, false));
 }
 
-/// A place is active in a quarter of 800 runs. An active place fires in a quarter of its calls.
+/// A site is active in a quarter of 800 runs. An active site fires in a quarter of its calls.
 #[test]
-fn in_a_simulation_a_quarter_of_places_fires_in_a_quarter_of_calls() {
+fn in_a_simulation_a_quarter_of_sites_fires_in_a_quarter_of_calls() {
     let report = quiet().set_iterations(800).run(|_| async {
         for _ in 0..10 {
             let _ = buggify!("names quarter");
@@ -35,7 +35,7 @@ fn in_a_simulation_a_quarter_of_places_fires_in_a_quarter_of_calls() {
     let (quarter, always) = (site("names quarter"), site("names always"));
     // Of 8,000 calls a sixteenth fires, which is 500. Counted by runs, the standard deviation is below 60.
     assert!((200..=800).contains(&quarter.fired), "{quarter}");
-    // The place is active in 200 of 800 runs, with a standard deviation of 13. In those runs each call fires.
+    // The site is active in 200 of 800 runs, with a standard deviation of 13. In those runs each call fires.
     assert!((120..=280).contains(&always.active_runs), "{always}");
     assert_eq!(always.fired, 10 * always.active_runs);
 }
@@ -82,7 +82,7 @@ fn an_assertion_that_fails_fails_its_run_and_names_itself() {
 }
 
 #[test]
-fn a_registry_shows_what_was_registered() {
+fn a_registry_returns_registered_state() {
     let registry = StateRegistry::new();
     registry.register_state("server-0", serde_json::json!({ "role": "leader" }));
     registry.register_state("server-1", serde_json::json!({ "role": "follower" }));

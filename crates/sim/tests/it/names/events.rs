@@ -89,7 +89,7 @@ fn both_ends_of_a_connection_have_its_number_until_it_is_gone() {
 }
 
 #[test]
-fn bytes_that_are_put_in_come_behind_those_that_were_written() {
+fn injected_bytes_arrive_after_written_ones() {
     let link = link();
     link.write("written, ");
     link.put(NetworkOperation::DataDelivery { data: b"put in".to_vec() }, 5 * MS);
@@ -101,7 +101,7 @@ fn bytes_that_are_put_in_come_behind_those_that_were_written() {
 }
 
 #[test]
-fn what_is_put_in_for_a_connection_that_is_gone_does_nothing() {
+fn an_event_injected_into_a_closed_connection_does_nothing() {
     let Link { world, near, far, listener, .. } = link();
     drop((near, far, listener));
     world.run_until_empty();
@@ -121,7 +121,7 @@ fn what_is_put_in_for_a_connection_that_is_gone_does_nothing() {
 }
 
 #[test]
-fn a_send_buffer_that_is_processed_comes_now() {
+fn process_send_buffer_delivers_at_once() {
     let link = link();
     link.write("first");
     link.put(NetworkOperation::ProcessSendBuffer, 5 * MS);
@@ -131,7 +131,7 @@ fn a_send_buffer_that_is_processed_comes_now() {
 }
 
 #[test]
-fn a_clog_that_is_cleared_lets_a_connection_go_on() {
+fn clog_clear_resumes_a_connection() {
     let link = link();
     let cut = |link: &Link| link.world.network().cut_connection(&link.near, 900 * MS);
     cut(&link);
@@ -165,7 +165,7 @@ fn a_partition_that_is_restored_lets_bytes_pass() {
 
 /// A fault leaves the attempt without an answer. An event that reports the connection as ready completes it.
 #[test]
-fn a_connection_that_is_ready_hangs_no_more() {
+fn connection_ready_completes_a_hanging_connect() {
     let chaos = ChaosConfiguration {
         connect_failure_mode: ConnectFailureMode::Probabilistic,
         connect_failure_probability: 1.0,

@@ -30,7 +30,7 @@ fn types_at_the_root_are_those_of_the_modules() {
 }
 
 #[test]
-fn functions_of_the_modules_act_on_what_those_of_the_root_do() {
+fn functions_at_the_root_and_in_modules_share_their_state() {
     sim::set_sim_seed(5);
     assert_eq!(samestep_sim::get_current_sim_seed(), 5);
     let drawn: u64 = samestep_sim::sim_random();

@@ -12,7 +12,7 @@ fn quiet() -> SimulationBuilder {
 }
 
 #[test]
-fn metrics_tell_simulated_time_wall_time_and_events_run_by_run() {
+fn metrics_report_simulated_time_wall_time_and_events_per_run() {
     let report: SimulationReport = quiet().set_iterations(3).run_report(|context: SimContext| async move {
         context.sleep(Duration::from_secs(60)).await;
     });
@@ -40,7 +40,7 @@ fn a_time_limit_ends_a_campaign_by_the_wall_clock() {
 }
 
 #[test]
-fn a_topology_has_so_many_clients_and_servers() {
+fn a_topology_sets_the_number_of_clients_and_servers() {
     for (clients, servers) in [(1, 0), (3, 2)] {
         let topology = WorkloadTopology::ClientServer { clients, servers };
         let report = quiet().topology(topology).run(move |context: SimContext| async move {

@@ -60,7 +60,7 @@ fn a_message_reaches_the_receiver_that_its_endpoint_names() {
 }
 
 #[test]
-fn what_is_no_message_or_no_address_is_an_error_that_says_what() {
+fn malformed_messages_and_addresses_give_descriptive_errors() {
     let process = Process { codec: JsonCodec, receivers: BTreeMap::new() };
     let error = process.receive(b"{\"to\":").unwrap_err();
     assert!(matches!(&error, CodecError::Decode(_)) && error.source().is_some(), "{error}");

@@ -16,7 +16,7 @@ fn micros(start: u64, end: u64) -> Range<Duration> {
 }
 
 #[test]
-fn the_defaults_are_those_of_the_seed() {
+fn the_defaults_match_moonpool_sim() {
     let network = NetworkConfiguration::default();
     assert_eq!(network.bind_latency, micros(50, 150));
     assert_eq!(network.accept_latency, micros(1_000, 6_000));
@@ -200,7 +200,7 @@ fn chaotic(config: WorldConfig) -> SimWorld {
 }
 
 #[test]
-fn a_seed_is_a_run_and_its_tape_another_way_to_it() {
+fn the_seed_and_its_tape_reproduce_the_same_run() {
     for seed in 0..10 {
         let world = chaotic(WorldConfig::new(seed).keep_tape());
         let again = chaotic(WorldConfig::new(seed));

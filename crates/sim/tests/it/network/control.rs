@@ -55,7 +55,7 @@ fn links_have_latencies_delays_and_speeds_of_their_own() {
 }
 
 #[test]
-fn bandwidth_is_shared_by_what_is_sent() {
+fn messages_share_the_bandwidth() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let network = world.network();
@@ -78,7 +78,7 @@ fn bandwidth_is_shared_by_what_is_sent() {
 }
 
 #[test]
-fn stable_connections_meet_no_faults() {
+fn stable_connections_have_no_faults() {
     let chaos = ChaosConfiguration {
         clog_probability: 0.5,
         bit_flip_probability: 0.5,
@@ -149,7 +149,7 @@ fn no_link_is_clogged_after_the_end_of_faults() {
 
 /// The clog would last for 20 s or longer.
 #[test]
-fn a_clogged_datagram_comes_when_faults_end() {
+fn a_clogged_datagram_arrives_when_faults_end() {
     let second = Duration::from_secs(1);
     let faults = NetworkFaults {
         swizzles_per_second: 100.0,
@@ -171,7 +171,7 @@ fn a_clogged_datagram_comes_when_faults_end() {
 }
 
 #[test]
-fn what_is_held_can_be_looked_at_and_comes_when_released() {
+fn held_messages_can_be_inspected_and_arrive_on_release() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     world.run_until_empty();
@@ -234,7 +234,7 @@ fn held_datagrams_keep_their_order() {
 
 /// All datagrams arrive at the same time.
 #[test]
-fn a_rule_judges_datagrams_in_their_order() {
+fn a_rule_sees_datagrams_in_order() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let network = world.network();
     network.set_latency(nodes[0], nodes[1], &exactly(MILLI));
@@ -274,7 +274,7 @@ fn judged(rule: impl Fn(u8) -> MessageAction + 'static) -> Vec<(u8, u128)> {
 }
 
 #[test]
-fn rules_judge_datagrams() {
+fn rules_filter_datagrams() {
     assert_eq!(judged(|_| MessageAction::Pass), (0..10).map(|number| (number, 1)).collect::<Vec<_>>());
     let came = judged(|number| match number {
         3 => MessageAction::Drop,
@@ -285,7 +285,7 @@ fn rules_judge_datagrams() {
 }
 
 #[test]
-fn rules_judge_pieces_of_streams() {
+fn rules_filter_tcp_segments() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let network = world.network();
@@ -324,7 +324,7 @@ fn rules_judge_pieces_of_streams() {
 }
 
 #[test]
-fn a_stream_whose_pieces_are_always_dropped_is_reset() {
+fn a_stream_whose_segments_are_always_dropped_is_reset() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, _far, _listener) = pair(&world, &nodes);
     world.network().set_rule(|_| MessageAction::Drop);
@@ -339,9 +339,9 @@ fn a_stream_whose_pieces_are_always_dropped_is_reset() {
     assert!(took >= Duration::from_secs(20) && took < Duration::from_secs(21), "{took:?}");
 }
 
-/// A piece is sent again every 12.8 s, so it is dropped more than 500 times.
+/// A segment is sent again every 12.8 s, so it is dropped more than 500 times.
 #[test]
-fn a_piece_can_be_dropped_for_hours() {
+fn a_segment_can_be_dropped_for_hours() {
     let two_hours = Duration::from_secs(7_200);
     let limits = NetworkLimits::default().retransmission_timeout(two_hours);
     let (world, nodes) = world_of(WorldConfig::new(1).network_limits(limits), 2);
@@ -368,7 +368,7 @@ fn a_connection_can_be_cut_for_a_time() {
 
 /// The second cut lasts longer than the first one, which delayed the bytes.
 #[test]
-fn bytes_that_two_cuts_delay_come_when_faults_end() {
+fn bytes_that_two_cuts_delay_arrive_when_faults_end() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let (providers, network) = (world.providers(nodes[0]), world.network());
@@ -384,7 +384,7 @@ fn bytes_that_two_cuts_delay_come_when_faults_end() {
 }
 
 #[test]
-fn connections_that_are_gone_leave_nothing_to_come() {
+fn closed_connections_leave_no_pending_events() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, listener) = pair(&world, &nodes);
     world.network().make_half_open(&near);
@@ -423,7 +423,7 @@ fn a_half_open_connection_is_silent_until_its_limits() {
 
 /// Both ends had everything when the connection became half open. The reset that is lost later takes nothing away.
 #[test]
-fn a_half_open_connection_keeps_what_has_arrived() {
+fn a_half_open_connection_keeps_received_bytes() {
     let (world, nodes) = world_of(WorldConfig::new(1), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let (asking, answering) = (near.clone(), far.clone());

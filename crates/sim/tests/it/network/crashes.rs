@@ -54,7 +54,7 @@ fn a_silent_crash_is_noticed_by_the_keep_alive() {
 }
 
 #[test]
-fn bytes_for_a_node_that_is_gone_are_given_up() {
+fn writes_to_a_dead_node_time_out() {
     let (world, nodes) = world_of(config(1.0), 2);
     let (near, _far, _listener) = pair(&world, &nodes);
     world.kill(nodes[1], Down::Crash);
@@ -69,7 +69,7 @@ fn bytes_for_a_node_that_is_gone_are_given_up() {
 }
 
 #[test]
-fn a_node_that_booted_again_resets_what_it_does_not_know() {
+fn a_rebooted_node_resets_unknown_connections() {
     let (world, nodes) = world_of(config(1.0), 2);
     let (near, far, listener) = pair(&world, &nodes);
     world.kill(nodes[1], Down::Crash);
@@ -95,7 +95,7 @@ fn a_node_that_booted_again_resets_what_it_does_not_know() {
 }
 
 #[test]
-fn bytes_that_a_dead_node_would_have_to_send_again_are_lost() {
+fn a_dead_node_does_not_retransmit() {
     let (world, nodes) = world_of(config(1.0), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let network = world.network();
@@ -151,7 +151,7 @@ fn an_attempt_reaches_a_node_that_boots_in_time() {
 
 /// The node of the server crashes when its answer to the attempt to connect is in flight.
 #[test]
-fn a_client_notices_that_its_new_connection_leads_nowhere() {
+fn a_client_detects_a_crash_during_the_handshake() {
     let (world, nodes) = world_of(config(1.0), 2);
     let (client, server) = (world.providers(nodes[0]), world.providers(nodes[1]));
     let _listener = on(&world, nodes[1], async move { server.network().bind(address(1, 80)).await.unwrap() });

@@ -266,7 +266,7 @@ fn traffic(config: WorldConfig) -> (SimWorld, Vec<String>) {
 }
 
 fn digest(bytes: &[u8]) -> String {
-    let sum = bytes.iter().zip(1_u64..).fold(0, |sum, (byte, place)| sum + u64::from(*byte) * place);
+    let sum = bytes.iter().zip(1_u64..).fold(0, |sum, (byte, index)| sum + u64::from(*byte) * index);
     format!("{} bytes ({sum})", bytes.len())
 }
 

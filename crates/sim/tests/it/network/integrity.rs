@@ -19,7 +19,7 @@ fn streams_are_intact_or_reset() {
     let mut total = Outcome::default();
     for seed in seeds(300) {
         let (world, outcome) = run(config(seed, 0.0));
-        assert_eq!(outcome.damaged, [], "seed {seed}");
+        assert_eq!(outcome.corrupt, [], "seed {seed}");
         assert_eq!(outcome.cut_short, 0, "seed {seed}: a stream ended before its end, without an error");
         total.intact += outcome.intact;
         total.reset += outcome.reset;
@@ -42,15 +42,15 @@ fn each_flipped_bit_is_in_the_fault_log() {
     for seed in seeds(150) {
         let (world, outcome) = run(config(seed, 0.05).keep_trace());
         let logged = logged_flips(&world);
-        for flip in &outcome.damaged {
+        for flip in &outcome.corrupt {
             assert!(logged.contains(flip), "seed {seed}: {flip:?} is not in the log");
         }
         for flip in &logged {
             let end = outcome.read_until.get(&(flip.connection, flip.to)).copied().unwrap_or(0);
             let was_read = flip.byte < end;
-            assert_eq!(outcome.damaged.contains(flip), was_read, "seed {seed}: {flip:?} of {end} bytes read");
+            assert_eq!(outcome.corrupt.contains(flip), was_read, "seed {seed}: {flip:?} of {end} bytes read");
         }
-        flips += outcome.damaged.len();
+        flips += outcome.corrupt.len();
         whole += outcome.intact;
     }
     assert!(flips > 100, "{flips}");
@@ -115,7 +115,7 @@ struct Outcome {
     reset: u64,
     /// Directions that ended too early without an error.
     cut_short: u64,
-    damaged: Vec<Flip>,
+    corrupt: Vec<Flip>,
     /// How far each direction of a connection was read.
     read_until: BTreeMap<(u64, NodeId), u64>,
     acted: BTreeMap<FaultFamily, u64>,
@@ -156,7 +156,7 @@ fn run(config: WorldConfig) -> (SimWorld, Outcome) {
     world.run_until_empty();
     let numbers = connection_numbers(&world);
     let mut outcome = outcome.take();
-    for flip in &mut outcome.damaged {
+    for flip in &mut outcome.corrupt {
         flip.connection = numbers.get(&flip.connection).copied().unwrap_or(flip.connection);
     }
     outcome.read_until = std::mem::take(&mut outcome.read_until)
@@ -185,8 +185,8 @@ async fn exchange(stream: &SimTcpStream, sends: Tag, reads: Tag, outcome: &RefCe
     let reading = async {
         let mut offset = 0;
         loop {
-            let room = 1 + usize::from(reads.byte(offset)) * 8;
-            let (count, buf) = stream.read(Vec::with_capacity(room)).await;
+            let capacity = 1 + usize::from(reads.byte(offset)) * 8;
+            let (count, buf) = stream.read(Vec::with_capacity(capacity)).await;
             let mut outcome = outcome.borrow_mut();
             outcome.read_until.insert((reads.key, me), offset);
             match count {
@@ -198,7 +198,7 @@ async fn exchange(stream: &SimTcpStream, sends: Tag, reads: Tag, outcome: &RefCe
                         let differing = byte ^ reads.byte(offset);
                         let bits = (0..8).filter(|bit| differing & (1 << bit) != 0);
                         let flip = |bit| Flip { connection: reads.key, to: me, byte: offset, bit };
-                        outcome.damaged.extend(bits.map(flip));
+                        outcome.corrupt.extend(bits.map(flip));
                         offset += 1;
                     }
                     continue;
@@ -265,8 +265,8 @@ fn connection_numbers(world: &SimWorld) -> BTreeMap<u64, u64> {
     for event in world.trace() {
         if let (Traced::Connecting { connection, .. }, Some(node)) = (&event.what, event.node) {
             let count = made.entry(node).or_default();
-            let place = nodes.iter().position(|other| *other == node).unwrap() as u64;
-            numbers.insert(((place + 1) << 16) | (49_152 + *count), *connection);
+            let index = nodes.iter().position(|other| *other == node).unwrap() as u64;
+            numbers.insert(((index + 1) << 16) | (49_152 + *count), *connection);
             *count += 1;
         }
     }

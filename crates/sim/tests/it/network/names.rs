@@ -35,7 +35,7 @@ fn nodes_and_groups_have_names() {
 }
 
 #[test]
-fn a_name_may_not_be_found_now() {
+fn a_lookup_can_fail_transiently() {
     let chaos = ChaosConfiguration { lookup_failure_probability: 1.0, ..ChaosConfiguration::disabled() };
     let network = NetworkConfiguration { chaos, ..NetworkConfiguration::default() };
     let config = WorldConfig::new(1).network(network);

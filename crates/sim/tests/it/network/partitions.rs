@@ -35,7 +35,7 @@ fn both(nodes: &[NodeId]) -> Partition {
 }
 
 #[test]
-fn bytes_under_way_stand_still_and_go_on() {
+fn a_partition_delays_bytes_in_flight_until_it_heals() {
     for partition in [there, both] {
         let (world, nodes) = world_of(config(), 2);
         let (near, far, _listener) = pair(&world, &nodes);
@@ -123,9 +123,9 @@ fn handshakes_wait_for_the_heal_and_time_out() {
     }
 }
 
-/// The server accepts a connection, but the client gets the answer only after its time-out.
+/// The server accepts a connection, but the client gets the answer only after its timeout.
 #[test]
-fn an_answer_that_comes_after_the_time_out_is_reset() {
+fn a_syn_ack_after_the_timeout_is_reset() {
     let limits = NetworkLimits { connect_timeout: 2 * SECOND, ..NetworkLimits::default() };
     let (world, nodes) = world_of(WorldConfig::new(1).network_limits(limits), 2);
     let (client, server) = (world.providers(nodes[0]), world.providers(nodes[1]));
@@ -189,7 +189,7 @@ fn an_idle_connection_outlives_a_short_partition_only() {
 
 /// The bytes arrive, but their acknowledgements do not. The writer stalls, and then its connection fails.
 #[test]
-fn a_way_back_that_is_closed_stalls_the_writer() {
+fn a_closed_return_link_stalls_the_writer() {
     let (world, nodes) = world_of(config(), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let network = world.network();
@@ -214,7 +214,7 @@ fn a_way_back_that_is_closed_stalls_the_writer() {
 }
 
 #[test]
-fn a_writer_whose_acknowledgements_stay_out_gives_up() {
+fn a_writer_times_out_without_acknowledgements() {
     let (world, nodes) = world_of(config(), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     world.network().partition(&back(&nodes));

@@ -1,4 +1,4 @@
-//! The network as an ordinary program sees it: time-outs of its own, a reliable loopback, and errors with names.
+//! The network as an ordinary program sees it: timeouts of its own, a reliable loopback, and errors with names.
 
 use std::future::pending;
 use std::io::ErrorKind::{self, ConnectionReset, TimedOut};

@@ -75,7 +75,7 @@ fn reach(closed: &BTreeSet<(usize, usize)>) -> Vec<usize> {
 }
 
 #[test]
-fn strategies_part_the_nodes_as_they_say() {
+fn each_strategy_partitions_the_nodes_as_documented() {
     let count_of =
         |sets: &[BTreeSet<(usize, usize)>]| sets.iter().map(BTreeSet::len).collect::<BTreeSet<_>>();
     // Sides of 1 and 4 nodes have 4 pairs. Sides of 2 and 3 nodes have 6.

@@ -23,7 +23,7 @@ fn a_write_of_a_mebibyte_completes() {
         on(&world, nodes[0], async move {
             let (count, sent) = near.write(sent).await;
             let count = count.unwrap();
-            assert_eq!(count, window_bytes.min(1 << 20), "a write takes what there is room for");
+            assert_eq!(count, window_bytes.min(1 << 20), "a write takes what there is space for");
             write_all(&near, sent[count..].to_vec()).await;
         });
         let (received, end) = world.block_on(&mut reading).unwrap().unwrap();
@@ -33,17 +33,17 @@ fn a_write_of_a_mebibyte_completes() {
 }
 
 #[test]
-fn no_more_is_sent_than_the_window_has_room_for() {
+fn the_window_limits_unread_bytes() {
     let limits = NetworkLimits { window_bytes: 5000, ..NetworkLimits::default() };
     let (world, nodes) = world_of(WorldConfig::new(2).network_limits(limits), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let providers = world.providers(nodes[0]);
     on(&world, nodes[0], async move {
-        let patience = Duration::from_secs(5);
+        let time_limit = Duration::from_secs(5);
         assert_eq!(near.write(vec![1; 3000]).await.0.unwrap(), 3000);
         assert_eq!(near.write(vec![1; 3000]).await.0.unwrap(), 2000);
         assert!(
-            within(&providers, patience, near.write(vec![1; 3000])).await.is_none(),
+            within(&providers, time_limit, near.write(vec![1; 3000])).await.is_none(),
             "the window was full"
         );
         // The reader frees buffer space, and the writer is notified.
@@ -56,7 +56,7 @@ fn no_more_is_sent_than_the_window_has_room_for() {
 }
 
 #[test]
-fn the_end_of_a_stream_is_behind_its_bytes() {
+fn eof_arrives_after_all_bytes() {
     for seed in 0..20 {
         let (world, nodes) = world_of(WorldConfig::new(seed), 2);
         let (near, far, _listener) = pair(&world, &nodes);
@@ -72,7 +72,7 @@ fn the_end_of_a_stream_is_behind_its_bytes() {
 }
 
 #[test]
-fn who_leaves_with_bytes_unread_resets_its_peer() {
+fn a_close_with_unread_bytes_resets_the_peer() {
     let (world, nodes) = world_of(WorldConfig::new(3), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let providers = world.providers(nodes[0]);
@@ -97,7 +97,7 @@ fn an_abort_resets_at_once() {
 }
 
 #[test]
-fn what_comes_to_a_closed_end_is_answered_by_a_reset() {
+fn data_to_a_closed_end_causes_a_reset() {
     let (world, nodes) = world_of(WorldConfig::new(5), 2);
     let (near, far, _listener) = pair(&world, &nodes);
     let providers = world.providers(nodes[0]);
@@ -111,7 +111,7 @@ fn what_comes_to_a_closed_end_is_answered_by_a_reset() {
 }
 
 #[test]
-fn a_full_backlog_refuses_and_keeps_what_it_has() {
+fn a_full_backlog_refuses_new_connections_and_keeps_queued_ones() {
     let (world, nodes) = world_of(WorldConfig::new(6), 2);
     let (client, server) = (world.providers(nodes[0]), world.providers(nodes[1]));
     let listener = on(&world, nodes[1], async move { server.network().bind(address(1, 80)).await.unwrap() });
@@ -128,12 +128,12 @@ fn a_full_backlog_refuses_and_keeps_what_it_has() {
             write_all(stream, "hello").await;
             assert_eq!(far.read_exact(vec![0; 5]).await.1, b"hello");
         }
-        client.network().connect(address(1, 80)).await.expect("there is room again");
+        client.network().connect(address(1, 80)).await.expect("there is space again");
     });
 }
 
 #[test]
-fn connections_that_nobody_accepted_are_reset() {
+fn unaccepted_connections_are_reset() {
     let (world, nodes) = world_of(WorldConfig::new(7), 2);
     let (client, server) = (world.providers(nodes[0]), world.providers(nodes[1]));
     let listener = on(&world, nodes[1], async move { server.network().bind(address(1, 80)).await.unwrap() });
@@ -154,8 +154,8 @@ fn an_attempt_that_was_dropped_ends_at_the_peer() {
         let connecting = client.clone();
         on(&world, nodes[0], async move {
             let attempt = connecting.network().connect(address(1, 80));
-            let patience = Duration::from_micros(500 * (1 + seed));
-            assert!(within(&connecting, patience, attempt).await.is_none_or(|end| end.is_ok()));
+            let time_limit = Duration::from_micros(500 * (1 + seed));
+            assert!(within(&connecting, time_limit, attempt).await.is_none_or(|end| end.is_ok()));
         });
         let accepted = on(&world, nodes[1], async move {
             let accepted = within(&client, Duration::from_secs(1), bound.accept()).await;
@@ -254,7 +254,7 @@ fn a_connection_keeps_its_port_for_itself() {
 }
 
 #[test]
-fn a_close_wakes_whoever_waits_on_another_handle() {
+fn a_close_wakes_tasks_that_wait_on_another_handle() {
     let (world, nodes) = world_of(WorldConfig::new(9), 2);
     let (near, _far, _listener) = pair(&world, &nodes);
     let providers = world.providers(nodes[0]);
@@ -268,7 +268,7 @@ fn a_close_wakes_whoever_waits_on_another_handle() {
     assert_eq!(read.unwrap_err().kind(), ErrorKind::NotConnected);
 }
 
-/// Whether an attempt is refused or not answered, it ends at the time-out at the latest.
+/// Whether an attempt is refused or not answered, it ends at the timeout at the latest.
 #[test]
 fn each_attempt_to_connect_ends() {
     let chaos = ChaosConfiguration::disabled()

@@ -37,7 +37,7 @@ fn exchange(chaos: ChaosConfiguration, limits: NetworkLimits, count: u8) -> (Vec
 }
 
 #[test]
-fn without_faults_datagrams_come_once_and_in_order() {
+fn without_faults_datagrams_arrive_once_and_in_order() {
     let (came, _) = exchange(ChaosConfiguration::disabled(), NetworkLimits::default(), 200);
     assert_eq!(came, (0..200).collect::<Vec<u8>>());
 }
@@ -53,7 +53,7 @@ fn datagrams_are_lost() {
 }
 
 #[test]
-fn datagrams_come_twice() {
+fn datagrams_are_duplicated() {
     let chaos = ChaosConfiguration { packet_duplicate_probability: 1.0, ..ChaosConfiguration::disabled() };
     let (mut came, world) = exchange(chaos, NetworkLimits::default(), 100);
     came.sort_unstable();
@@ -62,11 +62,11 @@ fn datagrams_come_twice() {
 }
 
 #[test]
-fn datagrams_overtake_each_other() {
+fn datagrams_are_reordered() {
     let chaos = ChaosConfiguration { packet_reorder_probability: 0.2, ..ChaosConfiguration::disabled() };
     let (mut came, world) = exchange(chaos, NetworkLimits::default(), 200);
     // Datagrams that arrive after a later one.
-    let behind = (1..came.len()).filter(|place| came[..*place].iter().any(|other| *other > came[*place]));
+    let behind = (1..came.len()).filter(|index| came[..*index].iter().any(|other| *other > came[*index]));
     assert_eq!(world.faults().count(FaultFamily::DatagramReorder), behind.count() as u64);
     assert!(!came.is_sorted());
     came.sort_unstable();
@@ -74,7 +74,7 @@ fn datagrams_overtake_each_other() {
 }
 
 #[test]
-fn a_full_mailbox_loses_what_comes() {
+fn a_full_mailbox_drops_new_datagrams() {
     let limits = NetworkLimits { mailbox: 10, ..NetworkLimits::default() };
     let (came, _) = exchange(ChaosConfiguration::disabled(), limits, 30);
     assert_eq!(came, (0..10).collect::<Vec<u8>>());

@@ -202,7 +202,7 @@ fn a_crash_leaves_the_state_after_one_of_the_steps_since_the_last_commit() {
 }
 
 #[test]
-fn the_report_says_whether_a_failure_remains_on_ext4() {
+fn the_report_shows_whether_a_failure_reproduces_on_ext4() {
     let text = |steps, is_bad: fn(&str) -> bool| {
         let check = search(64).stop_at_first_failure();
         check.report(|test| crash_after(test, steps, move |state| assert!(!is_bad(&state)))).text().to_owned()

@@ -10,11 +10,11 @@ use super::{failure_of, search};
 fn counter(test: &mut Test) {
     let _server = test.node("counter", 1, |node| async move {
         let file = node.storage().open("count".as_ref(), OpenOptions::read_write().create()).await?;
-        let (len, told) = (file.metadata().await?.len, node.state().get("told").unwrap_or(0_u64));
-        assert!(len >= told, "{len} of {told} bytes");
+        let (len, acked) = (file.metadata().await?.len, node.state().get("acked").unwrap_or(0_u64));
+        assert!(len >= acked, "{len} of {acked} bytes");
         for len in len.. {
             file.write_all_at(vec![1], len).await.0?;
-            node.state().publish("told", len + 1);
+            node.state().publish("acked", len + 1);
             node.sleep(Duration::from_millis(100)).await;
         }
         Ok(())

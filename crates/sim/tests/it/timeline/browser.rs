@@ -44,7 +44,7 @@ fn fits(browser: &mut Browser, width: u32) {
         const x = Math.round(xOf(chosen[TIME])), y = Math.round(yOf(chosen[LANE]));
         const scale = window.devicePixelRatio || 1;
         const pixels = pen.getImageData((x - 9) * scale, (y - 9) * scale, 18 * scale, 18 * scale).data;
-        return pixels.filter((_, place) => place % 4 === 3).filter(alpha => alpha > 0).length;
+        return pixels.filter((_, index) => index % 4 === 3).filter(alpha => alpha > 0).length;
     })()";
     assert!(number(browser, ink) > 20.0, "{} dots", number(browser, ink));
 }
@@ -83,7 +83,7 @@ fn walks_by_keys(browser: &mut Browser) {
     browser.press("f");
 }
 
-/// Keys, buttons and the wheel zoom. The wheel keeps the point under the mouse in place.
+/// Keys, buttons and the wheel zoom. The wheel keeps the point under the mouse fixed.
 fn zooms(browser: &mut Browser) {
     browser.evaluate("chart.focus()");
     browser.press("0");
@@ -119,7 +119,7 @@ fn is_dragged(browser: &mut Browser) {
     browser.mouse("mouseMoved", (x - 60.0, y), 0.0);
     browser.mouse("mouseReleased", (x - 60.0, y), 0.0);
     let moved = (number(browser, "from") - before) / span;
-    assert!((moved - share).abs() < 0.02, "{moved} in place of {share}");
+    assert!((moved - share).abs() < 0.02, "{moved} instead of {share}");
     browser.evaluate("showAll()");
 }
 
@@ -146,8 +146,8 @@ fn filters(browser: &mut Browser) {
 /// The middle of the chart, in page coordinates.
 fn middle(browser: &mut Browser) -> (f64, f64) {
     browser.evaluate("chart.scrollIntoView({ block: 'center' })");
-    let place = |browser: &mut Browser, side: &str, size: &str| {
+    let position = |browser: &mut Browser, side: &str, size: &str| {
         number(browser, &format!("canvas.getBoundingClientRect().{side} + chart.{size} / 2"))
     };
-    (place(browser, "left", "clientWidth"), place(browser, "top", "clientHeight"))
+    (position(browser, "left", "clientWidth"), position(browser, "top", "clientHeight"))
 }
