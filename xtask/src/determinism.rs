@@ -171,7 +171,7 @@ mod tests {
     }
 
     #[test]
-    fn scopes_are_ours_and_the_rest_is_the_lanes() {
+    fn scopes_are_consumed_and_other_arguments_are_forwarded() {
         for (line, sanitizer, scope, rest) in [
             ("--race", Sanitizer::Thread, Scope::All, ""),
             ("--race=short --jobs 1", Sanitizer::Thread, Scope::Short, "--jobs 1"),
@@ -188,7 +188,7 @@ mod tests {
     }
 
     #[test]
-    fn who_chooses_is_left_alone() {
+    fn explicit_selection_is_not_changed() {
         for line in ["--lane a/b", "--jobs 1 --lane=a/b", "show a/b", "--list", "--help", "merge x.json"] {
             assert!(chooses(&words(line)), "{line}");
         }

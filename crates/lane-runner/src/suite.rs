@@ -184,7 +184,7 @@ mod tests {
     }
 
     #[test]
-    fn selection_is_sorted_and_without_doubles() {
+    fn selection_is_sorted_and_deduplicated() {
         check_select(&[], &["canary/hash-order", "sim/disk", "wal/roll", "wal/torn-tail"]);
         check_select(&["wal/"], &["wal/roll", "wal/torn-tail"]);
         check_select(&["wal/roll", "wal/", "sim/disk"], &["sim/disk", "wal/roll", "wal/torn-tail"]);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn distances() {
+    fn edit_distances_are_correct() {
         for (left, right, expected) in
             [("", "", 0), ("abc", "abc", 0), ("abc", "", 3), ("kitten", "sitting", 3)]
         {

@@ -32,7 +32,7 @@ fn check_found(flag: &str, lane: &str, finding: &str) {
 }
 
 #[test]
-fn a_race() {
+fn race_is_caught() {
     if !require!(nightly_sysroot()).join("lib/rustlib/src/rust/library/Cargo.lock").is_file() {
         return skip(&Capability::Nightly.missing("the component rust-src is not installed"));
     }
@@ -40,7 +40,7 @@ fn a_race() {
 }
 
 #[test]
-fn a_use_after_free() {
+fn use_after_free_is_caught() {
     require!(nightly_sysroot());
     check_found("--asan", "planted/use-after-free", "SUMMARY: AddressSanitizer: heap-use-after-free");
 }

@@ -335,7 +335,7 @@ mod tests {
 
     /// The lane with other seeds, and with checks that the faults had an effect.
     #[test]
-    fn what_was_acknowledged_is_there() {
+    fn acknowledged_writes_survive_crashes() {
         let (mut acknowledged, mut torn, mut failed_syncs, mut unknown) = (0, 0, 0, 0);
         let seeds = seed_count(200);
         for seed in 0..seeds {

@@ -45,6 +45,6 @@ fn a_doubled_retry_is_found() {
 }
 
 #[test]
-fn a_till_that_knows_its_payments_is_sound() {
+fn deduplicating_payments_is_sound() {
     is_sound(define::<true>);
 }

@@ -46,6 +46,6 @@ fn a_lost_wake_up_is_found() {
 }
 
 #[test]
-fn a_cook_who_looks_under_the_lock_is_sound() {
+fn checking_under_the_lock_is_sound() {
     is_sound(define::<true>);
 }

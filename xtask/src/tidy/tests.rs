@@ -98,7 +98,7 @@ fn only_the_named_crates_have_edges_of_their_own() {
 }
 
 #[test]
-fn files_end() {
+fn overlong_files_are_reported() {
     let lines = |count: usize| format!("{TIDY}{}", "\n".repeat(count - TIDY.lines().count()));
     check(&[("crates/wal/src/lib.rs", &lines(800))], &[]);
     check(&[("crates/wal/src/lib.rs", &lines(801))], &["crates/wal/src/lib.rs:801: the file has 801 lines"]);
@@ -116,7 +116,7 @@ fn roots_have_docs() {
 }
 
 #[test]
-fn unsafe_code_is_in_its_place() {
+fn unsafe_code_is_confined_to_one_module() {
     let outside =
         "//! Docs.\n#![forbid(unsafe_code)]\n// unsafe\nconst A: &str = \"unsafe\";\nunsafe fn a() {}\n";
     check(&[("crates/wal/src/lib.rs", outside)], &["crates/wal/src/lib.rs:5: `unsafe` is not allowed"]);
@@ -206,7 +206,7 @@ fn programs_in_readmes_build_as_users_build_them() {
 }
 
 #[test]
-fn nothing_is_put_off() {
+fn stubs_are_reported() {
     // The words are cut, so that a plain search for them in the tree finds none.
     let whole = |text: &str| text.replace('~', "");
     let text = whole(
@@ -308,7 +308,7 @@ fn tests_do_not_assert_only_under_a_condition() {
 }
 
 #[test]
-fn what_is_no_rust_is_named() {
+fn invalid_rust_is_reported() {
     check(
         &[("crates/wal/src/frame.rs", "fn a() {}\nfn b( {\n")],
         &["crates/wal/src/frame.rs:2: the file is not valid Rust"],
@@ -323,7 +323,7 @@ fn modules<'a>(root: &'a str, files: &[(&'a str, &'a str)]) -> Vec<(&'a str, &'a
 }
 
 #[test]
-fn dirs_do_not_lead_back_to_themselves() {
+fn directory_cycles_are_reported() {
     let root = "//! Docs.\n#![forbid(unsafe_code)]\nmod error;\nmod log;\nmod read;\npub use log::Log;\n";
     let files = |error, log, read| {
         let paths = ["src/error.rs", "src/log/mod.rs", "src/log/tail.rs", "src/read.rs"];

@@ -260,7 +260,7 @@ mod tests {
     };
 
     #[test]
-    fn what_is_not_installed_is_named_with_the_way_to_get_it() {
+    fn missing_tools_are_named_with_install_advice() {
         let missing = |emulated: Emulated| emulated.missing().unwrap_or_default();
         let no_emulator = missing(Emulated { emulator: "no-such-emulator", ..EMULATED });
         assert_eq!(no_emulator, "no-such-emulator, sh or / is missing: apt-get install one two");

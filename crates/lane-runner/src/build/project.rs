@@ -176,7 +176,7 @@ mod tests {
 
     /// Running an old build would repeat an old bug.
     #[test]
-    fn the_command_to_repeat_a_run_builds_first() {
+    fn reproduce_command_builds_first() {
         for (program, here, expected) in [
             ("release/lanes", "/no/such/bank", "--release --package checks --bin lanes"),
             ("debug/lanes", "/no/such", "--package checks --bin lanes"),

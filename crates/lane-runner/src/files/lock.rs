@@ -212,7 +212,7 @@ mod tests {
     const DIGEST: &str = "99aa06d3014798d86001c324468d497f";
 
     #[test]
-    fn what_is_written_parses_back_sorted() {
+    fn lock_round_trips_in_sorted_order() {
         let mut lock = Lock::default();
         lock.insert("wal/recover", Entry::of(Seed::new(1), "a\nb\n"));
         lock.insert("sim/disk", Entry::of(Seed::new(7), ""));
@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn comments_stand_anywhere() {
+    fn comments_are_allowed_on_any_line() {
         let lock = Lock::parse(&format!("# x\n\n  # y\n\ta/b 1\u{a0}0 {DIGEST}\t# grew\n")).unwrap();
         assert_eq!(lock.names().collect::<Vec<_>>(), ["a/b"]);
     }
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_named_by_its_line() {
+    fn parse_errors_report_the_line() {
         for line in
             ["a/b", "a/b 1 0", "a/b x 0 99", &format!("a/b 1 0 {DIGEST} more"), &format!("a 1 0 {DIGEST}")]
         {
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lane_stands_once() {
+    fn duplicate_lane_is_an_error() {
         let duplicate = ParseLockError::Duplicate { line_number: 2, name: "a/b".into() };
         check_error(&format!("a/b 1 0 {DIGEST}\na/b 2 0 {DIGEST}\n"), &duplicate);
     }

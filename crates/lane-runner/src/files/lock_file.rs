@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_and_absence_are_told_apart() {
+    fn corrupt_and_missing_files_are_distinguished() {
         let root = tempfile::tempdir().unwrap();
         let path = root.path().join("other.lock");
         let open = || LockFile::open(Some(&path), root.path(), Purpose::Compare);

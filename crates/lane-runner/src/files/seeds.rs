@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_is_named_by_its_line() {
+    fn parse_errors_report_the_line() {
         let conflict = ParseSeedsError::Conflict { line_number: 2 };
         let malformed = |found: &str| ParseSeedsError::Malformed { line_number: 2, found: found.into() };
         for (text, expected) in [

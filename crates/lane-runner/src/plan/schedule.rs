@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn lanes_take_turns_and_the_last_turn_waits() {
+    fn lanes_run_round_robin_and_the_last_round_waits() {
         let mut schedule = Schedule::new(2, vec![0, 1, 2]);
         let at = Duration::from_millis;
         for (now, step) in [(at(0), run(0, 0)), (at(5), run(1, 0)), (at(6), run(0, 1)), (at(7), run(1, 1))] {

@@ -34,7 +34,7 @@ mod tests {
     use super::Escaped;
 
     #[test]
-    fn what_is_markup_or_cannot_be_seen_is_spelled_out() {
+    fn markup_and_invisible_characters_are_escaped() {
         expect![[r"a&lt;b c=&quot;d&quot;&gt; &amp;amp;&#10;\r\t\0\u{1b}\u{ffff}\u{7f} é'"]]
             .assert_eq(&Escaped("a<b c=\"d\"> &amp;\n\r\t\0\u{1b}\u{ffff}\u{7f} é'").to_string());
     }

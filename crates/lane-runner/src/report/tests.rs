@@ -175,7 +175,7 @@ fn json_of_a_shard_has_all_transcripts() {
 }
 
 #[test]
-fn the_page_needs_nothing_else() {
+fn html_page_is_self_contained() {
     let page = with_judged(&record(), html::render);
     for outside in ["http:", "https:", "src=", "url(", "@import", "fetch("] {
         assert!(!page.contains(outside), "{outside} in\n{page}");
@@ -208,7 +208,7 @@ fn the_text_has_no_control_characters() {
 }
 
 #[test]
-fn the_text_says_where_the_time_went() {
+fn text_reports_the_time_per_lane() {
     let text = with_judged(&record(), text::render);
     let end = &text[text.find("time per lane").unwrap()..];
     expect_test::expect![[r#"

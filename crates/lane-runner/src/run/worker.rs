@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn every_heap_can_be_stirred() {
+    fn every_heap_can_be_shuffled() {
         for number in 0..100 {
             stir_heap(&mut Variation::draw(number, &Capabilities::new(1)).heap_draws());
         }

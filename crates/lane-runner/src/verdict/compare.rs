@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn equal_is_equal() {
+    fn equal_transcripts_have_no_difference() {
         check("a\nb\n", "a\nb\n", &expect!["equal"]);
         check("", "", &expect!["equal"]);
     }
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn one_ends_before_the_other() {
+    fn prefix_differs_from_the_longer_transcript() {
         check(
             "1\n",
             "1\n2\n",

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn clock_is_found_behind_the_time_zone() {
+    fn clock_is_not_masked_by_the_time_zone() {
         let cause = cause_of(|changed, seconds| 2 * seconds + u8::from(changed.contains(&TimeZone)));
         assert_eq!(cause, Cause::NothingVaried { taken: Vec::new() });
     }

@@ -34,7 +34,7 @@ fn judge(runs: &[(u32, Outcome)], locked: Locked) -> Verdict {
 }
 
 #[test]
-fn equal_runs_hold_if_the_lock_agrees() {
+fn equal_runs_pass_if_the_lock_agrees() {
     let runs = [(0, wrote("a\n")), (1, wrote("a\n"))];
     let entry = Entry::of(SEED, "a\n");
     assert_eq!(judge(&runs, Locked::Entry(entry)), Verdict::Held { entry, compared: LockCheck::Equal });
@@ -109,7 +109,7 @@ fn a_text_that_no_run_wrote_is_unsound() {
 }
 
 #[test]
-fn a_lane_that_says_nothing_fails() {
+fn empty_transcript_fails() {
     assert_eq!(judge(&[(0, wrote("")), (1, wrote(""))], Locked::Blessing), Verdict::Failed(Finding::Empty));
     assert_eq!(judge(&[], Locked::Blessing), Verdict::Failed(Finding::NoRun));
 }

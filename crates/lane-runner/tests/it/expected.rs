@@ -8,7 +8,7 @@ use crate::command::{Workspace, fixture};
 const TAME: &[(&str, &str)] = &[("SAMESTEP_FIXTURE", "tame")];
 
 #[test]
-fn the_whole_suite_holds_with_its_canary() {
+fn whole_suite_passes_with_its_canary() {
     let workspace = Workspace::new();
     workspace
         .run_with("--bless --iterations 3", TAME)
@@ -25,7 +25,7 @@ fn the_whole_suite_holds_with_its_canary() {
 }
 
 #[test]
-fn without_a_lock_it_says_what_to_do() {
+fn missing_lock_file_suggests_bless() {
     let ran = Workspace::new().run_with("--iterations 2", TAME);
     ran.check(
         1,
@@ -38,7 +38,7 @@ fn without_a_lock_it_says_what_to_do() {
 }
 
 #[test]
-fn a_lane_that_does_something_else_than_was_signed_off_fails() {
+fn lane_that_differs_from_the_lock_file_fails() {
     let workspace = Workspace::new();
     workspace.run_with("--bless --iterations 2", TAME).check(0, &[]);
     let lock = workspace.lock();
@@ -69,7 +69,7 @@ fn blessing_keeps_the_lines_of_lanes_that_were_not_run() {
 }
 
 #[test]
-fn what_does_not_hold_is_not_blessed() {
+fn failed_check_is_not_blessed() {
     let workspace = Workspace::new();
     let ran = workspace.run("--lane control/ --lane planted/hash-order --bless --iterations 3");
     ran.check(1, &["held     control/holds", "determinism.lock was NOT written"]);
@@ -77,7 +77,7 @@ fn what_does_not_hold_is_not_blessed() {
 }
 
 #[test]
-fn another_seed_is_not_compared_and_says_so() {
+fn another_seed_is_reported_as_not_compared() {
     let workspace = Workspace::new();
     workspace.run_with("--bless --iterations 2 --seed 7", TAME).check(0, &[]);
     workspace.run_with("--iterations 2", TAME).check(0, &["held     control/holds"]);
@@ -91,7 +91,7 @@ fn another_seed_is_not_compared_and_says_so() {
 }
 
 #[test]
-fn a_lock_elsewhere_and_a_damaged_one() {
+fn custom_lock_path_is_used_and_corruption_is_reported() {
     let workspace = Workspace::new();
     workspace
         .run_with("--iterations 2 --lock other.lock", TAME)
@@ -190,7 +190,7 @@ fn unknown_lanes_are_refused_with_near_names() {
 }
 
 #[test]
-fn suites_that_make_no_sense_are_refused() {
+fn invalid_suites_are_refused() {
     let suites = [
         ("same-name", "two lanes are called control/holds"),
         ("bad-name", "\"Bad_Name\" is not a valid lane name"),
@@ -203,7 +203,7 @@ fn suites_that_make_no_sense_are_refused() {
 }
 
 #[test]
-fn help_teaches_and_hides_the_worker() {
+fn help_has_examples_and_hides_the_worker() {
     let ran = Workspace::new().run("--help");
     ran.check(0, &["Examples:", "Exit codes: 0", "SAMESTEP_REQUIRE=all", "--variation <K>", "show"]);
     assert!(!ran.stdout.contains("\n  worker"), "{ran}");

@@ -57,36 +57,36 @@ fn check_kept(workspace: &Workspace, lane: &str, marked: &[&str]) {
 }
 
 #[test]
-fn the_order_of_a_hash_map() {
+fn hash_map_order_is_caught() {
     check_caught("planted/hash-order", "keys|are=", "nothing varied");
 }
 
 #[test]
-fn the_order_of_addresses() {
+fn address_order_is_caught() {
     check_caught("planted/address-order", "node|number=", "the heap layout (the order of addresses)\n");
 }
 
 #[test]
-fn local_time() {
+fn local_time_is_caught() {
     check_caught("planted/local-time", "created|at=2001-09-", "the time zone\n");
 }
 
 /// The cause depends on the allocator: glibc leaves a random address in a small block.
 #[test]
-fn uninitialised_padding() {
+fn uninitialised_padding_is_caught() {
     check_caught("planted/uninitialised-padding", "record|bytes=[07, ", "");
 }
 
 #[test]
 #[cfg(target_env = "gnu")]
-fn uninitialised_buffer() {
+fn uninitialised_buffer_is_caught() {
     check_caught("planted/uninitialised-buffer", "buffer|byte=", "the heap fill (uninitialized memory)\n");
 }
 
 /// The runner chooses among the CPUs only on Linux.
 #[test]
 #[cfg(target_os = "linux")]
-fn the_number_of_threads() {
+fn thread_count_is_caught() {
     use samestep_test_support::{Capability, skip};
 
     #[expect(clippy::disallowed_methods, reason = "whether the bug can show depends on the machine")]
@@ -101,7 +101,7 @@ fn the_number_of_threads() {
 
 /// The last run of a lane starts at least a second after the first, so the seconds differ.
 #[test]
-fn wall_time_in_seconds() {
+fn wall_time_in_seconds_is_caught() {
     let ran = Workspace::new().run("--lane planted/wall-clock --iterations 2");
     ran.check(
         1,
@@ -110,7 +110,7 @@ fn wall_time_in_seconds() {
 }
 
 #[test]
-fn the_control_holds() {
+fn control_lane_passes() {
     let workspace = Workspace::new();
     workspace
         .run("--lane control/holds --bless --iterations 2")
@@ -127,7 +127,7 @@ fn the_control_holds() {
 
 /// A race and a use after free do not change the transcript. `tests/sanitized.rs` finds them.
 #[test]
-fn what_only_a_sanitizer_sees() {
+fn memory_bugs_pass_without_a_sanitizer() {
     let workspace = Workspace::new();
     let line = "--lane planted/race --lane planted/use-after-free";
     workspace.run(&format!("{line} --iterations 2 --bless")).check(0, &[]);

@@ -17,7 +17,7 @@ fn json(path: &Path) -> Value {
 }
 
 #[test]
-fn each_form_is_written_where_it_was_asked_for() {
+fn each_format_is_written_to_its_path() {
     let workspace = Workspace::new();
     let line = "--lane control/ --lane planted/local-time --iterations 4 --report out/r.html --report out/r.json \
                 --report out/r.xml --report out/r.txt";
@@ -108,7 +108,7 @@ fn a_difference_between_shards_is_found_by_merging() {
 }
 
 #[test]
-fn what_is_no_whole_is_not_merged() {
+fn incomplete_or_mismatched_shards_are_not_merged() {
     let workspace = Workspace::new();
     let shard = |line: &str| {
         workspace.run(&format!("--lane control/ {line}"));

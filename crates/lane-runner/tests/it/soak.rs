@@ -5,7 +5,7 @@ use std::fs;
 use crate::command::Workspace;
 
 #[test]
-fn seeds_that_fail_are_saved_and_run_first_ever_after() {
+fn failing_seeds_are_saved_and_run_first() {
     let workspace = Workspace::new();
     let path = workspace.path().join("determinism.seeds");
     let ran = workspace.run("soak --for 1h --max-seeds 24 --seed 1 --lane random/");
@@ -56,7 +56,7 @@ fn a_saved_seed_runs_however_the_file_was_saved() {
 }
 
 #[test]
-fn what_holds_saves_nothing() {
+fn passing_soak_saves_no_seed() {
     let workspace = Workspace::new();
     workspace
         .run("soak --for 1h --max-seeds 3 --lane random/sound")
@@ -78,7 +78,7 @@ fn seeds_of_a_lane_that_cannot_run_are_not_saved() {
 }
 
 #[test]
-fn what_cannot_be_soaked_is_refused() {
+fn invalid_soaks_are_refused() {
     let workspace = Workspace::new();
     let refused = |line: &str, message: &str| {
         let ran = workspace.run(line);

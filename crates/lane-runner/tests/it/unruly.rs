@@ -13,7 +13,7 @@ fn check(line: &str, code: i32, texts: &[&str]) {
 }
 
 #[test]
-fn a_lane_that_says_nothing_fails() {
+fn empty_transcript_fails() {
     check("--lane unruly/silent --iterations 3", 1, &["FAILED   unruly/silent  the transcript is empty"]);
 }
 
@@ -48,7 +48,7 @@ fn a_signal_is_named() {
 
 /// Workers have other current directories than the runner, and must still find their directories.
 #[test]
-fn a_relative_temporary_dir_will_do() {
+fn relative_temporary_dir_is_accepted() {
     let ran = Workspace::new().run_with("--lane control/ --bless --iterations 2", &[("TMPDIR", ".")]);
     ran.check(0, &["held     control/holds"]);
 }
@@ -124,7 +124,7 @@ fn a_canary_that_agrees_fails_the_run() {
 }
 
 #[test]
-fn what_a_lane_prints_is_no_part_of_it() {
+fn lane_output_is_not_part_of_the_transcript() {
     let workspace = Workspace::new();
     workspace.run("--lane unruly/chatty --iterations 3 --bless").check(0, &["held     unruly/chatty"]);
     let ran = workspace.run("show unruly/chatty");
@@ -134,7 +134,7 @@ fn what_a_lane_prints_is_no_part_of_it() {
 
 /// As in a read-only checkout, or on a full disk.
 #[test]
-fn what_cannot_be_kept_is_reported_all_the_same() {
+fn mismatch_is_reported_if_transcripts_cannot_be_kept() {
     let workspace = Workspace::new();
     fs::write(workspace.path().join("file"), "").unwrap();
     workspace.run("--lane planted/hash-order --iterations 3 --keep file").check(
@@ -173,7 +173,7 @@ fn both_transcripts_of_an_iteration_are_kept() {
 /// The processes that lanes have started end, although neither the terminal's interrupt nor a kill of the check reaches
 /// them. TERM ends a check like an interrupt, which is ignored if the tests run in the background.
 #[test]
-fn nothing_is_left_of_a_check_that_was_ended() {
+fn killed_check_leaves_nothing() {
     for signal in ["TERM", "KILL"] {
         let workspace = Workspace::new();
         let temporary = workspace.path().join("temporary");
@@ -211,7 +211,7 @@ fn nothing_is_left_of_a_check_that_was_ended() {
 
 /// Two runs are enough to catch each lane.
 #[test]
-fn what_differs_by_user_is_caught() {
+fn dependence_on_the_user_is_caught() {
     for lane in ["home", "user", "umask"] {
         let line = format!("--lane unruly/{lane} --iterations 2 --bless");
         check(&line, 1, &[&format!("FAILED   unruly/{lane}  two runs wrote different transcripts")]);
@@ -219,7 +219,7 @@ fn what_differs_by_user_is_caught() {
 }
 
 #[test]
-fn what_does_not_vary_is_said() {
+fn unvaried_factors_are_reported() {
     let line = "--lane unruly/chatty --iterations 2 --bless --report r.html";
     let workspace = Workspace::new();
     let ran = workspace.run_with(line, &[("SAMESTEP_OTHER_TMPDIR", "")]);
@@ -233,7 +233,7 @@ fn what_does_not_vary_is_said() {
 }
 
 #[test]
-fn only_what_failed_is_run_again() {
+fn failed_flag_reruns_only_failed_lanes() {
     let workspace = Workspace::new();
     let ran = workspace.run("--failed");
     ran.check(2, &[]);

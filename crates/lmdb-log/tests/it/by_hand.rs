@@ -86,7 +86,7 @@ fn file(page_bytes: usize) -> Vec<u8> {
 }
 
 #[test]
-fn pages_of_every_size() {
+fn every_page_size_is_read() {
     for page_bytes in [256, 512, 4096, 8192, 16384, 32768] {
         let file = DataFile::with_reader(Arc::new(file(page_bytes)), MetaChoice::Newest).unwrap();
         assert_eq!(file.meta().page_bytes as usize, page_bytes);
@@ -110,7 +110,7 @@ fn pages_of_every_size() {
 /// The second meta page is one page after the first, for every page size. If the first one is damaged, the second one
 /// is read.
 #[test]
-fn the_second_meta_page_is_found_alone() {
+fn second_meta_page_is_found_without_the_first() {
     for page_bytes in [256, 4096, 16384] {
         let mut bytes = file(page_bytes);
         bytes[16] = 0;
@@ -135,7 +135,7 @@ fn events_are_found_without_meta_pages() {
 
 /// A length that exceeds the file is damage. A length that exceeds only the limit gives another error.
 #[test]
-fn long_values_are_bounded_by_the_file_and_by_the_limit() {
+fn overflow_values_are_bounded_by_the_file_and_by_the_limit() {
     let whole = file(4096);
     let error = |bytes: Vec<u8>, limit: u64| {
         let file = DataFile::with_reader(Arc::new(bytes), MetaChoice::Newest).unwrap();

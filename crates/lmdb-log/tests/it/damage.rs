@@ -71,13 +71,13 @@ fn read_all(bytes: &[u8]) -> Outcome {
 }
 
 #[test]
-fn the_log_is_read_while_it_is_whole() {
+fn intact_log_is_read() {
     assert_eq!(read_all(&small_log()), Outcome::Read { events: EVENTS, error: None, damages: 0 });
 }
 
 /// A truncated file is refused before any page is read. LMDB would map it and end by SIGBUS.
 #[test]
-fn truncation_at_every_page_and_at_random_bytes() {
+fn truncation_is_detected_at_any_offset() {
     let whole = small_log();
     let mut random = Lcg(1);
     let pages = (0..whole.len()).step_by(4096);
@@ -105,7 +105,7 @@ fn truncation_at_every_page_and_at_random_bytes() {
 /// Changes each byte of both meta pages to two other values, or to all in the long mode. The result is a refusal, a
 /// finding, or the correct log.
 #[test]
-fn every_byte_of_both_meta_pages() {
+fn corruption_of_any_meta_page_byte_is_handled() {
     let whole = small_log();
     let mut bytes = Arc::new(whole.clone());
     let mut refused = 0;
@@ -133,7 +133,7 @@ fn every_byte_of_both_meta_pages() {
 
 /// Changes other bytes, one at a time. The numbers of the events that are read are never wrong.
 #[test]
-fn random_bytes_elsewhere() {
+fn random_corruption_of_data_pages_is_handled() {
     let whole = small_log();
     let mut random = Lcg(7);
     let (mut noticed, mut unnoticed) = (0, 0);
@@ -160,7 +160,7 @@ fn random_bytes_elsewhere() {
 
 /// Changes many bytes at once, and whole pages to noise and zeros.
 #[test]
-fn noise() {
+fn random_files_are_handled() {
     let whole = small_log();
     let mut random = Lcg(3);
     for round in 0..size(80, 500) {
@@ -183,7 +183,7 @@ fn noise() {
 
 /// If a leaf is zero, all events before it are read, and the error has the events in it.
 #[test]
-fn a_damaged_leaf_says_what_is_lost() {
+fn corrupt_leaf_reports_the_lost_events() {
     let dir = tempfile::tempdir().unwrap();
     write_epoch(dir.path(), 0, EVENTS, 7);
     let path = dir.path().join("0i0/data.mdb");
@@ -239,7 +239,7 @@ fn leaf_has(page: &[u8], key: u64) -> bool {
 
 /// If a file is truncated while it is read, the result is an I/O error and not a signal.
 #[test]
-fn truncation_under_the_reader() {
+fn truncation_during_a_read_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     write_epoch(dir.path(), 0, 5000, 500);
     let log = EpochLog::open(dir.path(), Layout::VERE).unwrap();
@@ -258,7 +258,7 @@ fn truncation_under_the_reader() {
 
 /// If one meta page is damaged, the other one still leads to a sound state, at most one transaction older.
 #[test]
-fn the_other_meta_page_leads_to_a_whole_state() {
+fn older_meta_page_has_a_consistent_state() {
     let whole = small_log();
     for page in 0..2 {
         let mut bytes = whole.clone();

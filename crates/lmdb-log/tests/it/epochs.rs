@@ -29,7 +29,7 @@ fn epochs_are_one_log() {
 
 /// All pages of a written file are sound and either in use or free, and the records have the right numbers.
 #[test]
-fn a_written_file_is_whole() {
+fn written_file_passes_the_structure_check() {
     let dir = tempfile::tempdir().unwrap();
     write_epoch(dir.path(), 0, 900, 7);
     let file = DataFile::open(dir.path().join("0i0/data.mdb")).unwrap();
@@ -46,7 +46,7 @@ fn a_written_file_is_whole() {
 
 /// An epoch that starts after the end of the one before it gives an error when the reader reaches it.
 #[test]
-fn a_hole_between_epochs_is_an_error() {
+fn gap_between_epochs_is_an_error() {
     let dir = tempfile::tempdir().unwrap();
     write_epoch(dir.path(), 0, 3, 3);
     write_epoch(dir.path(), 5, 6, 3);
@@ -62,7 +62,7 @@ fn a_hole_between_epochs_is_an_error() {
 
 /// Names of epochs are parsed like in Vere. Two directories with the same epoch are refused.
 #[test]
-fn epoch_names() {
+fn epoch_names_are_parsed() {
     for (name, number) in [
         ("0i0", Some(0)),
         ("0i007", Some(7)),
@@ -139,7 +139,7 @@ fn an_epoch_has_one_writer() {
 
 /// A writer does not start a second log if the events are in a table with another name.
 #[test]
-fn a_log_with_another_name_is_not_started_again() {
+fn log_with_another_layout_is_not_taken_for_empty() {
     let dir = tempfile::tempdir().unwrap();
     write_epoch(dir.path(), 0, 3, 3);
     let guard = lock::write(&dir.path().join(".lock"), ProcessIds::Honour).unwrap();

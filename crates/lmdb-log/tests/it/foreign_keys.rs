@@ -50,7 +50,7 @@ fn numbered_keys_in_another_table_are_refused() {
 }
 
 #[test]
-fn pairs_before_the_first_event_are_no_log() {
+fn pairs_before_the_first_event_are_not_a_log() {
     for is_own in [false, true] {
         let log = tempfile::tempdir().unwrap();
         let epoch = log.path().join("epoch-0");

@@ -76,7 +76,7 @@ fn readers_share_and_writers_do_not() {
 
 /// If several threads lock a log for writing at the same time, one of them gets the lock.
 #[test]
-fn one_thread_writes() {
+fn only_one_thread_gets_the_write_lock() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("lock");
     let start = Barrier::new(4);
@@ -106,7 +106,7 @@ fn reading_creates_nothing() {
 /// A living process whose id is in the file is respected as a ship of Vere 3.0, unless the caller ignores it. It is not
 /// killed, unlike by Vere 3.0.
 #[test]
-fn the_id_of_a_living_process_is_honoured() {
+fn pid_of_a_live_process_is_honoured() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(".vere.lock");
     let program = compile(dir.path());
@@ -122,7 +122,7 @@ fn the_id_of_a_living_process_is_honoured() {
 
 /// The lock file of a crashed ship, or one that was truncated by a full disk, is ignored and reported.
 #[test]
-fn stale_files_are_taken() {
+fn stale_lock_files_are_taken_over() {
     let dir = tempfile::tempdir().unwrap();
     let program = compile(dir.path());
     let ended = Holding::start(Command::new(program).arg(dir.path().join("other")).arg("w"));
@@ -147,7 +147,7 @@ fn stale_files_are_taken() {
 /// If a process started long after the file was written, its id was reused.
 #[test]
 #[cfg(target_os = "linux")]
-fn a_reused_id_is_stale() {
+fn reused_pid_is_stale() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join(".vere.lock");
     let program = compile(dir.path());

@@ -32,7 +32,7 @@ fn log(dir: &Path, bytes: &[u8], table: &'static str) -> EpochLog {
 
 /// Indexes with several values per key are sound, in each order and form of LMDB.
 #[test]
-fn indexes_beside_a_log_are_whole() {
+fn indexes_beside_a_log_pass_the_structure_check() {
     for (bytes, tables) in [(TABLES, 8), (UNNAMED, 0)] {
         let file = open(bytes);
         let structure = structure::check(&file).unwrap();
@@ -49,7 +49,7 @@ fn indexes_beside_a_log_are_whole() {
 
 /// Damage in the values of an index is found.
 #[test]
-fn damage_in_an_index_is_found() {
+fn corruption_in_an_index_is_found() {
     let mut found = 0;
     for page in 2..TABLES.len() / 4096 {
         let mut bytes = TABLES.to_vec();
@@ -64,7 +64,7 @@ fn damage_in_an_index_is_found() {
 
 /// The values of a key cannot have several values themselves. So no file can nest trees without end.
 #[test]
-fn values_with_values_are_damage() {
+fn nested_duplicates_are_corruption() {
     let mut bytes = TABLES.to_vec();
     // The flags of the entry, the length of its key, and the key. The record of its tree follows.
     let entry = [&[6, 0, 8, 0], &b"name-300"[..]].concat();
@@ -112,7 +112,7 @@ fn lost_events_are_found_for_every_form_of_keys() {
 
 /// If the long value of the first event is damaged, only that event is lost, also with big-endian keys.
 #[test]
-fn a_damaged_first_value_hides_no_other_event() {
+fn corrupt_first_value_hides_no_other_event() {
     let dir = tempfile::tempdir().unwrap();
     let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
     let options = WriteOptions::default().map_bytes(1 << 30);
@@ -187,7 +187,7 @@ fn only_native_logs_are_continued() {
 
 /// The unnamed table has the empty name. Its first event is earlier than the epoch's number allows, which is an error.
 #[test]
-fn event_0_is_no_event_to_lose() {
+fn event_0_is_never_reported_as_lost() {
     let dir = tempfile::tempdir().unwrap();
     let log = log(dir.path(), UNNAMED, "");
     let mut reader = log.reader(Index::new(1)).unwrap();
@@ -207,7 +207,7 @@ fn event_0_is_no_event_to_lose() {
 
 /// A wrong name of a table, a directory or a file is an error, not an empty log.
 #[test]
-fn wrong_names_are_no_empty_logs() {
+fn wrong_layout_is_an_error_and_not_an_empty_log() {
     let dir = tempfile::tempdir().unwrap();
     for (bytes, table) in [(TABLES, "EVENTS"), (TABLES, ""), (UNNAMED, "EVENTS"), (TABLES, "by-day")] {
         let log = log(dir.path(), bytes, table);
@@ -243,7 +243,7 @@ fn wrong_names_are_no_empty_logs() {
 /// The file of a newer LMDB is not reported as damaged, for both forms of its header. If only one meta page differs, it
 /// is damaged.
 #[test]
-fn a_newer_data_version_is_no_damage() {
+fn newer_data_version_is_not_corruption() {
     let temp = tempfile::tempdir().unwrap();
     write_epoch(temp.path(), 0, 9, 3);
     let dir = temp.path().join("0i0");
@@ -275,7 +275,7 @@ fn a_newer_data_version_is_no_damage() {
 
 /// The limit applies to values of every length, and affects no other event.
 #[test]
-fn the_limit_holds_for_short_values_too() {
+fn size_limit_applies_to_inline_values() {
     let dir = tempfile::tempdir().unwrap();
     write_epoch(dir.path(), 0, 400, 40);
     for limit in [0, 30, 60, 2000, 5000] {

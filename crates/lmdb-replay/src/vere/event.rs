@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn zeros_from_edge_to_edge_are_lost_pages() {
+    fn page_aligned_zeros_count_as_lost_pages() {
         let edge = |page: usize| page * 4096 - 16;
         let end = value(0..0).len();
         for (zeros, pages) in [

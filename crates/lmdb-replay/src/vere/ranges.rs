@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn the_greatest_numbers_are_numbers_too() {
+    fn ranges_include_the_greatest_numbers() {
         let mut ranges = Ranges::default();
         ranges.insert(u64::MAX);
         ranges.insert(u64::MAX - 1);

@@ -101,7 +101,7 @@ mod tests {
 
     /// Names that the network gave.
     #[test]
-    fn ships_have_the_names_that_everybody_knows() {
+    fn ship_names_match_known_values() {
         for (who, name) in [
             (0, "~zod"),
             (255, "~fes"),

@@ -94,7 +94,7 @@ fn recorded(pier: &Value) -> BTreeMap<u64, u32> {
 
 /// Damage ends a replay at the damaged event, with the state before it, and never with a signal.
 #[test]
-fn damaged_piers_stop_where_they_are_damaged() {
+fn replay_of_a_corrupt_pier_stops_at_the_corruption() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = scratch.path();
     require!(piers::unpack(dir));

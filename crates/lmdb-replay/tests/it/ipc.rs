@@ -90,7 +90,7 @@ fn check_round_trips(conversation: &[Said]) {
 
 /// Frames can arrive in portions of any size, several at once, and with padding.
 #[test]
-fn frames_come_in_any_portions() {
+fn frames_are_decoded_from_chunks_of_any_size() {
     let said = conversation();
     let stream: Vec<u8> = said.iter().flat_map(|said| said.frame.clone()).collect();
     for portion in [1, 2, 3, 5, 7, 64, 1000, stream.len()] {
@@ -112,7 +112,7 @@ fn frames_come_in_any_portions() {
 
 /// Bytes that are not a frame are an error. No memory is allocated for a length before its bytes arrive.
 #[test]
-fn broken_streams_are_told() {
+fn broken_streams_are_reported() {
     let read = |mut bytes: &[u8]| Decoder::new(100).read_frame(&mut bytes);
     assert!(matches!(read(b"play: events 3-67"), Err(FrameError::Mark { found: b'p' })));
     assert!(matches!(read(&[0, 0, 0, 0, 0]), Err(FrameError::Empty)));
@@ -190,7 +190,7 @@ impl SerfHost for Host {
 /// In a conversation with a genuine king, the replies equal those of the genuine serf byte for byte: boot, play, work,
 /// a crash with its replacement, a peek, and a crash in a replay, which has no replacement.
 #[test]
-fn a_genuine_king_hears_what_the_genuine_serf_said() {
+fn replies_equal_those_recorded_from_vere() {
     let said = conversation();
     let join = |is_king: bool| -> Vec<u8> {
         said.iter().filter(|said| said.is_king == is_king).flat_map(|said| said.frame.clone()).collect()
@@ -222,7 +222,7 @@ fn a_genuine_king_hears_what_the_genuine_serf_said() {
 
 /// A king at another event gets an error, and `%exit` ends the serf.
 #[test]
-fn a_king_out_of_step_is_refused() {
+fn out_of_sequence_commands_are_refused() {
     let tell = |commands: &[&str]| {
         let frames: Vec<u8> =
             commands.iter().flat_map(|text| encode(&text.parse::<Noun>().unwrap().jam()).unwrap()).collect();
@@ -292,7 +292,7 @@ fn genuine_piers_replay_through_a_process() {
 
 /// An event that fails in the other process ends the replay with the state before it, like one in this process.
 #[test]
-fn a_crash_in_a_process_is_told() {
+fn crash_in_a_serf_is_reported() {
     let mut events = kernel::events();
     events.truncate(10);
     kernel::append(&mut events, ("fail", 0));
@@ -309,7 +309,7 @@ fn a_crash_in_a_process_is_told() {
 
 /// A process that ends, sends an unexpected reply or prints text gives the matching error.
 #[test]
-fn a_process_that_misbehaves_is_told() {
+fn misbehaving_serf_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let start = |name: &str, script: &str| {
         let path = dir.path().join(name);

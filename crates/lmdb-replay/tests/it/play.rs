@@ -154,7 +154,7 @@ fn an_interrupt_inside_an_event_leaves_the_state_before() {
 
 /// States are saved after every `snapshot_every` events, and at the end.
 #[test]
-fn states_are_saved_on_the_way() {
+fn snapshots_are_saved_during_a_replay() {
     let events = kernel::events();
     let dir = tempfile::tempdir().unwrap();
     let pier = kernel::write(dir.path(), &events, &[]);
@@ -167,7 +167,7 @@ fn states_are_saved_on_the_way() {
 
 /// A replay can start from a rock of any event. If the nearest rock is damaged, it starts from the one before it.
 #[test]
-fn rocks_are_starts() {
+fn replay_starts_from_a_rock() {
     let events = kernel::events();
     let dir = tempfile::tempdir().unwrap();
     let pier = kernel::write(dir.path(), &events, &[20]);
@@ -256,7 +256,7 @@ fn a_flat_log_replays() {
 
 /// A log without events gives an error.
 #[test]
-fn an_empty_log_is_told() {
+fn empty_log_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let pier = kernel::write(dir.path(), &[], &[]);
     let outcome = play(&pier, machine(), None, &PlayOptions::default(), &mut ());
@@ -278,7 +278,7 @@ fn a_snapshot_ahead_of_the_log_is_refused() {
 
 /// If a snapshot is damaged, the replay starts from the one before it, and then from the first event.
 #[test]
-fn damaged_snapshots_fall_back() {
+fn corrupt_snapshots_fall_back_to_older_states() {
     let events = kernel::events();
     let temp = tempfile::tempdir().unwrap();
     let pier = kernel::write(temp.path(), &events, &[]);
@@ -419,7 +419,7 @@ fn budgets_end_the_replay() {
 
 /// Freeing memory changes no mug, and leaks no noun.
 #[test]
-fn reclaiming_is_not_seen() {
+fn reclaiming_memory_does_not_change_the_result() {
     let mut machine = machine();
     let events = kernel::events();
     let boot: Vec<Vec<u8>> = events[..2].iter().map(|event| event.jam.clone()).collect();
@@ -447,7 +447,7 @@ fn logged(number: u64, noun: &Noun) -> Logged {
 
 /// A kernel that keeps every event has many equal nouns. After meld shares them, memory suffices again.
 #[test]
-fn melding_makes_room() {
+fn melding_frees_memory() {
     // The product has effects 0, and a kernel with the event prepended to its data.
     let mut events = boot("[[1 0] [0 14] [0 6] 0 15]");
     let large = Noun::list(0..1000_u64);
@@ -559,7 +559,7 @@ fn contents(dir: &Path) -> BTreeMap<std::path::PathBuf, Vec<u8>> {
 /// A replay cannot start from a state whose mug differs from the one in the log for the same event. Examples are a rock
 /// with a wrong name, and the state of another ship with the same number.
 #[test]
-fn a_state_of_another_log_is_no_start() {
+fn replay_does_not_start_from_a_state_of_another_log() {
     let dir = tempfile::tempdir().unwrap();
     let events = kernel::events();
     let pier = kernel::write(&dir.path().join("ship"), &events, &[20]);

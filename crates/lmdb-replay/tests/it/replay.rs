@@ -156,7 +156,7 @@ fn a_log_of_epochs_drives_any_machine() {
 
 /// Records before the state are skipped. A missing record ends the replay.
 #[test]
-fn a_replay_goes_on_where_the_machine_stands() {
+fn replay_continues_after_the_last_applied_event() {
     let snapshot = Snapshot { number: 6, mug: sum_of(6), state: sum_of(6).to_le_bytes().to_vec() };
     let mut replay = Replay::restore(Sum::default(), &snapshot).unwrap();
     let report = replay.run(&mut Log::with_mugs(10, &[]), &mug_first(), None, &mut ()).unwrap();
@@ -358,7 +358,7 @@ fn values_are_checked() {
 
 /// A stopped replay can be continued with the same machine, without a store.
 #[test]
-fn a_stopped_replay_goes_on() {
+fn stopped_replay_can_resume() {
     for stop in 1..=10 {
         let mut log = Log::with_mugs(10, &[]);
         let mut replay = Replay::new(Sum::default());
@@ -372,7 +372,7 @@ fn a_stopped_replay_goes_on() {
 
 /// If a state cannot be saved because the disk is full, the replay ends, and the state in memory is good.
 #[test]
-fn a_save_that_fails_is_told() {
+fn failed_save_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("no-folder");
     std::fs::write(&file, b"").unwrap();

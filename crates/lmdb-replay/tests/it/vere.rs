@@ -135,7 +135,7 @@ fn versions_and_first_events_are_checked() {
 
 /// A newer version may store events in another form.
 #[test]
-fn the_events_of_a_newer_epoch_are_not_judged() {
+fn events_of_a_newer_epoch_version_are_not_checked() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("pier");
     make_pier(&root, ZOD, 4);
@@ -222,7 +222,7 @@ fn epochs_are_compared() {
 
 /// With random damage in any file of a log, `verify` and `salvage` return a result.
 #[test]
-fn any_damage_has_a_result() {
+fn verify_and_salvage_survive_random_corruption() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("pier");
     make_pier(&root, ZOD, 120);
@@ -267,7 +267,7 @@ fn any_damage_has_a_result() {
 
 /// Meta pages with impossible transactions are a finding, even if the file can be read.
 #[test]
-fn transactions_that_do_not_follow_each_other() {
+fn nonconsecutive_meta_transactions_are_reported() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("pier");
     make_pier(&root, ZOD, 10);
@@ -353,7 +353,7 @@ fn a_flat_log_that_was_chopped_is_sound() {
 
 /// The events around a damaged page are checked, even if that page has the first event.
 #[test]
-fn events_around_damage_are_read() {
+fn events_around_corruption_are_read() {
     let dir = tempfile::tempdir().unwrap();
     let root = dir.path().join("pier");
     make_pier(&root, ZOD, 300);

@@ -43,7 +43,7 @@ const LOOKING: [&[&str]; 12] = [
 /// No byte, no name and no lock file changes, in a sound and in a damaged pier, on a writable and on a read-only file
 /// system.
 #[test]
-fn looking_changes_nothing() {
+fn inspection_changes_no_file() {
     let dir = scratch();
     let sound = dir.path().join("sound");
     make_three_epochs(&sound);
@@ -79,7 +79,7 @@ fn look(root: &Path, at: &Path) {
 
 /// The exit codes match those in `--help`.
 #[test]
-fn exit_codes() {
+fn exit_codes_match_the_outcome() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -144,7 +144,7 @@ fn an_overview_names_unreadable_files() {
 
 /// If the reader of the output has gone, as with `| head`, a command still does its work and keeps its exit code.
 #[test]
-fn a_reader_that_has_gone_changes_nothing_else() {
+fn closed_stdout_does_not_change_the_outcome() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -170,7 +170,7 @@ fn a_reader_that_has_gone_changes_nothing_else() {
 
 /// If the reader of the messages has gone, as after `2>&1 | head`, a command keeps its exit code.
 #[test]
-fn messages_without_a_reader_change_nothing_else() {
+fn closed_stderr_does_not_change_the_outcome() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -185,7 +185,7 @@ fn messages_without_a_reader_change_nothing_else() {
 
 /// Each finding has the problem, the place, the loss and the remedy.
 #[test]
-fn findings_for_machines() {
+fn json_findings_have_problem_location_loss_and_remedy() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -258,7 +258,7 @@ fn roll_takes_an_epoch_of_one_event_and_no_stale_snapshot() {
 
 /// If the layout of a snapshot is unknown, `roll` needs its event from the caller.
 #[test]
-fn roll_asks_which_event_an_unknown_snapshot_is_of() {
+fn roll_needs_the_event_number_of_an_unknown_snapshot() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);
@@ -290,7 +290,7 @@ fn a_map_that_is_refused_can_be_made_smaller() {
 
 /// `chop` removes no epoch that is still needed.
 #[test]
-fn chop_refuses_what_could_not_stand_alone() {
+fn chop_refuses_if_the_rest_cannot_be_replayed() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -306,7 +306,7 @@ fn chop_refuses_what_could_not_stand_alone() {
 
 /// The findings name snapshots that do not fit the log.
 #[test]
-fn a_snapshot_ahead_of_the_log_is_called_so() {
+fn snapshot_ahead_of_the_log_is_reported() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -323,7 +323,7 @@ fn a_snapshot_ahead_of_the_log_is_called_so() {
 
 /// `salvage` copies all events that can be read, and reports the others.
 #[test]
-fn salvage_goes_around_damage() {
+fn salvage_skips_corrupt_pages() {
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 400);
@@ -370,7 +370,7 @@ fn salvage_goes_around_damage() {
 
 /// Without both meta pages, `salvage` finds nearly all events on the pages themselves.
 #[test]
-fn salvage_without_any_meta_page() {
+fn salvage_works_without_meta_pages() {
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 100);
@@ -499,7 +499,7 @@ fn unknown_versions_are_never_written() {
 /// If the lock file has the id of an unrelated process, every command refuses, and the message names the option to
 /// continue.
 #[test]
-fn force_goes_on_beside_a_stranger() {
+fn force_ignores_the_pid_of_an_unrelated_process() {
     let dir = scratch();
     let [root, to] = ["pier", "to"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
@@ -531,7 +531,7 @@ fn force_goes_on_beside_a_stranger() {
 
 /// Every remaining event is shown, even after gaps, and the gaps are reported.
 #[test]
-fn events_behind_gaps_are_shown() {
+fn events_after_gaps_are_shown() {
     let dir = scratch();
     let [whole, root] = ["whole", "pier"].map(|name| dir.path().join(name));
     make_three_epochs(&whole);
@@ -574,7 +574,7 @@ fn events_behind_gaps_are_shown() {
 
 /// A dump reads no event after its last one, so damage there changes neither its messages nor its exit code.
 #[test]
-fn a_dump_ends_before_later_damage() {
+fn dump_ignores_corruption_after_its_range() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_three_epochs(&root);
@@ -602,7 +602,7 @@ fn an_error_of_the_disk_is_not_hidden_by_a_gap() {
 
 /// An event that needs too much memory to decode is not called damaged.
 #[test]
-fn a_large_event_is_not_damaged() {
+fn large_event_is_not_reported_as_corrupt() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 9);

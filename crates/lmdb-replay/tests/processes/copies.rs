@@ -16,7 +16,7 @@ use crate::model::{
 
 /// A copy has the same log. Copying over another log is refused.
 #[test]
-fn export_and_import() {
+fn export_and_import_round_trip() {
     let dir = scratch();
     let [root, copy, back] = ["pier", "copy", "back"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
@@ -138,7 +138,7 @@ fn an_export_during_a_save_succeeds() {
 
 /// An epoch that is a link to a directory elsewhere is copied with its events.
 #[test]
-fn an_epoch_behind_a_link_is_exported() {
+fn symlinked_epoch_is_exported() {
     let dir = scratch();
     let [root, copy, elsewhere] = ["pier", "copy", "elsewhere"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
@@ -211,7 +211,7 @@ fn export_to_a_bare_name() {
 /// If a page of the log cannot be read, the error is that of the disk, not damage.
 #[test]
 #[cfg(target_os = "linux")]
-fn an_export_from_a_bad_disk_says_so() {
+fn export_reports_read_errors() {
     let dir = scratch();
     let source = include_str!("../c/fail_reads.c");
     let library = samestep_test_support::c::compile_preload(dir.path(), "fail_reads", source);
@@ -245,7 +245,7 @@ fn a_copy_that_does_not_fit_is_removed() {
 
 /// Each command fails on the size limit for files, at its first write or in the middle.
 #[test]
-fn a_failed_command_removes_what_it_created_and_only_that() {
+fn failed_command_removes_only_its_own_files() {
     let dir = scratch();
     let [root, home] = ["pier", "home"].map(|name| dir.path().join(name));
     make_three_epochs(&root);

@@ -75,7 +75,7 @@ fn assert_clean(root: &Path, at: usize) {
 }
 
 #[test]
-fn roll() {
+fn roll_survives_a_kill_at_any_call() {
     let dir = scratch();
     let base = dir.path().join("base");
     make_pier(&base, DiskVersion::Epochs, 40);
@@ -96,7 +96,7 @@ fn roll() {
 }
 
 #[test]
-fn chop() {
+fn chop_survives_a_kill_at_any_call() {
     let dir = scratch();
     let base = dir.path().join("base");
     make_three_epochs(&base);
@@ -121,7 +121,7 @@ fn chop() {
 }
 
 #[test]
-fn migrate() {
+fn migrate_survives_a_kill_at_any_call() {
     let dir = scratch();
     let base = dir.path().join("base");
     make_pier(&base, DiskVersion::Flat, 40);
@@ -140,7 +140,7 @@ fn migrate() {
 }
 
 #[test]
-fn import() {
+fn import_survives_a_kill_at_any_call() {
     let dir = scratch();
     let [pier, base] = ["pier", "base"].map(|name| dir.path().join(name));
     make_three_epochs(&pier);

@@ -37,7 +37,7 @@ const LOOKS: [&str; 3] = ["info", "epochs", "stats"];
 /// While a ship has an environment open, all other commands refuse and name its process id. This also works without a
 /// .vere.lock, for programs that do not use it.
 #[test]
-fn a_held_environment_is_in_use() {
+fn open_environment_is_reported_as_in_use() {
     let temp = scratch();
     let peer = require!(peer(temp.path()));
     let root = temp.path().join("pier");
@@ -70,7 +70,7 @@ fn a_held_environment_is_in_use() {
 
 /// Without these checks, LMDB itself refuses, because the formats of the lock files differ.
 #[test]
-fn lmdb_refuses_a_held_environment() {
+fn lmdb_refuses_an_environment_in_use() {
     let temp = scratch();
     let peer = require!(peer(temp.path()));
     let root = temp.path().join("pier");
@@ -108,7 +108,7 @@ fn a_refused_command_keeps_the_lock_file() {
 
 /// Of two processes of this crate, readers can share a pier. All other combinations refuse and name the process.
 #[test]
-fn a_writer_in_another_process() {
+fn writer_in_another_process_is_detected() {
     let dir = scratch();
     let root = dir.path().join("pier");
     make_pier(&root, DiskVersion::Epochs, 20);
@@ -135,7 +135,7 @@ fn a_writer_in_another_process() {
 
 /// The LMDB of ships reads the logs of this crate, and can append to them.
 #[test]
-fn the_installed_lmdb_reads_what_is_written_here() {
+fn system_lmdb_reads_our_files() {
     let dir = scratch();
     let peer = require!(peer(dir.path()));
     let root = dir.path().join("pier");
@@ -146,7 +146,7 @@ fn the_installed_lmdb_reads_what_is_written_here() {
 
 /// The same in the other direction, with one transaction per event.
 #[test]
-fn what_the_installed_lmdb_writes_is_read_here() {
+fn files_of_system_lmdb_are_read() {
     let temp = scratch();
     let peer = require!(peer(temp.path()));
     let dir = temp.path().join("0i0");

@@ -23,7 +23,7 @@ fn set_layout(dir: &Path, version: u32) {
 
 /// The event can be read from the snapshots of all runtimes that wrote flat logs of this layout.
 #[test]
-fn the_event_stands_in_the_snapshot() {
+fn event_number_is_read_from_the_snapshot() {
     for version in [2, 3, 4] {
         let dir = scratch();
         let root = dir.path().join("pier");
@@ -38,7 +38,7 @@ fn the_event_stands_in_the_snapshot() {
 
 /// If the given event contradicts the snapshot, the command refuses and changes nothing.
 #[test]
-fn a_wrong_number_is_not_believed() {
+fn wrong_event_number_is_refused() {
     for version in [2, 3, 4] {
         let dir = scratch();
         let root = dir.path().join("pier");

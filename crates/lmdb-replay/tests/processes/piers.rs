@@ -21,7 +21,7 @@ fn json(output: &Output) -> Value {
 
 /// Every sound pier is reported as sound, with its known epochs, META, snapshot and events.
 #[test]
-fn good_piers_are_what_is_known_of_them() {
+fn good_piers_match_their_recorded_properties() {
     let dir = tempfile::tempdir().unwrap();
     let known = require!(unpack(dir.path()));
     for (name, known) in known["good"].as_object().unwrap() {
@@ -81,7 +81,7 @@ fn good_piers_are_what_is_known_of_them() {
 
 /// Every damaged pier gives exactly the finding of its fault, and no process ends by a signal.
 #[test]
-fn damaged_piers_give_their_findings() {
+fn corrupt_piers_give_the_expected_findings() {
     let dir = tempfile::tempdir().unwrap();
     let known = require!(unpack(dir.path()));
     for (name, known) in known["damaged"].as_object().unwrap() {

@@ -24,7 +24,7 @@ pub(crate) fn check(arguments: &[&str], code: i32, said: &str) -> Output {
 
 /// Each kind of end has its exit code and a message, and the pier does not change.
 #[test]
-fn exit_codes_tell_how_a_replay_ended() {
+fn exit_code_reports_how_a_replay_ended() {
     let dir = scratch();
     let at = |name: &str| dir.path().join(name);
     let events = kernel::events();
@@ -113,7 +113,7 @@ fn rocks_are_saved_and_listed() {
 
 /// A rock that needs too much memory to decode, like that of a large ship, is not called damaged.
 #[test]
-fn a_large_rock_is_not_damaged() {
+fn large_rock_is_not_reported_as_corrupt() {
     let dir = scratch();
     let pier = dir.path().join("pier");
     drop(kernel::write(&pier, &kernel::events(), &[]));
@@ -146,7 +146,7 @@ fn a_rock_has_any_name() {
 
 /// If the reader of the mugs has gone, the replay goes on and keeps its exit code.
 #[test]
-fn a_replay_goes_on_without_a_reader() {
+fn replay_continues_with_closed_output() {
     let dir = scratch();
     let pier = dir.path().join("pier");
     let mut events = kernel::events();

@@ -47,7 +47,7 @@ fn the_example_verifies_after_a_loss() {
 
 /// The output has no `1 epochs` and no `events 61 to 61`.
 #[test]
-fn one_is_singular() {
+fn counts_of_one_are_printed_in_the_singular() {
     let dir = scratch();
     let [root, saved, small] = ["pier", "saved", "small"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
@@ -128,7 +128,7 @@ const EPOCH: &str = ".urb/log/0i40";
 
 /// A sound pier is copied completely, with its rocks and snapshots.
 #[test]
-fn a_whole_pier() {
+fn intact_pier_is_copied_completely() {
     check("whole", Expected::All, |_| ());
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
@@ -143,7 +143,7 @@ fn a_whole_pier() {
 }
 
 #[test]
-fn damaged_files() {
+fn corrupt_files_are_salvaged() {
     let data = |root: &Path| root.join(EPOCH).join("data.mdb");
     check("a leaf, and its older copies with event 50", Expected::Lost(50, 60), |root| {
         change_pages_of(&data(root), 50, |page| page.fill(0));
@@ -170,7 +170,7 @@ fn damaged_files() {
 
 /// If the end of a log is lost, there is no gap, but it is still reported.
 #[test]
-fn a_lost_end() {
+fn lost_end_of_the_log_is_reported() {
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 400);
@@ -193,7 +193,7 @@ fn a_lost_end() {
 /// Events are copied from every place: from the file beside the epochs, an epoch that begins too late, two directories
 /// of one epoch, and one that an interrupted command moved aside.
 #[test]
-fn events_in_other_places() {
+fn events_outside_their_epoch_are_found() {
     let log = |root: &Path| root.join(".urb/log");
     check("beside the epochs", Expected::All, |root| {
         fs::rename(log(root).join("0i60/data.mdb"), log(root).join("data.mdb")).unwrap();
@@ -218,7 +218,7 @@ fn events_in_other_places() {
 
 /// The parts of a flat log that an old runtime chopped are joined again.
 #[test]
-fn a_chopped_flat_log() {
+fn chopped_flat_log_is_salvaged() {
     let temp = scratch();
     let [root, saved, newer] = ["pier", "saved", "newer"].map(|name| temp.path().join(name));
     make_pier(&root, DiskVersion::Flat, 30);
@@ -275,7 +275,7 @@ fn a_salvage_that_does_not_fit_fails() {
 /// If the value of an event is damaged, an older version of its page replaces it. If there is none, the value is copied
 /// and reported.
 #[test]
-fn a_damaged_value() {
+fn corrupt_value_is_replaced_or_reported() {
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_pier(&root, DiskVersion::Epochs, 20);
@@ -310,7 +310,7 @@ fn a_damaged_value() {
 
 /// A log that does not begin with event 1 and has no state to start from is reported as a problem.
 #[test]
-fn a_log_without_a_start() {
+fn log_without_a_start_is_reported() {
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&root);

@@ -73,7 +73,7 @@ fn an_interrupt_saves_the_state() {
 /// If a replay is killed before any system call that changes a file, there is a sound state or none, and the next
 /// replay continues.
 #[test]
-fn play_is_killed_everywhere() {
+fn play_resumes_after_a_kill_at_any_call() {
     let dir = scratch();
     let base = dir.path().join("base");
     drop(kernel::write(&base, &kernel::events(), &[20]));

@@ -25,7 +25,7 @@ fn findings(root: &Path, options: &[&str]) -> Vec<[String; 4]> {
 }
 
 #[test]
-fn every_damage_is_named_once() {
+fn each_corruption_is_reported_once() {
     for damage in DAMAGES {
         let dir = scratch();
         let root = dir.path().join("pier");

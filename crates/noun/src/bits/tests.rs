@@ -4,7 +4,7 @@ use super::*;
 
 /// Bits that are written at any offset can be read again, and no others.
 #[test]
-fn what_is_pushed_is_read() {
+fn pushed_bits_round_trip() {
     for offset in 0..=64 {
         for count in [0, 1, 7, 8, 9, 63, 64] {
             let mut out = BitWriter::new();

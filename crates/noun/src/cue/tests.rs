@@ -14,7 +14,7 @@ fn bytes(fields: &[(u64, u32)]) -> Vec<u8> {
 
 /// Each kind of damage has its own error, with the bit where the damaged part begins.
 #[test]
-fn errors_tell_the_bit() {
+fn errors_report_the_bit_offset() {
     let check = |bytes: &[u8], expected| assert_eq!(Noun::cue(bytes), Err(expected), "{bytes:x?}");
     check(&[], CueError::UnexpectedEnd { bit: 0 });
     check(&[0], CueError::UnexpectedEnd { bit: 0 });
@@ -38,7 +38,7 @@ fn errors_tell_the_bit() {
 
 /// A reference of more than 64 bits is invalid.
 #[test]
-fn a_reference_beyond_64_bits_leads_nowhere() {
+fn reference_beyond_64_bits_is_an_error() {
     let mut out = BitWriter::new();
     out.push(0b11, 2);
     // The length 65 = 0b1000001 has 7 bits.
@@ -51,7 +51,7 @@ fn a_reference_beyond_64_bits_leads_nowhere() {
 
 /// Padded jams, and jams that are not the shortest ones, can be decoded.
 #[test]
-fn long_ways_to_write_are_read() {
+fn non_canonical_encodings_are_decoded() {
     // The number 1 in three bits.
     assert_eq!(Noun::cue(&bytes(&[(0, 1), (0b100, 3), (1, 1), (0b001, 3)])), Ok(Noun::from(1)));
     // `jam` writes [1 1] without a reference. This one has a reference:
@@ -63,7 +63,7 @@ fn long_ways_to_write_are_read() {
 
 /// The error has the memory limit, and all memory is freed.
 #[test]
-fn the_memory_limit_holds() {
+fn memory_limit_is_enforced() {
     let jam = Noun::list(0..1000_u64).jam();
     let before = crate::live_bytes();
     for limit in [0, 100, 10_000, 100_000] {

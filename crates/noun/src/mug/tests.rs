@@ -4,7 +4,7 @@ use super::*;
 
 /// The published check values of MurmurHash3 x86_32.
 #[test]
-fn murmur3_is_murmur3() {
+fn murmur3_matches_known_vectors() {
     assert_eq!(murmur3(b"", 0), 0);
     assert_eq!(murmur3(b"", 1), 0x514e_28b7);
     assert_eq!(murmur3(b"", 0xffff_ffff), 0x81f1_6f39);

@@ -23,7 +23,7 @@ proptest! {
 
     /// The sharing of a noun in memory does not affect its jam, its mug or equality.
     #[test]
-    fn sharing_is_not_seen(noun in any_noun()) {
+    fn sharing_does_not_affect_results(noun in any_noun()) {
         prop_assume!(size(&noun, WRITTEN_OUT_MAX).is_some());
         let other = rebuilt(&noun);
         prop_assert_eq!(&other, &noun);
@@ -39,13 +39,13 @@ proptest! {
 
     /// Any bytes give a noun or an error, within the memory limit. The jam of the noun is not longer, and can be cued.
     #[test]
-    fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
+    fn cue_never_panics_on_arbitrary_bytes(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
         survive(&bytes);
     }
 
     /// The same is true for a jam with flipped bits, which reaches more code than random bytes.
     #[test]
-    fn flipped_bits_are_survived(noun in any_noun(), flips in prop::collection::vec(any::<u16>(), 1..4)) {
+    fn cue_never_panics_on_flipped_bits(noun in any_noun(), flips in prop::collection::vec(any::<u16>(), 1..4)) {
         let mut bytes = noun.jam();
         for flip in flips {
             let at = usize::from(flip) % (bytes.len() * 8);
@@ -56,7 +56,7 @@ proptest! {
 
     /// A truncated jam is an error, because its last byte is always needed.
     #[test]
-    fn a_cut_jam_is_an_error(noun in any_noun(), cut in any::<u16>()) {
+    fn truncated_jam_is_an_error(noun in any_noun(), cut in any::<u16>()) {
         let bytes = noun.jam();
         let cut = usize::from(cut) % bytes.len();
         let outcome = Noun::cue(&bytes[..cut]);
@@ -65,7 +65,7 @@ proptest! {
 
     /// The text of a noun can be parsed, if it was not truncated.
     #[test]
-    fn what_is_shown_is_read(noun in any_noun()) {
+    fn display_and_parse_round_trip(noun in any_noun()) {
         let text = noun.to_string();
         prop_assert!(text.len() < 20_000);
         if !text.contains("..") {
@@ -75,7 +75,7 @@ proptest! {
 
     /// Parsing does not panic on any text.
     #[test]
-    fn any_text_is_survived(text in "[\\[\\] '%x0-9a-z]{0,40}") {
+    fn parse_never_panics_on_arbitrary_text(text in "[\\[\\] '%x0-9a-z]{0,40}") {
         if let Ok(noun) = text.parse::<Noun>() {
             prop_assert!(noun.to_string().contains("..") || noun.to_string().parse().as_ref() == Ok(&noun));
         }

@@ -35,17 +35,17 @@ fn check_chain(steps: u64, wrap: impl Fn(Noun, u64) -> Noun) {
 }
 
 #[test]
-fn a_deep_chain_to_the_right() {
+fn deep_right_chain_needs_no_stack() {
     on_small_stack(|| check_chain(depth(), |inner, at| Noun::cell(at, inner)));
 }
 
 #[test]
-fn a_deep_chain_to_the_left() {
+fn deep_left_chain_needs_no_stack() {
     on_small_stack(|| check_chain(depth(), Noun::cell));
 }
 
 #[test]
-fn a_deep_chain_in_zigzag() {
+fn deep_zigzag_chain_needs_no_stack() {
     // Each step adds two cells.
     let step = |inner, at| if at == 1 { Noun::cell((at, at), inner) } else { Noun::cell(inner, (at, at)) };
     on_small_stack(|| check_chain(depth() / 2, step));

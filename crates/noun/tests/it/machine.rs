@@ -179,7 +179,7 @@ fn a_cell_as_operator_makes_a_cell() {
 }
 
 #[test]
-fn what_is_no_formula_crashes() {
+fn malformed_formula_crashes() {
     assert_eq!(crash("1", "5"), CrashReason::AtomicFormula);
     assert_eq!(crash("1", "[13 0]"), CrashReason::UnknownOpcode { opcode: "13".to_owned() });
     let large = CrashReason::UnknownOpcode { opcode: "0x010000000000000000".to_owned() };
@@ -285,7 +285,7 @@ fn memory_has_a_limit() {
 }
 
 #[test]
-fn a_watcher_ends_it() {
+fn watch_callback_stops_the_evaluation() {
     let endless = noun("[2 [0 1] 0 1]");
     for (answer, is_it) in [
         (Watch::Deadline, (|error| matches!(error, NockError::Deadline { .. })) as fn(&NockError) -> bool),
@@ -324,7 +324,7 @@ fn a_crash_has_a_trace() {
 
 /// An element of a path can have a single character.
 #[test]
-fn a_place_can_have_short_names() {
+fn source_location_can_have_short_names() {
     let error = nock(&noun("0"), &noun("[11 [%spot 1 [%lib %a %hoon 0] [1 2] 3 4] 0 0]")).unwrap_err();
     assert!(error.to_string().ends_with("at %spot /lib/a/hoon:<[1 2].[3 4]>"), "{error}");
 }

@@ -9,7 +9,7 @@ fn noun(text: &str) -> Noun {
 
 /// Jams and errors are `Send`. Nouns are not.
 #[test]
-fn errors_may_be_sent() {
+fn errors_are_send() {
     fn sendable<T: Send + Sync + 'static>() {}
     sendable::<CueError>();
     sendable::<NockError>();
@@ -92,7 +92,7 @@ fn atoms_are_numbers_of_any_size() {
 
 /// Small atoms need no heap memory, shared parts count once, and all memory is freed.
 #[test]
-fn living_nouns_are_counted() {
+fn live_nouns_are_counted() {
     let before = live_bytes();
     let small = Noun::from(u64::MAX);
     assert_eq!(live_bytes(), before);
@@ -111,7 +111,7 @@ fn living_nouns_are_counted() {
 
 /// A shared part remains valid after the rest was dropped.
 #[test]
-fn freeing_stops_at_what_is_shared() {
+fn freeing_stops_at_shared_nouns() {
     let before = live_bytes();
     let inner = noun("[[1 2] [3 4] 5]");
     for whole in [
@@ -126,7 +126,7 @@ fn freeing_stops_at_what_is_shared() {
 }
 
 #[test]
-fn text_is_short_whatever_the_noun() {
+fn display_is_bounded_for_any_noun() {
     expect!["[1 [2 3] 4 0]"].assert_eq(&noun("[1 [2 3] [4 0]]").to_string());
     expect!["[[[1 2] 3] 18446744073709551615]"]
         .assert_eq(&noun("[[[1 2] 3] 18446744073709551615]").to_string());
@@ -140,7 +140,7 @@ fn text_is_short_whatever_the_noun() {
 }
 
 #[test]
-fn texts_that_are_no_nouns_say_where() {
+fn parse_errors_report_the_offset() {
     let fails = ["", "[1 2", "[1]", "[]", "1 2", "]", "[1 x]", "0x", "'open", "[1 2] 3", "0xg", "[1 [2 3]"];
     let errors: Vec<_> = fails.map(|text| text.parse::<Noun>().unwrap_err().to_string()).into();
     expect![[r#"

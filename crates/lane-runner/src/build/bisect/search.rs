@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn every_place_is_found() {
+    fn first_bad_commit_is_found_at_any_index() {
         for count in 1..20 {
             for first_bad in 0..count {
                 let commits = "g".repeat(first_bad) + &"b".repeat(count - first_bad);
@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_judged_is_gone_around() {
+    fn untestable_commits_are_skipped() {
         check("g?gbb", &Found::At(3));
         check("ggg??b", &Found::Among(3..=5));
         check("??b??b", &Found::Among(0..=2));

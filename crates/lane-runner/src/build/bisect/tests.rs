@@ -43,7 +43,7 @@ fn args(good: &str, bad: &str) -> BisectArgs {
 }
 
 #[test]
-fn the_commit_is_found_and_nothing_is_left_behind() {
+fn bisect_finds_the_commit_and_cleans_up() {
     let (_dir, project) = repository();
     let root = &project.root;
     assert_eq!(run(&project, &args("HEAD~5", "HEAD")).unwrap(), ExitCode::SUCCESS);
@@ -84,7 +84,7 @@ fn a_dependency_beside_the_repository_is_found() {
 }
 
 #[test]
-fn what_cannot_be_searched_is_refused() {
+fn invalid_searches_are_refused() {
     let (_dir, project) = repository();
     let refused = |good: &str, bad: &str| run(&project, &args(good, bad)).unwrap_err().to_string();
     assert!(refused("HEAD", "HEAD~1").contains("must be an ancestor of --bad"));

@@ -11,7 +11,7 @@ fn machine(cpu_count: usize) -> Capabilities {
 }
 
 #[test]
-fn the_number_decides() {
+fn iteration_determines_the_variation() {
     for number in [0, 1, 99, u32::MAX] {
         assert_eq!(Variation::draw(number, &machine(4)), Variation::draw(number, &machine(4)));
         assert_eq!(
@@ -71,7 +71,7 @@ fn no_run_is_without_a_cpu() {
 }
 
 #[test]
-fn names_of_variables_are_names() {
+fn variable_names_are_valid() {
     for number in 0..200 {
         for (key, value) in Variation::draw(number, &machine(2)).environment() {
             assert!(!key.is_empty() && !key.contains(['=', '\0']), "{key}");
@@ -97,7 +97,7 @@ fn heaps_differ_in_size() {
 
 /// Conditions that cannot vary on a machine are not listed as varied.
 #[test]
-fn what_a_machine_lacks_stays_the_same() {
+fn unavailable_factors_are_not_varied() {
     let poor = Capabilities {
         missing_locales: vec![
             "en_US.UTF-8".into(),

@@ -58,7 +58,7 @@ fn wrote(text: &str) -> Outcome {
 }
 
 #[test]
-fn held() {
+fn passed_lane_is_rendered() {
     check(
         &[(0, wrote("a\n"))],
         Locked::Entry(Entry::of(SEED, "a\n")),
@@ -76,7 +76,7 @@ fn held() {
 }
 
 #[test]
-fn diverged() {
+fn divergence_is_rendered() {
     let runs = [(0, wrote("a\nb\nc\n")), (1, wrote("a\nb\nc\n")), (2, wrote("a\nx\nc\n"))];
     check(
         &runs,
@@ -117,7 +117,7 @@ fn diverged() {
 }
 
 #[test]
-fn not_as_locked() {
+fn lock_mismatch_is_rendered() {
     check(
         &[(0, wrote("a\n"))],
         Locked::Entry(Entry::of(SEED, "b\nc\n")),
@@ -136,7 +136,7 @@ fn not_as_locked() {
 }
 
 #[test]
-fn not_locked() {
+fn missing_lock_entry_is_rendered() {
     check(
         &[(0, wrote("a\n"))],
         Locked::Absent,
@@ -152,7 +152,7 @@ fn not_locked() {
 }
 
 #[test]
-fn failed() {
+fn failed_run_is_rendered() {
     let failure = RunFailure { what: "exited with 101 (a panic)".into(), output_tail: "one\ntwo".into() };
     check(
         &[(3, Outcome::Failed(failure))],
@@ -171,7 +171,7 @@ fn failed() {
 }
 
 #[test]
-fn skipped() {
+fn skipped_lane_is_rendered() {
     let skip = || Outcome::Skipped { reason: "no ring".into() };
     check(
         &[(0, skip()), (1, skip())],

@@ -23,7 +23,7 @@ fn newest(store: &SnapshotStore) -> Option<u64> {
 
 /// A saved snapshot can be loaded, and two are kept in turn.
 #[test]
-fn two_are_kept_in_turn() {
+fn saves_alternate_between_two_files() {
     let temp = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(temp.path().join("deep/states"), TAG);
     assert_eq!(newest(&store), None, "a folder that is not there holds none");
@@ -39,7 +39,7 @@ fn two_are_kept_in_turn() {
 /// If a save fails or is killed before any step, the newest earlier snapshot is kept, or the new one if the rename was
 /// done. The next save succeeds.
 #[test]
-fn a_save_that_ends_at_any_step_loses_nothing() {
+fn crash_at_any_step_of_a_save_loses_nothing() {
     for saved_before in 0..4 {
         for last in STEPS {
             let dir = tempfile::tempdir().unwrap();
@@ -64,7 +64,7 @@ fn a_save_that_ends_at_any_step_loses_nothing() {
 /// Any changed byte, and any truncation, makes the newest snapshot damaged, never another valid one. The one before is
 /// loaded.
 #[test]
-fn damage_falls_back() {
+fn corrupt_snapshot_falls_back_to_the_older_one() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path(), TAG);
     store.save(&snapshot(1)).unwrap();
@@ -103,7 +103,7 @@ fn a_snapshot_of_another_log_is_refused() {
 
 /// An unknown version is reported as such.
 #[test]
-fn a_newer_version_is_told() {
+fn newer_version_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path(), TAG);
     let path = store.save(&snapshot(1)).unwrap();
@@ -119,7 +119,7 @@ fn a_newer_version_is_told() {
 
 /// States without a hash and with any hash can be saved and loaded. A hash of 32 bits is written as version 1.
 #[test]
-fn every_hash_comes_back() {
+fn every_state_hash_round_trips() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path(), TAG);
     for (number, hash, version) in [

@@ -6,7 +6,7 @@ use super::{Job, JobError};
 
 /// The beginning of 1970 is 0x8000000cce9e0d80 seconds; an hour later, on the terminal's wire.
 #[test]
-fn a_keystroke() {
+fn keystroke_job_is_decoded() {
     let now = Noun::from(Atom::from_u128((0x8000_000c_ce9e_0d80_u128 + 3600) << 64 | 0x1234 << 48));
     let noun = Noun::from((now, Noun::list(["d", "term", "1"]), Noun::from(("belt", 7))));
     let job = Job::cue(&noun.jam()).unwrap();
@@ -31,7 +31,7 @@ fn the_text_of_a_wire_is_bounded() {
 }
 
 #[test]
-fn other_nouns_are_no_jobs() {
+fn other_nouns_are_not_jobs() {
     for noun in ["7", "[1 2]", "[1 2 3]", "[[1 2] 3 4 5]"] {
         let noun: Noun = noun.parse().unwrap();
         assert!(matches!(Job::of(&noun), Err(JobError::Shape { .. })), "{noun}");

@@ -24,7 +24,7 @@ fn numbers_are_little_endian_and_long_ones_are_read() {
 }
 
 #[test]
-fn what_is_written_is_read() {
+fn meta_round_trips() {
     for who in [0, 1, 255, 256, u128::MAX] {
         for (is_fake, life) in [(true, 1), (false, 5), (true, 0x7FFF_FFFF)] {
             let identity = Identity { who, is_fake, life };
