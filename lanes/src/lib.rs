@@ -3,7 +3,7 @@
 //! [`LANES`] and [`LONG_LANES`] list the lanes. Each module has the lanes of one crate and is named after it. The
 //! expected digests are in `determinism.lock` at the root of the workspace.
 //!
-//! # What this crate does not do
+//! # Limits
 //!
 //! It does not run or compare lanes: samestep-lane-runner does, and it brings the canary.
 
@@ -14,7 +14,7 @@ mod lmdb;
 mod replay;
 mod scenario;
 mod sim;
-#[cfg_attr(not(target_os = "linux"), path = "uring/elsewhere.rs")]
+#[cfg_attr(not(target_os = "linux"), path = "uring/unsupported.rs")]
 mod uring;
 mod wal;
 
@@ -47,7 +47,7 @@ pub const LANES: &[&dyn Lane] = &[
     &emission::V1_RECONNECT_OK,
     &emission::V1_RECONNECT_STALE,
     &emission::V1_SINGLE_NODE,
-    &lmdb::DAMAGE_SAMPLED,
+    &lmdb::CORRUPTION_SAMPLED,
     &lmdb::FROM_SOME_STATES,
     &lmdb::INTERRUPTED,
     &lmdb::IPC,
@@ -59,7 +59,7 @@ pub const LANES: &[&dyn Lane] = &[
     &sim::TRACE_HASH,
     &sim::WAL_UNDER_FAULTS_SAMPLED,
     &uring::ECHO,
-    &uring::WAL_FACE,
+    &uring::WAL_ASYNC,
     &wal::BIT_FLIPS_SAMPLED,
     &wal::CONFLICT_TRUNCATION,
     &wal::FACES,
@@ -94,7 +94,7 @@ pub const LONG_LANES: &[&dyn Lane] = &[
     &emission::SIMULATED,
     &emission::SNAPSHOT_FAILOVER_FULL,
     &emission::TORN_TAIL_FULL,
-    &lmdb::DAMAGE,
+    &lmdb::CORRUPTION,
     &lmdb::FROM_EVERY_STATE,
     &lmdb::INTERRUPTED_FULL,
     &sim::REGISTER_FULL,

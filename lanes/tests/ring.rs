@@ -66,7 +66,7 @@ fn on_each_driver<Fut: Future<Output = ()>>(test: impl Fn(UringProviders) -> Fut
             require!(kernel::io_uring());
         }
         let runtime = Runtime::builder().driver(driver).build().expect("the driver is available");
-        let world = runtime.providers(".", 1).expect("this folder can be opened");
+        let world = runtime.providers(".", 1).expect("this directory can be opened");
         runtime.block_on(test(world));
         let stats = runtime.stats();
         assert_eq!((stats.receive_buffers_out, stats.completions_unknown), (0, 0));

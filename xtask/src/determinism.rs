@@ -13,7 +13,9 @@ use crate::workspace::{cargo, exit_code, print_line, status};
 /// Runs the lanes with `args` in the caller's directory, and returns their exit code.
 pub(crate) fn run(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
     match Sanitized::split(args) {
-        Some((sanitized, rest)) if sanitized.scope != Scope::All || !chooses(&rest) => sanitized.run(&rest),
+        Some((sanitized, rest)) if sanitized.scope != Scope::All || !selects_lanes(&rest) => {
+            sanitized.run(&rest)
+        }
         _ => run_lanes(args),
     }
 }
@@ -103,7 +105,8 @@ impl Sanitized {
             run_lanes(&words)
         };
         if scope != Scope::Tests {
-            let short = if chooses(args) { with(&[], args) } else { with(THREADED, &with_iterations(args)) }?;
+            let short =
+                if selects_lanes(args) { with(&[], args) } else { with(THREADED, &with_iterations(args)) }?;
             if scope == Scope::Short || short != ExitCode::SUCCESS {
                 return Ok(short);
             }
@@ -117,7 +120,7 @@ impl Sanitized {
 }
 
 /// Whether `args` choose lanes or a command. Then nothing is added to them.
-fn chooses(args: &[OsString]) -> bool {
+fn selects_lanes(args: &[OsString]) -> bool {
     let is_other = |arg: &OsString| {
         let arg = arg.to_string_lossy();
         ["--list", "--help", "-h", "--lane", "--failed"].contains(&&*arg) || arg.starts_with("--lane=")
@@ -142,7 +145,7 @@ cargo xtask determinism builds the lanes and runs them. It has options of its ow
 All other options are the same in every project:";
 
 const PACKAGE: &str = "samestep-lanes";
-/// The variable with the command that reports print to repeat a run.
+/// The variable with the command that reports print to reproduce a run.
 const COMMAND_KEY: &str = "SAMESTEP_COMMAND";
 
 /// Lanes that use threads. `--race=short` runs only these, and `--race` runs them first.
@@ -163,7 +166,7 @@ mod tests {
     use std::ffi::OsString;
     use std::fs;
 
-    use super::{Sanitized, Sanitizer, Scope, THREADED, chooses, with_iterations};
+    use super::{Sanitized, Sanitizer, Scope, THREADED, selects_lanes, with_iterations};
     use crate::workspace::root;
 
     fn words(line: &str) -> Vec<OsString> {
@@ -190,10 +193,10 @@ mod tests {
     #[test]
     fn explicit_selection_is_not_changed() {
         for line in ["--lane a/b", "--jobs 1 --lane=a/b", "show a/b", "--list", "--help", "merge x.json"] {
-            assert!(chooses(&words(line)), "{line}");
+            assert!(selects_lanes(&words(line)), "{line}");
         }
         for line in ["", "--bless", "--jobs 1", "--report report.html"] {
-            assert!(!chooses(&words(line)), "{line}");
+            assert!(!selects_lanes(&words(line)), "{line}");
         }
     }
 

@@ -30,7 +30,7 @@ pub(crate) fn run() -> Result<ExitCode, Box<dyn Error>> {
         print_line(violation)?;
     }
     if violations.is_empty() {
-        print_line(format_args!("tidy: {} rules hold", RULES.len()))?;
+        print_line(format_args!("tidy: {} rules passed", RULES.len()))?;
         Ok(ExitCode::SUCCESS)
     } else {
         print_line(format_args!("tidy: {} violations", violations.len()))?;

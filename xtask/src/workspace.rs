@@ -10,7 +10,7 @@ use std::process::{Command, ExitCode, ExitStatus};
 /// The root of the workspace that this program was built in.
 pub(crate) fn root() -> PathBuf {
     let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
-    dir.parent().expect("xtask is a folder in the root of its workspace").to_owned()
+    dir.parent().expect("xtask is a directory in the root of its workspace").to_owned()
 }
 
 /// The cargo that started this program, or the first one in the path.

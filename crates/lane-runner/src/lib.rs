@@ -1,6 +1,12 @@
 //! Runs determinism lanes many times in fresh processes and compares their transcripts. The processes differ in
 //! everything that must not change a transcript, such as time zone and address layout.
 //!
+//! | Task | Entry point |
+//! |---|---|
+//! | Check a list of lanes | [`main`], or [`main_with_long`] if some are slow |
+//! | Make a lane of any command | [`CommandLane`] |
+//! | Check one command or test, without any code | the program `samestep-check` |
+//!
 //! A [`Lane`] is a scenario that turns a seed into a transcript. A lane binary is a list of them:
 //!
 //! ```no_run
@@ -32,14 +38,13 @@
 //! }
 //! ```
 //!
-//! The binary starts itself once per run, as a worker. `--help` describes its options. A [`CommandLane`] makes a lane
-//! of any command. The package's program `samestep-check` checks one command or test, without any code.
+//! The binary starts itself once per run, as a worker. `--help` describes its options.
 //!
 //! # What differs from run to run
 //!
 //! The operating system varies these in each process: hash seeds, address layout, process ids and wall time.
 //!
-//! The runner varies these by the number of the iteration, so that `--variation` can repeat them:
+//! The runner varies these by the number of the iteration, so that `--variation` can reproduce them:
 //!
 //! - time zone, locale, user name and umask;
 //! - the file system and the paths of the current, home and temporary directories, also in `PWD` and `XDG_*`;
@@ -75,7 +80,7 @@
 //! They need the workspace that the program was built in. They look for it in the current directory, and in the one
 //! whose `cargo run` started the program.
 //!
-//! # What this crate does not do
+//! # Limits
 //!
 //! - It does not shift the clock: a process can do that to its children only with a preloaded library. The first and
 //!   the last run of a lane start more than a second apart, so the check catches wall times in whole seconds.

@@ -1,3 +1,17 @@
+//! Event logs in LMDB files.
+//!
+//! | Task | Entry point |
+//! |---|---|
+//! | Append events to a log | [`EpochWriter`] |
+//! | Read all epochs of a log | [`EpochLog`] |
+//! | Apply a log to a [`StateMachine`] | [`Replay`] |
+//! | Read or check one LMDB file | [`DataFile`] |
+//!
+//! [`lock`] excludes other processes, [`structure`] checks every page, and [`page_scan`] salvages entries.
+//! [`live_copy`] copies a file that is being written, and [`snapshot`] saves states.
+//!
+//! # Getting started
+//!
 #![doc = include_str!("../README.md")]
 #![deny(unsafe_code)]
 

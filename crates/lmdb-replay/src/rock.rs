@@ -3,7 +3,7 @@
 //! A rock is the jam of `[%arvo kernel %hashboard cold]`. `cold` is the cold state of the jets: the parts of the kernel
 //! that are registered for native code.
 //!
-//! A rock has no checksum, and only its file name contains the number of its last event. So a damaged or renamed rock
+//! A rock has no checksum, and only its file name contains the number of its last event. So a corrupt or renamed rock
 //! may be noticed only after a later event, when the mug (31-bit hash) of the state differs from the one in the log.
 
 use std::fs;
@@ -42,7 +42,7 @@ impl Rock {
     ///
     /// # Errors
     ///
-    /// [`RockError::Cue`] if `jam` is damaged or exceeds `limits`, [`RockError::NotARock`] if it is the jam of another
+    /// [`RockError::Cue`] if `jam` is corrupt or exceeds `limits`, [`RockError::NotARock`] if it is the jam of another
     /// noun.
     pub fn decode(jam: &[u8], limits: &CueLimits) -> Result<Self, RockError> {
         let noun = Noun::cue_within(jam, limits)?;
@@ -162,7 +162,7 @@ pub enum RockError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// The file is not a jam: it is damaged or was not written completely.
+    /// The file is not a jam: it is corrupt or was not written completely.
     #[error("the rock's file is not a valid jam; use another rock")]
     Cue(#[from] CueError),
     /// The file is a valid jam, but not of a rock.

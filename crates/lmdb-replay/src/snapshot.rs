@@ -31,7 +31,7 @@ pub struct Snapshot {
 pub struct Loaded {
     /// The newest sound snapshot whose last event is at most the requested one, or `None` if there is none.
     pub snapshot: Option<Snapshot>,
-    /// One error per damaged snapshot, which was skipped.
+    /// One error per corrupt snapshot, which was skipped.
     pub damaged: Vec<SnapshotError>,
 }
 
@@ -48,7 +48,7 @@ impl SnapshotStore {
 
     /// Loads the newest sound snapshot whose last event is at most `number_max`.
     ///
-    /// A damaged snapshot is skipped and reported in the result.
+    /// A corrupt snapshot is skipped and reported in the result.
     ///
     /// # Errors
     ///

@@ -48,7 +48,7 @@ impl Cell {
         (&self.0.head, &self.0.tail)
     }
 
-    /// Whether both are the same cell in memory. Two equal cells can be at different places in memory.
+    /// Whether both are the same cell in memory. Two equal cells can be at different locations in memory.
     #[inline]
     pub fn is_same(&self, other: &Self) -> bool {
         Rc::ptr_eq(&self.0, &other.0)

@@ -27,7 +27,7 @@ impl Noun {
     pub fn cue_within(bytes: &[u8], limits: &CueLimits) -> Result<Self, CueError> {
         let mut cue = Cue {
             bits: BitReader::new(bytes),
-            places: Vec::new(),
+            starts: Vec::new(),
             atoms: Vec::new(),
             open: Vec::new(),
             bytes_left: limits.memory_bytes_max,
@@ -119,7 +119,7 @@ pub enum CueError {
 struct Cue<'a> {
     bits: BitReader<'a>,
     /// The start of each cell and of each atom of more than 64 bits, ascending, with the noun once it is complete.
-    places: Vec<(u64, Option<Noun>)>,
+    starts: Vec<(u64, Option<Noun>)>,
     /// The start of each other atom, ascending. If such an atom is referred to, which is rare, it is decoded again.
     atoms: Vec<u64>,
     /// The incomplete cells, outermost first.
@@ -130,8 +130,8 @@ struct Cue<'a> {
 
 /// A cell whose tail, or head and tail, are not decoded yet.
 struct Open {
-    /// Its index in `places`.
-    place: usize,
+    /// Its index in `starts`.
+    index: usize,
     head: Option<Noun>,
 }
 
@@ -148,7 +148,7 @@ impl Cue<'_> {
                     break;
                 };
                 noun = Noun::cell(head, noun);
-                self.places[open.place].1 = Some(noun.clone());
+                self.starts[open.index].1 = Some(noun.clone());
                 self.open.pop();
             }
         }
@@ -161,21 +161,21 @@ impl Cue<'_> {
         if !self.bits.bit().ok_or_else(end)? {
             let atom = self.mat(start)?;
             if atom.as_u64().is_some() {
-                self.charge(ATOM_PLACE_COST)?;
+                self.charge(ATOM_START_COST)?;
                 self.atoms.push(start);
                 return Ok(Some(atom.into()));
             }
-            self.charge(PLACE_COST)?;
+            self.charge(START_COST)?;
             let noun = Noun::Atom(atom);
-            self.places.push((start, Some(noun.clone())));
+            self.starts.push((start, Some(noun.clone())));
             return Ok(Some(noun));
         }
         if self.bits.bit().ok_or_else(end)? {
             return self.reference(start).map(Some);
         }
-        self.charge(PLACE_COST + OPEN_COST + CELL_COST)?;
-        self.open.push(Open { place: self.places.len(), head: None });
-        self.places.push((start, None));
+        self.charge(START_COST + OPEN_COST + CELL_COST)?;
+        self.open.push(Open { index: self.starts.len(), head: None });
+        self.starts.push((start, None));
         Ok(None)
     }
 
@@ -183,8 +183,8 @@ impl Cue<'_> {
         let to = self.mat(start)?.as_u64();
         // No noun begins after this position, so a target above 2^64 is invalid too.
         let to = to.unwrap_or(u64::MAX);
-        if let Ok(place) = self.places.binary_search_by_key(&to, |(begin, _)| *begin) {
-            return self.places[place].1.clone().ok_or(CueError::CircularReference { bit: start, to });
+        if let Ok(index) = self.starts.binary_search_by_key(&to, |(begin, _)| *begin) {
+            return self.starts[index].1.clone().ok_or(CueError::CircularReference { bit: start, to });
         }
         self.atoms.binary_search(&to).map_err(|_| CueError::BadReference { bit: start, to })?;
         let here = self.bits.position();
@@ -228,10 +228,10 @@ impl Cue<'_> {
 const CELL_COST: usize = CELL_BYTES.next_multiple_of(16);
 /// Memory of an atom of more than 64 bits, without its bytes. Those exist twice for a short time.
 const ATOM_COST: usize = 96;
-/// Memory of an entry in `places`. While a vector grows, its items take up to three times their size.
-const PLACE_COST: usize = 3 * size_of::<(u64, Option<Noun>)>();
+/// Memory of an entry in `starts`. While a vector grows, its items take up to three times their size.
+const START_COST: usize = 3 * size_of::<(u64, Option<Noun>)>();
 /// Memory of an entry in `atoms`, calculated in the same way.
-const ATOM_PLACE_COST: usize = 3 * size_of::<u64>();
+const ATOM_START_COST: usize = 3 * size_of::<u64>();
 /// Memory of an incomplete cell, calculated in the same way.
 const OPEN_COST: usize = 3 * size_of::<Open>();
 

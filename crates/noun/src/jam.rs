@@ -23,24 +23,24 @@ impl Noun {
         let Distinct { parts, root } = distinct(self);
         let mut out = BitWriter::new();
         // The position of each part in the output.
-        let mut places = vec![None; parts.len()];
-        let mut small = SmallAtoms { numbers: Table::new(), places: Vec::new() };
+        let mut offsets = vec![None; parts.len()];
+        let mut small = SmallAtoms { numbers: Table::new(), offsets: Vec::new() };
         let mut pending = vec![root];
         while let Some(name) = pending.pop() {
-            let (part, place) = match name.named() {
+            let (part, offset) = match name.named() {
                 Named::Small(number) => {
                     small.push(&mut out, number);
                     continue;
                 }
-                Named::Part(number) => (parts[number], &mut places[number]),
+                Named::Part(number) => (parts[number], &mut offsets[number]),
             };
-            match (part, *place) {
-                (Part::Atom(atom), Some(place)) if atom.bit_length() <= bit_length(place) => {
+            match (part, *offset) {
+                (Part::Atom(atom), Some(offset)) if atom.bit_length() <= bit_length(offset) => {
                     push_atom(&mut out, atom);
                 }
-                (_, Some(place)) => push_reference(&mut out, place),
+                (_, Some(offset)) => push_reference(&mut out, offset),
                 (part, None) => {
-                    *place = Some(out.len());
+                    *offset = Some(out.len());
                     match part {
                         Part::Atom(atom) => push_atom(&mut out, atom),
                         Part::Cell { head, tail } => {
@@ -57,9 +57,9 @@ impl Noun {
 
 /// The positions of small atoms that were longer than their position. Only for them a reference can be shorter.
 struct SmallAtoms {
-    /// The indices in `places`, by atom.
+    /// The indices in `offsets`, by atom.
     numbers: Table,
-    places: Vec<(u32, u64)>,
+    offsets: Vec<(u32, u64)>,
 }
 
 impl SmallAtoms {
@@ -67,18 +67,18 @@ impl SmallAtoms {
         let atom = Atom::new(number.into());
         // If positions are now at least as long as the atom, and no earlier atom was recorded, a reference cannot be
         // shorter.
-        if bit_length(number.into()) <= bit_length(out.len()) && self.places.is_empty() {
+        if bit_length(number.into()) <= bit_length(out.len()) && self.offsets.is_empty() {
             return push_atom(out, &atom);
         }
         let hash = spread(number.into());
-        let found = self.numbers.find(hash, |at| self.places[at as usize].0 == number);
+        let found = self.numbers.find(hash, |at| self.offsets[at as usize].0 == number);
         if let Some(at) = found {
-            let (_, place) = self.places[at as usize];
-            return push_reference(out, place);
+            let (_, offset) = self.offsets[at as usize];
+            return push_reference(out, offset);
         }
         if bit_length(number.into()) > bit_length(out.len()) {
-            let at = u32::try_from(self.places.len()).expect("there must be fewer than 2^32 small atoms");
-            self.places.push((number, out.len()));
+            let at = u32::try_from(self.offsets.len()).expect("there must be fewer than 2^32 small atoms");
+            self.offsets.push((number, out.len()));
             self.numbers.insert(hash, at);
         }
         push_atom(out, &atom);
@@ -90,9 +90,9 @@ fn push_atom(out: &mut BitWriter, atom: &Atom) {
     push_mat(out, atom);
 }
 
-fn push_reference(out: &mut BitWriter, place: u64) {
+fn push_reference(out: &mut BitWriter, offset: u64) {
     out.push(0b11, 2);
-    push_mat(out, &Atom::new(place));
+    push_mat(out, &Atom::new(offset));
 }
 
 /// Writes a number with its length before it: the bit length of the length as zeros, a one, the length without its

@@ -1,3 +1,13 @@
+//! Urbit's nouns, and an interpreter for Nock.
+//!
+//! | Task | Entry point |
+//! |---|---|
+//! | Build, parse, [encode](Noun::jam), [decode](Noun::cue) and [hash](Noun::mug) nouns | [`Noun`] |
+//! | Evaluate a formula with the default limits | [`nock()`] |
+//! | Evaluate formulas with your own limits and callbacks | [`Nock`] |
+//!
+//! # Getting started
+//!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
 

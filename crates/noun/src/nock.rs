@@ -90,6 +90,15 @@ impl NockLimits {
 ///
 /// Hints do not change the result. But their clues are evaluated, and can crash. The clues of `%mean`, `%spot`, `%hunk`
 /// and `%lose` form the trace of a failure.
+///
+/// ```
+/// use samestep_noun::{Nock, NockError, NockLimits, Noun};
+///
+/// let endless: Noun = "[2 [0 1] 0 1]".parse()?; // evaluates the subject on itself
+/// let result = Nock::new(NockLimits::default().fuel(1000)).run(&endless, &endless);
+/// assert!(matches!(result, Err(NockError::OutOfFuel { .. })));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub struct Nock<'a> {
     limits: NockLimits,
     scry: Option<Scry<'a>>,

@@ -5,21 +5,21 @@
 pub(crate) struct Table {
     /// `hash << 32 | number + 1`, or 0 for a free slot. The length is 0 or a power of two, and at most half of the
     /// slots are used.
-    places: Vec<u64>,
+    slots: Vec<u64>,
     count: usize,
 }
 
 impl Table {
     pub(crate) fn new() -> Self {
-        Self { places: Vec::new(), count: 0 }
+        Self { slots: Vec::new(), count: 0 }
     }
 
     /// Adds a number below `u32::MAX`, which must not be in the table.
     pub(crate) fn insert(&mut self, hash: u32, number: u32) {
-        if (self.count + 1) * 2 > self.places.len() {
-            let full = std::mem::take(&mut self.places);
-            self.places = vec![0; (full.len() * 2).max(16)];
-            full.into_iter().filter(|place| *place != 0).for_each(|place| self.put(place));
+        if (self.count + 1) * 2 > self.slots.len() {
+            let full = std::mem::take(&mut self.slots);
+            self.slots = vec![0; (full.len() * 2).max(16)];
+            full.into_iter().filter(|slot| *slot != 0).for_each(|slot| self.put(slot));
         }
         self.put((u64::from(hash) << 32) | (u64::from(number) + 1));
         self.count += 1;
@@ -27,37 +27,37 @@ impl Table {
 
     /// Finds the number with this hash for which `is_it` returns `true`.
     pub(crate) fn find(&self, hash: u32, is_it: impl Fn(u32) -> bool) -> Option<u32> {
-        if self.places.is_empty() {
+        if self.slots.is_empty() {
             return None;
         }
         let mut at = self.home(hash);
-        while self.places[at] != 0 {
-            let (found, number) = parts(self.places[at]);
+        while self.slots[at] != 0 {
+            let (found, number) = parts(self.slots[at]);
             if found == hash && is_it(number - 1) {
                 return Some(number - 1);
             }
-            at = (at + 1) & (self.places.len() - 1);
+            at = (at + 1) & (self.slots.len() - 1);
         }
         None
     }
 
-    fn put(&mut self, place: u64) {
-        let mut at = self.home(parts(place).0);
-        while self.places[at] != 0 {
-            at = (at + 1) & (self.places.len() - 1);
+    fn put(&mut self, slot: u64) {
+        let mut at = self.home(parts(slot).0);
+        while self.slots[at] != 0 {
+            at = (at + 1) & (self.slots.len() - 1);
         }
-        self.places[at] = place;
+        self.slots[at] = slot;
     }
 
     /// The first slot for a hash. Mugs and the results of [`spread`] differ in their low bits.
     fn home(&self, hash: u32) -> usize {
-        hash as usize & (self.places.len() - 1)
+        hash as usize & (self.slots.len() - 1)
     }
 }
 
 /// Splits a number into its high and low halves.
-fn parts(place: u64) -> (u32, u32) {
-    let [a, b, c, d, high @ ..] = place.to_le_bytes();
+fn parts(slot: u64) -> (u32, u32) {
+    let [a, b, c, d, high @ ..] = slot.to_le_bytes();
     (u32::from_le_bytes(high), u32::from_le_bytes([a, b, c, d]))
 }
 

@@ -142,7 +142,7 @@ impl Browser {
 
     /// Requests that the page made since it was opened, and errors in its script.
     pub fn complaints(&self) -> Vec<String> {
-        let told = |event: &Value| match event["method"].as_str()? {
+        let describe = |event: &Value| match event["method"].as_str()? {
             "Network.requestWillBeSent" => {
                 let url = event["params"]["request"]["url"].as_str()?;
                 (!url.starts_with("file:") && !url.starts_with("data:")).then(|| url.to_owned())
@@ -150,7 +150,7 @@ impl Browser {
             "Runtime.exceptionThrown" => Some(event["params"].to_string()),
             _ => None,
         };
-        self.events.iter().filter_map(told).collect()
+        self.events.iter().filter_map(describe).collect()
     }
 
     /// Calls a method of the protocol and waits for its result.

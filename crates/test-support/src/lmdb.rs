@@ -6,7 +6,7 @@ use std::path::Path;
 use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{EpochWriter, Layout, WriteOptions};
 
-/// The payload of event `number`. Most are short. Every seventeenth is a long value with pages of its own.
+/// The payload of event `number`. Most are short. Every seventeenth is an overflow value with pages of its own.
 pub fn value(number: u64) -> Vec<u8> {
     let len = if number.is_multiple_of(17) { 3000 + 700 * (number % 5) } else { 20 + number % 50 };
     (0..len).map(|at| (number.wrapping_mul(31).wrapping_add(at * 7) % 251) as u8).collect()

@@ -3,7 +3,7 @@
 use samestep_emission::{Answer, Outbox, OverflowPolicy, Tick};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::dice::Dice;
 use super::expect;
 use super::log::Log;
@@ -42,7 +42,7 @@ fn compaction_boundary(context: &LaneContext, transcript: &mut Transcript) -> Re
         let mut client = Client::new(id, "c")?.claiming(u64::from(position > 0), position);
         let mut relay = log.relay()?;
         let (answer, _) = client.connect(&mut relay, &restored, Tick::new(0))?;
-        hand_out(&mut relay, &mut restored, Tick::new(0), |delivery| {
+        deliver_due(&mut relay, &mut restored, Tick::new(0), |delivery| {
             client.receive(delivery);
         })?;
         let is_stale = position < floor;

@@ -6,10 +6,10 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::dice::Dice;
 use super::log::Log;
-use super::{expect, tell_answer};
+use super::{expect, record_answer};
 use crate::scenario::{Random, Scenario};
 
 /// A slow client, and a producer that retries.
@@ -67,7 +67,7 @@ fn full(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneEr
                 other => return Err(LaneError::failed(format!("neither accepted nor full: {other:?}"))),
             }
         }
-        hand_out(&mut relay, &mut log.outbox, Tick::new(tick), |delivery| {
+        deliver_due(&mut relay, &mut log.outbox, Tick::new(tick), |delivery| {
             client.receive(delivery);
         })?;
         if dice.one_in(3)
@@ -90,7 +90,7 @@ fn evicted(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError
         let mut relay = log.relay()?;
         client.connect(&mut relay, &log.outbox, Tick::new(0))?;
         log.emit(id, b"event 1")?;
-        hand_out(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
+        deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
             client.receive(delivery);
         })?;
         // From here on the client neither reads nor acknowledges.
@@ -103,7 +103,7 @@ fn evicted(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError
             expect("bounded", &(log.outbox.pending_entries() <= ENTRIES_MAX), &true)?;
         }
         let answer = log.outbox.reconnect(&client.receiver.request());
-        tell_answer(transcript, answer);
+        record_answer(transcript, answer);
         expect("STALE", &matches!(answer, Answer::Stale { .. }), &true)?;
         if stall == OverflowPolicy::Evict {
             // A process that has the state proposes a snapshot.
@@ -112,8 +112,8 @@ fn evicted(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError
             log.emit(id, b"event 16")?;
         }
         let (answer, _) = client.connect(&mut relay, &log.outbox, Tick::new(1))?;
-        tell_answer(transcript, answer);
-        hand_out(&mut relay, &mut log.outbox, Tick::new(1), |delivery| {
+        record_answer(transcript, answer);
+        deliver_due(&mut relay, &mut log.outbox, Tick::new(1), |delivery| {
             client.receive(delivery);
         })?;
         for (seq, payload) in &client.processed {

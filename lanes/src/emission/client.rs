@@ -42,11 +42,11 @@ impl Client {
         now: Tick,
     ) -> Result<(Answer, Resumption), LaneError> {
         let answer = relay.handle_reconnect(outbox, &self.receiver.request(), now)?;
-        Ok((answer, self.hear(answer, relay.term())))
+        Ok((answer, self.handle_answer(answer, relay.term())))
     }
 
     /// Handles an answer, and accepts any restart in it.
-    pub(super) fn hear(&mut self, answer: Answer, term: Term) -> Resumption {
+    pub(super) fn handle_answer(&mut self, answer: Answer, term: Term) -> Resumption {
         let resumption = self.receiver.handle_answer(answer, term);
         self.receiver.restart();
         resumption
@@ -70,7 +70,7 @@ impl Client {
 }
 
 /// Calls `visit` with every delivery that is due. Any other output fails the lane.
-pub(super) fn hand_out(
+pub(super) fn deliver_due(
     relay: &mut Relay,
     outbox: &mut Outbox,
     now: Tick,

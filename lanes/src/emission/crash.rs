@@ -5,10 +5,10 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::log::Log;
-use super::sevendb::tell_line;
-use super::{TOKEN, expect, tell_answer};
+use super::sevendb::record_line;
+use super::{TOKEN, expect, record_answer};
 use crate::scenario::Scenario;
 
 /// Two crash windows, four answers, and the same leader or a new one.
@@ -71,11 +71,11 @@ fn crash(
     let mut leader = log.relay()?;
     client.connect(&mut leader, &log.outbox, Tick::new(0))?;
     let mut sent = 0;
-    hand_out(&mut leader, &mut log.outbox, Tick::new(0), |delivery| {
+    deliver_due(&mut leader, &mut log.outbox, Tick::new(0), |delivery| {
         sent += 1;
         if sent <= 2 || window == Window::AfterSendBeforeAck {
             client.receive(delivery);
-            tell_line(&mut lines, delivery, transcript);
+            record_line(&mut lines, delivery, transcript);
         }
     })?;
     log.acknowledge(id, 1)?;
@@ -93,7 +93,7 @@ fn crash(
     let before = client.receiver.position().seq.get();
     let mut leader = log.relay()?;
     let (answer, _) = client.connect(&mut leader, &log.outbox, Tick::new(1))?;
-    tell_answer(transcript, answer);
+    record_answer(transcript, answer);
     let is_right = match outcome {
         Outcome::Ok => matches!(answer, Answer::Ok { next } if next.get() == before + 1),
         Outcome::Stale => {
@@ -103,9 +103,9 @@ fn crash(
         Outcome::NotFound => answer == Answer::NotFound,
     };
     expect("the answer is right", &is_right, &true)?;
-    hand_out(&mut leader, &mut log.outbox, Tick::new(1), |delivery| {
+    deliver_due(&mut leader, &mut log.outbox, Tick::new(1), |delivery| {
         client.receive(delivery);
-        tell_line(&mut lines, delivery, transcript);
+        record_line(&mut lines, delivery, transcript);
     })?;
     let seqs: Vec<u64> = client.processed.iter().map(|(seq, _)| *seq).collect();
     let expected = match (outcome, window) {

@@ -5,11 +5,11 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::dice::Dice;
 use super::expect;
 use super::log::Log;
-use super::sevendb::tell_line;
+use super::sevendb::record_line;
 use crate::scenario::{Random, Scenario};
 
 /// Twelve clients with four topics each. Events go to topics and to single subscriptions, and are acknowledged at
@@ -55,18 +55,18 @@ fn many_clients(context: &LaneContext, transcript: &mut Transcript) -> Result<()
                 Target::Subscription(clients[at].receiver.request().subscription)
             };
             log.append(&Change::Emit { target, origin: None, payload: &payload })?;
-            for (place, events) in expected.iter_mut().enumerate() {
+            for (index, events) in expected.iter_mut().enumerate() {
                 let is_meant = match target {
-                    Target::Topic(fingerprint) => fingerprint.get() == topics[place],
-                    Target::Subscription(_) => place == at,
+                    Target::Topic(fingerprint) => fingerprint.get() == topics[index],
+                    Target::Subscription(_) => index == at,
                 };
                 if is_meant {
                     events.push((events.len() as u64 + 1, payload.clone()));
                 }
             }
         }
-        hand_out(&mut relay, &mut log.outbox, Tick::new(tick), |delivery| {
-            tell_line(&mut lines, delivery, transcript);
+        deliver_due(&mut relay, &mut log.outbox, Tick::new(tick), |delivery| {
+            record_line(&mut lines, delivery, transcript);
             for client in &mut clients {
                 client.receive(delivery);
             }

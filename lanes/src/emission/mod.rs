@@ -38,7 +38,7 @@ use samestep_replay_traits::{Event, LaneError, Transcript};
 const TOKEN: Token = Token::new(*b"samestep lanes 1");
 
 /// Writes the answer to a reconnect request.
-fn tell_answer(transcript: &mut Transcript, answer: Answer) {
+fn record_answer(transcript: &mut Transcript, answer: Answer) {
     let event = Event::new("reconnect");
     let restart = |restart| match restart {
         Restart::Snapshot => "snapshot",

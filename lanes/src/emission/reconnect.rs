@@ -5,10 +5,10 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::log::Log;
-use super::sevendb::tell_line;
-use super::{TOKEN, expect, tell_answer};
+use super::sevendb::record_line;
+use super::{TOKEN, expect, record_answer};
 use crate::scenario::Scenario;
 
 /// Subscriptions that have ended, never existed, or belong to another client.
@@ -57,17 +57,17 @@ fn not_found(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneErr
             let (answer, resumption) = client.connect(&mut relay, &log.outbox, Tick::new(0))?;
             expect("answer", &answer, &Answer::NotFound)?;
             expect("resumption", &resumption, &Resumption::Gone)?;
-            tell_answer(transcript, answer);
+            record_answer(transcript, answer);
         }
     }
-    expect("sent", &hand_out(&mut relay, &mut log.outbox, Tick::new(0), |_| {})?, &0)?;
+    expect("sent", &deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |_| {})?, &0)?;
     expect("counted", &relay.metrics(&log.outbox).reconnects.not_found, &12)?;
     let again = log.subscribe("gone", 1, OverflowPolicy::Suspend)?;
     log.emit(again, b"y")?;
     let mut client = Client::new(again, "gone")?;
     let (answer, _) = client.connect(&mut relay, &log.outbox, Tick::new(1))?;
-    tell_answer(transcript, answer);
-    hand_out(&mut relay, &mut log.outbox, Tick::new(1), |delivery| {
+    record_answer(transcript, answer);
+    deliver_due(&mut relay, &mut log.outbox, Tick::new(1), |delivery| {
         client.receive(delivery);
     })?;
     expect("processed", &client.processed, &vec![(1, b"y".to_vec())])
@@ -92,7 +92,7 @@ fn lost_ack(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneErro
             expect("answer", &answer, &Answer::Ok { next: Seq::new(processed + 1) })?;
             let again = client.receiver.poll_ack().map(Seq::get);
             expect("acknowledged again", &again, &Some(processed).filter(|&seq| seq > 0))?;
-            hand_out(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
+            deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
                 client.receive(delivery);
             })?;
             let expected: Vec<(u64, Vec<u8>)> =
@@ -129,11 +129,11 @@ fn unknown_future(_: &LaneContext, transcript: &mut Transcript) -> Result<(), La
             let is_right = matches!(answer, Answer::Invalid { next, .. } if next == Seq::new(acked + 1));
             expect("INVALID", &is_right, &true)?;
             expect("resumption", &resumption, &Resumption::Diverged { next: Seq::new(acked + 1) })?;
-            tell_answer(transcript, answer);
+            record_answer(transcript, answer);
             let mut lines = TranscriptWriter::new(LineVersion::V2, Numbering::Own);
-            hand_out(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
+            deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
                 client.receive(delivery);
-                tell_line(&mut lines, delivery, transcript);
+                record_line(&mut lines, delivery, transcript);
             })?;
             // The client gets all available events, however far ahead its position was.
             expect("processed", &(client.processed.len() as u64), &(6 - acked))?;

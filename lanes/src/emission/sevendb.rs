@@ -9,9 +9,9 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::log::Log;
-use super::{expect, tell_answer};
+use super::{expect, record_answer};
 use crate::scenario::Scenario;
 
 /// One event, and a leader that dies before it sends the event.
@@ -52,7 +52,7 @@ pub(crate) const V1_RECONNECT_INVALID: Scenario = Scenario {
 /// Eight events on one node.
 pub(crate) const V1_SINGLE_NODE: Scenario = Scenario {
     name: "emission/v1-single-node",
-    about: "SevenDB's single-node symmetry: 8 events, numbered by their places, in three runs",
+    about: "SevenDB's single-node symmetry: 8 events, numbered by position, in three runs",
     run: single_node,
 };
 
@@ -68,9 +68,9 @@ fn crash_before_send(context: &LaneContext, transcript: &mut Transcript) -> Resu
     let mut after = log.relay()?;
     client.connect(&mut after, &log.outbox, Tick::new(0))?;
     for tick in 0..200 {
-        hand_out(&mut after, &mut log.outbox, Tick::new(tick), |delivery| {
+        deliver_due(&mut after, &mut log.outbox, Tick::new(tick), |delivery| {
             client.receive(delivery);
-            tell_line(&mut lines, delivery, transcript);
+            record_line(&mut lines, delivery, transcript);
         })?;
         if let Some(through) = client.receiver.poll_ack() {
             log.acknowledge(id, through.get())?;
@@ -88,8 +88,8 @@ fn crash_after_send_before_ack(context: &LaneContext, transcript: &mut Transcrip
         // The client did not store its position, so it asks for all events again.
         let mut client = Client::new(id, "c1")?;
         client.connect(&mut relay, &log.outbox, Tick::new(0))?;
-        hand_out(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
-            tell_line(&mut lines, delivery, transcript);
+        deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
+            record_line(&mut lines, delivery, transcript);
         })?;
         drop(relay);
         log = log.restart()?;
@@ -136,8 +136,8 @@ fn single_node(_: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneE
         let mut client = Client::new(id, "c1")?;
         client.connect(&mut relay, &log.outbox, Tick::new(0))?;
         let mut run = Transcript::new();
-        hand_out(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
-            tell_line(&mut lines, delivery, &mut run);
+        deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
+            record_line(&mut lines, delivery, &mut run);
         })?;
         expect_golden(&lines, &run, &golden, 0xb0b0_9f07_edec_1f7e)?;
         run.lines().for_each(|line| transcript.line(line));
@@ -183,22 +183,22 @@ fn resume(
     let mut relay = log.relay()?;
     let (answer, _) = client.connect(&mut relay, &log.outbox, Tick::new(0))?;
     let mut lines = TranscriptWriter::new(LineVersion::V1, Numbering::Own);
-    hand_out(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
+    deliver_due(&mut relay, &mut log.outbox, Tick::new(0), |delivery| {
         client.receive(delivery);
-        tell_line(&mut lines, delivery, transcript);
+        record_line(&mut lines, delivery, transcript);
     })?;
     expect("processed", &(client.processed.len() as u64), &lines.line_count())?;
     let (Answer::Ok { next } | Answer::Stale { next, .. } | Answer::Invalid { next, .. }) = answer else {
         return Err(LaneError::failed("the subscription was not found"));
     };
     expect("first position", &client.processed.first().map(|(seq, _)| *seq), &Some(next.get()))?;
-    let mut told = Transcript::new();
-    tell_answer(&mut told, answer);
+    let mut recorded = Transcript::new();
+    record_answer(&mut recorded, answer);
     Ok(lines)
 }
 
 /// Writes the line of `delivery`, unless the numbering omits it.
-pub(super) fn tell_line(
+pub(super) fn record_line(
     lines: &mut TranscriptWriter,
     delivery: &samestep_emission::Delivery<'_>,
     transcript: &mut Transcript,

@@ -5,10 +5,10 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::expect;
 use super::log::Log;
-use super::sevendb::tell_line;
+use super::sevendb::record_line;
 use crate::scenario::Scenario;
 
 /// A snapshot at each position of the log, an installation, and a failover.
@@ -33,9 +33,9 @@ fn snapshot_install(_: &LaneContext, transcript: &mut Transcript) -> Result<(), 
                 snapshot = Some(log.outbox.snapshot());
             }
             log.emit(id, format!("event {number}").as_bytes())?;
-            hand_out(&mut leader, &mut log.outbox, Tick::new(number), |delivery| {
+            deliver_due(&mut leader, &mut log.outbox, Tick::new(number), |delivery| {
                 client.receive(delivery);
-                tell_line(&mut lines, delivery, transcript);
+                record_line(&mut lines, delivery, transcript);
             })?;
             if number % 3 == 2
                 && let Some(through) = client.receiver.poll_ack()
@@ -65,9 +65,9 @@ fn snapshot_install(_: &LaneContext, transcript: &mut Transcript) -> Result<(), 
             payload: b"after the failover",
         };
         follower.apply(Index::new(next.get() + 1), &emit)??;
-        hand_out(&mut leader, &mut follower, Tick::new(20), |delivery| {
+        deliver_due(&mut leader, &mut follower, Tick::new(20), |delivery| {
             client.receive(delivery);
-            tell_line(&mut lines, delivery, transcript);
+            record_line(&mut lines, delivery, transcript);
         })?;
         let seqs: Vec<u64> = client.processed.iter().map(|(seq, _)| *seq).collect();
         expect("processed", &seqs, &(1..=13).collect())?;

@@ -8,7 +8,7 @@ use samestep_emission::{
 };
 use samestep_replay_traits::{Event, LaneContext, LaneError, Seed, Transcript};
 
-use super::client::{Client, hand_out};
+use super::client::{Client, deliver_due};
 use super::dice::Dice;
 use super::expect;
 use crate::scenario::{Random, Scenario, tell_faults};
@@ -37,8 +37,8 @@ fn random_workloads(
     let mut faults = Faults::default();
     for number in 0..workloads {
         let seed = context.seed().fork("workload").fork(&number.to_string());
-        let told = Workload::new(seed)?.run(&mut faults)?;
-        transcript.event(&told.field("number", number));
+        let summary = Workload::new(seed)?.run(&mut faults)?;
+        transcript.event(&summary.field("number", number));
     }
     tell_faults(
         transcript,
@@ -219,7 +219,7 @@ impl Workload {
     /// Delivers all events that are due. One delivery in `loss` is lost; none if `loss` is 0.
     fn deliver(&mut self, loss: u64) -> Result<(), LaneError> {
         let Self { relay, replicas, leader, clients, dice, tick, faults, .. } = self;
-        hand_out(relay, &mut replicas[*leader], Tick::new(*tick), |delivery| {
+        deliver_due(relay, &mut replicas[*leader], Tick::new(*tick), |delivery| {
             if loss > 0 && dice.one_in(loss) {
                 faults.lost_deliveries += 1;
                 return;

@@ -23,18 +23,18 @@ fn maintenance(context: &LaneContext, transcript: &mut Transcript) -> Result<(),
     let root = context.scratch().join("pier");
     make_pier(&root)?;
     let expected = from_scratch(&open(&root)?)?;
-    tell(&root, "made", transcript)?;
+    record(&root, "made", transcript)?;
 
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour)?;
     run(&roll(&pier, LAST)?, &pier)?;
     drop(pier);
     expect_end(&expected, &from_scratch(&open(&root)?)?, 0, "after a roll")?;
-    tell(&root, "rolled", transcript)?;
+    record(&root, "rolled", transcript)?;
 
     let copy = context.scratch().join("copy");
     export(&root, &copy, Live::Refuse, |_| ())?;
     expect_end(&expected, &from_scratch(&open(&copy)?)?, 0, "in a copy")?;
-    tell(&copy, "copied", transcript)?;
+    record(&copy, "copied", transcript)?;
 
     // The remaining log needs a saved state at its start.
     let begins = ROLLS[2];
@@ -46,11 +46,11 @@ fn maintenance(context: &LaneContext, transcript: &mut Transcript) -> Result<(),
     let mut mugs = Mugs::default();
     replay(&open(&root)?, None, Start::Nearest, None, &mut mugs)?;
     expect_end(&expected, &mugs.by_number, begins + 1, "after a chop")?;
-    tell(&root, "chopped", transcript)
+    record(&root, "chopped", transcript)
 }
 
 /// Writes the result of a check of the whole pier.
-fn tell(root: &Path, done: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn record(root: &Path, done: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
     let verified = verify(&open(root)?, Depth::Events, |_, _| ())?;
     let names: Vec<String> = verified.survey.epochs.iter().map(|epoch| epoch.number.to_string()).collect();
     let event = Event::new(done).field("sound", verified.is_sound()).field("events", verified.events);

@@ -1,11 +1,11 @@
 //! `lmdb/*`: event logs in LMDB with events that Vere wrote, replayed from many positions.
 
-mod damage;
+mod corruption;
 mod ipc;
 mod maintenance;
 mod replays;
 
-pub(crate) use damage::{DAMAGE, DAMAGE_SAMPLED};
+pub(crate) use corruption::{CORRUPTION, CORRUPTION_SAMPLED};
 pub(crate) use ipc::IPC;
 pub(crate) use maintenance::MAINTENANCE;
 pub(crate) use replays::{FROM_EVERY_STATE, FROM_SOME_STATES, INTERRUPTED, INTERRUPTED_FULL, REPLAY, SOURCE};

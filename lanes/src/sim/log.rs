@@ -298,23 +298,23 @@ async fn perform(wal: &mut SimWal, step: &Step) -> Result<(), (String, bool)> {
     match step {
         Step::Append(payloads) => {
             let records: Vec<NewRecord<'_>> = payloads.iter().map(NewRecord::from).collect();
-            wal.append_batch(&records).await.map(drop).map_err(|error| told(&error))
+            wal.append_batch(&records).await.map(drop).map_err(|error| describe(&error))
         }
         Step::PutState(payload) => {
             let state = StateRecord { index: Index::new(0), aux: 0, payload: payload.clone() };
-            wal.put_state(STATE, &state).await.map_err(|error| told(&error))
+            wal.put_state(STATE, &state).await.map_err(|error| describe(&error))
         }
         Step::TruncateFrom(index) => {
-            wal.truncate_suffix(Index::new(*index)).await.map_err(|error| told(&error))
+            wal.truncate_suffix(Index::new(*index)).await.map_err(|error| describe(&error))
         }
         Step::PruneThrough(index) => {
-            wal.prune_through(Index::new(*index)).await.map_err(|error| told(&error))
+            wal.prune_through(Index::new(*index)).await.map_err(|error| describe(&error))
         }
-        Step::Rotate => wal.rotate().await.map_err(|error| told(&error)),
+        Step::Rotate => wal.rotate().await.map_err(|error| describe(&error)),
     }
 }
 
-fn told(error: &(dyn std::error::Error + 'static)) -> (String, bool) {
+fn describe(error: &(dyn std::error::Error + 'static)) -> (String, bool) {
     (chain(error), is_simulated(error))
 }
 

@@ -112,15 +112,15 @@ async fn program<P: Providers>(
         };
         asking.push((number, client, story));
     }
-    let mut told = Vec::new();
+    let mut events = Vec::new();
     for (number, client, story) in asking {
         client.await.map_err(io::Error::other)??;
-        told.extend(
+        events.extend(
             story.take().into_iter().map(|event: Event| format!("client={number} {}", event.as_str())),
         );
     }
     serving.await.map_err(io::Error::other)??;
-    Ok(told)
+    Ok(events)
 }
 
 /// Cancels each accept that takes too long. No connection may be lost by that.
@@ -131,7 +131,7 @@ async fn serve<P: Providers>(
 ) -> io::Result<()> {
     let mut echoes = Vec::new();
     while echoes.len() < count {
-        if let Ok(accepted) = world.time().timeout(PATIENCE, listener.accept()).await {
+        if let Ok(accepted) = world.time().timeout(TIMEOUT, listener.accept()).await {
             let (stream, _) = accepted?;
             let inner = world.clone();
             echoes.push(world.task().spawn("echo", async move { echo(inner, stream).await }));
@@ -149,7 +149,7 @@ async fn echo<P: Providers>(world: P, stream: <P::Network as NetworkProvider>::T
     loop {
         // A cancelled read must leave its bytes to the next one.
         let read = stream.read(Vec::with_capacity(4096));
-        let Ok((outcome, bytes)) = world.time().timeout(PATIENCE, read).await else { continue };
+        let Ok((outcome, bytes)) = world.time().timeout(TIMEOUT, read).await else { continue };
         let count = outcome?;
         if count == 0 {
             break;
@@ -196,5 +196,5 @@ async fn ask<P: Providers>(
 
 const CLIENTS: usize = 5;
 /// Longer than some answers take in each world, and shorter than others.
-const PATIENCE: Duration = Duration::from_micros(200);
+const TIMEOUT: Duration = Duration::from_micros(200);
 const LOCALHOST: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);

@@ -1,10 +1,10 @@
 //! Lanes of the io_uring runtime: a program has the same transcript on it as on other implementations.
 
 mod echo;
-mod wal_face;
+mod wal_async;
 
 pub(crate) use echo::ECHO;
-pub(crate) use wal_face::WAL_FACE;
+pub(crate) use wal_async::WAL_ASYNC;
 
 use std::path::Path;
 

@@ -29,8 +29,8 @@ fn transfer<const IS_ORDERED: bool>(from: &Account, to: &Account) -> String {
 
 fn bank<const IS_ORDERED: bool>() {
     let accounts = [1, 2].map(|number| Arc::new(Account { number, balance: Mutex::new(100) }));
-    let transfers = [[0, 1], [1, 0]].map(|places| {
-        let [from, to] = places.map(|place| Arc::clone(&accounts[place]));
+    let transfers = [[0, 1], [1, 0]].map(|indices| {
+        let [from, to] = indices.map(|index| Arc::clone(&accounts[index]));
         thread::spawn(move || (0..3).for_each(|_| println!("{}", transfer::<IS_ORDERED>(&from, &to))))
     });
     for transfer in transfers {

@@ -43,7 +43,7 @@ impl Sanitizer {
         command.arg("test").args(TESTED.map(|package| format!("--package={package}")));
         command.args(["--target", &host()?, "--lib", "--test=it"]);
         if self == Self::Thread {
-            command.args(["--", "--skip", HELD_BACK]);
+            command.args(["--", "--skip", SKIPPED_UNDER_TSAN]);
         }
         command
             .env(ENCODED_FLAGS_KEY, flags(name))
@@ -83,6 +83,6 @@ const ENCODED_FLAGS_KEY: &str = "CARGO_ENCODED_RUSTFLAGS";
 const TESTED: [&str; 1] = ["samestep-uring-rt"];
 /// This test needs a signal that interrupts a certain function. ThreadSanitizer delays signals, so they interrupt
 /// others.
-const HELD_BACK: &str = "a_task_that_computes_for_long_is_told_with_its_stack";
+const SKIPPED_UNDER_TSAN: &str = "a_task_that_computes_for_long_is_told_with_its_stack";
 /// The default is 256, but each case takes ten times as long.
 const PROPTEST_CASES: &str = "32";

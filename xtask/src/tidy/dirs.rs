@@ -19,7 +19,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     roots
         .into_iter()
         .map(|root| Modules::read(tree, root))
-        .flat_map(|modules| [too_many(&modules), circles(&modules)].concat())
+        .flat_map(|modules| [too_many(&modules), cycles(&modules)].concat())
         .collect()
 }
 
@@ -40,8 +40,8 @@ fn too_many(modules: &Modules) -> Vec<Violation> {
         .filter(is_over)
         .map(|(path, count)| {
             let what = format!(
-                "this folder has {count} modules, but the limit is {ROOT_MODULES_MAX} at a crate's root and \
-                 {DIR_MODULES_MAX} elsewhere: move those of one idea into a folder"
+                "this directory has {count} modules, but the limit is {ROOT_MODULES_MAX} at a crate's root and \
+                 {DIR_MODULES_MAX} elsewhere: move those of one idea into a directory"
             );
             Violation::new(&modules.files()[path].file, 1, what)
         })
@@ -50,7 +50,7 @@ fn too_many(modules: &Modules) -> Vec<Violation> {
 
 /// A violation for each cycle of siblings that includes a directory. It is reported at the dependency with the fewest
 /// paths, which is the easiest to remove.
-fn circles(modules: &Modules) -> Vec<Violation> {
+fn cycles(modules: &Modules) -> Vec<Violation> {
     let mut arrows: Arrows<'_> = BTreeMap::new();
     for (mention, target) in modules.mentions() {
         let same = mention.scope.iter().zip(&target).take_while(|(from, to)| from == to).count();

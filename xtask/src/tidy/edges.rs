@@ -12,7 +12,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 fn check_package(package: &Package) -> Vec<Violation> {
     let path = package.manifest.path();
-    let Some(from) = Place::of(&package.dir) else {
+    let Some(from) = Layer::of(&package.dir) else {
         let what = "this package is not on the map in ARCHITECTURE.md: move it to crates/, examples/, lanes or xtask";
         return vec![Violation::new(path, 1, what)];
     };
@@ -26,17 +26,17 @@ fn check_package(package: &Package) -> Vec<Violation> {
 }
 
 /// The reason that the edge is forbidden, with an alternative; `None` if it is allowed.
-fn forbids(from: Place<'_>, edge: &Edge) -> Option<&'static str> {
-    let Some(to) = Place::of(&edge.to) else {
+fn forbids(from: Layer<'_>, edge: &Edge) -> Option<&'static str> {
+    let Some(to) = Layer::of(&edge.to) else {
         return Some("that package is not on the map in ARCHITECTURE.md; move it to crates/");
     };
     match (from, to) {
-        (Place::Xtask, _) => Some("xtask must not depend on other crates; run them as programs"),
-        (Place::Lanes, Place::Example) | (Place::Lanes | Place::Example, Place::Crate(_)) => None,
-        (_, Place::Xtask | Place::Lanes | Place::Example) => {
+        (Layer::Xtask, _) => Some("xtask must not depend on other crates; run them as programs"),
+        (Layer::Lanes, Layer::Example) | (Layer::Lanes | Layer::Example, Layer::Crate(_)) => None,
+        (_, Layer::Xtask | Layer::Lanes | Layer::Example) => {
             Some("no crate may depend on lanes, examples or xtask; move the code into a crate")
         }
-        (Place::Crate(from), Place::Crate(to)) => forbids_crate(from, to, edge.is_dev),
+        (Layer::Crate(from), Layer::Crate(to)) => forbids_crate(from, to, edge.is_dev),
     }
 }
 
@@ -67,9 +67,9 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
     }
 }
 
-/// The place of a package on the map.
+/// The layer of a package in the architecture.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Place<'a> {
+enum Layer<'a> {
     /// `crates/<name>`.
     Crate(&'a str),
     /// `examples/*`, which may use every crate.
@@ -79,7 +79,7 @@ enum Place<'a> {
     Xtask,
 }
 
-impl<'a> Place<'a> {
+impl<'a> Layer<'a> {
     fn of(dir: &'a Path) -> Option<Self> {
         let parts: Vec<&str> = dir.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {

@@ -12,8 +12,9 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     });
     missing
         .map(|(path, name)| {
-            let what =
-                format!("the package has no {name}: run `ln -s ../../{name}` in the folder of the package");
+            let what = format!(
+                "the package has no {name}: run `ln -s ../../{name}` in the directory of the package"
+            );
             Violation::new(&path, 1, what)
         })
         .collect()

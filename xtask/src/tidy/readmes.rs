@@ -27,7 +27,7 @@ fn check_text(path: &Path, text: &str) -> Vec<Violation> {
                             it as normal code";
                 violations.push(Violation::new(path, number, what));
             } else if let Some(name) = imported(line).filter(|name| !lists(text, name)) {
-                let what = format!("the program uses {name}, which the README does not tell users to add");
+                let what = format!("the program uses {name}, which the README does not list as a dependency");
                 violations.push(Violation::new(path, number, what));
             }
         }

@@ -41,7 +41,7 @@ impl Source {
             )
         })?;
         let mut tokens = Vec::new();
-        open_up(stream, &mut tokens);
+        flatten(stream, &mut tokens);
         Ok(Self { path: path.to_owned(), line_count: text.lines().count(), tokens })
     }
 
@@ -95,7 +95,7 @@ fn attributes<'a>(tokens: &'a [Token], opening: &'a [Text]) -> impl Iterator<Ite
     })
 }
 
-fn open_up(stream: TokenStream, tokens: &mut Vec<Token>) {
+fn flatten(stream: TokenStream, tokens: &mut Vec<Token>) {
     for tree in stream {
         let mut push = |text, line_number| tokens.push(Token { text, line_number });
         let line_number = tree.span().start().line;
@@ -113,7 +113,7 @@ fn open_up(stream: TokenStream, tokens: &mut Vec<Token>) {
                 if let Some((opening, _)) = brackets {
                     push(Text::Sign(opening), line_number);
                 }
-                open_up(group.stream(), tokens);
+                flatten(group.stream(), tokens);
                 if let Some((_, closing)) = brackets {
                     let line_number = group.span_close().start().line;
                     tokens.push(Token { text: Text::Sign(closing), line_number });

@@ -178,7 +178,7 @@ fn published_crates_have_licences() {
         super::check(dir.path()).unwrap().iter().map(ToString::to_string).collect::<Vec<_>>()
     };
     let missing = "crates/wal/Cargo.toml:1: the package has no LICENSE-APACHE: run `ln -s ../../LICENSE-APACHE` in the \
-                   folder of the package";
+                   directory of the package";
     assert_eq!(found(""), [missing]);
     assert_eq!(found("publish = false\n"), [""; 0]);
 }
@@ -371,7 +371,7 @@ fn dirs_have_few_modules() {
     };
     let (full, over) = (declared(15), declared(16));
     check(&modules(&full, &files("").take(15).collect::<Vec<_>>()), &[]);
-    let expected = "crates/wal/src/lib.rs:1: this folder has 16 modules, but the limit is 15";
+    let expected = "crates/wal/src/lib.rs:1: this directory has 16 modules, but the limit is 15";
     check(&modules(&over, &files("").collect::<Vec<_>>()), &[expected]);
     // A module that only re-exports an old name does not count.
     check(&modules(&over, &files("pub use crate::m1::*;\n").collect::<Vec<_>>()), &[]);

@@ -68,7 +68,7 @@ impl Tree {
         let mut packages = Vec::new();
         for package in metadata.workspace_packages() {
             let manifest_path = package.manifest_path.as_std_path();
-            let dir = below_root(manifest_path.parent().expect("a manifest is in a folder"));
+            let dir = below_root(manifest_path.parent().expect("a manifest is in a directory"));
             let files = fs::read_dir(root.join(&dir))?.map(|entry| Ok(entry?.file_name()));
             let edges = package.dependencies.iter().filter_map(|dependency| {
                 let to = below_root(dependency.path.as_ref()?.as_std_path());

@@ -146,7 +146,7 @@ impl<'a> WorkTree<'a> {
         for entry in entries {
             let entry = entry?;
             let link = self.surroundings.join(entry.file_name());
-            // Cargo reads hidden directories with settings from their real place.
+            // Cargo reads hidden directories with settings from their real path.
             let is_hidden = entry.file_name().as_encoded_bytes().starts_with(b".");
             if !is_hidden && link != self.dir && entry.path().is_dir() {
                 symlink(entry.path(), link)?;

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use crate::build::project::{Project, cargo};
-use crate::build::{Passed, rustflags};
+use crate::build::{Forwarded, rustflags};
 use crate::run::process::WORD_SEPARATOR;
 use crate::stdout::print;
 
@@ -45,7 +45,7 @@ struct Emulated {
 
 /// Runs the lanes of every build. Fails after the last one if the lanes of any build failed. `program` is the running
 /// program.
-pub(crate) fn run(project: &Project, program: &Path, passed: &Passed) -> io::Result<ExitCode> {
+pub(crate) fn run(project: &Project, program: &Path, forwarded: &Forwarded) -> io::Result<ExitCode> {
     let (mut failed, mut skipped, mut codes) = (Vec::new(), Vec::new(), Vec::new());
     for build in BUILDS {
         print(&format!("== {}\n", build.name));
@@ -53,15 +53,15 @@ pub(crate) fn run(project: &Project, program: &Path, passed: &Passed) -> io::Res
             print(&format!("skipped: {missing}\n"));
             skipped.push(build.name);
         } else {
-            let code = build.run(project, program, passed)?;
+            let code = build.run(project, program, forwarded)?;
             if code != ExitCode::SUCCESS {
                 failed.push(build.name);
             }
             codes.push(code);
         }
     }
-    let held = BUILDS.len() - failed.len() - skipped.len();
-    print(&format!("builds: {held} held, {} failed, {} skipped\n", failed.len(), skipped.len()));
+    let passed = BUILDS.len() - failed.len() - skipped.len();
+    print(&format!("builds: {passed} passed, {} failed, {} skipped\n", failed.len(), skipped.len()));
     for name in &failed {
         print(&format!("failed: {name}\n"));
     }
@@ -85,7 +85,7 @@ fn summarize(codes: &[ExitCode]) -> ExitCode {
 }
 
 impl Build {
-    fn run(&self, project: &Project, native: &Path, passed: &Passed) -> io::Result<ExitCode> {
+    fn run(&self, project: &Project, native: &Path, forwarded: &Forwarded) -> io::Result<ExitCode> {
         let mut command = cargo();
         command.current_dir(&project.root).env("CARGO_TARGET_DIR", project.target.join(self.dir));
         command.envs(self.environment.iter().copied()).arg("build");
@@ -103,16 +103,16 @@ impl Build {
             return Ok(ExitCode::from(2));
         };
         let kept = project.target.join("determinism");
-        let mut passed = Passed { args: self.args(&passed.args, &kept), ..passed.clone() };
+        let mut forwarded = Forwarded { args: self.args(&forwarded.args, &kept), ..forwarded.clone() };
         let Some(emulated) = &self.emulated else {
-            return passed.run(&mut Command::new(program), ITERATIONS, TIMEOUT_SECONDS);
+            return forwarded.run(&mut Command::new(program), ITERATIONS, TIMEOUT_SECONDS);
         };
         // The native program runs the check, with workers of the other architecture.
         let program = program.display().to_string();
         let words = [emulated.emulator, "-L", emulated.sysroot, program.as_str()];
         let worker = words.join(&WORD_SEPARATOR.to_string());
-        passed.args.extend(["--worker".into(), worker.into()]);
-        passed.run(&mut emulating(native), ITERATIONS, TIMEOUT_EMULATED_SECONDS)
+        forwarded.args.extend(["--worker".into(), worker.into()]);
+        forwarded.run(&mut emulating(native), ITERATIONS, TIMEOUT_EMULATED_SECONDS)
     }
 
     /// The arguments for this build. Only the first build blesses; if each did, a difference between two builds would
@@ -264,8 +264,8 @@ mod tests {
         let missing = |emulated: Emulated| emulated.missing().unwrap_or_default();
         let no_emulator = missing(Emulated { emulator: "no-such-emulator", ..EMULATED });
         assert_eq!(no_emulator, "no-such-emulator, sh or / is missing: apt-get install one two");
-        let no_sysroot = missing(Emulated { sysroot: "/no/such/folder", ..EMULATED });
-        assert!(no_sysroot.starts_with("sh, sh or /no/such/folder is missing"), "{no_sysroot}");
+        let no_sysroot = missing(Emulated { sysroot: "/no/such/dir", ..EMULATED });
+        assert!(no_sysroot.starts_with("sh, sh or /no/such/dir is missing"), "{no_sysroot}");
         let no_std = missing(Emulated { target: "wasm32-unknown-none-such", ..EMULATED });
         assert!(
             no_std.starts_with("no standard library for wasm32-unknown-none-such: rustup target add"),
@@ -300,15 +300,15 @@ mod tests {
         assert_eq!(args(2, "--keep=out"), "--keep=out/small");
     }
 
-    /// A damaged lock file is not a failed lane.
+    /// A corrupt lock file is not a failed lane.
     #[test]
     fn the_exit_code_is_that_of_a_check() {
-        let (held, failed, could_not_run) = (ExitCode::SUCCESS, ExitCode::FAILURE, ExitCode::from(2));
+        let (passed, failed, could_not_run) = (ExitCode::SUCCESS, ExitCode::FAILURE, ExitCode::from(2));
         for (codes, expected) in [
-            ([held, held], held),
-            ([could_not_run, held], could_not_run),
+            ([passed, passed], passed),
+            ([could_not_run, passed], could_not_run),
             ([could_not_run, failed], failed),
-            ([ExitCode::from(101), held], failed),
+            ([ExitCode::from(101), passed], failed),
         ] {
             assert_eq!(summarize(&codes), expected, "{codes:?}");
         }
@@ -317,9 +317,9 @@ mod tests {
     /// Two builds that differ in settings only would overwrite each other in one directory.
     #[test]
     fn builds_with_settings_have_dirs_of_their_own() {
-        let place = |build: &super::Build| (Path::new(build.dir), build.profile == Profile::Dev);
+        let target = |build: &super::Build| (Path::new(build.dir), build.profile == Profile::Dev);
         for (at, build) in BUILDS.iter().enumerate() {
-            assert!(BUILDS[..at].iter().all(|other| place(other) != place(build)), "{}", build.name);
+            assert!(BUILDS[..at].iter().all(|other| target(other) != target(build)), "{}", build.name);
             assert!(build.environment.is_empty() || !build.dir.is_empty(), "{}", build.name);
         }
     }

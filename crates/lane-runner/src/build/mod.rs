@@ -15,7 +15,7 @@ use std::process::{Command, ExitCode, ExitStatus};
 
 /// Arguments and settings for lanes that are built in another way.
 #[derive(Clone, Debug)]
-pub(crate) struct Passed {
+pub(crate) struct Forwarded {
     /// The arguments of this process, without the one that chose the build.
     pub(crate) args: Vec<OsString>,
     /// Whether the number of iterations is not set.
@@ -26,7 +26,7 @@ pub(crate) struct Passed {
     pub(crate) command: String,
 }
 
-impl Passed {
+impl Forwarded {
     /// Runs the command with the arguments, and with these defaults for values that are not set.
     fn run(&self, command: &mut Command, iterations: &str, timeout_seconds: &str) -> io::Result<ExitCode> {
         command.args(&self.args).env(COMMAND_KEY, &self.command);
@@ -54,5 +54,5 @@ fn exit_code(status: ExitStatus) -> ExitCode {
     ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
 }
 
-/// The variable with the command that reports print to repeat a run.
+/// The variable with the command that reports print to reproduce a run.
 pub(crate) const COMMAND_KEY: &str = "SAMESTEP_COMMAND";

@@ -174,7 +174,7 @@ mod tests {
         Project::choose(Path::new(program), serde_json::from_str::<Metadata>(metadata).unwrap())
     }
 
-    /// Running an old build would repeat an old bug.
+    /// Running an old build would reproduce an old bug.
     #[test]
     fn reproduce_command_builds_first() {
         for (program, here, expected) in [

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode, Stdio};
 
 use crate::build::project::Project;
-use crate::build::{Passed, cannot_run, rustflags};
+use crate::build::{Forwarded, cannot_run, rustflags};
 use crate::stdout::print;
 
 /// A kind of bug, and the sanitizer that finds it.
@@ -23,7 +23,7 @@ pub(crate) enum Sanitizer {
 
 impl Sanitizer {
     /// Checks that the sanitizer finds the planted bug, then builds and runs the lanes.
-    pub(crate) fn run(self, project: &Project, passed: &Passed) -> Result<ExitCode, SanitizerError> {
+    pub(crate) fn run(self, project: &Project, forwarded: &Forwarded) -> Result<ExitCode, SanitizerError> {
         let nightly = Nightly::find().ok_or(SanitizerError::NoNightly)?;
         if self == Self::Thread && !nightly.has_source() {
             return Err(SanitizerError::NoSource);
@@ -42,7 +42,7 @@ impl Sanitizer {
             return Ok(ExitCode::from(2));
         };
         let mut lanes = Command::new(program);
-        Ok(passed.run(self.quiet(&mut lanes), ITERATIONS, TIMEOUT_SECONDS)?)
+        Ok(forwarded.run(self.quiet(&mut lanes), ITERATIONS, TIMEOUT_SECONDS)?)
     }
 
     /// Runs the planted bug and returns the sanitizer's name for it. Any other report is an error.
@@ -63,7 +63,7 @@ impl Sanitizer {
         command.args(["run", "--quiet"]).current_dir(&package);
         let output = self.quiet(&mut command).output().map_err(|error| cannot_run(&command, &error))?;
         let text = String::from_utf8_lossy(&output.stderr);
-        // The summary line names the place, so another bug does not count.
+        // The summary line names the source location, so another bug does not count.
         let is_it = |line: &str| {
             line.starts_with("SUMMARY: ") && line.contains(report) && line.contains("src/bugs.rs")
         };
@@ -75,9 +75,9 @@ impl Sanitizer {
 
     /// The project's compiler flags, followed by those of the sanitizer.
     fn flags(self, nightly: &Nightly, root: &Path) -> io::Result<String> {
-        // The flags do not affect the standard library unless it is built too. The compiler must be told that this is
-        // accepted. Reports name source lines, even if the project's profile has no debug info and Cargo would strip
-        // it.
+        // The flags do not affect the standard library unless it is built too. The compiler needs a flag to confirm
+        // that this is accepted. Reports name source lines, even if the project's profile has no debug info and Cargo
+        // would strip it.
         let sanitizer = format!("-Zsanitizer={}", self.name());
         let mut cargo = rustup(&["cargo"]);
         cargo.env("CARGO_BUILD_TARGET", &nightly.host);

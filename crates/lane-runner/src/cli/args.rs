@@ -115,7 +115,7 @@ pub(crate) struct RunArgs {
     /// Directory for the transcripts of failed lanes [default: target/determinism of the workspace]
     #[arg(long, value_name = "DIR")]
     pub(crate) keep: Option<PathBuf>,
-    /// Write a report. The ending of FILE chooses the format: .html, .json, .xml (JUnit) or .txt. May be repeated
+    /// Write a report. The extension of FILE chooses the format: .html, .json, .xml (JUnit) or .txt. May be repeated
     #[arg(long = "report", value_name = "FILE")]
     pub(crate) reports: Vec<ReportFile>,
     /// Run only the i-th of n parts of the iterations, on one of n machines; `merge` joins their JSON reports
@@ -260,7 +260,7 @@ Examples:
   --failed                           run only the lanes that failed in their last run
   --lane wal/roll --bless            accept the new transcript of a lane
   --lane wal/roll --seed 7 --variation 0 --variation 23
-                                     repeat a mismatch between iterations 0 and 23
+                                     reproduce a mismatch between iterations 0 and 23
   show wal/roll | less               read a lane's transcript
   --report out/report.html --report out/junit.xml
                                      write a web page, and JUnit XML for CI
@@ -279,8 +279,9 @@ One canary is built in: canary/hash-order. It runs in every check, even with --l
 Environment:
   SAMESTEP_REQUIRE=all    count skipped lanes as failed
   SAMESTEP_LONG=1         also run the lanes that `--list` marks as long, unless --lane is given
-  SAMESTEP_COMMAND        the command that reports print to repeat a run [default: the cargo command for this program]
-  SAMESTEP_OTHER_TMPDIR   a folder on another file system, for every second run; empty for none
+  SAMESTEP_COMMAND        the command that reports print to reproduce a run
+                          [default: the cargo command for this program]
+  SAMESTEP_OTHER_TMPDIR   a directory on another file system, for every second run; empty for none
                           [default: /dev/shm or /var/tmp, if it is on another file system and has 1 GiB free]
   CI                      if set, print plain lines instead of a progress bar
 

@@ -37,7 +37,7 @@ use crate::verdict::{Locked, Outcome, Skips, Tally, Verdict};
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CheckOutcome {
-    /// All lanes held, and a canary was caught.
+    /// All lanes passed, and a canary was caught.
     Passed,
     /// A lane failed, or no canary was caught.
     Failed,
@@ -244,7 +244,7 @@ fn conclude(judged: &Judged<'_>, files: &[ReportFile]) -> Result<CheckOutcome, B
     if let Some(error) = failed {
         return Err(error.into());
     }
-    Ok(if judged.summary.has_held(choice) { CheckOutcome::Passed } else { CheckOutcome::Failed })
+    Ok(if judged.summary.has_passed(choice) { CheckOutcome::Passed } else { CheckOutcome::Failed })
 }
 
 /// Runs one lane once and prints its transcript.
@@ -327,7 +327,7 @@ impl Observer for Judge<'_> {
         };
         let lane = LaneRecord { name, about: lane.about().to_owned(), seed, locked, tally };
         let verdict = lane.judge(self.skips);
-        if let (Some(lock), Verdict::Held { entry, .. }) = (&mut self.blessed, &verdict) {
+        if let (Some(lock), Verdict::Passed { entry, .. }) = (&mut self.blessed, &verdict) {
             lock.insert(&lane.name, *entry);
         }
         let kept = self.keep.as_ref().map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
@@ -359,7 +359,7 @@ pub(crate) fn here() -> io::Result<PathBuf> {
     std::env::current_dir()
 }
 
-/// Writes the new lock file if all lanes held.
+/// Writes the new lock file if all lanes passed.
 fn bless(lock_file: &LockFile, lock: &Lock, shown: CheckOutcome) -> Result<(), Box<dyn Error>> {
     let path = lock_file.path().display();
     if shown == CheckOutcome::Failed {

@@ -32,7 +32,7 @@ pub(super) fn keep(dir: &Path, lane: &str, verdict: &Verdict) -> Kept {
     };
     let keep_one = |(variation, what, text): (u32, &str, &str)| {
         let path = kept_path(dir, lane, variation, what);
-        let written = fs::create_dir_all(path.parent().expect("a kept file must be in a folder"));
+        let written = fs::create_dir_all(path.parent().expect("a kept file must be in a directory"));
         match written.and_then(|()| fs::write(&path, text)) {
             Ok(()) => Ok(path),
             Err(error) => Err(format!("{}: {error}", path.display())),
@@ -54,8 +54,8 @@ pub(super) fn read_failed(keep: &Path) -> Vec<String> {
     text.lines().filter(|line| !line.is_empty()).map(ToOwned::to_owned).collect()
 }
 
-/// Stores the names of failed lanes. Lanes that did not run keep their state. So do lanes that held, unless the check
-/// was whole: single iterations that agree do not show that a lane holds.
+/// Stores the names of failed lanes. Lanes that did not run keep their state. So do lanes that passed, unless the check
+/// was whole: single iterations that agree do not show that a lane passes.
 pub(super) fn write_failed(keep: &Path, reports: &[LaneReport], is_whole: bool) {
     let before = read_failed(keep);
     let mut failed = before.clone();

@@ -8,7 +8,7 @@ use std::process::ExitCode;
 
 use crate::build::bisect::{self, BisectArgs};
 use crate::build::project::{Project, shell_word};
-use crate::build::{COMMAND_KEY, Passed, builds};
+use crate::build::{COMMAND_KEY, Forwarded, builds};
 use crate::cli::args::{Mode, RunArgs};
 
 /// Builds the lanes as `mode` requires, and runs them with all other arguments of this process.
@@ -20,7 +20,7 @@ pub(crate) fn run(mode: Mode, args: &RunArgs) -> Result<ExitCode, Box<dyn Error>
         Mode::Builds => "--builds",
     };
     let is_mode = |arg: &std::ffi::OsString| ["--race", "--asan", "--builds"].iter().any(|mode| arg == mode);
-    let passed = Passed {
+    let forwarded = Forwarded {
         args: env::args_os().skip(1).filter(|arg| !is_mode(arg)).collect(),
         wants_iterations: args.iterations.is_none()
             && args.variations.is_empty()
@@ -30,8 +30,8 @@ pub(crate) fn run(mode: Mode, args: &RunArgs) -> Result<ExitCode, Box<dyn Error>
         command: format!("{} {flag}", command()),
     };
     match mode {
-        Mode::Sanitized(sanitizer) => Ok(sanitizer.run(&project, &passed)?),
-        Mode::Builds => Ok(builds::run(&project, &program, &passed)?),
+        Mode::Sanitized(sanitizer) => Ok(sanitizer.run(&project, &forwarded)?),
+        Mode::Builds => Ok(builds::run(&project, &program, &forwarded)?),
     }
 }
 

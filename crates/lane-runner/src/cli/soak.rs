@@ -88,10 +88,10 @@ pub(crate) fn soak(suite: &Suite<'_>, args: &SoakArgs) -> Result<CheckOutcome, B
     }
     shared.line.finish();
     print(&format!("{}\n", shared.count.render(soak.started.elapsed(), None)));
-    if let Some(why) = shared.count.why_nothing() {
+    if let Some(why) = shared.count.why_no_seed_ran() {
         print(&format!("nothing was tested: {why}\n"));
     }
-    Ok(if shared.count.has_held() { CheckOutcome::Passed } else { CheckOutcome::Failed })
+    Ok(if shared.count.has_passed() { CheckOutcome::Passed } else { CheckOutcome::Failed })
 }
 
 /// The seeds to run, in order.
@@ -269,5 +269,5 @@ fn seed_of_today() -> Seed {
 struct NoRandomLane;
 
 const LINE_EVERY: Duration = Duration::from_secs(10);
-/// As many as in a whole check, so that the printed command to repeat a run is short.
+/// As many as in a whole check, so that the printed command to reproduce a run is short.
 const VARIATIONS: usize = 100;

@@ -22,7 +22,7 @@ impl Count {
         match verdict {
             Verdict::Failed(_) => self.failures += 1,
             Verdict::Skipped { .. } => self.skipped += 1,
-            Verdict::Held { .. } | Verdict::Caught { .. } => {}
+            Verdict::Passed { .. } | Verdict::Caught { .. } => {}
         }
         for line in transcript.lines() {
             let mut fields = line.split('|');
@@ -39,12 +39,12 @@ impl Count {
     }
 
     /// Whether any seed ran, and none failed.
-    pub(crate) fn has_held(&self) -> bool {
+    pub(crate) fn has_passed(&self) -> bool {
         self.failures == 0 && self.seeds > self.skipped
     }
 
     /// The reason if no seed ran and none failed.
-    pub(crate) fn why_nothing(&self) -> Option<&'static str> {
+    pub(crate) fn why_no_seed_ran(&self) -> Option<&'static str> {
         match (self.seeds, self.skipped) {
             (0, _) => Some("no seed is saved, and `--for` left no time to draw one"),
             (seeds, skipped) if seeds == skipped => Some("every seed was skipped"),
@@ -85,16 +85,16 @@ mod tests {
     #[test]
     fn faults_are_counted_by_family() {
         let mut count = Count::default();
-        assert!(!count.has_held() && count.why_nothing().is_some(), "nothing was tried");
+        assert!(!count.has_passed() && count.why_no_seed_ran().is_some(), "nothing was tried");
         let skipped = Verdict::Skipped { reason: String::new() };
         count.handle_seed("a/b", &skipped, "");
-        assert!(!count.has_held() && count.why_nothing().is_some(), "nothing was run");
+        assert!(!count.has_passed() && count.why_no_seed_ran().is_some(), "nothing was run");
         let text = "fault|family=torn-write|at=3\nfaulty|family=no\nfault|at=3\nfault\n\
                     fault|family=torn-write|times=40\nfault|family=pause|times=0\nfault|family=torn-write|times=x\n";
         count.handle_seed("a/b", &Verdict::Caught { transcript_count: 2 }, text);
-        assert!(count.has_held() && count.why_nothing().is_none());
+        assert!(count.has_passed() && count.why_no_seed_ran().is_none());
         count.handle_seed("a/b", &Verdict::Failed(Finding::Empty), "");
-        assert!(!count.has_held());
+        assert!(!count.has_passed());
         expect![
             "soak: 3 seeds, 1.5 a second, 1 failures, 1 skipped; faults: a/b 2, torn-write 42; 9 s to go"
         ]

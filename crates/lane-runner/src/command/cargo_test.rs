@@ -152,5 +152,5 @@ pub(crate) enum TestError {
 
 /// Each binary with the standard harness contains this name of a variable.
 const HARNESS_MARK: &[u8] = b"RUST_TEST_THREADS";
-/// A shell script in the place of `cargo` sets these.
+/// A shell script instead of `cargo` sets these.
 const SHELL_KEYS: [&str; 4] = ["PWD", "OLDPWD", "SHLVL", "_"];

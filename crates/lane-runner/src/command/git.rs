@@ -10,7 +10,7 @@ use crate::command::copy::{Kind, Node};
 use crate::command::project::{ProjectError, resolve};
 use crate::command::scan::Scanner;
 
-/// The entry that takes the place of `path` in the copy of the project at `root`, if it is one of Git's and needs one.
+/// The entry that replaces `path` in the copy of the project at `root`, if it is one of Git's and needs one.
 pub(super) fn replace(
     scanner: &mut Scanner<'_>,
     root: &Path,

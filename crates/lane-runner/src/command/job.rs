@@ -151,7 +151,7 @@ impl Workspace<'_> {
             step.words.split_first().ok_or_else(|| LaneError::failed("the command is empty"))?;
         let directory: PathBuf =
             self.root.join(self.project.inside(step.directory.as_ref())?).components().collect();
-        // A program outside the copy, as in a build directory, runs from its original place.
+        // A program outside the copy, as in a build directory, runs from its original path.
         let original = self.project.start.join(program);
         let path = if program.as_bytes().contains(&b'/') {
             self.copy_of(&original).unwrap_or(original)

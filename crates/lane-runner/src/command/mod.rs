@@ -23,12 +23,13 @@ use crate::run::worker::WORKSPACE_KEY;
 
 /// A lane that runs a command, as `samestep-check` does.
 ///
-/// ```no_run
+/// ```
 /// use samestep_lane_runner::CommandLane;
+/// use samestep_replay_traits::Lane;
 ///
-/// fn main() -> std::process::ExitCode {
-///     samestep_lane_runner::main(&[&CommandLane::new("site/build", ["python3", "build.py"]).output("dist")])
-/// }
+/// let site = CommandLane::new("site/build", ["python3", "build.py"]).output("dist");
+/// let lanes: [&dyn Lane; 1] = [&site]; // the argument of `samestep_lane_runner::main`
+/// assert_eq!(lanes[0].name(), "site/build");
 /// ```
 ///
 /// Each run works in a new copy of the repository, without its build directories. The command starts at the root of the

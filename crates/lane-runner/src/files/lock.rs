@@ -108,7 +108,7 @@ impl Lock {
             }
         }
         for (name, entry) in self.entries.iter().filter(|(name, _)| !written.contains_key(name.as_str())) {
-            let at = place(&lines, name);
+            let at = insertion_index(&lines, name);
             lines.insert(at, render_entry(name, *entry));
         }
         Ok(lines.join("\n") + "\n")
@@ -117,7 +117,7 @@ impl Lock {
 
 /// The index at which to insert the entry of `name`: before the first entry with a greater name, and before the
 /// comments that belong to that entry.
-fn place(lines: &[String], name: &str) -> usize {
+fn insertion_index(lines: &[String], name: &str) -> usize {
     let name_of =
         |line: &String| content(line).and_then(|content| words(content).next().map(ToOwned::to_owned));
     let Some(next) = lines.iter().position(|line| name_of(line).is_some_and(|other| *other > *name)) else {
@@ -159,7 +159,7 @@ fn merged_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
 pub(crate) enum ParseLockError {
     #[error(transparent)]
     NoText(#[from] DecodeError),
-    /// The line is damaged, or badly merged. Correct it, or remove it and bless the lane again.
+    /// The line is corrupt, or badly merged. Correct it, or remove it and bless the lane again.
     #[error("line {line_number}: expected `name seed lines digest`, found {found:?}")]
     Malformed { line_number: usize, found: String },
     /// A lane has two entries after a bad merge. Keep the right line, or bless the lane again.

@@ -81,7 +81,7 @@ enum BlessError {
 /// A lock file could not be read or written.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LockFileError {
-    /// A line of the file is damaged. Correct the line.
+    /// A line of the file is corrupt. Correct the line.
     #[error("{} is not a valid lock file", path.display())]
     Parse { path: PathBuf, source: ParseLockError },
     #[error("cannot read the lock file {}", path.display())]

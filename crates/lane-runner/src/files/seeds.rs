@@ -107,7 +107,7 @@ pub(crate) enum SeedsFileError {
     Read { path: PathBuf, source: io::Error },
     #[error("cannot save a seed in {}", path.display())]
     Write { path: PathBuf, source: io::Error },
-    /// A line of the file is damaged. Correct the line.
+    /// A line of the file is corrupt. Correct the line.
     #[error("{} is not a valid list of seeds", path.display())]
     Parse { path: PathBuf, source: ParseSeedsError },
 }

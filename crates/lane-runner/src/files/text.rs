@@ -51,7 +51,7 @@ fn line_number(before: &str) -> usize {
 pub(crate) enum DecodeError {
     #[error("line {line_number} is not UTF-8: save the file in that encoding")]
     Encoding { line_number: usize },
-    #[error("line {line_number} has a zero byte, so the file is damaged: restore an earlier version")]
+    #[error("line {line_number} has a zero byte, so the file is corrupt: restore an earlier version")]
     Zero { line_number: usize },
 }
 

@@ -1,4 +1,4 @@
-//! Properties of a machine that decide what can vary on it.
+//! Properties of a machine that decide which factors can vary on it.
 
 use std::path::PathBuf;
 
@@ -41,7 +41,7 @@ impl Capabilities {
         }
         if self.other_file_system.is_none() {
             lines.push(format!(
-                "file system: only one is used; set {OTHER_FILE_SYSTEM_KEY} to a folder on another"
+                "file system: only one is used; set {OTHER_FILE_SYSTEM_KEY} to a directory on another"
             ));
         }
         lines

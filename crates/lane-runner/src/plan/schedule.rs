@@ -53,7 +53,7 @@ impl Schedule {
     pub(crate) fn poll_step(&mut self, now: Duration) -> Step {
         let last_row = self.variations.len().saturating_sub(1);
         while self.next < self.total_count() {
-            let (row, lane) = self.place(self.next);
+            let (row, lane) = self.position(self.next);
             let progress = &mut self.lanes[lane];
             if progress.is_settled {
                 self.next += 1;
@@ -72,7 +72,7 @@ impl Schedule {
     }
 
     /// Index of the variation, and the lane, of the run with this number.
-    fn place(&self, number: usize) -> (usize, usize) {
+    fn position(&self, number: usize) -> (usize, usize) {
         let runs_per_group = GROUP_LANES * self.variations.len();
         let first = number / runs_per_group * GROUP_LANES;
         let lane_count = GROUP_LANES.min(self.lanes.len() - first);
@@ -170,7 +170,7 @@ mod tests {
         for _ in 0..3 {
             let _ = schedule.poll_step(Duration::ZERO);
         }
-        assert_eq!(schedule.handle_end(0, true, SPAN_MIN), LaneState::Open, "another run of it is under way");
+        assert_eq!(schedule.handle_end(0, true, SPAN_MIN), LaneState::Open, "another run of it is in flight");
         assert_eq!(schedule.handle_end(0, false, SPAN_MIN), LaneState::Finished);
         assert_eq!(schedule.poll_step(Duration::ZERO), run(1, 1));
         assert_eq!(schedule.ended_count(), 3);

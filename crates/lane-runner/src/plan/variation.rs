@@ -1,6 +1,6 @@
 //! The conditions of a run that must not matter, such as the time zone, derived from the number of the run.
 //!
-//! Only the number and the machine decide, so a failed run can be repeated. Neighbouring numbers differ in every
+//! Only the number and the machine decide, so a failed run can be reproduced. Neighbouring numbers differ in every
 //! condition that cycles here, so even two runs are a test.
 
 use std::path::{Path, PathBuf};
@@ -113,9 +113,9 @@ impl Variation {
         self.other_file_system.as_deref()
     }
 
-    /// Draws for the worker's heap: the number of blocks, their sizes, and which are freed.
-    pub(crate) fn heap_draws(&self) -> Draws {
-        Draws::new(self.iteration(Factor::HeapLayout), "heap")
+    /// The generator for the worker's heap: the number of blocks, their sizes, and which are freed.
+    pub(crate) fn heap_rng(&self) -> Rng {
+        Rng::new(self.iteration(Factor::HeapLayout), "heap")
     }
 
     /// The environment variables to set in addition to the inherited ones.
@@ -143,8 +143,8 @@ impl Variation {
     /// The current directory of the run, relative to the run's directory.
     pub(crate) fn current_directory(&self) -> PathBuf {
         let iteration = self.iteration(Factor::CurrentDirectory);
-        let mut draws = Draws::new(iteration, "folders");
-        let names = (0..=iteration % DEPTH_MAX).map(|_| format!("{:x}", draws.next() >> 32));
+        let mut rng = Rng::new(iteration, "folders");
+        let names = (0..=iteration % DEPTH_MAX).map(|_| format!("{:x}", rng.next() >> 32));
         std::iter::once("cwd".to_owned()).chain(names).collect()
     }
 
@@ -180,7 +180,7 @@ impl Variation {
             }
             Factor::HeapFill => self.heap_fill.to_string(),
             Factor::HeapLayout => {
-                format!("{} in layout {}", heap_block_count(&mut self.heap_draws()), self.iteration(factor))
+                format!("{} in layout {}", heap_block_count(&mut self.heap_rng()), self.iteration(factor))
             }
             Factor::Cpus => {
                 let CpuShare { count, first, available } = self.cpus;
@@ -233,16 +233,16 @@ pub(crate) fn differences(left: &Variation, right: &Variation) -> Vec<String> {
         .collect()
 }
 
-/// Number of blocks that the worker allocates before the lane runs: the first draw of [`Variation::heap_draws`].
-pub(crate) fn heap_block_count(draws: &mut Draws) -> usize {
-    HEAP_BLOCKS_MIN + draws.below(HEAP_BLOCKS_SPAN)
+/// Number of blocks that the worker allocates before the lane runs: the first draw of [`Variation::heap_rng`].
+pub(crate) fn heap_block_count(rng: &mut Rng) -> usize {
+    HEAP_BLOCKS_MIN + rng.below(HEAP_BLOCKS_SPAN)
 }
 
-/// A stream of draws: SplitMix64 (Steele, Lea and Flood 2014).
+/// A random number generator: SplitMix64 (Steele, Lea and Flood 2014).
 #[derive(Clone, Debug)]
-pub(crate) struct Draws(u64);
+pub(crate) struct Rng(u64);
 
-impl Draws {
+impl Rng {
     /// The stream called `name` of variation `number`.
     pub(crate) fn new(number: u32, name: &str) -> Self {
         Self(Seed::new(u64::from(number)).fork(name).get())
@@ -266,13 +266,13 @@ impl Draws {
 /// Environment variables without a meaning. The standard library sorts the environment of a child. The first letters of
 /// these names place them before, between and after the inherited variables.
 fn noise(number: u32) -> Vec<(String, String)> {
-    let mut draws = Draws::new(number, "environment");
+    let mut rng = Rng::new(number, "environment");
     let count = number as usize % NOISE_COUNT_MAX;
     (0..count)
         .map(|_| {
-            let letter = NOISE_LETTERS[draws.below(NOISE_LETTERS.len())];
-            let key = format!("{}{:04X}_SAMESTEP_NOISE", char::from(letter), draws.next() & 0xffff);
-            (key, "~".repeat(draws.below(NOISE_VALUE_BYTES_MAX)))
+            let letter = NOISE_LETTERS[rng.below(NOISE_LETTERS.len())];
+            let key = format!("{}{:04X}_SAMESTEP_NOISE", char::from(letter), rng.next() & 0xffff);
+            (key, "~".repeat(rng.below(NOISE_VALUE_BYTES_MAX)))
         })
         .collect()
 }

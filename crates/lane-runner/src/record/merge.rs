@@ -107,15 +107,15 @@ pub(crate) enum MergeError {
         path.display()
     )]
     Whole { path: PathBuf },
-    /// The report was changed or damaged. Copy it again, or run that shard again.
+    /// The report was changed or corrupt. Copy it again, or run that shard again.
     #[error(
-        "{} is damaged: the transcripts of {lane} do not match their digests; copy the file again, or repeat the shard",
+        "{} is corrupt: the transcripts of {lane} do not match their digests; copy the file again, or repeat the shard",
         path.display()
     )]
     Unsound { path: PathBuf, lane: String },
-    /// The report was changed or damaged. Copy it again, or run that shard again.
+    /// The report was changed or corrupt. Copy it again, or run that shard again.
     #[error(
-        "{} is damaged: {lane:?} is not the name of a lane; copy the file again, or repeat the shard",
+        "{} is corrupt: {lane:?} is not the name of a lane; copy the file again, or repeat the shard",
         path.display()
     )]
     BadName { path: PathBuf, lane: String },

@@ -45,7 +45,7 @@ pub(crate) struct Part {
     pub(crate) machine: Machine,
     /// The command that runs these lanes.
     pub(crate) command: String,
-    /// For `samestep-check`: the last arguments of its command line, which take the place of `--lane` and `--seed`.
+    /// For `samestep-check`: the last arguments of its command line, which replace `--lane` and `--seed`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) subject: Option<String>,
     /// Path of the lock file, which may not exist.

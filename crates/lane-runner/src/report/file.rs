@@ -1,4 +1,4 @@
-//! Writes reports to files. The ending of the name chooses the format.
+//! Writes reports to files. The file extension chooses the format.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -12,11 +12,11 @@ use crate::report::{Judged, html, json, junit, text};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct ReportFile {
     path: PathBuf,
-    form: Form,
+    format: Format,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Form {
+enum Format {
     Html,
     Json,
     Junit,
@@ -26,11 +26,11 @@ enum Form {
 impl ReportFile {
     /// Writes the report, and creates its directory if necessary.
     pub(crate) fn write(&self, judged: &Judged<'_>) -> Result<(), WriteReportError> {
-        let rendered = match self.form {
-            Form::Html => html::render(judged),
-            Form::Json => json::render(judged),
-            Form::Junit => junit::render(judged),
-            Form::Text => text::render(judged),
+        let rendered = match self.format {
+            Format::Html => html::render(judged),
+            Format::Json => json::render(judged),
+            Format::Junit => junit::render(judged),
+            Format::Text => text::render(judged),
         };
         let dir = self.path.parent().unwrap_or(Path::new(""));
         let write = || {
@@ -51,14 +51,14 @@ impl FromStr for ReportFile {
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let path = PathBuf::from(text);
-        let form = match path.extension().and_then(OsStr::to_str) {
-            Some("html") => Form::Html,
-            Some("json") => Form::Json,
-            Some("xml") => Form::Junit,
-            Some("txt") => Form::Text,
+        let format = match path.extension().and_then(OsStr::to_str) {
+            Some("html") => Format::Html,
+            Some("json") => Format::Json,
+            Some("xml") => Format::Junit,
+            Some("txt") => Format::Text,
             _ => return Err("expected a name that ends in .html, .json, .xml (JUnit) or .txt".to_owned()),
         };
-        Ok(Self { path, form })
+        Ok(Self { path, format })
     }
 }
 

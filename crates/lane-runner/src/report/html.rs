@@ -43,10 +43,10 @@ pub(crate) fn render(judged: &Judged<'_>) -> String {
 
 fn title(judged: &Judged<'_>) -> String {
     let summary = judged.summary;
-    if summary.has_held(judged.record.choice()) {
-        format!("Same: {} lanes held", summary.held)
+    if summary.has_passed(judged.record.choice()) {
+        format!("OK: {} lanes passed", summary.passed)
     } else if summary.failed > 0 {
-        format!("Not the same: {} of {} lanes failed", summary.failed, judged.lanes.len())
+        format!("Not OK: {} of {} lanes failed", summary.failed, judged.lanes.len())
     } else {
         "Nothing shown: no canary was caught".to_owned()
     }
@@ -55,7 +55,7 @@ fn title(judged: &Judged<'_>) -> String {
 fn write_header(judged: &Judged<'_>, title: &str, page: &mut String) {
     let record = judged.record;
     let summary = judged.summary;
-    let class = if summary.has_held(record.choice()) { "good" } else { "bad" };
+    let class = if summary.has_passed(record.choice()) { "good" } else { "bad" };
     let shard = record.shard.map(|shard| format!(" Shard {shard} of a check.")).unwrap_or_default();
     let not_compared = match summary.not_compared {
         0 => String::new(),
@@ -63,10 +63,10 @@ fn write_header(judged: &Judged<'_>, title: &str, page: &mut String) {
     };
     write!(
         page,
-        "<header>\n<h1 class=\"{class}\">{}</h1>\n<p>{} held, {} failed, {} skipped, {} canaries caught. \
+        "<header>\n<h1 class=\"{class}\">{}</h1>\n<p>{} passed, {} failed, {} skipped, {} canaries caught. \
          {} iterations per lane; {} of runs in {}.{shard}{not_compared}</p>\n</header>\n",
         Escaped(title),
-        summary.held,
+        summary.passed,
         summary.failed,
         summary.skipped,
         summary.caught,
@@ -118,11 +118,11 @@ fn write_failure(lane: &LaneReport, setting: &Setting, page: &mut String) {
             writeln!(page, "<li>{}</li>", Escaped(&line)).expect(WRITES);
         }
         page.push_str(
-            "<li>and between any two processes: hash seeds, addresses, process ids, folder names, wall time</li>\n\
+            "<li>and between any two processes: hash seeds, addresses, process ids, directory names, wall time</li>\n\
              </ul>\n</details>\n",
         );
-        let repeat = setting.repeat(&lane.name, lane.seed, &[left, right]);
-        writeln!(page, "<p>Repeat: <code>{}</code></p>", Escaped(&repeat)).expect(WRITES);
+        let command = setting.reproduce_command(&lane.name, lane.seed, &[left, right]);
+        writeln!(page, "<p>Reproduce: <code>{}</code></p>", Escaped(&command)).expect(WRITES);
     } else {
         let text = lane.render(setting);
         let below = text.split_once('\n').map_or("", |(_, below)| below);
@@ -165,10 +165,10 @@ fn write_lanes(judged: &Judged<'_>, page: &mut String) {
 
 fn verdict_cell(verdict: &Verdict) -> (&'static str, String) {
     match verdict {
-        Verdict::Held { compared: LockCheck::OtherSeed { locked }, .. } => {
-            ("warn", format!("held; not compared with the lock file, which has seed {locked}"))
+        Verdict::Passed { compared: LockCheck::OtherSeed { locked }, .. } => {
+            ("warn", format!("passed; not compared with the lock file, which has seed {locked}"))
         }
-        Verdict::Held { .. } => ("good", "held".to_owned()),
+        Verdict::Passed { .. } => ("good", "passed".to_owned()),
         Verdict::Caught { transcript_count } => (
             "good",
             format!("canary caught: its runs wrote {transcript_count} different transcripts, as they must"),
@@ -180,7 +180,7 @@ fn verdict_cell(verdict: &Verdict) -> (&'static str, String) {
 
 fn digest_cell(lane: &LaneReport, expectation: Expectation) -> String {
     match (&lane.verdict, expectation) {
-        (Verdict::Held { entry, .. }, Expectation::Same) => {
+        (Verdict::Passed { entry, .. }, Expectation::Same) => {
             format!("{}, <code>{}</code>", entry.line_count, entry.digest)
         }
         (Verdict::Failed(Finding::NotAsLocked { found, .. } | Finding::NotLocked { found }), _) => {

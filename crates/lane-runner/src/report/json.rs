@@ -18,7 +18,7 @@ pub(crate) fn render(judged: &Judged<'_>) -> String {
     for (lane, report) in judged.lanes.iter().enumerate() {
         let of_lane = &mut value["lanes"][lane];
         let (verdict, why) = match &report.verdict {
-            Verdict::Held { entry, .. } => {
+            Verdict::Passed { entry, .. } => {
                 of_lane["found"] = json!(entry);
                 ("held", None)
             }
@@ -31,8 +31,8 @@ pub(crate) fn render(judged: &Judged<'_>) -> String {
     }
     let summary = judged.summary;
     value["summary"] = json!({
-        "has_held": summary.has_held(record.choice()),
-        "held": summary.held,
+        "has_held": summary.has_passed(record.choice()),
+        "held": summary.passed,
         "failed": summary.failed,
         "skipped": summary.skipped,
         "caught": summary.caught,

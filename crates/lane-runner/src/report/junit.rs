@@ -66,7 +66,7 @@ fn write_case(lane: &LaneReport, judged: &Judged<'_>, xml: &mut String) {
             )
         }
         Verdict::Skipped { reason } => writeln!(xml, "      <skipped message=\"{}\"/>", Escaped(reason)),
-        Verdict::Held { .. } | Verdict::Caught { .. } => {
+        Verdict::Passed { .. } | Verdict::Caught { .. } => {
             writeln!(xml, "      <system-out>{}</system-out>", Escaped(&text))
         }
     }

@@ -102,8 +102,8 @@ impl Setting {
         surroundings(&self.parts, variation)
     }
 
-    /// The command that repeats some iterations of a lane.
-    pub(crate) fn repeat(&self, lane: &str, seed: Seed, variations: &[u32]) -> String {
+    /// The command that reproduces some iterations of a lane.
+    pub(crate) fn reproduce_command(&self, lane: &str, seed: Seed, variations: &[u32]) -> String {
         self.invocation(lane, Some(seed), variations.iter().map(|number| format!("--variation {number}")))
     }
 
@@ -138,7 +138,7 @@ impl Setting {
 /// Number of lanes by verdict.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Summary {
-    pub(crate) held: usize,
+    pub(crate) passed: usize,
     pub(crate) failed: usize,
     pub(crate) skipped: usize,
     pub(crate) caught: usize,
@@ -149,8 +149,8 @@ impl Summary {
     /// Counts a lane.
     fn handle_verdict(&mut self, verdict: &Verdict) {
         match verdict {
-            Verdict::Held { compared, .. } => {
-                self.held += 1;
+            Verdict::Passed { compared, .. } => {
+                self.passed += 1;
                 self.not_compared += usize::from(matches!(compared, LockCheck::OtherSeed { .. }));
             }
             Verdict::Caught { .. } => self.caught += 1,
@@ -160,7 +160,7 @@ impl Summary {
     }
 
     /// Whether the check passed: no lane failed, and a canary was caught.
-    pub(crate) fn has_held(&self, choice: Choice) -> bool {
+    pub(crate) fn has_passed(&self, choice: Choice) -> bool {
         self.failed == 0 && (self.caught > 0 || choice == Choice::Repeat)
     }
 }

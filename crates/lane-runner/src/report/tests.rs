@@ -33,17 +33,17 @@ fn wrote(text: &str) -> Outcome {
 }
 
 fn record() -> Record {
-    let held = Locked::Entry(Entry::of(SEED, "a\n"));
+    let passed = Locked::Entry(Entry::of(SEED, "a\n"));
     let failure = RunFailure { what: NASTY.into(), output_tail: NASTY.into() };
     let skipped = || Outcome::Skipped { reason: NASTY.into() };
     let (same, differ) = (Expectation::Same, Expectation::Differ);
     let lanes = vec![
         lane("canary/any", differ, Locked::Absent, vec![wrote("1\n"), wrote("2\n")]),
-        lane("one/diverged", same, held, vec![wrote("a\n"), wrote(&format!("a\n{NASTY}\n"))]),
-        lane("one/failed", same, held, vec![wrote("a\n"), Outcome::Failed(failure)]),
-        lane("one/held", same, held, vec![wrote("a\n"), wrote("a\n")]),
-        lane("two/other", same, held, vec![wrote("b\n"), wrote("b\n")]),
-        lane("two/skipped", same, held, vec![skipped(), skipped()]),
+        lane("one/diverged", same, passed, vec![wrote("a\n"), wrote(&format!("a\n{NASTY}\n"))]),
+        lane("one/failed", same, passed, vec![wrote("a\n"), Outcome::Failed(failure)]),
+        lane("one/passed", same, passed, vec![wrote("a\n"), wrote("a\n")]),
+        lane("two/other", same, passed, vec![wrote("b\n"), wrote("b\n")]),
+        lane("two/skipped", same, passed, vec![skipped(), skipped()]),
     ];
     let machine = Machine {
         name: NASTY.into(),
@@ -95,21 +95,21 @@ fn junit_reads_back() {
     assert_eq!(named, [("canary", [1, 0, 0, 0]), ("one", [3, 2, 0, 0]), ("two", [2, 1, 0, 1])]);
 
     let cases: Vec<_> = root.descendants().filter(|node| node.has_tag_name("testcase")).collect();
-    let told = |case: &Node<'_, '_>| {
+    let outcome = |case: &Node<'_, '_>| {
         let child = case.children().find(Node::is_element).unwrap();
         let name = format!("{}/{}", case.attribute("classname").unwrap(), case.attribute("name").unwrap());
         (name, child.tag_name().name().to_owned())
     };
-    let told: Vec<_> = cases.iter().map(told).collect();
+    let outcomes: Vec<_> = cases.iter().map(outcome).collect();
     let expected = [
         ("canary/any", "system-out"),
         ("one/diverged", "failure"),
         ("one/failed", "failure"),
-        ("one/held", "system-out"),
+        ("one/passed", "system-out"),
         ("two/other", "failure"),
         ("two/skipped", "skipped"),
     ];
-    assert_eq!(told, expected.map(|(name, tag)| (name.to_owned(), tag.to_owned())));
+    assert_eq!(outcomes, expected.map(|(name, tag)| (name.to_owned(), tag.to_owned())));
     let diverged = cases[1].children().find(Node::is_element).unwrap();
     assert_eq!(diverged.attribute("message"), Some("two runs wrote different transcripts"));
     let body = diverged.text().unwrap();
@@ -142,9 +142,9 @@ fn check_schema(node: Node<'_, '_>) {
     }
     assert!(list(required).iter().all(|name| node.has_attribute(*name)), "{node:?} lacks one of {required}");
     let known = list(children);
-    let place = |child: Node<'_, '_>| known.iter().position(|name| child.has_tag_name(*name));
-    let places: Vec<_> = node.children().filter(Node::is_element).map(place).collect();
-    assert!(places.iter().all(Option::is_some) && places.is_sorted(), "children of {node:?}");
+    let rank = |child: Node<'_, '_>| known.iter().position(|name| child.has_tag_name(*name));
+    let ranks: Vec<_> = node.children().filter(Node::is_element).map(rank).collect();
+    assert!(ranks.iter().all(Option::is_some) && ranks.is_sorted(), "children of {node:?}");
     node.children().filter(Node::is_element).for_each(check_schema);
 }
 
@@ -198,7 +198,7 @@ fn paths_in_json_may_have_any_bytes() {
     assert_eq!(text.matches("\"not-utf-8-\u{fffd}\"").count(), 2, "{text}");
 }
 
-/// A lane may print bytes of a damaged file. A terminal must not obey them.
+/// A lane may print bytes of a corrupt file. A terminal must not obey them.
 #[test]
 fn the_text_has_no_control_characters() {
     let text = with_judged(&record(), text::render);
@@ -215,12 +215,12 @@ fn text_reports_the_time_per_lane() {
         time per lane: 0.0 s in total, 2 runs in parallel
                0.0 s   17 %  two/skipped
                0.0 s   17 %  two/other
-               0.0 s   17 %  one/held
+               0.0 s   17 %  one/passed
                0.0 s   17 %  one/failed
                0.0 s   17 %  one/diverged
                0.0 s   17 %  canary/any
-        not varied: file system: only one is used; set SAMESTEP_OTHER_TMPDIR to a folder on another
-        NOT THE SAME: 1 held, 3 failed, 1 skipped, 1 canaries caught, in 0.0 s
+        not varied: file system: only one is used; set SAMESTEP_OTHER_TMPDIR to a directory on another
+        NOT OK: 1 passed, 3 failed, 1 skipped, 1 canaries caught, in 0.0 s
     "#]]
     .assert_eq(end);
 }

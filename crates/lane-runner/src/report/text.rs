@@ -64,7 +64,7 @@ impl LaneReport {
         let Self { name, run_count, seed, .. } = self;
         let each = format!("{run_count} runs, {} each", Milliseconds(self.run_mean));
         match &self.verdict {
-            Verdict::Held { entry: Entry { line_count, digest, .. }, compared } => {
+            Verdict::Passed { entry: Entry { line_count, digest, .. }, compared } => {
                 let lock = match compared {
                     LockCheck::Equal | LockCheck::Unlocked => String::new(),
                     LockCheck::Blessed => ", to be written to the lock file".to_owned(),
@@ -72,7 +72,7 @@ impl LaneReport {
                         format!("; NOT compared with the lock file: seed {seed} here, {locked} there")
                     }
                 };
-                format!("held     {name}  {each}, {line_count} lines, digest {digest}{lock}\n")
+                format!("passed   {name}  {each}, {line_count} lines, digest {digest}{lock}\n")
             }
             Verdict::Caught { transcript_count } => {
                 format!(
@@ -89,7 +89,8 @@ impl LaneReport {
                     writeln!(text, "  {label:<8}{}", path.display()).expect(WRITES);
                 }
                 if let Some(why) = &self.kept.failure {
-                    writeln!(text, "  not kept (`--keep DIR` chooses another folder): {why}").expect(WRITES);
+                    writeln!(text, "  not kept (`--keep DIR` chooses another directory): {why}")
+                        .expect(WRITES);
                 }
                 text
             }
@@ -97,22 +98,23 @@ impl LaneReport {
     }
 
     fn details(&self, finding: &Finding, setting: &Setting, text: &mut String) {
-        let write_repeat = |text: &mut String, variations: &[u32]| {
-            writeln!(text, "  repeat: {}", setting.repeat(&self.name, self.seed, variations)).expect(WRITES);
+        let write_reproduce = |text: &mut String, variations: &[u32]| {
+            writeln!(text, "  reproduce: {}", setting.reproduce_command(&self.name, self.seed, variations))
+                .expect(WRITES);
         };
         match finding {
             Finding::Diverged(divergence) => {
                 write_divergence(divergence, text);
                 match &divergence.diagnosis {
                     Some(diagnosis) => text.push_str(&cause::explain(diagnosis, self, setting)),
-                    None => write_surroundings(
+                    None => write_conditions(
                         divergence.first.variation,
                         divergence.second.variation,
                         setting,
                         text,
                     ),
                 }
-                write_repeat(text, &[divergence.first.variation, divergence.second.variation]);
+                write_reproduce(text, &[divergence.first.variation, divergence.second.variation]);
             }
             Finding::NotAsLocked { found, locked, .. } => {
                 let lock_path = &setting.lock_path;
@@ -136,12 +138,12 @@ impl LaneReport {
                     text.push_str("  the last lines of its output:\n");
                     output_tail.lines().for_each(|line| writeln!(text, "    | {line}").expect(WRITES));
                 }
-                write_repeat(text, &[*variation]);
+                write_reproduce(text, &[*variation]);
             }
             Finding::SkippedInSome { variation, ran_variation, reason, .. } => {
                 writeln!(text, "  reason: {reason}").expect(WRITES);
-                write_surroundings(*ran_variation, *variation, setting, text);
-                write_repeat(text, &[*ran_variation, *variation]);
+                write_conditions(*ran_variation, *variation, setting, text);
+                write_reproduce(text, &[*ran_variation, *variation]);
             }
             Finding::SkipRefused { .. } | Finding::Empty | Finding::CanaryAgreed { .. } | Finding::NoRun => {}
         }
@@ -151,11 +153,11 @@ impl LaneReport {
 impl Summary {
     /// All counts in one line, then notes about them.
     pub(crate) fn render(&self, choice: Choice, time: Duration) -> String {
-        let Self { held, failed, skipped, caught, not_compared } = self;
+        let Self { passed, failed, skipped, caught, not_compared } = self;
         let mut text = format!(
-            "{}: {held} held, {failed} failed, {skipped} skipped, {caught} canaries \
+            "{}: {passed} passed, {failed} failed, {skipped} skipped, {caught} canaries \
              caught, in {:.1} s\n",
-            if self.has_held(choice) { "same" } else { "NOT THE SAME" },
+            if self.has_passed(choice) { "ok" } else { "NOT OK" },
             time.as_secs_f64(),
         );
         if *not_compared > 0 {
@@ -218,7 +220,7 @@ fn write_divergence(divergence: &Divergence, text: &mut String) {
     }
 }
 
-fn write_surroundings(left: u32, right: u32, setting: &Setting, text: &mut String) {
+fn write_conditions(left: u32, right: u32, setting: &Setting, text: &mut String) {
     let [left_drawn, right_drawn] = [left, right].map(|number| setting.surroundings(number));
     writeln!(text, "  differences between the processes (iteration {left} / iteration {right})")
         .expect(WRITES);
@@ -226,7 +228,7 @@ fn write_surroundings(left: u32, right: u32, setting: &Setting, text: &mut Strin
         writeln!(text, "    {line}").expect(WRITES);
     }
     text.push_str(
-        "    and between any two processes: hash seeds, addresses, process ids, folder names, wall time\n",
+        "    and between any two processes: hash seeds, addresses, process ids, directory names, wall time\n",
     );
 }
 

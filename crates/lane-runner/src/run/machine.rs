@@ -1,4 +1,4 @@
-//! Finds out what this machine can vary.
+//! Finds out which factors this machine can vary.
 #![expect(clippy::disallowed_methods, reason = "a driver: it reads its environment")]
 
 use std::env;
@@ -37,8 +37,9 @@ fn other_file_system() -> Option<PathBuf> {
     let usual = device(&env::temp_dir());
     let is_fit = |dir: &&&str| {
         let dir = Path::new(**dir);
-        let has_room = rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_bavail * stat.f_frsize >= ROOM_BYTES);
-        has_room && device(dir) != usual && tempfile::tempdir_in(dir).is_ok()
+        let has_free_space =
+            rustix::fs::statvfs(dir).is_ok_and(|stat| stat.f_bavail * stat.f_frsize >= FREE_BYTES_MIN);
+        has_free_space && device(dir) != usual && tempfile::tempdir_in(dir).is_ok()
     };
     DIRS.iter().find(is_fit).map(PathBuf::from)
 }
@@ -50,4 +51,4 @@ fn device(dir: &Path) -> Option<u64> {
 /// A file system in memory comes first, because temporary files are usually on a disk.
 const DIRS: [&str; 2] = ["/dev/shm", "/var/tmp"];
 /// Containers often have less space there, and a lane could fail for lack of it.
-const ROOM_BYTES: u64 = 1 << 30;
+const FREE_BYTES_MIN: u64 = 1 << 30;

@@ -42,20 +42,20 @@ impl Reaper {
 
     /// Registers a directory in which no process runs, to be removed.
     pub(crate) fn handle_dir(&self, dir: &Path) {
-        self.tell(NO_GROUP, dir);
+        self.notify(NO_GROUP, dir);
     }
 
     /// Registers the process group that runs in `dir`, to be killed.
     pub(crate) fn handle_start(&self, group: u32, dir: &Path) {
-        self.tell(&group.to_string(), dir);
+        self.notify(&group.to_string(), dir);
     }
 
     /// Removes a run that has ended and left nothing.
     pub(crate) fn handle_end(&self, dir: &Path) {
-        self.tell(END, dir);
+        self.notify(END, dir);
     }
 
-    fn tell(&self, group: &str, dir: &Path) {
+    fn notify(&self, group: &str, dir: &Path) {
         let mut input = self.input.lock().unwrap_or_else(PoisonError::into_inner);
         // If the reaper was killed, the check continues without it.
         let _ = input.as_mut().map(|input| input.write_all(&message(group, dir)));

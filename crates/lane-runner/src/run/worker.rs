@@ -13,7 +13,7 @@ use samestep_replay_traits::{Lane, LaneContext, LaneError, Seed, Transcript};
 
 use crate::plan::capabilities::Capabilities;
 use crate::plan::factor::Override;
-use crate::plan::variation::{CpuShare, Draws, Variation, heap_block_count};
+use crate::plan::variation::{CpuShare, Rng, Variation, heap_block_count};
 
 /// The worker reads this from standard input before it runs the lane. The lane finds an empty input.
 pub(crate) const BEGIN: &[u8] = b"begin\n";
@@ -71,7 +71,7 @@ pub(crate) fn run(
     let context = LaneContext::new(seed, dir.join(SCRATCH_DIR));
     let mut transcript = Transcript::new();
     let assignment = ASSIGNMENT.get_or_init(|| Assignment { variation, output_path: dir.join(OUTPUT_FILE) });
-    stir_heap(&mut assignment.variation.heap_draws());
+    shuffle_heap(&mut assignment.variation.heap_rng());
     let result = lane.run(&context, &mut transcript);
     fs::write(dir.join(TRANSCRIPT_FILE), transcript.text())?;
     let verdict = match result {
@@ -132,17 +132,17 @@ impl RunVerdict {
 ///
 /// Leaked blocks alone would shift all later blocks by one distance, like the kernel's address layout, and keep their
 /// order. Holes of common sizes, freed in random order, shuffle the lane's blocks.
-fn stir_heap(draws: &mut Draws) {
-    let count = heap_block_count(draws);
+fn shuffle_heap(rng: &mut Rng) {
+    let count = heap_block_count(rng);
     let mut blocks: Vec<Box<[u8]>> = (0..count)
         .map(|_| {
             // Small blocks are the most common, and a heap keeps a list of free blocks for each small size.
-            let steps = 1 + draws.below(HEAP_BLOCK_STEPS);
-            vec![(draws.next() & 0xff) as u8 | 1; steps * HEAP_BLOCK_STEP_BYTES].into_boxed_slice()
+            let steps = 1 + rng.below(HEAP_BLOCK_STEPS);
+            vec![(rng.next() & 0xff) as u8 | 1; steps * HEAP_BLOCK_STEP_BYTES].into_boxed_slice()
         })
         .collect();
     for _ in 0..count / 2 {
-        drop(blocks.swap_remove(draws.below(blocks.len())));
+        drop(blocks.swap_remove(rng.below(blocks.len())));
     }
     for block in blocks {
         black_box(Box::leak(block));
@@ -201,7 +201,7 @@ const HEAP_BLOCK_STEPS: usize = 32;
 
 #[cfg(test)]
 mod tests {
-    use super::{RunVerdict, stir_heap};
+    use super::{RunVerdict, shuffle_heap};
     use crate::plan::capabilities::Capabilities;
     use crate::plan::variation::Variation;
 
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn every_heap_can_be_shuffled() {
         for number in 0..100 {
-            stir_heap(&mut Variation::draw(number, &Capabilities::new(1)).heap_draws());
+            shuffle_heap(&mut Variation::draw(number, &Capabilities::new(1)).heap_rng());
         }
     }
 }

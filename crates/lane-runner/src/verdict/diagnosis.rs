@@ -152,7 +152,7 @@ mod tests {
 
     use super::{Cause, Experiments, diagnose};
     use crate::plan::factor::Factor::{self, CurrentDirectory, FileSystem, TimeZone, Umask, User};
-    use crate::plan::variation::Draws;
+    use crate::plan::variation::Rng;
 
     /// A program whose output is a function of the changed factors and of the time in seconds.
     struct Model<F> {
@@ -220,8 +220,8 @@ mod tests {
     fn randomness_blames_no_factor_at_any_rate() {
         for percent in [1, 5, 20, 50, 80, 99] {
             for seed in 0..2000 {
-                let mut draws = Draws::new(seed, "noise");
-                let cause = cause_of(|_, _| (draws.below(100) < percent).into());
+                let mut rng = Rng::new(seed, "noise");
+                let cause = cause_of(|_, _| (rng.below(100) < percent).into());
                 assert!(blames_nothing(&cause), "{percent} %, seed {seed}: {cause:?}");
             }
         }

@@ -328,7 +328,7 @@ fn judge_agreed(group: &Group, seed: Seed, locked: Locked) -> Verdict {
             return Verdict::Failed(Finding::NotAsLocked { found, locked, group });
         }
     };
-    Verdict::Held { entry: found, compared }
+    Verdict::Passed { entry: found, compared }
 }
 
 /// The state of the lock file for a lane.
@@ -357,7 +357,7 @@ pub(crate) enum Skips {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
     /// All runs wrote the expected transcript.
-    Held { entry: Entry, compared: LockCheck },
+    Passed { entry: Entry, compared: LockCheck },
     /// The lane is a canary, and its runs differ.
     Caught { transcript_count: usize },
     /// The lane cannot run on this machine.
@@ -366,7 +366,7 @@ pub(crate) enum Verdict {
     Failed(Finding),
 }
 
-/// The result of the comparison with the lock file, for a lane that held.
+/// The result of the comparison with the lock file, for a lane that passed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum LockCheck {
     Equal,

@@ -37,8 +37,8 @@ fn judge(runs: &[(u32, Outcome)], locked: Locked) -> Verdict {
 fn equal_runs_pass_if_the_lock_agrees() {
     let runs = [(0, wrote("a\n")), (1, wrote("a\n"))];
     let entry = Entry::of(SEED, "a\n");
-    assert_eq!(judge(&runs, Locked::Entry(entry)), Verdict::Held { entry, compared: LockCheck::Equal });
-    assert_eq!(judge(&runs, Locked::Blessing), Verdict::Held { entry, compared: LockCheck::Blessed });
+    assert_eq!(judge(&runs, Locked::Entry(entry)), Verdict::Passed { entry, compared: LockCheck::Equal });
+    assert_eq!(judge(&runs, Locked::Blessing), Verdict::Passed { entry, compared: LockCheck::Blessed });
     assert_eq!(judge(&runs, Locked::Absent), Verdict::Failed(Finding::NotLocked { found: entry }));
 }
 
@@ -53,7 +53,7 @@ fn another_seed_than_the_locked_one_is_not_compared() {
     let locked = Entry::of(Seed::new(2), "b\n");
     let verdict = judge(&[(0, wrote("a\n"))], Locked::Entry(locked));
     let compared = LockCheck::OtherSeed { locked: Seed::new(2) };
-    assert_eq!(verdict, Verdict::Held { entry: Entry::of(SEED, "a\n"), compared });
+    assert_eq!(verdict, Verdict::Passed { entry: Entry::of(SEED, "a\n"), compared });
 }
 
 /// Runs end in any order, but the report names the lowest iterations.

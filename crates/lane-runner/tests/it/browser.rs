@@ -25,7 +25,7 @@ fn passing() -> (Workspace, PathBuf) {
     let workspace = Workspace::new();
     let tame = [("SAMESTEP_FIXTURE", "tame")];
     workspace.run_with("--bless --iterations 2", &tame).check(0, &[]);
-    workspace.run_with("--iterations 100 --report page.html", &tame).check(0, &["same: 1 held"]);
+    workspace.run_with("--iterations 100 --report page.html", &tame).check(0, &["ok: 1 passed"]);
     let path = workspace.path().join("page.html");
     (workspace, path)
 }
@@ -81,10 +81,7 @@ fn the_report_works_in_a_browser() {
 fn a_failing_run(browser: &mut Browser, path: &Path) {
     browser.resize(1280, 900);
     browser.open(path);
-    assert_eq!(
-        browser.evaluate("document.querySelector('h1').textContent"),
-        "Not the same: 5 of 7 lanes failed"
-    );
+    assert_eq!(browser.evaluate("document.querySelector('h1').textContent"), "Not OK: 5 of 7 lanes failed");
     assert_eq!(browser.evaluate(IN_VIEW), true);
     let marked = browser.evaluate("document.querySelector('#lane-planted-late tr.first').innerText");
     let marked = marked.as_str().unwrap();
@@ -141,16 +138,16 @@ fn the_keyboard_reaches_every_run(browser: &mut Browser, path: &Path) {
 
 fn a_screen_reader_hears_names(browser: &mut Browser, path: &Path) {
     browser.open(path);
-    let told = browser.accessible();
+    let accessible = browser.accessible();
     let named = |role: &'static str| {
-        let of_role = told.iter().filter(move |(other, _)| other == role);
+        let of_role = accessible.iter().filter(move |(other, _)| other == role);
         of_role.map(|(_, name)| name.as_str())
     };
-    assert_eq!(named("heading").next(), Some("Not the same: 5 of 7 lanes failed"));
+    assert_eq!(named("heading").next(), Some("Not OK: 5 of 7 lanes failed"));
     assert_eq!(named("main").count(), 1);
     assert_eq!(named("grid").collect::<Vec<_>>(), ["Every run"]);
-    assert!(named("region").any(|name| name == "both transcripts of planted/late"), "{told:?}");
-    assert!(named("rowheader").any(|name| name == "first difference, 701"), "{told:?}");
+    assert!(named("region").any(|name| name == "both transcripts of planted/late"), "{accessible:?}");
+    assert!(named("rowheader").any(|name| name == "first difference, 701"), "{accessible:?}");
     assert_eq!(named("gridcell").count(), 7 * 10);
     for role in ["region", "article", "heading", "link", "gridcell", "columnheader", "rowheader"] {
         assert!(named(role).all(|name| !name.trim().is_empty()), "a nameless {role}");
@@ -160,10 +157,10 @@ fn a_screen_reader_hears_names(browser: &mut Browser, path: &Path) {
 fn without_its_script_everything_stands_there(browser: &mut Browser, path: &Path) {
     browser.call("Emulation.setScriptExecutionDisabled", &json!({"value": true}));
     browser.open(path);
-    let told = browser.accessible();
-    let is_told = |text: &str| told.iter().any(|(_, name)| name.contains(text));
-    for text in ["Not the same", "first difference, 701", "created|at=2001-09-09T", "the planted panic"] {
-        assert!(is_told(text), "{text}");
+    let accessible = browser.accessible();
+    let is_announced = |text: &str| accessible.iter().any(|(_, name)| name.contains(text));
+    for text in ["Not OK", "first difference, 701", "created|at=2001-09-09T", "the planted panic"] {
+        assert!(is_announced(text), "{text}");
     }
 }
 
@@ -171,7 +168,7 @@ fn a_passing_run(browser: &mut Browser, path: &Path) {
     for (width, height) in [(1280, 900), (360, 740)] {
         browser.resize(width, height);
         browser.open(path);
-        assert_eq!(browser.evaluate("document.title"), "Same: 1 lanes held");
+        assert_eq!(browser.evaluate("document.title"), "OK: 1 lanes passed");
         assert_eq!(browser.evaluate("document.querySelectorAll('.failure').length"), 0);
         assert_eq!(browser.evaluate("document.querySelectorAll('.matrix td.a').length"), 100);
         let widest = browser.evaluate("document.documentElement.scrollWidth").as_u64().unwrap();

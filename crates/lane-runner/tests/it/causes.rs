@@ -51,7 +51,7 @@ fn each_variation_is_named() {
     );
 }
 
-/// The machine may have no locale but C, so a script takes the place of `locale -a`.
+/// The machine may have no locale but C, so a script replaces `locale -a`.
 #[test]
 fn locale_is_named() {
     let setup =
@@ -140,7 +140,7 @@ fn command_is_a_lane_of_a_lane_binary() {
     let workspace = Workspace::new();
     let run = |line| workspace.run_with(line, &[("SAMESTEP_FIXTURE", "commands")]);
     std::fs::write(workspace.path().join("input"), "1 a\n").unwrap();
-    run("--lane site/build --iterations 2 --bless").check(0, &["held     site/build"]);
+    run("--lane site/build --iterations 2 --bless").check(0, &["passed   site/build"]);
     assert!(!workspace.path().join("dist").exists());
     std::fs::write(workspace.path().join("input"), "2 a\n").unwrap();
     run("--iterations 2")

@@ -7,7 +7,7 @@ fn command_that_changes_its_inputs_starts_from_the_originals() {
     let project =
         Project::after("mkdir sub; echo 1 >data; echo kept >'odd\nname'; chmod 444 odd*; chmod 555 sub");
     let ran = project.check("--output data -- sh -c 'echo 2 >>data; ls -ld sub | cut -c 1-10; rm -f odd*'");
-    ran.check(0, &["held     command/sh-"]);
+    ran.check(0, &["passed   command/sh-"]);
     project.shell("cat data odd*; ls | wc -l").check(0, &["1\nkept\n", "4\n"]);
     project.show("-- sh -c 'ls -ld sub odd* | cut -c 1-10'").check(0, &["| -r--r--r--", "| dr-xr-xr-x"]);
 }

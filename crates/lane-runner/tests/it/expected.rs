@@ -18,8 +18,8 @@ fn whole_suite_passes_with_its_canary() {
         &[
             "caught   canary/hash-order  3 runs",
             "3 different transcripts, as a canary must have",
-            "held     control/holds",
-            "same: 1 held, 0 failed, 0 skipped, 1 canaries caught",
+            "passed   control/holds",
+            "ok: 1 passed, 0 failed, 0 skipped, 1 canaries caught",
         ],
     );
 }
@@ -72,7 +72,7 @@ fn blessing_keeps_the_lines_of_lanes_that_were_not_run() {
 fn failed_check_is_not_blessed() {
     let workspace = Workspace::new();
     let ran = workspace.run("--lane control/ --lane planted/hash-order --bless --iterations 3");
-    ran.check(1, &["held     control/holds", "determinism.lock was NOT written"]);
+    ran.check(1, &["passed   control/holds", "determinism.lock was NOT written"]);
     assert!(!workspace.path().join("determinism.lock").exists());
 }
 
@@ -80,7 +80,7 @@ fn failed_check_is_not_blessed() {
 fn another_seed_is_reported_as_not_compared() {
     let workspace = Workspace::new();
     workspace.run_with("--bless --iterations 2 --seed 7", TAME).check(0, &[]);
-    workspace.run_with("--iterations 2", TAME).check(0, &["held     control/holds"]);
+    workspace.run_with("--iterations 2", TAME).check(0, &["passed   control/holds"]);
     workspace.run_with("--iterations 2 --seed 8", TAME).check(
         0,
         &[
@@ -99,7 +99,7 @@ fn custom_lock_path_is_used_and_corruption_is_reported() {
     workspace.run_with("--bless --iterations 2 --lock other.lock", TAME).check(0, &["wrote other.lock"]);
     workspace.run_with("--iterations 2 --lock other.lock", TAME).check(0, &[]);
     let good = fs::read_to_string(workspace.path().join("other.lock")).unwrap();
-    for (damage, message) in [
+    for (corruption, message) in [
         (
             "control/holds\n",
             "error: other.lock is not a valid lock file: line 1: expected `name seed lines digest`, \
@@ -110,7 +110,7 @@ fn custom_lock_path_is_used_and_corruption_is_reported() {
             "error: other.lock is not a valid lock file: line 1 is a conflict marker of a merge: run the lanes",
         ),
     ] {
-        fs::write(workspace.path().join("other.lock"), damage.to_owned() + &good).unwrap();
+        fs::write(workspace.path().join("other.lock"), corruption.to_owned() + &good).unwrap();
         let ran = workspace.run_with("--iterations 2 --lock other.lock", TAME);
         ran.check(2, &[]);
         assert!(ran.stderr.contains(message), "{ran}");
@@ -164,7 +164,7 @@ fn a_variation_is_the_same_each_time() {
     assert_eq!(show(3), show(3));
     assert_ne!(show(3), show(4));
     let line = "--lane unruly/surroundings --variation 3 --variation 3 --bless";
-    workspace.run(line).check(0, &["held     unruly/surroundings  2 runs"]);
+    workspace.run(line).check(0, &["passed   unruly/surroundings  2 runs"]);
 
     workspace.run("--lane unruly/surroundings --iterations 4 --keep kept").check(1, &["kept:   kept/"]);
     let kept = workspace.path().join("kept/unruly/surroundings/iteration-1.transcript.txt");
@@ -218,8 +218,8 @@ fn workers_may_be_another_program() {
     let line =
         |worker: &str| workspace.run_words(&["--lane", "control/", "--iterations", "2", "--worker", worker]);
     let program = fixture().display().to_string();
-    line(&program).check(0, &["held     control/holds"]);
-    line(&format!("env SAMESTEP_FIXTURE=tame {program}")).check(0, &["held     control/holds"]);
+    line(&program).check(0, &["passed   control/holds"]);
+    line(&format!("env SAMESTEP_FIXTURE=tame {program}")).check(0, &["passed   control/holds"]);
     let other = format!("env SAMESTEP_FIXTURE=tame-but-other {program}");
     line(&other).check(
         1,
@@ -231,7 +231,7 @@ fn workers_may_be_another_program() {
     // `--builds` separates the words like this, because the path of the program may have spaces.
     let spaced = workspace.path().join("two words");
     symlink(fixture(), &spaced).unwrap();
-    line(&format!("env\u{1f}{}", spaced.display())).check(0, &["held     control/holds"]);
+    line(&format!("env\u{1f}{}", spaced.display())).check(0, &["passed   control/holds"]);
     line("false").check(1, &["FAILED   control/holds  iteration ", "exited with 1"]);
     line(" ").check(2, &[]);
     let missing = line("no-such-emulator lanes");
@@ -246,9 +246,9 @@ fn long_lanes_are_left_out_of_a_short_check() {
     let run = |line: &str, long: &str| {
         workspace.run_with(line, &[("SAMESTEP_FIXTURE", "long"), ("SAMESTEP_LONG", long)])
     };
-    run("--bless --iterations 2", "1").check(0, &["held     unruly/chatty", "same: 2 held"]);
-    run("--iterations 2", "").check(0, &["held     control/holds", "same: 1 held"]);
-    run("--iterations 2 --lane unruly/chatty", "").check(0, &["held     unruly/chatty"]);
+    run("--bless --iterations 2", "1").check(0, &["passed   unruly/chatty", "ok: 2 passed"]);
+    run("--iterations 2", "").check(0, &["passed   control/holds", "ok: 1 passed"]);
+    run("--iterations 2 --lane unruly/chatty", "").check(0, &["passed   unruly/chatty"]);
     run("--list", "").check(0, &["unruly/chatty", " [long]\n"]);
     let ran = run("", "yes");
     ran.check(2, &[]);

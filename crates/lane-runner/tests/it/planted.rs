@@ -1,4 +1,4 @@
-//! Planted bugs, each caught by a check, and a control lane that holds.
+//! Planted bugs, each caught by a check, and a control lane that passes.
 
 use std::fs;
 
@@ -24,8 +24,8 @@ fn check_caught_in(iterations: u32, lane: &str, marked: &str, cause: &str) {
             &format!("seed 1, {iterations} runs"),
             "the first line that differs is line 2:\n  iteration 0\n          1 | begin\n    >     2 | ",
             &format!("cause: differs with {cause}"),
-            &format!("repeat: lanes --lane {lane} --seed 1 --variation 0 --variation "),
-            "NOT THE SAME: 0 held, 1 failed, 0 skipped, 1 canaries caught",
+            &format!("reproduce: lanes --lane {lane} --seed 1 --variation 0 --variation "),
+            "NOT OK: 0 passed, 1 failed, 0 skipped, 1 canaries caught",
         ],
     );
     let lines: Vec<&str> = ran.stdout.lines().filter(|line| line.starts_with("    >     2 | ")).collect();
@@ -33,9 +33,9 @@ fn check_caught_in(iterations: u32, lane: &str, marked: &str, cause: &str) {
     assert!(lines.iter().all(|line| line.contains(marked)), "{ran}");
     check_kept(&workspace, lane, &lines);
 
-    // The printed command repeats the failure.
-    let repeat = ran.stdout.lines().find_map(|line| line.trim().strip_prefix("repeat: lanes ")).unwrap();
-    workspace.run(repeat).check(1, &["two runs wrote different transcripts", "seed 1, 2 runs"]);
+    // The printed command reproduces the failure.
+    let command = ran.stdout.lines().find_map(|line| line.trim().strip_prefix("reproduce: lanes ")).unwrap();
+    workspace.run(command).check(1, &["two runs wrote different transcripts", "seed 1, 2 runs"]);
 
     // So do the two commands of the diagnosis.
     let commands = ran.stdout.lines().filter_map(|line| line.strip_prefix("    lanes "));
@@ -114,13 +114,13 @@ fn control_lane_passes() {
     let workspace = Workspace::new();
     workspace
         .run("--lane control/holds --bless --iterations 2")
-        .check(0, &["held     control/holds", "wrote "]);
+        .check(0, &["passed   control/holds", "wrote "]);
     workspace.run("--lane control/holds").check(
         0,
         &[
-            "held     control/holds  100 runs",
+            "passed   control/holds  100 runs",
             "4 lines, digest c255e885e6d9b6ff80353e911db754c6\n",
-            "same: 1 held, 0 failed, 0 skipped, 1 canaries caught",
+            "ok: 1 passed, 0 failed, 0 skipped, 1 canaries caught",
         ],
     );
 }
@@ -132,6 +132,6 @@ fn memory_bugs_pass_without_a_sanitizer() {
     let line = "--lane planted/race --lane planted/use-after-free";
     workspace.run(&format!("{line} --iterations 2 --bless")).check(0, &[]);
     let iterations = size(4, 100);
-    let held = ["race", "use-after-free"].map(|lane| format!("held     planted/{lane}  {iterations} runs"));
-    workspace.run(&format!("{line} --iterations {iterations}")).check(0, &[&held[0], &held[1]]);
+    let passed = ["race", "use-after-free"].map(|lane| format!("passed   planted/{lane}  {iterations} runs"));
+    workspace.run(&format!("{line} --iterations {iterations}")).check(0, &[&passed[0], &passed[1]]);
 }

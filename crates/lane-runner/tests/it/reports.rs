@@ -78,7 +78,7 @@ fn four_shards_merged_are_one_whole_run() {
     assert_eq!((merged.code, whole.code), (Some(1), Some(1)), "{merged}");
     merged.check(
         1,
-        &["held     control/holds  10 runs", "FAILED   planted/local-time", "canary/hash-order  10 runs"],
+        &["passed   control/holds  10 runs", "FAILED   planted/local-time", "canary/hash-order  10 runs"],
     );
 
     let [mut left, mut right] = ["whole.json", "merged.json"].map(|name| json(&workspace.path().join(name)));
@@ -89,7 +89,7 @@ fn four_shards_merged_are_one_whole_run() {
     assert_eq!(left, right);
 }
 
-/// A lane that held in each shard fails if another shard wrote a different transcript.
+/// A lane that passed in each shard fails if another shard wrote a different transcript.
 #[test]
 fn a_difference_between_shards_is_found_by_merging() {
     let workspace = Workspace::new();
@@ -121,7 +121,7 @@ fn incomplete_or_mismatched_shards_are_not_merged() {
     shard("--iterations 4 --report whole.json");
     let path = workspace.path().join("2.json");
     let text = fs::read_to_string(&path).unwrap();
-    fs::write(workspace.path().join("damaged.json"), text.replace("begin", "began")).unwrap();
+    fs::write(workspace.path().join("corrupt.json"), text.replace("begin", "began")).unwrap();
     fs::write(workspace.path().join("renamed.json"), text.replace("control/holds", "../../holds")).unwrap();
     fs::write(workspace.path().join("newer.json"), text.replace("determinism-1", "determinism-2")).unwrap();
     fs::write(workspace.path().join("torn.json"), &text[..text.len() / 2]).unwrap();
@@ -132,8 +132,8 @@ fn incomplete_or_mismatched_shards_are_not_merged() {
         ("1.json seed.json", "disagree on the lanes, their seeds or the lock file"),
         ("1.json third.json", "disagree on the number of shards"),
         ("1.json whole.json", "whole.json is the report of a whole check"),
-        ("1.json damaged.json", "damaged.json is damaged: the transcripts of "),
-        ("1.json renamed.json", "renamed.json is damaged: \"../../holds\" is not the name of a lane"),
+        ("1.json corrupt.json", "corrupt.json is corrupt: the transcripts of "),
+        ("1.json renamed.json", "renamed.json is corrupt: \"../../holds\" is not the name of a lane"),
         ("1.json newer.json", "newer.json has the format \"samestep-determinism-2\""),
         ("1.json torn.json", "torn.json is not a JSON report: pass files of `--report FILE.json`: "),
         ("1.json none.json", "cannot read none.json: "),

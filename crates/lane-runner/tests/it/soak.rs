@@ -24,9 +24,9 @@ fn failing_seeds_are_saved_and_run_first() {
     let seeds: Vec<&str> = saved.lines().filter(|line| !line.starts_with('#')).collect();
     assert!(!seeds.is_empty() && seeds.iter().all(|line| line.starts_with("random/odd-one-out ")), "{saved}");
 
-    // The printed command repeats the failure.
-    let repeat = ran.stdout.lines().find_map(|line| line.trim().strip_prefix("repeat: lanes ")).unwrap();
-    workspace.run(repeat).check(1, &["the lane failed: the planted fault"]);
+    // The printed command reproduces the failure.
+    let command = ran.stdout.lines().find_map(|line| line.trim().strip_prefix("reproduce: lanes ")).unwrap();
+    workspace.run(command).check(1, &["the lane failed: the planted fault"]);
 
     let ran = workspace.run("soak --for 0s");
     let count = seeds.len();

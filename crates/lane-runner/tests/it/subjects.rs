@@ -31,7 +31,9 @@ fn archive_is_caught_unless_it_is_reproducible() {
 fn masks_hide_only_their_matches() {
     let project = Project::new();
     let script = "sh -c 'echo took $$ ms in $PWD $HOME $TMPDIR | tee out'";
-    project.check(&format!(r"--mask 'took \d+' --mask-paths --output out -- {script}")).check(0, &["held"]);
+    project
+        .check(&format!(r"--mask 'took \d+' --mask-paths --output out -- {script}"))
+        .check(0, &["passed   "]);
     let ran = project.show(&format!(r"--mask 'took \d+' --mask-paths -- {script}"));
     ran.check(0, &["stdout| <masked> ms in <masked> <masked> <masked>\n"]);
 }
@@ -39,7 +41,7 @@ fn masks_hide_only_their_matches() {
 #[test]
 fn each_run_gets_the_input() {
     let project = Project::after("echo text >../input");
-    project.check("-- grep text <../input").check(0, &["held"]);
+    project.check("-- grep text <../input").check(0, &["passed   "]);
     project.show("--stdin ../input -- cat").check(0, &["stdout| text\n"]);
     project.shell("cat ../input | samestep-check --show 0 --stdin - -- cat").check(0, &["stdout| text\n"]);
     // The producer waits until the run has begun, and the run until the producer has written.
@@ -57,7 +59,7 @@ fn lock_file_is_optional_and_binding() {
         .check(&format!("--lock determinism.lock {command}"))
         .check(1, &["the lock file has no line for it"]);
     project.check(&format!("--bless {command}")).check(0, &["wrote "]);
-    project.check(command).check(0, &["held"]);
+    project.check(command).check(0, &["passed   "]);
     project.shell("echo 2 >data").check(0, &[]);
     project
         .check(command)
@@ -82,7 +84,7 @@ use std::{env::var, fs};
 #[test] #[ignore] fn skipped() {}
 END"#,
     );
-    project.check("--test stable").check(0, &["held     test/stable-"]);
+    project.check("--test stable").check(0, &["passed   test/stable-"]);
     assert_eq!(project.shell("cat member/data").stdout, "fixture\n");
     project
         .shell("RUST_BACKTRACE=0 samestep-check --iterations 2 --test in_utc")

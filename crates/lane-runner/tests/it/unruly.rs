@@ -26,7 +26,7 @@ fn a_panic_fails_and_is_shown() {
             "FAILED   unruly/panicking  iteration ",
             "exited with 101 (a panic)",
             "the planted panic",
-            "repeat: lanes --lane unruly/panicking --seed 1 --variation ",
+            "reproduce: lanes --lane unruly/panicking --seed 1 --variation ",
         ],
     );
 }
@@ -50,7 +50,7 @@ fn a_signal_is_named() {
 #[test]
 fn relative_temporary_dir_is_accepted() {
     let ran = Workspace::new().run_with("--lane control/ --bless --iterations 2", &[("TMPDIR", ".")]);
-    ran.check(0, &["held     control/holds"]);
+    ran.check(0, &["passed   control/holds"]);
 }
 
 /// The timeout applies to one run. The first run that exceeds it settles its lane.
@@ -66,7 +66,7 @@ fn a_hanging_lane_is_killed() {
             &[
                 &format!("FAILED   unruly/hanging  iteration 0 timed out after {seconds} s and was killed"),
                 "seed 1, 1 runs",
-                &format!("repeat: lanes --timeout {seconds} --lane unruly/hanging --seed 1 --variation 0"),
+                &format!("reproduce: lanes --timeout {seconds} --lane unruly/hanging --seed 1 --variation 0"),
             ],
         );
         ran.stdout.contains("| about to hang")
@@ -79,7 +79,7 @@ fn a_skip_is_counted_and_quoted() {
     check(
         "--lane unruly/skipping --iterations 3",
         0,
-        &["skipped  unruly/skipping  no ring here\n", "0 held, 0 failed, 1 skipped"],
+        &["skipped  unruly/skipping  no ring here\n", "0 passed, 0 failed, 1 skipped"],
     );
 }
 
@@ -87,7 +87,7 @@ fn a_skip_is_counted_and_quoted() {
 fn a_skip_fails_where_all_is_required() {
     let line = "--lane unruly/skipping --iterations 3";
     let ran = Workspace::new().run_with(line, &[("SAMESTEP_REQUIRE", "all")]);
-    ran.check(1, &["SAMESTEP_REQUIRE=all forbids it: no ring here", "0 held, 1 failed, 0 skipped"]);
+    ran.check(1, &["SAMESTEP_REQUIRE=all forbids it: no ring here", "0 passed, 1 failed, 0 skipped"]);
     let ran = Workspace::new().run_with(line, &[("SAMESTEP_REQUIRE", "some")]);
     ran.check(2, &[]);
     assert!(ran.stderr.contains("expected `all`"), "{ran}");
@@ -116,9 +116,9 @@ fn a_canary_that_agrees_fails_the_run() {
         1,
         &[
             "caught   canary/hash-order",
-            "held     control/holds",
+            "passed   control/holds",
             "FAILED   canary/agreeing",
-            "NOT THE SAME: 1 held, 1 failed, 0 skipped, 1 canaries caught",
+            "NOT OK: 1 passed, 1 failed, 0 skipped, 1 canaries caught",
         ],
     );
 }
@@ -126,7 +126,7 @@ fn a_canary_that_agrees_fails_the_run() {
 #[test]
 fn lane_output_is_not_part_of_the_transcript() {
     let workspace = Workspace::new();
-    workspace.run("--lane unruly/chatty --iterations 3 --bless").check(0, &["held     unruly/chatty"]);
+    workspace.run("--lane unruly/chatty --iterations 3 --bless").check(0, &["passed   unruly/chatty"]);
     let ran = workspace.run("show unruly/chatty");
     assert_eq!((ran.code, ran.stdout.as_str()), (Some(0), "written\n"));
     assert!(ran.stderr.contains("this is not the transcript\nnor is this\n"), "{ran}");
@@ -142,7 +142,7 @@ fn mismatch_is_reported_if_transcripts_cannot_be_kept() {
         &[
             "FAILED   planted/hash-order  two runs wrote different transcripts",
             "the first line that differs is line ",
-            "not kept (`--keep DIR` chooses another folder): file/planted/hash-order/iteration-",
+            "not kept (`--keep DIR` chooses another directory): file/planted/hash-order/iteration-",
         ],
     );
 }
@@ -223,7 +223,8 @@ fn unvaried_factors_are_reported() {
     let line = "--lane unruly/chatty --iterations 2 --bless --report r.html";
     let workspace = Workspace::new();
     let ran = workspace.run_with(line, &[("SAMESTEP_OTHER_TMPDIR", "")]);
-    let said = "not varied: file system: only one is used; set SAMESTEP_OTHER_TMPDIR to a folder on another";
+    let said =
+        "not varied: file system: only one is used; set SAMESTEP_OTHER_TMPDIR to a directory on another";
     ran.check(0, &[said]);
     let page = fs::read_to_string(workspace.path().join("r.html")).unwrap();
     assert!(page.contains("<p class=\"warn\">Not varied: file system: only one is used"), "{page}");
@@ -243,21 +244,26 @@ fn failed_flag_reruns_only_failed_lanes() {
     let ran = workspace.run("--failed --iterations 2 --bless");
     ran.check(
         1,
-        &["held     control/holds", "FAILED   unruly/failing", "FAILED   unruly/silent", "1 held, 2 failed"],
+        &[
+            "passed   control/holds",
+            "FAILED   unruly/failing",
+            "FAILED   unruly/silent",
+            "1 passed, 2 failed",
+        ],
     );
     // Lanes that did not run again still count as failed.
-    workspace.run("--lane unruly/silent --iterations 2").check(1, &["0 held, 1 failed"]);
-    workspace.run("--failed --iterations 2").check(1, &["0 held, 2 failed"]);
+    workspace.run("--lane unruly/silent --iterations 2").check(1, &["0 passed, 1 failed"]);
+    workspace.run("--failed --iterations 2").check(1, &["0 passed, 2 failed"]);
 }
 
-/// As on a disk that is full after a while: here, odd iterations have no place for their directories.
+/// As on a disk that is full after a while: here, odd iterations have no space for their directories.
 #[test]
 fn a_lane_that_failed_before_the_check_ended_early_is_run_again() {
     let workspace = Workspace::new();
     let line = "--lane unruly/failing --iterations 2 --jobs 1";
-    let ran = workspace.run_with(line, &[("SAMESTEP_OTHER_TMPDIR", "/no/such/folder")]);
+    let ran = workspace.run_with(line, &[("SAMESTEP_OTHER_TMPDIR", "/no/such/dir")]);
     ran.check(2, &["FAILED   unruly/failing"]);
-    workspace.run("--failed --iterations 2").check(1, &["FAILED   unruly/failing", "0 held, 1 failed"]);
+    workspace.run("--failed --iterations 2").check(1, &["FAILED   unruly/failing", "0 passed, 1 failed"]);
 }
 
 /// Users repeat two iterations to study a mismatch. If these agree, the lane still counts as failed.
@@ -267,10 +273,10 @@ fn repeated_iterations_do_not_clear_a_failed_lane() {
     workspace.run("--lane planted/local-time --iterations 2").check(1, &[]);
     workspace
         .run("--lane planted/local-time --variation 0 --variation 0 --bless")
-        .check(0, &["same: 1 held"]);
+        .check(0, &["ok: 1 passed"]);
     workspace.run("--failed --iterations 2").check(1, &["FAILED   planted/local-time  two runs wrote"]);
 
     // A failure that was seen elsewhere and repeated here counts, too.
-    workspace.run("--lane unruly/failing --variation 1").check(1, &["0 held, 1 failed"]);
-    workspace.run("--failed --iterations 2").check(1, &["0 held, 2 failed"]);
+    workspace.run("--lane unruly/failing --variation 1").check(1, &["0 passed, 1 failed"]);
+    workspace.run("--failed --iterations 2").check(1, &["0 passed, 2 failed"]);
 }

@@ -15,12 +15,30 @@ use crate::lmdb::tree::{Cursor, Entry, Events, KeyOrder, is_big_endian_number};
 
 /// One LMDB data file, open for reading.
 ///
-/// Reading does not map, lock or change the file. Each page is checked before its offsets are used. So damage gives a
-/// typed error, and never a signal such as SIGBUS. Clones share the open file.
+/// Reading does not map, lock or change the file. Each page is checked before its offsets are used. So corruption gives
+/// a typed error, and never a signal such as SIGBUS. Clones share the open file.
 ///
 /// A `DataFile` shows the state after the last transaction that was committed before opening. Later transactions can
 /// reuse the pages of that state, and reads then fail with [`ReadError::Changed`]. To prevent this, hold the log's lock
 /// while you read (see [`lock::read`](crate::lock::read)).
+///
+/// ```
+/// use samestep_lmdb_log::{DataFile, structure};
+///
+/// # let temporary = tempfile::tempdir()?;
+/// # let (dir, layout) = (temporary.path(), samestep_lmdb_log::Layout::default());
+/// # let epoch = dir.join(layout.epoch_name(0));
+/// # std::fs::create_dir(&epoch)?;
+/// # let guard = samestep_lmdb_log::lock::write(&dir.join("lock"), samestep_lmdb_log::lock::ProcessIds::Honour)?;
+/// # let options = samestep_lmdb_log::WriteOptions::default().map_bytes(1 << 20);
+/// # samestep_lmdb_log::EpochWriter::create(&epoch, 0, layout, options, &guard)?.append(["first", "second"])?;
+/// // The directory `epoch` has events 1 and 2.
+/// let file = DataFile::open(epoch.join("data.mdb"))?;
+/// assert!(structure::check(&file)?.damages.is_empty());
+/// let table = file.table(b"events")?.ok_or("no table of events")?;
+/// assert_eq!(file.events(table)?.bounds()?, Some((1, 2)));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct DataFile<R: ?Sized = File> {
     meta: Meta,
@@ -32,7 +50,7 @@ pub struct DataFile<R: ?Sized = File> {
 /// Selects one of the two meta pages of a data file. Each leads to the state after one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MetaChoice {
-    /// The meta page of the newest transaction. Opening fails if a meta page is damaged, or if a page of the file is
+    /// The meta page of the newest transaction. Opening fails if a meta page is corrupt, or if a page of the file is
     /// missing.
     Newest,
     /// The newest meta page that is sound, even if pages of the file are missing. For a salvage.
@@ -56,7 +74,7 @@ impl DataFile {
     ///
     /// # Errors
     ///
-    /// [`OpenError`] if the file cannot be read, if a meta page is damaged, or if a page in use is missing. Other pages
+    /// [`OpenError`] if the file cannot be read, if a meta page is corrupt, or if a page in use is missing. Other pages
     /// are checked when they are read.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, OpenError> {
         Self::with_reader(Arc::new(File::open(path)?), MetaChoice::Newest)
@@ -120,7 +138,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
         &self.meta
     }
 
-    /// Both meta pages at the time of opening. A damaged one is `None`.
+    /// Both meta pages at the time of opening. A corrupt one is `None`.
     pub fn metas(&self) -> [Option<Meta>; 2] {
         self.metas
     }
@@ -142,7 +160,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
     ///
     /// # Errors
     ///
-    /// [`ReadError`] if the unnamed table is damaged.
+    /// [`ReadError`] if the unnamed table is corrupt.
     pub fn table(&self, name: &[u8]) -> Result<Option<Table>, ReadError> {
         if name.is_empty() {
             return Ok(Some(Table { record: self.meta.main }));
@@ -177,7 +195,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
     ///
     /// # Errors
     ///
-    /// [`ReadError`] if the table is damaged, [`ReadError::Flags`] if a key can have several values.
+    /// [`ReadError`] if the table is corrupt, [`ReadError::Flags`] if a key can have several values.
     pub fn pairs(&self, table: Table) -> Result<Vec<Pair>, ReadError> {
         refuse_duplicates(table)?;
         let mut cursor = Cursor::new(self.pages.clone(), table.record, KeyOrder::of(&table.record));
@@ -212,7 +230,7 @@ impl<R: ReadAt + ?Sized> DataFile<R> {
         let is_log = match rows.first_key() {
             Ok(first) => first.is_some_and(|(flags, key)| flags & SUB_TREE == 0 && is_big_endian_number(key)),
             Err(ReadError::Changed) => return Err(ReadError::Changed),
-            // If the first leaf is damaged, the page above it still has the first key of the next leaf.
+            // If the first leaf is corrupt, the page above it still has the first key of the next leaf.
             Err(error) => is_big_endian_number(rows.key_after_leaf().ok_or(error)?),
         };
         Ok(is_log.then_some(KeyOrder::BigEndian))
@@ -302,7 +320,7 @@ fn refuse_duplicates(table: Table) -> Result<(), ReadError> {
     if flags & DUPLICATES == 0 { Ok(()) } else { Err(ReadError::Flags { flags }) }
 }
 
-/// Reads both meta pages. The second one is one page after the first, so its place depends on the page size in one of
+/// Reads both meta pages. The second one is one page after the first, so its offset depends on the page size in one of
 /// them.
 fn read_metas<R: ReadAt + ?Sized>(
     reader: &R,
@@ -327,7 +345,7 @@ fn read_metas<R: ReadAt + ?Sized>(
         }
         page_bytes *= 2;
     }
-    // The first meta page is damaged, and no page size leads to a sound second one.
+    // The first meta page is corrupt, and no page size leads to a sound second one.
     Ok([first, Err(MetaProblem::Missing)])
 }
 
@@ -346,7 +364,7 @@ fn read_meta<R: ReadAt + ?Sized>(
 }
 
 fn choose(found: &[Result<Meta, MetaProblem>; 2], choice: MetaChoice) -> Result<Meta, OpenError> {
-    // If both pages have the same unknown version, the file is not damaged.
+    // If both pages have the same unknown version, the file is not corrupt.
     if let [Err(MetaProblem::Version { found }), Err(MetaProblem::Version { found: other })] = *found
         && found == other
         && found > DATA_VERSION

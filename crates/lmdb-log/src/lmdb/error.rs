@@ -13,7 +13,7 @@ pub enum OpenError {
     /// The file has 0 bytes. This is an error, because LMDB would create a new database in the file and hide the loss.
     #[error("the file has 0 bytes, but a data file has at least two pages: restore it from a copy")]
     Empty,
-    /// A meta page is damaged. If the other one is sound, [`MetaChoice::Surviving`](crate::MetaChoice::Surviving) opens
+    /// A meta page is corrupt. If the other one is sound, [`MetaChoice::Surviving`](crate::MetaChoice::Surviving) opens
     /// the file for a salvage.
     #[error("meta page {page} is damaged: {problem}; restore the file from a copy, or salvage what is left")]
     Meta {
@@ -22,7 +22,7 @@ pub enum OpenError {
         /// The problem with the meta page.
         problem: MetaProblem,
     },
-    /// A newer LMDB wrote the file, in an unknown format. This is not damage.
+    /// A newer LMDB wrote the file, in an unknown format. This is not corruption.
     #[error(
         "a newer LMDB wrote the file, in data version {found}, but this program reads only version 1; the file is not \
          damaged: copy it with `mdb_dump` of the newer version and `mdb_load` of LMDB 0.9"
@@ -48,14 +48,14 @@ pub enum OpenError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MetaProblem {
-    /// The file ends before the end of the meta page. If meta page 0 is damaged, this can also mean that meta page 1
-    /// was not found, because its place depends on the page size in page 0.
+    /// The file ends before the end of the meta page. If meta page 0 is corrupt, this can also mean that meta page 1
+    /// was not found, because its offset depends on the page size in page 0.
     #[error("the page is missing or incomplete")]
     Missing,
     /// The file is not an LMDB file, or a host with another byte order wrote it.
     #[error("the magic number is {found:#010x}, but must be 0xbeefc0de")]
     Magic {
-        /// The number in the file, in place of the magic number.
+        /// The number in the file, instead of the magic number.
         found: u32,
     },
     /// An unknown version of LMDB wrote the file.
@@ -105,7 +105,7 @@ pub enum PageProblem {
     /// An entry refers to a meta page, or to a page that the file does not have.
     #[error("an entry refers to a meta page, or to a page that the file does not have")]
     Outside,
-    /// The page is of the wrong kind, for example a leaf in place of a branch. A page of zeros has flags 0.
+    /// The page is of the wrong kind, for example a leaf instead of a branch. A page of zeros has flags 0.
     #[error("the page has flags {flags:#06x}, but its place in the tree requires another kind of page")]
     Kind {
         /// The flags of the page.
@@ -133,7 +133,7 @@ pub enum PageProblem {
         /// The index of the entry on its page, from 0.
         at: usize,
     },
-    /// The number of pages of a long value does not match the length of the value.
+    /// The number of pages of an overflow value does not match the length of the value.
     #[error("a value of {value_bytes} bytes has a wrong number of pages, {pages}")]
     Overflow {
         /// The length of the value, in bytes.
@@ -173,11 +173,11 @@ pub enum ReadError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// A page is damaged, so the entries on the page and on the pages below it cannot be read.
+    /// A page is corrupt, so the entries on the page and on the pages below it cannot be read.
     /// [`Events::skip_damage`](crate::Events::skip_damage) continues after them.
     #[error("page {page} is damaged: {problem}; lost: {lost}")]
     Damaged {
-        /// The damaged page.
+        /// The corrupt page.
         page: u64,
         /// The problem with the page.
         problem: PageProblem,
@@ -208,9 +208,9 @@ pub enum ReadError {
     Changed,
 }
 
-/// The entries that cannot be read because a page is damaged.
+/// The entries that cannot be read because a page is corrupt.
 ///
-/// The range comes from the keys on the pages around the damaged one. So it can include numbers that no event had.
+/// The range comes from the keys on the pages around the corrupt one. So it can include numbers that no event had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lost {
     /// The first event that may be lost. `None` if all events from the start of the table may be lost.

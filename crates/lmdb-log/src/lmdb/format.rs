@@ -160,7 +160,7 @@ pub(crate) struct PageHeader {
     pub(crate) lower: u16,
     /// In branches and leaves, the end of the free space.
     pub(crate) upper: u16,
-    /// In the first page of a long value, the number of its pages.
+    /// In the first page of an overflow value, the number of its pages.
     pub(crate) overflow_pages: u32,
 }
 

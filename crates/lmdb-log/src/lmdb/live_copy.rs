@@ -35,7 +35,7 @@ pub struct LiveCopy {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LiveCopyError {
-    /// The data file cannot be opened, for example because it is damaged.
+    /// The data file cannot be opened, for example because it is corrupt.
     #[error("the data file cannot be opened")]
     Open(#[from] OpenError),
     /// The data file cannot be read.
@@ -119,7 +119,7 @@ impl State {
             match Self::try_read(reader) {
                 Ok(Some(state)) => return Ok(state),
                 Ok(None) if attempt == ATTEMPTS => return Err(LiveCopyError::TooFast),
-                // A page that is being overwritten looks damaged.
+                // A page that is being overwritten looks corrupt.
                 Err(error) if attempt == ATTEMPTS => return Err(error),
                 _ => attempt += 1,
             }
@@ -155,7 +155,7 @@ struct Copy<'a, R: ?Sized> {
     to: &'a File,
     page_bytes: usize,
     buffer: Vec<u8>,
-    /// The current content of the copy at the place of the buffer.
+    /// The current content of the copy at the offset of the buffer.
     was: Vec<u8>,
 }
 

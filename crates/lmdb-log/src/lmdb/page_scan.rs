@@ -1,4 +1,4 @@
-//! Salvages entries with integer keys: reads every page of a file, including free pages and pages under damaged ones.
+//! Salvages entries with integer keys: reads every page of a file, including free pages and pages under corrupt ones.
 //!
 //! Freed pages keep their content until they are reused. The value of an event never changes, so a copy on a freed page
 //! is as good as the current one.
@@ -15,7 +15,7 @@ use crate::lmdb::format::{
 };
 use crate::lmdb::read_at::ReadAt;
 
-/// The entries that [`scan`] found. Only their places are in memory: the values stay in the file.
+/// The entries that [`scan`] found. Only their offsets are in memory: the values stay in the file.
 #[derive(Clone, Debug)]
 pub struct Found {
     page_bytes: usize,
@@ -61,7 +61,7 @@ impl Found {
 /// The ranges must be in ascending order. `page_bytes` is the page size of the file: see [`page_bytes()`] if no meta
 /// page is sound.
 ///
-/// Memory: one value, and the place of each entry found.
+/// Memory: one value, and the offset of each entry found.
 ///
 /// # Errors
 ///
@@ -136,7 +136,7 @@ fn pages_in<R: ReadAt + ?Sized>(reader: &R, page_bytes: usize) -> Result<u64, Re
     Ok(byte_len / page_bytes as u64)
 }
 
-/// The value of a leaf's entry. `None` if it is a long value whose pages have been reused.
+/// The value of a leaf's entry. `None` if it is an overflow value whose pages have been reused.
 fn value_of<R: ReadAt + ?Sized>(reader: &R, page: &[u8], node: &Node, page_count: u64) -> Option<Vec<u8>> {
     let inline = &page[node.inline()];
     if node.flags & BIG_DATA == 0 {

@@ -18,20 +18,20 @@ mod duplicates;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Structure {
-    /// Damaged pages, at most [`DAMAGES_MAX`].
+    /// Corrupt pages, at most [`DAMAGES_MAX`].
     pub damages: Vec<DamagedPage>,
-    /// Number of damaged pages that are not in `damages`.
+    /// Number of corrupt pages that are not in `damages`.
     pub more_damages: u64,
-    /// The tables, sorted by name. Excludes the unnamed table, and tables whose record is damaged.
+    /// The tables, sorted by name. Excludes the unnamed table, and tables whose record is corrupt.
     pub tables: Vec<(Vec<u8>, Table)>,
     /// Number of free pages.
     pub free_pages: u64,
     /// Number of pages that are neither in use nor free. Such pages waste space, but do no harm. 0 if any page is
-    /// damaged, because they cannot be counted then.
+    /// corrupt, because they cannot be counted then.
     pub leaked_pages: u64,
 }
 
-/// A damaged page, and the entries that are lost with it.
+/// A corrupt page, and the entries that are lost with it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DamagedPage {
     /// The name of the table. `None` if the page belongs to the list of free pages or to the unnamed table.
@@ -40,7 +40,7 @@ pub struct DamagedPage {
     pub page: u64,
     /// The problem with the page.
     pub problem: PageProblem,
-    /// The entries that cannot be read because of the damage.
+    /// The entries that cannot be read because of the corruption.
     pub lost: Lost,
 }
 
@@ -66,19 +66,19 @@ pub fn check<R: ReadAt + ?Sized>(file: &DataFile<R>) -> Result<Structure, ReadEr
         table: None,
         record: meta.free,
         order: KeyOrder::Integer,
-        holds: Holds::FreePages,
+        kind: TreeKind::FreePages,
     })?;
     let order = KeyOrder::of(&meta.main);
-    check.tree(&Tree { table: None, record: meta.main, order, holds: Holds::Tables })?;
+    check.tree(&Tree { table: None, record: meta.main, order, kind: TreeKind::Tables })?;
     for (name, table) in check.tables.clone() {
         let text = String::from_utf8_lossy(&name).into_owned();
         let order = KeyOrder::of(&table.record);
-        let holds = match file.number_order(table) {
-            Ok(Some(_)) => Holds::Events,
+        let kind = match file.number_order(table) {
+            Ok(Some(_)) => TreeKind::Events,
             Err(error @ (ReadError::Io { .. } | ReadError::Changed)) => return Err(error),
-            _ => Holds::Values,
+            _ => TreeKind::Values,
         };
-        check.tree(&Tree { table: Some(text), record: table.record, order, holds })?;
+        check.tree(&Tree { table: Some(text), record: table.record, order, kind })?;
     }
     check.free_pages();
     Ok(check.report)
@@ -90,11 +90,11 @@ struct Tree {
     table: Option<String>,
     record: TreeRecord,
     order: KeyOrder,
-    holds: Holds,
+    kind: TreeKind,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Holds {
+enum TreeKind {
     FreePages,
     Tables,
     /// Entries whose keys are numbers.
@@ -128,7 +128,7 @@ struct Check<'f, R: ?Sized> {
 
 /// The totals of a tree.
 #[derive(Default)]
-struct Found {
+struct TreeTotals {
     branch_pages: u64,
     leaf_pages: u64,
     overflow_pages: u64,
@@ -139,11 +139,11 @@ struct Found {
 impl<R: ReadAt + ?Sized> Check<'_, R> {
     fn tree(&mut self, tree: &Tree) -> Result<(), ReadError> {
         let Some(root) = tree.record.root else { return Ok(()) };
-        let mut found = Found { is_whole: true, ..Found::default() };
+        let mut found = TreeTotals { is_whole: true, ..TreeTotals::default() };
         let mut tasks = vec![Task { page: root, level: 1, low: None, high: None }];
         while let Some(task) = tasks.pop() {
             if let Err(problem) = self.page(tree, &task, &mut tasks, &mut found)? {
-                self.damage(tree, task.page, problem, &task);
+                self.report_corruption(tree, task.page, problem, &task);
                 found.is_whole = false;
             }
         }
@@ -156,9 +156,14 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         } else {
             None
         };
-        // If pages are damaged, the totals cannot match.
+        // If pages are corrupt, the totals cannot match.
         if let (Some(problem), true) = (problem, found.is_whole) {
-            self.damage(tree, root, problem, &Task { page: root, level: 1, low: None, high: None });
+            self.report_corruption(
+                tree,
+                root,
+                problem,
+                &Task { page: root, level: 1, low: None, high: None },
+            );
         }
         Ok(())
     }
@@ -169,7 +174,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         tree: &Tree,
         task: &Task,
         tasks: &mut Vec<Task>,
-        found: &mut Found,
+        found: &mut TreeTotals,
     ) -> Result<Result<(), PageProblem>, ReadError> {
         if let Err(problem) = self.mark(task.page, 1) {
             return Ok(Err(problem));
@@ -198,7 +203,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             if let Err(problem) = self.entry(tree, task.page, &page, &node, found)? {
                 let key = tree.order.sortable(&page[node.key()]);
                 let alone = Task { page: task.page, level: task.level, high: key.clone(), low: key };
-                self.damage_of_one(tree, problem, &alone);
+                self.report_key_corruption(tree, problem, &alone);
                 found.is_whole = false;
             }
         }
@@ -212,7 +217,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         page: u64,
         bytes: &[u8],
         node: &Node,
-        found: &mut Found,
+        found: &mut TreeTotals,
     ) -> Result<Result<(), PageProblem>, ReadError> {
         let inline = &bytes[node.inline()];
         if node.flags & DUPLICATE_DATA != 0 && tree.record.flags & DUPLICATES != 0 {
@@ -233,8 +238,8 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             }
         }
         let value = (node.flags & BIG_DATA == 0).then_some(inline);
-        match (tree.holds, value) {
-            (Holds::Tables, Some(value)) if node.flags & SUB_TREE != 0 => {
+        match (tree.kind, value) {
+            (TreeKind::Tables, Some(value)) if node.flags & SUB_TREE != 0 => {
                 let key = &bytes[node.key()];
                 match self.file.table_of(&Entry { page, flags: node.flags, key, value }) {
                     Ok(table) => {
@@ -244,8 +249,8 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
                     Err(_) => return Ok(Err(PageProblem::Record)),
                 }
             }
-            (Holds::FreePages, Some(value)) => self.lists.extend(crate::lmdb::free_list::pages(value)),
-            (Holds::FreePages, None) => {
+            (TreeKind::FreePages, Some(value)) => self.lists.extend(crate::lmdb::free_list::pages(value)),
+            (TreeKind::FreePages, None) => {
                 let bytes = usize::try_from(node.value_bytes).expect("the free list must fit into memory")
                     + PAGE_HEADER_BYTES;
                 let mut value = vec![0; bytes];
@@ -263,7 +268,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             table: None,
             record: self.file.meta().free,
             order: KeyOrder::Integer,
-            holds: Holds::FreePages,
+            kind: TreeKind::FreePages,
         };
         let last_page = self.file.meta().last_page;
         for page in std::mem::take(&mut self.lists) {
@@ -272,7 +277,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             let is_missing = (self.file.page_count()..=last_page).contains(&page);
             if !is_missing && self.mark(page, 1).is_err() {
                 let task = Task { page, level: 1, low: None, high: None };
-                self.damage(&free, page, PageProblem::Free, &task);
+                self.report_corruption(&free, page, PageProblem::Free, &task);
             }
         }
         let is_whole = self.report.damages.is_empty();
@@ -292,14 +297,14 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         if is_new { Ok(()) } else { Err(PageProblem::Shared) }
     }
 
-    fn damage(&mut self, tree: &Tree, page: u64, problem: PageProblem, task: &Task) {
+    fn report_corruption(&mut self, tree: &Tree, page: u64, problem: PageProblem, task: &Task) {
         let first = task.low.as_ref().and_then(number);
         let last = task.high.as_ref().and_then(number).and_then(|high| high.checked_sub(1));
         self.add(tree, page, problem, Lost { first, last, is_events: true });
     }
 
-    /// Reports damage that affects only one key, that of `task`.
-    fn damage_of_one(&mut self, tree: &Tree, problem: PageProblem, task: &Task) {
+    /// Reports corruption that affects only one key, that of `task`.
+    fn report_key_corruption(&mut self, tree: &Tree, problem: PageProblem, task: &Task) {
         let lost = task.low.as_ref().and_then(number);
         self.add(tree, task.page, problem, Lost { first: lost, last: lost, is_events: true });
     }
@@ -310,7 +315,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             return;
         }
         let unnumbered = Lost { first: None, last: None, is_events: false };
-        let lost = if tree.holds == Holds::Events { lost } else { unnumbered };
+        let lost = if tree.kind == TreeKind::Events { lost } else { unnumbered };
         self.report.damages.push(DamagedPage { table: tree.table.clone(), page, problem, lost });
     }
 }
@@ -376,5 +381,5 @@ fn check_overflow(header: &[u8], number: u64, value_bytes: u32, count: u64) -> R
     }
 }
 
-/// Maximum length of [`Structure::damages`]. Further damaged pages are only counted.
+/// Maximum length of [`Structure::damages`]. Further corrupt pages are only counted.
 pub const DAMAGES_MAX: usize = 1000;

@@ -1,6 +1,6 @@
 //! Reads a tree of pages in the order of its keys.
 //!
-//! Every walk ends, even on damaged pages: it goes no deeper than the tree's record says, which is at most 32, and keys
+//! Every walk ends, even on corrupt pages: it goes no deeper than the tree's record says, which is at most 32, and keys
 //! must ascend, so no leaf is read twice.
 
 use std::ops::Range;
@@ -33,9 +33,9 @@ pub(crate) struct Cursor<R: ?Sized> {
     current: Node,
     /// The pages around the leaf.
     window: Window,
-    /// The current value, if it is a long one.
-    long_value: Vec<u8>,
-    previous: Previous,
+    /// The current value, if it is on overflow pages.
+    overflow_value: Vec<u8>,
+    previous: PreviousKey,
     /// Number of entries since the start of the tree. `None` if the walk began elsewhere.
     count: Option<u64>,
     pages: Pages<R>,
@@ -79,7 +79,7 @@ struct Leaf {
 
 /// The previous key, to check that keys ascend.
 #[derive(Debug)]
-enum Previous {
+enum PreviousKey {
     None,
     Integer(u64),
     Bytes(Vec<u8>),
@@ -96,8 +96,8 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
             leaf: Leaf::default(),
             current: Node::default(),
             window: Window::new(),
-            long_value: Vec::new(),
-            previous: Previous::None,
+            overflow_value: Vec::new(),
+            previous: PreviousKey::None,
             count: Some(0),
             pages,
         }
@@ -106,7 +106,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
     /// Moves to the first entry with a key of at least `number`, in a tree with numeric keys.
     pub(crate) fn seek(&mut self, number: u64) {
         self.state = State::Before(number);
-        self.previous = Previous::None;
+        self.previous = PreviousKey::None;
         self.count = (number == 0).then_some(0);
     }
 
@@ -138,13 +138,13 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
             self.previous.ascend(self.order, &page[node.key()], at)?;
             Ok(node)
         });
-        let node = ascending.map_err(|problem| self.damaged(number, problem))?;
+        let node = ascending.map_err(|problem| self.corrupt(number, problem))?;
         if u64::from(node.value_bytes) > self.pages.limits.value_bytes_max && node.flags & BIG_DATA == 0 {
             return Err(self.too_long(node.value_bytes));
         }
         if node.flags & BIG_DATA != 0 {
             let (key, value_page) = (self.order.number(&page[node.key()]), u64_at(page, node.inline().start));
-            self.read_long(node.value_bytes, value_page).map_err(|error| lost_alone(error, key))?;
+            self.read_overflow(node.value_bytes, value_page).map_err(|error| lost_alone(error, key))?;
         }
         self.previous.set(self.order, &self.window.bytes()[offset..][node.key()]);
         self.current = node;
@@ -157,7 +157,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
     #[inline]
     pub(crate) fn number(&self) -> Option<u64> {
         match self.previous {
-            Previous::Integer(number) => Some(number),
+            PreviousKey::Integer(number) => Some(number),
             _ => None,
         }
     }
@@ -180,11 +180,11 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         }
         let Leaf { page: number, offset, at, .. } = self.leaf;
         let page = &self.window.bytes()[offset..offset + self.pages.page_bytes];
-        let node = Node::decode(page, at, PageKind::Leaf).map_err(|problem| self.damaged(number, problem))?;
+        let node = Node::decode(page, at, PageKind::Leaf).map_err(|problem| self.corrupt(number, problem))?;
         Ok(Some((node.flags, &page[node.key()])))
     }
 
-    /// The first key after the current leaf, even if that leaf is damaged. `None` if the leaf is the last one.
+    /// The first key after the current leaf, even if that leaf is corrupt. `None` if the leaf is the last one.
     pub(crate) fn key_after_leaf(&self) -> Option<&[u8]> {
         let branch = self.branches.iter().rev().find(|branch| branch.at + 1 < branch.count)?;
         let node = Node::decode(&branch.bytes, branch.at + 1, PageKind::Branch).ok()?;
@@ -196,8 +196,8 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
     pub(crate) fn entry(&self) -> Entry<'_> {
         let page = &self.window.bytes()[self.leaf.offset..];
         let node = &self.current;
-        let is_long = node.flags & BIG_DATA != 0;
-        let value = if is_long { self.long_value.as_slice() } else { &page[node.inline()] };
+        let is_overflow = node.flags & BIG_DATA != 0;
+        let value = if is_overflow { self.overflow_value.as_slice() } else { &page[node.inline()] };
         Entry { page: self.leaf.page, flags: node.flags, key: &page[node.key()], value }
     }
 
@@ -221,15 +221,15 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         }
     }
 
-    /// Moves to the leaf that has `number` or would have it, and to its place there.
+    /// Moves to the leaf that has `number` or would have it, and to its index there.
     fn first_leaf(&mut self, number: u64) -> Result<bool, ReadError> {
         self.branches.clear();
         let Some(root) = self.tree.root else { return Ok(false) };
         self.descend(root, number)?;
         if number > 0 {
             let page = &self.window.bytes()[self.leaf.offset..self.leaf.offset + self.pages.page_bytes];
-            let place = lower_bound(self.order, page, 0..self.leaf.count, number);
-            self.leaf.at = place.map_err(|problem| self.damaged(self.leaf.page, problem))?;
+            let index = lower_bound(self.order, page, 0..self.leaf.count, number);
+            self.leaf.at = index.map_err(|problem| self.corrupt(self.leaf.page, problem))?;
         }
         Ok(true)
     }
@@ -262,7 +262,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
                 let at = if key == 0 { 1 } else { upper_bound(self.order, &bytes, 1..count, key)? };
                 Ok((count, at - 1))
             });
-            let (count, at) = checked.map_err(|problem| self.damaged(number, problem))?;
+            let (count, at) = checked.map_err(|problem| self.corrupt(number, problem))?;
             self.branches.push(Branch { page: number, bytes, count, at });
             number = self.child()?;
         }
@@ -270,7 +270,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         let offset = self.window.load(&self.pages, number)?;
         let page = &self.window.bytes()[offset..offset + self.pages.page_bytes];
         let count =
-            check_slots(page, PageKind::Leaf, number).map_err(|problem| self.damaged(number, problem))?;
+            check_slots(page, PageKind::Leaf, number).map_err(|problem| self.corrupt(number, problem))?;
         self.leaf = Leaf { page: number, offset, count, at: 0 };
         Ok(())
     }
@@ -279,37 +279,37 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
     fn child(&self) -> Result<u64, ReadError> {
         let branch = self.branches.last().expect("a page must have a parent in a tree with several levels");
         let node = Node::decode(&branch.bytes, branch.at, PageKind::Branch);
-        node.map(|node| node.child).map_err(|problem| self.damaged(branch.page, problem))
+        node.map(|node| node.child).map_err(|problem| self.corrupt(branch.page, problem))
     }
 
     /// Reads a value of `value_bytes` bytes that starts on page `number`.
-    fn read_long(&mut self, value_bytes: u32, number: u64) -> Result<(), ReadError> {
+    fn read_overflow(&mut self, value_bytes: u32, number: u64) -> Result<(), ReadError> {
         self.check_number(number)?;
         let value_bytes_needed = PAGE_HEADER_BYTES + value_bytes as usize;
         let page_count = value_bytes_needed.div_ceil(self.pages.page_bytes) as u64;
         // Check the length against that of the file before memory is allocated.
         if page_count > self.pages.count - number {
-            return Err(self.damaged(self.leaf.page, PageProblem::Outside));
+            return Err(self.corrupt(self.leaf.page, PageProblem::Outside));
         }
         if u64::from(value_bytes) > self.pages.limits.value_bytes_max {
             return Err(self.too_long(value_bytes));
         }
-        self.long_value.clear();
-        self.long_value.resize(value_bytes_needed, 0);
+        self.overflow_value.clear();
+        self.overflow_value.resize(value_bytes_needed, 0);
         if let Some(bytes) = self.window.get(&self.pages, number, page_count) {
-            self.long_value.copy_from_slice(&bytes[..value_bytes_needed]);
+            self.overflow_value.copy_from_slice(&bytes[..value_bytes_needed]);
         } else {
-            self.pages.read(number, &mut self.long_value)?;
+            self.pages.read(number, &mut self.overflow_value)?;
         }
-        let problem = match check_header(&self.long_value, PageKind::Overflow, number) {
+        let problem = match check_header(&self.overflow_value, PageKind::Overflow, number) {
             Ok(header) if u64::from(header.overflow_pages) == page_count => None,
             Ok(header) => Some(PageProblem::Overflow { value_bytes, pages: header.overflow_pages }),
             Err(problem) => Some(problem),
         };
         if let Some(problem) = problem {
-            return Err(self.damaged(number, problem));
+            return Err(self.corrupt(number, problem));
         }
-        self.long_value.drain(..PAGE_HEADER_BYTES);
+        self.overflow_value.drain(..PAGE_HEADER_BYTES);
         Ok(())
     }
 
@@ -318,7 +318,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
             return Ok(());
         }
         let parent = self.branches.last().map_or(number, |branch| branch.page);
-        Err(self.damaged(parent, PageProblem::Outside))
+        Err(self.corrupt(parent, PageProblem::Outside))
     }
 
     /// After a complete walk, checks the number of entries against the tree's record.
@@ -326,7 +326,7 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         match self.count {
             Some(found) if found != self.tree.entries => {
                 let problem = PageProblem::Entries { found, expected: self.tree.entries };
-                Err(self.damaged(self.tree.root.unwrap_or(0), problem))
+                Err(self.corrupt(self.tree.root.unwrap_or(0), problem))
             }
             _ => Ok(()),
         }
@@ -337,11 +337,11 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         ReadError::TooLong { value_bytes: value_bytes.into(), limit_bytes }
     }
 
-    fn damaged(&self, page: u64, problem: PageProblem) -> ReadError {
+    fn corrupt(&self, page: u64, problem: PageProblem) -> ReadError {
         ReadError::Damaged { page, problem, lost: self.lost() }
     }
 
-    /// The events under the current position, which are lost if the page there is damaged.
+    /// The events under the current position, which are lost if the page there is corrupt.
     fn lost(&self) -> Lost {
         if !self.order.is_numeric() {
             return Lost { first: None, last: None, is_events: false };
@@ -355,14 +355,14 @@ impl<R: ReadAt + ?Sized> Cursor<R> {
         let next = deepest_first().find(|branch| branch.at + 1 < branch.count);
         let last = next.and_then(|branch| number(branch, branch.at + 1)).and_then(|next| next.checked_sub(1));
         let unread = match self.previous {
-            Previous::Integer(previous) => previous.checked_add(1),
+            PreviousKey::Integer(previous) => previous.checked_add(1),
             _ => None,
         };
         Lost { first: first.max(unread), last, is_events: true }
     }
 }
 
-/// If a long value is damaged, only its own entry is lost.
+/// If an overflow value is corrupt, only its own entry is lost.
 fn lost_alone(error: ReadError, number: Option<u64>) -> ReadError {
     match (error, number) {
         (ReadError::Damaged { page, problem, lost }, number @ Some(_)) if lost.is_events => {
@@ -372,7 +372,7 @@ fn lost_alone(error: ReadError, number: Option<u64>) -> ReadError {
     }
 }
 
-impl Previous {
+impl PreviousKey {
     /// Fails unless `key`, the key of entry `at`, is valid and greater than the previous one.
     #[inline]
     fn ascend(&self, order: KeyOrder, key: &[u8], at: usize) -> Result<(), PageProblem> {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::process::{Flock, FlockType, Pid, fcntl_getlk, test_kill_process};
 
-use crate::log::lock::held::{Held, Inode};
+use crate::log::lock::held::{Inode, LockedFile};
 
 pub(crate) mod held;
 mod process;
@@ -137,7 +137,7 @@ pub struct ReadGuard {
     /// Why the content of the lock file was ignored, if it was.
     stale: Option<Stale>,
     /// The lock. `None` if there is no lock file, because reading creates none.
-    held: Option<Arc<Held>>,
+    held: Option<Arc<LockedFile>>,
 }
 
 impl ReadGuard {
@@ -187,7 +187,7 @@ pub fn read(path: &Path, ids: ProcessIds) -> Result<ReadGuard, LockError> {
         };
         take(path, &file, FlockOperation::NonBlockingLockShared)?;
         let stale = judge(path, &file, ids)?;
-        let held = held::register(Held::new(file, false).map_err(failed)?);
+        let held = held::register(LockedFile::new(file, false).map_err(failed)?);
         if Inode::of_path(path).map_err(failed)? == Some(held.inode()) {
             return Ok(ReadGuard { stale, held: Some(held) });
         }
@@ -203,7 +203,7 @@ pub struct WriteGuard {
     path: PathBuf,
     stale: Option<Stale>,
     /// The lock. `None` only while the guard is dropped.
-    held: Option<Arc<Held>>,
+    held: Option<Arc<LockedFile>>,
 }
 
 impl WriteGuard {
@@ -223,7 +223,7 @@ impl Drop for WriteGuard {
         let _turn = held::turn();
         // Remove it while the lock is held. A process that has already opened the file checks, after locking it, that
         // it still exists.
-        let inode = self.held.as_deref().map(Held::inode);
+        let inode = self.held.as_deref().map(LockedFile::inode);
         if inode.is_some() && Inode::of_path(&self.path).ok().flatten() == inode {
             // If the file cannot be removed, it names a process that has ended, so it is ignored.
             let _removed = std::fs::remove_file(&self.path);
@@ -264,7 +264,7 @@ pub fn write(path: &Path, ids: ProcessIds) -> Result<WriteGuard, LockError> {
             let _removed = std::fs::remove_file(path);
         }
         written.map_err(failed)?;
-        let held = held::register(Held::new(file, true).map_err(failed)?);
+        let held = held::register(LockedFile::new(file, true).map_err(failed)?);
         return Ok(WriteGuard { path: path.to_owned(), stale, held: Some(held) });
     }
     Err(LockError::Moving { path: path.to_owned() })

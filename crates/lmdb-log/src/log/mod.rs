@@ -17,6 +17,23 @@ use crate::log::layout::{EpochDir, Layout};
 /// An event log that is split into epochs. Each epoch is a directory with one data file.
 ///
 /// Opening the log only lists the directories. A reader opens one data file at a time, when it reaches the epoch.
+///
+/// ```
+/// use samestep_lmdb_log::{EpochLog, Layout, ReplaySource};
+///
+/// # let temporary = tempfile::tempdir()?;
+/// # let (dir, layout) = (temporary.path(), samestep_lmdb_log::Layout::default());
+/// # let epoch = dir.join(layout.epoch_name(0));
+/// # std::fs::create_dir(&epoch)?;
+/// # let guard = samestep_lmdb_log::lock::write(&dir.join("lock"), samestep_lmdb_log::lock::ProcessIds::Honour)?;
+/// # let options = samestep_lmdb_log::WriteOptions::default().map_bytes(1 << 20);
+/// # samestep_lmdb_log::EpochWriter::create(&epoch, 0, layout, options, &guard)?.append(["first", "second"])?;
+/// // The log in `dir` has the events "first" and "second".
+/// let mut reader = EpochLog::open(dir, Layout::default())?.reader(2.into())?;
+/// assert_eq!(reader.next_record()?.map(|record| record.payload), Some(&b"second"[..]));
+/// assert!(reader.next_record()?.is_none());
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct EpochLog {
     layout: Layout,
@@ -30,7 +47,8 @@ impl EpochLog {
     /// # Errors
     ///
     /// [`LogError::List`] if the directory cannot be read. [`LogError::SameEpoch`] if two directories have the same
-    /// epoch. [`LogError::OtherNames`] if there is no epoch, but a data file in a place that does not match `layout`.
+    /// epoch. [`LogError::OtherNames`] if there is no epoch, but a data file in a location that does not match
+    /// `layout`.
     pub fn open(dir: &Path, layout: Layout) -> Result<Self, LogError> {
         let list = |source| LogError::List { path: dir.to_owned(), source };
         let epochs = layout.epochs_in(dir).map_err(list)?;
@@ -77,7 +95,7 @@ impl EpochLog {
     ///
     /// # Errors
     ///
-    /// [`LogError::Open`] or [`LogError::Read`] if the data file is damaged. [`LogError::NoTable`] if the table of
+    /// [`LogError::Open`] or [`LogError::Read`] if the data file is corrupt. [`LogError::NoTable`] if the table of
     /// events does not exist, but another table looks like a log.
     pub fn epoch_events(&self, epoch: &EpochDir) -> Result<Option<Events>, LogError> {
         let path = epoch.path.join(self.layout.data_file);
@@ -144,7 +162,7 @@ impl LogReader {
     ///
     /// # Errors
     ///
-    /// [`LogError`] if the log is damaged, or if an event or epoch is missing. After an error, the reader does not
+    /// [`LogError`] if the log is corrupt, or if an event or epoch is missing. After an error, the reader does not
     /// move, and the next call tries the same step again. The cause is [`ReadError::Changed`] if a writer has
     /// interrupted 100 attempts to read one event.
     #[inline]
@@ -163,7 +181,7 @@ impl LogReader {
         Ok(Some(event))
     }
 
-    /// Continues after `error`, an error of [`Self::next_event`]: moves past the missing or damaged events, and returns
+    /// Continues after `error`, an error of [`Self::next_event`]: moves past the missing or corrupt events, and returns
     /// `true`. Returns `false` if the reader cannot continue.
     ///
     /// Use this only to show the remaining events of a log, never for a replay.
@@ -178,19 +196,19 @@ impl LogReader {
             | LogError::BeforeFirst { .. } => return false,
             LogError::Read { source, .. } => {
                 // If `events` is `None`, the epoch cannot be read at all.
-                let is_behind = self.events.as_mut().map(|events| events.skip_damage(source));
-                match is_behind {
+                let can_continue = self.events.as_mut().map(|events| events.skip_damage(source));
+                match can_continue {
                     Some(true) => {}
                     Some(false) => self.events = None,
-                    None => self.pass_over(),
+                    None => self.skip_epoch(),
                 }
             }
-            LogError::Open { .. } | LogError::NoTable { .. } => self.pass_over(),
+            LogError::Open { .. } | LogError::NoTable { .. } => self.skip_epoch(),
         }
         true
     }
 
-    fn pass_over(&mut self) {
+    fn skip_epoch(&mut self) {
         self.next_epoch += 1;
         self.is_first = false;
     }
@@ -252,8 +270,8 @@ impl LogReader {
         self.events = None;
         let mut events = self.log.epoch_events(epoch)?;
         if let Some(events) = &mut events {
-            // A reader from the start of the log needs all events, so an earlier event is an error. Damage is reported
-            // later.
+            // A reader from the start of the log needs all events, so an earlier event is an error. Corruption is
+            // reported later.
             if self.is_first
                 && epoch.number.checked_add(1) == Some(self.expected)
                 && let Ok(Some((found, _))) = events.bounds()
@@ -316,9 +334,9 @@ pub enum LogError {
         /// The second directory.
         other: PathBuf,
     },
-    /// There is no epoch, but there is a data file in a place that does not match the [`Layout`].
+    /// There is no epoch, but there is a data file in a location that does not match the [`Layout`].
     #[error(
-        "{} exists, but no folder has a name such as {expected}: pass the `Layout` of this log", path.display()
+        "{} exists, but no directory has a name such as {expected}: pass the `Layout` of this log", path.display()
     )]
     OtherNames {
         /// The data file.
@@ -338,7 +356,7 @@ pub enum LogError {
     },
     /// The first epoch has events that are too early for its number. For example, epoch 700 must begin with event 701
     /// or later.
-    #[error("{} starts with event {found}, but the number of the epoch requires {first} or later: check the folder's name", path.display())]
+    #[error("{} starts with event {found}, but the number of the epoch requires {first} or later: check the directory's name", path.display())]
     EarlyEvent {
         /// The data file.
         path: PathBuf,
@@ -363,12 +381,12 @@ pub enum LogError {
         /// Why the file cannot be opened.
         source: OpenError,
     },
-    /// A data file is damaged, or the device reported an error.
+    /// A data file is corrupt, or the device reported an error.
     #[error("{}", path.display())]
     Read {
         /// The file.
         path: PathBuf,
-        /// The place and kind of the problem.
+        /// The location and kind of the problem.
         source: ReadError,
     },
     /// Events are missing inside an epoch.

@@ -50,6 +50,20 @@ impl WriteOptions {
 /// A process can have only one `EpochWriter` per `lock.mdb`. A second one fails with [`WriteError::InUse`], because
 /// closing either would release the locks of both. In a migrated log, the old directory and the first epoch share one
 /// `lock.mdb`.
+///
+/// ```
+/// use samestep_lmdb_log::lock::{self, ProcessIds};
+/// use samestep_lmdb_log::{EpochWriter, Layout, WriteOptions};
+///
+/// let (dir, layout) = (tempfile::tempdir()?, Layout::default());
+/// let epoch = dir.path().join(layout.epoch_name(0));
+/// std::fs::create_dir(&epoch)?;
+/// let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour)?;
+/// let mut writer = EpochWriter::create(&epoch, 0, layout, WriteOptions::default().map_bytes(1 << 20), &guard)?;
+/// writer.append(["first", "second"])?;
+/// assert_eq!(writer.last(), 2);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct EpochWriter<'g> {
     layout: Layout,
@@ -113,7 +127,7 @@ impl<'g> EpochWriter<'g> {
     ///
     /// # Errors
     ///
-    /// [`WriteError::Damaged`] if a page is damaged, because LMDB could then crash or overwrite good pages.
+    /// [`WriteError::Damaged`] if a page is corrupt, because LMDB could then crash or overwrite good pages.
     /// [`WriteError::NoTable`] if the events are in another table than `layout` says.
     /// [`WriteError::Unsupported`] if the log can only be read. Other problems give another [`WriteError`].
     pub fn open(
@@ -316,7 +330,7 @@ fn create_empty(path: &Path) -> io::Result<()> {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum WriteError {
-    /// The data file cannot be opened, for example because a meta page is damaged.
+    /// The data file cannot be opened, for example because a meta page is corrupt.
     #[error("{} cannot be opened for writing", path.display())]
     Open {
         /// The file.
@@ -329,15 +343,15 @@ pub enum WriteError {
     Read {
         /// The file.
         path: PathBuf,
-        /// The place and kind of the problem.
+        /// The location and kind of the problem.
         source: ReadError,
     },
-    /// A page of the data file is damaged. Salvage the file into a new one.
-    #[error("{}: page {} is damaged: {}; salvage the file into a new one", path.display(), damage.page, damage.problem)]
+    /// A page of the data file is corrupt. Salvage the file into a new one.
+    #[error("{}: page {} is corrupt: {}; salvage the file into a new one", path.display(), damage.page, damage.problem)]
     Damaged {
         /// The file.
         path: PathBuf,
-        /// The first damaged page.
+        /// The first corrupt page.
         damage: DamagedPage,
     },
     /// The table of events does not exist, but another table looks like a log. New events would start a second log.
@@ -359,7 +373,7 @@ pub enum WriteError {
         problem: &'static str,
     },
     /// The directory already has a data file.
-    #[error("{} exists already: choose an empty folder", path.display())]
+    #[error("{} exists already: choose an empty directory", path.display())]
     Exists {
         /// The file.
         path: PathBuf,

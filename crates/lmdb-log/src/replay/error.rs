@@ -10,7 +10,7 @@ use crate::replay::state_machine::FailureKind;
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError<M: Error + 'static, S: Error + 'static> {
-    /// The rest of the log cannot be read: damage, a gap, or an error of the device.
+    /// The rest of the log cannot be read: corruption, a gap, or an error of the device.
     #[error("the rest of the log cannot be read")]
     Source(#[source] S),
     /// Any other failure, such as an event that the machine cannot apply.

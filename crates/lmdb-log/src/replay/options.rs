@@ -31,7 +31,7 @@ pub struct ReplayOptions {
     pub snapshot_every: Option<u64>,
 }
 
-/// Splits a value of the log into its parts. The error describes the damage of the value in a few words.
+/// Splits a value of the log into its parts. The error describes the corruption of the value in a few words.
 pub type SplitValue = fn(&[u8]) -> Result<StoredValue<'_>, &'static str>;
 
 /// A value of the log, split into its parts.

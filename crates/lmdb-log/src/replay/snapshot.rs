@@ -8,7 +8,7 @@
 //!
 //! All numbers are little-endian: `magic "SAMESNAP" | version u32 | hash u32 | event u64 | log [u8; 16] | state length
 //! u64 | XXH3-128 of the state [u8; 16] | XXH3-64 of all before it u64 | state`. The checksums detect accidental
-//! damage, not forgery.
+//! corruption, not forgery.
 //!
 //! In version 1, the state hash is in the header and has 32 bits. In version 2, these bits are 0, and the state begins
 //! with `0 u8` for no hash, or with `1 u8 | hash u64`. A hash that fits into 32 bits is written as version 1.
@@ -48,7 +48,7 @@ pub struct Snapshot {
 pub struct Loaded {
     /// The newest sound snapshot whose last event is at most the requested one, or `None` if there is none.
     pub snapshot: Option<Snapshot>,
-    /// One error per damaged snapshot, which was skipped.
+    /// One error per corrupt snapshot, which was skipped.
     pub damaged: Vec<SnapshotError>,
 }
 
@@ -65,7 +65,7 @@ impl SnapshotStore {
 
     /// Loads the newest sound snapshot whose last event is at most `number_max`.
     ///
-    /// A damaged snapshot is skipped and reported in the result.
+    /// A corrupt snapshot is skipped and reported in the result.
     ///
     /// # Errors
     ///
@@ -191,31 +191,31 @@ impl SnapshotStore {
     }
 
     fn decode(&self, path: &Path, mut bytes: Vec<u8>) -> Result<Snapshot, SnapshotError> {
-        let damaged = |problem| SnapshotError::Damaged { path: path.to_owned(), problem };
+        let corrupt = |problem| SnapshotError::Damaged { path: path.to_owned(), problem };
         let header: [u8; HEADER_BYTES] =
-            *bytes.first_chunk().ok_or(damaged(SnapshotProblem::Length { bytes: bytes.len() as u64 }))?;
+            *bytes.first_chunk().ok_or(corrupt(SnapshotProblem::Length { bytes: bytes.len() as u64 }))?;
         let sum = HEADER_BYTES - 8;
         if xxh3_64(&header[..sum]) != word(&header, sum) {
-            return Err(damaged(SnapshotProblem::Header));
+            return Err(corrupt(SnapshotProblem::Header));
         }
         let version = half_word(&header, 8);
         if header[..8] != MAGIC || !VERSIONS.contains(&version) {
-            return Err(damaged(SnapshotProblem::Version { found: version }));
+            return Err(corrupt(SnapshotProblem::Version { found: version }));
         }
         if header[24..40] != self.tag.0 {
             return Err(SnapshotError::OtherLog { path: path.to_owned() });
         }
         let mut state = bytes.split_off(HEADER_BYTES);
         if word(&header, 40) != state.len() as u64 {
-            return Err(damaged(SnapshotProblem::Length { bytes: bytes.len() as u64 + state.len() as u64 }));
+            return Err(corrupt(SnapshotProblem::Length { bytes: bytes.len() as u64 + state.len() as u64 }));
         }
         if xxh3_128(&state).to_le_bytes() != header[48..64] {
-            return Err(damaged(SnapshotProblem::State));
+            return Err(corrupt(SnapshotProblem::State));
         }
         let state_hash = if version == 1 {
             Some(half_word(&header, 12).into())
         } else {
-            take_hash(&mut state).map_err(damaged)?
+            take_hash(&mut state).map_err(corrupt)?
         };
         Ok(Snapshot { number: word(&header, 16), state_hash, state })
     }
@@ -259,7 +259,7 @@ pub enum SnapshotError {
         /// The error of the operating system.
         source: io::Error,
     },
-    /// A file is damaged. The other snapshot may be sound.
+    /// A file is corrupt. The other snapshot may be sound.
     #[error("{}: {problem}", path.display())]
     Damaged {
         /// The file.
@@ -268,7 +268,7 @@ pub enum SnapshotError {
         problem: SnapshotProblem,
     },
     /// A file belongs to another log, so the directory is the wrong one.
-    #[error("{} is a snapshot of another log: choose another folder", path.display())]
+    #[error("{} is a snapshot of another log: choose another directory", path.display())]
     OtherLog {
         /// The file.
         path: PathBuf,
@@ -286,7 +286,7 @@ pub enum SnapshotProblem {
         bytes: u64,
     },
     /// The checksum of the header is wrong.
-    #[error("the header is damaged, or the file is not a snapshot")]
+    #[error("the header is corrupt, or the file is not a snapshot")]
     Header,
     /// A newer release wrote the file.
     #[error("the snapshot has the unknown version {found}: use a newer release")]
@@ -295,7 +295,7 @@ pub enum SnapshotProblem {
         found: u32,
     },
     /// The checksum of the state is wrong.
-    #[error("the saved state is damaged")]
+    #[error("the saved state is corrupt")]
     State,
 }
 

@@ -92,7 +92,7 @@ pub enum FailureKind {
     Deadline,
     /// A user or a signal asked to stop.
     Interrupt,
-    /// The machine cannot decode the event: the log is damaged.
+    /// The machine cannot decode the event: the log is corrupt.
     Unreadable,
     /// The machine is gone, for example because its process ended.
     Lost,

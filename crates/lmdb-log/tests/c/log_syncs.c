@@ -1,4 +1,4 @@
-/* Loaded before the C library. Appends a line `BYTES PATH` to the file SYNC_LOG after each sync of a file or folder. */
+/* Loaded before the C library. Appends a line `BYTES PATH` to the file SYNC_LOG after each sync of a file or directory. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <stdio.h>

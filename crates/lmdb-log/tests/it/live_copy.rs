@@ -86,7 +86,7 @@ fn a_copy_is_the_state_after_one_transaction() {
         let to = File::options().read(true).write(true).create_new(true).open(&target).unwrap();
         let copied = live_copy::copy(&busy, &to);
         if commits == 6 {
-            assert!(matches!(copied, Err(LiveCopyError::TooFast)), "nobody can follow that");
+            assert!(matches!(copied, Err(LiveCopyError::TooFast)), "no copy can keep up");
             continue;
         }
         let copied = copied.unwrap_or_else(|error| panic!("{commits} every {every} reads: {error}"));

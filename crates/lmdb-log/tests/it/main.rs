@@ -2,8 +2,8 @@
 #![expect(clippy::disallowed_methods, reason = "the tests start processes and compare their ids")]
 
 mod boot;
-mod by_hand;
-mod damage;
+mod corruption;
+mod crafted_pages;
 mod epochs;
 mod foreign_keys;
 mod live_copy;

@@ -1,5 +1,5 @@
 //! Reads data files of other programs: logs with other keys, in other tables, beside indexes. Files that are sound for
-//! LMDB are not reported as damaged, and a table that is not a log is never read as an empty one.
+//! LMDB are not reported as corrupt, and a table that is not a log is never read as an empty one.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -47,7 +47,7 @@ fn indexes_beside_a_log_pass_the_structure_check() {
     assert!(matches!(file.pairs(index), Err(ReadError::Flags { flags: 4 })));
 }
 
-/// Damage in the values of an index is found.
+/// Corruption in the values of an index is found.
 #[test]
 fn corruption_in_an_index_is_found() {
     let mut found = 0;
@@ -68,17 +68,17 @@ fn nested_duplicates_are_corruption() {
     let mut bytes = TABLES.to_vec();
     // The flags of the entry, the length of its key, and the key. The record of its tree follows.
     let entry = [&[6, 0, 8, 0], &b"name-300"[..]].concat();
-    let places: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&entry)).collect();
-    assert_eq!(places.len(), 3);
-    for at in places {
+    let offsets: Vec<usize> = (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&entry)).collect();
+    assert_eq!(offsets.len(), 3);
+    for at in offsets {
         bytes[at + entry.len() + 4] |= 4;
     }
     let damages = structure::check(&open(&bytes)).unwrap().damages;
-    let problems: Vec<PageProblem> = damages.iter().map(|damage| damage.problem).collect();
+    let problems: Vec<PageProblem> = damages.iter().map(|corruption| corruption.problem).collect();
     assert_eq!(problems, [PageProblem::Record; 3]);
 }
 
-/// If a leaf of events is damaged, the check reports the events on it, for each form of keys. An index has no events.
+/// If a leaf of events is corrupt, the check reports the events on it, for each form of keys. An index has no events.
 #[test]
 fn lost_events_are_found_for_every_form_of_keys() {
     let whole = open(TABLES);
@@ -90,18 +90,18 @@ fn lost_events_are_found_for_every_form_of_keys() {
             let mut bytes = TABLES.to_vec();
             bytes[page * 4096..][..4096].fill(0);
             let file = open(&bytes);
-            for damage in structure::check(&file).unwrap().damages {
-                // Without the root, big-endian numbers cannot be told from names.
-                let is_unknown = Some(damage.page) == table.record.root && table.record.flags == 0;
-                if damage.table.as_ref() != Some(&name) || is_unknown {
+            for corruption in structure::check(&file).unwrap().damages {
+                // Without the root, big-endian numbers cannot be distinguished from names.
+                let is_unknown = Some(corruption.page) == table.record.root && table.record.flags == 0;
+                if corruption.table.as_ref() != Some(&name) || is_unknown {
                     continue;
                 }
                 assert_eq!(file.events(table).is_ok(), is_log, "{name}, page {page}");
-                assert_eq!(damage.lost.is_events, is_log, "{name}, page {page}: {damage:?}");
-                if is_log && Some(damage.page) != table.record.root {
+                assert_eq!(corruption.lost.is_events, is_log, "{name}, page {page}: {corruption:?}");
+                if is_log && Some(corruption.page) != table.record.root {
                     let all = 1..=300;
-                    let events = damage.lost.first.unwrap_or(1)..=damage.lost.last.unwrap_or(300);
-                    assert_ne!(events, all, "{name}, page {page}: {damage:?}");
+                    let events = corruption.lost.first.unwrap_or(1)..=corruption.lost.last.unwrap_or(300);
+                    assert_ne!(events, all, "{name}, page {page}: {corruption:?}");
                     lost.extend(events);
                 }
             }
@@ -110,7 +110,7 @@ fn lost_events_are_found_for_every_form_of_keys() {
     }
 }
 
-/// If the long value of the first event is damaged, only that event is lost, also with big-endian keys.
+/// If the overflow value of the first event is corrupt, only that event is lost, also with big-endian keys.
 #[test]
 fn corrupt_first_value_hides_no_other_event() {
     let dir = tempfile::tempdir().unwrap();
@@ -120,12 +120,13 @@ fn corrupt_first_value_hides_no_other_event() {
     writer.put_pairs("log", &[("\0\0\0\u{1}", &[7; 5000]), ("\0\0\0\u{2}", &[8; 5000])]).unwrap();
     writer.close();
     let mut bytes = fs::read(dir.path().join("data.mdb")).unwrap();
-    // Long values are on pages of their own, which have flag 4.
+    // Overflow values are on pages of their own, which have flag 4.
     let mut pages = bytes.chunks_exact_mut(4096);
     pages.find(|page| page[10..12] == [4, 0] && page[16] == 7).unwrap().fill(0);
     let file = open(&bytes);
     let damages = structure::check(&file).unwrap().damages;
-    let lost: Vec<_> = damages.iter().map(|damage| (damage.lost.first, damage.lost.last)).collect();
+    let lost: Vec<_> =
+        damages.iter().map(|corruption| (corruption.lost.first, corruption.lost.last)).collect();
     assert_eq!(lost, [(Some(1), Some(1))]);
     let mut events = file.events(file.table(b"log").unwrap().unwrap()).unwrap();
     let error = events.next_event().unwrap_err();
@@ -240,8 +241,8 @@ fn wrong_layout_is_an_error_and_not_an_empty_log() {
     assert!(log.reader(Index::new(1)).unwrap().next_event().unwrap().is_none());
 }
 
-/// The file of a newer LMDB is not reported as damaged, for both forms of its header. If only one meta page differs, it
-/// is damaged.
+/// The file of a newer LMDB is not reported as corrupt, for both forms of its header. If only one meta page differs, it
+/// is corrupt.
 #[test]
 fn newer_data_version_is_not_corruption() {
     let temp = tempfile::tempdir().unwrap();
@@ -298,7 +299,7 @@ fn size_limit_applies_to_inline_values() {
     }
 }
 
-/// If keys do not ascend, the page is damaged, in every order of keys.
+/// If keys do not ascend, the page is corrupt, in every order of keys.
 #[test]
 fn order_is_checked_in_every_form() {
     for table in ["big-endian", "short"] {
@@ -311,7 +312,13 @@ fn order_is_checked_in_every_form() {
         bytes[at + 16..at + 18].copy_from_slice(&second);
         bytes[at + 18..at + 20].copy_from_slice(&first);
         let damages = structure::check(&open(&bytes)).unwrap().damages;
-        assert!(damages.iter().any(|damage| damage.table.as_deref() == Some(table)), "{table}: {damages:?}");
-        assert!(damages.iter().all(|damage| !matches!(damage.problem, PageProblem::Record)), "{damages:?}");
+        assert!(
+            damages.iter().any(|corruption| corruption.table.as_deref() == Some(table)),
+            "{table}: {damages:?}"
+        );
+        assert!(
+            damages.iter().all(|corruption| !matches!(corruption.problem, PageProblem::Record)),
+            "{damages:?}"
+        );
     }
 }

@@ -73,7 +73,7 @@ pub(super) fn run_export(args: &ExportArgs) -> Result<Outcome, Failed> {
     if args.copy.dry_run {
         return args.copy.show(to, live, is_copy);
     }
-    let copied = export_with(from, to, live, args.copy.ids(), |file| args.copy.tell(file))?;
+    let copied = export_with(from, to, live, args.copy.ids(), |file| args.copy.print_file(file))?;
     args.copy.done(&copied)
 }
 
@@ -82,7 +82,7 @@ pub(super) fn run_import(args: &ImportArgs) -> Result<Outcome, Failed> {
     if args.copy.dry_run {
         return args.copy.show(&to.join(".urb"), Live::Refuse, is_copy);
     }
-    let copied = import_with(from, to, args.copy.ids(), |file| args.copy.tell(file))?;
+    let copied = import_with(from, to, args.copy.ids(), |file| args.copy.print_file(file))?;
     args.copy.done(&copied)
 }
 
@@ -122,7 +122,7 @@ pub(super) fn run_salvage(args: &SalvageArgs) -> Result<Outcome, Failed> {
     for epoch in &salvaged.epochs {
         writeln!(Output, "{}: {} copied", epoch.path.display(), counted(epoch.copied, "event"))?;
         if let Some(problem) = &epoch.problem {
-            writeln!(Output, "  the file is damaged: {problem}")?;
+            writeln!(Output, "  the file is corrupt: {problem}")?;
         }
         if epoch.recovered > 0 {
             let events = counted(epoch.recovered, "event");
@@ -142,13 +142,13 @@ pub(super) fn run_salvage(args: &SalvageArgs) -> Result<Outcome, Failed> {
         })
     };
     show(&salvaged.missing, "missing")?;
-    show(&salvaged.damaged, "copied, but damaged")?;
+    show(&salvaged.damaged, "copied, but corrupt")?;
     show(&salvaged.differing, "two files have different values, copied from the first file")?;
     for path in &salvaged.lost_files {
         writeln!(Output, "{} was not copied, because it cannot be read", path.display())?;
     }
     if salvaged.end_is_unknown {
-        writeln!(Output, "the end of the log is damaged: it is not known whether more events followed")?;
+        writeln!(Output, "the end of the log is corrupt: it is not known whether more events followed")?;
     }
     if salvaged.has_no_start {
         writeln!(
@@ -193,7 +193,7 @@ impl CopyArgs {
             let files: Vec<String> = files.iter().map(|file| text_of(file)).collect();
             print_json(&json!({ "is_done": false, "files": files }))?;
         } else if exists {
-            self.tell_done()?;
+            self.print_done()?;
         } else {
             for file in files {
                 writeln!(Output, "would copy {}", file.display())?;
@@ -202,7 +202,7 @@ impl CopyArgs {
         Ok(Outcome::Sound)
     }
 
-    fn tell(&self, file: &Path) {
+    fn print_file(&self, file: &Path) {
         if !self.json {
             // The copy goes on, even if the file cannot be printed.
             let _printed = writeln!(Output, "{}", file.display());
@@ -216,7 +216,7 @@ impl CopyArgs {
                 "is_done": true, "files": files, "bytes": copied.bytes, "retries": copied.retries,
             }))?;
         } else if copied.files.is_empty() {
-            self.tell_done()?;
+            self.print_done()?;
         } else {
             let files = counted(copied.files.len() as u64, "file");
             writeln!(Output, "{files}, {}", human_bytes(copied.bytes))?;
@@ -224,7 +224,7 @@ impl CopyArgs {
         Ok(Outcome::Sound)
     }
 
-    fn tell_done(&self) -> io::Result<()> {
+    fn print_done(&self) -> io::Result<()> {
         writeln!(Output, "nothing to do: {} is a copy already", self.to.display())
     }
 }

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::play::chain;
 use super::walk::for_each_event;
-use super::{Failed, Outcome, PierArgs, tell};
+use super::{Failed, Outcome, PierArgs, print_message};
 use crate::vere::{Access, Job, Pier, StoredEvent, Survey};
 use samestep_lmdb_log::Event;
 
@@ -36,7 +36,7 @@ pub(super) struct DumpArgs {
 pub(super) fn run_show(args: &ShowArgs) -> Result<Outcome, Failed> {
     let pier = args.pier.open(Access::Read)?;
     let life = life(&pier)?;
-    let mut reader = pier.damaged_log()?.reader(args.number.into())?;
+    let mut reader = pier.corrupt_log()?.reader(args.number.into())?;
     let Some(event) = reader.next_event()? else {
         return Err(Failed::Usage(after_end(args.number)));
     };
@@ -68,7 +68,7 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<Outcome, Failed> {
             Err(error) => {
                 // Earlier events must be printed before the error.
                 out.flush()?;
-                tell(chain(error));
+                print_message(chain(error));
                 return Ok(ControlFlow::Continue(()));
             }
         };
@@ -77,13 +77,13 @@ pub(super) fn run_dump(args: &DumpArgs) -> Result<Outcome, Failed> {
         } else {
             writeln!(out, "{}", line(event, life))?;
         }
-        // The next event was not asked for, and may be damaged.
+        // The next event was not asked for, and may be corrupt.
         let is_last = args.to == Some(event.number);
         Ok(if is_last { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })
     })?;
     out.flush()?;
     if let Some(from) = args.from.filter(|_| is_after_end) {
-        tell(after_end(from));
+        print_message(after_end(from));
     }
     Ok(outcome)
 }
@@ -100,7 +100,7 @@ fn life(pier: &Pier) -> Result<u64, Failed> {
 fn line(event: Event<'_>, life: u64) -> String {
     let stored = match StoredEvent::decode(event.value) {
         Ok(stored) => stored,
-        Err(error) => return format!("{:>10}  damaged: {error}", event.number),
+        Err(error) => return format!("{:>10}  corrupt: {error}", event.number),
     };
     let what = match Noun::cue(stored.jam).map(|noun| Job::of(&noun)) {
         Ok(_) | Err(CueError::MemoryLimit { .. }) if event.number <= life => "boot".to_owned(),
@@ -108,7 +108,7 @@ fn line(event: Event<'_>, life: u64) -> String {
         Ok(Err(error)) => error.to_string(),
         // The event may be sound.
         Err(CueError::MemoryLimit { .. }) => "not decoded, because that needs too much memory".to_owned(),
-        Err(error) => format!("damaged: {error}"),
+        Err(error) => format!("corrupt: {error}"),
     };
     format!("{:>10}  mug {:08x}  {:>8} bytes  {what}", event.number, stored.mug, event.value.len())
 }

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 
 use super::play::chain;
 use super::{
-    Failed, Outcome, Output, PierArgs, counted, human_bytes, of_open, of_read, print_json, survey_of, tell,
-    text_of,
+    Failed, Outcome, Output, PierArgs, counted, human_bytes, of_open, of_read, print_json, print_message,
+    survey_of, text_of,
 };
 use crate::vere::{
     DataError, DataSurvey, DiskVersion, EpochSurvey, Pier, SnapshotFiles, Survey, TextFile, ship_name,
@@ -22,7 +22,7 @@ pub(super) struct Args {
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
-    let pier = args.pier.look()?;
+    let pier = args.pier.open_for_inspection()?;
     let survey = survey_of(&pier)?;
     let (unreadable, outcome) = report_unreadable(&pier, &survey);
     let identity = survey.identity();
@@ -75,7 +75,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
 }
 
 pub(super) fn run_epochs(args: &Args) -> Result<Outcome, Failed> {
-    let pier = args.pier.look()?;
+    let pier = args.pier.open_for_inspection()?;
     let survey = survey_of(&pier)?;
     let (_, outcome) = report_unreadable(&pier, &survey);
     if args.pier.json {
@@ -99,7 +99,7 @@ pub(super) fn run_epochs(args: &Args) -> Result<Outcome, Failed> {
             epoch.name,
             number(bounds.map(|(first, _)| first)),
             number(bounds.map(|(_, last)| last)),
-            data.map_or_else(|| "damaged".to_owned(), |data| human_bytes(data.bytes)),
+            data.map_or_else(|| "corrupt".to_owned(), |data| human_bytes(data.bytes)),
             printable(&epoch.epoc),
             printable(&epoch.vere),
             snapshot_text(&epoch.snapshot),
@@ -123,9 +123,9 @@ fn report_unreadable(pier: &Pier, survey: &Survey) -> (Vec<PathBuf>, Outcome) {
     for (dir, data) in files {
         let Err(error) = data else { continue };
         let path = dir.join(Layout::VERE.data_file);
-        tell(format_args!("{}: {}", path.display(), chain(error)));
+        print_message(format_args!("{}: {}", path.display(), chain(error)));
         unreadable.push(path);
-        // An error of the disk is more urgent than damage.
+        // An error of the disk is more urgent than corruption.
         if outcome != Outcome::Disk {
             outcome = match error {
                 DataError::Open(error) => of_open(error),

@@ -5,7 +5,7 @@ use std::io::Write;
 use serde_json::json;
 
 use super::play::chain;
-use super::{Failed, Outcome, Output, PierArgs, print_json, tell};
+use super::{Failed, Outcome, Output, PierArgs, print_json, print_message};
 use crate::vere::maintain::{
     ChopOptions, Plan, RollOptions, SnapshotClaim, Step, plan_chop, plan_migrate, plan_next_epoch, plan_roll,
 };
@@ -65,7 +65,7 @@ pub(super) fn run_migrate(args: &RollArgs) -> Result<Outcome, Failed> {
             Ok(plan) => plan,
             // The exit code says whether the log can be migrated.
             Err(error) => {
-                tell(format_args!("no new epoch can start: {}", chain(&error)));
+                print_message(format_args!("no new epoch can start: {}", chain(&error)));
                 return args.change.show(migration.steps());
             }
         }

@@ -60,7 +60,7 @@ pub fn main() -> ExitCode {
         Ok(outcome) => ExitCode::from(outcome as u8),
         Err(Failed::Io(error)) if error.kind() == io::ErrorKind::BrokenPipe => ExitCode::SUCCESS,
         Err(failed) => {
-            tell(failed.chain());
+            print_message(failed.chain());
             ExitCode::from(failed.outcome() as u8)
         }
     }
@@ -78,7 +78,7 @@ const EXIT_CODES: &str = "\
 Exit codes:
   0  done; the log is sound
   1  the command line is wrong, or the command refused to run
-  2  it found damage, or a state that needs attention
+  2  it found corruption, or a state that needs attention
   3  another process has the pier
   4  a replay failed or was stopped
   5  a disk operation failed
@@ -102,7 +102,7 @@ enum Command {
         after_help = "Examples:\n  samestep-lmdb epochs zod\n  samestep-lmdb epochs --json zod | jq '.epochs[].data.bytes'"
     )]
     Epochs(info::Args),
-    /// Checks every page and every event, and prints each problem with its place, loss and remedy.
+    /// Checks every page and every event, and prints each problem with its location, loss and remedy.
     #[command(
         after_help = "Examples:\n  samestep-lmdb verify zod && echo sound\n  samestep-lmdb verify --json zod | jq -r '.findings[].what'"
     )]
@@ -135,9 +135,9 @@ enum Command {
         after_help = "Examples:\n  samestep-lmdb migrate old-pier --dry-run\n  samestep-lmdb migrate old-pier"
     )]
     Migrate(maintain::RollArgs),
-    /// Copies the readable events of a damaged pier into a new one.
+    /// Copies the readable events of a corrupt pier into a new one.
     ///
-    /// The damaged pier is not changed. Events keep their numbers. Events that cannot be read are reported, and are
+    /// The corrupt pier is not changed. Events keep their numbers. Events that cannot be read are reported, and are
     /// missing in the new log.
     #[command(after_help = "Examples:\n  samestep-lmdb salvage broken-zod zod; samestep-lmdb verify zod")]
     Salvage(copy::SalvageArgs),
@@ -239,7 +239,7 @@ fn of_log(error: &LogError) -> Outcome {
 
 fn of_open(error: &OpenError) -> Outcome {
     match error {
-        // A missing file is damage of the log, not an error of the disk.
+        // A missing file is corruption of the log, not an error of the disk.
         OpenError::Io(source) if source.kind() != io::ErrorKind::NotFound => Outcome::Disk,
         _ => Outcome::Findings,
     }
@@ -290,7 +290,7 @@ impl PierArgs {
         let ids = if self.force { ProcessIds::Ignore } else { ProcessIds::Honour };
         let pier = Pier::open(&self.pier, access, ids)?;
         if let Some(stale) = pier.stale_lock() {
-            tell(format_args!("ignored .vere.lock, which is stale: {stale}"));
+            print_message(format_args!("ignored .vere.lock, which is stale: {stale}"));
         }
         Ok(pier)
     }
@@ -298,10 +298,10 @@ impl PierArgs {
 
 impl PierArgs {
     /// Opens the pier for a command that only inspects it. If another process has the pier, opens it without a lock.
-    fn look(&self) -> Result<Pier, Failed> {
+    fn open_for_inspection(&self) -> Result<Pier, Failed> {
         match self.open(Access::Read) {
             Err(failed) if failed.outcome() == Outcome::InUse => {
-                tell(format_args!("the pier is read without a lock: {}", failed.chain()));
+                print_message(format_args!("the pier is read without a lock: {}", failed.chain()));
                 Ok(Pier::open_unlocked(&self.pier)?)
             }
             opened => opened,
@@ -373,7 +373,7 @@ impl Write for Output {
 
 /// Prints a message to standard error. If that fails, because its reader has gone or a disk is full, the command goes
 /// on.
-fn tell(message: impl fmt::Display) {
+fn print_message(message: impl fmt::Display) {
     let _printed = writeln!(io::stderr(), "samestep-lmdb: {message}");
 }
 

@@ -15,7 +15,7 @@ use samestep_noun::Watch;
 use serde_json::json;
 
 use super::events::date;
-use super::{Failed, Outcome, Output, PierArgs, of_log, of_pier, print_json, progress_bar, tell};
+use super::{Failed, Outcome, Output, PierArgs, of_log, of_pier, print_json, print_message, progress_bar};
 use crate::machine::{Budget, FailureKind, NockMachine, NockMachineError, Reclaim};
 use crate::play::{
     End, EventAt, MugCheck, Notice, Observer, PlayError, PlayOptions, PlayReport, Prepared, Replay,
@@ -101,22 +101,22 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;
     }
     let last = args.target().or(survey.last()).unwrap_or(0);
-    let mut screen = Screen::new(args, last, Arc::clone(&stop));
+    let mut progress = Progress::new(args, last, Arc::clone(&stop));
     let options = args.options();
-    let machine = NockMachine::new(args.budget()?).with_watch(screen.watch(args.timeout));
+    let machine = NockMachine::new(args.budget()?).with_watch(progress.watch(args.timeout));
     if args.dry_run {
-        return match prepare(&pier, machine, store.as_ref(), &options, &mut screen) {
+        return match prepare(&pier, machine, store.as_ref(), &options, &mut progress) {
             Ok(prepared) => report_plan(args, &prepared),
-            Err(error) => report_failure(args, &screen, &error),
+            Err(error) => report_failure(args, &progress, &error),
         };
     }
-    let outcome = play(&pier, machine, store.as_ref(), &options, &mut screen);
-    screen.finish()?;
+    let outcome = play(&pier, machine, store.as_ref(), &options, &mut progress);
+    progress.finish()?;
     match outcome {
-        Ok((replay, report)) => report_end(args, &screen, &replay, &report),
+        Ok((replay, report)) => report_end(args, &progress, &replay, &report),
         Err(error) => {
-            let outcome = report_failure(args, &screen, &error);
-            screen.tell_state();
+            let outcome = report_failure(args, &progress, &error);
+            progress.print_state();
             outcome
         }
     }
@@ -124,13 +124,13 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
 
 fn report_failure(
     args: &Args,
-    screen: &Screen,
+    progress: &Progress,
     error: &PlayError<NockMachineError>,
 ) -> Result<Outcome, Failed> {
     if args.pier.json {
-        print_json(&json!({ "error": chain(error), "state": screen.last, "saved": screen.saved }))?;
+        print_json(&json!({ "error": chain(error), "state": progress.last, "saved": progress.saved }))?;
     }
-    tell(chain(error));
+    print_message(chain(error));
     Ok(of_play(error))
 }
 
@@ -185,7 +185,7 @@ impl Args {
 
 fn report_end(
     args: &Args,
-    screen: &Screen,
+    progress: &Progress,
     replay: &Replay<NockMachine>,
     report: &PlayReport,
 ) -> Result<Outcome, Failed> {
@@ -209,7 +209,7 @@ fn report_end(
             "first_divergence": first,
             "retries": found.retries,
             "interrupted": is_stopped,
-            "saved": screen.saved,
+            "saved": progress.saved,
             "leaked_bytes": leaks.map(|leaks| leaks.live_bytes.saturating_sub(leaks.reachable_bytes)),
         }))?;
     } else if !args.mugs {
@@ -226,12 +226,12 @@ fn report_end(
         }
     }
     if is_stopped {
-        tell(format_args!("stopped after event {}", found.number));
-        screen.tell_state();
+        print_message(format_args!("stopped after event {}", found.number));
+        progress.print_state();
         return Ok(Outcome::Replay);
     }
     if let Some(leaks) = leaks.filter(|leaks| !leaks.is_clean()) {
-        tell(format_args!(
+        print_message(format_args!(
             "nouns leaked: {} bytes are in use, but the state needs only {}; please report this bug",
             leaks.live_bytes, leaks.reachable_bytes
         ));
@@ -243,7 +243,7 @@ fn report_end(
 }
 
 /// The output of a running replay.
-struct Screen {
+struct Progress {
     bar: ProgressBar,
     stop: Arc<AtomicBool>,
     /// When the current event began.
@@ -258,7 +258,7 @@ struct Screen {
     start_option: Option<&'static str>,
 }
 
-impl Screen {
+impl Progress {
     fn new(args: &Args, last: u64, stop: Arc<AtomicBool>) -> Self {
         let bar = progress_bar(last);
         let style = ProgressStyle::with_template("{bar:30} {pos}/{len} {per_sec} {eta}  {msg}");
@@ -300,17 +300,17 @@ impl Screen {
         self.mugs.as_mut().map_or(Ok(()), Write::flush)
     }
 
-    fn tell_state(&self) {
+    fn print_state(&self) {
         match self.saved {
             Some(number) => {
                 let without =
                     self.start_option.map_or_else(String::new, |option| format!(" without {option}"));
-                tell(format_args!(
+                print_message(format_args!(
                     "the state after event {number} is saved: run the same command{without} to continue"
                 ));
             }
             None => {
-                tell("no state was saved: --state is not set, or no event was applied");
+                print_message("no state was saved: --state is not set, or no event was applied");
             }
         }
     }
@@ -325,7 +325,7 @@ impl Screen {
     }
 }
 
-impl Observer for Screen {
+impl Observer for Progress {
     fn starting(&mut self, event: &EventAt<'_>) -> ControlFlow<()> {
         if self.stop.load(Ordering::Relaxed) || self.mugs_failed.is_some() {
             return ControlFlow::Break(());
@@ -355,7 +355,7 @@ impl Observer for Screen {
     }
 
     fn notice(&mut self, notice: &Notice<'_>) {
-        self.bar.suspend(|| tell(notice));
+        self.bar.suspend(|| print_message(notice));
     }
 }
 

@@ -9,7 +9,7 @@ use samestep_noun::{CueError, CueLimits};
 use serde_json::json;
 
 use super::play::chain;
-use super::{Failed, Outcome, Output, PierArgs, at, human_bytes, print_json, tell, text_of};
+use super::{Failed, Outcome, Output, PierArgs, at, human_bytes, print_json, print_message, text_of};
 use crate::machine::{Budget, Machine, NockMachine};
 use crate::play::{PlayOptions, Start, play};
 use crate::rock::{self, Rock, RockError};
@@ -23,7 +23,7 @@ pub(super) struct Args {
 
 #[derive(Debug, Subcommand)]
 enum Action {
-    /// Lists the rocks of a pier with their mugs, and reports damaged ones.
+    /// Lists the rocks of a pier with their mugs, and reports corrupt ones.
     List {
         #[command(flatten)]
         pier: PierArgs,
@@ -79,7 +79,7 @@ fn list(args: &PierArgs) -> Result<Outcome, Failed> {
     for (number, bytes, mug, error) in rows {
         let what = match (mug, error) {
             (Some(mug), _) => format!("mug {mug}"),
-            (None, Some(error)) => format!("damaged: {error}"),
+            (None, Some(error)) => format!("corrupt: {error}"),
             (None, None) => "mug unknown: the rock is too large to decode".to_owned(),
         };
         writeln!(out, "{number:>10}  {:>10}  {what}", human_bytes(bytes))?;
@@ -100,13 +100,13 @@ fn save(args: &PierArgs, target: Option<u64>, to: Option<&PathBuf>, full: bool) 
     let (mut replay, report) = match play(&pier, machine, None, &options, &mut ()) {
         Ok(played) => played,
         Err(error) => {
-            tell(chain(&error));
+            print_message(chain(&error));
             return Ok(super::play::of_play(&error));
         }
     };
     let number = replay.number();
     if let Some(target) = target.filter(|target| *target > number) {
-        tell(format_args!("the log ends before event {target}: the rock is of event {number}"));
+        print_message(format_args!("the log ends before event {target}: the rock is of event {number}"));
     }
     let jam = replay.machine_mut().snapshot().map_err(|error| Failed::Usage(chain(&error)))?;
     let path = match to {
@@ -117,7 +117,7 @@ fn save(args: &PierArgs, target: Option<u64>, to: Option<&PathBuf>, full: bool) 
         None => match rock::write(pier.root(), number, &jam) {
             Ok(path) => path,
             Err(error) => {
-                tell(chain(&error));
+                print_message(chain(&error));
                 return Ok(Outcome::Disk);
             }
         },

@@ -10,7 +10,9 @@ use serde_json::json;
 
 use super::play::chain;
 use super::walk::for_each_event;
-use super::{Failed, Outcome, Output, PierArgs, human_bytes, print_json, progress_bar, survey_of, tell};
+use super::{
+    Failed, Outcome, Output, PierArgs, human_bytes, print_json, print_message, progress_bar, survey_of,
+};
 use crate::vere::{Job, JobError, StoredEvent};
 use samestep_lmdb_log::Event;
 
@@ -34,7 +36,7 @@ struct Group {
 }
 
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
-    let pier = args.pier.look()?;
+    let pier = args.pier.open_for_inspection()?;
     let survey = survey_of(&pier)?;
     let life = survey.identity().map_or(0, |identity| identity.life.into());
     let bar = progress_bar(survey.last().unwrap_or(0));
@@ -44,7 +46,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         let event = match event {
             Ok(event) => event,
             Err(error) => {
-                bar.suspend(|| tell(chain(error)));
+                bar.suspend(|| print_message(chain(error)));
                 return Ok(ControlFlow::Continue(()));
             }
         };
@@ -81,7 +83,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     Ok(outcome)
 }
 
-/// The first `depth` elements of the wire, and the tag. Boot events, damaged events and those that are too large to
+/// The first `depth` elements of the wire, and the tag. Boot events, corrupt events and those that are too large to
 /// decode have groups of their own.
 fn key(event: Event<'_>, life: u64, depth: usize) -> (String, String) {
     if event.number <= life {
@@ -93,7 +95,7 @@ fn key(event: Event<'_>, life: u64, depth: usize) -> (String, String) {
         Ok(Err(JobError::Cue(CueError::MemoryLimit { .. }))) => {
             return ("too large to decode".to_owned(), String::new());
         }
-        _ => return ("damaged".to_owned(), String::new()),
+        _ => return ("corrupt".to_owned(), String::new()),
     };
     let wire = job.wire_text();
     let cut = wire.match_indices('/').nth(depth).map_or(wire.len(), |(at, _)| at);

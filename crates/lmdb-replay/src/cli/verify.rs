@@ -1,4 +1,4 @@
-//! `verify`: prints every problem with its place, loss and remedy.
+//! `verify`: prints every problem with its location, loss and remedy.
 
 use std::io::Write;
 
@@ -26,7 +26,7 @@ pub(super) struct Args {
 pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let pier = match args.pier.open(Access::Read) {
         Ok(pier) => pier,
-        Err(Failed::Pier(error)) if of_pier(&error) == Outcome::Findings => return damaged(args, &error),
+        Err(Failed::Pier(error)) if of_pier(&error) == Outcome::Findings => return corrupt(args, &error),
         Err(failed) => return Err(failed),
     };
     let depth = if args.quick { Depth::Pages } else { Depth::Events };
@@ -120,7 +120,7 @@ fn replay(pier: &Pier, verified: &mut Verified) -> Option<String> {
                 chain(&error)
             ));
         }
-        // Damage of the log is already among the findings.
+        // Corruption of the log is already among the findings.
         Err(error) if of_play(&error) == Outcome::Findings && !verified.is_sound() => {
             return Some(format!("mugs of all events: {}", chain(&error)));
         }
@@ -134,8 +134,8 @@ const NO_REPLAY: &str = "mugs of events: pass --replay to check them";
 
 const ADVICE: &str = "restore the file from a copy, or `salvage` what is readable into a new pier";
 
-/// Reports a pier so damaged that its disk version is unknown.
-fn damaged(args: &Args, error: &PierError) -> Result<Outcome, Failed> {
+/// Reports a pier so corrupt that its disk version is unknown.
+fn corrupt(args: &Args, error: &PierError) -> Result<Outcome, Failed> {
     let mut why = error.to_string();
     if let Some(source) = std::error::Error::source(error) {
         why = format!("{why}: {source}");

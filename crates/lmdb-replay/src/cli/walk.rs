@@ -1,14 +1,14 @@
-//! Iterates over all readable events of a log, across gaps and damage.
+//! Iterates over all readable events of a log, across gaps and corruption.
 
 use std::ops::ControlFlow;
 
 use samestep_lmdb_log::{Event, Index, LogError};
 
-use super::{Failed, Outcome, of_log, tell};
+use super::{Failed, Outcome, of_log, print_message};
 use crate::vere::Pier;
 use crate::vere::maintain::{MaintainError, refuse_unknown};
 
-/// Calls `visit` for each event from `from` on, and for each gap and each damage between them.
+/// Calls `visit` for each event from `from` on, and for each gap and each corruption between them.
 ///
 /// If there was any, returns [`Outcome::Findings`] or [`Outcome::Disk`].
 pub(super) fn for_each_event(
@@ -17,9 +17,9 @@ pub(super) fn for_each_event(
     visit: &mut Visit<'_>,
 ) -> Result<Outcome, Failed> {
     if let Err(MaintainError::Refused(newer)) = refuse_unknown(&pier.log_dir()) {
-        tell(format_args!("{newer}; the values are read as stored, and may be incomplete"));
+        print_message(format_args!("{newer}; the values are read as stored, and may be incomplete"));
     }
-    let log = pier.damaged_log()?;
+    let log = pier.corrupt_log()?;
     let Some(first) = log.first() else { return Ok(Outcome::Sound) };
     let mut reader = log.reader(from.map_or(first, Index::new))?;
     let mut outcome = Outcome::Sound;
@@ -34,7 +34,7 @@ pub(super) fn for_each_event(
             }
             Err(error) => error,
         };
-        // An error of the disk is more urgent than damage, and than the gap that it leaves.
+        // An error of the disk is more urgent than corruption, and than the gap that it leaves.
         if outcome != Outcome::Disk {
             outcome = of_log(&error);
         }

@@ -270,7 +270,7 @@ impl Running {
     /// Asks the process to exit and waits for it. It may have ended already, so a failed write is ignored.
     fn end(&mut self) {
         if let Some(mut stdin) = self.stdin.take() {
-            let _told = write_frame(&mut stdin, &Command::Exit { code: 0 }.to_noun().jam());
+            let _sent = write_frame(&mut stdin, &Command::Exit { code: 0 }.to_noun().jam());
             drop(stdin);
             // After an error of the stream, the process may wait until the rest of its output is read.
             self.stdout = None;
@@ -345,7 +345,7 @@ pub enum ClientError {
     },
     /// The serf already has a state, so it cannot boot.
     #[error(
-        "the serf cannot boot, because its folder has the state after event {event}: use an empty folder"
+        "the serf cannot boot, because its directory has the state after event {event}: use an empty directory"
     )]
     NotNew {
         /// The last event that the serf's state includes.

@@ -245,7 +245,7 @@ pub enum ServeError {
         event: u64,
     },
     /// The state cannot be written.
-    #[error("the serf's state cannot be written to its folder")]
+    #[error("the serf's state cannot be written to its directory")]
     Io(#[from] io::Error),
     /// The kernel failed to return its state or to free memory.
     #[error("Urbit's kernel failed to return its state or to free memory: {why}")]

@@ -10,11 +10,16 @@ mod report;
 #[cfg(feature = "vere")]
 mod start;
 
-pub use self::error::{ReplayError, ReplayFailure};
+#[doc(no_inline)]
+pub use self::error::ReplayError;
+pub use self::error::ReplayFailure;
 pub use self::observer::{EventAt, Notice, Observer};
-pub use self::options::{MugCheck, ReplayOptions, ValueFormat};
+#[doc(no_inline)]
+pub use self::options::ReplayOptions;
+pub use self::options::{MugCheck, ValueFormat};
 #[cfg(feature = "vere")]
 pub use self::pier::{PlayError, PlayOptions, PlayReport, Prepared, log_tag, play, prepare};
+#[doc(no_inline)]
 pub use self::replay::Replay;
 pub use self::report::{Divergence, End, Report};
 #[cfg(feature = "vere")]

@@ -110,7 +110,7 @@ pub enum Notice<'a> {
     /// The replay failed, and its last good state could not be saved.
     #[error("the last good state could not be saved: {0}")]
     SaveFailed(&'a SnapshotError),
-    /// A snapshot or rock cannot be used, because it is damaged or belongs to another log. The replay starts from an
+    /// A snapshot or rock cannot be used, because it is corrupt or belongs to another log. The replay starts from an
     /// earlier state.
     #[error("the replay cannot start from {what}, and skips it: {error}")]
     StartSkipped {

@@ -26,7 +26,7 @@ pub struct PlayOptions {
     /// The state to start from. Default: `Start::Nearest`, the latest state at or before the target.
     pub start: Start,
     /// Number of events at the start of the log that boot the machine in one step. Default: the number in the pier's
-    /// table META, with the key `life`. Set it only if META is missing or damaged.
+    /// table META, with the key `life`. Set it only if META is missing or corrupt.
     pub boot_events: Option<u64>,
     /// Whether the replay continues if the mug (31-bit hash) of the state after an event differs from the one in the
     /// log. Default: `MugCheck::Strict`, which ends the replay.
@@ -120,6 +120,34 @@ pub struct PlayReport {
 /// # Errors
 ///
 /// [`PlayError`].
+///
+/// # Examples
+///
+/// ```
+/// use samestep_lmdb_replay::machine::{Budget, NockMachine};
+/// use samestep_lmdb_replay::play::{PlayOptions, play};
+///
+/// # use samestep_lmdb_replay::vere::maintain::{Appender, EpochFormat, PierSpec, create_pier};
+/// # use samestep_lmdb_replay::vere::{DiskVersion, Identity, StoredEvent};
+/// # use samestep_lmdb_replay::WriteOptions;
+/// # let dir = tempfile::tempdir()?;
+/// # let spec = PierSpec {
+/// #     identity: Identity { who: 0, is_fake: true, life: 1 },
+/// #     disk: DiskVersion::Epochs,
+/// #     format: EpochFormat::Image,
+/// #     runtime: "4.0".to_owned(),
+/// #     write: WriteOptions::default().map_bytes(1 << 20),
+/// # };
+/// # let pier = create_pier(dir.path(), &spec)?;
+/// # let boot = samestep_noun::Noun::from((1, 0, 0, 42)).jam();
+/// # Appender::open(&pier, spec.write)?.append(&[StoredEvent { mug: 0, jam: &boot }])?;
+/// // The only event of `pier` boots the kernel 42.
+/// let machine = NockMachine::new(Budget::default());
+/// let (replay, report) = play(&pier, machine, None, &PlayOptions::default(), &mut ())?;
+/// assert_eq!(report.replay.number, 1);
+/// assert_eq!(replay.machine().kernel(), Some(&42.into()));
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub fn play<M: Machine>(
     pier: &Pier,
     machine: M,

@@ -17,7 +17,7 @@ pub enum Start {
     /// The latest state at or before the target: a snapshot in the store or a rock of the pier. If there is none, the
     /// first event.
     ///
-    /// If a rock is damaged or belongs to another ship, the observer is notified and the next state is tried. Vere's
+    /// If a rock is corrupt or belongs to another ship, the observer is notified and the next state is tried. Vere's
     /// own snapshots are images of its memory and cannot be used.
     Nearest,
     /// The first event, even if there are later states. The replay goes through all epochs.

@@ -30,7 +30,7 @@ impl<'a> StoredEvent<'a> {
     }
 }
 
-/// The number of pages of a long value that are zero, probably because they never reached the disk.
+/// The number of pages of an overflow value that are zero, probably because they never reached the disk.
 ///
 /// A noun can contain a page of zeros too, but these zeros rarely begin and end at the edges of pages. `page_bytes` is
 /// the page size of the data file.
@@ -43,12 +43,12 @@ pub(crate) fn zero_pages(value: &[u8], page_bytes: usize) -> usize {
         let (before, rest) = value.split_at(page);
         let zeros_before = zeros(&mut before.iter().rev().take(EDGE_BYTES + 1));
         let zeros_here = zeros(&mut rest.iter());
-        let (pages, zeros_behind) = if zeros_here == rest.len() {
+        let (pages, zeros_after) = if zeros_here == rest.len() {
             (zeros_here.div_ceil(page_bytes), 0)
         } else {
             (zeros_here / page_bytes, zeros_here % page_bytes)
         };
-        if zeros_before.max(zeros_behind) <= EDGE_BYTES {
+        if zeros_before.max(zeros_after) <= EDGE_BYTES {
             found += pages;
         }
         page += page_bytes * pages.max(1);
@@ -56,7 +56,7 @@ pub(crate) fn zero_pages(value: &[u8], page_bytes: usize) -> usize {
     found
 }
 
-/// Header bytes before a long value on its first page.
+/// Header bytes before an overflow value on its first page.
 const VALUE_HEADER_BYTES: usize = 16;
 /// Maximum number of zero bytes of the noun next to a lost page.
 const EDGE_BYTES: usize = 2;

@@ -1,4 +1,4 @@
-//! Findings of a check of a pier: the problem, the place, the loss and the remedy.
+//! Findings of a check of a pier: the problem, the location, the loss and the remedy.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use crate::vere::event::EventError;
 use crate::vere::meta::MetaIssue;
 use samestep_lmdb_log::structure::DamagedPage;
 
-/// A problem that the check of a pier found, and its place.
+/// A problem that the check of a pier found, and its location.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// The file or directory with the problem.
@@ -53,13 +53,13 @@ pub enum Problem {
         /// The text of the error with its causes.
         why: String,
     },
-    /// A page is damaged.
+    /// A page is corrupt.
     #[error("page {} is damaged: {}", .0.page, .0.problem)]
     Page(DamagedPage),
-    /// Further pages are damaged, which are not listed separately.
+    /// Further pages are corrupt, which are not listed separately.
     #[error("{count} more pages are damaged")]
     MorePages {
-        /// Number of further damaged pages.
+        /// Number of further corrupt pages.
         count: u64,
     },
     /// The file ends before its last page, but the missing pages are free.
@@ -203,7 +203,7 @@ pub enum Problem {
         before: u64,
     },
     /// Two directories have the same epoch number.
-    #[error("this folder and {other} are both epoch {number}")]
+    #[error("this directory and {other} are both epoch {number}")]
     SameEpoch {
         /// The epoch's number.
         number: u64,
@@ -211,7 +211,7 @@ pub enum Problem {
         other: String,
     },
     /// A file has the name of an epoch's directory.
-    #[error("this is a file, but has the name of an epoch's folder")]
+    #[error("this is a file, but has the name of an epoch's directory")]
     EpochIsFile,
     /// Both the data file directly in `.urb/log` and the epochs have events. Vere reads only one of them.
     #[error("both the flat log and the epochs have events, but Vere reads only one of them")]
@@ -279,7 +279,7 @@ pub enum Problem {
         /// Number of pages.
         pages: u64,
     },
-    /// A page is damaged, but all events on the page could be read.
+    /// A page is corrupt, but all events on the page could be read.
     #[error("page {} is damaged, but all its events can be read: {}", .0.page, .0.problem)]
     PageSpared(DamagedPage),
     /// An event was not checked, because decoding it needs more memory than a check may use.
@@ -289,7 +289,7 @@ pub enum Problem {
         number: u64,
     },
     /// The number of an epoch's directory does not match its first event.
-    #[error("the epoch's first event is {first}, so the folder's name should be 0i{}", first.saturating_sub(1))]
+    #[error("the epoch's first event is {first}, so the directory's name should be 0i{}", first.saturating_sub(1))]
     EpochName {
         /// The first event of the epoch.
         first: u64,
@@ -419,7 +419,7 @@ impl Problem {
             Self::Unopenable { .. } | Self::Unreadable { .. } => {
                 "the content of the file, until it can be read".into()
             }
-            Self::Page(damage) => damage.lost.to_string(),
+            Self::Page(corruption) => corruption.lost.to_string(),
             Self::Gap { first, last } | Self::NoDataFile { first, last: Some(last) } => range(*first, *last),
             Self::NoDataFile { first, last: None } => {
                 format!("events from {first} on, if there were any")
@@ -456,7 +456,9 @@ impl Problem {
     pub(crate) fn events(&self) -> Option<(u64, u64)> {
         match self {
             Self::Gap { first, last } | Self::NoDataFile { first, last: Some(last) } => Some((*first, *last)),
-            Self::Page(damage) => damage.lost.first.zip(damage.lost.last.or(damage.lost.first)),
+            Self::Page(corruption) => {
+                corruption.lost.first.zip(corruption.lost.last.or(corruption.lost.first))
+            }
             Self::Event { number, .. }
             | Self::ZeroPages { number, .. }
             | Self::Job { number, .. }
@@ -482,7 +484,7 @@ impl Problem {
             Self::Repeated { first, .. } => first.advice(),
             Self::PageSpared(_) => "`salvage` the pier into a new one before anything writes to it",
             Self::TooLarge { .. } => "nothing: a replay with enough memory decodes it",
-            Self::EpochName { .. } => "stop the ship, then rename the folder",
+            Self::EpochName { .. } => "stop the ship, then rename the directory",
             Self::StartMissing => {
                 "look for the epoch's own snapshot in backups; a later snapshot can only start after these events"
             }
@@ -531,7 +533,7 @@ impl Problem {
             Self::SalvageLoss { .. } | Self::SalvageEnd { .. } => {
                 "look for the loss in backups of the original; if you accept it, remove .urb/log/salvage.txt"
             }
-            Self::NoEpoch => "look for the epochs in backups: folders 0i<number> in .urb/log",
+            Self::NoEpoch => "look for the epochs in backups: directories 0i<number> in .urb/log",
             Self::Life { .. } => "restore the first epoch from a backup",
             Self::Event { .. } | Self::Job { .. } => {
                 "restore the event from a backup; a replay stops before it, unless it starts from a later snapshot"

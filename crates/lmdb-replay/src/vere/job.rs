@@ -19,7 +19,7 @@ impl Job {
     ///
     /// # Errors
     ///
-    /// [`JobError::Cue`] if the jam is damaged. [`JobError::Shape`] if the noun is not `[now wire card]`.
+    /// [`JobError::Cue`] if the jam is corrupt. [`JobError::Shape`] if the noun is not `[now wire card]`.
     pub fn cue(jam: &[u8]) -> Result<Self, JobError> {
         Self::of(&Noun::cue(jam)?)
     }

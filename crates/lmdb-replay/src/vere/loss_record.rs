@@ -1,7 +1,7 @@
 //! `.urb/log/salvage.txt`: the losses of a salvaged log.
 //!
 //! If the end of a log is lost, no gap shows it. So `salvage` writes down the events that it did not find, and `verify`
-//! reads the file. Each line is `missing FIRST LAST`, `damaged FIRST LAST`, `end-unknown LAST` or `file NAME`.
+//! reads the file. Each line is `missing FIRST LAST`, `corrupt FIRST LAST`, `end-unknown LAST` or `file NAME`.
 
 use std::fmt::Write as _;
 use std::fs;
@@ -16,8 +16,8 @@ use crate::vere::ranges::Ranges;
 pub(crate) struct LossRecord {
     /// Events that were not found.
     pub(crate) missing: Ranges,
-    /// Events whose values are damaged.
-    pub(crate) damaged: Ranges,
+    /// Events whose values are corrupt.
+    pub(crate) corrupt: Ranges,
     /// The greatest event number of which there was any trace, if there may have been later events.
     pub(crate) end_unknown: Option<u64>,
     /// Files that could not be copied.
@@ -39,7 +39,7 @@ impl LossRecord {
                 rest.split_once(' ').and_then(|(first, last)| first.parse().ok().zip(last.parse().ok()));
             match (key, range) {
                 ("missing", Some((first, last))) => record.missing.insert_range(first, last),
-                ("damaged", Some((first, last))) => record.damaged.insert_range(first, last),
+                ("damaged", Some((first, last))) => record.corrupt.insert_range(first, last),
                 ("end-unknown", _) => record.end_unknown = rest.parse().ok(),
                 // The record may come from another person, and is printed.
                 ("file", _) => record.files.push(rest.replace(char::is_control, "?")),
@@ -55,8 +55,8 @@ impl LossRecord {
         if !self.missing.is_empty() {
             parts.push(format!("events {}", self.missing));
         }
-        if !self.damaged.is_empty() {
-            parts.push(format!("sound copies of events {}", self.damaged));
+        if !self.corrupt.is_empty() {
+            parts.push(format!("sound copies of events {}", self.corrupt));
         }
         if !self.files.is_empty() {
             parts.push(format!("files {}", self.files.join(", ")));
@@ -73,7 +73,7 @@ impl LossRecord {
         // Writing to a string cannot fail.
         let mut line = |line: std::fmt::Arguments<'_>| _ = writeln!(text, "{line}");
         self.missing.iter().for_each(|(first, last)| line(format_args!("missing {first} {last}")));
-        self.damaged.iter().for_each(|(first, last)| line(format_args!("damaged {first} {last}")));
+        self.corrupt.iter().for_each(|(first, last)| line(format_args!("damaged {first} {last}")));
         self.end_unknown.iter().for_each(|last| line(format_args!("end-unknown {last}")));
         self.files.iter().for_each(|name| line(format_args!("file {}", name.escape_default())));
         durable::replace(log_dir, FILE, text.as_bytes())

@@ -61,7 +61,7 @@ impl Pier {
     /// # Errors
     ///
     /// [`PierError::NoLog`] if there is no log. [`PierError::Lock`] or [`PierError::EnvironmentInUse`] if another
-    /// process has the pier open. [`PierError::Open`] or [`PierError::NoVersion`] if the disk version is damaged and
+    /// process has the pier open. [`PierError::Open`] or [`PierError::NoVersion`] if the disk version is corrupt and
     /// there are no epochs either.
     pub fn open(root: &Path, access: Access, ids: ProcessIds) -> Result<Self, PierError> {
         let log_dir = root.join(LOG_DIR);
@@ -184,7 +184,7 @@ impl Pier {
         let epochs = Layout::VERE.epochs_in(&log_dir);
         let mut epochs = epochs.map_err(|source| PierError::Io { path: log_dir, source })?;
         let next = epochs.get(1).map_or(u64::MAX, |next| next.number);
-        // A migration turns a flat log into epoch 0, even if the log was chopped. A reader reports any damage.
+        // A migration turns a flat log into epoch 0, even if the log was chopped. A reader reports any corruption.
         if self.has_old_chop()
             && let Some(oldest) = epochs.first_mut().filter(|oldest| oldest.number == 0)
             && let Ok(number) = event_before(&oldest.path)
@@ -209,11 +209,12 @@ impl Pier {
         Ok(EpochLog::from_epochs(self.epochs()?, Layout::VERE)?)
     }
 
-    /// Like [`Self::log`], for commands that show the readable part of a damaged log.
+    /// Like [`Self::log`], for commands that show the readable part of a corrupt log.
     ///
-    /// If the first event of a flat log cannot be read, the log starts with event 1, and its reader returns the damage.
+    /// If the first event of a flat log cannot be read, the log starts with event 1, and its reader returns the
+    /// corruption.
     #[cfg(feature = "cli")]
-    pub(crate) fn damaged_log(&self) -> Result<EpochLog, PierError> {
+    pub(crate) fn corrupt_log(&self) -> Result<EpochLog, PierError> {
         match self.log() {
             Err(PierError::Read { .. }) if self.disk != DiskVersion::Epochs => {
                 Ok(EpochLog::from_epochs(vec![EpochDir { number: 0, path: self.log_dir() }], Layout::VERE)?)
@@ -237,7 +238,7 @@ impl Pier {
 #[non_exhaustive]
 pub enum PierError {
     /// There is no log, so the directory is not a pier.
-    #[error("{} does not exist, so this is not a pier: pass the folder that contains .urb", path.display())]
+    #[error("{} does not exist, so this is not a pier: pass the directory that contains .urb", path.display())]
     NoLog {
         /// The directory of the log.
         path: PathBuf,
@@ -266,7 +267,7 @@ pub enum PierError {
     Read {
         /// The file.
         path: PathBuf,
-        /// The place and kind of the problem.
+        /// The location and kind of the problem.
         source: ReadError,
     },
     /// The data file has no disk version in its table META, and the log has no epochs.
@@ -317,7 +318,7 @@ fn event_before(dir: &Path) -> Result<u64, PierError> {
     Ok(bounds.map_or(0, |(first, _)| first.saturating_sub(1)))
 }
 
-/// The disk version in the META table beside the epochs. If that is damaged and there are epochs,
+/// The disk version in the META table beside the epochs. If that is corrupt and there are epochs,
 /// [`DiskVersion::Epochs`].
 fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
     let path = log_dir.join(Layout::VERE.data_file);
@@ -331,7 +332,7 @@ fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
         Ok(Some(1)) => Ok(DiskVersion::Flat),
         Ok(Some(2)) => Ok(DiskVersion::Migrating),
         Ok(Some(_)) => Ok(DiskVersion::Epochs),
-        // `verify` reports the damage.
+        // `verify` reports the corruption.
         Ok(None) | Err(_) if has_epochs => Ok(DiskVersion::Epochs),
         Ok(None) => Err(PierError::NoVersion { path }),
         Err(error) => Err(error),

@@ -1,7 +1,7 @@
 //! Reads the number of the last event from a snapshot of Vere's memory.
 //!
 //! The files are images of memory, and otherwise opaque. In all layouts of the supported releases, a record at a fixed
-//! place has this number and the version of the layout. If the version is unknown, so is the number.
+//! offset has this number and the version of the layout. If the version is unknown, so is the number.
 //!
 //! - Memory versions 2 (Vere 2.x), 3 and 4 (3.x): the last 24 bytes of the highest page, which is the first 16 KiB of
 //!   `south.bin`: `event u64 | two words | kernel u32 | version u32`.

@@ -121,7 +121,7 @@ impl SnapshotFiles {
 }
 
 impl Survey {
-    /// Surveys the pier. Damage is reported in the result.
+    /// Surveys the pier. Corruption is reported in the result.
     ///
     /// # Errors
     ///

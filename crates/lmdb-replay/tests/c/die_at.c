@@ -1,5 +1,5 @@
 /* Loaded before the C library. Kills the process with SIGKILL before system call DIE_AT. Only calls that change a file
-   or folder count, from 0, both those of Rust and those of LMDB. */
+   or directory count, from 0, both those of Rust and those of LMDB. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <fcntl.h>

@@ -1,4 +1,4 @@
-/* Loaded before the C library. Reads by position fail if they extend past byte FAIL_FROM, as on a damaged disk. */
+/* Loaded before the C library. Reads by position fail if they extend past byte FAIL_FROM, as on a failing disk. */
 #define _GNU_SOURCE
 #include <dlfcn.h>
 #include <errno.h>

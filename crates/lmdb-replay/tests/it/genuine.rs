@@ -92,7 +92,7 @@ fn recorded(pier: &Value) -> BTreeMap<u64, u32> {
         .collect()
 }
 
-/// Damage ends a replay at the damaged event, with the state before it, and never with a signal.
+/// Corruption ends a replay at the corrupt event, with the state before it, and never with a signal.
 #[test]
 fn replay_of_a_corrupt_pier_stops_at_the_corruption() {
     let scratch = tempfile::tempdir().unwrap();

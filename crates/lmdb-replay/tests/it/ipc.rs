@@ -23,7 +23,7 @@ use crate::genuine::Mugs;
 use crate::kernel;
 
 /// A message: whether the king sent it, the mug of its noun, and its frame.
-struct Said {
+struct RecordedMessage {
     is_king: bool,
     mug: u32,
     frame: Vec<u8>,
@@ -42,11 +42,15 @@ fn unhex(text: &str) -> Vec<u8> {
 }
 
 /// A conversation recorded from Vere 3.0's C code.
-fn conversation() -> Vec<Said> {
+fn conversation() -> Vec<RecordedMessage> {
     let text = include_str!("../data/ipc-v30.txt");
     let said = |line: &str| {
         let [who, mug, frame] = line.split(' ').collect::<Vec<_>>().try_into().unwrap();
-        Said { is_king: who == "king", mug: u32::from_str_radix(mug, 16).unwrap(), frame: unhex(frame) }
+        RecordedMessage {
+            is_king: who == "king",
+            mug: u32::from_str_radix(mug, 16).unwrap(),
+            frame: unhex(frame),
+        }
     };
     text.lines().filter(|line| !line.starts_with('#')).map(said).collect()
 }
@@ -56,7 +60,7 @@ fn a_second_conversation_is_read_and_written_byte_for_byte() {
     let text = require!(piers::read("ipc-v30.jsonl"));
     let said = |line: &str| {
         let said: serde_json::Value = serde_json::from_str(line).unwrap();
-        Said {
+        RecordedMessage {
             is_king: said["dir"] == "king>serf",
             mug: u32::from_str_radix(said["mug"].as_str().unwrap(), 16).unwrap(),
             frame: unhex(said["frame"].as_str().unwrap()),
@@ -71,7 +75,7 @@ fn genuine_messages_are_read_and_written_byte_for_byte() {
 }
 
 /// Each frame is decoded to a typed message, which is encoded to the same bytes.
-fn check_round_trips(conversation: &[Said]) {
+fn check_round_trips(conversation: &[RecordedMessage]) {
     assert!(!conversation.is_empty());
     for said in conversation {
         let mut decoder = Decoder::new(1 << 20);
@@ -223,17 +227,17 @@ fn replies_equal_those_recorded_from_vere() {
 /// A king at another event gets an error, and `%exit` ends the serf.
 #[test]
 fn out_of_sequence_commands_are_refused() {
-    let tell = |commands: &[&str]| {
+    let send = |commands: &[&str]| {
         let frames: Vec<u8> =
             commands.iter().flat_map(|text| encode(&text.parse::<Noun>().unwrap().jam()).unwrap()).collect();
         let kernel = NockMachine::new(Budget::default());
         serve(kernel, 0, &mut Host::default(), &mut frames.as_slice(), &mut Vec::new())
     };
     let other = |outcome| matches!(outcome, Err(ServeError::OtherEvent { event: 0, .. }));
-    assert!(other(tell(&["[%live %save 12]"])));
-    assert!(other(tell(&["[%play 2 [1 0] 0]"])));
-    assert!(matches!(tell(&["[%live %shave 12]"]), Err(ServeError::Message(_))));
-    assert!(matches!(tell(&["[%live %exit 7]", "[%live %shave 12]"]), Ok(7)));
+    assert!(other(send(&["[%live %save 12]"])));
+    assert!(other(send(&["[%play 2 [1 0] 0]"])));
+    assert!(matches!(send(&["[%live %shave 12]"]), Err(ServeError::Message(_))));
+    assert!(matches!(send(&["[%live %exit 7]", "[%live %shave 12]"]), Ok(7)));
 }
 
 fn serf_in(dir: &Path) -> SerfProcess {

@@ -165,7 +165,7 @@ fn snapshots_are_saved_during_a_replay() {
     assert_eq!(seen.saved, [10, 20, 30, 40, 45]);
 }
 
-/// A replay can start from a rock of any event. If the nearest rock is damaged, it starts from the one before it.
+/// A replay can start from a rock of any event. If the nearest rock is corrupt, it starts from the one before it.
 #[test]
 fn replay_starts_from_a_rock() {
     let events = kernel::events();
@@ -191,7 +191,7 @@ fn replay_starts_from_a_rock() {
         "{:?}",
         seen.notices
     );
-    // If a rock was requested by its event, it is an error that it is damaged, missing or later than the target.
+    // If a rock was requested by its event, it is an error that it is corrupt, missing or later than the target.
     let start = |number, target| play(&pier, machine(), None, &options(target, Start::Rock(number)), &mut ());
     assert!(matches!(start(30, None), Err(PlayError::Replay(ReplayFailure::Restore { number: 30, .. }))));
     assert!(matches!(start(31, None), Err(PlayError::Rock(_))));
@@ -204,8 +204,8 @@ fn replay_starts_from_a_rock() {
 fn a_rock_that_fails_leaves_no_file() {
     let dir = tempfile::tempdir().unwrap();
     let path = rock::path(dir.path(), 7);
-    // A directory in the place of the rock.
-    fs::create_dir_all(path.join("folder")).unwrap();
+    // A directory instead of the rock.
+    fs::create_dir_all(path.join("directory")).unwrap();
     assert!(rock::write(dir.path(), 7, b"jam").is_err());
     let names: Vec<_> = fs::read_dir(path.parent().unwrap()).unwrap().map(Result::unwrap).collect();
     assert_eq!(names.len(), 1, "{names:?}");
@@ -237,7 +237,7 @@ fn a_chopped_log_needs_a_state() {
     check_state(&events, play(&pier, machine(), None, &PlayOptions::default(), &mut ()), LAST);
 }
 
-/// The flat log of a runtime up to 2.12 can be replayed. A damaged one gives an error.
+/// The flat log of a runtime up to 2.12 can be replayed. A corrupt one gives an error.
 #[test]
 fn a_flat_log_replays() {
     let events = kernel::events();
@@ -276,7 +276,7 @@ fn a_snapshot_ahead_of_the_log_is_refused() {
     assert!(matches!(outcome, Err(PlayError::Ahead { number: LAST, log_last: 30, .. })), "{outcome:?}");
 }
 
-/// If a snapshot is damaged, the replay starts from the one before it, and then from the first event.
+/// If a snapshot is corrupt, the replay starts from the one before it, and then from the first event.
 #[test]
 fn corrupt_snapshots_fall_back_to_older_states() {
     let events = kernel::events();
@@ -292,14 +292,14 @@ fn corrupt_snapshots_fall_back_to_older_states() {
             let mut bytes = fs::read(&path).unwrap();
             *bytes.last_mut().unwrap() ^= 1;
             fs::write(&path, bytes).unwrap();
-            // Without a store that saves, the damage remains.
+            // Without a store that saves, the corruption remains.
             let mut seen = Seen { stop_before: Some(31), ..Seen::default() };
             let outcome = play(&pier, machine(), Some(&store), &options(Some(30), Start::Nearest), &mut seen);
-            assert!(seen.notices[0].contains("the saved state is damaged"), "{:?}", seen.notices);
+            assert!(seen.notices[0].contains("the saved state is corrupt"), "{:?}", seen.notices);
             outcome.unwrap().1.replay.start
         })
         .into();
-    // The first run saved event 30 again, over the damaged snapshot. So the second run starts from that.
+    // The first run saved event 30 again, over the corrupt snapshot. So the second run starts from that.
     assert_eq!(starts, [20, 30]);
 }
 

@@ -343,7 +343,7 @@ fn a_match_after_a_wrong_mug_is_saved() {
     }
 }
 
-/// A value without a payload, or with a mug of 32 bits, is damage.
+/// A value without a payload, or with a mug of 32 bits, is corruption.
 #[test]
 fn values_are_checked() {
     for value in [vec![], vec![1, 0, 0, 0], vec![1, 0, 0, 0x80, 7]] {
@@ -374,7 +374,7 @@ fn stopped_replay_can_resume() {
 #[test]
 fn failed_save_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let file = dir.path().join("no-folder");
+    let file = dir.path().join("not-a-directory");
     std::fs::write(&file, b"").unwrap();
     let store = SnapshotStore::new(Path::new(&file).join("states"), LogTag([0; 16]));
     let mut options = mug_first();

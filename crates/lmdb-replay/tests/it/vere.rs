@@ -1,4 +1,4 @@
-//! Writes, reads, verifies and salvages piers, both sound and damaged.
+//! Writes, reads, verifies and salvages piers, both sound and corrupt.
 
 use std::fs;
 use std::path::Path;
@@ -84,7 +84,7 @@ fn a_new_pier_is_sound() {
     assert!(matches!(again, Err(MaintainError::Refused(Refusal::Exists { .. }))));
 }
 
-/// A new pier has no table of events, which is not damage.
+/// A new pier has no table of events, which is not corruption.
 #[test]
 fn an_epoch_without_events_is_empty() {
     let dir = tempfile::tempdir().unwrap();
@@ -98,7 +98,7 @@ fn an_epoch_without_events_is_empty() {
     assert_eq!(problems(&root), [Problem::Life { life: 3, last: 0 }]);
 }
 
-/// A missing event is a finding with its number, at any place in the log.
+/// A missing event is a finding with its number, at any position in the log.
 #[test]
 fn gaps_are_findings() {
     let dir = tempfile::tempdir().unwrap();
@@ -220,7 +220,7 @@ fn epochs_are_compared() {
     );
 }
 
-/// With random damage in any file of a log, `verify` and `salvage` return a result.
+/// With random corruption in any file of a log, `verify` and `salvage` return a result.
 #[test]
 fn verify_and_salvage_survive_random_corruption() {
     let dir = tempfile::tempdir().unwrap();
@@ -312,7 +312,11 @@ fn writing_is_refused_where_a_page_is_used_twice() {
     fs::write(&path, &bytes).unwrap();
     let file = DataFile::with_reader(std::sync::Arc::new(bytes), MetaChoice::Newest).unwrap();
     let damages = structure::check(&file).unwrap().damages;
-    assert!(damages.iter().any(|damage| damage.problem == PageProblem::Free && damage.page == root_page));
+    assert!(
+        damages
+            .iter()
+            .any(|corruption| corruption.problem == PageProblem::Free && corruption.page == root_page)
+    );
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
     assert!(matches!(Appender::open(&pier, WRITE), Err(MaintainError::Write(_))));
 }
@@ -351,7 +355,7 @@ fn a_flat_log_that_was_chopped_is_sound() {
     assert_eq!(reader.next_event().unwrap().unwrap().number, 67);
 }
 
-/// The events around a damaged page are checked, even if that page has the first event.
+/// The events around a corrupt page are checked, even if that page has the first event.
 #[test]
 fn events_around_corruption_are_read() {
     let dir = tempfile::tempdir().unwrap();
@@ -372,9 +376,11 @@ fn events_around_corruption_are_read() {
     let pier = Pier::open(&root, Access::Read, ProcessIds::Honour).unwrap();
     let verified = verify(&pier, Depth::Events, |_, _| {}).unwrap();
     let found: Vec<&Problem> = verified.findings.iter().map(|finding| &finding.problem).collect();
-    let [Problem::Page(damage), Problem::Event { number: 301, .. }] = found[..] else { panic!("{found:?}") };
-    assert_eq!(damage.lost.first, Some(1));
-    assert_eq!(verified.events, 301 - damage.lost.last.unwrap());
+    let [Problem::Page(corruption), Problem::Event { number: 301, .. }] = found[..] else {
+        panic!("{found:?}")
+    };
+    assert_eq!(corruption.lost.first, Some(1));
+    assert_eq!(verified.events, 301 - corruption.lost.last.unwrap());
 }
 
 /// Many events with the same problem give one finding.

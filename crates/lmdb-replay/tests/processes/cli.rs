@@ -40,32 +40,32 @@ const LOOKING: [&[&str]; 12] = [
     &["chop", "--keep", "1", "--dry-run"],
 ];
 
-/// No byte, no name and no lock file changes, in a sound and in a damaged pier, on a writable and on a read-only file
+/// No byte, no name and no lock file changes, in a sound and in a corrupt pier, on a writable and on a read-only file
 /// system.
 #[test]
 fn inspection_changes_no_file() {
     let dir = scratch();
     let sound = dir.path().join("sound");
     make_three_epochs(&sound);
-    let damaged = dir.path().join("damaged");
-    copy_tree(&sound, &damaged);
-    let data = damaged.join(".urb/log/0i40/data.mdb");
+    let corrupt = dir.path().join("corrupt");
+    copy_tree(&sound, &corrupt);
+    let data = corrupt.join(".urb/log/0i40/data.mdb");
     let mut bytes = fs::read(&data).unwrap();
     bytes[3 * 4096..4 * 4096].fill(0);
     fs::write(&data, bytes).unwrap();
-    for root in [&sound, &damaged] {
-        look(root, root);
+    for root in [&sound, &corrupt] {
+        inspect(root, root);
         let mounted = dir.path().join("mounted");
         fs::create_dir_all(&mounted).unwrap();
         match Mount::new(&["--bind", "-o", "ro", text(root)], &mounted) {
-            Ok(_mount) => look(root, &mounted),
+            Ok(_mount) => inspect(root, &mounted),
             Err(missing) => skip(&missing),
         }
     }
 }
 
 /// Runs all inspecting commands on `at`, which shows the pier `root`.
-fn look(root: &Path, at: &Path) {
+fn inspect(root: &Path, at: &Path) {
     let before = tree(root);
     for words in LOOKING {
         let output = run(&[words, &[text(at)]].concat());
@@ -103,7 +103,7 @@ fn exit_codes_match_the_outcome() {
         let expected = if words[0] == "chop" { 0 } else { 2 };
         assert_eq!(run(words).status.code(), Some(expected), "{words:?}");
     }
-    // The damaged epoch can be removed, but not kept.
+    // The corrupt epoch can be removed, but not kept.
     assert_eq!(run(&["chop", "--keep", "2", pier]).status.code(), Some(0));
     assert_eq!(events(&root).len(), 21);
 }
@@ -183,7 +183,7 @@ fn closed_stderr_does_not_change_the_outcome() {
     }
 }
 
-/// Each finding has the problem, the place, the loss and the remedy.
+/// Each finding has the problem, the location, the loss and the remedy.
 #[test]
 fn json_findings_have_problem_location_loss_and_remedy() {
     let dir = scratch();
@@ -209,8 +209,8 @@ fn json_findings_have_problem_location_loss_and_remedy() {
         })
         .collect();
     for expected in [
-        (11, "this is a file, but has the name of an epoch's folder"),
-        (11, "this folder and 0i0060 are both epoch 60"),
+        (11, "this is a file, but has the name of an epoch's directory"),
+        (11, "this directory and 0i0060 are both epoch 60"),
         (3, "epoc.txt is missing: Vere 3.0 deletes such an epoch with all its events"),
         (3, "epoc.txt is empty"),
     ] {
@@ -540,7 +540,7 @@ fn events_after_gaps_are_shown() {
         let path = log.join(name);
         move || if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) }.unwrap()
     };
-    let damage_leaf = || {
+    let corrupt_leaf = || {
         let data = log.join("0i0/data.mdb");
         let mut bytes = fs::read(&data).unwrap();
         let leaves = bytes.chunks_exact_mut(4096).filter(|page| page[10] == 2 && page[12] > 40);
@@ -551,11 +551,11 @@ fn events_after_gaps_are_shown() {
         (&remove("0i40"), 41, "0i60 starts after event 60, but the previous epoch ends with event 40"),
         (&remove("0i40/data.mdb"), 41, "0i40/data.mdb"),
         (&remove("0i0"), 21, ""),
-        (&damage_leaf, 21, "0i0/data.mdb"),
+        (&corrupt_leaf, 21, "0i0/data.mdb"),
     ];
-    for (damage, left, said) in damages {
+    for (corruption, left, said) in damages {
         copy_tree(&whole, &root);
-        damage();
+        corruption();
         let code = if said.is_empty() { 0 } else { 2 };
         let dumped = run(&["dump", "--json", text(&root)]);
         let stats = run(&["stats", "--json", text(&root)]);
@@ -572,7 +572,7 @@ fn events_after_gaps_are_shown() {
     }
 }
 
-/// A dump reads no event after its last one, so damage there changes neither its messages nor its exit code.
+/// A dump reads no event after its last one, so corruption there changes neither its messages nor its exit code.
 #[test]
 fn dump_ignores_corruption_after_its_range() {
     let dir = scratch();
@@ -600,7 +600,7 @@ fn an_error_of_the_disk_is_not_hidden_by_a_gap() {
     }
 }
 
-/// An event that needs too much memory to decode is not called damaged.
+/// An event that needs too much memory to decode is not called corrupt.
 #[test]
 fn large_event_is_not_reported_as_corrupt() {
     let dir = scratch();
@@ -611,9 +611,9 @@ fn large_event_is_not_reported_as_corrupt() {
     Appender::open(&pier, WRITE).unwrap().append(&[StoredEvent { mug: 5, jam: &jam }]).unwrap();
     drop(pier);
     let dumped = stdout(&run(&["dump", text(&root), "--from", "10"]));
-    assert!(dumped.contains("needs too much memory") && !dumped.contains("damaged"), "{dumped}");
+    assert!(dumped.contains("needs too much memory") && !dumped.contains("corrupt"), "{dumped}");
     let counted = stdout(&run(&["stats", text(&root)]));
-    assert!(counted.contains("too large to decode") && !counted.contains("damaged"), "{counted}");
+    assert!(counted.contains("too large to decode") && !counted.contains("corrupt"), "{counted}");
 }
 
 /// The text files of a pier cannot control the terminal.

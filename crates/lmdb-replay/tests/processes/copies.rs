@@ -28,7 +28,7 @@ fn export_and_import_round_trip() {
     assert_eq!(run(&["export", text(&root), text(&copy)]).status.code(), Some(1));
     assert_eq!(run(&["import", text(&root), text(&back)]).status.code(), Some(1));
     assert_eq!(events(&back).len(), 61);
-    // A damaged copy cannot be imported.
+    // A corrupt copy cannot be imported.
     let data = copy.join(".urb/log/0i0/data.mdb");
     fs::OpenOptions::new().write(true).open(&data).unwrap().set_len(3 * 4096).unwrap();
     let fresh = dir.path().join("fresh");
@@ -208,7 +208,7 @@ fn export_to_a_bare_name() {
     assert_eq!(names.len(), 4, "{names:?}");
 }
 
-/// If a page of the log cannot be read, the error is that of the disk, not damage.
+/// If a page of the log cannot be read, the error is that of the disk, not corruption.
 #[test]
 #[cfg(target_os = "linux")]
 fn export_reports_read_errors() {

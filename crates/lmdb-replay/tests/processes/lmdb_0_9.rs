@@ -58,9 +58,9 @@ fn open_environment_is_reported_as_in_use() {
         let output = run(&[words, &[text(&root)]].concat());
         let code = if LOOKS.contains(&words[0]) { 0 } else { 3 };
         assert_eq!(output.status.code(), Some(code), "{words:?}");
-        let told = [output.stdout, output.stderr].concat();
-        let told = String::from_utf8(told).unwrap();
-        assert!(told.contains(&ship.pid().to_string()), "{words:?}: {told}");
+        let printed = [output.stdout, output.stderr].concat();
+        let printed = String::from_utf8(printed).unwrap();
+        assert!(printed.contains(&ship.pid().to_string()), "{words:?}: {printed}");
     }
     drop(ship);
     assert_eq!(events(&root).len(), 20);
@@ -117,8 +117,8 @@ fn writer_in_another_process_is_detected() {
         let output = run(&[words, &[text(&root)]].concat());
         let code = if LOOKS.contains(&words[0]) { 0 } else { 3 };
         assert_eq!(output.status.code(), Some(code), "{words:?}");
-        let told = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(told.contains(&std::process::id().to_string()), "{words:?}: {told}");
+        let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(printed.contains(&std::process::id().to_string()), "{words:?}: {printed}");
     }
     assert!(matches!(
         Pier::open(&root, Access::Read, ProcessIds::Honour),

@@ -3,11 +3,11 @@
 
 mod cli;
 mod copies;
-mod damages;
-#[cfg(target_os = "linux")]
-mod deaths;
+mod corruptions;
 #[path = "../it/kernel.rs"]
 mod kernel;
+#[cfg(target_os = "linux")]
+mod kills;
 mod lmdb_0_9;
 mod migrate;
 mod model;

@@ -79,7 +79,7 @@ fn good_piers_match_their_recorded_properties() {
     }
 }
 
-/// Every damaged pier gives exactly the finding of its fault, and no process ends by a signal.
+/// Every corrupt pier gives exactly the finding of its fault, and no process ends by a signal.
 #[test]
 fn corrupt_piers_give_the_expected_findings() {
     let dir = tempfile::tempdir().unwrap();

@@ -80,7 +80,7 @@ fn exit_code_reports_how_a_replay_ended() {
     // This state belongs to a longer log of the same ship.
     check(&["play", "--state", text(&state), text(&path)], 2, "restore the newer log");
     // After the removal of the bad event, the saved state can be used.
-    let path = at("mended");
+    let path = at("fixed");
     drop(kernel::write(&path, &events, &[]));
     let report = json(&check(&["play", "--json", "--state", text(&states), text(&path)], 0, ""));
     assert_eq!((&report["start"], &report["verified"]), (&10.into(), &35.into()));
@@ -111,7 +111,7 @@ fn rocks_are_saved_and_listed() {
     check(&["play", text(&pier)], 0, "cannot start from the rock of event 20");
 }
 
-/// A rock that needs too much memory to decode, like that of a large ship, is not called damaged.
+/// A rock that needs too much memory to decode, like that of a large ship, is not called corrupt.
 #[test]
 fn large_rock_is_not_reported_as_corrupt() {
     let dir = scratch();

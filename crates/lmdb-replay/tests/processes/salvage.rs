@@ -1,4 +1,4 @@
-//! `salvage` copies or reports every event of a damaged log, and `verify` of the new log reports the same losses.
+//! `salvage` copies or reports every event of a corrupt log, and `verify` of the new log reports the same losses.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -11,7 +11,7 @@ use samestep_lmdb_replay::{DataFile, EpochWriter, Layout};
 use samestep_test_support::size;
 use serde_json::Value;
 
-use crate::damages::{DAMAGES, change_pages_of};
+use crate::corruptions::{CORRUPTIONS, change_pages_of};
 use crate::model::{
     WRITE, append, copy_tree, events, jam, make_pier, make_three_epochs, put_snapshot, run, scratch, text,
     tree,
@@ -82,20 +82,20 @@ fn events_around_gaps(root: &Path) -> Events {
     events
 }
 
-/// Damages a pier of epochs with events 1 to 40, 41 to 60, and 61 alone, and salvages it.
-fn check(what: &str, expected: Expected, damage: impl Fn(&Path)) {
+/// Corrupts a pier of epochs with events 1 to 40, 41 to 60, and 61 alone, and salvages it.
+fn check(what: &str, expected: Expected, corruption: impl Fn(&Path)) {
     let dir = scratch();
     let [root, saved] = ["pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&root);
     let all = events(&root);
-    damage(&root);
+    corruption(&root);
     check_salvage(what, expected, &all, &root, &saved);
 }
 
 fn check_salvage(what: &str, expected: Expected, all: &Events, root: &Path, saved: &Path) {
     let before = tree(root);
     let output = run(&["salvage", "--json", text(root), text(saved)]);
-    assert_eq!(tree(root), before, "{what}: the damaged pier is only read");
+    assert_eq!(tree(root), before, "{what}: the corrupt pier is only read");
     let report: Value =
         serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{what}: {output:?}"));
     let (first, last) = match expected {
@@ -163,7 +163,7 @@ fn corrupt_files_are_salvaged() {
         bytes[..8192].fill(0);
         fs::write(data, bytes).unwrap();
     });
-    check("an empty file in the place of META", Expected::All, |root| {
+    check("an empty file instead of META", Expected::All, |root| {
         fs::write(root.join(".urb/log/data.mdb"), "").unwrap();
     });
 }
@@ -190,8 +190,8 @@ fn lost_end_of_the_log_is_reported() {
     check_salvage("the end", Expected::Lost(first, 400), &all, &root, &saved);
 }
 
-/// Events are copied from every place: from the file beside the epochs, an epoch that begins too late, two directories
-/// of one epoch, and one that an interrupted command moved aside.
+/// Events are copied from every location: from the file beside the epochs, an epoch that begins too late, two
+/// directories of one epoch, and one that an interrupted command moved aside.
 #[test]
 fn events_outside_their_epoch_are_found() {
     let log = |root: &Path| root.join(".urb/log");
@@ -200,7 +200,7 @@ fn events_outside_their_epoch_are_found() {
         fs::remove_dir_all(log(root).join("0i60")).unwrap();
         put_snapshot(&root.join(".urb/chk"), 61);
     });
-    check("two folders", Expected::All, |root| {
+    check("two directories", Expected::All, |root| {
         copy_tree(&log(root).join("0i40"), &log(root).join("0i040"));
     });
     check("put aside", Expected::All, |root| {
@@ -272,7 +272,7 @@ fn a_salvage_that_does_not_fit_fails() {
     assert!(run(&["salvage", text(&root), text(&saved)]).status.success());
 }
 
-/// If the value of an event is damaged, an older version of its page replaces it. If there is none, the value is copied
+/// If the value of an event is corrupt, an older version of its page replaces it. If there is none, the value is copied
 /// and reported.
 #[test]
 fn corrupt_value_is_replaced_or_reported() {
@@ -283,23 +283,23 @@ fn corrupt_value_is_replaced_or_reported() {
     let data = root.join(".urb/log/0i0/data.mdb");
     let stored = StoredEvent { mug: 6, jam: &jam(5) }.encode();
     let whole = fs::read(&data).unwrap();
-    let places: Vec<usize> =
+    let offsets: Vec<usize> =
         (0..whole.len() - stored.len()).filter(|at| whole[*at..].starts_with(&stored)).collect();
-    assert!(places.len() > 1, "the event is on a page in use and on an older one");
-    let damaged = |places: &[usize]| {
+    assert!(offsets.len() > 1, "the event is on a page in use and on an older one");
+    let corrupt = |offsets: &[usize]| {
         let mut bytes = whole.clone();
-        for at in places {
+        for at in offsets {
             // A back-reference to an invalid position.
             bytes[at + 4..at + stored.len()].fill(0xFF);
         }
         fs::write(&data, bytes).unwrap();
     };
-    for at in &places {
-        damaged(&[*at]);
+    for at in &offsets {
+        corrupt(&[*at]);
         check_salvage("one copy", Expected::All, &all, &root, &saved);
         fs::remove_dir_all(&saved).unwrap();
     }
-    damaged(&places);
+    corrupt(&offsets);
     let output = run(&["salvage", "--json", text(&root), text(&saved)]);
     assert_eq!(output.status.code(), Some(2));
     let report: Value = serde_json::from_slice(&output.stdout).unwrap();
@@ -381,18 +381,18 @@ fn check_all_or_named(what: &str, all: &Events, root: &Path, saved: &Path) {
     let mut lost_count = 0;
     for (number, value) in all {
         let written = found.get(number);
-        let (is_missing, is_damaged) = (named("missing", *number), named("damaged", *number));
+        let (is_missing, is_corrupt) = (named("missing", *number), named("damaged", *number));
         if written == Some(value) {
-            assert!(!is_missing && !is_damaged, "{what}: event {number} is there: {report}");
+            assert!(!is_missing && !is_corrupt, "{what}: event {number} is there: {report}");
             continue;
         }
         lost_count += 1;
         assert!(!is_on_a_page(&files, *number, value), "{what}: event {number} can be read: {report}");
-        let is_told = match written {
-            Some(_) => is_damaged,
+        let is_reported = match written {
+            Some(_) => is_corrupt,
             None => is_missing || report["end_is_unknown"] == true && *number > last,
         };
-        assert!(is_told, "{what}: event {number} is lost: {report}");
+        assert!(is_reported, "{what}: event {number} is lost: {report}");
     }
     let is_complete = lost_count == 0 && report["end_is_unknown"] == false;
     assert!(is_complete || output.status.code() == Some(2), "{what}: {output:?}");
@@ -405,22 +405,22 @@ fn check_all_or_named(what: &str, all: &Events, root: &Path, saved: &Path) {
     assert!(is_complete || verified.contains("this log was salvaged"), "{what}: {verified}");
 }
 
-/// Runs `salvage` after each of the known ways to damage a log.
+/// Runs `salvage` after each of the known ways to corrupt a log.
 #[test]
 fn every_event_is_written_or_named() {
     let dir = scratch();
     let [whole, root, saved] = ["whole", "pier", "saved"].map(|name| dir.path().join(name));
     make_three_epochs(&whole);
     let all = events(&whole);
-    for damage in DAMAGES {
+    for corruption in CORRUPTIONS {
         copy_tree(&whole, &root);
-        (damage.make)(&root);
+        (corruption.make)(&root);
         // Nothing shows that there were epochs before the first one, like after a chop.
         let names = ["0i0", ".samestep-chop-0i0"];
         let is_chopped = !names.iter().any(|name| root.join(".urb/log").join(name).exists());
         let known = all.iter().filter(|(number, _)| !is_chopped || **number > 40);
         let known = known.map(|(number, value)| (*number, value.clone())).collect();
-        check_all_or_named(damage.what, &known, &root, &saved);
+        check_all_or_named(corruption.what, &known, &root, &saved);
         fs::remove_dir_all(&root).unwrap();
         fs::remove_dir_all(&saved).unwrap();
     }
@@ -447,8 +447,8 @@ fn every_event_around_a_lost_page_is_written_or_named() {
         for page in (0..2).chain((2..bytes.len() / 4096).step_by(size(3, 1))) {
             let mut zeroed = bytes.clone();
             zeroed[page * 4096..][..4096].fill(0);
-            for (what, damaged) in [("zero", &zeroed[..]), ("cut off", &bytes[..page * 4096 + 100])] {
-                fs::write(&path, damaged).unwrap();
+            for (what, corrupt) in [("zero", &zeroed[..]), ("cut off", &bytes[..page * 4096 + 100])] {
+                fs::write(&path, corrupt).unwrap();
                 check_all_or_named(&format!("{name} page {page} is {what}"), &all, root, &saved);
                 fs::remove_dir_all(&saved).unwrap();
             }

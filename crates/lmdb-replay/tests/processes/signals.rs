@@ -10,8 +10,8 @@ use samestep_lmdb_replay::snapshot::{LogTag, SnapshotStore};
 use samestep_noun::Noun;
 use samestep_test_support::wait_until;
 
-use crate::deaths::kill_everywhere;
 use crate::kernel::{self, Logged};
+use crate::kills::kill_everywhere;
 use crate::model::{command, events, scratch, text};
 use crate::play::check;
 

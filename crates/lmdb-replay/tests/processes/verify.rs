@@ -1,4 +1,4 @@
-//! `verify` reports exactly the expected findings for each damaged pier.
+//! `verify` reports exactly the expected findings for each corrupt pier.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -8,7 +8,7 @@ use std::process::Output;
 use samestep_lmdb_replay::vere::DiskVersion;
 use serde_json::Value;
 
-use crate::damages::DAMAGES;
+use crate::corruptions::CORRUPTIONS;
 use crate::kernel;
 use crate::model::{append, make_pier, make_three_epochs, put_snapshot, run, scratch, text, tree};
 
@@ -26,22 +26,22 @@ fn findings(root: &Path, options: &[&str]) -> Vec<[String; 4]> {
 
 #[test]
 fn each_corruption_is_reported_once() {
-    for damage in DAMAGES {
+    for corruption in CORRUPTIONS {
         let dir = scratch();
         let root = dir.path().join("pier");
         make_three_epochs(&root);
-        (damage.make)(&root);
+        (corruption.make)(&root);
         let before = tree(&root);
         let found = findings(&root, &[]);
         let is_said = |(found, said): (&[String; 4], &(&str, &str, &str))| {
             found[0] == said.0 && found[1].contains(said.1) && found[2] == said.2
         };
-        assert_eq!(found.len(), damage.said.len(), "{}: {found:#?}", damage.what);
-        assert!(found.iter().zip(damage.said).all(is_said), "{}: {found:#?}", damage.what);
-        let is_sound = damage.said.iter().all(|said| said.0 == "note");
+        assert_eq!(found.len(), corruption.said.len(), "{}: {found:#?}", corruption.what);
+        assert!(found.iter().zip(corruption.said).all(is_said), "{}: {found:#?}", corruption.what);
+        let is_sound = corruption.said.iter().all(|said| said.0 == "note");
         let output = run(&["verify", text(&root)]);
-        assert_eq!(output.status.code(), Some(if is_sound { 0 } else { 2 }), "{}", damage.what);
-        let count = |severity, one: &str, many: &str| match damage
+        assert_eq!(output.status.code(), Some(if is_sound { 0 } else { 2 }), "{}", corruption.what);
+        let count = |severity, one: &str, many: &str| match corruption
             .said
             .iter()
             .filter(|said| said.0 == severity)
@@ -54,8 +54,8 @@ fn each_corruption_is_reported_once() {
         let verdict = format!("{cases}, {}: ", count("warning", "warning", "warnings"));
         let shown = String::from_utf8(output.stdout).unwrap();
         let expected = if is_sound { "sound: " } else { &verdict };
-        assert!(shown.lines().any(|line| line.starts_with(expected)), "{}: {shown}", damage.what);
-        assert_eq!(tree(&root), before, "{}: nothing changes", damage.what);
+        assert!(shown.lines().any(|line| line.starts_with(expected)), "{}: {shown}", corruption.what);
+        assert_eq!(tree(&root), before, "{}: nothing changes", corruption.what);
     }
 }
 
@@ -94,9 +94,9 @@ fn lost_events_are_those_that_cannot_be_read() {
         let bytes = fs::read(&path).unwrap();
         let mut all_lost = BTreeSet::new();
         for page in 0..bytes.len() / 4096 {
-            let mut damaged = bytes.clone();
-            damaged[page * 4096..][..4096].fill(0);
-            fs::write(&path, damaged).unwrap();
+            let mut corrupt = bytes.clone();
+            corrupt[page * 4096..][..4096].fill(0);
+            fs::write(&path, corrupt).unwrap();
             let left = shown(root);
             let lost: BTreeSet<u64> =
                 whole.iter().filter(|(n, line)| left.get(n) != Some(line)).map(|(n, _)| *n).collect();

@@ -12,7 +12,7 @@ fn bytes(fields: &[(u64, u32)]) -> Vec<u8> {
     out.finish()
 }
 
-/// Each kind of damage has its own error, with the bit where the damaged part begins.
+/// Each kind of corruption has its own error, with the bit where the corrupt part begins.
 #[test]
 fn errors_report_the_bit_offset() {
     let check = |bytes: &[u8], expected| assert_eq!(Noun::cue(bytes), Err(expected), "{bytes:x?}");

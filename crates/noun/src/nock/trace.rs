@@ -29,7 +29,7 @@ impl Trace {
         self.entries.capacity() * size_of::<Entry>()
     }
 
-    /// Records the start of a hint. Ignores hints that do not describe a place in the source.
+    /// Records the start of a hint. Ignores hints that do not describe a location in the source.
     ///
     /// In a loop of tail calls, hints begin and never end. Of the hints at one depth, only the last [`PER_DEPTH_MAX`]
     /// are kept.
@@ -68,7 +68,7 @@ impl Trace {
 }
 
 /// The trace of a failure, as text. It consists of the hints of the formulas that were being evaluated, for example
-/// places in the source code.
+/// locations in the source code.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct TraceReport {
@@ -84,7 +84,7 @@ pub struct TraceReport {
 pub struct TraceEntry {
     /// The tag of the hint: `mean`, `spot`, `hunk` or `lose`.
     pub tag: String,
-    /// The clue of the hint: a place in the source such as `/sys/arvo/hoon:<[12 3].[12 40]>`, a text, or a noun.
+    /// The clue of the hint: a location in the source such as `/sys/arvo/hoon:<[12 3].[12 40]>`, a text, or a noun.
     pub text: String,
 }
 
@@ -114,7 +114,7 @@ impl fmt::Display for TraceEntry {
     }
 }
 
-/// Formats `[path [line column] line column]`, a place in the source.
+/// Formats `[path [line column] line column]`, a location in the source.
 fn spot(clue: &Noun) -> Option<String> {
     let [path, start, end_line, end_column] = clue.as_tuple()?;
     let (line, column) = start.as_pair()?;

@@ -13,7 +13,7 @@ use crate::emission::dice::Dice;
 pub(super) type MemoryNode = Node<MemoryStorageProvider>;
 
 pub(super) struct Cluster {
-    places: Vec<Place>,
+    hosts: Vec<Host>,
     pub(super) bus: Bus,
     pub(super) tick: u64,
     setup: Setup,
@@ -34,7 +34,7 @@ pub(super) struct Setup {
 }
 
 /// A node and its disk, which outlives the node.
-struct Place {
+struct Host {
     world: Option<MemoryWorld>,
     node: Option<MemoryNode>,
     /// The tick at which a node that is down restarts.
@@ -44,15 +44,15 @@ struct Place {
 impl Cluster {
     /// A cluster of nodes, numbered from 1, with empty disks.
     pub(super) fn new(setup: Setup, seed: Seed) -> Result<Self, LaneError> {
-        let place = |id| Place {
+        let host = |id| Host {
             world: Some(MemoryWorld::new(seed.fork(&format!("node {id}")).get())),
             node: None,
             up_at: Some(0),
         };
         let bus = Bus::new(Dice::new(seed.fork("bus")), setup.faults);
-        let places = (1..=setup.nodes).map(place).collect();
-        let mut cluster = Self { places, bus, tick: 0, setup, kill_leader_at: None };
-        cluster.come_up()?;
+        let hosts = (1..=setup.nodes).map(host).collect();
+        let mut cluster = Self { hosts, bus, tick: 0, setup, kill_leader_at: None };
+        cluster.start_due_nodes()?;
         Ok(cluster)
     }
 
@@ -60,7 +60,7 @@ impl Cluster {
     /// messages. Does not apply entries.
     pub(super) fn tick(&mut self) -> Result<(), LaneError> {
         self.tick += 1;
-        self.come_up()?;
+        self.start_due_nodes()?;
         for message in self.bus.arrivals(self.tick) {
             if let Some(node) = self.node(message.to) {
                 node.step(message);
@@ -77,8 +77,8 @@ impl Cluster {
 
     /// Makes the state of `id` durable and sends its messages.
     pub(super) fn persist(&mut self, id: u64) -> Result<(), LaneError> {
-        let place = &mut self.places[slot(id)];
-        let (Some(world), Some(node)) = (&place.world, &mut place.node) else { return Ok(()) };
+        let host = &mut self.hosts[slot(id)];
+        let (Some(world), Some(node)) = (&host.world, &mut host.node) else { return Ok(()) };
         while let Some(messages) = world.block_on(|_| node.persist())? {
             self.bus.send(messages, self.tick);
         }
@@ -88,8 +88,8 @@ impl Cluster {
     /// Applies all committed entries on `id`, and makes a snapshot if one is due.
     pub(super) fn apply(&mut self, id: u64) -> Result<(), LaneError> {
         while self.apply_one(id)? {}
-        let place = &mut self.places[slot(id)];
-        if let (Some(world), Some(node)) = (&place.world, &mut place.node) {
+        let host = &mut self.hosts[slot(id)];
+        if let (Some(world), Some(node)) = (&host.world, &mut host.node) {
             world.block_on(|_| node.compact())?;
         }
         Ok(())
@@ -97,7 +97,7 @@ impl Cluster {
 
     /// Applies the next committed entry on `id`. Returns `false` if there is none.
     pub(super) fn apply_one(&mut self, id: u64) -> Result<bool, LaneError> {
-        let Some(node) = self.places[slot(id)].node.as_mut() else { return Ok(false) };
+        let Some(node) = self.hosts[slot(id)].node.as_mut() else { return Ok(false) };
         if let (Some((at, ticks)), Some((index, _)), true) =
             (self.kill_leader_at, node.next_committed(), node.is_leader())
             && at == index.get()
@@ -134,28 +134,28 @@ impl Cluster {
     /// Cuts the power of `id`: unsynced data is lost. The node restarts after `ticks`.
     pub(super) fn kill(&mut self, id: u64, ticks: u64) {
         let tick = self.tick;
-        let place = &mut self.places[slot(id)];
-        place.node = None;
-        place.world = place.world.take().map(MemoryWorld::power_cut);
-        place.up_at = Some(tick + ticks);
+        let host = &mut self.hosts[slot(id)];
+        host.node = None;
+        host.world = host.world.take().map(MemoryWorld::power_cut);
+        host.up_at = Some(tick + ticks);
     }
 
     /// The node that serves clients. If several do, the one with the highest term.
     pub(super) fn leader(&self) -> Option<u64> {
-        let serving = self.places.iter().filter_map(|place| place.node.as_ref()).filter(|node| node.serves());
+        let serving = self.hosts.iter().filter_map(|host| host.node.as_ref()).filter(|node| node.serves());
         serving.max_by_key(|node| node.term()).map(Node::id)
     }
 
     pub(super) fn node(&mut self, id: u64) -> Option<&mut MemoryNode> {
-        self.places[slot(id)].node.as_mut()
+        self.hosts[slot(id)].node.as_mut()
     }
 
     pub(super) fn outbox(&self, id: u64) -> Option<&Outbox> {
-        self.places[slot(id)].node.as_ref().map(Node::outbox)
+        self.hosts[slot(id)].node.as_ref().map(Node::outbox)
     }
 
     pub(super) fn ids(&self) -> Vec<u64> {
-        (1..=self.places.len() as u64).collect()
+        (1..=self.hosts.len() as u64).collect()
     }
 
     /// Whether all nodes are up and have equal outboxes.
@@ -166,13 +166,13 @@ impl Cluster {
             && outboxes.iter().flatten().all(|outbox| *outbox == *first)
     }
 
-    fn come_up(&mut self) -> Result<(), NodeError> {
+    fn start_due_nodes(&mut self) -> Result<(), NodeError> {
         let voters = self.ids();
-        for (id, place) in (1..).zip(&mut self.places) {
-            if place.up_at.is_none_or(|at| at > self.tick) {
+        for (id, host) in (1..).zip(&mut self.hosts) {
+            if host.up_at.is_none_or(|at| at > self.tick) {
                 continue;
             }
-            let Some(world) = &place.world else { continue };
+            let Some(world) = &host.world else { continue };
             let relay =
                 RelayOptions { resend_ticks_min: 20, resend_ticks_max: 80, ..RelayOptions::default() };
             let voters = voters.clone();
@@ -190,8 +190,8 @@ impl Cluster {
                 durability,
             };
             let node = world.block_on(|providers| Node::open(providers.storage().clone(), options))?;
-            place.node = Some(node);
-            place.up_at = None;
+            host.node = Some(node);
+            host.up_at = None;
         }
         Ok(())
     }

@@ -144,7 +144,7 @@ impl Drive {
         }
         self.connect()?;
         for id in self.cluster.ids() {
-            self.hand_out(id, visit)?;
+            self.deliver_due(id, visit)?;
         }
         self.acknowledge();
         self.produce();
@@ -179,10 +179,9 @@ impl Drive {
     /// Connects the client to a serving node, if it has none or makes no progress.
     fn connect(&mut self) -> Result<(), LaneError> {
         let tick = self.cluster.tick;
-        let has_somebody =
+        let has_node =
             self.client_at.is_some_and(|id| self.cluster.node(id).is_some_and(|node| node.serves()));
-        if has_somebody && self.progress_at + PATIENCE_TICKS > tick && !self.client.receiver.needs_reconnect()
-        {
+        if has_node && self.progress_at + TIMEOUT_TICKS > tick && !self.client.receiver.needs_reconnect() {
             return Ok(());
         }
         self.client.receiver.handle_disconnect();
@@ -200,7 +199,11 @@ impl Drive {
         Ok(())
     }
 
-    fn hand_out(&mut self, id: u64, visit: &mut impl FnMut(&Delivery<'_>, Verdict)) -> Result<(), LaneError> {
+    fn deliver_due(
+        &mut self,
+        id: u64,
+        visit: &mut impl FnMut(&Delivery<'_>, Verdict),
+    ) -> Result<(), LaneError> {
         let tick = Tick::new(self.cluster.tick);
         loop {
             // The node is looked up each time, because a fault may have stopped it.
@@ -248,13 +251,13 @@ impl Drive {
     fn produce(&mut self) {
         let tick = self.cluster.tick;
         let producer = ProducerId::new(1);
-        if let Some((told, at)) = self.proposed {
+        if let Some((proposer, at)) = self.proposed {
             let is_emitted =
-                self.cluster.outbox(told).is_some_and(|found| found.producer(producer) >= self.number);
+                self.cluster.outbox(proposer).is_some_and(|found| found.producer(producer) >= self.number);
             if is_emitted {
                 self.number += 1;
                 self.proposed = None;
-            } else if at + PATIENCE_TICKS > tick {
+            } else if at + TIMEOUT_TICKS > tick {
                 return;
             }
         }
@@ -285,11 +288,11 @@ impl Drive {
             return false;
         }
         self.is_hit = true;
-        self.befall(id, fault);
+        self.inject(id, fault);
         true
     }
 
-    pub(super) fn befall(&mut self, id: u64, fault: Fault) {
+    pub(super) fn inject(&mut self, id: u64, fault: Fault) {
         match fault {
             Fault::Restart => self.cluster.kill(id, 2),
             Fault::Failover => self.cluster.kill(id, DOWN_TICKS),
@@ -319,7 +322,7 @@ fn payload(number: u64) -> Vec<u8> {
 const CLIENT: &str = "c1";
 const FINGERPRINT: u64 = 424_242;
 /// Ticks without progress after which client and producer try another node.
-const PATIENCE_TICKS: u64 = 40;
+const TIMEOUT_TICKS: u64 = 40;
 /// Ticks that a node is down or cut off: long enough for several elections.
 const DOWN_TICKS: u64 = 120;
 const TICKS_MAX: u64 = 5000;

@@ -8,13 +8,13 @@ use super::bus::BusFaults;
 use super::cluster::{Cluster, Setup};
 use super::drive::{Drive, Plan};
 use crate::emission::expect;
-use crate::emission::sevendb::{expect_golden, tell_line};
+use crate::emission::sevendb::{expect_golden, record_line};
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// SevenDB's three nodes and ten events.
 pub(crate) const V1_MULTI_REPLICA_3: Scenario = Scenario {
     name: "emission/v1-multi-replica-3",
-    about: "SevenDB's three replicas: 10 events, numbered by their places, through three Raft nodes",
+    about: "SevenDB's three replicas: 10 events, numbered by position, through three Raft nodes",
     run: multi_replica_3,
 };
 
@@ -43,7 +43,7 @@ fn multi_replica_3(context: &LaneContext, transcript: &mut Transcript) -> Result
     let mut drive = Drive::new(cluster, seed, 10, Plan::Nothing)?;
     drive.lost_one_in = 0;
     let mut lines = TranscriptWriter::new(LineVersion::V1, Numbering::FirstPlaces(10));
-    drive.run(|delivery, _| tell_line(&mut lines, delivery, transcript))?;
+    drive.run(|delivery, _| record_line(&mut lines, delivery, transcript))?;
     let golden: Vec<String> = (1..=10).map(|at| format!("424242|{at}|DATA|delta=val-{}", at - 1)).collect();
     let golden: Vec<&str> = golden.iter().map(String::as_str).collect();
     expect_golden(&lines, transcript, &golden, 0xe253_45c4_1184_0f6f)

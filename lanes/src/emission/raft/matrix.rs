@@ -33,11 +33,11 @@ fn crash_matrix(
     for number in numbers {
         run_seed(context.seed().fork("matrix"), number, &mut cells)?;
     }
-    for (cell, told) in &cells {
-        transcript.event(&told.event(*cell));
+    for (cell, totals) in &cells {
+        transcript.event(&totals.event(*cell));
     }
     let hits =
-        |family| cells.iter().filter(|((_, fault), _)| *fault == family).map(|(_, told)| told.hits).sum();
+        |family| cells.iter().filter(|((_, fault), _)| *fault == family).map(|(_, totals)| totals.hits).sum();
     let families =
         [("restart", Fault::Restart), ("failover", Fault::Failover), ("partition", Fault::Partition)];
     tell_faults(transcript, families.map(|(name, family)| (name, hits(family))));
@@ -48,7 +48,7 @@ type Cell = (Window, Fault);
 
 /// The results of one combination.
 #[derive(Clone, Copy, Debug, Default)]
-struct Told {
+struct Totals {
     runs: u64,
     hits: u64,
     ticks: u64,
@@ -57,7 +57,7 @@ struct Told {
     fenced: u64,
 }
 
-impl Told {
+impl Totals {
     fn event(&self, (window, fault): Cell) -> Event {
         let event = Event::new("cell").field("window", format_args!("{window:?}"));
         let event = event.field("fault", format_args!("{fault:?}")).field("runs", self.runs);
@@ -68,7 +68,7 @@ impl Told {
 }
 
 /// Runs one seed. Its number selects the combination. A lost or doubled event is an error.
-fn run_seed(seed: Seed, number: u64, cells: &mut BTreeMap<Cell, Told>) -> Result<(), LaneError> {
+fn run_seed(seed: Seed, number: u64, cells: &mut BTreeMap<Cell, Totals>) -> Result<(), LaneError> {
     let windows = [
         Window::BeforePropose,
         Window::AfterCommit,
@@ -87,13 +87,13 @@ fn run_seed(seed: Seed, number: u64, cells: &mut BTreeMap<Cell, Told>) -> Result
     drive.run(|_, _| {}).map_err(|error| {
         LaneError::failed(format!("seed {seed}, number {number}, {window:?} x {fault:?}: {error}"))
     })?;
-    let told = cells.entry((window, fault)).or_default();
-    told.runs += 1;
-    told.hits += u64::from(drive.is_hit);
-    told.ticks += drive.cluster.tick;
-    told.deliveries += drive.client.deliveries;
-    told.duplicates += drive.client.duplicates;
-    told.fenced += drive.client.fenced;
+    let totals = cells.entry((window, fault)).or_default();
+    totals.runs += 1;
+    totals.hits += u64::from(drive.is_hit);
+    totals.ticks += drive.cluster.tick;
+    totals.deliveries += drive.client.deliveries;
+    totals.duplicates += drive.client.duplicates;
+    totals.fenced += drive.client.fenced;
     Ok(())
 }
 
@@ -122,11 +122,11 @@ mod tests {
             }
         }
         let (mut deliveries, mut duplicates) = (0, 0);
-        for (cell, told) in &cells {
-            println!("{}", told.event(*cell));
-            assert!(told.hits > 0, "{cell:?} was never hit in {} runs", told.runs);
-            deliveries += told.deliveries;
-            duplicates += told.duplicates;
+        for (cell, totals) in &cells {
+            println!("{}", totals.event(*cell));
+            assert!(totals.hits > 0, "{cell:?} was never hit in {} runs", totals.runs);
+            deliveries += totals.deliveries;
+            duplicates += totals.duplicates;
         }
         println!(
             "events {}, deliveries {deliveries}, duplicates {duplicates}, lost 0, doubled 0",

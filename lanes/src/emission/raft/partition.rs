@@ -53,21 +53,21 @@ fn partitioned_leader(
             Plan::Nothing,
         )?;
         let mut lines = TranscriptWriter::new(LineVersion::V2, Numbering::Own);
-        let mut tell = |delivery: &samestep_emission::Delivery<'_>, verdict| {
+        let mut record = |delivery: &samestep_emission::Delivery<'_>, verdict| {
             if verdict == Verdict::Process {
                 lines.delivery(delivery);
             }
         };
         // Some events are sent and not yet acknowledged.
         while drive.client.processed.len() < 3 + number {
-            drive.step(&mut tell)?;
+            drive.step(&mut record)?;
         }
         let old = drive.cluster.leader().ok_or_else(|| LaneError::failed("no node leads"))?;
         let epoch_before = drive.cluster.outbox(old).map(|outbox| outbox.leader_epoch().epoch);
-        drive.befall(old, Fault::Partition);
+        drive.inject(old, Fault::Partition);
         let mut both = 0;
         for _ in 0..100 {
-            drive.step(&mut tell)?;
+            drive.step(&mut record)?;
             let serving = drive
                 .cluster
                 .ids()
@@ -78,7 +78,7 @@ fn partitioned_leader(
         expect("two thought that they lead", &(both > 0), &true)?;
         let epoch = drive.cluster.outbox(old).map(|outbox| outbox.leader_epoch().epoch);
         expect("the old leader's epoch", &epoch, &epoch_before)?;
-        drive.run(&mut tell)?;
+        drive.run(&mut record)?;
         fenced += drive.client.fenced;
         let event =
             Event::new("partition").field("old", old).field("both", both).field("ticks", drive.cluster.tick);

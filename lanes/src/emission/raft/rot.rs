@@ -57,7 +57,7 @@ fn bit_rot(_: &LaneContext, transcript: &mut Transcript, stride: usize) -> Resul
         let is_snapshot = path.to_string_lossy().contains("snapshot-");
         let step = stride * if is_snapshot { 1 } else { LOG_STEP_BYTES };
         for (at, byte) in bytes[..written].iter().enumerate().step_by(step) {
-            match rotten(&disk, &path, at as u64, byte ^ (1 << (at % 8)))? {
+            match pending_after_corruption(&disk, &path, at as u64, byte ^ (1 << (at % 8)))? {
                 None => refused += 1,
                 Some(found) if found == whole => kept += 1,
                 // The last frame may count as torn, because no later frame proves that it was durable.
@@ -80,7 +80,12 @@ fn bit_rot(_: &LaneContext, transcript: &mut Transcript, stride: usize) -> Resul
 }
 
 /// The pending events after a start from `disk` with `byte` at `at`. Returns `None` if the node does not start.
-fn rotten(disk: &MemoryDisk, path: &Path, at: u64, byte: u8) -> Result<Option<Vec<Vec<u8>>>, LaneError> {
+fn pending_after_corruption(
+    disk: &MemoryDisk,
+    path: &Path,
+    at: u64,
+    byte: u8,
+) -> Result<Option<Vec<Vec<u8>>>, LaneError> {
     let world = MemoryWorld::with_disk(1, disk.after_power_cut());
     let path = path.to_owned();
     world.block_on(|providers| async move {
@@ -135,5 +140,5 @@ fn rotting() -> NodeOptions {
 }
 
 const EVENTS: u64 = 8;
-/// A prime number, so that all places of a frame are hit.
+/// A prime number, so that all offsets of a frame are hit.
 const LOG_STEP_BYTES: usize = 29;

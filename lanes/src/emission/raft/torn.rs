@@ -69,7 +69,7 @@ fn cut_segment(tail: TailModel, step: u64, transcript: &mut Transcript) -> Resul
     }
     if let Some((relay, outbox)) = node.relay() {
         client.connect(relay, outbox, Tick::new(0))?;
-        crate::emission::client::hand_out(relay, outbox, Tick::new(0), |delivery| {
+        crate::emission::client::deliver_due(relay, outbox, Tick::new(0), |delivery| {
             client.receive(delivery);
         })?;
     }
@@ -101,7 +101,7 @@ fn cut_segment(tail: TailModel, step: u64, transcript: &mut Transcript) -> Resul
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Outcome {
-    /// The log reports damage.
+    /// The log reports corruption.
     Refused,
     /// The node continues from this entry.
     Has { applied: u64 },

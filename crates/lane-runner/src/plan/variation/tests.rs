@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{Draws, Variation, differences, heap_block_count};
+use super::{Rng, Variation, differences, heap_block_count};
 use crate::plan::capabilities::Capabilities;
 
 /// A machine that can vary everything.
@@ -82,15 +82,15 @@ fn variable_names_are_valid() {
 
 /// The published first draws of SplitMix64 with seed 1234567.
 #[test]
-fn draws_are_splitmix() {
-    let mut draws = Draws(1_234_567);
-    assert_eq!([draws.next(), draws.next()], [6_457_827_717_110_365_317, 3_203_168_211_198_807_973]);
+fn rng_is_splitmix() {
+    let mut rng = Rng(1_234_567);
+    assert_eq!([rng.next(), rng.next()], [6_457_827_717_110_365_317, 3_203_168_211_198_807_973]);
 }
 
 #[test]
 fn heaps_differ_in_size() {
     let counts: BTreeSet<_> = (0..10)
-        .map(|number| heap_block_count(&mut Variation::draw(number, &machine(1)).heap_draws()))
+        .map(|number| heap_block_count(&mut Variation::draw(number, &machine(1)).heap_rng()))
         .collect();
     assert!(counts.len() > 8, "{counts:?}");
 }

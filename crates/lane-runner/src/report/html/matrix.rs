@@ -75,8 +75,8 @@ fn write_cell(run: Option<&Run>, digests: &[Digest], expectation: Expectation, p
 pub(crate) fn write_varied(record: &Record, page: &mut String) {
     page.push_str(
         "<section aria-labelledby=\"around\">\n<h2 id=\"around\">What varied</h2>\n\
-         <p>Always: hash seeds, addresses, process ids, folder names, wall time. Derived from the number \
-         of the iteration, so that you can repeat them with <code>--variation</code>:</p>\n",
+         <p>Always: hash seeds, addresses, process ids, directory names, wall time. Derived from the number \
+         of the iteration, so that you can reproduce them with <code>--variation</code>:</p>\n",
     );
     for line in record.not_varied() {
         writeln!(page, "<p class=\"warn\">Not varied: {}</p>", Escaped(&line)).expect(WRITES);

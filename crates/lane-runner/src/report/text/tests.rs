@@ -63,14 +63,14 @@ fn passed_lane_is_rendered() {
         &[(0, wrote("a\n"))],
         Locked::Entry(Entry::of(SEED, "a\n")),
         &expect![[r#"
-        held     a/b  1 runs, 1.5 ms each, 1 lines, digest ea7daf8b8b8e0899adea399fbae36cb2
+        passed   a/b  1 runs, 1.5 ms each, 1 lines, digest ea7daf8b8b8e0899adea399fbae36cb2
     "#]],
     );
     check(
         &[(0, wrote("a\n"))],
         Locked::Entry(Entry::of(Seed::new(2), "a\n")),
         &expect![[r#"
-        held     a/b  1 runs, 1.5 ms each, 1 lines, digest ea7daf8b8b8e0899adea399fbae36cb2; NOT compared with the lock file: seed 1 here, 2 there
+        passed   a/b  1 runs, 1.5 ms each, 1 lines, digest ea7daf8b8b8e0899adea399fbae36cb2; NOT compared with the lock file: seed 1 here, 2 there
     "#]],
     );
 }
@@ -108,8 +108,8 @@ fn divergence_is_rendered() {
                 temporary directory (TMPDIR): t0 / t2xx
                 age added to a command's files: 0 s / 3 s
                 creation order of a command's files: ascending / rotated
-                and between any two processes: hash seeds, addresses, process ids, folder names, wall time
-              repeat: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 2
+                and between any two processes: hash seeds, addresses, process ids, directory names, wall time
+              reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 2
               kept:   kept/one
                       kept/two
         "#]],
@@ -163,7 +163,7 @@ fn failed_run_is_rendered() {
               the last lines of its output:
                 | one
                 | two
-              repeat: cargo xtask determinism --lane a/b --seed 1 --variation 3
+              reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 3
               kept:   kept/one
                       kept/two
         "#]],
@@ -205,8 +205,8 @@ fn skipped_lane_is_rendered() {
                 temporary directory (TMPDIR): t0 / t1x
                 age added to a command's files: 0 s / 34560007 s
                 creation order of a command's files: ascending / descending
-                and between any two processes: hash seeds, addresses, process ids, folder names, wall time
-              repeat: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 1
+                and between any two processes: hash seeds, addresses, process ids, directory names, wall time
+              reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 1
               kept:   kept/one
                       kept/two
         "#]],
@@ -215,22 +215,22 @@ fn skipped_lane_is_rendered() {
 
 #[test]
 fn a_summary_demands_a_canary_of_every_check() {
-    let mut summary = Summary { held: 1, ..Summary::default() };
-    assert!(!summary.has_held(Choice::Check));
-    assert!(summary.has_held(Choice::Repeat));
+    let mut summary = Summary { passed: 1, ..Summary::default() };
+    assert!(!summary.has_passed(Choice::Check));
+    assert!(summary.has_passed(Choice::Repeat));
     summary.handle_verdict(&Verdict::Caught { transcript_count: 2 });
-    assert!(summary.has_held(Choice::Check));
+    assert!(summary.has_passed(Choice::Check));
     expect![[r#"
-        same: 1 held, 0 failed, 0 skipped, 1 canaries caught, in 1.2 s
+        ok: 1 passed, 0 failed, 0 skipped, 1 canaries caught, in 1.2 s
     "#]]
     .assert_eq(&summary.render(Choice::Check, Duration::from_millis(1234)));
     summary.handle_verdict(&Verdict::Skipped { reason: String::new() });
-    assert!(summary.has_held(Choice::Check));
+    assert!(summary.has_passed(Choice::Check));
     summary.failed = 1;
-    assert!(!summary.has_held(Choice::Check) && !summary.has_held(Choice::Repeat));
+    assert!(!summary.has_passed(Choice::Check) && !summary.has_passed(Choice::Repeat));
     let summary = Summary { failed: 1, not_compared: 2, ..Summary::default() };
     expect![[r#"
-        NOT THE SAME: 0 held, 1 failed, 0 skipped, 0 canaries caught, in 1.2 s
+        NOT OK: 0 passed, 1 failed, 0 skipped, 0 canaries caught, in 1.2 s
         note: 2 lanes were not compared with the lock file
         note: no canary was caught, so the check may miss differences
     "#]]

@@ -3,7 +3,7 @@
 
 use std::iter;
 
-use super::{Check, Found, Holds, Key, Task, Tree, leaf_node};
+use super::{Check, Key, Task, Tree, TreeKind, TreeTotals, leaf_node};
 use crate::lmdb::error::{PageProblem, ReadError};
 use crate::lmdb::format::{
     DUPLICATES, INNER_PAGE, INTEGER_DUPLICATES, PACKED, PAGE_HEADER_BYTES, PageHeader, PageKind,
@@ -21,7 +21,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
         tree: &Tree,
         flags: u16,
         inline: &[u8],
-        found: &mut Found,
+        found: &mut TreeTotals,
     ) -> Result<Result<(), PageProblem>, ReadError> {
         let order = match tree.record.flags {
             flags if flags & INTEGER_DUPLICATES != 0 => KeyOrder::Integer,
@@ -36,7 +36,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
             }
             TreeRecord::decode(inline)
         };
-        let values = Tree { table: tree.table.clone(), record, order, holds: Holds::Duplicates };
+        let values = Tree { table: tree.table.clone(), record, order, kind: TreeKind::Duplicates };
         let count = if flags & SUB_TREE == 0 {
             match inner_page(&values, inline) {
                 Ok(count) => count,
@@ -61,7 +61,7 @@ impl<R: ReadAt + ?Sized> Check<'_, R> {
 
 /// Whether a leaf has fixed-size values without entry headers.
 pub(super) fn is_packed(tree: &Tree, page: &[u8]) -> bool {
-    tree.holds == Holds::Duplicates && PageHeader::decode(page).flags & PACKED != 0
+    tree.kind == TreeKind::Duplicates && PageHeader::decode(page).flags & PACKED != 0
 }
 
 /// Checks a leaf of fixed-size values, and returns their number.

@@ -22,7 +22,7 @@ pub struct Events<R: ?Sized = std::fs::File> {
     cursor: Cursor<R>,
     /// The number after the last event that was returned or skipped.
     next: u64,
-    /// How many numbers the next skip passes, if the end of the damage is unknown.
+    /// How many numbers the next skip passes, if the end of the corruption is unknown.
     step: u64,
 }
 
@@ -82,7 +82,7 @@ impl<R: ReadAt + ?Sized> Events<R> {
     ///
     /// # Errors
     ///
-    /// [`ReadError`]. If a page is damaged, the error names the lost events. To continue after them, call
+    /// [`ReadError`]. If a page is corrupt, the error names the lost events. To continue after them, call
     /// [`Self::skip_damage`].
     #[inline]
     pub fn next_event(&mut self) -> Result<Option<Event<'_>>, ReadError> {

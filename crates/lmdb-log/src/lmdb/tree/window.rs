@@ -40,8 +40,8 @@ impl Window {
             // Writers store consecutive pages slightly out of order, so start a little before `page`. Skip the pages of
             // the last run.
             let end = self.first + self.count;
-            let behind = (page & !(BEHIND_PAGES - 1)).max(if page >= end { end } else { 0 });
-            let first = if self.run == 1 { page } else { behind };
+            let lookback = (page & !(LOOKBACK_PAGES - 1)).max(if page >= end { end } else { 0 });
+            let first = if self.run == 1 { page } else { lookback };
             // The meta pages are not part of any tree.
             let first = first.max(2).min(page);
             let count = (page - first + self.run).min(pages.count - first);
@@ -68,4 +68,4 @@ impl Window {
 }
 
 const RUN_BYTES_MAX: usize = 256 * 1024;
-const BEHIND_PAGES: u64 = 16;
+const LOOKBACK_PAGES: u64 = 16;

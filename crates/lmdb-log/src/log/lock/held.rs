@@ -34,13 +34,13 @@ impl Inode {
 
 /// A lock file with a record lock of this process. The lock ends when the value is dropped.
 #[derive(Debug)]
-pub(crate) struct Held {
+pub(crate) struct LockedFile {
     inode: Inode,
     is_writer: bool,
     _file: File,
 }
 
-impl Held {
+impl LockedFile {
     pub(crate) fn new(file: File, is_writer: bool) -> io::Result<Self> {
         Ok(Self { inode: Inode::of_file(&file)?, is_writer, _file: file })
     }
@@ -63,12 +63,12 @@ pub(crate) fn turn() -> MutexGuard<'static, ()> {
 }
 
 /// The lock that this process holds on `inode`, if any.
-pub(crate) fn find(inode: Inode) -> Option<Arc<Held>> {
+pub(crate) fn find(inode: Inode) -> Option<Arc<LockedFile>> {
     registry().locks.get(&inode).and_then(Weak::upgrade)
 }
 
 /// Registers a lock, so that no other descriptor of its file is opened and closed.
-pub(crate) fn register(held: Held) -> Arc<Held> {
+pub(crate) fn register(held: LockedFile) -> Arc<LockedFile> {
     let held = Arc::new(held);
     let mut registry = registry();
     registry.locks.retain(|_, lock| lock.strong_count() > 0);
@@ -103,7 +103,7 @@ pub(crate) fn is_environment(inode: Inode) -> bool {
 
 #[derive(Debug)]
 struct Registry {
-    locks: BTreeMap<Inode, Weak<Held>>,
+    locks: BTreeMap<Inode, Weak<LockedFile>>,
     environments: BTreeSet<Inode>,
 }
 

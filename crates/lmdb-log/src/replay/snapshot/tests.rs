@@ -1,4 +1,4 @@
-//! Tests every way in which a save can end, and every way in which a file can be damaged.
+//! Tests every way in which a save can end, and every way in which a file can be corrupt.
 
 use super::*;
 
@@ -26,7 +26,7 @@ fn newest(store: &SnapshotStore) -> Option<u64> {
 fn saves_alternate_between_two_files() {
     let temp = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(temp.path().join("deep/states"), TAG);
-    assert_eq!(newest(&store), None, "a folder that is not there holds none");
+    assert_eq!(newest(&store), None, "a directory that is not there holds none");
     for number in [10, 20, 30, 40] {
         store.save(&snapshot(number)).unwrap();
         assert_eq!(store.load(u64::MAX).unwrap().snapshot, Some(snapshot(number)));
@@ -61,7 +61,7 @@ fn crash_at_any_step_of_a_save_loses_nothing() {
     }
 }
 
-/// Any changed byte, and any truncation, makes the newest snapshot damaged, never another valid one. The one before is
+/// Any changed byte, and any truncation, makes the newest snapshot corrupt, never another valid one. The one before is
 /// loaded.
 #[test]
 fn corrupt_snapshot_falls_back_to_the_older_one() {
@@ -83,7 +83,7 @@ fn corrupt_snapshot_falls_back_to_the_older_one() {
         check(&whole[..at]);
     }
     check(&[&whole[..], b"x"].concat());
-    // The next save replaces the damaged snapshot.
+    // The next save replaces the corrupt snapshot.
     store.save(&snapshot(3)).unwrap();
     let loaded = store.load(u64::MAX).unwrap();
     assert!(loaded.damaged.is_empty());

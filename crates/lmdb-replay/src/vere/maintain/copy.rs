@@ -78,7 +78,7 @@ pub fn export_with(
     if from.join(LOG_DIR).is_dir() {
         refuse_unknown(&from.join(LOG_DIR))?;
     }
-    let temporary = beside(to);
+    let temporary = temporary_path(to);
     let _alone = lock_beside(&temporary, ids)?;
     if at(to, fs::exists(to))? {
         return if is_copy(from, to)? { Ok(Copied::default()) } else { Err(exists(to)) };
@@ -105,8 +105,8 @@ pub fn export_with(
 ///
 /// # Errors
 ///
-/// [`Refusal::Exists`] if there is a `.urb` that is not a copy of `from`. [`Refusal::Damaged`] with the first damage
-/// that was found. Otherwise another [`MaintainError`]. After an error, nothing is left of the copy.
+/// [`Refusal::Exists`] if there is a `.urb` that is not a copy of `from`. [`Refusal::Damaged`] with the first
+/// corruption that was found. Otherwise another [`MaintainError`]. After an error, nothing is left of the copy.
 pub fn import(from: &Path, to: &Path, begin: impl FnMut(&Path)) -> Result<Copied, MaintainError> {
     import_with(from, to, ProcessIds::Honour, begin)
 }
@@ -253,7 +253,7 @@ fn copy_all(from: &Path, to: &Path, begin: &mut dyn FnMut(&Path)) -> Result<Copi
         if name.file_name() == Some(Layout::VERE.data_file.as_ref()) {
             retries += copy_data(&source, &target)?;
         } else {
-            retries += copy_still(&source, &target)?;
+            retries += copy_when_stable(&source, &target)?;
         }
     }
     if list_others()? != others {
@@ -290,7 +290,7 @@ fn copy_data(from: &Path, to: &Path) -> Result<u64, MaintainError> {
     let checked = DataFile::open(to).map_err(|error| bad(error.to_string()))?;
     let structure = structure::check(&checked).map_err(|error| bad(error.to_string()))?;
     match structure.damages.first() {
-        Some(damage) => Err(bad(format!("page {} is damaged: {}", damage.page, damage.problem))),
+        Some(corruption) => Err(bad(format!("page {} is corrupt: {}", corruption.page, corruption.problem))),
         None => Ok(copied.pages_again),
     }
 }
@@ -343,7 +343,7 @@ fn copy_live_snapshot(
 }
 
 /// Copies a file that only a runtime's save changes. Repeats the copy until the file did not change meanwhile.
-fn copy_still(from: &Path, to: &Path) -> Result<u64, MaintainError> {
+fn copy_when_stable(from: &Path, to: &Path) -> Result<u64, MaintainError> {
     for retries in 0..ATTEMPTS {
         let state = || at(from, fs::metadata(from).and_then(|file| Ok((file.len(), file.modified()?))));
         let before = state()?;
@@ -359,7 +359,7 @@ fn copy_still(from: &Path, to: &Path) -> Result<u64, MaintainError> {
 }
 
 /// The temporary name of an unfinished copy.
-fn beside(path: &Path) -> PathBuf {
+fn temporary_path(path: &Path) -> PathBuf {
     let name = path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
     let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     parent.join(format!("{OWN_TEMPORARY}{name}"))

@@ -55,6 +55,28 @@ impl EpochFormat {
 ///
 /// [`Refusal::Exists`] if there is a log, or another [`MaintainError`]. The directories that the call created are
 /// then removed.
+///
+/// # Examples
+///
+/// ```
+/// use samestep_lmdb_replay::vere::maintain::{Appender, EpochFormat, PierSpec, create_pier};
+/// use samestep_lmdb_replay::vere::{DiskVersion, Identity, StoredEvent};
+/// use samestep_lmdb_replay::WriteOptions;
+///
+/// let dir = tempfile::tempdir()?;
+/// let spec = PierSpec {
+///     identity: Identity { who: 0, is_fake: true, life: 1 },
+///     disk: DiskVersion::Epochs,
+///     format: EpochFormat::Image,
+///     runtime: "4.0".to_owned(),
+///     write: WriteOptions::default().map_bytes(1 << 20),
+/// };
+/// let pier = create_pier(dir.path(), &spec)?;
+/// let boot = samestep_noun::Noun::from((1, 0, 0, 42)).jam(); // a formula that returns the kernel 42 at axis 7
+/// let last = Appender::open(&pier, spec.write)?.append(&[StoredEvent { mug: 0, jam: &boot }])?;
+/// assert_eq!(last, 1);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub fn create_pier(root: &Path, spec: &PierSpec) -> Result<Pier, MaintainError> {
     let log_dir = root.join(LOG_DIR);
     if log_dir.exists() {

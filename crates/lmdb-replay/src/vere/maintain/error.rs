@@ -20,8 +20,8 @@ pub enum MaintainError {
     /// LMDB failed to write.
     #[error(transparent)]
     Write(#[from] WriteError),
-    /// A new copy is damaged or incomplete. The copy was not put in place.
-    #[error("{}: the new copy is not used, because it is damaged or incomplete: {why}", path.display())]
+    /// A new copy is corrupt or incomplete. The copy was not put in place.
+    #[error("{}: the new copy is not used, because it is corrupt or incomplete: {why}", path.display())]
     BadCopy {
         /// The file or directory.
         path: PathBuf,
@@ -43,7 +43,7 @@ pub enum MaintainError {
 #[non_exhaustive]
 pub enum Refusal {
     /// There is a log already. Logs are never replaced.
-    #[error("{} already exists, and a log is never replaced: choose another folder", path.display())]
+    #[error("{} already exists, and a log is never replaced: choose another directory", path.display())]
     Exists {
         /// The directory.
         path: PathBuf,
@@ -52,9 +52,10 @@ pub enum Refusal {
     #[error("the log has no epochs yet: run `migrate` first")]
     NotEpochs,
     /// The log has no epoch.
-    #[error("the log has no epoch: look for folders such as 0i0 in backups of .urb/log")]
+    #[error("the log has no epoch: look for directories such as 0i0 in backups of .urb/log")]
     NoEpoch,
-    /// A file or directory has a problem, which is not always damage: `why` describes it. `verify` lists all problems.
+    /// A file or directory has a problem, which is not always corruption: `why` describes it. `verify` lists all
+    /// problems.
     #[error("{} has a problem: {why}; run `verify` to list all problems", path.display())]
     Damaged {
         /// The file or directory.

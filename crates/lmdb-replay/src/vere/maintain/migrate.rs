@@ -25,7 +25,7 @@ use samestep_lmdb_log::Layout;
 ///
 /// # Errors
 ///
-/// [`Refusal`] if the log is damaged, or if the live snapshot is incomplete or does not include the log's last event.
+/// [`Refusal`] if the log is corrupt, or if the live snapshot is incomplete or does not include the log's last event.
 pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     let mut plan = Plan { steps: Vec::new(), write: options.write };
     let log_dir = pier.log_dir();
@@ -42,10 +42,10 @@ pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainE
     }
     let survey = at(&log_dir, Survey::of(pier))?;
     let flat = log_dir.join(Layout::VERE.data_file);
-    let damaged = |why: String| Refusal::Damaged { path: flat.clone(), why };
-    let data = survey.top.as_ref().map_err(|error| damaged(error.to_string()))?;
+    let corrupt = |why: String| Refusal::Damaged { path: flat.clone(), why };
+    let data = survey.top.as_ref().map_err(|error| corrupt(error.to_string()))?;
     let identity = identity_of(data)?;
-    let (_, last) = data.bounds.ok_or_else(|| damaged("the log has no event".to_owned()))?;
+    let (_, last) = data.bounds.ok_or_else(|| corrupt("the log has no event".to_owned()))?;
     let format = check_snapshot(&survey.snapshot, options.snapshot, last)?;
 
     // Leftovers of a migration by Vere.

@@ -62,7 +62,7 @@ pub enum SnapshotClaim {
 ///
 /// # Errors
 ///
-/// [`Refusal`] if the newest epoch is damaged, or if the live snapshot is incomplete or does not include the log's last
+/// [`Refusal`] if the newest epoch is corrupt, or if the live snapshot is incomplete or does not include the log's last
 /// event.
 pub fn plan_roll(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     if pier.disk_version() != DiskVersion::Epochs {
@@ -87,8 +87,8 @@ pub(crate) fn plan_next_epoch(pier: &Pier, options: RollOptions) -> Result<Plan,
     } else {
         (&log_dir, &survey.top, FLAT_RUNTIME)
     };
-    let damaged = |why: String| Refusal::Damaged { path: path.clone(), why };
-    let data = data.as_ref().map_err(|error| damaged(error.to_string()))?;
+    let corrupt = |why: String| Refusal::Damaged { path: path.clone(), why };
+    let data = data.as_ref().map_err(|error| corrupt(error.to_string()))?;
     let Some((_, last)) = data.bounds else { return Ok(plan) };
     let identity = identity_of(data)?;
     let format = check_snapshot(&survey.snapshot, options.snapshot, last)?;

@@ -35,7 +35,7 @@ pub enum Step {
         /// The path of the copy.
         to: PathBuf,
     },
-    /// Gives a file a second name (a hard link).
+    /// Creates a hard link to a file.
     Link {
         /// The existing name of the file.
         from: PathBuf,
@@ -151,7 +151,7 @@ impl Step {
 impl fmt::Display for Step {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::MakeDir(path) => write!(f, "create the folder {}", path.display()),
+            Self::MakeDir(path) => write!(f, "create the directory {}", path.display()),
             Self::Copy { from, to } => write!(f, "copy {} to {}", from.display(), to.display()),
             Self::Link { from, to } => write!(f, "link {} as {}", from.display(), to.display()),
             Self::Text { dir, name, text } => write!(f, "write {text:?} to {}", dir.join(name).display()),
@@ -233,8 +233,8 @@ fn check(path: &Path, identity: Identity) -> Result<(), MaintainError> {
     let bad = |why: String| MaintainError::BadCopy { path: path.to_owned(), why };
     let file = DataFile::open(path).map_err(|error| bad(error.to_string()))?;
     let structure = structure::check(&file).map_err(|error| bad(error.to_string()))?;
-    if let Some(damage) = structure.damages.first() {
-        return Err(bad(format!("page {} is damaged: {}", damage.page, damage.problem)));
+    if let Some(corruption) = structure.damages.first() {
+        return Err(bad(format!("page {} is corrupt: {}", corruption.page, corruption.problem)));
     }
     let meta = MetaRecord::read(&file).map_err(|error| bad(error.to_string()))?;
     if meta.identity() == Some(identity) {

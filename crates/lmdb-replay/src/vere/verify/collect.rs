@@ -1,4 +1,4 @@
-//! Collects findings in bounded memory, even if one cause damages a million events.
+//! Collects findings in bounded memory, even if one cause corrupts a million events.
 
 use std::mem::{Discriminant, discriminant};
 use std::path::{Path, PathBuf};
@@ -16,7 +16,7 @@ pub(super) struct Findings {
 
 /// A reserved position in the list, for a finding that is added later.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Place(u64);
+pub(super) struct Position(u64);
 
 /// Findings of one kind in one file.
 #[derive(Debug)]
@@ -24,23 +24,23 @@ struct Group {
     path: PathBuf,
     kind: (Discriminant<Problem>, &'static str),
     /// The first findings, with their positions.
-    shown: Vec<(Place, Problem)>,
+    shown: Vec<(Position, Problem)>,
     count: u64,
     events: Ranges,
 }
 
 impl Findings {
-    pub(super) fn place(&mut self) -> Place {
+    pub(super) fn reserve(&mut self) -> Position {
         self.next += 1;
-        Place(self.next)
+        Position(self.next)
     }
 
     pub(super) fn add(&mut self, path: &Path, problem: Problem) {
-        let place = self.place();
-        self.add_at(place, path, problem);
+        let position = self.reserve();
+        self.add_at(position, path, problem);
     }
 
-    pub(super) fn add_at(&mut self, place: Place, path: &Path, problem: Problem) {
+    pub(super) fn add_at(&mut self, position: Position, path: &Path, problem: Problem) {
         let kind = (discriminant(&problem), problem.key());
         // Many findings in a row usually belong to one of the last files.
         let known = self.groups.iter().rposition(|found| found.kind == kind && found.path == path);
@@ -55,7 +55,7 @@ impl Findings {
             found.events.insert_range(first, last);
         }
         if found.shown.len() < SHOWN_MAX {
-            found.shown.push((place, problem));
+            found.shown.push((position, problem));
         }
     }
 
@@ -65,7 +65,7 @@ impl Findings {
     }
 
     /// Returns the findings. If more than [`SHOWN_MAX`] files have the same finding, merges them into one at `log_dir`.
-    /// Damage stays separate, unless it is about a key of META.
+    /// Corruption stays separate, unless it is about a key of META.
     pub(super) fn by_cause(self, log_dir: &Path) -> Vec<Finding> {
         let mut merged: Vec<Group> = Vec::new();
         let is_common = |group: &Group| {
@@ -90,19 +90,19 @@ impl Findings {
 }
 
 fn list(groups: Vec<Group>) -> Vec<Finding> {
-    let mut findings: Vec<(Place, Finding)> = Vec::new();
+    let mut findings: Vec<(Position, Finding)> = Vec::new();
     for Group { path, mut shown, count, events, .. } in groups {
         if count > SHOWN_MAX as u64 {
-            let (place, first) = shown.swap_remove(0);
+            let (position, first) = shown.swap_remove(0);
             let events = if events.is_empty() { String::new() } else { events.to_string() };
             let problem = Problem::Repeated { first: Box::new(first), more: count - 1, events };
-            findings.push((place, Finding { path, problem }));
+            findings.push((position, Finding { path, problem }));
         } else {
-            let found = |(place, problem)| (place, Finding { path: path.clone(), problem });
+            let found = |(position, problem)| (position, Finding { path: path.clone(), problem });
             findings.extend(shown.into_iter().map(found));
         }
     }
-    findings.sort_by_key(|(place, _)| *place);
+    findings.sort_by_key(|(position, _)| *position);
     findings.into_iter().map(|(_, finding)| finding).collect()
 }
 

@@ -12,7 +12,7 @@ use crate::vere::finding::Problem;
 use crate::vere::meta::MetaRecord;
 use crate::vere::ranges::Ranges;
 use crate::vere::survey::{DataError, DataSurvey};
-use crate::vere::verify::collect::Place;
+use crate::vere::verify::collect::Position;
 use crate::vere::verify::events::Events;
 use crate::vere::verify::{Check, Depth};
 
@@ -20,8 +20,8 @@ use crate::vere::verify::{Check, Depth};
 pub(super) struct Opened<'s> {
     /// `None` if META, or the first or last event, cannot be read.
     pub(super) data: Option<&'s DataSurvey>,
-    /// Damaged pages. The lost events are known only after all events were read.
-    pub(super) pages: Vec<(Place, DamagedPage)>,
+    /// Corrupt pages. The lost events are known only after all events were read.
+    pub(super) pages: Vec<(Position, DamagedPage)>,
 }
 
 impl Check<'_> {
@@ -49,7 +49,7 @@ impl Check<'_> {
         }
         match structure::check(&file) {
             Ok(structure) => {
-                pages = structure.damages.into_iter().map(|page| (self.findings.place(), page)).collect();
+                pages = structure.damages.into_iter().map(|page| (self.findings.reserve(), page)).collect();
                 if structure.more_damages > 0 {
                     self.add(path, Problem::MorePages { count: structure.more_damages });
                 }
@@ -61,10 +61,10 @@ impl Check<'_> {
         }
         match survey {
             Err(DataError::Open(error)) => self.add(path, open_problem(error)),
-            // Damaged pages are reported later, when the lost events are known.
+            // Corrupt pages are reported later, when the lost events are known.
             Err(DataError::Read(ReadError::Damaged { page, .. })) => {
-                // A damaged page in the table of names hides the table of events.
-                let hiding = |(_, found): &&mut (Place, DamagedPage)| found.page == *page;
+                // A corrupt page in the table of names hides the table of events.
+                let hiding = |(_, found): &&mut (Position, DamagedPage)| found.page == *page;
                 if let Some((_, found)) = pages.iter_mut().find(hiding) {
                     found.lost.is_events |= found.table.is_none();
                 }
@@ -79,7 +79,7 @@ impl Check<'_> {
     pub(super) fn unknown_events(
         &mut self,
         path: &Path,
-        pages: Vec<(Place, DamagedPage)>,
+        pages: Vec<(Position, DamagedPage)>,
         own: (u64, Option<u64>),
     ) {
         let mut read = None;
@@ -91,22 +91,22 @@ impl Check<'_> {
         self.pages(path, pages, own, read.as_ref());
     }
 
-    /// Reports the damaged pages of a file that should contain the events `own`. Of these, those that were not `read`
+    /// Reports the corrupt pages of a file that should contain the events `own`. Of these, those that were not `read`
     /// are lost.
     pub(super) fn pages(
         &mut self,
         path: &Path,
-        pages: Vec<(Place, DamagedPage)>,
+        pages: Vec<(Position, DamagedPage)>,
         own: (u64, Option<u64>),
         read: Option<&Ranges>,
     ) {
-        for (place, mut page) in pages {
+        for (position, mut page) in pages {
             let problem = if page.lost.is_events && narrow(&mut page, own, read) {
                 Problem::PageSpared(page)
             } else {
                 Problem::Page(page)
             };
-            self.findings.add_at(place, path, problem);
+            self.findings.add_at(position, path, problem);
         }
     }
 
@@ -137,12 +137,12 @@ impl Check<'_> {
         }
     }
 
-    /// Checks every event, or only their number, and then reports the damaged pages.
+    /// Checks every event, or only their number, and then reports the corrupt pages.
     pub(super) fn events(
         &mut self,
         path: &Path,
         data: &DataSurvey,
-        pages: Vec<(Place, DamagedPage)>,
+        pages: Vec<(Position, DamagedPage)>,
         own: (u64, Option<u64>),
     ) {
         let mut read = None;

@@ -39,7 +39,7 @@ impl Events {
         self.read
     }
 
-    /// Reads all events, and skips damaged pages. Calls `progress` for every event and `found` for every problem.
+    /// Reads all events, and skips corrupt pages. Calls `progress` for every event and `found` for every problem.
     pub(super) fn walk(
         &mut self,
         file: &DataFile,
@@ -49,7 +49,7 @@ impl Events {
         let table = file.table(Layout::VERE.events_table.as_bytes());
         let mut events = match table.and_then(|table| table.map(|table| file.events(table)).transpose()) {
             Ok(Some(events)) => events,
-            // The check of the pages has already reported the damaged page.
+            // The check of the pages has already reported the corrupt page.
             Ok(None) | Err(ReadError::Damaged { .. }) => return,
             Err(error) => return found(read_problem(&error)),
         };
@@ -64,7 +64,7 @@ impl Events {
                 Err(error) => error,
             };
             match &error {
-                // Already reported too. Continue after the damage.
+                // Already reported too. Continue after the corruption.
                 ReadError::Damaged { lost, .. } => {
                     self.expected = lost.last.and_then(|last| last.checked_add(1)).max(self.expected);
                 }
@@ -95,7 +95,7 @@ impl Events {
                 if let Some(problem) = self.mug(number, event.mug) {
                     found(problem);
                 }
-                // If a page was lost, the noun is damaged too. That is not a separate finding.
+                // If a page was lost, the noun is corrupt too. That is not a separate finding.
                 match zero_pages(value, page_bytes) {
                     0 => self.noun(number, event.jam),
                     pages => Some(Problem::ZeroPages { number, pages }),

@@ -57,6 +57,33 @@ impl Verified {
 /// # Errors
 ///
 /// An I/O error, if a directory or a text file cannot be read. All other problems are findings.
+///
+/// # Examples
+///
+/// ```
+/// use samestep_lmdb_replay::lock::ProcessIds;
+/// use samestep_lmdb_replay::vere::{Access, Depth, Pier, verify};
+///
+/// # use samestep_lmdb_replay::vere::maintain::{Appender, EpochFormat, PierSpec, create_pier};
+/// # use samestep_lmdb_replay::vere::{DiskVersion, Identity, StoredEvent};
+/// # use samestep_lmdb_replay::WriteOptions;
+/// # let dir = tempfile::tempdir()?;
+/// # let spec = PierSpec {
+/// #     identity: Identity { who: 0, is_fake: true, life: 1 },
+/// #     disk: DiskVersion::Epochs,
+/// #     format: EpochFormat::Image,
+/// #     runtime: "4.0".to_owned(),
+/// #     write: WriteOptions::default().map_bytes(1 << 20),
+/// # };
+/// # let pier = create_pier(dir.path(), &spec)?;
+/// # let boot = samestep_noun::Noun::from((1, 0, 0, 42)).jam();
+/// # Appender::open(&pier, spec.write)?.append(&[StoredEvent { mug: 0, jam: &boot }])?;
+/// # drop(pier);
+/// let pier = Pier::open(dir.path(), Access::Read, ProcessIds::Honour)?;
+/// let verified = verify(&pier, Depth::Events, |_, _| ())?;
+/// assert!(verified.is_sound(), "{:?}", verified.findings);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 pub fn verify(pier: &Pier, depth: Depth, mut progress: impl FnMut(u64, u64)) -> io::Result<Verified> {
     let (survey, findings, events) = check(pier, depth, &mut progress)?;
     Ok(Verified { survey, findings: findings.by_cause(&pier.log_dir()), events })
@@ -195,7 +222,7 @@ impl Check<'_> {
         let path = pier.log_dir().join(Layout::VERE.data_file);
         let Opened { data, mut pages } = self.data(&path, &survey.top);
         if survey.disk == DiskVersion::Epochs {
-            // Usually the file beside the epochs has no events. So a damaged page in its table of names probably hides
+            // Usually the file beside the epochs has no events. So a corrupt page in its table of names probably hides
             // only META.
             for (_, page) in &mut pages {
                 page.lost.is_events &= page.table.is_some();

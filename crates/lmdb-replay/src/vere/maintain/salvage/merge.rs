@@ -44,8 +44,8 @@ pub(super) struct Taken {
 #[derive(Debug)]
 pub(super) struct Merged {
     pub(super) written: Ranges,
-    /// Events for which only a damaged value was found.
-    pub(super) damaged: Ranges,
+    /// Events for which only a corrupt value was found.
+    pub(super) corrupt: Ranges,
     /// Events with different good values in two files.
     pub(super) differing: Ranges,
     pub(super) taken: Vec<Taken>,
@@ -66,7 +66,7 @@ impl<'s> Merge<'s> {
             (0..sources.len()).map(|at| Taken { conflicts: conflicts(at), ..Taken::default() }).collect();
         let merged = Merged {
             written: Ranges::default(),
-            damaged: Ranges::default(),
+            corrupt: Ranges::default(),
             differing: Ranges::default(),
             taken,
         };
@@ -82,7 +82,7 @@ impl<'s> Merge<'s> {
         let Some(first) = writer.last().checked_add(1) else { return Ok(()) };
         let is_within = |source: &Source| {
             source.last().is_some_and(|last| last >= first)
-                && [source.good.first(), source.damaged.first()].iter().flatten().any(|first| *first <= end)
+                && [source.good.first(), source.corrupt.first()].iter().flatten().any(|first| *first <= end)
         };
         let mut streams: Vec<(usize, Stream)> = (0..self.sources.len())
             .filter(|at| is_within(&self.sources[*at]))
@@ -106,16 +106,16 @@ impl<'s> Merge<'s> {
         batch.flush()
     }
 
-    /// The first good value of event `number`. If there is none, one from a page outside any tree, and then a damaged
+    /// The first good value of event `number`. If there is none, one from a page outside any tree, and then a corrupt
     /// one.
     fn best_value(&mut self, number: u64, streams: &mut [(usize, Stream)]) -> Option<Vec<u8>> {
         let mut good: Option<(usize, Vec<u8>)> = None;
-        let mut damaged = None;
+        let mut corrupt = None;
         for (at, stream) in streams {
             let Some((_, value)) = stream.head.take_if(|(head, _)| *head == number) else { continue };
             stream.advance();
             if !self.sources[*at].good.contains(number) {
-                damaged = damaged.or(Some(value));
+                corrupt = corrupt.or(Some(value));
             } else if let Some((_, first)) = &good {
                 if *first != value {
                     self.merged.differing.insert(number);
@@ -135,10 +135,10 @@ impl<'s> Merge<'s> {
             self.merged.taken[at].recovered += 1;
             return Some(value);
         }
-        if damaged.is_some() {
-            self.merged.damaged.insert(number);
+        if corrupt.is_some() {
+            self.merged.corrupt.insert(number);
         }
-        damaged
+        corrupt
     }
 }
 

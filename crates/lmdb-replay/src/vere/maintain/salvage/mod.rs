@@ -1,4 +1,4 @@
-//! `salvage`: copies all readable data of a damaged pier, and lists the rest.
+//! `salvage`: copies all readable data of a corrupt pier, and lists the rest.
 
 mod merge;
 mod report;
@@ -60,7 +60,7 @@ impl SalvageOptions {
 
 /// Copies the readable data of the pier at `from` into a new pier at `to`, which must not have a `.urb`.
 ///
-/// The pier at `from` may be damaged in any way, and is not changed. Events keep their numbers. The events come from
+/// The pier at `from` may be corrupt in any way, and is not changed. Events keep their numbers. The events come from
 /// every data file of the log: those of the epochs, the one directly in `.urb/log`, and older ones that Vere 2.x moved
 /// to the directory `chop`. Snapshots and rocks are copied unchanged. If an epoch has no `epoc.txt`, the file is
 /// created.
@@ -219,7 +219,7 @@ impl Work<'_> {
         self.salvaged.end_is_unknown = end_unknown.is_some();
         let record = LossRecord {
             missing,
-            damaged: merged.damaged,
+            corrupt: merged.corrupt,
             end_unknown,
             files: self.salvaged.lost_files.iter().map(|path| path.display().to_string()).collect(),
         };
@@ -351,7 +351,7 @@ impl Work<'_> {
             });
         }
         self.salvaged.missing = missing.iter().collect();
-        self.salvaged.damaged = merged.damaged.iter().collect();
+        self.salvaged.damaged = merged.corrupt.iter().collect();
         self.salvaged.differing = merged.differing.iter().collect();
     }
 }

@@ -12,18 +12,18 @@ pub struct Salvaged {
     pub lost_files: Vec<PathBuf>,
     /// Events of the log that were not found in any file, as ranges. Each range has its first and its last event.
     pub missing: Vec<(u64, u64)>,
-    /// Events that were copied with a damaged value, because there was no better copy, as ranges.
+    /// Events that were copied with a corrupt value, because there was no better copy, as ranges.
     pub damaged: Vec<(u64, u64)>,
     /// Events with different values in two files, as ranges. The value of the first file was copied.
     pub differing: Vec<(u64, u64)>,
-    /// Whether the log may have had later events, because the pages that would show it are damaged.
+    /// Whether the log may have had later events, because the pages that would show it are corrupt.
     pub end_is_unknown: bool,
     /// Whether the new log cannot be replayed, because it has neither event 1 nor a snapshot or rock.
     pub has_no_start: bool,
 }
 
 impl Salvaged {
-    /// Whether everything was copied, and no file of the pier is damaged.
+    /// Whether everything was copied, and no file of the pier is corrupt.
     pub fn is_complete(&self) -> bool {
         let is_whole = |epoch: &SalvagedEpoch| epoch.conflicts.is_empty() && epoch.problem.is_none();
         self.epochs.iter().all(is_whole)

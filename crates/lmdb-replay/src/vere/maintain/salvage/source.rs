@@ -1,4 +1,4 @@
-//! A data file that may be damaged in any way, and its events.
+//! A data file that may be corrupt in any way, and its events.
 
 use std::fs::File;
 use std::ops::RangeInclusive;
@@ -22,9 +22,9 @@ pub(super) struct Source {
     pub(super) problem: Option<String>,
     /// Events in its tree with a valid noun.
     pub(super) good: Ranges,
-    /// Events in its tree with a damaged value.
-    pub(super) damaged: Ranges,
-    /// Whether the whole tree was read without damage.
+    /// Events in its tree with a corrupt value.
+    pub(super) corrupt: Ranges,
+    /// Whether the whole tree was read without corruption.
     pub(super) is_whole: bool,
     /// Whether the file cannot have had newer events than those that were read.
     pub(super) has_certain_end: bool,
@@ -36,14 +36,14 @@ pub(super) struct Source {
 }
 
 impl Source {
-    /// Opens the file, even if it is damaged, and reads all its events.
+    /// Opens the file, even if it is corrupt, and reads all its events.
     pub(super) fn open(path: &Path, number: u64) -> Self {
         let mut source = Self {
             path: path.to_owned(),
             number,
             problem: None,
             good: Ranges::default(),
-            damaged: Ranges::default(),
+            corrupt: Ranges::default(),
             is_whole: false,
             has_certain_end: false,
             claimed_last: None,
@@ -76,11 +76,11 @@ impl Source {
             None => page_scan::page_bytes(&*reader).ok().flatten().unwrap_or(PAGE_BYTES_USUAL),
         };
         (source.reader, source.file) = (Some(reader), file);
-        source.take_stock();
+        source.take_inventory();
         source
     }
 
-    fn take_stock(&mut self) {
+    fn take_inventory(&mut self) {
         let Some(file) = &self.file else { return };
         let Ok(table) = file.table(Layout::VERE.events_table.as_bytes()) else {
             self.has_certain_end = false;
@@ -97,7 +97,7 @@ impl Source {
                 Ok(Some(event)) if is_plausible(event.value, self.page_bytes) => {
                     self.good.insert(event.number);
                 }
-                Ok(Some(event)) => self.damaged.insert(event.number),
+                Ok(Some(event)) => self.corrupt.insert(event.number),
                 Ok(None) => break,
                 Err(error) => {
                     self.is_whole = false;
@@ -107,15 +107,15 @@ impl Source {
                 }
             }
         }
-        // If no event was missing before the damage, the number of events gives the last one.
-        let first = [self.good.first(), self.damaged.first()].into_iter().flatten().min();
+        // If no event was missing before the corruption, the number of events gives the last one.
+        let first = [self.good.first(), self.corrupt.first()].into_iter().flatten().min();
         let first = if self.is_whole { first } else { Some(self.number.saturating_add(1)) };
         self.claimed_last = first.map(|first| first.saturating_add(table.record.entries).saturating_sub(1));
     }
 
-    /// The last event in the tree, good or damaged.
+    /// The last event in the tree, good or corrupt.
     pub(super) fn last(&self) -> Option<u64> {
-        self.good.last().max(self.damaged.last())
+        self.good.last().max(self.corrupt.last())
     }
 
     pub(super) fn has_events(&self) -> bool {

@@ -1,4 +1,4 @@
-//! Ways to damage a pier, with the expected findings of `verify`.
+//! Ways to corrupt a pier, with the expected findings of `verify`.
 
 use std::fs;
 use std::path::Path;
@@ -9,14 +9,14 @@ use samestep_lmdb_replay::{EpochWriter, Layout};
 use crate::model::{WRITE, copy_tree, jam, put_snapshot};
 
 /// Severity, a part of the problem, and the loss.
-pub(crate) type Said = (&'static str, &'static str, &'static str);
+pub(crate) type ExpectedFinding = (&'static str, &'static str, &'static str);
 
-/// A way to damage a pier of three epochs: events 1 to 40, 41 to 60, and 61 alone.
-pub(crate) struct Damage {
+/// A way to corrupt a pier of three epochs: events 1 to 40, 41 to 60, and 61 alone.
+pub(crate) struct Corruption {
     pub(crate) what: &'static str,
     pub(crate) make: fn(&Path),
     /// All findings, in order.
-    pub(crate) said: &'static [Said],
+    pub(crate) said: &'static [ExpectedFinding],
 }
 
 fn log(root: &Path) -> std::path::PathBuf {
@@ -32,7 +32,7 @@ pub(crate) fn change_pages_of(data: &Path, number: u64, change: impl Fn(&mut [u8
         let mut slots = (16..word(12).max(16)).step_by(2);
         let has_key =
             |slot| page.get(word(slot) + 8..).is_some_and(|key| key.starts_with(&number.to_le_bytes()));
-        // A page of a long value can have any content.
+        // A page of an overflow value can have any content.
         if page[10..12] == [2, 0] && word(12) <= 4096 && slots.any(has_key) {
             change(page);
         }
@@ -49,9 +49,9 @@ fn change(path: &Path, change: impl Fn(&mut Vec<u8>)) {
 const OUT_OF_REACH: &str = "the content of the file, until it can be read";
 const NO_STATE: &str = "the state before the events; no event is lost";
 
-pub(crate) const DAMAGES: &[Damage] = &[
-    Damage { what: "none", make: |_| (), said: &[] },
-    Damage {
+pub(crate) const CORRUPTIONS: &[Corruption] = &[
+    Corruption { what: "none", make: |_| (), said: &[] },
+    Corruption {
         what: "the page with the events of an epoch is zero",
         make: |root| change_pages_of(&log(root).join("0i40/data.mdb"), 50, |page| page.fill(0)),
         said: &[(
@@ -60,18 +60,18 @@ pub(crate) const DAMAGES: &[Damage] = &[
             "events 41 to 60",
         )],
     },
-    Damage {
-        what: "a page within a long value is zero",
+    Corruption {
+        what: "a page within an overflow value is zero",
         make: |root| {
             change(&log(root).join("0i40/data.mdb"), |bytes| {
-                // The first page of the only long value.
+                // The first page of the only overflow value.
                 let first = bytes.chunks_exact(4096).position(|page| page[10..12] == [4, 0]).unwrap();
                 bytes[(first + 1) * 4096..][..4096].fill(0);
             });
         },
         said: &[("warning", "event 52 has a page of zeros", "event 52, unless the zeros belong to it")],
     },
-    Damage {
+    Corruption {
         what: "all pages of an epoch but the meta pages are zero",
         make: |root| change(&log(root).join("0i40/data.mdb"), |bytes| bytes[8192..].fill(0)),
         // The root of the list of free pages, and the table of names.
@@ -80,27 +80,27 @@ pub(crate) const DAMAGES: &[Damage] = &[
             ("damage", "the page has flags 0x0000", "events 41 to 60"),
         ],
     },
-    Damage {
+    Corruption {
         what: "a data file is cut off",
         make: |root| change(&log(root).join("0i40/data.mdb"), |bytes| bytes.truncate(3 * 4096)),
         said: &[("damage", "in use: restore it from a copy", OUT_OF_REACH)],
     },
-    Damage {
+    Corruption {
         what: "a data file has no meta page",
         make: |root| change(&log(root).join("0i40/data.mdb"), |bytes| bytes[..8192].fill(0)),
         said: &[("damage", "meta page", OUT_OF_REACH)],
     },
-    Damage {
+    Corruption {
         what: "a data file is gone",
         make: |root| fs::remove_file(log(root).join("0i40/data.mdb")).unwrap(),
         said: &[("damage", "there is no data file", "events 41 to 60")],
     },
-    Damage {
+    Corruption {
         what: "the newest data file is gone",
         make: |root| fs::remove_file(log(root).join("0i60/data.mdb")).unwrap(),
         said: &[("damage", "there is no data file", "events from 61 on, if there were any")],
     },
-    Damage {
+    Corruption {
         what: "the newest epoch is gone",
         make: |root| fs::remove_dir_all(log(root).join("0i60")).unwrap(),
         said: &[(
@@ -109,7 +109,7 @@ pub(crate) const DAMAGES: &[Damage] = &[
             "event 61 of the log",
         )],
     },
-    Damage {
+    Corruption {
         what: "the noun of an event is garbage",
         make: |root| {
             change(&log(root).join("0i40/data.mdb"), |bytes| {
@@ -123,22 +123,22 @@ pub(crate) const DAMAGES: &[Damage] = &[
         },
         said: &[("damage", "event 45: its jam is damaged", "event 45")],
     },
-    Damage {
+    Corruption {
         what: "the version of an epoch is gone",
         make: |root| fs::remove_file(log(root).join("0i40/epoc.txt")).unwrap(),
         said: &[("warning", "epoc.txt is missing", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "the version of an epoch is empty",
         make: |root| fs::write(log(root).join("0i40/epoc.txt"), "").unwrap(),
         said: &[("warning", "epoc.txt is empty", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "the file beside the epochs is gone",
         make: |root| fs::remove_file(log(root).join("data.mdb")).unwrap(),
         said: &[("damage", "there is no data file", OUT_OF_REACH)],
     },
-    Damage {
+    Corruption {
         what: "an epoch is gone",
         make: |root| fs::remove_dir_all(log(root).join("0i40")).unwrap(),
         said: &[(
@@ -147,12 +147,12 @@ pub(crate) const DAMAGES: &[Damage] = &[
             "events 41 to 60",
         )],
     },
-    Damage {
+    Corruption {
         what: "the first epoch is gone, and the second one has a start",
         make: |root| fs::remove_dir_all(log(root).join("0i0")).unwrap(),
         said: &[],
     },
-    Damage {
+    Corruption {
         what: "a snapshot is gone, and an earlier state leads to its epoch",
         make: |root| fs::remove_file(log(root).join("0i40/north.bin")).unwrap(),
         said: &[(
@@ -161,7 +161,7 @@ pub(crate) const DAMAGES: &[Damage] = &[
             "the start of a replay at this epoch; a replay from an earlier state still works",
         )],
     },
-    Damage {
+    Corruption {
         what: "a snapshot is gone, and no earlier state leads to its epoch",
         make: |root| {
             fs::remove_dir_all(log(root).join("0i0")).unwrap();
@@ -169,7 +169,7 @@ pub(crate) const DAMAGES: &[Damage] = &[
         },
         said: &[("warning", "no replay from an earlier state can reach it", NO_STATE)],
     },
-    Damage {
+    Corruption {
         what: "all states are gone",
         make: |root| {
             fs::remove_dir_all(log(root).join("0i0")).unwrap();
@@ -179,17 +179,17 @@ pub(crate) const DAMAGES: &[Damage] = &[
         },
         said: &[("damage", "this log cannot be replayed: it begins with event 41", NO_STATE)],
     },
-    Damage {
-        what: "a folder has another number",
+    Corruption {
+        what: "a directory has another number",
         make: |root| fs::rename(log(root).join("0i40"), log(root).join("0i30")).unwrap(),
-        said: &[("warning", "the folder's name should be 0i40", "nothing")],
+        said: &[("warning", "the directory's name should be 0i40", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "an epoch is there twice",
         make: |root| copy_tree(&log(root).join("0i40"), &log(root).join("0i040")),
         said: &[("warning", "are both epoch 40", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "an old runtime went on beside the epochs",
         make: |root| {
             fs::rename(log(root).join("0i60/data.mdb"), log(root).join("data.mdb")).unwrap();
@@ -198,12 +198,12 @@ pub(crate) const DAMAGES: &[Damage] = &[
         },
         said: &[("damage", "both the flat log and the epochs have events", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "a chop was interrupted",
         make: |root| fs::rename(log(root).join("0i0"), log(root).join(".samestep-chop-0i0")).unwrap(),
         said: &[("note", "an interrupted chop, with older events", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "one META is that of another ship",
         make: |root| {
             let guard = lock::write(&root.join(".vere.lock"), ProcessIds::Honour).unwrap();
@@ -213,7 +213,7 @@ pub(crate) const DAMAGES: &[Damage] = &[
         },
         said: &[("damage", "META who is 5 in this file, but 256 in", "nothing")],
     },
-    Damage {
+    Corruption {
         what: "the live snapshot is of a later event",
         make: |root| put_snapshot(&root.join(".urb/chk"), 70),
         said: &[(

@@ -5,7 +5,7 @@ use samestep_replay_traits::{LaneContext, LaneError, Transcript};
 use crate::scenario::Scenario;
 
 pub(crate) const ECHO: Scenario = Scenario { name: "uring/echo", about: ABOUT, run: skip };
-pub(crate) const WAL_FACE: Scenario = Scenario { name: "uring/wal-face", about: ABOUT, run: skip };
+pub(crate) const WAL_ASYNC: Scenario = Scenario { name: "uring/wal-face", about: ABOUT, run: skip };
 
 fn skip(_: &LaneContext, _: &mut Transcript) -> Result<(), LaneError> {
     Err(LaneError::skipped("io_uring needs Linux"))

@@ -56,7 +56,7 @@ pub(crate) fn kill_everywhere(
     assert!(deaths > 20, "the deaths are felt: {deaths}");
 }
 
-/// Checks that no page and no event is damaged, and that these are the events.
+/// Checks that no page and no event is corrupt, and that these are the events.
 fn assert_whole(root: &Path, expected: &BTreeMap<u64, Vec<u8>>, at: usize) {
     assert_eq!(&events(root), expected, "call {at}");
     let pier = Pier::open(root, Access::Read, ProcessIds::Honour).unwrap();

@@ -1,4 +1,4 @@
-//! Damages a log, and records the findings of a check and the result of a replay.
+//! Corrupts a log, and records the findings of a check and the result of a replay.
 
 use std::error::Error;
 use std::fs;
@@ -12,20 +12,20 @@ use super::{Mugs, machine, make_pier, open};
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// Flipped bits, truncated files and missing files.
-pub(crate) const DAMAGE: Random = Random(Scenario {
+pub(crate) const CORRUPTION: Random = Random(Scenario {
     name: "lmdb/damage",
     about: "256 flipped bits, files truncated at each page, and missing files: each gives one finding and one failure",
-    run: |context, transcript| damage(context, transcript, 128, 1),
+    run: |context, transcript| corruption(context, transcript, 128, 1),
 });
 
 /// A sample of the flipped bits and of the truncations, and all missing files.
-pub(crate) const DAMAGE_SAMPLED: Scenario = Scenario {
+pub(crate) const CORRUPTION_SAMPLED: Scenario = Scenario {
     name: "lmdb/damage-sampled",
     about: "2 flipped bits, files truncated at each 8th page, and missing files: each gives one finding and one failure",
-    run: |context, transcript| damage(context, transcript, 1, 8),
+    run: |context, transcript| corruption(context, transcript, 1, 8),
 };
 
-fn damage(
+fn corruption(
     context: &LaneContext,
     transcript: &mut Transcript,
     flips_per_file: usize,
@@ -37,7 +37,7 @@ fn damage(
     for epoch in ["0i0", "0i30"] {
         let path = root.join(".urb/log").join(epoch).join("data.mdb");
         let whole = fs::read(&path)?;
-        // Most of a small file is unused space, where damage has no effect.
+        // Most of a small file is unused space, where corruption has no effect.
         let used: Vec<usize> = (0..whole.len()).filter(|&at| whole[at] != 0).collect();
         let mut random = context.seed().get();
         for _ in 0..flips_per_file {
@@ -47,12 +47,12 @@ fn damage(
             let mut bytes = whole.clone();
             bytes[at] ^= 1 << (random >> 20 & 7);
             fs::write(&path, bytes)?;
-            tell(&root, &format!("{epoch} byte {at}"), transcript)?;
+            record(&root, &format!("{epoch} byte {at}"), transcript)?;
             flips += 1;
         }
         for len in (0..whole.len()).step_by(4096 * pages_per_cut) {
             fs::write(&path, &whole[..len])?;
-            tell(&root, &format!("{epoch} cut to {len}"), transcript)?;
+            record(&root, &format!("{epoch} cut to {len}"), transcript)?;
             cuts += 1;
         }
         fs::write(&path, &whole)?;
@@ -61,29 +61,30 @@ fn damage(
         let path = root.join(".urb/log").join(name);
         let bytes = fs::read(&path)?;
         fs::remove_file(&path)?;
-        tell(&root, &format!("{name} gone"), transcript)?;
+        record(&root, &format!("{name} gone"), transcript)?;
         losses += 1;
         fs::write(&path, bytes)?;
     }
-    tell(&root, "whole again", transcript)?;
+    record(&root, "whole again", transcript)?;
     tell_faults(transcript, [("bit-rot", flips), ("file-cut", cuts), ("file-gone", losses)]);
     Ok(())
 }
 
 /// Writes the findings of a check, and the extent of a replay.
-fn tell(root: &Path, damage: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn record(root: &Path, corruption: &str, transcript: &mut Transcript) -> Result<(), LaneError> {
     // The path of the directory must not be in the transcript.
     let plain = |text: String| text.replace(&root.display().to_string(), "PIER");
     let pier = match open(root) {
         Ok(pier) => pier,
         Err(error) => {
-            transcript
-                .event(&Event::new("refused").field("damage", damage).field("why", plain(error.to_string())));
+            transcript.event(
+                &Event::new("refused").field("damage", corruption).field("why", plain(error.to_string())),
+            );
             return Ok(());
         }
     };
     let verified = verify(&pier, Depth::Events, |_, _| ())?;
-    let event = Event::new("verified").field("damage", damage).field("sound", verified.is_sound());
+    let event = Event::new("verified").field("damage", corruption).field("sound", verified.is_sound());
     transcript.event(&event.field("events", verified.events));
     for finding in verified.findings {
         transcript.event(&Event::new("finding").field("what", plain(finding.to_string())));

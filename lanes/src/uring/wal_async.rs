@@ -9,19 +9,19 @@ use crate::scenario::Scenario;
 use crate::wal::{digest_of, expect_alike, through_async_face, through_blocking_face};
 
 /// The history of `wal/faces`, with the same transcript.
-pub(crate) const WAL_FACE: Scenario = Scenario {
+pub(crate) const WAL_ASYNC: Scenario = Scenario {
     name: "uring/wal-face",
     about: "the history of wal/faces through the async API, on io_uring and on the threads driver: the same bytes",
-    run: wal_face,
+    run: wal_async,
 };
 
-fn wal_face(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn wal_async(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let blocking_dir = context.scratch().join("blocking/log");
     let blocking = through_blocking_face(&blocking_dir)?;
     for (name, driver) in [("threads", DriverChoice::Threads), ("ring", DriverChoice::Ring)] {
         let root = context.scratch().join(name);
-        let face = |world: samestep_uring_rt::UringProviders| through_async_face(world.storage().clone());
-        let seen = on_driver(driver, &root, context.seed().get(), face)??;
+        let program = |world: samestep_uring_rt::UringProviders| through_async_face(world.storage().clone());
+        let seen = on_driver(driver, &root, context.seed().get(), program)??;
         expect_alike(name, &seen, &blocking)?;
         if digest_of(&blocking_dir)? != digest_of(&root.join("log"))? {
             return Err(LaneError::failed(format!(

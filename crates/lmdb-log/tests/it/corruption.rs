@@ -1,4 +1,4 @@
-//! Every damaged file gives a typed result, in time and memory that the length of the file limits.
+//! Every corrupt file gives a typed result, in time and memory that the length of the file limits.
 
 use std::fs::{self, OpenOptions};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ fn small_log() -> Vec<u8> {
 enum Outcome {
     Refused(String),
     /// The file was opened. Events up to this one were read, then there was this error, and this number of pages is
-    /// damaged.
+    /// corrupt.
     Read {
         events: u64,
         error: Option<String>,
@@ -85,7 +85,7 @@ fn truncation_is_detected_at_any_offset() {
     for len in pages.chain(bytes) {
         let cut = &whole[..len];
         let Err(error) = DataFile::with_reader(Arc::new(cut.to_vec()), MetaChoice::Newest) else {
-            // Only free pages are missing, which also happens in undamaged files.
+            // Only free pages are missing, which also happens in intact files.
             assert_eq!(read_all(cut), Outcome::Read { events: EVENTS, error: None, damages: 0 });
             assert!(len + 4 * 4096 > whole.len(), "{len}");
             continue;
@@ -256,7 +256,7 @@ fn truncation_during_a_read_is_an_error() {
     assert!(matches!(error, LogError::Read { source: ReadError::Io { .. }, .. }), "{error}");
 }
 
-/// If one meta page is damaged, the other one still leads to a sound state, at most one transaction older.
+/// If one meta page is corrupt, the other one still leads to a sound state, at most one transaction older.
 #[test]
 fn older_meta_page_has_a_consistent_state() {
     let whole = small_log();

@@ -13,7 +13,7 @@ fn header(number: u64, flags: u16, lower: u16, upper: u16) -> Vec<u8> {
         .concat()
 }
 
-/// A tree record: flags, depth, leaves, long pages, entries, root.
+/// A tree record: flags, depth, leaves, overflow pages, entries, root.
 fn record(pad: u32, flags: u16, shape: [u64; 4], root: Option<u64>) -> Vec<u8> {
     let [depth, leaves, long, entries] = shape;
     let mut bytes = pad.to_le_bytes().to_vec();
@@ -107,7 +107,7 @@ fn every_page_size_is_read() {
     }
 }
 
-/// The second meta page is one page after the first, for every page size. If the first one is damaged, the second one
+/// The second meta page is one page after the first, for every page size. If the first one is corrupt, the second one
 /// is read.
 #[test]
 fn second_meta_page_is_found_without_the_first() {
@@ -133,7 +133,7 @@ fn events_are_found_without_meta_pages() {
     }
 }
 
-/// A length that exceeds the file is damage. A length that exceeds only the limit gives another error.
+/// A length that exceeds the file is corruption. A length that exceeds only the limit gives another error.
 #[test]
 fn overflow_values_are_bounded_by_the_file_and_by_the_limit() {
     let whole = file(4096);
