@@ -182,7 +182,7 @@ fn html_page_is_self_contained() {
     }
     let nasty = "a&lt;b&gt;&amp;&quot;quoted&quot;|]]&gt;\\ttab\\r|\\u{1b}[31m|\\0|";
     assert!(page.contains(&format!("<mark>{nasty}")), "{page}");
-    assert!(page.contains("<h1 class=\"bad\">Not the same: 3 of 6 lanes failed</h1>"), "{page}");
+    assert!(page.contains("<h1 class=\"bad\">Not OK: 3 of 6 lanes failed</h1>"), "{page}");
     let control = page.chars().find(|character| character.is_control() && *character != '\n');
     assert_eq!(control, None);
 }
