@@ -4,9 +4,9 @@ use samestep_emission::{Answer, Outbox, OverflowPolicy, Tick};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
 use super::client::{Client, deliver_due};
-use super::dice::Dice;
 use super::expect;
 use super::log::Log;
+use super::rng::Rng;
 use crate::scenario::{Random, Scenario};
 
 /// 200 events of 0 to 3,000 bytes are compacted in steps. After each step a client reconnects from a random position.
@@ -19,26 +19,26 @@ pub(crate) const COMPACTION_BOUNDARY: Random = Random(Scenario {
 const EVENTS: u64 = 200;
 
 fn compaction_boundary(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    let mut dice = Dice::new(context.seed().fork("compaction-boundary"));
+    let mut rng = Rng::new(context.seed().fork("compaction-boundary"));
     let mut log = Log::in_memory();
     log.start_epoch(1)?;
     let id = log.subscribe("c", 8, OverflowPolicy::Suspend)?;
     let mut events = Vec::new();
     for _ in 0..EVENTS {
-        let max = [0, 1, 16, 127, 128, 300, 3000][usize::try_from(dice.below(7))?];
-        events.push(dice.bytes(max));
+        let max = [0, 1, 16, 127, 128, 300, 3000][usize::try_from(rng.below(7))?];
+        events.push(rng.bytes(max));
         log.emit(id, &events[events.len() - 1])?;
     }
     let mut floor = 0;
     while floor < EVENTS {
-        floor = (floor + 1 + dice.below(37)).min(EVENTS);
-        let snapshot = dice.bytes(500);
+        floor = (floor + 1 + rng.below(37)).min(EVENTS);
+        let snapshot = rng.bytes(500);
         log.compact(id, floor, &snapshot)?;
         // A replica that was restored from the snapshot gives the same answer and deliveries.
         let bytes = log.outbox.snapshot();
         let mut restored = Outbox::restore(&bytes)?;
         expect("restored", &(restored == log.outbox), &true)?;
-        let position = if dice.one_in(2) { floor } else { dice.below(EVENTS + 1) };
+        let position = if rng.one_in(2) { floor } else { rng.below(EVENTS + 1) };
         let mut client = Client::new(id, "c")?.claiming(u64::from(position > 0), position);
         let mut relay = log.relay()?;
         let (answer, _) = client.connect(&mut relay, &restored, Tick::new(0))?;

@@ -7,8 +7,8 @@ use samestep_emission::{
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
 use super::client::{Client, deliver_due};
-use super::dice::Dice;
 use super::log::Log;
+use super::rng::Rng;
 use super::{expect, record_answer};
 use crate::scenario::{Random, Scenario};
 
@@ -38,7 +38,7 @@ fn log(stall: OverflowPolicy) -> Result<(Log, SubscriptionId), LaneError> {
 }
 
 fn full(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    let mut dice = Dice::new(context.seed().fork("back-pressure"));
+    let mut rng = Rng::new(context.seed().fork("back-pressure"));
     let (mut log, id) = log(OverflowPolicy::Suspend)?;
     let mut client = Client::new(id, "slow")?;
     let mut relay = log.relay()?;
@@ -46,7 +46,7 @@ fn full(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneEr
     let (mut number, mut refusals, mut tick) = (1, 0, 0);
     while client.processed.len() < 50 {
         tick += 1;
-        for _ in 0..dice.below(4) {
+        for _ in 0..rng.below(4) {
             let payload = format!("event {number}");
             let origin = Some(Origin { producer: ProducerId::new(1), number });
             let change =
@@ -54,7 +54,7 @@ fn full(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneEr
             match log.try_append(&change)? {
                 Ok(Applied::Emitted { .. }) => {
                     // Sometimes the answer is lost, and the producer proposes the event again.
-                    if dice.one_in(3) {
+                    if rng.one_in(3) {
                         expect("proposed twice", &log.try_append(&change)?, &Ok(Applied::Duplicate))?;
                     }
                     number += 1;
@@ -70,7 +70,7 @@ fn full(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneEr
         deliver_due(&mut relay, &mut log.outbox, Tick::new(tick), |delivery| {
             client.receive(delivery);
         })?;
-        if dice.one_in(3)
+        if rng.one_in(3)
             && let Some(through) = client.receiver.poll_ack()
         {
             log.acknowledge(id, through.get())?;

@@ -6,9 +6,9 @@ use samestep_emission::{
 use samestep_replay_traits::{LaneContext, LaneError, Transcript};
 
 use super::client::{Client, deliver_due};
-use super::dice::Dice;
 use super::expect;
 use super::log::Log;
+use super::rng::Rng;
 use super::sevendb::record_line;
 use crate::scenario::{Random, Scenario};
 
@@ -21,7 +21,7 @@ pub(crate) const MANY_CLIENTS: Random = Random(Scenario {
 });
 
 fn many_clients(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-    let mut dice = Dice::new(context.seed().fork("many-clients"));
+    let mut rng = Rng::new(context.seed().fork("many-clients"));
     let mut log = Log::in_memory();
     log.start_epoch(1)?;
     let mut clients = Vec::new();
@@ -30,7 +30,7 @@ fn many_clients(context: &LaneContext, transcript: &mut Transcript) -> Result<()
     for name in 0..12 {
         for topic in 0..4 {
             let name = format!("client {name}");
-            let topic = (dice.below(2) + topic * 2) % 8;
+            let topic = (rng.below(2) + topic * 2) % 8;
             // Two draws may choose the same topic, which is then one subscription.
             let id = log.subscribe(&name, topic, OverflowPolicy::Suspend)?;
             if clients.iter().all(|client: &Client| client.receiver.request().subscription != id) {
@@ -46,10 +46,10 @@ fn many_clients(context: &LaneContext, transcript: &mut Transcript) -> Result<()
     }
     let mut lines = TranscriptWriter::new(LineVersion::V2, Numbering::Own);
     for tick in 1..=60 {
-        for _ in 0..dice.below(4) {
-            let payload = dice.bytes(12);
-            let at = usize::try_from(dice.below(clients.len() as u64))?;
-            let target = if dice.one_in(3) {
+        for _ in 0..rng.below(4) {
+            let payload = rng.bytes(12);
+            let at = usize::try_from(rng.below(clients.len() as u64))?;
+            let target = if rng.one_in(3) {
                 Target::Topic(Fingerprint::new(topics[at]))
             } else {
                 Target::Subscription(clients[at].receiver.request().subscription)
@@ -72,7 +72,7 @@ fn many_clients(context: &LaneContext, transcript: &mut Transcript) -> Result<()
             }
         })?;
         for client in &mut clients {
-            if dice.one_in(3)
+            if rng.one_in(3)
                 && let Some(through) = client.receiver.poll_ack()
             {
                 log.acknowledge(client.receiver.request().subscription, through.get())?;

@@ -9,8 +9,8 @@ use samestep_emission::{
 use samestep_replay_traits::{Event, LaneContext, LaneError, Seed, Transcript};
 
 use super::client::{Client, deliver_due};
-use super::dice::Dice;
 use super::expect;
+use super::rng::Rng;
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// Forty workloads of four hundred steps.
@@ -65,7 +65,7 @@ struct Faults {
 
 struct Workload {
     faults: Faults,
-    dice: Dice,
+    rng: Rng,
     log: Vec<Vec<u8>>,
     /// Each has applied a part of the log.
     replicas: Vec<Outbox>,
@@ -83,7 +83,7 @@ impl Workload {
     fn new(seed: Seed) -> Result<Self, LaneError> {
         let mut workload = Self {
             faults: Faults::default(),
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             log: Vec::new(),
             replicas: vec![Outbox::new(); 3],
             leader: 0,
@@ -148,13 +148,13 @@ impl Workload {
 
     fn step(&mut self) -> Result<(), LaneError> {
         self.tick += 1;
-        let at = usize::try_from(self.dice.below(self.clients.len() as u64))?;
+        let at = usize::try_from(self.rng.below(self.clients.len() as u64))?;
         let id = self.clients[at].receiver.request().subscription;
-        match self.dice.below(20) {
+        match self.rng.below(20) {
             0..8 => {
-                let payload = self.dice.bytes(24);
-                let target = if self.dice.one_in(3) {
-                    Target::Topic(Fingerprint::new(self.dice.below(3)))
+                let payload = self.rng.bytes(24);
+                let target = if self.rng.one_in(3) {
+                    Target::Topic(Fingerprint::new(self.rng.below(3)))
                 } else {
                     Target::Subscription(id)
                 };
@@ -164,7 +164,7 @@ impl Workload {
             12..15 => {
                 let Some(through) = self.clients[at].receiver.poll_ack() else { return Ok(()) };
                 // One acknowledgement in three is lost.
-                if self.dice.one_in(3) {
+                if self.rng.one_in(3) {
                     self.faults.lost_acks += 1;
                     return Ok(());
                 }
@@ -185,11 +185,11 @@ impl Workload {
             16..18 => self.connect(at),
             18 => {
                 self.faults.failovers += 1;
-                let leader = usize::try_from(self.dice.below(self.replicas.len() as u64))?;
+                let leader = usize::try_from(self.rng.below(self.replicas.len() as u64))?;
                 self.elect(leader)
             }
             _ => {
-                let replica = usize::try_from(self.dice.below(self.replicas.len() as u64))?;
+                let replica = usize::try_from(self.rng.below(self.replicas.len() as u64))?;
                 self.catch_up(replica)?;
                 // The replica restarts from its own snapshot.
                 self.faults.restarts += 1;
@@ -218,9 +218,9 @@ impl Workload {
 
     /// Delivers all events that are due. One delivery in `loss` is lost; none if `loss` is 0.
     fn deliver(&mut self, loss: u64) -> Result<(), LaneError> {
-        let Self { relay, replicas, leader, clients, dice, tick, faults, .. } = self;
+        let Self { relay, replicas, leader, clients, rng, tick, faults, .. } = self;
         deliver_due(relay, &mut replicas[*leader], Tick::new(*tick), |delivery| {
-            if loss > 0 && dice.one_in(loss) {
+            if loss > 0 && rng.one_in(loss) {
                 faults.lost_deliveries += 1;
                 return;
             }

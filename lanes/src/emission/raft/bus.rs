@@ -2,10 +2,10 @@
 
 use raft::eraftpb::Message;
 
-use crate::emission::dice::Dice;
+use crate::emission::rng::Rng;
 
 pub(super) struct Bus {
-    dice: Dice,
+    rng: Rng,
     /// Messages in flight with the tick of their arrival, in the order in which they were sent.
     under_way: Vec<(u64, Message)>,
     cut_off: Vec<u64>,
@@ -24,18 +24,18 @@ pub(super) struct BusFaults {
 }
 
 impl Bus {
-    pub(super) fn new(dice: Dice, faults: BusFaults) -> Self {
-        Self { dice, under_way: Vec::new(), cut_off: Vec::new(), faults, dropped: 0, reordered: 0 }
+    pub(super) fn new(rng: Rng, faults: BusFaults) -> Self {
+        Self { rng, under_way: Vec::new(), cut_off: Vec::new(), faults, dropped: 0, reordered: 0 }
     }
 
     pub(super) fn send(&mut self, messages: Vec<Message>, now: u64) {
         for message in messages {
-            let is_lost = self.faults.lost_one_in > 0 && self.dice.one_in(self.faults.lost_one_in);
+            let is_lost = self.faults.lost_one_in > 0 && self.rng.one_in(self.faults.lost_one_in);
             if is_lost || self.is_cut(&message) {
                 self.dropped += 1;
                 continue;
             }
-            let arrives = now + 1 + self.dice.below(self.faults.delay_ticks_max);
+            let arrives = now + 1 + self.rng.below(self.faults.delay_ticks_max);
             self.reordered += u64::from(self.under_way.iter().any(|(at, _)| *at > arrives));
             self.under_way.push((arrives, message));
         }

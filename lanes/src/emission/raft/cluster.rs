@@ -8,7 +8,7 @@ use samestep_replicated_outbox::node::{Durability, Elections, Node, NodeError, N
 use samestep_wal::TailModel;
 
 use super::bus::{Bus, BusFaults};
-use crate::emission::dice::Dice;
+use crate::emission::rng::Rng;
 
 pub(super) type MemoryNode = Node<MemoryStorageProvider>;
 
@@ -49,7 +49,7 @@ impl Cluster {
             node: None,
             up_at: Some(0),
         };
-        let bus = Bus::new(Dice::new(seed.fork("bus")), setup.faults);
+        let bus = Bus::new(Rng::new(seed.fork("bus")), setup.faults);
         let hosts = (1..=setup.nodes).map(host).collect();
         let mut cluster = Self { hosts, bus, tick: 0, setup, kill_leader_at: None };
         cluster.start_due_nodes()?;

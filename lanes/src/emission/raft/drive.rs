@@ -9,7 +9,7 @@ use samestep_replay_traits::{LaneError, Seed};
 use super::cluster::Cluster;
 use crate::emission::TOKEN;
 use crate::emission::client::Client;
-use crate::emission::dice::Dice;
+use crate::emission::rng::Rng;
 
 /// A moment between two steps of an event's path through the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,7 +54,7 @@ pub(super) enum Plan {
 pub(super) struct Drive {
     pub(super) cluster: Cluster,
     pub(super) client: Client,
-    dice: Dice,
+    rng: Rng,
     events: u64,
     plan: Plan,
     passes: u64,
@@ -99,7 +99,7 @@ impl Drive {
         let id = subscription.ok_or_else(|| LaneError::failed("the subscription is missing"))?;
         Ok(Self {
             client: Client::new(id, CLIENT)?,
-            dice: Dice::new(seed.fork("drive")),
+            rng: Rng::new(seed.fork("drive")),
             events,
             plan,
             passes: 0,
@@ -261,7 +261,7 @@ impl Drive {
                 return;
             }
         }
-        if self.number > self.events || self.dice.one_in(3) {
+        if self.number > self.events || self.rng.one_in(3) {
             return;
         }
         let Some(leader) = self.cluster.leader() else { return };
@@ -304,7 +304,7 @@ impl Drive {
     }
 
     fn is_lost(&mut self) -> bool {
-        self.lost_one_in > 0 && self.dice.one_in(self.lost_one_in)
+        self.lost_one_in > 0 && self.rng.one_in(self.lost_one_in)
     }
 
     /// Checks that each event was processed once, in order.

@@ -7,7 +7,7 @@ use samestep_replay_traits::{Event, LaneContext, LaneError, Seed, Transcript};
 use super::SETUP;
 use super::cluster::Cluster;
 use super::drive::{Drive, Fault, Plan, Window};
-use crate::emission::dice::Dice;
+use crate::emission::rng::Rng;
 use crate::scenario::{Random, Scenario, tell_faults};
 
 /// Each of the eighteen combinations, three times.
@@ -81,8 +81,8 @@ fn run_seed(seed: Seed, number: u64, cells: &mut BTreeMap<Cell, Totals>) -> Resu
     let cell = usize::try_from(number % CELLS)?;
     let (window, fault) = (windows[cell / faults.len()], faults[cell % faults.len()]);
     let seed = seed.fork(&number.to_string());
-    let mut dice = Dice::new(seed.fork("plan"));
-    let plan = Plan::Window { window, fault, passes: dice.below(EVENTS / 2) };
+    let mut rng = Rng::new(seed.fork("plan"));
+    let plan = Plan::Window { window, fault, passes: rng.below(EVENTS / 2) };
     let mut drive = Drive::new(Cluster::new(SETUP, seed)?, seed, EVENTS, plan)?;
     drive.run(|_, _| {}).map_err(|error| {
         LaneError::failed(format!("seed {seed}, number {number}, {window:?} x {fault:?}: {error}"))

@@ -4,9 +4,9 @@ use samestep_replay_traits::Seed;
 
 /// A stream of random numbers from a seed: SplitMix64, by Steele, Lea and Flood.
 #[derive(Clone, Debug)]
-pub(super) struct Dice(u64);
+pub(super) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(super) fn new(seed: Seed) -> Self {
         Self(seed.get())
     }
