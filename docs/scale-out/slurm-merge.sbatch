@@ -4,6 +4,6 @@
 #SBATCH --time=00:10:00
 set -euo pipefail
 
-: "${LANES:?the lane binary}" "${OUT:?the folder of the reports}"
+: "${LANES:?the lane binary}" "${OUT:?the directory of the reports}"
 exec "$LANES" merge "$OUT"/shard-*.json --keep "$OUT/kept" \
   --report "$OUT/report.html" --report "$OUT/junit.xml" --report "$OUT/report.json"

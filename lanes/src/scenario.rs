@@ -47,7 +47,7 @@ impl Lane for Random {
 }
 
 /// Writes how often faults of each family had an effect. `soak` adds these numbers up.
-pub(crate) fn tell_faults<F: Display>(
+pub(crate) fn record_faults<F: Display>(
     transcript: &mut Transcript,
     acted: impl IntoIterator<Item = (F, u64)>,
 ) {

@@ -11,7 +11,7 @@ use samestep_replay_traits::{Event, LaneContext, LaneError, Seed, Transcript};
 use super::client::{Client, deliver_due};
 use super::expect;
 use super::rng::Rng;
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// Forty workloads of four hundred steps.
 pub(crate) const RANDOM_WORKLOADS_FULL: Random = Random(Scenario {
@@ -40,7 +40,7 @@ fn random_workloads(
         let summary = Workload::new(seed)?.run(&mut faults)?;
         transcript.event(&summary.field("number", number));
     }
-    tell_faults(
+    record_faults(
         transcript,
         [
             ("lost-delivery", faults.lost_deliveries),

@@ -9,7 +9,7 @@ use samestep_lmdb_replay::vere::{Depth, verify};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
 use super::{Mugs, machine, make_pier, open};
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// Flipped bits, truncated files and missing files.
 pub(crate) const CORRUPTION: Random = Random(Scenario {
@@ -66,7 +66,7 @@ fn corruption(
         fs::write(&path, bytes)?;
     }
     record(&root, "whole again", transcript)?;
-    tell_faults(transcript, [("bit-rot", flips), ("file-cut", cuts), ("file-gone", losses)]);
+    record_faults(transcript, [("bit-rot", flips), ("file-cut", cuts), ("file-gone", losses)]);
     Ok(())
 }
 

@@ -13,7 +13,7 @@ use samestep_sim::{
 };
 
 use super::add_node;
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// A seed has the same run in every process, in debug and release builds, and on every machine.
 pub(crate) const TRACE_HASH_FULL: Random = Random(Scenario {
@@ -50,7 +50,7 @@ fn trace_hash(context: &LaneContext, transcript: &mut Transcript, seeds: u64) ->
             *times += faults.count(*family);
         }
     }
-    tell_faults(transcript, acted);
+    record_faults(transcript, acted);
     Ok(())
 }
 

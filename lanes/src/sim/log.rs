@@ -14,7 +14,7 @@ use samestep_sim::{
 use samestep_wal::{AsyncWal, Index, LogId, NewRecord, OpenError, Options, StateRecord, TailModel};
 
 use super::{Numbers, add_node};
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// Crashes, torn sectors, lost names and lengths, and failed syncs that lose their pages.
 pub(crate) const WAL_UNDER_FAULTS: Random = Random(Scenario {
@@ -49,7 +49,7 @@ fn wal_under_faults(context: &LaneContext, transcript: &mut Transcript, seeds: u
             *times += more;
         }
     }
-    tell_faults(transcript, acted);
+    record_faults(transcript, acted);
     Ok(())
 }
 

@@ -14,7 +14,7 @@ use samestep_sim::{
     Chaos, Check, CheckReport, FaultFamily, SimContext, SimStorageProvider, SimUdpSocket, Test,
 };
 
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// The register of Attiya, Bar-Noy and Dolev ("Sharing memory robustly in message-passing systems", 1995), for several
 /// writers. A client asks a majority for the newest tag, and then sends the new value to a majority. Readers do both,
@@ -44,7 +44,7 @@ fn register_on_three(
     for hash in report.hashes() {
         transcript.event(&Event::new("run").field("hash", format_args!("{hash:016x}")));
     }
-    tell_faults(transcript, FaultFamily::ALL.map(|family| (family, report.acted(family))));
+    record_faults(transcript, FaultFamily::ALL.map(|family| (family, report.acted(family))));
     Ok(())
 }
 

@@ -6,7 +6,7 @@ use samestep_uring_rt::DriverChoice;
 
 use super::on_driver;
 use crate::scenario::Scenario;
-use crate::wal::{digest_of, expect_alike, through_async_face, through_blocking_face};
+use crate::wal::{digest_of, expect_alike, through_async_api, through_blocking_api};
 
 /// The history of `wal/faces`, with the same transcript.
 pub(crate) const WAL_ASYNC: Scenario = Scenario {
@@ -17,10 +17,10 @@ pub(crate) const WAL_ASYNC: Scenario = Scenario {
 
 fn wal_async(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let blocking_dir = context.scratch().join("blocking/log");
-    let blocking = through_blocking_face(&blocking_dir)?;
+    let blocking = through_blocking_api(&blocking_dir)?;
     for (name, driver) in [("threads", DriverChoice::Threads), ("ring", DriverChoice::Ring)] {
         let root = context.scratch().join(name);
-        let program = |world: samestep_uring_rt::UringProviders| through_async_face(world.storage().clone());
+        let program = |world: samestep_uring_rt::UringProviders| through_async_api(world.storage().clone());
         let seen = on_driver(driver, &root, context.seed().get(), program)??;
         expect_alike(name, &seen, &blocking)?;
         if digest_of(&blocking_dir)? != digest_of(&root.join("log"))? {

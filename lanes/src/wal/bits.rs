@@ -5,7 +5,7 @@ use samestep_wal::{FileName, Wal};
 
 use super::history::{Contents, HISTORY, chain, options, perform};
 use super::image::Image;
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// Flips every bit of every file.
 pub(crate) const BIT_FLIPS: Random = Random(Scenario {
@@ -65,7 +65,7 @@ fn flip(context: &LaneContext, transcript: &mut Transcript, choice: Choice) -> R
         }
         record_run(transcript, file, run);
     }
-    tell_faults(transcript, [("bit-rot", flips)]);
+    record_faults(transcript, [("bit-rot", flips)]);
     Ok(())
 }
 

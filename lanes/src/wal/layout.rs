@@ -22,14 +22,14 @@ pub(crate) const SEGMENT_COUNTS: Scenario = Scenario {
 };
 
 /// Deleted, truncated, outdated and corrupt sidecar files.
-pub(crate) const SIDECAR_DAMAGE_FULL: Scenario = Scenario {
+pub(crate) const SIDECAR_CORRUPTION_FULL: Scenario = Scenario {
     name: "wal/sidecar-damage-full",
     about: "wal/sidecar-damage with each sidecar instead of the first",
     run: |context, transcript| sidecar_corruption(context, transcript, usize::MAX),
 };
 
 /// The same for the first sidecar only.
-pub(crate) const SIDECAR_DAMAGE: Scenario = Scenario {
+pub(crate) const SIDECAR_CORRUPTION: Scenario = Scenario {
     name: "wal/sidecar-damage",
     about: "deleted, truncated, emptied, swapped, outdated and corrupt sidecars do not change the content of the log",
     run: |context, transcript| sidecar_corruption(context, transcript, 1),

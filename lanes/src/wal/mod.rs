@@ -1,8 +1,8 @@
 //! Lanes of the write-ahead log.
 
+mod apis;
 mod bits;
 mod dir;
-mod faces;
 mod faults;
 mod faulty;
 mod history;
@@ -14,15 +14,15 @@ mod snapshot;
 mod torn;
 mod writers;
 
+pub(crate) use apis::APIS;
+#[cfg(target_os = "linux")]
+pub(crate) use apis::{expect_alike, through_async_api, through_blocking_api};
 pub(crate) use bits::{BIT_FLIPS, BIT_FLIPS_SAMPLED};
 pub(crate) use dir::DIR_BYTES;
 #[cfg(target_os = "linux")]
 pub(crate) use dir::digest_of;
-pub(crate) use faces::FACES;
-#[cfg(target_os = "linux")]
-pub(crate) use faces::{expect_alike, through_async_face, through_blocking_face};
 pub(crate) use faults::{FSYNC_ERROR_FILE, FSYNC_ERRORS, FULL_DISK, PROCESS_DEATH, PROCESS_DEATH_FULL};
-pub(crate) use layout::{PRUNE_REOPEN_APPEND, SEGMENT_COUNTS, SIDECAR_DAMAGE, SIDECAR_DAMAGE_FULL};
+pub(crate) use layout::{PRUNE_REOPEN_APPEND, SEGMENT_COUNTS, SIDECAR_CORRUPTION, SIDECAR_CORRUPTION_FULL};
 pub(crate) use raft::{CONFLICT_TRUNCATION, HARD_STATE_ACROSS_PRUNE};
 pub(crate) use sevendb::{NO_APP_CRC, PRUNE, REOPEN_CONTINUE, ROLLOVER};
 pub(crate) use snapshot::SNAPSHOT_MARKS;

@@ -83,6 +83,6 @@ const ENCODED_FLAGS_KEY: &str = "CARGO_ENCODED_RUSTFLAGS";
 const TESTED: [&str; 1] = ["samestep-uring-rt"];
 /// This test needs a signal that interrupts a certain function. ThreadSanitizer delays signals, so they interrupt
 /// others.
-const SKIPPED_UNDER_TSAN: &str = "a_task_that_computes_for_long_is_told_with_its_stack";
+const SKIPPED_UNDER_TSAN: &str = "stalled_task_is_reported_with_its_stack";
 /// The default is 256, but each case takes ten times as long.
 const PROPTEST_CASES: &str = "32";

@@ -21,10 +21,10 @@ pub(super) fn ext4_text(scenario: &dyn Scenario, outcome: &Outcome) -> String {
         }
     };
     if (0..RUNS).any(|number| scenario.run(&request(number)).cause().is_some_and(|other| other == cause)) {
-        "  on ext4:     it fails too\n".to_owned()
+        "  on ext4:        it fails too\n".to_owned()
     } else {
         format!(
-            "  on ext4:     not found in {RUNS} similar runs. POSIX allows this loss, and so may other file systems. To \
+            "  on ext4:        not found in {RUNS} similar runs. POSIX allows this loss, and so may other file systems. To \
              search longer with ext4, call `Test::ext4_disks`\n"
         )
     }

@@ -9,7 +9,7 @@ use super::cluster::{Cluster, Setup};
 use super::drive::{Drive, Plan};
 use crate::emission::expect;
 use crate::emission::sevendb::{expect_golden, record_line};
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// SevenDB's three nodes and ten events.
 pub(crate) const V1_MULTI_REPLICA_3: Scenario = Scenario {
@@ -85,6 +85,6 @@ fn leader_killed(
             index += step;
         }
     }
-    tell_faults(transcript, [("leader-killed", kills)]);
+    record_faults(transcript, [("leader-killed", kills)]);
     Ok(())
 }

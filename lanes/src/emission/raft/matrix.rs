@@ -8,7 +8,7 @@ use super::SETUP;
 use super::cluster::Cluster;
 use super::drive::{Drive, Fault, Plan, Window};
 use crate::emission::rng::Rng;
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// Each of the eighteen combinations, three times.
 pub(crate) const CRASH_MATRIX_FULL: Random = Random(Scenario {
@@ -40,7 +40,7 @@ fn crash_matrix(
         |family| cells.iter().filter(|((_, fault), _)| *fault == family).map(|(_, totals)| totals.hits).sum();
     let families =
         [("restart", Fault::Restart), ("failover", Fault::Failover), ("partition", Fault::Partition)];
-    tell_faults(transcript, families.map(|(name, family)| (name, hits(family))));
+    record_faults(transcript, families.map(|(name, family)| (name, hits(family))));
     Ok(())
 }
 

@@ -10,7 +10,7 @@ use std::thread::{self, Scope, ScopedJoinHandle};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 use samestep_replicated_outbox::runtime::{self, RuntimeName, Server};
 use samestep_replicated_outbox::service::addresses;
-use samestep_replicated_outbox::service::script::{Script, Stage, Told};
+use samestep_replicated_outbox::service::script::{Script, ScriptOutput, Stage};
 use samestep_replicated_outbox::service::stage::{directed, perform_simulated, troubled};
 use samestep_sim::WorldConfig;
 
@@ -43,33 +43,33 @@ fn one_transcript(
         return Err(LaneError::skipped("uring-rt is for Linux"));
     }
     let failed = |world: &str, error: &dyn Error| LaneError::failed(format!("{world}: {error}"));
-    let told = Event::new("script").field("events", script.events()).field("killed", script.deaths());
-    transcript.event(&told.field("leaders", script.leaders()));
-    let honest = perform_simulated(WorldConfig::new(1), script);
-    let honest = honest.map_err(|error| failed("simulated", error.as_ref()))?;
-    String::from_utf8_lossy(&honest.lines).lines().for_each(|line| transcript.line(line));
-    let mut compare = |world: &str, told: &Told| {
-        transcript.event(&Event::new(world).field("lines", format_args!("{:016x}", told.digest)));
+    let event = Event::new("script").field("events", script.events()).field("killed", script.deaths());
+    transcript.event(&event.field("leaders", script.leaders()));
+    let fault_free = perform_simulated(WorldConfig::new(1), script);
+    let fault_free = fault_free.map_err(|error| failed("simulated", error.as_ref()))?;
+    String::from_utf8_lossy(&fault_free.lines).lines().for_each(|line| transcript.line(line));
+    let mut compare = |world: &str, output: &ScriptOutput| {
+        transcript.event(&Event::new(world).field("lines", format_args!("{:016x}", output.digest)));
         super::super::expect(
             world,
-            &String::from_utf8_lossy(&told.lines),
-            &String::from_utf8_lossy(&honest.lines),
+            &String::from_utf8_lossy(&output.lines),
+            &String::from_utf8_lossy(&fault_free.lines),
         )
     };
-    compare("simulated", &honest)?;
+    compare("simulated", &fault_free)?;
     for world in 1..=faulty_worlds {
-        let told = perform_simulated(troubled(world), script);
-        compare("troubled", &told.map_err(|error| failed("troubled", error.as_ref()))?)?;
+        let output = perform_simulated(troubled(world), script);
+        compare("troubled", &output.map_err(|error| failed("troubled", error.as_ref()))?)?;
     }
     for &(name, on) in runtimes {
-        let told = perform_on_threads(on, &context.scratch().join(name), script);
-        compare(name, &told.map_err(|error| failed(name, error.as_ref()))?)?;
+        let output = perform_on_threads(on, &context.scratch().join(name), script);
+        compare(name, &output.map_err(|error| failed(name, error.as_ref()))?)?;
     }
     Ok(())
 }
 
 /// Performs `script` with each node on its own thread and the client on this one.
-fn perform_on_threads(on: RuntimeName, dir: &Path, script: &Script) -> Result<Told, Box<dyn Error>> {
+fn perform_on_threads(on: RuntimeName, dir: &Path, script: &Script) -> Result<ScriptOutput, Box<dyn Error>> {
     thread::scope(|scope| {
         let mut stage =
             Threads { scope, on, dir: dir.to_owned(), addresses: addresses::free(NODES)?, nodes: Vec::new() };
@@ -77,11 +77,11 @@ fn perform_on_threads(on: RuntimeName, dir: &Path, script: &Script) -> Result<To
             let node = stage.spawn(number);
             stage.nodes.push(Some(node));
         }
-        let told = runtime::perform(on, &dir.join("client"), &mut stage, script);
+        let output = runtime::perform(on, &dir.join("client"), &mut stage, script);
         for number in 1..=NODES as u64 {
             stage.kill(number)?;
         }
-        told
+        output
     })
 }
 

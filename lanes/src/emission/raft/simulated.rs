@@ -6,7 +6,7 @@ use samestep_replay_traits::{Event, LaneError, Seed, Transcript};
 use samestep_replicated_outbox::service::simulation::{FAULT_SECS, Mistake, Runs, define};
 use samestep_sim::{Check, FaultFamily};
 
-use crate::scenario::{Random, Scenario, tell_faults};
+use crate::scenario::{Random, Scenario, record_faults};
 
 /// Three or five nodes that crash, pause, are partitioned and have failing disks, and a client that loses its
 /// connections.
@@ -49,6 +49,6 @@ fn simulated(
     for hash in report.hashes() {
         transcript.event(&Event::new("world").field("hash", format_args!("{hash:016x}")));
     }
-    tell_faults(transcript, FaultFamily::ALL.map(|family| (family, report.acted(family))));
+    record_faults(transcript, FaultFamily::ALL.map(|family| (family, report.acted(family))));
     Ok(())
 }

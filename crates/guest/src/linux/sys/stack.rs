@@ -57,7 +57,7 @@ pub(super) fn guard() {
     }
 }
 
-/// Whether the calling thread, with this stack pointer, has no room for another frame or for a system call.
+/// Whether the calling thread, with this stack pointer, has no space for another frame or for a system call.
 pub(super) fn has_overflowed(stack_pointer: usize) -> bool {
     stack_pointer.abs_diff(bounds().start) < MARGIN_BYTES
 }

@@ -208,8 +208,8 @@ fn the_report_shows_whether_a_failure_reproduces_on_ext4() {
         check.report(|test| crash_after(test, steps, move |state| assert!(!is_bad(&state)))).text().to_owned()
     };
     let unsynced_entry = text("store a x", |state| state != "a=x");
-    assert!(unsynced_entry.contains("on ext4:     not found in 48 similar runs"), "{unsynced_entry}");
+    assert!(unsynced_entry.contains("on ext4:        not found in 48 similar runs"), "{unsynced_entry}");
     let unsynced_data = text("write a x, sync", |state| state != "a=x");
-    assert!(unsynced_data.contains("on ext4:     it fails too"), "{unsynced_data}");
+    assert!(unsynced_data.contains("on ext4:        it fails too"), "{unsynced_data}");
     assert!(!text("store a x, sync", |_| true).contains("on ext4"));
 }

@@ -15,10 +15,10 @@ use super::{HARD_STATE, entry_event, record_contents, rotating_every, state_even
 use crate::scenario::Scenario;
 
 /// The blocking API, and the asynchronous one on tokio, in memory and in a simulated world.
-pub(crate) const FACES: Scenario = Scenario {
+pub(crate) const APIS: Scenario = Scenario {
     name: "wal/faces",
     about: "one history through the blocking API, and the async one on tokio, in memory and simulated: the contents are equal",
-    run: faces,
+    run: apis,
 };
 
 /// A step of the history.
@@ -66,15 +66,15 @@ fn options() -> Options {
     rotating_every(4)
 }
 
-fn faces(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
+fn apis(context: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
     let (blocking_dir, tokio_dir) = (context.scratch().join("blocking/log"), context.scratch().join("tokio"));
     std::fs::create_dir(&tokio_dir)?;
-    let blocking = through_blocking_face(&blocking_dir)?;
-    let on_tokio = TokioRuntime::new()?.block_on(through_async_face(
+    let blocking = through_blocking_api(&blocking_dir)?;
+    let on_tokio = TokioRuntime::new()?.block_on(through_async_api(
         TokioProviders::new(&tokio_dir, context.seed().get()).storage().clone(),
     ))?;
     let in_memory = MemoryWorld::new(context.seed().get())
-        .block_on(|world| through_async_face(world.storage().clone()))?;
+        .block_on(|world| through_async_api(world.storage().clone()))?;
     let simulated = in_simulation(context.seed().get())?;
     expect_alike("async on tokio", &on_tokio, &blocking)?;
     expect_alike("async in memory", &in_memory, &blocking)?;
@@ -99,14 +99,14 @@ fn in_simulation(seed: u64) -> Result<Transcript, LaneError> {
     let world = SimWorld::new_with_seed(seed);
     let node = world.add_node("node", IpAddr::V4(Ipv4Addr::new(10, 0, 0, 1)));
     let storage = *world.providers(node).storage();
-    let mut task = world.spawn(Some(node), "face", through_async_face(storage));
+    let mut task = world.spawn(Some(node), "face", through_async_api(storage));
     match world.block_on(&mut task) {
         Some(ended) => ended?,
         None => Err(LaneError::failed("the log is stuck")),
     }
 }
 
-pub(crate) fn through_blocking_face(dir: &Path) -> Result<Transcript, LaneError> {
+pub(crate) fn through_blocking_api(dir: &Path) -> Result<Transcript, LaneError> {
     let (mut wal, _) = Wal::open(dir, options())?;
     for step in HISTORY {
         match step {
@@ -134,7 +134,7 @@ pub(crate) fn through_blocking_face(dir: &Path) -> Result<Transcript, LaneError>
     Ok(seen)
 }
 
-pub(crate) async fn through_async_face<S: StorageProvider>(storage: S) -> Result<Transcript, LaneError> {
+pub(crate) async fn through_async_api<S: StorageProvider>(storage: S) -> Result<Transcript, LaneError> {
     let (mut wal, _) = AsyncWal::open(storage.clone(), "log", options()).await?;
     for step in HISTORY {
         match step {
