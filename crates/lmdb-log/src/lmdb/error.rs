@@ -15,7 +15,7 @@ pub enum OpenError {
     Empty,
     /// A meta page is corrupt. If the other one is sound, [`MetaChoice::Surviving`](crate::MetaChoice::Surviving) opens
     /// the file for a salvage.
-    #[error("meta page {page} is damaged: {problem}; restore the file from a copy, or salvage what is left")]
+    #[error("meta page {page} is corrupt: {problem}; restore the file from a copy, or salvage what is left")]
     Meta {
         /// The meta page, 0 or 1.
         page: u8,
@@ -106,7 +106,7 @@ pub enum PageProblem {
     #[error("an entry refers to a meta page, or to a page that the file does not have")]
     Outside,
     /// The page is of the wrong kind, for example a leaf instead of a branch. A page of zeros has flags 0.
-    #[error("the page has flags {flags:#06x}, but its place in the tree requires another kind of page")]
+    #[error("the page has flags {flags:#06x}, but its position in the tree requires another kind of page")]
     Kind {
         /// The flags of the page.
         flags: u16,
@@ -175,7 +175,7 @@ pub enum ReadError {
     },
     /// A page is corrupt, so the entries on the page and on the pages below it cannot be read.
     /// [`Events::skip_damage`](crate::Events::skip_damage) continues after them.
-    #[error("page {page} is damaged: {problem}; lost: {lost}")]
+    #[error("page {page} is corrupt: {problem}; lost: {lost}")]
     Damaged {
         /// The corrupt page.
         page: u64,

@@ -32,7 +32,7 @@ pub enum ReplayFailure<M: Error + 'static> {
         found: u64,
     },
     /// [`ReplayOptions::split_value`](crate::ReplayOptions::split_value) returned an error for the value of an event.
-    #[error("event {number} is damaged: {problem}")]
+    #[error("event {number} is corrupt: {problem}")]
     Value {
         /// The number of the event.
         number: u64,

@@ -80,7 +80,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         "sound".to_owned()
     } else {
         let cases = counted(count(Severity::Damage) as u64, "case");
-        format!("{cases} of damage, {}", counted(count(Severity::Warning) as u64, "warning"))
+        format!("{cases} of corruption, {}", counted(count(Severity::Warning) as u64, "warning"))
     };
     let epochs = counted(verified.survey.epochs.len() as u64, "epoch");
     writeln!(out, "{verdict}: {epochs}, {} read", counted(verified.events, "event"))?;

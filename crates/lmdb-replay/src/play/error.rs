@@ -32,7 +32,7 @@ pub enum ReplayFailure<M: Error + 'static> {
         found: u64,
     },
     /// A value is too short to be an event, or its mug has more than 31 bits.
-    #[error("event {number} is damaged: {problem}")]
+    #[error("event {number} is corrupt: {problem}")]
     Value {
         /// The number of the event.
         number: u64,

@@ -54,10 +54,10 @@ pub enum Problem {
         why: String,
     },
     /// A page is corrupt.
-    #[error("page {} is damaged: {}", .0.page, .0.problem)]
+    #[error("page {} is corrupt: {}", .0.page, .0.problem)]
     Page(DamagedPage),
     /// Further pages are corrupt, which are not listed separately.
-    #[error("{count} more pages are damaged")]
+    #[error("{count} more pages are corrupt")]
     MorePages {
         /// Number of further corrupt pages.
         count: u64,
@@ -163,7 +163,7 @@ pub enum Problem {
         last: u64,
     },
     /// The value of an event cannot be decoded.
-    #[error("event {number} is damaged: {problem}")]
+    #[error("event {number} is corrupt: {problem}")]
     Event {
         /// The number of the event.
         number: u64,
@@ -280,7 +280,7 @@ pub enum Problem {
         pages: u64,
     },
     /// A page is corrupt, but all events on the page could be read.
-    #[error("page {} is damaged, but all its events can be read: {}", .0.page, .0.problem)]
+    #[error("page {} is corrupt, but all its events can be read: {}", .0.page, .0.problem)]
     PageSpared(DamagedPage),
     /// An event was not checked, because decoding it needs more memory than a check may use.
     #[error("event {number} was not checked, because decoding it needs too much memory")]

@@ -81,7 +81,7 @@ fn text(noun: &Noun) -> String {
 #[non_exhaustive]
 pub enum JobError {
     /// The jam cannot be decoded.
-    #[error("its jam is damaged: {0}")]
+    #[error("its jam is corrupt: {0}")]
     Cue(#[from] CueError),
     /// The noun does not consist of a date, a wire and a card with a tag.
     #[error("the noun does not have the form [now wire card]: {what}")]

@@ -177,7 +177,7 @@ fn values_are_checked() {
     );
     let said: Vec<String> = found[4..].iter().map(ToString::to_string).collect();
     assert_eq!(said[0], "event 9: the noun does not have the form [now wire card]: it is an atom");
-    assert!(said[1].starts_with("event 10: its jam is damaged: "), "{}", said[1]);
+    assert!(said[1].starts_with("event 10: its jam is corrupt: "), "{}", said[1]);
     assert_eq!(said[2], "event 11 is dated before event 5");
     assert_eq!(said.len(), 3);
 }

@@ -462,7 +462,7 @@ fn unknown_versions_are_never_written() {
         }
         let verified = run(&["verify", pier, "--replay"]);
         let said = stdout(&verified);
-        assert!(verified.status.code() == Some(2) && said.contains("0 cases of damage"), "{at}: {said}");
+        assert!(verified.status.code() == Some(2) && said.contains("0 cases of corruption"), "{at}: {said}");
         // Commands that only show the stored data still work.
         assert_eq!(events(&root).len(), 61);
         for words in [

@@ -56,7 +56,7 @@ pub(crate) const CORRUPTIONS: &[Corruption] = &[
         make: |root| change_pages_of(&log(root).join("0i40/data.mdb"), 50, |page| page.fill(0)),
         said: &[(
             "damage",
-            "the page has flags 0x0000, but its place in the tree requires another kind",
+            "the page has flags 0x0000, but its position in the tree requires another kind",
             "events 41 to 60",
         )],
     },
@@ -121,7 +121,7 @@ pub(crate) const CORRUPTIONS: &[Corruption] = &[
                 }
             });
         },
-        said: &[("damage", "event 45: its jam is damaged", "event 45")],
+        said: &[("damage", "event 45: its jam is corrupt", "event 45")],
     },
     Corruption {
         what: "the version of an epoch is gone",

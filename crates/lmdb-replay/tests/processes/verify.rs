@@ -50,7 +50,7 @@ fn each_corruption_is_reported_once() {
             1 => format!("1 {one}"),
             count => format!("{count} {many}"),
         };
-        let cases = count("damage", "case of damage", "cases of damage");
+        let cases = count("damage", "case of corruption", "cases of corruption");
         let verdict = format!("{cases}, {}: ", count("warning", "warning", "warnings"));
         let shown = String::from_utf8(output.stdout).unwrap();
         let expected = if is_sound { "sound: " } else { &verdict };

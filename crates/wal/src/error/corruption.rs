@@ -75,13 +75,13 @@ impl fmt::Display for DamageKind {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Missing => "file is missing",
-            Self::SegmentHeader => "damaged segment header",
+            Self::SegmentHeader => "corrupt segment header",
             Self::Order => "header belongs elsewhere",
             Self::Length => "wrong file length",
             Self::End => "missing records (is this an older copy of the file?)",
-            Self::FrameHeader => "damaged frame header",
+            Self::FrameHeader => "corrupt frame header",
             Self::Chain => "frame out of order",
-            Self::Payload => "damaged payload",
+            Self::Payload => "corrupt payload",
             Self::Sequence => "index out of order",
             Self::Promise => "recorded durable position inside a frame",
         })

@@ -58,7 +58,7 @@ pub enum OpenError {
     /// To drop the record, open the log with [`TailModel::Evidence`](crate::TailModel::Evidence). Its bytes stay in the
     /// old segment.
     #[error(
-        "segment {segment} ends with {bytes} bytes, from byte {offset} on, that are either a torn write or a damaged \
+        "segment {segment} ends with {bytes} bytes, from byte {offset} on, that are either a torn write or a corrupt \
          record: restore the file, or drop these bytes by opening the log with `TailModel::Evidence`"
     )]
     AmbiguousTail {

@@ -117,7 +117,7 @@ fn the_first_corruption_in_the_log_is_the_one_reported() {
     }
     let (expected, ended) = sequential(&mut wal, 1);
     let ended = ended.unwrap_err().to_string();
-    assert!(ended.contains("segment 3: damaged payload"), "{ended}");
+    assert!(ended.contains("segment 3: corrupt payload"), "{ended}");
     for threads in [1, 2, 5] {
         for _ in 0..20 {
             let (seen, error) = parallel(&mut wal, 1, threads);

@@ -19,7 +19,7 @@ fn bit_rot_is_reported_and_repaired_by_truncation() {
         &["verify", "log"],
         &expect![[r#"
         exit 2
-        damage  seg-00000000000000000003.wal: segment 3: damaged payload at byte 4144, durable up to byte 4424, record 8 with aux 0
+        damage  seg-00000000000000000003.wal: segment 3: corrupt payload at byte 4144, durable up to byte 4424, record 8 with aux 0
                 lost: the payload of entry 8 (aux 0); its header is intact
                 do:   restore the file from a backup or a replica, or drop the corrupt part of the log with `repair --accept-damage`
         1 case of corruption, 0 warnings: 2 segments, 11 frames, 12480 bytes
