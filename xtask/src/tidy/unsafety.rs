@@ -85,7 +85,7 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/lane-runner/tests/fixture", &["uninit", "memory"]),
     // Counts allocations, which needs a global allocator, an unsafe trait. Calls the LMDB library, for comparison.
     ("benches/src", &["alloc", "mapped"]),
-    // Buffers for the contracts of other runtimes, and a bare ring, which shows the limit.
+    // Buffers for the contracts of other runtimes, and a bare ring as the baseline.
     ("benches/uring/src", &["pages", "raw"]),
     ("crates/wal/tests/flips", &["alloc"]),
     ("crates/noun/tests/it", &["alloc"]),
