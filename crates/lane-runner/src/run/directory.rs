@@ -35,6 +35,9 @@ impl RunDirectory {
             })?
             .keep();
         reaper.handle_dir(&path);
+        // Only a hint, which most file systems refuse.
+        #[cfg(target_os = "linux")]
+        let _ = spread_subdirectories(&path);
         Ok(Self { path, reaper: Arc::clone(reaper) })
     }
 
@@ -65,6 +68,18 @@ impl Drop for RunDirectory {
 /// Whether this is the name of a [`RunDirectory`]. `TMPDIR` may be inside a project that is copied.
 pub(crate) fn is_run_directory(name: &OsStr) -> bool {
     name.as_bytes().strip_prefix(PREFIX.as_bytes()).is_some_and(|random| random.len() == RANDOM_BYTES)
+}
+
+/// Asks ext4 to put each subdirectory into a block group of its own, like `chattr +T`.
+///
+/// Without a journal, ext4 skips recently deleted inodes one by one when it creates a file. In a block group that all
+/// runs share, this takes an eighth of a check's CPU time.
+#[cfg(target_os = "linux")]
+fn spread_subdirectories(directory: &Path) -> io::Result<()> {
+    use rustix::fs::{IFlags, ioctl_getflags, ioctl_setflags};
+
+    let directory = fs::File::open(directory)?;
+    Ok(ioctl_setflags(&directory, ioctl_getflags(&directory)? | IFlags::TOPDIR)?)
 }
 
 /// Removes a directory tree. A lane may have left directories without write permission.
