@@ -4,6 +4,7 @@
 use std::ffi::OsString;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
+use std::os::fd::OwnedFd;
 use std::os::unix::process::{CommandExt as _, ExitStatusExt as _};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
@@ -12,6 +13,8 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::io::retry_on_intr;
 use rustix::process::{Pid, Signal, kill_process_group};
 use samestep_replay_traits::Seed;
 
@@ -209,6 +212,7 @@ enum Ended {
 
 fn wait(child: &mut Child, timeout: Duration) -> io::Result<Ended> {
     let started = Instant::now();
+    let pidfd = pidfd(child);
     loop {
         if let Some(status) = child.try_wait()? {
             return Ok(Ended::ByItself(status));
@@ -221,9 +225,24 @@ fn wait(child: &mut Child, timeout: Duration) -> io::Result<Ended> {
             child.wait()?;
             return interrupt::check().map(|()| Ended::ByTimeout);
         }
-        // There is no portable wait with a timeout. Growing pauses lengthen a run by at most an eighth.
-        thread::sleep((elapsed / 8).clamp(PAUSE_MIN, PAUSE_MAX));
+        if let Some(pidfd) = &pidfd {
+            retry_on_intr(|| poll(&mut [PollFd::new(pidfd, PollFlags::IN)], Some(&POLL_TIMEOUT)))?;
+        } else {
+            // There is no portable wait with a timeout. Growing pauses lengthen a run by at most an eighth.
+            thread::sleep((elapsed / 8).clamp(PAUSE_MIN, PAUSE_MAX));
+        }
     }
+}
+
+/// A descriptor that becomes readable when `child` exits. It needs Linux 5.3, and a sandbox may refuse it.
+#[cfg(target_os = "linux")]
+fn pidfd(child: &Child) -> Option<OwnedFd> {
+    rustix::process::pidfd_open(Pid::from_child(child), rustix::process::PidfdFlags::empty()).ok()
+}
+
+#[cfg(not(target_os = "linux"))]
+fn pidfd(_child: &Child) -> Option<OwnedFd> {
+    None
 }
 
 fn kill_group(child: &mut Child) {
@@ -281,6 +300,8 @@ const PANIC_CODE: i32 = 101;
 
 const PAUSE_MIN: Duration = Duration::from_micros(200);
 const PAUSE_MAX: Duration = Duration::from_millis(8);
+/// The longest time until a timeout or Ctrl-C is noticed.
+const POLL_TIMEOUT: Timespec = Timespec { tv_sec: 0, tv_nsec: 20_000_000 };
 // Enough for a panic's message, which comes before its backtrace.
 const TAIL_BYTES: u64 = 16 * 1024;
 const TAIL_LINES: usize = 60;
