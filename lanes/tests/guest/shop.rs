@@ -30,7 +30,8 @@ fn serve(mut stream: &TcpStream, orders: &mut File) -> io::Result<()> {
     if order == "list\n" {
         return stream.write_all(&fs::read("orders")?);
     }
-    orders.write_all(order.as_bytes())?;
+    // A crash may have torn the last line. This order must not continue it.
+    orders.write_all(format!("\n{order}").as_bytes())?;
     orders.sync_data()?;
     stream.write_all(b"confirmed")
 }
