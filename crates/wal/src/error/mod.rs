@@ -239,7 +239,7 @@ pub enum TruncateError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PruneError {
-    /// The disk is full. Readers no longer see the entries, but no file was removed, and the next open may find them
+    /// The disk is full. Readers may no longer see the entries, or the oldest of them, but the next open may find them
     /// again. Free some space and repeat the call.
     #[error("the disk is full: free some space, and repeat the call")]
     NoSpace(#[source] DiskError),

@@ -119,7 +119,11 @@ impl Oracle {
     fn roll_back(&mut self, action: Action, is_ok: bool, found: Model) {
         let newest = self.versions.len() - 1;
         let is_found = |at: usize, old: &Model| match action {
-            Action::Call(call @ Call::Prune { .. }) => after(old, call) == found || (!is_ok && *old == found),
+            Action::Call(call @ Call::Prune { .. }) if is_ok => after(old, call) == found,
+            // A prune that fails may have removed the first of its entries.
+            Action::Call(Call::Prune { front }) => {
+                (0..=front).any(|front| after(old, Call::Prune { front }) == found)
+            }
             Action::Call(call) if is_ok => at == newest && after(old, call) == found,
             // These calls may fail after their effect.
             Action::Call(call @ (Call::Truncate { .. } | Call::Restart { .. })) => {
