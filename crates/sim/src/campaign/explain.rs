@@ -79,7 +79,10 @@ impl Campaign<'_> {
             progress.elapsed() >= time_max
         };
         let limits = Limits { runs_max: self.plan.shrink_runs_max, is_late: &is_late };
-        let shrunk = shrink_best(self.scenario, replay.seed, tape, cause, limits);
+        // The shrunk line has the configuration of this one, so all runs must have its version of the search.
+        let (inner, config) = (self.scenario, replay.config);
+        let scenario = |request: &Request| inner.run(&Request { config, ..request.clone() });
+        let shrunk = shrink_best(&scenario, replay.seed, tape, cause, limits);
         self.shrinking += progress.elapsed();
         shrunk
     }

@@ -29,7 +29,7 @@ impl<F: Fn(&Request) -> Outcome + Sync> Scenario for F {
 #[derive(Clone, Debug)]
 pub(crate) struct Request {
     pub(crate) seed: u64,
-    /// The configuration of the replay line that selects this run: see [`FIRST_RELEASES`].
+    /// The configuration of the replay line that selects this run: see [`Version`](crate::scenario::version::Version).
     pub(crate) config: Option<u64>,
     /// The decisions. If `None`, they are drawn from the seed.
     pub(crate) tape: Option<Tape>,
@@ -75,7 +75,7 @@ impl Request {
 pub(crate) struct Outcome {
     pub(crate) report: RunReport,
     pub(crate) checks: Checks,
-    /// Hash of the test's configuration.
+    /// Hash of the test's configuration, and of the version of the search that made the run.
     pub(crate) config: u64,
     /// Families of faults that were on.
     pub(crate) families_on: Vec<FaultFamily>,
@@ -97,7 +97,7 @@ impl Outcome {
 
     /// Whether a replay line with this configuration was written for this test.
     pub(crate) fn fits(&self, config: Option<u64>) -> bool {
-        config.is_none_or(|config| config == self.config || config == self.config ^ FIRST_RELEASES)
+        config.is_none_or(|config| config == self.config)
     }
 
     /// The cause of the first failure: see [`cause_of`].
@@ -113,7 +113,3 @@ impl Outcome {
         self.report.ended_at.since_start()
     }
 }
-
-/// The bits in which the configuration in a replay line of the first releases differs from today's. Such a line can
-/// have only a seed. Its run then leaves out the decisions that those releases did not have.
-pub(crate) const FIRST_RELEASES: u64 = 0x0200_0000_0000_0002;

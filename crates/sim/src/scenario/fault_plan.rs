@@ -11,6 +11,7 @@ use crate::random::choice::{Chance, Choices};
 use crate::scenario::attrition::Attrition;
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::swarm::Draw;
+use crate::scenario::version::Version;
 use crate::wall_clock::ClockConfiguration;
 use crate::world::{SchedulePolicy, WorldConfig};
 
@@ -153,8 +154,8 @@ impl Chaos {
         self.duration
     }
 
-    /// Decides the faults of one run. If `is_of_first_releases`, makes only the decisions that those releases had.
-    pub(crate) fn resolve(&self, choices: &mut Choices, is_of_first_releases: bool) -> Faults {
+    /// Decides the faults of one run. Makes only the decisions that `version` has.
+    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version) -> Faults {
         let mut draw = Draw { choices, without: &self.without, on: Vec::new() };
         let is_swarm = self.kind == ChaosKind::Swarm;
         let schedule = if is_swarm { draw.schedule() } else { SchedulePolicy::default() };
@@ -175,7 +176,7 @@ impl Chaos {
             attrition = attrition.map(|attrition| draw.attrition(attrition));
         }
         let (mut latency, mut events) = (None, None);
-        if is_swarm && !is_of_first_releases {
+        if is_swarm && version >= Version::V2 {
             draw.kills(&mut storage);
             latency = draw.latency().filter(|_| self.network.is_none());
             events = self.event_faults(draw.choices);
@@ -276,7 +277,7 @@ impl Faults {
 mod tests {
     use super::{
         Chaos, Choices, ClockConfiguration, FaultFamily, NetworkConfiguration, NetworkFaults,
-        StorageConfiguration,
+        StorageConfiguration, Version,
     };
 
     #[test]
@@ -287,7 +288,7 @@ mod tests {
             .clocks(ClockConfiguration::default());
         let of_nodes = [FaultFamily::Crash, FaultFamily::GracefulReboot, FaultFamily::Pause];
         for seed in 0..16 {
-            let families = chaos.resolve(&mut Choices::drawn(seed), false).families();
+            let families = chaos.resolve(&mut Choices::drawn(seed), Version::CURRENT).families();
             assert!(families.iter().all(|family| of_nodes.contains(family)), "{families:?}");
         }
     }

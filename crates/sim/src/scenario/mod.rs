@@ -9,6 +9,7 @@ pub(crate) mod fault_injector;
 pub(crate) mod fault_plan;
 pub(crate) mod race;
 mod swarm;
+pub(crate) mod version;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
