@@ -7,6 +7,7 @@
 //! | [`Test`] | Defines the servers, clients and invariants of a test |
 //! | [`SimContext`] | Gives a server or client its clock, tasks, network and files |
 //! | [`Chaos`] | Selects the faults |
+//! | [`mark_progress`] | Counts useful work, so that the search lets the system do some |
 //! | [`SimWorld`] | A world that you step by hand, to test a single component |
 //!
 //! All other names are grouped by topic in the [modules](#modules). Those of moonpool-sim are in [`compat`].
@@ -157,6 +158,7 @@ pub mod storage {
 }
 
 // The entry points. Only these are documented at the root.
+pub use assertions::mark_progress;
 pub use campaign::check::{Check, check};
 pub use scenario::Test;
 pub use scenario::context::SimContext;

@@ -5,6 +5,7 @@ use std::sync::OnceLock;
 use serde::{Deserialize, Serialize};
 
 use crate::assertions::macros::{check, check_all, check_each, check_numeric};
+use crate::assertions::progress::mark_progress;
 use crate::assertions::site::{Site, sites};
 
 /// The operands and the result of a check.
@@ -31,8 +32,18 @@ pub(super) fn is_forwarded(site: &'static Site, evaluation: impl FnOnce() -> Eva
     true
 }
 
+/// Passes a call of [`mark_progress`] to the sink of this process. Returns `false` if there is none.
+pub(super) fn is_mark_forwarded(name: &str) -> bool {
+    let Some(sink) = SINK.get() else { return false };
+    sink(&[MARK, name.as_bytes()].concat());
+    true
+}
+
 /// Records a check that a sink received. Returns `false` if `bytes` is not such a check.
 pub(crate) fn apply_check(bytes: &[u8]) -> bool {
+    if let Some(name) = bytes.strip_prefix(MARK) {
+        return str::from_utf8(name).map(mark_progress).is_ok();
+    }
     let Ok((index, evaluation)) = serde_json::from_slice::<(usize, Evaluation)>(bytes) else { return false };
     let Some(site) = sites().get(index) else { return false };
     match evaluation {
@@ -45,3 +56,5 @@ pub(crate) fn apply_check(bytes: &[u8]) -> bool {
 }
 
 static SINK: OnceLock<fn(&[u8])> = OnceLock::new();
+/// The start of the bytes of a mark. Those of a check are JSON.
+const MARK: &[u8] = b"mark ";

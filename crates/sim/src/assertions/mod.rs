@@ -12,6 +12,7 @@ mod features;
 mod forward;
 mod invariant;
 mod macros;
+mod progress;
 mod site;
 mod state;
 mod tally;
@@ -23,6 +24,7 @@ pub use invariant::{Invariant, InvariantCheck, InvariantView, invariant_fn};
 pub use macros::{
     Number, check, check_all, check_each, check_numeric, get_assertion_results, reset_assertion_results,
 };
+pub use progress::mark_progress;
 pub use site::{Site, SiteKind, sites};
 pub use state::StateRegistry;
 pub use tally::AssertionStats;

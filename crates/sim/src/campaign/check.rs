@@ -50,7 +50,7 @@ use crate::scenario::Test;
 ///         }
 ///         Ok(())
 ///     });
-///     test.chaos(Chaos::swarm().for_secs(5));
+///     test.chaos(Chaos::datacenter().for_secs(5));
 /// });
 /// ```
 ///
@@ -58,6 +58,7 @@ use crate::scenario::Test;
 /// | --- | --- |
 /// | `SIM_SEEDS=1000` | Number of runs |
 /// | `SIM_TIME=600` | Searches for this many seconds, with a new master seed, which it prints |
+/// | `SIM_CPU_TIME=600` | Like `SIM_TIME`, for this many seconds of CPU time on all cores together |
 /// | `SIM_MASTER_SEED=7` | The seed from which all other seeds are drawn |
 /// | `SIM_SHARD=2/4` | Runs the second of four searches with different seeds. They share the runs of `SIM_SEEDS` |
 /// | `SIM_SEED=7` | Runs only the seed 7 |
@@ -113,6 +114,7 @@ pub fn timeline(line: &str, define: impl Fn(&mut Test) + Send + Sync) -> Timelin
 /// assert!(report.text().contains("out of stock"));
 /// ```
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these options are independent of each other")]
 pub struct Check {
     master_seed: u64,
     control: IterationControl,
@@ -122,6 +124,7 @@ pub struct Check {
     shrink_runs_max: u32,
     shrink_time_max: Duration,
     stops_at_first_failure: bool,
+    fails_on_starvation: bool,
     compare_every: u64,
     reads_environment: bool,
     uses_process: bool,
@@ -151,6 +154,7 @@ impl Check {
             shrink_runs_max: 6_000,
             shrink_time_max: SHRINK_TIME_MAX,
             stops_at_first_failure: false,
+            fails_on_starvation: false,
             compare_every: 16,
             reads_environment: true,
             uses_process: true,
@@ -216,6 +220,16 @@ impl Check {
         Self { stops_at_first_failure: true, ..self }
     }
 
+    /// Fails the test if the search is starved. By default, that is a warning.
+    ///
+    /// After its seeds, a search makes one run without faults. It is starved if its median run did less than a tenth of
+    /// that run's work while faults acted. The work is what the test [marks](crate::mark_progress). If it marks nothing,
+    /// the work is the requests that servers answered and their syncs. Such a search is also starved if servers were up
+    /// for less than a quarter of the time, or answered no client that connected.
+    pub fn fail_on_starvation(self) -> Self {
+        Self { fails_on_starvation: true, ..self }
+    }
+
     /// Runs one in `seeds` seeds twice, and compares the two runs, to check that the seed alone decides a run. Default:
     /// 16. 0 turns this off.
     ///
@@ -244,7 +258,8 @@ impl Check {
     ///
     /// # Panics
     ///
-    /// If a run fails, if an environment variable has an invalid value, or if the regression file cannot be read.
+    /// If a run fails, if an environment variable has an invalid value, or if the regression file cannot be read. With
+    /// [`Self::fail_on_starvation`], also if the search is starved.
     pub fn run(&self, define: impl Fn(&mut Test) + Send + Sync) {
         let (test, scenario) = (TestName::current(), test_scenario(&define));
         let ProcessRole::Own(process) = enter_check(&test, &scenario) else { return };
@@ -258,9 +273,11 @@ impl Check {
         publish_checks(&report.checks);
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         assert!(report.failed.is_empty(), "{}", failure_text(&name, &test, &scenario, &report));
-        let notes = notes(&report);
-        let output =
-            format!("{name}: {} seeds passed\n{}{}", report.runs, notes.trim_start(), reach_text(&report));
+        if let Some(starvation) = report.work.starvation().filter(|_| self.fails_on_starvation) {
+            panic!("{name}: {starvation}");
+        }
+        let (notes, work, reach) = (notes(&report), report.work.text(), reach_text(&report));
+        let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
             eprint!("{output}");
         } else {
@@ -277,7 +294,7 @@ impl Check {
     pub fn report(&self, define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
         let (test, scenario) = (TestName::current(), test_scenario(&define));
         let ProcessRole::Own(process) = enter_check(&test, &scenario) else {
-            return CheckReport { report: CampaignReport::default(), text: String::new() };
+            return CheckReport { report: CampaignReport::default(), is_starved: false, text: String::new() };
         };
         let process = process.filter(|_| self.uses_process);
         let environment = self.environment();
@@ -287,7 +304,8 @@ impl Check {
         let report = self.campaign(&environment, &test, &scenario, process, None);
         publish_checks(&report.checks);
         let output = failure_text("check", &test, &scenario, &report);
-        CheckReport { report, text: output }
+        let is_starved = self.fails_on_starvation && report.work.starvation().is_some();
+        CheckReport { report, is_starved, text: output }
     }
 
     fn environment(&self) -> Environment {
@@ -310,6 +328,7 @@ impl Check {
             master_seed,
             control,
             branches: true,
+            has_baseline: true,
             crash_point_seeds: self.crash_point_seeds,
             lists_runs: reproduce_command.is_none(),
             jobs: environment.jobs.or(self.jobs).unwrap_or_else(jobs_of_machine),
@@ -340,13 +359,15 @@ impl Default for Check {
 #[derive(Debug)]
 pub struct CheckReport {
     report: CampaignReport,
+    /// Whether the search is starved, and must fail for that.
+    is_starved: bool,
     text: String,
 }
 
 impl CheckReport {
-    /// Whether all runs passed.
+    /// Whether all runs passed. With [`Check::fail_on_starvation`], they must also have done enough work.
     pub fn is_ok(&self) -> bool {
-        self.report.failed.is_empty()
+        self.report.failed.is_empty() && !self.is_starved
     }
 
     /// Number of runs that were made.

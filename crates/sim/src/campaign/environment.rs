@@ -25,8 +25,8 @@ pub(crate) struct Environment {
     pub(crate) seed: Option<u64>,
     /// `SIM_SEEDS`: number of seeds.
     pub(crate) seeds: Option<u64>,
-    /// `SIM_TIME`: real time to search, in seconds.
-    pub(crate) time_limit: Option<Duration>,
+    /// `SIM_TIME` or `SIM_CPU_TIME`: the time to search, in seconds.
+    pub(crate) time_limit: Option<IterationControl>,
     /// `SIM_MASTER_SEED`: the seed of all other seeds.
     master_seed: Option<u64>,
     /// `SIM_SHARD`: the number of this shard, from 1, and the number of shards.
@@ -64,7 +64,7 @@ pub(crate) enum EnvironmentError {
     #[error("SIM_SEED and SIM_REPLAY each select a run: unset one of them")]
     TwoRuns,
     /// Two variables each end the search.
-    #[error("SIM_SEEDS and SIM_TIME each set the length of the search: unset one of them")]
+    #[error("SIM_SEEDS, SIM_TIME and SIM_CPU_TIME each set the length of the search: set only one of them")]
     TwoLimits,
 }
 
@@ -96,10 +96,13 @@ impl Environment {
         };
         let one_seed = variable(&value_of, "SIM_SEED", seed)?;
         let (replay, inputs) = variable(&value_of, "SIM_REPLAY", parse_line)?.unzip();
+        let seconds = |text: &str| count(text).map(Duration::from_secs);
+        let real_time = variable(&value_of, "SIM_TIME", seconds)?.map(IterationControl::TimeLimit);
+        let cpu_time = variable(&value_of, "SIM_CPU_TIME", seconds)?.map(IterationControl::CpuTimeLimit);
         let read = Self {
             seed: one_seed,
             seeds: variable(&value_of, "SIM_SEEDS", count)?,
-            time_limit: variable(&value_of, "SIM_TIME", count)?.map(Duration::from_secs),
+            time_limit: real_time.or(cpu_time),
             master_seed: variable(&value_of, "SIM_MASTER_SEED", seed)?,
             shard: variable(&value_of, "SIM_SHARD", shard)?,
             jobs: variable(&value_of, "SIM_JOBS", jobs)?,
@@ -113,7 +116,8 @@ impl Environment {
         if read.seed.is_some() && read.replay.is_some() {
             return Err(EnvironmentError::TwoRuns);
         }
-        if read.seeds.is_some() && read.time_limit.is_some() {
+        if (read.seeds.is_some() && read.time_limit.is_some()) || (real_time.is_some() && cpu_time.is_some())
+        {
             return Err(EnvironmentError::TwoLimits);
         }
         for (name, is_set) in
@@ -143,7 +147,7 @@ impl Environment {
         });
         let (number, shards) = self.shard.unwrap_or((1, 1));
         let control = match (self.time_limit, self.seeds) {
-            (Some(limit), _) => IterationControl::TimeLimit(limit),
+            (Some(limit), _) => limit,
             (None, Some(seeds)) => {
                 IterationControl::FixedCount(usize::try_from(seeds.div_ceil(shards)).unwrap_or(usize::MAX))
             }
@@ -263,12 +267,17 @@ mod tests {
 
     #[test]
     fn a_long_search_has_new_seeds_and_shards_have_their_own() {
-        use crate::IterationControl::{FixedCount, TimeLimit};
+        use crate::IterationControl::{CpuTimeLimit, FixedCount, TimeLimit};
         let search = |set| parse(set).unwrap().search("test", 5, FixedCount(64));
         assert_eq!(search(&[]), (5, FixedCount(64)));
         assert_eq!(
             search(&[("SIM_TIME", "9"), ("SIM_MASTER_SEED", "3")]),
             (3, TimeLimit(Duration::from_secs(9)))
+        );
+        assert_eq!(search(&[("SIM_CPU_TIME", "9")]).1, CpuTimeLimit(Duration::from_secs(9)));
+        assert_eq!(
+            parse(&[("SIM_TIME", "1"), ("SIM_CPU_TIME", "1")]).unwrap_err(),
+            EnvironmentError::TwoLimits
         );
         assert_ne!(search(&[("SIM_TIME", "9")]).0, search(&[("SIM_TIME", "9")]).0);
         let second = search(&[("SIM_SEEDS", "100"), ("SIM_SHARD", "2/3")]);

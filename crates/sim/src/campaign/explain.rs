@@ -1,62 +1,104 @@
 //! Handles a failed run: reports it, saves it, and shrinks it.
 
+use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use crate::campaign::progress::{Progress, print_now};
-use crate::campaign::replay_line::Replay;
-use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::regressions::{self, RegressionsError};
 use crate::campaign::search::Campaign;
 use crate::campaign::shrink::{Limits, Shrunk, shrink_best};
 use crate::campaign::{CAUSES_SHOWN_MAX, FailedRun};
-use crate::failure::Failure;
-use crate::random::choice::is_branched;
 use crate::run::request::Request;
+
+/// The causes of the failures so far.
+///
+/// Many stores do not survive a crash in their first start. That failure is common and seldom matters. So it waits
+/// until the search is over, and another run with the same cause replaces it.
+#[derive(Debug, Default)]
+pub(super) struct Causes {
+    /// The causes of runs without a crash in a first start.
+    ordinary: BTreeSet<String>,
+    /// The first runs of the other causes: their indices among the failed runs, and whether they came from the user.
+    first_start: Vec<(usize, bool)>,
+    /// Time spent on shrinking so far.
+    shrinking: Duration,
+}
+
+impl Causes {
+    pub(super) fn has_ordinary(&self) -> bool {
+        !self.ordinary.is_empty()
+    }
+}
 
 impl Campaign<'_> {
     /// Adds a failed run to the report. `is_saved` says whether its replay line came from the user.
-    pub(super) fn take_failure(
-        &mut self,
-        replay: Replay,
-        inputs: Inputs,
-        is_saved: bool,
-        cause: String,
-        failures: Vec<Failure>,
-    ) {
-        let count = self.report.causes.entry(cause.clone()).or_default();
+    pub(super) fn take_failure(&mut self, mut run: FailedRun, is_saved: bool) {
+        let count = self.report.causes.entry(run.cause.clone()).or_default();
         *count += 1;
-        let is_first = *count == 1;
-        let mut run =
-            FailedRun { seed: replay.seed, failures, shrunk: None, replay, inputs, cause, is_first };
-        if is_first && self.report.causes.len() <= CAUSES_SHOWN_MAX {
-            self.explain(&mut run, is_saved);
+        if run.has_first_start_crash {
+            run.is_first = *count == 1;
+            if run.is_first {
+                self.causes.first_start.push((self.report.failed.len(), is_saved));
+            }
+            if run.is_first && self.causes.first_start.len() <= CAUSES_SHOWN_MAX {
+                self.announce(&run);
+            }
+        } else {
+            run.is_first = self.causes.ordinary.insert(run.cause.clone());
+            if run.is_first && self.causes.ordinary.len() <= CAUSES_SHOWN_MAX {
+                self.announce(&run);
+                self.explain(&mut run, is_saved);
+            }
         }
-        if is_first || self.plan.lists_runs || self.report.failed.len() < FAILED_RUNS_KEPT {
+        if run.is_first || self.plan.lists_runs || self.report.failed.len() < FAILED_RUNS_KEPT {
             self.report.failed.push(run);
         }
     }
 
-    /// Reports a run, and saves it in the regression file. Then shrinks it, and replaces it with the shrunk run.
+    /// Explains the failures after crashes in a first start, with the time for shrinking that the others have left.
+    pub(super) fn explain_first_start_failures(&mut self) {
+        let mut failed = std::mem::take(&mut self.report.failed);
+        let mut explained = 0;
+        for (index, is_saved) in std::mem::take(&mut self.causes.first_start) {
+            let run = &mut failed[index];
+            run.is_first = !self.causes.ordinary.contains(&run.cause);
+            // Callers of `CheckReport::replays` expect that the first line of each cause is shrunk.
+            if (run.is_first || self.plan.lists_runs) && explained < CAUSES_SHOWN_MAX {
+                explained += 1;
+                self.explain(run, is_saved || !run.is_first);
+            }
+        }
+        self.report.failed = failed;
+    }
+
+    /// Prints a failure at once, so that it is not lost if the search is interrupted.
+    fn announce(&self, run: &FailedRun) {
+        let Some(command) = &self.plan.reproduce_command else { return };
+        let (name, seed, what_failed) = (&self.plan.name, run.seed, &run.failures[0]);
+        let after = if run.has_first_start_crash { " after a crash in a first start" } else { "" };
+        print_now(format_args!(
+            "{name}: seed {seed} failed{after}: {what_failed}\n  reproduce unshrunk with: SIM_REPLAY='{}' {command}",
+            run.line()
+        ));
+    }
+
+    /// Saves a run in the regression file. Then shrinks it, and replaces it with the shrunk run.
     fn explain(&mut self, run: &mut FailedRun, is_saved: bool) {
         let (first, what_failed) = (run.replay.clone(), run.failures[0].to_string());
-        if let Some(command) = &self.plan.reproduce_command {
-            let (name, seed) = (&self.plan.name, run.seed);
-            let command = format!("SIM_REPLAY='{}' {command}", run.line());
-            print_now(format_args!(
-                "{name}: seed {seed} failed: {what_failed}\n  reproduce unshrunk with: {command}"
-            ));
-        }
         let file = self.plan.regressions.as_deref().filter(|_| !is_saved);
         let added = file.filter(|path| {
             let added = regressions::add(path, &first, &run.inputs, &what_failed);
             added.inspect_err(|error| self.note_of_file(path, error)).unwrap_or(false)
         });
-        run.shrunk = self.shrink(&first, &run.cause);
+        run.shrunk = self.shrink(run);
         let Some(shrunk) = run.shrunk.as_ref().filter(|shrunk| shrunk.tape.len() <= CHOICES_PRINTED_MAX)
         else {
             return;
         };
-        (run.replay.seed, run.replay.tape) = (shrunk.seed, Some(shrunk.tape.clone()));
+        run.replay.seed = shrunk.seed;
+        run.replay.tape = Some(shrunk.tape.clone());
+        run.has_first_start_crash = shrunk.has_first_start_crash;
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
             && run.replay != first
             && let Err(error) =
@@ -66,24 +108,29 @@ impl Campaign<'_> {
         }
     }
 
-    fn shrink(&mut self, replay: &Replay, cause: &str) -> Option<Shrunk> {
-        if self.plan.shrink_runs_max == 0 {
+    fn shrink(&mut self, run: &FailedRun) -> Option<Shrunk> {
+        let time_max = self.plan.shrink_time_max.saturating_sub(self.causes.shrinking);
+        if self.plan.shrink_runs_max == 0 || time_max.is_zero() {
             return None;
         }
-        let record = || self.scenario.run(&Request { keeps_tape: true, ..replay.request() }).report.tape;
-        let tape = replay.tape.clone().filter(|tape| !is_branched(tape)).unwrap_or_else(record);
+        let (inner, replay) = (self.scenario, &run.replay);
+        let scenario = |request: &Request| {
+            // The shrunk line has the configuration of this one, so all runs must have its version of the search.
+            let mut outcome = inner.run(&Request { config: replay.config, ..request.clone() });
+            // An ordinary failure must not shrink to one that users may dismiss.
+            if outcome.report.has_first_start_crash && !run.has_first_start_crash {
+                outcome.report.failures.clear();
+            }
+            outcome
+        };
         let progress = Progress::start(&self.plan.name);
-        let time_max = self.plan.shrink_time_max.saturating_sub(self.shrinking);
         let is_late = |runs, choices| {
             progress.report_shrinking(replay.seed, runs, choices);
             progress.elapsed() >= time_max
         };
         let limits = Limits { runs_max: self.plan.shrink_runs_max, is_late: &is_late };
-        // The shrunk line has the configuration of this one, so all runs must have its version of the search.
-        let (inner, config) = (self.scenario, replay.config);
-        let scenario = |request: &Request| inner.run(&Request { config, ..request.clone() });
-        let shrunk = shrink_best(&scenario, replay.seed, tape, cause, limits);
-        self.shrinking += progress.elapsed();
+        let shrunk = shrink_best(&scenario, &replay.request(), &run.cause, limits);
+        self.causes.shrinking += progress.elapsed();
         shrunk
     }
 

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
-use crate::campaign::branches::Reach;
 use crate::campaign::disk_models::ext4_text;
 use crate::campaign::environment::TestName;
 use crate::campaign::replay_line::{Replay, family_name};
+use crate::campaign::search::branches::Reach;
 use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun, run_again};
 use crate::failure::escaped;
 use crate::kernel::fault_log::{FaultEvent, FaultFamily, FaultLog};
@@ -24,13 +24,22 @@ pub(crate) fn failure_text(
     let (failed, runs) = (report.failed_runs(), report.runs);
     let mut output = format!("{name}: {failed} of {runs} runs failed\n");
     let (first, repeated): (Vec<&FailedRun>, Vec<_>) = report.failed.iter().partition(|run| run.is_first);
-    let (shown, listed) = first.split_at(first.len().min(CAUSES_SHOWN_MAX));
-    for (number, run) in (1..).zip(shown) {
-        if first.len() > 1 {
-            let (causes, count) = (first.len(), report.causes[&run.cause]);
-            let _ = write!(output, "\ncause {number} of {causes}, in {count} of the runs:");
+    let (first_start, ordinary): (Vec<&FailedRun>, Vec<_>) =
+        first.iter().partition(|run| run.has_first_start_crash);
+    let (mut shown, mut listed) = (Vec::new(), Vec::new());
+    for (group, heading) in [(ordinary, ""), (first_start, FIRST_START_HEADING)] {
+        if !group.is_empty() {
+            output.push_str(heading);
         }
-        let _ = write!(output, "\n{}", run_text(test, scenario, run));
+        listed.extend(group.iter().skip(CAUSES_SHOWN_MAX).copied());
+        for run in group.into_iter().take(CAUSES_SHOWN_MAX) {
+            shown.push(run);
+            if first.len() > 1 {
+                let (number, causes, count) = (shown.len(), first.len(), report.causes[&run.cause]);
+                let _ = write!(output, "\ncause {number} of {causes}, in {count} of the runs:");
+            }
+            let _ = write!(output, "\n{}", run_text(test, scenario, run));
+        }
     }
     let listed: Vec<_> =
         listed.iter().take(CAUSES_LISTED_MAX).chain(repeated.iter().take(SHOWN_MAX)).collect();
@@ -43,6 +52,7 @@ pub(crate) fn failure_text(
         let _ = writeln!(output, "\nand {} more", failed - shown.len() - listed.len());
     }
     output.push_str(&notes(report));
+    output.push_str(&report.work.text());
     if failed == 0 {
         output.push_str(&reach_text(report));
     }
@@ -69,6 +79,12 @@ pub(crate) fn notes(report: &CampaignReport) -> String {
     for note in &report.notes {
         let _ = writeln!(output, "{note}");
     }
+    if let Some(untried) = report.work.untried().filter(|_| report.failed.is_empty()) {
+        let _ = writeln!(output, "{untried}");
+    }
+    if let Some(starvation) = report.work.starvation() {
+        let _ = writeln!(output, "warning: {starvation}");
+    }
     output + &warnings_text(&report.warnings)
 }
 
@@ -81,6 +97,7 @@ pub(crate) fn reach_text(report: &CampaignReport) -> String {
         (_, true) => {
             format!("run {last_new} of {runs} still reached new {what}: raise SIM_SEEDS to find more\n")
         }
+        (_, false) if runs == last_new => String::new(),
         (_, false) => format!("the last {} of {runs} runs reached no new {what}\n", runs - last_new),
     }
 }
@@ -162,6 +179,8 @@ fn faults_text(faults: &FaultLog, nodes: &[String]) -> String {
 
 /// How often the run is repeated to look for differences.
 const ATTEMPTS: u32 = 3;
+const FIRST_START_HEADING: &str = "\nthese failures follow a crash in the first start of a server; \
+    `Chaos::without_first_start_crashes` leaves out such crashes:\n";
 const SHOWN_MAX: usize = 5;
 const CAUSES_LISTED_MAX: usize = 100;
 const CHOICES_SHOWN_MAX: usize = 30;

@@ -1,6 +1,5 @@
 //! Campaigns: many runs of one scenario, with the seeds, the end condition and the treatment of failures.
 
-mod branches;
 pub(crate) mod check;
 pub(crate) mod determinism;
 mod disk_models;
@@ -22,11 +21,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::assertions::{AssertionStats, Checks, ContractViolation, contract_violations};
-use crate::campaign::branches::Reach;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::run_twice::run_twice;
+use crate::campaign::search::branches::Reach;
+use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
 use crate::failure::Failure;
 use crate::kernel::fault_log::FaultFamily;
@@ -43,6 +43,10 @@ pub enum IterationControl {
     FixedCount(usize),
     /// Starts no more runs once this much real time has passed. At least one run is made.
     TimeLimit(Duration),
+    /// Starts no more runs once the runs have used this much CPU time, on all threads and in the processes of their
+    /// programs. At least one run is made. The search then does the same work on any number of cores, and on a busy
+    /// machine. Except on Linux, the real time of each run is counted.
+    CpuTimeLimit(Duration),
     /// Stops when each `sometimes` check of the program has passed in some run, or after this number of runs.
     UntilAllSometimesReached(usize),
     /// Stops when `plateau_seeds` runs in a row have reached nothing new, or after `max_iterations` runs. A run reaches
@@ -65,6 +69,8 @@ pub(crate) struct CampaignPlan {
     pub(crate) control: IterationControl,
     /// Whether runs may branch from earlier ones. If not, a seed alone identifies each run.
     pub(crate) branches: bool,
+    /// Whether a run without faults follows the others, to compare their work with.
+    pub(crate) has_baseline: bool,
     /// Number of seeds whose crash points are all tried.
     pub(crate) crash_point_seeds: usize,
     /// Whether the report lists every run. If not, its size does not grow with the length of the search.
@@ -97,6 +103,7 @@ pub(crate) struct CampaignReport {
     /// Number of failed runs per cause.
     pub(crate) causes: BTreeMap<String, usize>,
     pub(crate) reach: Reach,
+    pub(crate) work: WorkSummary,
     /// Number of crash points that were tried, if the plan asks for them.
     pub(crate) crash_points: Option<usize>,
     pub(crate) checks: Checks,
@@ -134,8 +141,11 @@ pub(crate) struct FailedRun {
     inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
-    /// Whether this is the first failure with its cause.
+    /// Whether this run stands for its cause in the report. That is the first run with the cause that has no crash in a
+    /// first start, or else the first of all.
     pub(crate) is_first: bool,
+    /// Whether a server crashed in its first start. After shrinking, this describes the shrunk run.
+    pub(crate) has_first_start_crash: bool,
 }
 
 /// Repeats a run and keeps its events. Compares it with up to `attempts` further repetitions, to detect differences

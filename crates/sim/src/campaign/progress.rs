@@ -6,7 +6,7 @@ use std::fmt;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use crate::campaign::branches::Reach;
+use crate::campaign::search::branches::Reach;
 use crate::campaign::stopwatch::WallTimer;
 
 /// Prints a message at once.

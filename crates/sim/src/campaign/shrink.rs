@@ -1,17 +1,18 @@
 //! Finds the fewest decisions that still make a run fail.
 //!
-//! A tape lists the decisions with a non-default outcome, so a subset of it is a simpler run. Each step removes
-//! entries: first whole families, then whole sites, then ever smaller chunks (Zeller and Hildebrandt, "Simplifying and
-//! isolating failure-inducing input", 2002). Then the values that are left are lowered towards their defaults. The
-//! number of nodes and the durations are decisions too.
+//! A tape lists the decisions with a non-default outcome, so a subset of it is a simpler run. A cluster allows only some
+//! thirty runs, so the first steps remove faults, and many at once: all minor ones, then bursts, then sites. Later steps
+//! remove ever smaller chunks (Zeller and Hildebrandt, "Simplifying and isolating failure-inducing input", 2002), and
+//! lower the values that are left. The number of nodes and the durations are decisions too.
 
 use std::collections::BTreeSet;
 
 use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
-use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape};
+use crate::random::choice::{ChoiceFamily, ChoiceKey, EPOCH_DECISIONS, Tape};
 use crate::random::stream::Stream;
+use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
 
 /// The result of shrinking.
@@ -22,6 +23,7 @@ pub(crate) struct Shrunk {
     pub(crate) tape: Tape,
     /// The failures of the shrunk run.
     pub(crate) failures: Vec<Failure>,
+    pub(crate) has_first_start_crash: bool,
     /// Number of decisions before shrinking.
     pub(crate) choices_before: usize,
     /// Number of runs that were made.
@@ -42,13 +44,12 @@ pub(crate) struct Limits<'a> {
 /// way, and returns the smallest result.
 pub(crate) fn shrink_best(
     scenario: &dyn Scenario,
-    seed: u64,
-    tape: Tape,
+    failed: &Request,
     cause: &str,
     limits: Limits<'_>,
 ) -> Option<Shrunk> {
-    let mut best = shrink(scenario, seed, tape, cause, limits)?;
-    let mut seeds = Stream::from_seed(seed).fork("simpler");
+    let mut best = shrink(scenario, failed, cause, limits)?;
+    let mut seeds = Stream::from_seed(failed.seed).fork("simpler");
     for attempt in 0..OTHER_SEEDS_MAX {
         if best.tape.len() <= FEW
             || best.runs >= limits.runs_max
@@ -79,7 +80,7 @@ pub(crate) fn shrink_best(
                 runs_max: limits.runs_max - best.runs,
                 is_late: &|runs, _| (limits.is_late)(best.runs + runs, best.tape.len()),
             };
-            let shrunk = shrink(scenario, other, outcome.report.tape, cause, rest);
+            let shrunk = shrink(scenario, &Request::of_tape(other, outcome.report.tape), cause, rest);
             let Some(mut shrunk) = shrunk else {
                 best.runs += 1;
                 continue;
@@ -95,16 +96,15 @@ pub(crate) fn shrink_best(
     Some(best)
 }
 
-/// Shrinks `tape` within `limits`. The run of `seed` with this tape must fail with `cause`. Returns `None` if it does
-/// not, which means that the run is not deterministic.
+/// Shrinks the run `failed` within `limits`. Returns `None` if it does not fail with `cause`, which means that the run
+/// is not deterministic.
 pub(crate) fn shrink(
     scenario: &dyn Scenario,
-    seed: u64,
-    tape: Tape,
+    failed: &Request,
     cause: &str,
     limits: Limits<'_>,
 ) -> Option<Shrunk> {
-    let choices_before = tape.len();
+    let seed = failed.seed;
     let is_divergence = cause == DIVERGENCE;
     let mut search = Search {
         scenario,
@@ -116,20 +116,20 @@ pub(crate) fn shrink(
         limits,
         best: None,
     };
-    search.try_tape(tape).then_some(())?;
+    search.try_run(failed.clone()).then_some(())?;
+    let choices_before = search.tape().len();
     search.attempts = DIVERGENCE_ATTEMPTS;
+    search.drop_faults();
     search.drop_setup();
-    search.drop_all();
-    search.drop_groups(|key| (key.family as u32, None::<u32>));
-    search.drop_groups(|key| (key.family as u32, Some(key.place)));
+    search.drop_groups(|key| Some(key.family));
+    search.drop_groups(|key| Some((key.family, key.place)));
     while (search.drop_pieces() | search.drop_shifting() | search.lower_values() | search.drop_pairs())
         && !search.is_over()
     {}
     let is_cut_short = search.is_over();
     let Search { runs, best, .. } = search;
-    let (tape, outcome) = best?;
-    let failures = outcome.report.failures;
-    Some(Shrunk { seed, tape, failures, choices_before, runs, is_cut_short })
+    let RunReport { tape, failures, has_first_start_crash, .. } = best?;
+    Some(Shrunk { seed, tape, failures, has_first_start_crash, choices_before, runs, is_cut_short })
 }
 
 struct Search<'a> {
@@ -142,22 +142,34 @@ struct Search<'a> {
     attempts: u32,
     runs: u32,
     limits: Limits<'a>,
-    best: Option<(Tape, Outcome)>,
+    /// The smallest run that fails.
+    best: Option<RunReport>,
 }
 
 impl Search<'_> {
-    /// Runs `tape`, and keeps it if the run still fails.
+    /// Runs `tape`, and keeps the entries that the run uses if it still fails.
     fn try_tape(&mut self, tape: Tape) -> bool {
+        self.try_run(Request::of_tape(self.seed, tape))
+    }
+
+    fn try_run(&mut self, request: Request) -> bool {
         if self.is_over() {
             return false;
         }
         self.runs += 1;
-        let outcome = self.run(&Request::of_tape(self.seed, tape.clone()));
+        let outcome = self.run(&Request { keeps_tape: true, ..request });
         let fails = self.fails(&outcome);
         if fails {
-            self.best = Some((tape, outcome));
+            self.best = Some(outcome.report);
         }
         fails
+    }
+
+    /// Tries to remove the decisions that `is_dropped` selects. Returns whether none of them is left.
+    fn try_without(&mut self, is_dropped: impl Fn(&ChoiceKey) -> bool) -> bool {
+        let mut fewer = self.tape().clone();
+        fewer.retain(|key, _| !is_dropped(key));
+        fewer.len() == self.tape().len() || self.try_tape(fewer)
     }
 
     fn run(&self, request: &Request) -> Outcome {
@@ -170,6 +182,21 @@ impl Search<'_> {
 
     fn fails(&self, outcome: &Outcome) -> bool {
         outcome.cause().is_some_and(|cause| cause == self.cause)
+    }
+
+    /// Tries to remove faults in large steps. A run changes only from the first removed decision on, so these steps keep
+    /// latencies and schedules as long as possible.
+    fn drop_faults(&mut self) {
+        let is_minor = |key: &ChoiceKey| MINOR.contains(&key.family);
+        let is_timing = |key: &ChoiceKey| DEFAULTED.contains(&key.family);
+        if !self.try_without(|key| is_minor(key) || is_timing(key)) {
+            self.try_without(is_minor);
+        }
+        self.drop_groups(|key| is_fault(key).then_some(key.number / EPOCH_DECISIONS));
+        self.drop_groups(|key| is_fault(key).then_some(key.family));
+        self.drop_groups(|key| MAJOR.contains(&key.family).then_some((key.family, key.place)));
+        self.try_without(is_timing);
+        self.try_without(|_| true);
     }
 
     /// Tries fewer families of faults and fewer members, and draws all other decisions again.
@@ -198,23 +225,28 @@ impl Search<'_> {
             self.runs += 1;
             let outcome = self.run(&drawn);
             // The recorded tape must reproduce the run. It fails to do so only if the run is not deterministic.
-            if self.fails(&outcome) && self.try_tape(outcome.report.tape) {
+            let is_shorter = outcome.report.tape.len() < self.tape().len();
+            if is_shorter && self.fails(&outcome) && self.try_tape(outcome.report.tape) {
                 (setup, defaulted) = (fewer, more_defaulted);
             }
         }
     }
 
-    fn drop_all(&mut self) {
-        self.try_tape(Tape::new());
+    /// Tries to remove each group of decisions. `group` returns `None` for the decisions to keep.
+    fn drop_groups<G: Ord + Copy>(&mut self, group: impl Fn(&ChoiceKey) -> Option<G>) {
+        let groups: BTreeSet<G> = self.tape().keys().filter_map(&group).collect();
+        self.bisect(&groups.into_iter().collect::<Vec<_>>(), &group);
     }
 
-    /// Tries to remove each group of decisions.
-    fn drop_groups<G: Ord + Copy>(&mut self, group: impl Fn(&ChoiceKey) -> G) {
-        let groups: BTreeSet<G> = self.tape().keys().map(&group).collect();
-        for dropped in groups {
-            let mut fewer = self.tape().clone();
-            fewer.retain(|key, _| group(key) != dropped);
-            self.try_tape(fewer);
+    /// Tries to remove each half of the sorted `groups`, and then the halves of a half that is needed.
+    fn bisect<G: Ord + Copy>(&mut self, groups: &[G], group: &impl Fn(&ChoiceKey) -> Option<G>) {
+        let (earlier, later) = groups.split_at(groups.len() / 2);
+        for half in [later, earlier] {
+            let is_in_half =
+                |key: &ChoiceKey| group(key).is_some_and(|group| half.binary_search(&group).is_ok());
+            if !self.is_over() && !self.try_without(is_in_half) && half.len() > 1 {
+                self.bisect(half, group);
+            }
         }
     }
 
@@ -313,11 +345,11 @@ impl Search<'_> {
     }
 
     fn tape(&self) -> &Tape {
-        &self.best.as_ref().expect("a run must fail before it is shrunk").0
+        &self.best.as_ref().expect("a run must fail before it is shrunk").tape
     }
 
     fn is_over(&self) -> bool {
-        let left = self.best.as_ref().map_or(0, |(tape, _)| tape.len());
+        let left = self.best.as_ref().map_or(0, |best| best.tape.len());
         self.runs >= self.limits.runs_max || (self.limits.is_late)(self.runs, left)
     }
 }
@@ -327,6 +359,14 @@ fn is_setup(key: &ChoiceKey) -> bool {
     matches!(key.family, ChoiceFamily::Setup | ChoiceFamily::Test)
 }
 
+fn is_fault(key: &ChoiceKey) -> bool {
+    MAJOR.contains(&key.family) || MINOR.contains(&key.family) || key.family == ChoiceFamily::Disk
+}
+
+/// The families that decide whether servers go down.
+const MAJOR: [ChoiceFamily; 2] = [ChoiceFamily::Node, ChoiceFamily::Event];
+/// The families of faults that a run has by the hundred.
+const MINOR: [ChoiceFamily; 3] = [ChoiceFamily::Network, ChoiceFamily::Clock, ChoiceFamily::Buggify];
 /// Maximum number of decisions that are renumbered, and the maximum distance.
 const SHIFTED_MAX: usize = 128;
 const SHIFT_MAX: u32 = 4;

@@ -517,6 +517,7 @@ impl SimulationBuilder {
             master_seed,
             control,
             branches: false,
+            has_baseline: false,
             crash_point_seeds: 0,
             lists_runs: true,
             jobs: environment.jobs.unwrap_or(settings.jobs),

@@ -102,7 +102,8 @@ impl Device {
     /// The earliest time at which the device works, after a stall.
     fn stall<E>(&mut self, kernel: &mut Kernel<E>) -> SimTime {
         let site = ChoiceSite::Stall.of(self.node);
-        if self.stalls.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site) {
+        if !kernel.spared.disks && self.stalls.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site)
+        {
             let nanos = kernel.choices.within(ChoiceFamily::Disk, site, self.stall_nanos.clone());
             self.stalled_until = kernel.now.after_nanos(nanos.max(1));
             let until = self.stalled_until;
@@ -114,7 +115,9 @@ impl Device {
     /// The factor by which the device is slower now.
     fn throttle<E>(&mut self, kernel: &mut Kernel<E>) -> u64 {
         let site = ChoiceSite::Throttle.of(self.node);
-        if self.throttles.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site) {
+        if !kernel.spared.disks
+            && self.throttles.take(kernel.now, &mut kernel.choices, ChoiceFamily::Disk, site)
+        {
             let nanos = kernel.choices.within(ChoiceFamily::Disk, site, self.throttle_nanos.clone());
             let factors = self.throttle_factors.start.max(2)..self.throttle_factors.end.max(3);
             self.throttle_factor = kernel.choices.within(ChoiceFamily::Disk, site, factors);

@@ -2,6 +2,7 @@
 //! explained.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use crate::kernel::NodeId;
 
@@ -19,6 +20,8 @@ pub(crate) struct Diagnostics {
     pub(crate) inputs: BTreeMap<String, BTreeSet<u64>>,
     /// Things that the seed does not decide.
     pub(crate) uncontrolled: BTreeSet<String>,
+    /// The CPU time of the run's thread, and of the processes of its programs.
+    pub(crate) cpu_time: Duration,
 }
 
 impl Diagnostics {

@@ -4,6 +4,14 @@ use crate::kernel::time::SimTime;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::random::stream::exponential;
 
+/// The models that are between two bursts of faults. They then inject none that stops or delays a program.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Spared {
+    /// The network, with lookups and late timers.
+    pub(crate) network: bool,
+    pub(crate) disks: bool,
+}
+
 /// The arrivals of one kind of fault at one site. A fault that has arrived waits until something asks for it. The
 /// gap to the next fault starts at that moment.
 #[derive(Clone, Debug, Default)]

@@ -6,6 +6,7 @@ pub(crate) mod event_queue;
 pub(crate) mod fault_arrivals;
 pub(crate) mod fault_log;
 pub(crate) mod node;
+pub(crate) mod progress;
 pub(crate) mod setters;
 pub(crate) mod task_waker;
 pub(crate) mod test_event;
@@ -23,7 +24,9 @@ pub use crate::kernel::node::{Down, NodeId};
 
 use crate::kernel::coverage::Coverage;
 use crate::kernel::event_queue::{EventId, Queue};
+use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::{FaultFamily, FaultLog};
+use crate::kernel::progress::Progress;
 use crate::kernel::task_waker::TaskRef;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::{At, DiskOperation, TaskId, Trace, Traced};
@@ -45,6 +48,8 @@ pub(crate) struct Kernel<E> {
     pub(crate) faults: FaultLog,
     pub(crate) coverage: Coverage,
     pub(crate) triggers: Triggers,
+    pub(crate) progress: Progress,
+    pub(crate) spared: Spared,
     /// Tasks of simulated worlds to wake.
     pub(crate) woken: Vec<TaskRef>,
     /// Other wakers to call, then wakers to drop. Both run user code, so nothing may be borrowed meanwhile.
@@ -89,6 +94,8 @@ impl<E> Kernel<E> {
             faults,
             coverage: Coverage::default(),
             triggers: Triggers::default(),
+            progress: Progress::default(),
+            spared: Spared::default(),
             woken: Vec::new(),
             to_wake: Vec::new(),
             to_drop: Vec::new(),

@@ -2,7 +2,7 @@
 //!
 //! A timer rarely hits a window of a few microseconds, and mostly hits the code that runs most. Here each event has a
 //! class, and its n-th occurrence on a node triggers a fault with the chance 1 / (rarity x n). So a rare step, such as
-//! a compaction or a repair, gets about as many faults as the main loop.
+//! a compaction or a repair, gets about as many faults as the main loop. A burst of faults counts its own occurrences.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::task::Waker;
@@ -29,6 +29,20 @@ pub(crate) struct Fired {
     pub(crate) peer: Option<NodeId>,
 }
 
+/// The events that can trigger a fault now. Except with [`Self::Always`], the first that does turns all off.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Arming {
+    #[default]
+    Always,
+    Off,
+    /// The first few disk calls and checks of each class.
+    Rare,
+    /// All events, as if none had happened before. Disk calls have this rarity.
+    Burst {
+        rarity: u32,
+    },
+}
+
 /// The triggers of a world. All are off by default.
 #[derive(Debug, Default)]
 pub(crate) struct Triggers {
@@ -36,6 +50,9 @@ pub(crate) struct Triggers {
     pub(crate) rarities: [u32; 3],
     /// Whether faults become rarer as the program shows more classes. A large program then still makes progress.
     pub(crate) is_calm: bool,
+    arming: Arming,
+    /// The number of occurrences per node and class since the last call of [`Self::arm`].
+    burst_counts: BTreeMap<(NodeId, u64), u32>,
     /// Number of classes of all nodes.
     classes: u32,
     nodes: Vec<History>,
@@ -78,19 +95,35 @@ impl Triggers {
         self.history(node).counts.values_mut().for_each(|count| *count = 0);
     }
 
-    /// Counts an event. Returns the factor by which it is less likely to trigger a fault, or `None` if it triggers
-    /// none.
-    fn count(&mut self, node: NodeId, class: u64) -> Option<u32> {
+    /// Selects the events that can trigger a fault, and forgets those that have.
+    pub(crate) fn arm(&mut self, arming: Arming) {
+        self.arming = arming;
+        self.burst_counts.clear();
+        self.fired.clear();
+    }
+
+    /// Counts an event. Returns n if it triggers a fault with the chance 1 / n, and `None` if it triggers none.
+    fn count(&mut self, class: u64, Fired { source, node, .. }: Fired) -> Option<u32> {
+        let rarity = Some(self.rarities[source as usize]).filter(|rarity| *rarity > 0)?;
         let counts = &mut self.history(node).counts;
         let is_new = !counts.contains_key(&class);
         if is_new && counts.len() >= CLASSES_MAX {
             return None;
         }
-        let count = counts.entry(class).or_default();
-        *count = count.saturating_add(1);
-        let count = *count;
+        let count = increment(counts.entry(class).or_default());
         self.classes += u32::from(is_new);
-        Some(count.saturating_mul(if self.is_calm { 1 + self.classes / CALM_CLASSES } else { 1 }))
+        let calm = 1 + self.classes / CALM_CLASSES;
+        let (rarity, count) = match self.arming {
+            Arming::Always if !self.is_calm => (rarity, count),
+            Arming::Always => (rarity, count.saturating_mul(calm)),
+            Arming::Rare if source != Source::Send && count <= RARE_COUNT_MAX => (rarity, count * calm),
+            Arming::Rare | Arming::Off => return None,
+            Arming::Burst { rarity: of_disk } => {
+                let count = increment(self.burst_counts.entry((node, class)).or_default());
+                (if source == Source::Disk { of_disk } else { rarity }, count)
+            }
+        };
+        Some(rarity.saturating_mul(count))
     }
 
     fn history(&mut self, node: NodeId) -> &mut History {
@@ -105,6 +138,7 @@ impl Triggers {
 impl<E> Kernel<E> {
     /// Handles the start of a call that changes the disk of `node`. Its class is the kinds of the last three calls.
     pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation) {
+        self.progress.disk_call(node, matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));
         let points = &mut self.triggers.crash_points;
         if points.servers.contains(&node) {
             points.passed += 1;
@@ -147,15 +181,15 @@ impl<E> Kernel<E> {
     }
 
     fn trigger(&mut self, class: u64, fired: Fired) {
-        let rarity = self.triggers.rarities[fired.source as usize];
-        let Some(weight) = (rarity > 0).then(|| self.triggers.count(fired.node, class)).flatten() else {
-            return;
-        };
-        let chance = Chance::one_in(1, rarity.saturating_mul(weight));
+        let Some(one_in) = self.triggers.count(class, fired) else { return };
+        let chance = Chance::one_in(1, one_in);
         // Each class counts its own decisions, so a shrunk run can keep a fault while it changes other code paths.
         let offset = u32::try_from(scale(class, u64::from(SITES - 1))).unwrap_or(0);
         if self.choices.happens(ChoiceFamily::Event, fault_site(fired.node) + 1 + offset, chance) {
             self.triggers.fired.push_back(fired);
+            if self.triggers.arming != Arming::Always {
+                self.triggers.arming = Arming::Off;
+            }
             let waker = self.triggers.waker.take();
             self.wake(waker);
         }
@@ -165,6 +199,11 @@ impl<E> Kernel<E> {
 /// The site of the decisions on the kind and the duration of the faults of `node`. Those of its classes follow it.
 pub(crate) const fn fault_site(node: NodeId) -> u32 {
     node.0 * SITES
+}
+
+const fn increment(count: &mut u32) -> u32 {
+    *count = count.saturating_add(1);
+    *count
 }
 
 /// Appends `event` to a history of three.
@@ -180,3 +219,5 @@ const SENDS: u8 = 128;
 const CLASSES_MAX: usize = 4096;
 /// A calm run has about as many faults as one of a program with this many classes.
 const CALM_CLASSES: u32 = 16;
+/// An event is rare until its class has occurred this often on its node.
+const RARE_COUNT_MAX: u32 = 4;

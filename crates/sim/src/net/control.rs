@@ -27,6 +27,11 @@ impl Network {
         kernel.fault(FaultFamily::SlowLink, None, || format!("all messages take {start:?} to {end:?}"));
     }
 
+    /// Restores the latency from before [`Self::slow_down`].
+    pub(crate) fn end_slow_down(&mut self) {
+        self.settings.way = self.settings.healthy_way.take().unwrap_or(self.settings.way);
+    }
+
     /// Sets an additional latency of messages from one node to another.
     pub(crate) fn set_delay(&mut self, from: NodeId, to: NodeId, delay: Duration) {
         let link = self.link_mut(link_between(from, to));

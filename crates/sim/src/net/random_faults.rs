@@ -76,6 +76,7 @@ impl Network {
     /// Stops random faults, and heals all faults that are active.
     pub(crate) fn end_faults<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
         self.faults.cancel(kernel);
+        self.end_slow_down();
         self.settings.end_faults();
         self.heal_all(kernel);
     }
@@ -83,7 +84,9 @@ impl Network {
     /// Schedules the next fault of this kind. A choice decides whether the current one acts.
     pub(super) fn handle_arrival<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, arrival: Arrival) {
         self.faults.schedule(kernel, &self.settings.rates, arrival);
-        if !kernel.choices.happens(ChoiceFamily::Network, arrival as u32, Chance::ALWAYS) {
+        if kernel.spared.network
+            || !kernel.choices.happens(ChoiceFamily::Network, arrival as u32, Chance::ALWAYS)
+        {
             return;
         }
         match arrival {

@@ -7,6 +7,9 @@ use crate::kernel::{Kernel, NodeId};
 pub(super) fn connecting<E>(kernel: &mut Kernel<E>, connection: u64, to: Option<NodeId>) {
     let target = to.map_or(u64::MAX, |node| u64::from(node.0));
     kernel.record([CONNECTING, connection, target, 0], || Traced::Connecting { connection, to });
+    if let Some((from, to)) = kernel.node.zip(to) {
+        kernel.progress.connect(from, to);
+    }
 }
 
 /// `connection` is established, as seen by its end at `node`.
@@ -30,6 +33,9 @@ pub(super) fn sent<E>(kernel: &mut Kernel<E>, node: NodeId, message: &SentMessag
     kernel.record_on(Some(node), words, || Traced::Sent { message: number, connection, to, bytes, digest });
     kernel.record_payload(payload);
     kernel.send(node, to, bytes);
+    if let Some(to) = to.filter(|_| bytes > 0) {
+        kernel.progress.send(node, to);
+    }
 }
 
 /// Properties of a sent message.

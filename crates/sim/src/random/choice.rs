@@ -69,7 +69,8 @@ pub struct ChoiceKey {
     /// The site of the decision: the node, link or `buggify!` call that it is about. Each family numbers its sites from
     /// 0.
     pub place: u32,
-    /// The number of earlier decisions of the same family at the same site.
+    /// The position among the decisions of the same family at the same site, from 0. At each burst of faults, it jumps
+    /// to a multiple of 100,000.
     pub number: u32,
 }
 
@@ -142,6 +143,12 @@ pub(crate) struct Choices {
     salt: u64,
     /// A family whose decisions are drawn although there is a tape.
     redrawn: Option<ChoiceFamily>,
+    /// One bit per family. If it is set, [`Self::happens`] returns `false` for the family.
+    muted: u16,
+    /// The lowest number of further decisions on the tape: see [`Self::begin_epoch`].
+    number_min: u64,
+    /// The entries of the tape that the run has used, if they are kept.
+    used: Option<Tape>,
 }
 
 impl Choices {
@@ -156,10 +163,13 @@ impl Choices {
         Self::from_source(seed, Source::Drawn)
     }
 
-    /// If decisions are drawn, also records those that do not have their default outcome.
+    /// If decisions are drawn, also records those that do not have their default outcome. If they come from a tape,
+    /// records the entries that are used.
     pub(crate) fn recording(mut self) -> Self {
         if matches!(self.source, Source::Drawn) {
             self.source = Source::Recorded(Tape::new());
+        } else if matches!(self.source, Source::Taped(_)) {
+            self.used = Some(Tape::new());
         }
         self
     }
@@ -191,6 +201,19 @@ impl Choices {
         (self.redrawn, self.salt) = (Some(family), salt);
     }
 
+    /// Until the next call, nothing [happens](Self::happens) in these families.
+    pub(crate) fn mute(&mut self, families: &[ChoiceFamily]) {
+        self.muted = families.iter().fold(0, |muted, family| muted | 1 << *family as u16);
+    }
+
+    /// Numbers the further decisions of all sites from `epoch` times [`EPOCH_DECISIONS`]. Their entries on a tape then
+    /// stay valid if shrinking changes the number of earlier decisions.
+    pub(crate) fn begin_epoch(&mut self, epoch: u64) {
+        if epoch <= EPOCHS_MAX {
+            self.number_min = epoch * u64::from(EPOCH_DECISIONS);
+        }
+    }
+
     fn from_source(seed: u64, source: Source) -> Self {
         Self {
             root: Stream::from_seed(seed).fork("choices"),
@@ -202,6 +225,9 @@ impl Choices {
             next_branch: u64::MAX,
             salt: 0,
             redrawn: None,
+            muted: 0,
+            number_min: 0,
+            used: None,
         }
     }
 
@@ -227,7 +253,9 @@ impl Choices {
     /// `false`, and does not count as a decision.
     #[inline]
     pub(crate) fn happens(&mut self, family: ChoiceFamily, site: u32, chance: Chance) -> bool {
-        !chance.is_never() && self.decide(family, site, |value| u64::from((value >> 32) < chance.0)) != 0
+        !chance.is_never()
+            && self.muted & 1 << family as u16 == 0
+            && self.decide(family, site, |value| u64::from((value >> 32) < chance.0)) != 0
     }
 
     /// A decision that is never drawn. It has its default outcome, 0, unless the tape has another one.
@@ -258,6 +286,11 @@ impl Choices {
         }
     }
 
+    /// Like [`Self::tape`], without the entries of a replayed tape that the run has not used.
+    pub(crate) fn used_tape(&self) -> Tape {
+        self.used.clone().unwrap_or_else(|| self.tape())
+    }
+
     #[expect(clippy::inline_always, reason = "a few instructions that run for every message")]
     #[inline(always)]
     fn decide(&mut self, family: ChoiceFamily, site: u32, outcome: impl FnOnce(u64) -> u64) -> u64 {
@@ -266,14 +299,11 @@ impl Choices {
         }
         self.made += 1;
         let salt = self.salt;
-        let stream = &mut self.site_mut(family, site).choices;
-        let number = stream.drawn();
-        let value = outcome(stream.next_salted(salt));
+        let value = outcome(self.site_mut(family, site).choices.next_salted(salt));
         if matches!(self.source, Source::Drawn) {
             return value;
         }
-        let number = u32::try_from(number).unwrap_or(u32::MAX);
-        self.taped_or_kept(ChoiceKey { family, place: site, number }, value)
+        self.taped_or_kept(family, site, value)
     }
 
     /// Begins the branch of the next decision, if it has one, and finds the branch after it.
@@ -291,7 +321,12 @@ impl Choices {
     /// Returns the tape's outcome, or records the drawn one and returns it.
     #[cold]
     #[inline(never)]
-    fn taped_or_kept(&mut self, key: ChoiceKey, drawn: u64) -> u64 {
+    fn taped_or_kept(&mut self, family: ChoiceFamily, site: u32, drawn: u64) -> u64 {
+        let number_min = self.number_min;
+        let state = self.site_mut(family, site);
+        let number = state.next_number.max(number_min);
+        state.next_number = number + 1;
+        let key = ChoiceKey { family, place: site, number: u32::try_from(number).unwrap_or(u32::MAX) };
         if self.defaulted & 1 << key.family as u16 != 0 {
             return 0;
         }
@@ -304,7 +339,13 @@ impl Choices {
                 drawn
             }
             Source::Taped(_) if self.redrawn == Some(key.family) => drawn,
-            Source::Taped(tape) => tape.get(&key).copied().unwrap_or(0),
+            Source::Taped(tape) => {
+                let value = tape.get(&key).copied();
+                if let (Some(used), Some(value)) = (&mut self.used, value) {
+                    used.insert(key, value);
+                }
+                value.unwrap_or(0)
+            }
         }
     }
 
@@ -314,7 +355,7 @@ impl Choices {
         let root = &self.root;
         self.sites[family as usize].get_or_make(site, |site| {
             let key = (u64::from(family as u8) << 32) | u64::from(site);
-            ChoiceSite { key, choices: root.fork_number(key), seeded: None }
+            ChoiceSite { key, choices: root.fork_number(key), seeded: None, next_number: 0 }
         })
     }
 }
@@ -324,6 +365,8 @@ struct ChoiceSite {
     key: u64,
     choices: Stream,
     seeded: Option<Stream>,
+    /// The number of the next decision. It is counted only if there is a tape.
+    next_number: u64,
 }
 
 #[derive(Debug)]
@@ -332,6 +375,11 @@ enum Source {
     Recorded(Tape),
     Taped(Tape),
 }
+
+/// The numbers that an epoch has for each site. A site that needs more goes on with those of the next epoch.
+pub(crate) const EPOCH_DECISIONS: u32 = 100_000;
+/// Later epochs share the upper half of the numbers.
+const EPOCHS_MAX: u64 = 20_000;
 
 #[cfg(test)]
 mod tests {

@@ -47,11 +47,6 @@ impl Stream {
     pub(crate) const fn nth(&self, number: u64) -> u64 {
         mix(self.key.wrapping_add(number.wrapping_add(1).wrapping_mul(GOLDEN)))
     }
-
-    /// The number of values drawn so far.
-    pub(crate) const fn drawn(&self) -> u64 {
-        self.drawn
-    }
 }
 
 /// A hash of two numbers.

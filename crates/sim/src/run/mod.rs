@@ -14,6 +14,7 @@ use crate::failure::panic_hook::{quiet, take_location};
 use crate::failure::stuck::Watched;
 use crate::kernel::coverage::Coverage;
 use crate::kernel::fault_log::FaultLog;
+use crate::kernel::progress::Work;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::{Payloads, TraceEvent};
 use crate::kernel::trace_checkpoints::TraceCheckpoints;
@@ -54,7 +55,11 @@ pub(crate) struct RunReport {
     /// Number of calls that changed the disks of servers during the workload.
     pub(crate) disk_calls: u64,
     pub(crate) has_ext4: bool,
-    /// The decisions. Empty unless they were kept.
+    /// `None` if the run ended before its faults were healed, or before its clients ended if it has no faults.
+    pub(crate) work: Option<Work>,
+    /// See [`Progress::has_first_start_crash`](crate::kernel::progress::Progress::has_first_start_crash).
+    pub(crate) has_first_start_crash: bool,
+    /// The decisions that the run used. Empty unless they were kept.
     pub(crate) tape: Tape,
     pub(crate) faults: FaultLog,
     /// The events. Empty unless they were kept.
@@ -88,6 +93,7 @@ pub(crate) fn run_one(
     after_instant: &mut dyn FnMut(&SimWorld),
 ) -> RunReport {
     let _quiet = quiet();
+    let cpu_time_before = cpu_time::of_thread();
     let world = SimWorld::with_config(plan.config.clone());
     if let Some(stop) = plan.stop_at_event {
         world.shared.core.borrow_mut().events_max = stop;
@@ -126,6 +132,8 @@ pub(crate) fn run_one(
     if let Err(message) = contained(|| world.network().clear_rule()) {
         world.fail(Failure::Check { name: RULE.to_owned(), message });
     }
+    world.shared.core.borrow_mut().diagnostics.cpu_time +=
+        cpu_time::of_thread().saturating_sub(cpu_time_before);
     report(plan, &world)
 }
 
@@ -197,7 +205,9 @@ fn report(plan: &RunPlan, world: &SimWorld) -> RunReport {
         decisions: core.kernel.choices.made(),
         disk_calls: core.kernel.triggers.crash_points.passed,
         has_ext4: core.disks.are_ext4,
-        tape: core.kernel.choices.tape(),
+        work: core.kernel.progress.measured.clone(),
+        has_first_start_crash: core.kernel.progress.has_first_start_crash,
+        tape: core.kernel.choices.used_tape(),
         faults: core.kernel.faults.clone(),
         trace: core.kernel.trace.events().to_vec(),
         payloads: core.kernel.trace.payloads(),
@@ -225,6 +235,7 @@ const RULE: &str = "rule for messages";
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 const EVENTS_MAX: u64 = 100_000_000;
 
+mod cpu_time;
 pub(crate) mod fresh_thread;
 pub(crate) mod phases;
 pub(crate) mod request;

@@ -21,12 +21,15 @@ use crate::run::contained;
 use crate::run::request::{Outcome, Request};
 use crate::run::run_one;
 use crate::scenario::Finishers;
-use crate::scenario::attrition;
+use crate::scenario::attrition::Limits;
+use crate::scenario::bursts::Bursts;
 use crate::scenario::cluster::{Cluster, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::{Chaos, Faults};
+use crate::scenario::race::{Either, race};
+use crate::scenario::setup;
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
 use crate::world::registry::make_current;
@@ -39,22 +42,30 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let mut test = Test::new(Choices::of(request.seed, tape, request.keeps_tape).without_branches());
     let _quiet = quiet();
     let defined = contained(|| define(&mut test));
-    let chaos = test.chaos.clone();
+    // Plans of faults run even if the test sets no chaos.
+    let mut chaos = test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet));
+    if request.is_baseline {
+        chaos = chaos.as_ref().map(Chaos::baseline);
+        test.injectors.clear();
+    }
     let hash = xxhash_rust::xxh3::xxh3_64(test.description.as_bytes());
     let version = request.config.and_then(|config| Version::of(config, hash)).unwrap_or(Version::CURRENT);
     let config = version.config(hash);
+    // Lines of the first version that were shrunk by the second have its decisions.
+    let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version);
     let families_on = faults.families();
     let crash_point = CrashPoint::given(&mut test.choices);
-    let setup_tape = test.choices.tape();
+    let setup_tape = test.choices.used_tape();
 
     let mut plan = RunPlan::new(world_config(request, &faults, &test));
     plan.stop_at_event = request.until_event;
     plan.is_watched = !test.invariants.is_empty() || request.until_event.is_some();
-    // Plans of faults run even if the test sets no chaos.
-    let quiet = Chaos::quiet();
-    let duration = chaos.as_ref().or((!test.injectors.is_empty()).then_some(&quiet)).map(Chaos::duration);
+    let duration = chaos.as_ref().map(Chaos::duration);
     plan.time_limit = duration.unwrap_or_default().saturating_add(test.liveness_limit.saturating_mul(4));
+    if !test.setups.is_empty() {
+        plan.time_limit = plan.time_limit.saturating_add(test.liveness_limit);
+    }
     if crash_point.call > 0 {
         plan.time_limit = plan.time_limit.saturating_add(2 * RECOVERY_TIME);
     }
@@ -74,16 +85,27 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
             resume_unwind(Box::new(format!("the test's definition panicked: {message}")));
         }
         enter(world.shared.id, |core| {
-            core.has_chaos = chaos.is_some();
+            core.has_chaos = test.chaos.is_some();
             core.disks.are_ext4 = test.has_ext4 || request.ext4_variant.is_some();
             if let Some(salt @ 1..) = request.ext4_variant {
                 core.kernel.choices.redraw(ChoiceFamily::Disk, salt);
+            }
+        });
+        let ready = setup::run_first(&mut test.members, &test.setups);
+        enter(world.shared.id, |core| {
+            let progress = &mut core.kernel.progress;
+            test.members.iter().for_each(|member| progress.add_member(member.peer.role == Role::Server));
+            if ready.is_some() {
+                progress.begin_setup();
             }
         });
         let cluster = Cluster::new(world, std::mem::take(&mut test.members), test.state.clone());
         let phases = Phases {
             cluster,
             duration,
+            ready: ready.filter(|_| !faults.is_early),
+            is_baseline: request.is_baseline,
+            bursts: faults.bursts,
             attrition: faults.attrition,
             events: faults.events,
             latency: faults.latency,
@@ -103,7 +125,8 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let mut report = run_one(&plan, setup, &mut |world| watch.look(world));
     drop(scope);
     report.tape.extend(setup_tape);
-    finish(report, checks, config, families_on, watch)
+    let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
+    Outcome { chaos, ..finish(report, checks, config, families_on, watch) }
 }
 
 fn world_config(request: &Request, faults: &Faults, test: &Test) -> WorldConfig {
@@ -129,7 +152,7 @@ pub(crate) fn finish(
         Rc::into_inner(checks).expect("the checks must have no other owner after the run").into_inner();
     let Watch { nodes, dump, state, .. } = watch;
     let states = state.get_all_states();
-    Outcome { report, checks, config, families_on, nodes, dump, states, notes: Vec::new() }
+    Outcome { report, checks, config, families_on, chaos: None, nodes, dump, states, notes: Vec::new() }
 }
 
 /// Calls invariants after each instant, and takes the task dump that a request asks for.
@@ -158,7 +181,12 @@ impl Watch {
 struct Phases {
     cluster: Cluster,
     duration: Option<Duration>,
-    attrition: Option<attrition::Attrition>,
+    /// The signal that the system is ready, if faults wait for it.
+    ready: Option<Shutdown>,
+    /// See [`Request::is_baseline`].
+    is_baseline: bool,
+    bursts: Option<Bursts>,
+    attrition: Option<Limits>,
     events: Option<EventFaults>,
     latency: Option<Range<Duration>>,
     crash_point: CrashPoint,
@@ -177,10 +205,18 @@ struct Phases {
 impl Phases {
     async fn run(mut self) -> Result<(), String> {
         let crash = self.cluster.world().and_then(|world| self.crash_point.start(&world, &self.cluster));
+        self.start().await;
         let have_ended = self.safety().await;
+        self.count_work();
+        if self.is_baseline {
+            return Ok(());
+        }
         self.heal();
         if !have_ended {
             self.liveness().await;
+        }
+        if self.duration.is_none() {
+            self.count_work();
         }
         self.crash_point.finish(&self.cluster, crash).await;
         self.tear_down().await?;
@@ -190,14 +226,46 @@ impl Phases {
         Ok(())
     }
 
-    /// Runs the workload while faults act. Returns whether it completed.
-    async fn safety(&mut self) -> bool {
+    /// Starts the members. If faults wait for the test's setup, holds them back until it has ended.
+    async fn start(&self) {
+        let Some(world) = self.cluster.world() else { return };
+        if self.is_baseline {
+            end_faults(&world, &self.storage);
+        }
         self.cluster.start_all(Role::Server);
         self.cluster.start_all(Role::Client);
+        let Some(ready) = &self.ready else { return };
+        let (id, time) = (world.shared.id, SimTimeProvider::new(&world));
+        drop(world);
+        enter(id, |core| core.kernel.choices.mute(FAULT_FAMILIES));
+        if let Either::Second(()) = race(ready.requested(), time.sleep(self.liveness_limit)).await {
+            let Some(world) = self.cluster.world() else { return };
+            let (limit, dump) = (self.liveness_limit, world.task_dump());
+            let message = format!(
+                "the system is not ready after {limit:?} without faults; these tasks are there:\n{dump}"
+            );
+            world.fail(Failure::Check { name: "setup".to_owned(), message });
+        }
+        enter(id, |core| {
+            core.kernel.choices.mute(&[]);
+            core.kernel.progress.start_counting(core.kernel.now);
+        });
+    }
+
+    fn count_work(&self) {
+        let Some(world) = self.cluster.world() else { return };
+        enter(world.shared.id, |core| core.kernel.progress.stop_counting(core.kernel.now));
+    }
+
+    /// Runs the workload while faults act. Returns whether it completed.
+    async fn safety(&mut self) -> bool {
         let Some(duration) = self.duration else { return false };
         let Some(world) = self.cluster.world() else { return false };
-        if let Some(attrition) = &self.attrition {
-            attrition::start(&world, &self.cluster, attrition);
+        if let Some(bursts) = self.bursts.take() {
+            bursts.start(&world, &self.cluster);
+        }
+        if let Some(limits) = &self.attrition {
+            limits.start_attrition(&world, &self.cluster);
         }
         if let Some(events) = self.events.take() {
             events.start(&world, &self.cluster);
@@ -317,6 +385,9 @@ impl Phases {
     }
 }
 
+/// The families in which faults happen by chance.
+const FAULT_FAMILIES: &[ChoiceFamily] =
+    &[ChoiceFamily::Latency, ChoiceFamily::Network, ChoiceFamily::Disk, ChoiceFamily::Clock];
 /// How long plans of faults have to end after faults are healed.
 const PLANS_END_WITHIN: Duration = Duration::from_millis(1);
 /// How long members have to end after they are asked to.

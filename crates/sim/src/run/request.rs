@@ -12,6 +12,7 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::choice::{ChoiceFamily, Tape};
 use crate::run::RunReport;
+use crate::scenario::fault_plan::ChaosKind;
 
 /// A system under test with its faults and checks. The same request must always give the same outcome.
 pub(crate) trait Scenario: Sync {
@@ -40,6 +41,8 @@ pub(crate) struct Request {
     /// If set, the disks follow ext4 although the test does not ask for it. Unless the value is 0, their decisions are
     /// drawn with it as the salt, and not taken from the tape.
     pub(crate) ext4_variant: Option<u64>,
+    /// Whether the run only measures the work that is possible: it has no faults, and ends when they would be healed.
+    pub(crate) is_baseline: bool,
     /// Whether the decisions are kept.
     pub(crate) keeps_tape: bool,
     /// Which data of the events is kept.
@@ -58,6 +61,7 @@ impl Request {
             setup: None,
             defaulted: &[],
             ext4_variant: None,
+            is_baseline: false,
             keeps_tape: false,
             keep: Keep::Hash,
             until_event: None,
@@ -79,6 +83,8 @@ pub(crate) struct Outcome {
     pub(crate) config: u64,
     /// Families of faults that were on.
     pub(crate) families_on: Vec<FaultFamily>,
+    /// The kind of the chaos and its duration, if the test has faults.
+    pub(crate) chaos: Option<(ChaosKind, Duration)>,
     /// Names of the nodes, by number.
     pub(crate) nodes: Vec<String>,
     /// What each task waited for, if the run was ended early.

@@ -9,9 +9,10 @@ use samestep_provider_traits::workload::Role;
 use crate::kernel::Down;
 use crate::kernel::setters::setters;
 use crate::providers::SimTimeProvider;
-use crate::random::choice::ChoiceFamily;
+use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::context::Peer;
+use crate::scenario::decider::Decider;
 use crate::world::SimWorld;
 
 /// The name of [`Down`](crate::Down) in later versions of moonpool-sim.
@@ -24,7 +25,10 @@ pub use crate::kernel::Down as RebootKind;
 ///
 /// With [`Chaos::swarm`](crate::Chaos::swarm), crashes and pauses also hit servers at their own events, such as disk
 /// calls. To turn these faults off, let `every` start above its default. If `recovery` has its default, such a crash
-/// ends after 1 ms to 2 s.
+/// ends after 1 ms to 2 s. If `every` has its default, most runs of a swarm hit servers only in bursts.
+///
+/// The outages of [`Chaos::datacenter`](crate::Chaos::datacenter) keep to `tag`, to weights of 0, and to a `down_max`
+/// that is set. They last longer than `recovery` and `pause_duration`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Attrition {
     /// Time between two attempts to hit the same server, at least 1 µs. Default: 1 to 10 s.
@@ -108,16 +112,6 @@ impl Attrition {
         peer.role == Role::Server && self.tag.as_ref().is_none_or(has_tag)
     }
 
-    /// The servers that a fault of the member at `index` hits. `None` if the member cannot be hit now.
-    pub(super) fn victims(&self, cluster: &Cluster, index: usize, is_pause: bool) -> Option<Vec<usize>> {
-        let together = together(cluster, index, self.scope);
-        let (down, count) = cluster.group_of(index);
-        let down_max = self.down_max.unwrap_or(if count < 3 { 1 } else { (count - 1) / 2 });
-        let is_within_limit =
-            (down_max > 0 || is_pause) && down + together.len() <= down_max.max(together.len());
-        (is_within_limit && cluster.is_running(index)).then_some(together)
-    }
-
     fn kinds(&self) -> Vec<Kind> {
         let weighed = [
             (Kind::Down(Down::Crash), self.crash),
@@ -136,70 +130,114 @@ enum Kind {
     Pause,
 }
 
-/// Starts one task per group of servers that go down together. It ends when faults are healed.
-pub(crate) fn start(world: &SimWorld, cluster: &Cluster, attrition: &Attrition) {
-    let kinds = attrition.kinds();
-    if kinds.is_empty() {
-        return;
-    }
-    for index in 0..cluster.len() {
-        if attrition.applies_to(cluster.peer(index)) && leads(cluster, index, attrition) {
-            let (cluster, attrition, kinds) = (cluster.clone(), attrition.clone(), kinds.clone());
-            let time = SimTimeProvider::new(world);
-            drop(world.spawn(None, "attrition", async move {
-                run_attrition(&cluster, index, &attrition, &kinds, time).await;
-            }));
-        }
-    }
+/// Decides which servers a fault may hit.
+#[derive(Clone, Debug)]
+pub(crate) struct Limits {
+    pub(super) attrition: Attrition,
+    /// See [`Chaos::without_first_start_crashes`](crate::Chaos::without_first_start_crashes).
+    pub(super) spares_first_start: bool,
 }
 
-async fn run_attrition(
-    cluster: &Cluster,
-    index: usize,
-    attrition: &Attrition,
-    kinds: &[Kind],
-    time: SimTimeProvider,
-) {
-    let site = u32::try_from(index).expect("a test must have fewer than 2^32 members");
-    loop {
-        let Some(world) = cluster.world() else { return };
-        // Without a gap, a server that cannot be hit now would be tried endlessly at the same instant.
-        let gap = seeded(&world, site, &attrition.every).max(GAP_MIN);
-        drop(world);
-        if !cluster.faults_go_on_after(gap).await {
+impl Limits {
+    /// The indices of all servers that faults may hit.
+    pub(super) fn servers(&self, cluster: &Cluster) -> Vec<usize> {
+        (0..cluster.len()).filter(|index| self.attrition.applies_to(cluster.peer(*index))).collect()
+    }
+
+    /// The servers that a fault of the member at `index` hits. `None` if the member cannot be hit now.
+    pub(super) fn victims(&self, cluster: &Cluster, index: usize, is_pause: bool) -> Option<Vec<usize>> {
+        let together = together(cluster, index, self.attrition.scope);
+        let (down, count) = cluster.group_of(index);
+        let down_max = self.attrition.down_max.unwrap_or(if count < 3 { 1 } else { (count - 1) / 2 });
+        let is_within_limit =
+            (down_max > 0 || is_pause) && down + together.len() <= down_max.max(together.len());
+        let is_spared = !is_pause && together.iter().any(|index| self.spares(cluster, *index));
+        (is_within_limit && !is_spared && cluster.is_running(index)).then_some(together)
+    }
+
+    /// Whether an outage may take down the server at `index`. Only a `down_max` that the test has set limits it.
+    pub(super) fn allows_outage(&self, cluster: &Cluster, index: usize) -> bool {
+        let (down, _) = cluster.group_of(index);
+        let is_within_limit = self.attrition.down_max.is_none_or(|down_max| down < down_max);
+        is_within_limit && cluster.is_up(index) && !self.spares(cluster, index)
+    }
+
+    fn spares(&self, cluster: &Cluster, index: usize) -> bool {
+        self.spares_first_start
+            && cluster.world().is_some_and(|world| {
+                let kernel = &world.shared.core.borrow().kernel;
+                kernel.progress.is_in_first_start(cluster.node(index), kernel.now)
+            })
+    }
+
+    /// Starts one task per group of servers that go down together. It ends when faults are healed.
+    pub(crate) fn start_attrition(&self, world: &SimWorld, cluster: &Cluster) {
+        if self.attrition.kinds().is_empty() {
             return;
         }
-        let Some(world) = cluster.world() else { return };
-        let Some(kind) = pick(&world, site, kinds) else { continue };
-        let Some(together) = attrition.victims(cluster, index, matches!(kind, Kind::Pause)) else { continue };
-        let within = |range: &Range<Duration>| within(&world, site, range);
+        for index in 0..cluster.len() {
+            if self.attrition.applies_to(cluster.peer(index)) && leads(cluster, index, &self.attrition) {
+                let (cluster, limits) = (cluster.clone(), self.clone());
+                drop(world.spawn(
+                    None,
+                    "attrition",
+                    async move { limits.run_attrition(&cluster, index).await },
+                ));
+            }
+        }
+    }
+
+    async fn run_attrition(&self, cluster: &Cluster, index: usize) -> Option<()> {
+        let site = u32::try_from(index).expect("a test must have fewer than 2^32 members");
+        let decider = Decider::new(cluster, ChoiceFamily::Node, site);
+        loop {
+            // Without a gap, a server that cannot be hit now would be tried endlessly at the same instant.
+            let gap = decider.seeded(&self.attrition.every)?.max(GAP_MIN);
+            cluster.faults_go_on_after(gap).await.then_some(())?;
+            self.hit(&decider, index, Decider::within).await;
+        }
+    }
+
+    /// Hits the server at `index`, and returns when it is back. `time_in` decides how long it is away. Returns `None`
+    /// if nothing happens.
+    pub(super) async fn hit<'a>(
+        &self,
+        decider: &Decider<'a>,
+        index: usize,
+        time_in: fn(&Decider<'a>, &Range<Duration>) -> Option<Duration>,
+    ) -> Option<()> {
+        let (cluster, attrition) = (decider.cluster(), &self.attrition);
+        let kinds = attrition.kinds();
+        let acts = decider.happens(Chance::ALWAYS)?;
+        let kind = *kinds.get(decider.index(kinds.len())?).filter(|_| acts)?;
+        let together = self.victims(cluster, index, matches!(kind, Kind::Pause))?;
         let away = match kind {
             Kind::Pause => {
                 for index in &together {
-                    world.pause(cluster.node(*index));
+                    cluster.world()?.pause(cluster.node(*index));
                 }
-                within(&attrition.pause_duration)
+                time_in(decider, &attrition.pause_duration)?
             }
             Kind::Down(how) => {
                 for index in &together {
                     cluster.take_down(*index, how);
                 }
-                within(&attrition.recovery)
+                time_in(decider, &attrition.recovery)?
             }
             Kind::Graceful => {
-                let grace = within(&attrition.grace);
-                let recovery = within(&attrition.recovery);
+                let grace = decider.within(&attrition.grace)?;
+                let recovery = time_in(decider, &attrition.recovery)?;
                 cluster.shut_down(&together, grace).await;
                 recovery
             }
         };
-        drop(world);
+        let time = SimTimeProvider::new(&cluster.world()?);
         time.sleep(away).await;
-        let Some(world) = cluster.world() else { return };
         for index in together {
-            world.resume(cluster.node(index));
+            cluster.world()?.resume(cluster.node(index));
             cluster.bring_up(index);
         }
+        Some(())
     }
 }
 
@@ -222,30 +260,6 @@ fn together(cluster: &Cluster, index: usize, scope: AttritionScope) -> Vec<usize
         None => vec![index],
         mine => (0..cluster.len()).filter(|other| key(*other) == mine).collect(),
     }
-}
-
-fn pick(world: &SimWorld, site: u32, kinds: &[Kind]) -> Option<Kind> {
-    let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-    // By default, nothing happens, so that shrinking can remove the fault. If the decision is drawn, the fault always
-    // happens.
-    let acts = choices.happens(ChoiceFamily::Node, site, crate::random::choice::Chance::ALWAYS);
-    let kind = choices.pick(ChoiceFamily::Node, site, kinds.len() as u64);
-    acts.then(|| kinds[usize::try_from(kind).unwrap_or(0)])
-}
-
-fn seeded(world: &SimWorld, site: u32, range: &Range<Duration>) -> Duration {
-    let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-    Duration::from_nanos(choices.seeded(ChoiceFamily::Node, site, nanos(range)))
-}
-
-fn within(world: &SimWorld, site: u32, range: &Range<Duration>) -> Duration {
-    let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-    Duration::from_nanos(choices.within(ChoiceFamily::Node, site, nanos(range)))
-}
-
-fn nanos(range: &Range<Duration>) -> Range<u64> {
-    let nanos = |duration: Duration| u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX);
-    nanos(range.start)..nanos(range.end)
 }
 
 const fn millis(start: u64, end: u64) -> Range<Duration> {

@@ -388,6 +388,11 @@ impl Cluster {
         self.shared.members[index].node
     }
 
+    /// Whether two members are of the same kind.
+    pub(crate) fn are_alike(&self, one: usize, other: usize) -> bool {
+        self.shared.members[one].plan.group == self.shared.members[other].plan.group
+    }
+
     /// Number of other members in the member's group that are down, paused or shutting down, and the size of the group.
     pub(crate) fn group_of(&self, index: usize) -> (usize, usize) {
         let group = self.shared.members[index].plan.group;

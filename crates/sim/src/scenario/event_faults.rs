@@ -7,13 +7,15 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::kernel::fault_log::FaultFamily;
-use crate::kernel::triggers::{Fired, Source, fault_site};
+use crate::kernel::task_waker::WorldId;
+use crate::kernel::triggers::{Arming, Fired, Source, fault_site};
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::net::config::latency::Nanos;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
-use crate::scenario::attrition::Attrition;
+use crate::scenario::attrition::{Attrition, Limits};
 use crate::scenario::cluster::Cluster;
+use crate::scenario::decider::Decider;
 use crate::scenario::race::{Either, race};
 use crate::world::{SimWorld, enter};
 
@@ -28,17 +30,13 @@ pub(crate) struct EventFaults {
     repeats: bool,
     /// See [`Triggers::is_calm`](crate::kernel::triggers::Triggers::is_calm).
     is_calm: bool,
-    attrition: Attrition,
+    limits: Limits,
 }
 
 impl EventFaults {
     /// Draws the settings of a run, with the faults in `allowed`. Returns `None` if no event triggers a fault, which is
     /// the default outcome.
-    pub(super) fn draw(
-        choices: &mut Choices,
-        allowed: &[FaultFamily],
-        attrition: &Attrition,
-    ) -> Option<Self> {
+    pub(super) fn draw(choices: &mut Choices, allowed: &[FaultFamily], limits: &Limits) -> Option<Self> {
         let mut pick = |offset: u32, bound: usize| {
             usize::try_from(choices.pick(ChoiceFamily::Setup, SETUP + offset, bound as u64)).unwrap_or(0)
         };
@@ -54,64 +52,62 @@ impl EventFaults {
         let family = allowed.get(pick(3, allowed.len() + 2).saturating_sub(1));
         let families = family.map_or(allowed.to_vec(), |family| vec![*family]);
         let (repeats, is_calm) = (pick(4, 2) == 1, pick(5, 2) == 1);
-        (rarities != [0; 3]).then(|| Self {
-            rarities,
-            families,
-            repeats,
-            is_calm,
-            attrition: attrition.clone(),
-        })
+        (rarities != [0; 3]).then(|| Self { rarities, families, repeats, is_calm, limits: limits.clone() })
     }
 
-    /// Starts the task that injects the faults. It ends when faults are healed.
+    /// Starts the task that injects dense faults. It ends when faults are healed.
     pub(crate) fn start(self, world: &SimWorld, cluster: &Cluster) {
-        enter(world.shared.id, |core| {
-            (core.kernel.triggers.rarities, core.kernel.triggers.is_calm) = (self.rarities, self.is_calm);
+        let id = world.shared.id;
+        enter(id, |core| {
+            core.kernel.triggers.rarities = self.rarities;
+            core.kernel.triggers.is_calm = self.is_calm;
         });
-        let (faults, cluster, id) = (Rc::new(self), cluster.clone(), world.shared.id);
-        let next = move || {
-            poll_fn(move |cx| {
-                let waker = cx.waker().clone();
-                enter(id, |core| {
-                    let before = core.kernel.triggers.waker.replace(waker);
-                    core.kernel.discard(before);
-                    core.kernel.triggers.fired.pop_front().map_or(Poll::Pending, Poll::Ready)
-                })
-            })
-        };
+        let (faults, cluster) = (Rc::new(self), cluster.clone());
         drop(world.spawn(None, "faults at events", async move {
-            while let Either::Second(fired) = race(cluster.healed(), next()).await {
+            while let Either::Second(fired) = race(cluster.healed(), next_fired(id)).await {
                 let Some(world) = cluster.world() else { return };
+                let (faults, cluster) = (Rc::clone(&faults), cluster.clone());
                 drop(world.spawn(
                     None,
                     "fault at an event",
-                    Rc::clone(&faults).inject(cluster.clone(), fired),
+                    async move { faults.inject(&cluster, fired).await },
                 ));
             }
         }));
     }
 
-    async fn inject(self: Rc<Self>, cluster: Cluster, fired: Fired) -> Option<()> {
-        let draw = Draw { cluster: &cluster, node: fired.node };
+    /// Starts to count events, for faults in bursts. None triggers a fault yet.
+    pub(super) fn count_events(&mut self, world: &SimWorld) {
+        // The counts show which events are rare.
+        self.repeats = false;
+        enter(world.shared.id, |core| {
+            core.kernel.triggers.rarities = self.rarities;
+            core.kernel.triggers.arm(Arming::Off);
+        });
+    }
+
+    /// Injects a fault, and returns when its servers are back. Returns `None` if the node cannot be hit now.
+    pub(super) async fn inject(&self, cluster: &Cluster, fired: Fired) -> Option<()> {
+        let draw = Decider::new(cluster, ChoiceFamily::Event, fault_site(fired.node));
         let family = match fired.source {
             Source::Disk => FaultFamily::Crash,
             Source::Send | Source::Check => self.families[draw.index(self.families.len())?],
         };
         // Some windows open after the event, such as between a sync and the answer that depends on it.
-        if draw.with(|choices, site| choices.happens(ChoiceFamily::Event, site, Chance::one_in(1, 4)))? {
+        if draw.happens(Chance::one_in(1, 4))? {
             cluster.faults_go_on_after(draw.duration(&DELAY)?).await;
         }
         if cluster.is_healed() {
             return None;
         }
         match family {
-            FaultFamily::Partition => self.partition(&draw, fired.peer),
-            _ => self.crash_or_pause(&draw, family == FaultFamily::Pause).await,
+            FaultFamily::Partition => self.partition(&draw, fired),
+            _ => self.crash_or_pause(&draw, fired.node, family == FaultFamily::Pause).await,
         }
     }
 
-    fn partition(&self, draw: &Draw<'_>, peer: Option<NodeId>) -> Option<()> {
-        let (node, world) = (draw.node, draw.cluster.world()?);
+    fn partition(&self, draw: &Decider<'_>, Fired { node, peer, .. }: Fired) -> Option<()> {
+        let world = draw.cluster().world()?;
         let partition = match (draw.index(if peer.is_some() { 4 } else { 3 })?, peer) {
             (0, _) => Partition::Isolate(node),
             (1, _) => Partition::SendFrom(node),
@@ -126,11 +122,10 @@ impl EventFaults {
         Some(())
     }
 
-    async fn crash_or_pause(&self, draw: &Draw<'_>, is_pause: bool) -> Option<()> {
-        let (cluster, attrition) = (draw.cluster, &self.attrition);
-        let index =
-            cluster.index_of_node(draw.node).filter(|index| attrition.applies_to(cluster.peer(*index)))?;
-        let victims = attrition.victims(cluster, index, is_pause)?;
+    async fn crash_or_pause(&self, draw: &Decider<'_>, node: NodeId, is_pause: bool) -> Option<()> {
+        let (cluster, attrition) = (draw.cluster(), &self.limits.attrition);
+        let index = cluster.index_of_node(node).filter(|index| attrition.applies_to(cluster.peer(*index)))?;
+        let victims = self.limits.victims(cluster, index, is_pause)?;
         let away = draw.duration(match is_pause {
             true => &attrition.pause_duration,
             false if attrition.recovery == Attrition::default().recovery => &RECOVERY,
@@ -143,7 +138,7 @@ impl EventFaults {
                 cluster.take_down(*index, Down::Crash);
             }
         }
-        self.note_fault(&cluster.world()?, draw.node);
+        self.note_fault(&cluster.world()?, node);
         if cluster.faults_go_on_after(away).await {
             for index in victims {
                 cluster.world()?.resume(cluster.node(index));
@@ -160,34 +155,17 @@ impl EventFaults {
     }
 }
 
-/// Decides the details of one fault. Each method returns `None` if the world has ended.
-struct Draw<'a> {
-    cluster: &'a Cluster,
-    node: NodeId,
-}
-
-impl Draw<'_> {
-    fn with<T>(&self, draw: impl FnOnce(&mut Choices, u32) -> T) -> Option<T> {
-        let world = self.cluster.world()?;
-        let choices = &mut world.shared.core.borrow_mut().kernel.choices;
-        Some(draw(choices, fault_site(self.node)))
-    }
-
-    fn index(&self, count: usize) -> Option<usize> {
-        usize::try_from(self.with(|choices, site| choices.pick(ChoiceFamily::Event, site, count as u64))?)
-            .ok()
-    }
-
-    /// A duration in `range`. Each doubling is equally likely. The default outcome is the start.
-    fn duration(&self, range: &Range<Duration>) -> Option<Duration> {
-        let Nanos { start, end } = Nanos::new(range);
-        let doublings = (end / start.max(1)).max(1).ilog2() as usize + 1;
-        let step = self.index(doublings * STEPS)?;
-        let low = u128::from(start.max(1)) << (step / STEPS);
-        let high = (2 * low).min(end.into()).max(low);
-        let nanos = low + (high - low) * (step % STEPS) as u128 / STEPS as u128;
-        u64::try_from(nanos).ok().map(Duration::from_nanos)
-    }
+/// Waits for the next event that triggers a fault.
+pub(super) async fn next_fired(world: WorldId) -> Fired {
+    let poll = poll_fn(|cx| {
+        let waker = cx.waker().clone();
+        enter(world, |core| {
+            let before = core.kernel.triggers.waker.replace(waker);
+            core.kernel.discard(before);
+            core.kernel.triggers.fired.pop_front().map_or(Poll::Pending, Poll::Ready)
+        })
+    });
+    poll.await
 }
 
 /// The site of the first decision of the setup.
@@ -198,5 +176,3 @@ const CHECK_RARITIES: [u32; 3] = [0, 1, 3];
 const DELAY: Range<Duration> = Duration::from_micros(100)..Duration::from_millis(25);
 const RECOVERY: Range<Duration> = Duration::from_millis(1)..Duration::from_secs(2);
 const PARTITION: Range<Duration> = Duration::from_millis(250)..Duration::from_millis(3_999);
-/// Number of durations per doubling.
-const STEPS: usize = 16;

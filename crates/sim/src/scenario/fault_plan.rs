@@ -1,14 +1,17 @@
 //! The faults of a run: set by the test, or drawn per seed.
 
+use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
 use crate::assertions::Buggify;
 use crate::disk::StorageConfiguration;
+use crate::kernel::fault_arrivals::Spared;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::{NetworkConfiguration, NetworkFaults};
-use crate::random::choice::{Chance, Choices};
-use crate::scenario::attrition::Attrition;
+use crate::random::choice::{Chance, ChoiceFamily, Choices};
+use crate::scenario::attrition::{Attrition, Limits};
+use crate::scenario::bursts::{Bursts, Outages, Pace};
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::swarm::Draw;
 use crate::scenario::version::Version;
@@ -20,11 +23,12 @@ use crate::world::{SchedulePolicy, WorldConfig};
 /// ```
 /// use samestep_sim::Chaos;
 ///
-/// // Each seed turns on about half of the faults of the crash-recovery fault model, for 30 s.
-/// let chaos = Chaos::swarm().for_secs(30);
+/// // Crashes, power cuts, partitions and the other faults of a data centre, for 30 s.
+/// let chaos = Chaos::datacenter().for_secs(30);
 /// # let _ = chaos;
 /// ```
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, PartialEq)]
+#[expect(clippy::struct_excessive_bools, reason = "these options are independent of each other")]
 pub struct Chaos {
     duration: Duration,
     kind: ChaosKind,
@@ -36,17 +40,31 @@ pub struct Chaos {
     clocks: Option<ClockConfiguration>,
     buggify: Option<(Chance, Chance)>,
     without: Vec<FaultFamily>,
+    spares_first_start: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ChaosKind {
+pub(crate) enum ChaosKind {
     /// Only the faults that the test names.
     Given,
     /// A random part of all faults, drawn per seed.
     Swarm,
+    /// A swarm with outages.
+    Datacenter,
 }
 
 impl Chaos {
+    /// Turns on the faults of [`Self::swarm`] and the outages of a data centre, for 30 s of simulated time:
+    /// - power cuts of all servers, and of a majority of the servers of one kind
+    /// - rolling restarts of the servers of one kind
+    /// - partitions, pauses and downtimes that last an eighth to three quarters of the [time of chaos](Self::for_secs)
+    ///
+    /// To reach a timeout of your system, such as that of a failover, let the chaos last three or four times as long.
+    /// Clients should work for that whole time, because half of the runs have only one to three late bursts of faults.
+    pub fn datacenter() -> Self {
+        Self { kind: ChaosKind::Datacenter, ..Self::swarm() }
+    }
+
     /// Turns on a random subset of the faults below in each seed, each with a random strength, for 30 s of simulated
     /// time. A fault that is always on would hide the bugs that show only without it (Groce and others, "Swarm
     /// testing", 2012).
@@ -62,7 +80,11 @@ impl Chaos {
     /// - disks: stalls, low speed, short reads and writes
     ///
     /// Crashes, pauses and partitions come at random times, and at the program's own events: disk calls, sends, and
-    /// `sometimes` checks that hold. Rare events are hit as often as common ones.
+    /// `sometimes` checks that hold. Rare events are hit as often as common ones. In four runs of five, the faults that
+    /// stop or delay a program come in bursts, with quiet times between them.
+    ///
+    /// Only a minority of the servers of one kind is down at a time, and no fault lasts longer than seconds.
+    /// [`Self::datacenter`] goes beyond that.
     ///
     /// To add the other faults, call [`Self::with_bad_disks`] and [`Self::with_corruption`].
     pub fn swarm() -> Self {
@@ -83,6 +105,7 @@ impl Chaos {
             clocks: None,
             buggify: Some((Chance::one_in(1, 4), Chance::one_in(1, 4))),
             without: Vec::new(),
+            spares_first_start: false,
         }
     }
 
@@ -149,6 +172,27 @@ impl Chaos {
         self
     }
 
+    /// Takes no server down in its first start. By default, some runs do, and the report lists their failures apart.
+    /// Many stores cannot open the files that such a crash leaves.
+    ///
+    /// If the test has a [setup](crate::Test::setup), the first start lasts until that ends. Otherwise it lasts until
+    /// the server answers a client, the test [marks progress](crate::mark_progress), or the server has been up for 1 s.
+    /// This option does not limit [plans of faults](crate::Test::inject) and
+    /// [crash points](crate::Check::crash_points).
+    pub fn without_first_start_crashes(self) -> Self {
+        Self { spares_first_start: true, ..self }
+    }
+
+    /// The network and the disks that the test has set, and no drawn fault.
+    pub(crate) fn baseline(&self) -> Self {
+        let Self { duration, storage, network, .. } = self.clone();
+        Self { duration, storage, network, ..Self::quiet() }
+    }
+
+    pub(crate) const fn kind(&self) -> ChaosKind {
+        self.kind
+    }
+
     /// How long faults act.
     pub(crate) fn duration(&self) -> Duration {
         self.duration
@@ -157,7 +201,7 @@ impl Chaos {
     /// Decides the faults of one run. Makes only the decisions that `version` has.
     pub(crate) fn resolve(&self, choices: &mut Choices, version: Version) -> Faults {
         let mut draw = Draw { choices, without: &self.without, on: Vec::new() };
-        let is_swarm = self.kind == ChaosKind::Swarm;
+        let is_swarm = self.kind != ChaosKind::Given;
         let schedule = if is_swarm { draw.schedule() } else { SchedulePolicy::default() };
         let mut network = (NetworkConfiguration::without_faults(), NetworkFaults::default());
         let mut storage = StorageConfiguration::default();
@@ -199,31 +243,102 @@ impl Chaos {
         let on = draw.on;
         let buggify =
             self.buggify.map_or_else(Buggify::default, |(active, firing)| Buggify::on(active, firing));
-        Faults {
+        let mut faults = Faults {
             schedule,
             network: network.0,
             arrivals: network.1,
             storage,
             latency,
             clocks,
-            attrition,
+            attrition: attrition.map(|attrition| self.limits(attrition)),
             events,
+            bursts: None,
+            is_early: false,
             buggify,
             on,
+        };
+        if is_swarm && version >= Version::V3 {
+            faults.is_early =
+                !self.spares_first_start && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
+            faults.bursts = self.bursts(choices, &mut faults);
         }
+        faults
+    }
+
+    /// Moves faults from `dense` into bursts, unless the run stays dense. Faults that the test has set are not moved.
+    fn bursts(&self, choices: &mut Choices, dense: &mut Faults) -> Option<Bursts> {
+        let is_datacenter = self.kind == ChaosKind::Datacenter;
+        let pace = Pace::draw(choices, self.duration, is_datacenter)?;
+        let stays_slow =
+            !pace.is_sparse() && choices.happens(ChoiceFamily::Setup, STAYS_SLOW, Chance::one_in(1, 2));
+        Some(Bursts {
+            pace,
+            spared: Spared { network: self.network.is_none(), disks: self.storage.is_none() },
+            latency: dense.latency.take_if(|_| !stays_slow),
+            attrition: dense.attrition.take_if(|limits| limits.attrition.every == Attrition::default().every),
+            events: dense.events.take(),
+            outages: self.outages().filter(|_| is_datacenter),
+        })
+    }
+
+    fn outages(&self) -> Option<Outages> {
+        let attrition = self.attrition.as_ref()?;
+        let families = self.allowed([
+            (FaultFamily::Partition, self.network.is_none()),
+            (FaultFamily::Crash, attrition.crash > 0),
+            (FaultFamily::Pause, attrition.pause > 0),
+            (FaultFamily::GracefulReboot, attrition.graceful > 0),
+        ]);
+        Some(Outages {
+            families,
+            limits: self.limits(attrition.clone()),
+            has_given_disks: self.storage.is_some(),
+            duration: self.duration,
+        })
+    }
+
+    fn limits(&self, attrition: Attrition) -> Limits {
+        Limits { attrition, spares_first_start: self.spares_first_start }
+    }
+
+    /// The families that are on, and that the test has not left out.
+    fn allowed<const N: usize>(&self, families: [(FaultFamily, bool); N]) -> Vec<FaultFamily> {
+        let allowed = families.into_iter().filter(|(family, is_on)| *is_on && !self.without.contains(family));
+        allowed.map(|(family, _)| family).collect()
     }
 
     /// Draws faults at the program's events, of the families that the test leaves to the swarm.
     fn event_faults(&self, choices: &mut Choices) -> Option<EventFaults> {
         let attrition = self.attrition.as_ref()?;
         let has_no_gap = attrition.every.start <= Attrition::default().every.start;
-        let families = [
+        let allowed = self.allowed([
             (FaultFamily::Partition, self.network.is_none()),
             (FaultFamily::Crash, attrition.crash > 0 && has_no_gap),
             (FaultFamily::Pause, attrition.pause > 0 && has_no_gap),
-        ];
-        let allowed = families.into_iter().filter(|(family, is_on)| *is_on && !self.without.contains(family));
-        EventFaults::draw(choices, &allowed.map(|(family, _)| family).collect::<Vec<_>>(), attrition)
+        ]);
+        EventFaults::draw(choices, &allowed, &self.limits(attrition.clone()))
+    }
+}
+
+/// Replay lines have a hash of this text. So an option that is newer than the first release is shown only if it is set.
+impl fmt::Debug for Chaos {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut fields = f.debug_struct("Chaos");
+        fields
+            .field("duration", &self.duration)
+            .field("kind", &self.kind)
+            .field("has_bad_disks", &self.has_bad_disks)
+            .field("has_corruption", &self.has_corruption)
+            .field("attrition", &self.attrition)
+            .field("storage", &self.storage)
+            .field("network", &self.network)
+            .field("clocks", &self.clocks)
+            .field("buggify", &self.buggify)
+            .field("without", &self.without);
+        if self.spares_first_start {
+            fields.field("spares_first_start", &true);
+        }
+        fields.finish()
     }
 }
 
@@ -237,8 +352,12 @@ pub(crate) struct Faults {
     /// The latency of all messages until faults are healed, if the network is slow.
     pub(crate) latency: Option<Range<Duration>>,
     pub(crate) clocks: ClockConfiguration,
-    pub(crate) attrition: Option<Attrition>,
+    /// The attrition and the faults at events that act all the time.
+    pub(crate) attrition: Option<Limits>,
     pub(crate) events: Option<EventFaults>,
+    pub(crate) bursts: Option<Bursts>,
+    /// Whether faults begin without waiting for the test's setup.
+    pub(crate) is_early: bool,
     pub(crate) buggify: Buggify,
     /// The families that were turned on by a draw.
     pub(crate) on: Vec<FaultFamily>,
@@ -248,7 +367,8 @@ impl Faults {
     /// The families that can act.
     pub(crate) fn families(&self) -> Vec<FaultFamily> {
         let mut families = self.on.clone();
-        if let Some(attrition) = &self.attrition {
+        let in_bursts = self.bursts.as_ref().and_then(|bursts| bursts.attrition.as_ref());
+        if let Some(Limits { attrition, .. }) = self.attrition.as_ref().or(in_bursts) {
             let kinds = [
                 (FaultFamily::Crash, attrition.crash),
                 (FaultFamily::CrashAndWipe, attrition.crash_and_wipe),
@@ -272,6 +392,10 @@ impl Faults {
             .clocks(self.clocks.clone())
     }
 }
+
+/// Sites of the decisions. They follow those of the swarm.
+const EARLY: u32 = 2_004;
+const STAYS_SLOW: u32 = 2_005;
 
 #[cfg(test)]
 mod tests {

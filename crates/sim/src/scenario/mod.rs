@@ -1,18 +1,21 @@
 //! The definition of a test: members, faults, checks.
 
 pub(crate) mod attrition;
+pub(crate) mod bursts;
 pub(crate) mod cluster;
 pub(crate) mod context;
 pub(crate) mod crash_point;
+mod decider;
 pub(crate) mod event_faults;
 pub(crate) mod fault_injector;
 pub(crate) mod fault_plan;
 pub(crate) mod race;
+pub(crate) mod setup;
 mod swarm;
 pub(crate) mod version;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::fmt::{self, Write as _};
 use std::future::Future;
@@ -58,6 +61,8 @@ pub struct Test {
     pub(crate) choices: Choices,
     pub(crate) members: Vec<MemberPlan>,
     groups: usize,
+    /// The indices of the members that prepare the system.
+    pub(crate) setups: BTreeSet<usize>,
     pub(crate) chaos: Option<Chaos>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     pub(crate) injectors: Vec<(Name, Injector)>,
@@ -132,6 +137,7 @@ impl Test {
             choices,
             members: Vec::new(),
             groups: 0,
+            setups: BTreeSet::new(),
             chaos: None,
             invariants: Vec::new(),
             injectors: Vec::new(),
@@ -184,6 +190,41 @@ impl Test {
         R: Future<Output = Result<(), Box<dyn Error>>> + 'static,
     {
         self.add(name, count.into(), Role::Client, run);
+    }
+
+    /// Adds a client that runs before all other clients. It can wait for a leader, or create tables. The system is
+    /// ready when all such clients have ended.
+    ///
+    /// Faults and plans of faults begin then, and so does the time of [chaos](Self::chaos). Only wrong wall clocks and
+    /// `buggify` sites act from the start. In one of eight runs of a swarm, all faults begin at once instead, so `run`
+    /// must retry after errors. [`Chaos::without_first_start_crashes`] leaves out those runs.
+    ///
+    /// The run fails if the system is not ready within the [liveness limit](Self::liveness_limit).
+    ///
+    /// ```
+    /// # use std::time::Duration;
+    /// samestep_sim::check(|test| {
+    /// #   let _server = test.node("database", 1, |node| async move {
+    /// #       let _listener = node.listen(5432).await?;
+    /// #       std::future::pending().await
+    /// #   });
+    ///     test.setup("wait for the database", |node| async move {
+    ///         while node.connect("database:5432").await.is_err() {
+    ///             node.sleep(Duration::from_millis(100)).await;
+    ///         }
+    ///         Ok(())
+    ///     });
+    /// });
+    /// ```
+    #[track_caller]
+    pub fn setup<F, R>(&mut self, name: &str, run: F)
+    where
+        F: Fn(SimContext) -> R + 'static,
+        R: Future<Output = Result<(), Box<dyn Error>>> + 'static,
+    {
+        self.describe("setup");
+        self.setups.insert(self.members.len());
+        self.client(name, run);
     }
 
     /// Sets the faults of the test. Default: none.

@@ -49,6 +49,7 @@ impl SimWorld {
             let leaving = if how == Down::Graceful { Leaving::Closing } else { Leaving::Crashing };
             core.network.node_down(&mut core.kernel, node, leaving);
             core.disks.node_down(&mut core.kernel, &core.clocks, node, how);
+            core.kernel.progress.node_down(node, core.kernel.now, true);
             core.kernel.node = before;
             core.tasks.of_node(node)
         };
@@ -78,6 +79,7 @@ impl SimWorld {
         core.kernel.node = before;
         core.disks.node_booted(node, boot);
         core.kernel.triggers.node_booted(node);
+        core.kernel.progress.node_booted(node, core.kernel.now);
     }
 
     /// Pauses `node`: its tasks do not run until [`Self::resume`] is called, even if their timers fire. If the node is

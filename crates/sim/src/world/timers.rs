@@ -189,7 +189,7 @@ impl WorldState {
     fn delayed(&mut self, deadline: SimTime, node: Option<NodeId>) -> SimTime {
         let TimeChaos { delay, delay_nanos_max, .. } = self.time_chaos;
         let site = node.map_or(0, |node| node.0 + 1);
-        if !self.kernel.choices.happens(ChoiceFamily::Latency, site, delay) {
+        if self.kernel.spared.network || !self.kernel.choices.happens(ChoiceFamily::Latency, site, delay) {
             return deadline;
         }
         let ratio = self.kernel.choices.pick(ChoiceFamily::Latency, site, 1 << 32);

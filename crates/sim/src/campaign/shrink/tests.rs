@@ -35,6 +35,7 @@ fn two_faults(request: &Request) -> Outcome {
         checks: Checks::default(),
         config: 0,
         families_on: Vec::new(),
+        chaos: None,
         nodes: Vec::new(),
         dump: None,
         states: std::collections::BTreeMap::new(),
@@ -72,7 +73,7 @@ fn two_faults_shrink_to_just_those_two_and_the_least_value() {
         let request = Request { keeps_tape: true, ..Request::of_seed(seed) };
         let outcome = two_faults(&request);
         let Some(failure) = outcome.failure() else { continue };
-        let shrunk = shrink(&two_faults, seed, outcome.report.tape.clone(), "both", runs(2_000)).unwrap();
+        let shrunk = shrink(&two_faults, &Request::of_seed(seed), "both", runs(2_000)).unwrap();
         assert_eq!(shrunk.tape, expected);
         assert!(!shrunk.is_cut_short && shrunk.choices_before > 300, "{shrunk:?}");
         assert_eq!(shrunk.failures.first(), Some(failure));
@@ -83,14 +84,13 @@ fn two_faults_shrink_to_just_those_two_and_the_least_value() {
 
 #[test]
 fn a_run_that_does_not_fail_again_is_not_shrunk() {
-    assert!(shrink(&two_faults, 1, Tape::new(), "other", runs(100)).is_none());
+    assert!(shrink(&two_faults, &Request::of_tape(1, Tape::new()), "other", runs(100)).is_none());
 }
 
 #[test]
 fn shrinking_stops_at_the_run_limit() {
     let seed = (0..1_000).find(|seed| two_faults(&Request::of_seed(*seed)).failure().is_some()).unwrap();
-    let outcome = two_faults(&Request { keeps_tape: true, ..Request::of_seed(seed) });
-    let shrunk = shrink(&two_faults, seed, outcome.report.tape.clone(), "both", runs(5)).unwrap();
+    let shrunk = shrink(&two_faults, &Request::of_seed(seed), "both", runs(5)).unwrap();
     assert!(shrunk.is_cut_short && shrunk.runs == 5 && shrunk.tape.len() > 3, "{shrunk:?}");
 }
 
@@ -99,7 +99,7 @@ fn shrinking_stops_at_the_time_limit_and_keeps_its_best_run() {
     let seed = (0..1_000).find(|seed| two_faults(&Request::of_seed(*seed)).failure().is_some()).unwrap();
     let outcome = two_faults(&Request { keeps_tape: true, ..Request::of_seed(seed) });
     let limits = Limits { runs_max: 2_000, is_late: &|runs, _| runs >= 12 };
-    let shrunk = shrink_best(&two_faults, seed, outcome.report.tape.clone(), "both", limits);
+    let shrunk = shrink_best(&two_faults, &Request::of_seed(seed), "both", limits);
     let shrunk = shrunk.unwrap();
     assert!(shrunk.is_cut_short && shrunk.runs == 12, "{shrunk:?}");
     assert_eq!(two_faults(&Request::of_tape(seed, shrunk.tape)).failure(), outcome.failure());

@@ -107,7 +107,6 @@ impl Settings {
 
     /// Disables random faults, and keeps the configured latencies and limits.
     pub(crate) fn end_faults(&mut self) {
-        self.way = self.healthy_way.take().unwrap_or(self.way);
         self.chaos = Chaos::new(&ChaosConfiguration::disabled());
         self.rates = Rates::new(&NetworkFaults::default());
         self.limits.silent_crash = Chance::NEVER;

@@ -55,7 +55,7 @@ impl Network {
         }
         let chance = self.settings.chaos.lookup_failure;
         let site = link_between(node, node).site(LinkFault::Connect);
-        if kernel.choices.happens(ChoiceFamily::Network, site, chance) {
+        if !kernel.spared.network && kernel.choices.happens(ChoiceFamily::Network, site, chance) {
             kernel.fault(FaultFamily::LookupFailure, Some(node), || host.to_owned());
             return Err(LookupError::Failed(host.to_owned()));
         }

@@ -69,7 +69,7 @@ impl Network {
 
     fn connect_fault<E>(&mut self, kernel: &mut Kernel<E>, end: EndId) -> ConnectFault {
         let chance = self.settings.chaos.connect_failure;
-        if chance.is_never() {
+        if chance.is_never() || kernel.spared.network {
             return ConnectFault::None;
         }
         let connection = self.connections.get_mut(end.connection).expect("the connection must exist");

@@ -1,19 +1,24 @@
 //! The order of the runs of a campaign: saved runs, seeds and branches, then crash points.
 
+pub(super) mod branches;
+pub(super) mod work;
+
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::assertions::all_sometimes_reached;
-use crate::campaign::branches::Corpus;
+use crate::campaign::explain::Causes;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_twice::run_twice;
+use crate::campaign::search::branches::Corpus;
 use crate::campaign::stopwatch::WallTimer;
-use crate::campaign::{CampaignPlan, CampaignReport, IterationControl, SeedReport};
+use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::diagnostics::WARNINGS_MAX;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
@@ -36,16 +41,12 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
         plateau: 0,
         reached: 0,
         timer: WallTimer::start(),
-        shrinking: Duration::ZERO,
+        cpu_time: Duration::ZERO,
+        causes: Causes::default(),
     };
-    let _is_stopped = with_watch(|| {
-        if let Some(replay) = &plan.only {
-            let (outcome, wall) = timed(scenario, replay, true, plan.process.as_ref());
-            return campaign.take(outcome, wall, replay, true);
-        }
-        campaign.replay_regressions()?;
-        campaign.run_seeds()?;
-        campaign.run_crash_points()
+    with_watch(|| {
+        let _is_stopped = campaign.run_all();
+        campaign.explain_first_start_failures();
     });
     campaign.report
 }
@@ -58,18 +59,33 @@ pub(super) struct Campaign<'a> {
     plateau: usize,
     reached: usize,
     timer: WallTimer,
-    /// Time spent on shrinking so far.
-    pub(super) shrinking: Duration,
+    /// The CPU time of the runs so far, without shrinking.
+    cpu_time: Duration,
+    pub(super) causes: Causes,
 }
 
 impl Campaign<'_> {
+    fn run_all(&mut self) -> ControlFlow<()> {
+        if let Some(replay) = &self.plan.only {
+            let (outcome, cost) = timed(self.scenario, replay, true, self.plan.process.as_ref());
+            return self.take(outcome, cost, replay, true);
+        }
+        self.replay_regressions()?;
+        self.run_seeds()?;
+        if self.plan.has_baseline && !self.causes.has_ordinary() && self.report.work.needs_baseline() {
+            let request = Request { is_baseline: true, ..Request::of_seed(self.seed(0)) };
+            self.report.work.baseline = self.scenario.run(&request).report.work;
+        }
+        self.run_crash_points()
+    }
+
     fn replay_regressions(&mut self) -> ControlFlow<()> {
         let Some(path) = &self.plan.regressions else { return ControlFlow::Continue(()) };
         // Without its saved runs, a test would pass although a known bug is back.
         let replays = regressions::read_lines(path)
             .unwrap_or_else(|error| panic!("{}: {}", path.display(), with_causes(&error)));
         for (replay, inputs) in replays {
-            let (outcome, wall) = timed(self.scenario, &replay, true, None);
+            let (outcome, cost) = timed(self.scenario, &replay, true, None);
             if !outcome.fits(replay.config) {
                 self.report.notes.push(format!(
                     "{}: the run of seed {} was saved with another test configuration, so it may no longer test its bug",
@@ -80,7 +96,7 @@ impl Campaign<'_> {
             for change in inputs.changes(&outcome.report.diagnostics) {
                 self.report.notes.push(format!("{}, seed {}: {change}", path.display(), replay.seed));
             }
-            self.take(outcome, wall, &replay, true)?;
+            self.take(outcome, cost, &replay, true)?;
         }
         ControlFlow::Continue(())
     }
@@ -91,7 +107,7 @@ impl Campaign<'_> {
         let count = match plan.control {
             IterationControl::FixedCount(count) | IterationControl::UntilAllSometimesReached(count) => count,
             IterationControl::UntilCoverageStable { max_iterations, .. } => max_iterations,
-            IterationControl::TimeLimit(_) => usize::MAX,
+            IterationControl::TimeLimit(_) | IterationControl::CpuTimeLimit(_) => usize::MAX,
         };
         let (mut corpus, progress) = (Corpus::new(plan.master_seed), Progress::start(&plan.name));
         let (mut made, mut has_enough, mut flow) = (0, false, ControlFlow::Continue(()));
@@ -104,10 +120,10 @@ impl Campaign<'_> {
                 let is_checked = plan.check_every > 0 && number.is_multiple_of(plan.check_every);
                 timed(scenario, &generation[index], is_checked, plan.process.as_ref().filter(|_| number == 0))
             };
-            run_in_order(generation.len(), plan.jobs, run, |index, (outcome, wall)| {
+            run_in_order(generation.len(), plan.jobs, run, |index, (outcome, cost)| {
                 made += 1;
                 corpus.learn(&generation[index], &outcome.report);
-                flow = self.take(outcome, wall, &generation[index], false);
+                flow = self.take(outcome, cost, &generation[index], false);
                 has_enough = self.has_enough();
                 progress.report_runs(made, count, self.report.failed_runs(), corpus.reach());
                 if has_enough { ControlFlow::Break(()) } else { flow }
@@ -122,8 +138,9 @@ impl Campaign<'_> {
         let size =
             if made == 0 { GENERATION_FIRST } else { (made / 8).clamp(GENERATION_MIN, GENERATION_MAX) };
         // After a failure, only a long search needs branches. Without them, a seed alone reproduces a failed run.
-        let is_long = matches!(self.plan.control, IterationControl::TimeLimit(_));
-        let may_branch = self.plan.branches && (is_long || self.report.causes.is_empty());
+        let is_long =
+            matches!(self.plan.control, IterationControl::TimeLimit(_) | IterationControl::CpuTimeLimit(_));
+        let may_branch = self.plan.branches && (is_long || !self.causes.has_ordinary());
         let mut branches = corpus.branches(if may_branch { size / 2 } else { 0 }).into_iter();
         let run = |index: usize| {
             let branch = if index % 2 == 1 { branches.next() } else { None };
@@ -141,6 +158,7 @@ impl Campaign<'_> {
         match self.plan.control {
             IterationControl::FixedCount(_) => false,
             IterationControl::TimeLimit(limit) => self.timer.elapsed() >= limit,
+            IterationControl::CpuTimeLimit(limit) => self.cpu_time >= limit,
             IterationControl::UntilAllSometimesReached(_) => all_sometimes_reached(&self.report.checks),
             IterationControl::UntilCoverageStable { plateau_seeds, .. } => {
                 let reached = self.report.checks.reached();
@@ -166,9 +184,9 @@ impl Campaign<'_> {
             };
             let before = *self.report.crash_points.get_or_insert(0);
             let run = |index: usize| timed(scenario, &replay(index), false, None);
-            run_in_order(points.saturating_mul(KINDS.len()), plan.jobs, run, |index, (outcome, wall)| {
+            run_in_order(points.saturating_mul(KINDS.len()), plan.jobs, run, |index, (outcome, cost)| {
                 self.report.crash_points = Some(before + index / KINDS.len() + 1);
-                flow = self.take(outcome, wall, &replay(index), false);
+                flow = self.take(outcome, cost, &replay(index), false);
                 progress.report_crash_points(seed, index / KINDS.len() + 1, points);
                 flow
             });
@@ -178,9 +196,13 @@ impl Campaign<'_> {
     }
 
     /// Adds a run to the report. Returns `Break` if no more runs may follow.
-    fn take(&mut self, outcome: Outcome, wall: Duration, replay: &Replay, is_saved: bool) -> ControlFlow<()> {
+    fn take(&mut self, outcome: Outcome, cost: Cost, replay: &Replay, is_saved: bool) -> ControlFlow<()> {
         let (simulated, cause) = (outcome.simulated_time(), outcome.cause());
         let inputs = Inputs::of_run(&outcome.report.diagnostics);
+        self.cpu_time += cost.cpu;
+        if !is_saved || self.plan.only.is_some() {
+            self.report.work.add(&outcome);
+        }
         let Outcome { report, checks, config, families_on, notes, .. } = outcome;
         self.take_warnings(report.diagnostics.warnings, replay);
         self.report.runs += 1;
@@ -197,12 +219,22 @@ impl Campaign<'_> {
         }
         if self.plan.lists_runs {
             let (seed, hash, events, has_failed) = (report.seed, report.hash, report.events, cause.is_some());
-            self.report.seeds.push(SeedReport { seed, hash, events, simulated, wall, has_failed });
+            self.report.seeds.push(SeedReport { seed, hash, events, simulated, wall: cost.wall, has_failed });
         }
         let Some(cause) = cause else { return ControlFlow::Continue(()) };
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
-        self.take_failure(replay, inputs, is_saved, cause, report.failures);
+        let run = FailedRun {
+            seed: replay.seed,
+            failures: report.failures,
+            shrunk: None,
+            replay,
+            inputs,
+            cause,
+            is_first: false,
+            has_first_start_crash: report.has_first_start_crash,
+        };
+        self.take_failure(run, is_saved);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 
@@ -222,19 +254,32 @@ impl Campaign<'_> {
     }
 }
 
-/// Makes a run, and repeats it if `is_checked`. Returns its outcome without events, and the time that it took.
+/// The time that a run and its repetitions took.
+#[derive(Clone, Copy)]
+struct Cost {
+    wall: Duration,
+    cpu: Duration,
+}
+
+/// Makes a run, and repeats it if `is_checked`. Returns its outcome without events.
 fn timed(
     scenario: &dyn Scenario,
     replay: &Replay,
     is_checked: bool,
     process: Option<&FreshProcess>,
-) -> (Outcome, Duration) {
+) -> (Outcome, Cost) {
     let (timer, request) = (WallTimer::start(), replay.request());
-    let mut outcome =
-        if is_checked { run_twice(scenario, &request, 1, process) } else { scenario.run(&request) };
+    let cpu_nanos = AtomicU64::new(0);
+    let metered = |request: &Request| {
+        let outcome = scenario.run(request);
+        let nanos = outcome.report.diagnostics.cpu_time.as_nanos();
+        cpu_nanos.fetch_add(u64::try_from(nanos).unwrap_or(0), Ordering::Relaxed);
+        outcome
+    };
+    let mut outcome = if is_checked { run_twice(&metered, &request, 1, process) } else { metered(&request) };
     // Many outcomes can wait to be merged, which needs no events.
     outcome.report.trace = Vec::new();
-    (outcome, timer.elapsed())
+    (outcome, Cost { wall: timer.elapsed(), cpu: Duration::from_nanos(cpu_nanos.into_inner()) })
 }
 
 /// Sizes of generations. A small one learns sooner, and a large one uses more cores.

@@ -1,0 +1,177 @@
+//! The work that the runs of a search did. If faults leave the system no time to work, a pass proves little.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use crate::failure::escaped;
+use crate::kernel::progress::{MARKS_MAX, Work};
+use crate::run::request::Outcome;
+use crate::scenario::fault_plan::ChaosKind;
+
+/// The work of all runs that lasted until their faults were healed.
+#[derive(Debug, Default)]
+pub(crate) struct WorkSummary {
+    runs: u64,
+    /// For each measure, the number of runs with each value. Runs with the value 0 are left out.
+    histograms: BTreeMap<Measure, BTreeMap<u64, u64>>,
+    /// The work of a run without faults, if the test has faults.
+    pub(super) baseline: Option<Work>,
+    chaos: Option<(ChaosKind, Duration)>,
+    servers_max: u32,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Measure {
+    Marks(String),
+    Answers,
+    Syncs,
+    Connects,
+    PercentUp,
+    Millis,
+}
+
+impl WorkSummary {
+    pub(super) fn add(&mut self, outcome: &Outcome) {
+        let Some(work) = &outcome.report.work else { return };
+        self.runs += 1;
+        self.chaos = outcome.chaos;
+        self.servers_max = self.servers_max.max(work.servers);
+        for (measure, value) in measures(work) {
+            let is_known = !matches!(measure, Measure::Marks(_)) || self.histograms.contains_key(&measure);
+            if value > 0 && (is_known || self.marks().count() < MARKS_MAX) {
+                *self.histograms.entry(measure).or_default().entry(rounded(value)).or_default() += 1;
+            }
+        }
+    }
+
+    /// Whether a run without faults would tell more about these runs.
+    pub(super) fn needs_baseline(&self) -> bool {
+        self.chaos.is_some() && (self.servers_max > 0 || self.marks().next().is_some())
+    }
+
+    /// One line with the work of the median run. Empty if there is nothing to count.
+    pub(crate) fn text(&self) -> String {
+        let mut parts: Vec<String> = self.shown().iter().map(|measure| self.compared(measure)).collect();
+        if self.chaos.is_some() && self.servers_max > 0 {
+            parts.push(format!("servers up {} % of the time", self.median(&Measure::PercentUp)));
+        }
+        if parts.is_empty() {
+            return String::new();
+        }
+        let mut text = "work of the median run".to_owned();
+        if let Some((_, duration)) = self.chaos {
+            let time = Duration::from_millis(self.median(&Measure::Millis));
+            let _ = write!(text, ", in {:.1} s of {duration:?} with faults", time.as_secs_f64());
+        }
+        format!("{text}: {}\n", parts.join(", "))
+    }
+
+    /// Says why the runs did too little work, if they did.
+    pub(crate) fn starvation(&self) -> Option<String> {
+        let is_low =
+            |measure: &Measure| self.median(measure).saturating_mul(STARVED_ONE_IN) < self.possible(measure);
+        let percent_up = self.median(&Measure::PercentUp);
+        let has_marks = self.shown().iter().any(|measure| matches!(measure, Measure::Marks(_)));
+        let symptom = if let Some(measure) = self.shown().into_iter().find(is_low) {
+            format!("the median run had only {}", self.compared(&measure))
+        } else if has_marks {
+            return None;
+        } else if percent_up * 4 < self.possible(&Measure::PercentUp) {
+            format!("in the median run, servers were up for only {percent_up} % of the time")
+        } else if self.median(&Measure::Connects) > 0 && self.median(&Measure::Answers) == 0 {
+            return Some(
+                "the search is starved: clients tried to connect, but in the median run no server answered. Check that \
+                 the servers start, or count the test's work with `mark_progress`"
+                    .to_owned(),
+            );
+        } else {
+            return None;
+        };
+        Some(format!(
+            "the search is starved: {symptom}. To let the system work, say when it is ready with `Test::setup`, make \
+             the chaos last longer, or set fewer faults"
+        ))
+    }
+
+    /// The line that names the faults which a swarm leaves out, if the test has several servers.
+    pub(crate) fn untried(&self) -> Option<&'static str> {
+        (self.servers_max > 1 && matches!(self.chaos, Some((ChaosKind::Swarm, _)))).then_some(
+            "not tried: power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses and \
+             outages; `Chaos::datacenter()` adds them",
+        )
+    }
+
+    /// The marks of the test. If it has none, the answers and syncs that some run had.
+    fn shown(&self) -> Vec<Measure> {
+        let of_baseline = self.baseline.iter().flat_map(measures).filter(|(_, value)| *value > 0);
+        let mut all: Vec<Measure> = of_baseline.map(|(measure, _)| measure).collect();
+        all.extend(self.histograms.keys().cloned());
+        all.sort();
+        all.dedup();
+        let has_marks = matches!(all.first(), Some(Measure::Marks(_)));
+        all.retain(|measure| match measure {
+            Measure::Marks(_) => true,
+            Measure::Answers | Measure::Syncs => !has_marks,
+            Measure::Connects | Measure::PercentUp | Measure::Millis => false,
+        });
+        all
+    }
+
+    fn compared(&self, measure: &Measure) -> String {
+        let name = match measure {
+            Measure::Marks(name) => escaped(name),
+            Measure::Answers => "answered requests".to_owned(),
+            _ => "syncs".to_owned(),
+        };
+        let median = self.median(measure);
+        match self.baseline {
+            Some(_) => format!("{median} {name} ({} without faults)", self.possible(measure)),
+            None => format!("{median} {name}"),
+        }
+    }
+
+    fn marks(&self) -> impl Iterator<Item = &Measure> {
+        self.histograms.keys().filter(|measure| matches!(measure, Measure::Marks(_)))
+    }
+
+    /// Of two values in the middle, returns the higher.
+    fn median(&self, measure: &Measure) -> u64 {
+        let mut runs = 0;
+        for (value, count) in self.histograms.get(measure).into_iter().flatten().rev() {
+            runs += count;
+            if 2 * runs >= self.runs {
+                return *value;
+            }
+        }
+        0
+    }
+
+    /// The value in the run without faults, or 0 if there is no such run.
+    fn possible(&self, measure: &Measure) -> u64 {
+        let found = self.baseline.iter().flat_map(measures).find(|(other, _)| other == measure);
+        found.map_or(0, |(_, value)| value)
+    }
+}
+
+fn measures(work: &Work) -> impl Iterator<Item = (Measure, u64)> {
+    let possible = work.time.as_nanos() * u128::from(work.servers);
+    let percent_up = (100 * work.up.as_nanos()).checked_div(possible).unwrap_or(100);
+    let seen = [
+        (Measure::Answers, work.answers),
+        (Measure::Syncs, work.syncs),
+        (Measure::Connects, work.connects),
+        (Measure::PercentUp, u64::try_from(percent_up).unwrap_or(100)),
+        (Measure::Millis, u64::try_from(work.time.as_millis()).unwrap_or(u64::MAX)),
+    ];
+    work.marks.iter().map(|(name, count)| (Measure::Marks(name.clone()), *count)).chain(seen)
+}
+
+/// Keeps the first three digits, so that a histogram does not grow with the length of the search.
+fn rounded(value: u64) -> u64 {
+    let unit = 10_u64.pow(value.ilog10().saturating_sub(2));
+    value / unit * unit
+}
+
+/// A search is starved if its median run does less than one in this many parts of the possible work.
+const STARVED_ONE_IN: u64 = 10;

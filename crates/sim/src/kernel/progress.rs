@@ -1,0 +1,198 @@
+//! Measures how much work a run does, and knows whether its servers have completed their first start.
+
+use std::collections::BTreeMap;
+use std::task::Waker;
+use std::time::Duration;
+
+use crate::kernel::time::SimTime;
+use crate::kernel::{Kernel, NodeId};
+
+/// The work of a run while faults acted.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Work {
+    /// The number of calls of [`mark_progress`](crate::mark_progress), by name.
+    pub(crate) marks: BTreeMap<String, u64>,
+    /// Number of attempts of clients to connect to servers.
+    pub(crate) connects: u64,
+    /// Number of times that a server sent data to a client that had connected or sent since its last answer.
+    pub(crate) answers: u64,
+    /// Number of syncs of files and directories on servers.
+    pub(crate) syncs: u64,
+    pub(crate) servers: u32,
+    /// The time that the servers were up, added together.
+    pub(crate) up: Duration,
+    /// The time in which this work was done.
+    pub(crate) time: Duration,
+}
+
+/// The progress of a run. Without [`Self::add_member`], it counts only marks.
+#[derive(Debug, Default)]
+pub(crate) struct Progress {
+    /// The members, by the numbers of their nodes.
+    members: Vec<Member>,
+    work: Work,
+    since: SimTime,
+    /// The result of [`Self::stop_counting`].
+    pub(crate) measured: Option<Work>,
+    /// Whether the test has a setup that has not ended.
+    is_in_setup: bool,
+    pub(crate) last_mark: Option<SimTime>,
+    /// The task that waits for the next mark.
+    pub(crate) waker: Option<Waker>,
+    /// Whether a server went down in its first start, after it had changed its disk.
+    pub(crate) has_first_start_crash: bool,
+}
+
+#[derive(Debug)]
+enum Member {
+    Client { awaits_answer: bool },
+    Server(Server),
+}
+
+#[derive(Debug, Default)]
+struct Server {
+    /// `None` while the server is down.
+    booted_at: Option<SimTime>,
+    has_started: bool,
+    has_changed_disk: bool,
+}
+
+impl Progress {
+    /// Adds the member on the next node, which is up.
+    pub(crate) fn add_member(&mut self, is_server: bool) {
+        self.members.push(match is_server {
+            true => Member::Server(Server { booted_at: Some(SimTime::ZERO), ..Server::default() }),
+            false => Member::Client { awaits_answer: false },
+        });
+    }
+
+    /// Makes the first start of all servers last until [`Self::end_setup`].
+    pub(crate) const fn begin_setup(&mut self) {
+        self.is_in_setup = true;
+    }
+
+    pub(crate) fn end_setup(&mut self) {
+        self.is_in_setup = false;
+        self.end_first_starts();
+    }
+
+    /// Forgets the work so far.
+    pub(crate) fn start_counting(&mut self, now: SimTime) {
+        self.work = Work::default();
+        self.since = now;
+    }
+
+    /// Sets [`Self::measured`] to the work so far.
+    pub(crate) fn stop_counting(&mut self, now: SimTime) {
+        let mut work = self.work.clone();
+        work.time = elapsed(self.since, now);
+        for member in &self.members {
+            if let Member::Server(server) = member {
+                work.servers += 1;
+                work.up = work.up.saturating_add(server.up_time(self.since, now));
+            }
+        }
+        self.measured = Some(work);
+    }
+
+    /// Whether `node` has a server that has not completed its first start.
+    pub(crate) fn is_in_first_start(&self, node: NodeId, now: SimTime) -> bool {
+        let Some(Member::Server(server)) = self.members.get(node.0 as usize) else { return false };
+        self.is_in_setup || !(server.has_started || server.up_time(SimTime::ZERO, now) >= FIRST_START_MAX)
+    }
+
+    pub(crate) fn node_booted(&mut self, node: NodeId, now: SimTime) {
+        if let Some(server) = server_mut(&mut self.members, node) {
+            server.booted_at = Some(now);
+        }
+    }
+
+    /// Handles a node that goes down. `is_fault` is `false` if its program ended by itself.
+    pub(crate) fn node_down(&mut self, node: NodeId, now: SimTime, is_fault: bool) {
+        let is_in_first_start = self.is_in_first_start(node, now);
+        let Some(server) = server_mut(&mut self.members, node) else { return };
+        self.has_first_start_crash |= is_fault && is_in_first_start && server.has_changed_disk;
+        self.work.up = self.work.up.saturating_add(server.up_time(self.since, now));
+        server.has_started = !is_in_first_start;
+        server.booted_at = None;
+    }
+
+    pub(crate) fn disk_call(&mut self, node: NodeId, is_sync: bool) {
+        if let Some(server) = server_mut(&mut self.members, node) {
+            server.has_changed_disk = true;
+            self.work.syncs += u64::from(is_sync);
+        }
+    }
+
+    pub(crate) fn connect(&mut self, from: NodeId, to: NodeId) {
+        let ends = self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]);
+        if let Ok([Member::Client { awaits_answer }, Member::Server(_)]) = ends {
+            *awaits_answer = true;
+            self.work.connects += 1;
+        }
+    }
+
+    /// Handles a message with data.
+    #[inline]
+    pub(crate) fn send(&mut self, from: NodeId, to: NodeId) {
+        match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
+            Ok([Member::Client { awaits_answer }, Member::Server(_)]) => *awaits_answer = true,
+            Ok([Member::Server(server), Member::Client { awaits_answer }]) if *awaits_answer => {
+                *awaits_answer = false;
+                server.has_started = true;
+                self.work.answers += 1;
+            }
+            _ => {}
+        }
+    }
+
+    fn end_first_starts(&mut self) {
+        for member in &mut self.members {
+            if let Member::Server(server) = member {
+                server.has_started = true;
+            }
+        }
+    }
+}
+
+impl<E> Kernel<E> {
+    /// Counts one unit of work. Returns `false` if the run has too many other names.
+    pub(crate) fn mark_progress(&mut self, name: &str) -> bool {
+        let progress = &mut self.progress;
+        let has_room = progress.work.marks.len() < MARKS_MAX;
+        match progress.work.marks.get_mut(name) {
+            Some(count) => *count += 1,
+            None if has_room => _ = progress.work.marks.insert(name.to_owned(), 1),
+            None => return false,
+        }
+        if progress.last_mark.replace(self.now).is_none() {
+            progress.end_first_starts();
+        }
+        let waker = progress.waker.take();
+        self.wake(waker);
+        true
+    }
+}
+
+impl Server {
+    /// The part of the current boot that lies between `since` and `now`.
+    fn up_time(&self, since: SimTime, now: SimTime) -> Duration {
+        self.booted_at.map_or(Duration::ZERO, |booted_at| elapsed(booted_at.max(since), now))
+    }
+}
+
+fn server_mut(members: &mut [Member], node: NodeId) -> Option<&mut Server> {
+    match members.get_mut(node.0 as usize)? {
+        Member::Server(server) => Some(server),
+        Member::Client { .. } => None,
+    }
+}
+
+fn elapsed(since: SimTime, now: SimTime) -> Duration {
+    now.since_start().saturating_sub(since.since_start())
+}
+
+/// Without other signs, a server that stays up for this time has completed its first start.
+const FIRST_START_MAX: Duration = Duration::from_secs(1);
+/// Maximum number of names of marks, in a run and in a search.
+pub(crate) const MARKS_MAX: usize = 16;

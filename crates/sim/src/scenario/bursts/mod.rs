@@ -1,0 +1,248 @@
+//! Faults in bursts, with quiet times in which the system recovers and works.
+//!
+//! A real program needs dozens of disk calls to start, and seconds to elect a leader. Under constant faults it does no
+//! work, so it has nothing to lose.
+//!
+//! The seed alone decides when each burst is due, and each has its own epoch of decisions. So shrinking can remove
+//! one burst without moving the others.
+
+mod outage;
+mod pace;
+
+use std::future::poll_fn;
+use std::ops::Range;
+use std::task::Poll;
+use std::time::Duration;
+
+use crate::kernel::fault_arrivals::Spared;
+use crate::kernel::triggers::{Arming, Fired};
+use crate::random::choice::{Chance, ChoiceFamily};
+use crate::scenario::attrition::Limits;
+use crate::scenario::cluster::Cluster;
+use crate::scenario::decider::Decider;
+use crate::scenario::event_faults::{EventFaults, next_fired};
+use crate::scenario::race::{Either, race};
+use crate::world::{SimWorld, WorldState, enter};
+
+pub(crate) use outage::Outages;
+pub(crate) use pace::Pace;
+
+/// The bursts of one run, and the faults that they can have.
+#[derive(Debug)]
+pub(crate) struct Bursts {
+    pub(super) pace: Pace,
+    /// The models whose faults stop between bursts.
+    pub(super) spared: Spared,
+    /// The latency of all messages during a burst, if the network is slow then.
+    pub(super) latency: Option<Range<Duration>>,
+    pub(super) attrition: Option<Limits>,
+    pub(super) events: Option<EventFaults>,
+    pub(super) outages: Option<Outages>,
+}
+
+impl Bursts {
+    /// Starts the task that injects the faults. It ends when faults are healed.
+    pub(crate) fn start(mut self, world: &SimWorld, cluster: &Cluster) {
+        if let Some(events) = &mut self.events {
+            events.count_events(world);
+        }
+        world.shared.core.borrow_mut().kernel.spared = self.spared;
+        let driver = Driver { bursts: self, cluster: cluster.clone(), began_at: world.now() };
+        drop(world.spawn(None, "bursts of faults", async move {
+            race(driver.cluster.healed(), driver.run()).await;
+        }));
+    }
+}
+
+/// Runs the bursts. Its methods return `None` if faults are healed, or if the world has ended.
+struct Driver {
+    bursts: Bursts,
+    cluster: Cluster,
+    began_at: Duration,
+}
+
+/// The subjects of the driver's decisions.
+#[derive(Clone, Copy)]
+enum Site {
+    Schedule,
+    Burst,
+    Outage,
+    Attrition,
+}
+
+impl Driver {
+    async fn run(&self) -> Option<()> {
+        let pace = self.bursts.pace;
+        let schedule = self.decider(Site::Schedule);
+        let last_due = pace.last_due(&schedule)?;
+        let mut due = pace.first_due(&schedule)?;
+        let mut quiet_until = Duration::ZERO;
+        let mut epoch = 1;
+        while due < last_due {
+            let window = pace.window(&schedule)?;
+            // A system that has not recovered from the last burst skips this one.
+            if due >= quiet_until {
+                self.begin_epoch(epoch)?;
+                let fired = self.wait_for_burst(quiet_until, due).await?;
+                let began_at = self.now()?;
+                self.begin_epoch(epoch + 1)?;
+                if self.burst(window, fired).await? {
+                    let length = self.now()?.saturating_sub(began_at);
+                    self.wait_for_progress(last_due).await?;
+                    quiet_until = self.now()?.saturating_add(pace.quiet_after(length));
+                }
+            }
+            due = due.saturating_add(pace.gap(&schedule)?);
+            epoch += 2;
+        }
+        // Healing ends the last burst, so it costs almost no work. It also meets the most state.
+        self.sleep_until(last_due).await?;
+        self.begin_epoch(epoch)?;
+        self.burst(pace.window(&schedule)?, None).await.map(drop)
+    }
+
+    /// Waits until a burst is `due`. After `quiet_until`, a rare event can end the wait early, and is then returned.
+    async fn wait_for_burst(&self, quiet_until: Duration, due: Duration) -> Option<Option<Fired>> {
+        let pace = self.bursts.pace;
+        if pace.hits_rare_events() {
+            self.sleep_until(quiet_until.max(pace.quiet_after(Duration::ZERO)).min(due)).await?;
+            if let Some(fired) = self.next_event(Arming::Rare, due).await {
+                return Some(Some(fired));
+            }
+        }
+        self.sleep_until(due).await.map(|()| None)
+    }
+
+    /// Runs one burst, until all servers are back. `fired` is the event that began it. Returns whether it happened.
+    async fn burst(&self, window: Duration, mut fired: Option<Fired>) -> Option<bool> {
+        if !self.decider(Site::Burst).happens(Chance::ALWAYS)? {
+            return Some(false);
+        }
+        let ends_at = self.now()?.saturating_add(window);
+        let outage = self.decider(Site::Outage);
+        if let Some(outages) = &self.bursts.outages
+            && outage.happens(Chance::one_in(1, 2))?
+        {
+            if fired.is_none() && outage.happens(Chance::one_in(3, 4))? {
+                fired = self.next_event(Arming::Burst { rarity: FIRST_RARITY }, ends_at).await;
+            }
+            let focus = fired.and_then(|fired| self.cluster.index_of_node(fired.node));
+            outages.inject(&outage, focus).await?;
+            return Some(true);
+        }
+        self.open()?;
+        let hits = self.hit_events(window, fired).await?;
+        if self.decider(Site::Attrition).happens(Chance::one_in(1, if hits == 0 { 1 } else { 4 }))? {
+            self.hit_any_server().await;
+        }
+        self.sleep_until(ends_at).await?;
+        self.close()?;
+        Some(true)
+    }
+
+    /// Injects one to three faults at events, one after the other. So a later one can hit the recovery from an earlier
+    /// one. Returns their number.
+    async fn hit_events(&self, window: Duration, mut fired: Option<Fired>) -> Option<usize> {
+        let Some(events) = &self.bursts.events else { return Some(0) };
+        let decider = self.decider(Site::Burst);
+        let hits_max = 1 + decider.index(HITS_MAX)?;
+        let mut rarity = FIRST_RARITY;
+        let mut ends_at = self.now()?.saturating_add(window);
+        let mut hits = 0;
+        while hits < hits_max {
+            if fired.is_none() {
+                fired = self.next_event(Arming::Burst { rarity }, ends_at).await;
+            }
+            let Some(event) = fired.take() else { break };
+            if events.inject(&self.cluster, event).await.is_some() {
+                hits += 1;
+                rarity = LATER_RARITIES[decider.index(LATER_RARITIES.len())?];
+                ends_at = self.now()?.saturating_add(window);
+            }
+        }
+        Some(hits)
+    }
+
+    async fn hit_any_server(&self) -> Option<()> {
+        let limits = self.bursts.attrition.as_ref().filter(|_| !self.cluster.is_healed())?;
+        let decider = self.decider(Site::Attrition);
+        let servers = limits.servers(&self.cluster);
+        limits.hit(&decider, *servers.get(decider.index(servers.len())?)?, Decider::duration).await
+    }
+
+    /// Waits for an event that triggers a fault. Returns `None` if there is none before `until`.
+    async fn next_event(&self, arming: Arming, until: Duration) -> Option<Fired> {
+        self.bursts.events.as_ref()?;
+        self.with_state(|core| core.kernel.triggers.arm(arming))?;
+        let world = self.cluster.world()?.shared.id;
+        let raced = race(next_fired(world), self.sleep_until(until)).await;
+        self.with_state(|core| core.kernel.triggers.arm(Arming::Off))?;
+        if let Either::First(fired) = raced { Some(fired) } else { None }
+    }
+
+    /// If the test marks its progress, waits for the next mark, at most until `until`. A system that stays stuck is hit
+    /// again after a while.
+    async fn wait_for_progress(&self, until: Duration) -> Option<()> {
+        let Some(before) = self.with_state(|core| core.kernel.progress.last_mark)? else { return Some(()) };
+        let world = self.cluster.world()?.shared.id;
+        let marked = poll_fn(|cx| {
+            let waker = cx.waker().clone();
+            enter(world, |core| {
+                let replaced = core.kernel.progress.waker.replace(waker);
+                core.kernel.discard(replaced);
+                if core.kernel.progress.last_mark == Some(before) { Poll::Pending } else { Poll::Ready(()) }
+            })
+        });
+        let until = until.min(self.now()?.saturating_add(self.bursts.pace.recovery_max()));
+        race(marked, self.sleep_until(until)).await;
+        Some(())
+    }
+
+    /// Lets the faults of the network, the timers and the disks act.
+    fn open(&self) -> Option<()> {
+        self.with_state(|core| {
+            core.kernel.spared = Spared::default();
+            if let Some(latency) = &self.bursts.latency {
+                core.network.slow_down(&mut core.kernel, latency);
+            }
+        })
+    }
+
+    fn close(&self) -> Option<()> {
+        self.with_state(|core| {
+            core.kernel.spared = self.bursts.spared;
+            if self.bursts.latency.is_some() {
+                core.network.end_slow_down();
+            }
+        })
+    }
+
+    fn decider(&self, site: Site) -> Decider<'_> {
+        // Lower sites belong to the attrition of single members. Rounding keeps these if shrinking removes a member.
+        let first = u32::try_from(self.cluster.len().next_multiple_of(64)).expect("members must fit a `u32`");
+        Decider::new(&self.cluster, ChoiceFamily::Node, first + site as u32)
+    }
+
+    fn begin_epoch(&self, epoch: u64) -> Option<()> {
+        self.with_state(|core| core.kernel.choices.begin_epoch(epoch))
+    }
+
+    fn with_state<T>(&self, body: impl FnOnce(&mut WorldState) -> T) -> Option<T> {
+        let world = self.cluster.world().filter(|_| !self.cluster.is_healed())?;
+        Some(enter(world.shared.id, body))
+    }
+
+    /// The time since faults began.
+    fn now(&self) -> Option<Duration> {
+        self.with_state(|core| core.kernel.now.since_start().saturating_sub(self.began_at))
+    }
+
+    async fn sleep_until(&self, time: Duration) -> Option<()> {
+        self.cluster.faults_go_on_after(time.saturating_sub(self.now()?)).await.then_some(())
+    }
+}
+
+const HITS_MAX: usize = 3;
+/// The first fault of a burst hits one of the next few events. A later one can be deep in a long recovery.
+const FIRST_RARITY: u32 = 3;
+const LATER_RARITIES: [u32; 4] = [2, 3, 8, 30];

@@ -1,0 +1,177 @@
+//! The faults of a data centre: those that hit many servers, and those that outlast timeouts.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use samestep_provider_traits::workload::Role;
+
+use crate::disk::CrashKind;
+use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::{Down, NodeId};
+use crate::net::Partition;
+use crate::scenario::attrition::{Attrition, Limits};
+use crate::scenario::cluster::Cluster;
+use crate::scenario::decider::Decider;
+
+/// The outages that a test allows.
+#[derive(Clone, Debug)]
+pub(crate) struct Outages {
+    /// The families that the test has not left out.
+    pub(in crate::scenario) families: Vec<FaultFamily>,
+    pub(in crate::scenario) limits: Limits,
+    /// Whether the test sets what a crash does to a disk. If not, a power cut never keeps the page cache.
+    pub(in crate::scenario) has_given_disks: bool,
+    /// How long faults act.
+    pub(in crate::scenario) duration: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Kind {
+    PowerCutOfAll,
+    PowerCutOfMajority,
+    RollingRestart,
+    LongPartition,
+    LongPause,
+    LongDowntime,
+}
+
+impl Outages {
+    /// Injects one outage, and returns when it is over. It hits the member `focus`, if that is a server.
+    pub(super) async fn inject(&self, decider: &Decider<'_>, focus: Option<usize>) -> Option<()> {
+        let cluster = decider.cluster();
+        let servers = self.limits.servers(cluster);
+        let allowed = KINDS.into_iter().filter(|(_, family)| self.families.contains(family));
+        let kinds: Vec<Kind> = allowed.map(|(kind, _)| kind).collect();
+        if servers.is_empty() || kinds.is_empty() || cluster.is_healed() {
+            return Some(());
+        }
+        let kind = kinds[decider.index(kinds.len())?];
+        let drawn = servers[decider.index(servers.len())?];
+        let first = focus.filter(|index| servers.contains(index)).unwrap_or(drawn);
+        // The servers of one kind, beginning with `first`.
+        let mut group: Vec<usize> =
+            servers.iter().copied().filter(|it| cluster.are_alike(*it, first)).collect();
+        let position = group.iter().position(|index| *index == first)?;
+        group.rotate_left(position);
+        let long = self.duration / 8..self.duration / 4 * 3;
+        match kind {
+            Kind::PowerCutOfAll => self.cut_power(decider, &servers, &self.short_downtime()).await,
+            Kind::PowerCutOfMajority => {
+                self.cut_power(decider, &group[..=group.len() / 2], &self.short_downtime()).await
+            }
+            Kind::LongDowntime => self.cut_power(decider, &[first], &long).await,
+            Kind::RollingRestart => self.restart_each(decider, &group).await,
+            Kind::LongPartition => {
+                let minority = 1 + decider.index((group.len() - 1) / 2)?;
+                partition(decider, &group[..minority], decider.within(&long)?).await
+            }
+            Kind::LongPause => {
+                let (node, time) = (cluster.node(first), decider.within(&long)?);
+                cluster.world()?.pause(node);
+                cluster.faults_go_on_after(time).await.then_some(())?;
+                cluster.world()?.resume(node);
+                Some(())
+            }
+        }
+    }
+
+    /// Crashes the servers at one instant. Each boots again after its own time.
+    async fn cut_power(
+        &self,
+        decider: &Decider<'_>,
+        servers: &[usize],
+        downtime: &Range<Duration>,
+    ) -> Option<()> {
+        let cluster = decider.cluster();
+        let mut boots = Vec::new();
+        for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
+            if !self.has_given_disks {
+                let kind = [CrashKind::LosesAll, CrashKind::Mixed][decider.index(2)?];
+                cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
+            }
+            cluster.take_down(index, Down::Crash);
+            boots.push((decider.duration(downtime)?, index));
+        }
+        boots.sort_unstable();
+        let mut waited = Duration::ZERO;
+        for (after, index) in boots {
+            cluster.faults_go_on_after(after - waited).await.then_some(())?;
+            cluster.bring_up(index);
+            waited = after;
+        }
+        Some(())
+    }
+
+    /// Shuts down and boots each server in turn.
+    async fn restart_each(&self, decider: &Decider<'_>, servers: &[usize]) -> Option<()> {
+        let cluster = decider.cluster();
+        let grace = decider.within(&self.limits.attrition.grace)?;
+        let downtime = decider.duration(&self.short_downtime())?;
+        let gap = decider.duration(&(self.duration / 1_000..self.duration / 8))?;
+        for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
+            cluster.shut_down(&[index], grace).await;
+            cluster.faults_go_on_after(downtime).await.then_some(())?;
+            cluster.bring_up(index);
+            cluster.faults_go_on_after(gap).await.then_some(())?;
+        }
+        Some(())
+    }
+
+    fn short_downtime(&self) -> Range<Duration> {
+        let recovery = &self.limits.attrition.recovery;
+        if *recovery == Attrition::default().recovery { DOWNTIME } else { recovery.clone() }
+    }
+}
+
+/// Separates the servers at `indices` from the others for `time`.
+async fn partition(decider: &Decider<'_>, indices: &[usize], time: Duration) -> Option<()> {
+    let cluster = decider.cluster();
+    let mut side: Vec<NodeId> = indices.iter().map(|index| cluster.node(*index)).collect();
+    let others = |role| nodes_with(cluster, role).into_iter().filter(|node| !side.contains(node));
+    let servers: Vec<NodeId> = others(Role::Server).collect();
+    let clients: Vec<NodeId> = others(Role::Client).collect();
+    let partition = match decider.index(6)? {
+        // Clients reach both sides, so each side can accept writes.
+        0..=2 if !servers.is_empty() => Partition::Between(side, servers),
+        3 => {
+            for client in clients {
+                side.extend((decider.index(2)? == 1).then_some(client));
+            }
+            Partition::Side(side)
+        }
+        4 => [Partition::SendFrom(side[0]), Partition::ReceiveTo(side[0])][decider.index(2)?].clone(),
+        _ => Partition::Side(side),
+    };
+    {
+        let world = cluster.world()?;
+        let core = &mut *world.shared.core.borrow_mut();
+        let links = core.network.links_of(&partition);
+        core.network.partition_for(
+            &mut core.kernel,
+            links,
+            u64::try_from(time.as_nanos()).unwrap_or(u64::MAX),
+        );
+    }
+    cluster.faults_go_on_after(time).await.then_some(())
+}
+
+fn nodes_with(cluster: &Cluster, role: Role) -> Vec<NodeId> {
+    (0..cluster.len())
+        .filter(|index| cluster.peer(*index).role == role)
+        .map(|index| cluster.node(index))
+        .collect()
+}
+
+/// The kinds with their families, each as often as it is drawn.
+const KINDS: [(Kind, FaultFamily); 9] = [
+    (Kind::PowerCutOfAll, FaultFamily::Crash),
+    (Kind::PowerCutOfAll, FaultFamily::Crash),
+    (Kind::PowerCutOfAll, FaultFamily::Crash),
+    (Kind::PowerCutOfMajority, FaultFamily::Crash),
+    (Kind::LongDowntime, FaultFamily::Crash),
+    (Kind::RollingRestart, FaultFamily::GracefulReboot),
+    (Kind::LongPartition, FaultFamily::Partition),
+    (Kind::LongPartition, FaultFamily::Partition),
+    (Kind::LongPause, FaultFamily::Pause),
+];
+const DOWNTIME: Range<Duration> = Duration::from_millis(10)..Duration::from_secs(2);
