@@ -95,6 +95,8 @@ pub enum RunError {
         limit: Duration,
     },
     /// A thread of the program panicked, and [`Program::fail_on_panic`](crate::Program::fail_on_panic) is set.
+    ///
+    /// Outside of a simulator, a false check such as `assert_always!` also gives this error.
     #[error("thread {thread:?} of the program panicked at {location}: {message}")]
     Panicked {
         /// Name of the thread.

@@ -33,6 +33,8 @@ mod host_address;
 mod io_buf;
 mod network;
 mod random;
+#[doc(hidden)]
+pub mod simulator;
 mod storage;
 mod task;
 mod time;
@@ -61,6 +63,10 @@ pub type BufResult<T, B> = (std::io::Result<T>, B);
 /// Everything that a program may ask of its environment. Clones are cheap and share one environment.
 ///
 /// The [front page](crate) has an example.
+///
+/// An implementation needs only the five accessors. The other methods serve samestep-guest. Within a task of
+/// samestep-sim, their defaults forward to the simulator, so a wrapper around its providers loses nothing. Each method
+/// describes its default outside of a simulation.
 pub trait Providers: Clone + 'static {
     /// Clocks and timers.
     type Time: TimeProvider;
@@ -87,21 +93,25 @@ pub trait Providers: Clone + 'static {
     /// samestep-guest calls this with each line that a program prints, without the line ending. By default the line is
     /// discarded. A simulator can show it in its report.
     fn print_line(&self, line: &str) {
-        let _ = line;
+        if let Some(simulator) = simulator::current() {
+            simulator.print_line(line);
+        }
     }
 
     /// Whether samestep-guest should name source locations in its messages about a failed program. Finding the
     /// locations takes about 0.1 s. So a simulator returns `false` while it searches for a failure, and `true` when it
     /// explains one. Default: `true`.
     fn wants_places(&self) -> bool {
-        true
+        simulator::current().is_none_or(|simulator| simulator.wants_places())
     }
 
     /// Reports where a program waits. `describe` returns one sentence per call site. samestep-guest calls this method
     /// when a program that it runs waits or is preempted. A simulator calls `describe` only when it explains a failure.
     /// By default the method does nothing.
     fn print_waits(&self, describe: &mut dyn FnMut() -> Vec<String>) {
-        let _ = describe;
+        if let Some(simulator) = simulator::current() {
+            simulator.print_waits(describe);
+        }
     }
 
     /// Decides something that a real machine leaves to chance, such as which thread runs next. Returns a number in
@@ -111,13 +121,18 @@ pub trait Providers: Clone + 'static {
     /// [`Self::random`], and all outcomes are equally likely. A simulator can instead search for a failure in which
     /// almost all outcomes are 0.
     fn decide(&self, kind: u32, bound: u64) -> u64 {
-        let _ = kind;
+        if let Some(simulator) = simulator::current() {
+            return simulator.decide(kind, bound);
+        }
         self.random().random_range(0..bound.max(1))
     }
 
     /// samestep-guest calls this when it starts a program. A simulator then treats the node like a Linux machine: its
     /// connections to itself meet no faults, and its listeners have a backlog of at least 4096.
     fn start_program(&self) -> Host {
+        if let Some(simulator) = simulator::current() {
+            return simulator.start_program();
+        }
         let wall_clock = self.time().wall_clock();
         Host::new(wall_clock.checked_sub(self.time().now()).unwrap_or(wall_clock))
     }
@@ -126,39 +141,51 @@ pub trait Providers: Clone + 'static {
     /// depend on [`Self::wants_places`]. By default the message is printed to standard error, with control characters
     /// escaped.
     fn warn(&self, cause: &str, message: &str) {
-        let _ = cause;
+        if let Some(simulator) = simulator::current() {
+            return simulator.warn(cause, message);
+        }
         let escape = |c: char| if c.is_control() { c.escape_debug().to_string() } else { c.to_string() };
         eprintln!("warning: {}", message.chars().map(escape).collect::<String>());
     }
 
     /// Fails a simulated run, even if the node restarts after errors. A search groups and shrinks failures by `cause`.
-    /// By default the method does nothing.
+    /// By default the method does nothing. If an override does not forward the call, samestep-guest still fails the run.
     fn fail(&self, cause: &str, message: &str) {
-        let _ = (cause, message);
+        if let Some(simulator) = simulator::current() {
+            simulator.fail(cause, message);
+        }
     }
 
     /// Notes an error that the program handles itself. If a simulated run makes no progress, its report has the last
     /// error of each node. By default the method does nothing.
     fn note_error(&self, message: &str) {
-        let _ = message;
+        if let Some(simulator) = simulator::current() {
+            simulator.note_error(message);
+        }
     }
 
     /// Notes that the run depends on a file of the machine, such as an executable. `name` has no directory, and
     /// `digest` is a hash of the contents. A simulator's replay names each such file that has changed. By default the
     /// method does nothing.
     fn note_input(&self, name: &str, digest: u64) {
-        let _ = (name, digest);
+        if let Some(simulator) = simulator::current() {
+            simulator.note_input(name, digest);
+        }
     }
 
     /// Notes something that the seed does not decide, such as an instruction that reads random bits. If two runs of a
     /// seed differ, a simulator lists each `cause` as a suspect. By default the method does nothing.
     fn note_uncontrolled(&self, cause: &str) {
-        let _ = cause;
+        if let Some(simulator) = simulator::current() {
+            simulator.note_uncontrolled(cause);
+        }
     }
 
     /// Records a check that a program made, see [`Host::forward_checks`]. Other bytes fail a simulated run. By default
-    /// the method does nothing.
+    /// the method does nothing. If an override does not forward the call, samestep-guest still records the check.
     fn apply_check(&self, bytes: &[u8]) {
-        let _ = bytes;
+        if let Some(simulator) = simulator::current() {
+            simulator.apply_check(bytes);
+        }
     }
 }

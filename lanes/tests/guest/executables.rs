@@ -9,7 +9,7 @@ use samestep_test_support::require;
 
 use crate::{customer, cut_power, search, shop, sleep_secs, support};
 
-fn shell(script: &str) -> Program {
+pub(crate) fn shell(script: &str) -> Program {
     Program::executable("/bin/sh").args(["-c", script])
 }
 

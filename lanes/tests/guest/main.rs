@@ -6,7 +6,9 @@
 mod container;
 mod executables;
 mod shop;
+mod supervision;
 mod verdicts;
+mod wrappers;
 
 use std::process::Termination;
 use std::time::Duration;

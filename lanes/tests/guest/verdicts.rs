@@ -16,7 +16,7 @@ use samestep_test_support::require;
 use crate::{customer, cut_power, search, shop, sleep_secs, support};
 
 #[track_caller]
-fn assert_report(report: &CheckReport, is_ok: bool, parts: &[&str]) {
+pub(crate) fn assert_report(report: &CheckReport, is_ok: bool, parts: &[&str]) {
     let text = report.text();
     assert!(report.is_ok() == is_ok && parts.iter().all(|part| text.contains(part)), "{text}");
 }

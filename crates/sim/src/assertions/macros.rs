@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use samestep_provider_traits::simulator::{FalseCheck, report_false_check};
+
 use crate::assertions::checks::{CheckFailure, Checks};
 use crate::assertions::forward::{Evaluation, is_forwarded};
 use crate::assertions::site::{Site, SiteKind};
@@ -329,6 +331,9 @@ pub fn check_each(site: &'static Site, values: &[i64]) {
 /// Records a failed check of a macro, an invariant or an oracle.
 pub(crate) fn fail(name: &str, detail: String, site: Option<&'static Site>) {
     let (time, node) = current::fail_world(name, &detail);
+    if let (None, Some(site)) = (time, site) {
+        report_false_check(FalseCheck { name, detail: &detail, file: site.file(), line: site.line() });
+    }
     current::with(|checks| checks.fail(CheckFailure { name: name.to_owned(), detail, site, time, node }));
 }
 

@@ -470,6 +470,7 @@ impl SimulationBuilder {
         }
         test.chaos(chaos);
         test.end_rule = EndRule::FirstClient;
+        test.judges_servers = false;
         for members in &self.members {
             let first = test.members.len();
             let body = (members.make)();

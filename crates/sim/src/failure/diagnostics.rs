@@ -15,6 +15,8 @@ pub(crate) struct Diagnostics {
     pub(crate) last_errors: BTreeMap<NodeId, String>,
     /// The nodes that restart after an error. Their programs report a crash themselves.
     pub(crate) restarting: BTreeSet<NodeId>,
+    /// The servers on which the run gives verdicts. A server whose main task has returned has a sentence about it.
+    pub(crate) servers: BTreeMap<NodeId, Option<String>>,
     /// The digests of the machine's files that the run has read, by name.
     pub(crate) inputs: BTreeMap<String, BTreeSet<u64>>,
     /// Things that the seed does not decide.

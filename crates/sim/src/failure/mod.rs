@@ -164,6 +164,8 @@ pub struct TaskState {
     pub waits: Vec<String>,
     /// The last error that a program on the node handled itself. Only the node's first task has it.
     pub(crate) last_error: Option<String>,
+    /// One sentence per server that has ended, and so has no task to list. Only the last task of a list has them.
+    pub(crate) ended_servers: Vec<String>,
 }
 
 /// Formats as one line: the task, where it was spawned, and what it waits for.
@@ -212,6 +214,7 @@ impl fmt::Display for Lines<'_> {
         for (index, task) in self.0.iter().enumerate() {
             let end = if index + 1 < self.0.len() { "\n" } else { "" };
             write!(f, "  {task}{end}")?;
+            task.ended_servers.iter().try_for_each(|line| write!(f, "\n  {line}"))?;
         }
         Ok(())
     }

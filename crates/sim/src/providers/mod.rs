@@ -3,21 +3,18 @@
 mod network;
 mod network_control;
 mod random;
+mod simulator;
 mod storage;
 mod task;
 mod time;
 
+use samestep_provider_traits::simulator::Simulator;
 use samestep_provider_traits::{Host, Providers};
 
-use crate::assertions::{apply_check, forward_checks};
-use crate::failure::Failure;
 use crate::kernel::NodeId;
-use crate::kernel::time::SimTime;
-use crate::random::choice::ChoiceFamily;
-use crate::wall_clock::correct_time;
-use crate::world::registry::try_enter;
-use crate::world::registry::{self, BootId};
-use crate::world::{SimWorld, enter};
+use crate::world::SimWorld;
+use crate::world::registry::BootId;
+use simulator::NodeHandle;
 
 pub use network::{SimNetworkProvider, SimTcpListener, SimTcpStream, SimUdpSocket};
 pub use network_control::SimNetwork;
@@ -39,6 +36,7 @@ pub struct SimProviders {
 
 impl SimProviders {
     fn of(boot_id: BootId) -> Self {
+        simulator::install();
         Self {
             time: SimTimeProvider::of(boot_id),
             task: SimTaskProvider::of(boot_id),
@@ -47,6 +45,11 @@ impl SimProviders {
             storage: SimStorageProvider::of(boot_id),
             boot_id,
         }
+    }
+
+    /// The handle of this node. Unlike the ambient one, it also works outside of the node's tasks.
+    const fn handle(&self) -> NodeHandle {
+        NodeHandle { world: self.boot_id.world, node: self.boot_id.node }
     }
 
     /// The clocks and timers of the node.
@@ -104,85 +107,52 @@ impl Providers for SimProviders {
 
     /// Records the line as a note, for timelines and for the last steps before a failure.
     fn print_line(&self, line: &str) {
-        registry::note("output", line);
+        self.handle().print_line(line);
     }
 
     fn wants_places(&self) -> bool {
-        enter(self.boot_id.world, |core| core.kernel.trace.is_keeping())
+        self.handle().wants_places()
     }
 
     /// Adds the descriptions to the last steps before a failure.
     fn print_waits(&self, describe: &mut dyn FnMut() -> Vec<String>) {
-        let BootId { world, node, .. } = self.boot_id;
-        if enter(world, |core| core.kernel.trace.notes_waits_of(node)) {
-            let texts = describe();
-            enter(world, |core| core.kernel.trace.note_waits(core.kernel.now, node, texts));
-        }
+        self.handle().print_waits(describe);
     }
 
     /// Records the decision as a choice of the run. Shrinking removes it if the failure does not need it.
     fn decide(&self, kind: u32, bound: u64) -> u64 {
-        let node = self.boot_id.node.map_or(0, |node| node.0 + 1);
-        let site = PROGRAMS + node * KINDS + kind.min(KINDS - 1);
-        enter(self.boot_id.world, |core| core.kernel.choices.pick(ChoiceFamily::Schedule, site, bound))
+        self.handle().decide(kind, bound)
     }
 
     fn start_program(&self) -> Host {
-        let mut host = Host::new(correct_time(SimTime::ZERO));
-        host.forward_checks = Some(forward_checks);
-        enter(self.boot_id.world, |core| {
-            host.has_chaos = core.has_chaos;
-            if let Some(node) = self.boot_id.node {
-                let state = core.nodes.get(node);
-                (host.name, host.address) = (state.name.clone(), Some(state.ip));
-                host.restarts = core.diagnostics.restarting.contains(&node);
-                core.network.program_started(node);
-                core.kernel.trace.leave_waits_to_program(node);
-            }
-        });
-        host
+        self.handle().start_program()
     }
 
     /// Adds a warning to the run. A search prints one message per `cause`, from a run that names source locations.
     fn warn(&self, cause: &str, message: &str) {
-        try_enter(self.boot_id.world, |core| core.diagnostics.warn(cause, message));
+        self.handle().warn(cause, message);
     }
 
     fn fail(&self, cause: &str, message: &str) {
-        enter(self.boot_id.world, |core| {
-            if core.failures.is_empty() {
-                core.diagnostics.cause = Some(cause.to_owned());
-            }
-            let name = self.boot_id.node.map_or("test", |node| &core.nodes.get(node).name);
-            let message = format!("{name}: {message}");
-            core.fail(Failure::Error { message });
-        });
+        self.handle().fail(cause, message);
     }
 
     fn note_error(&self, message: &str) {
-        if let Some(node) = self.boot_id.node {
-            enter(self.boot_id.world, |core| core.diagnostics.last_errors.insert(node, message.to_owned()));
-        }
+        self.handle().note_error(message);
     }
 
     fn note_input(&self, name: &str, digest: u64) {
-        enter(self.boot_id.world, |core| core.diagnostics.note_input(name, digest));
+        self.handle().note_input(name, digest);
     }
 
     fn note_uncontrolled(&self, cause: &str) {
-        enter(self.boot_id.world, |core| core.diagnostics.note_uncontrolled(cause));
+        self.handle().note_uncontrolled(cause);
     }
 
     fn apply_check(&self, bytes: &[u8]) {
-        if !apply_check(bytes) {
-            self.fail("corrupt check", "the program sent a check that is corrupt, or from another binary");
-        }
+        self.handle().apply_check(bytes);
     }
 }
-
-/// First site of programs' choices, after those of the world's own tasks.
-const PROGRAMS: u32 = 8;
-const KINDS: u32 = 8;
 
 impl SimWorld {
     /// Returns the providers for the current boot of `node`. After `node` has booted again, call this method again.

@@ -19,6 +19,7 @@ use crate::kernel::trace::{Payloads, TraceEvent};
 use crate::kernel::trace_checkpoints::TraceCheckpoints;
 use crate::kernel::wait_sites::WaitSite;
 use crate::random::choice::Tape;
+use crate::scenario::cluster::Ending;
 use crate::world::{SimJoinHandle, SimWorld, Span, WorldConfig};
 
 /// The configuration and the limits of a run.
@@ -67,8 +68,25 @@ pub(crate) struct RunReport {
     pub(crate) checkpoints: Option<TraceCheckpoints>,
 }
 
-/// The main task of a run. When this task ends, the run ends.
-pub(crate) type Main = SimJoinHandle<Result<(), String>>;
+/// The main task of a run. When this task ends, its epilogue runs, and then the run ends.
+pub(crate) type Main<E = ()> = SimJoinHandle<Result<E, String>>;
+
+/// The part of a run that follows a main task without failures. It advances the world itself, so neither the time limit
+/// nor `after_instant` applies.
+pub(crate) trait Epilogue: 'static {
+    /// Runs until it is done, or until the run has `events_max` events.
+    fn run(self, world: &SimWorld, events_max: u64);
+}
+
+impl Epilogue for () {
+    fn run(self, _: &SimWorld, _: u64) {}
+}
+
+impl Epilogue for Ending {
+    fn run(self, world: &SimWorld, events_max: u64) {
+        self.finish(world, events_max);
+    }
+}
 
 impl RunPlan {
     /// A plan with the default limits: ten minutes of simulated time and a hundred million events.
@@ -82,9 +100,9 @@ impl RunPlan {
 /// `setup` fills the world and returns its main task. The run ends when that task ends, when something fails, or when a
 /// limit is reached. `after_instant` is called after each instant, without any borrow, and can end the run with
 /// [`SimWorld::fail`]. Then the world ends. Panics of the test become failures, and do not leave this function.
-pub(crate) fn run_one(
+pub(crate) fn run_one<E: Epilogue>(
     plan: &RunPlan,
-    setup: impl FnOnce(&SimWorld) -> Main,
+    setup: impl FnOnce(&SimWorld) -> Main<E>,
     after_instant: &mut dyn FnMut(&SimWorld),
 ) -> RunReport {
     let _quiet = quiet();
@@ -130,10 +148,10 @@ pub(crate) fn run_one(
 }
 
 /// Runs until there is a reason to stop. Returns that reason if it is a failure that is not recorded yet.
-fn run_to_end(
+fn run_to_end<E: Epilogue>(
     plan: &RunPlan,
     world: &SimWorld,
-    main: &mut Main,
+    main: &mut Main<E>,
     after_instant: &mut dyn FnMut(&SimWorld),
 ) -> Option<Failure> {
     let limit = SimTime::ZERO.after(plan.time_limit);
@@ -155,6 +173,10 @@ fn run_to_end(
         }
         if main.is_finished() {
             return match main.take() {
+                Some(Ok(Ok(epilogue))) => {
+                    epilogue.run(world, plan.stop_at_event.unwrap_or(plan.events_max));
+                    None
+                }
                 Some(Ok(Err(message))) => Some(Failure::Error { message }),
                 Some(Err(JoinError::Cancelled)) => {
                     Some(Failure::Error { message: "the test's main task was cancelled".to_owned() })

@@ -22,7 +22,7 @@ use crate::run::request::{Outcome, Request};
 use crate::run::run_one;
 use crate::scenario::Finishers;
 use crate::scenario::attrition;
-use crate::scenario::cluster::{Cluster, with_causes};
+use crate::scenario::cluster::{Cluster, Ending, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
@@ -75,12 +75,15 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         }
         enter(world.shared.id, |core| {
             core.has_chaos = chaos.is_some();
+            core.programs.is_legacy = version < Version::V3;
             core.disks.are_ext4 = test.has_ext4 || request.ext4_variant.is_some();
             if let Some(salt @ 1..) = request.ext4_variant {
                 core.kernel.choices.redraw(ChoiceFamily::Disk, salt);
             }
         });
-        let cluster = Cluster::new(world, std::mem::take(&mut test.members), test.state.clone());
+        let judges_servers = test.judges_servers && version >= Version::V3;
+        let cluster =
+            Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
         let phases = Phases {
             cluster,
             duration,
@@ -175,7 +178,7 @@ struct Phases {
 }
 
 impl Phases {
-    async fn run(mut self) -> Result<(), String> {
+    async fn run(mut self) -> Result<Ending, String> {
         let crash = self.cluster.world().and_then(|world| self.crash_point.start(&world, &self.cluster));
         let have_ended = self.safety().await;
         self.heal();
@@ -186,8 +189,7 @@ impl Phases {
         self.tear_down().await?;
         self.audit().await?;
         self.check();
-        self.cluster.request_shutdown();
-        Ok(())
+        Ok(self.cluster.end_test())
     }
 
     /// Runs the workload while faults act. Returns whether it completed.

@@ -365,7 +365,7 @@ fn checks_see_the_same_events_in_a_rerun() {
     }
 }
 
-/// The server ends with an error after faults are healed. Its restart is a crash, which may lose unsynced data.
+/// The server ends with an error after faults are healed. Its restart is no crash, and keeps unsynced data.
 #[test]
 fn a_restart_after_faults_are_healed_corrupts_no_sector() {
     let crash = CrashConfiguration::default().clean_probability(0.0).lose_all_probability(0.0);
@@ -394,7 +394,7 @@ fn a_restart_after_faults_are_healed_corrupts_no_sector() {
         test.chaos(Chaos::none().storage(storage.clone()).for_secs(1));
     });
     assert!(report.is_ok(), "{}", report.text());
-    assert!(report.acted(FaultFamily::Crash) > 0);
+    assert_eq!(report.acted(FaultFamily::Crash), 0);
     assert_eq!(report.acted(FaultFamily::CrashGarbage), 0);
 }
 

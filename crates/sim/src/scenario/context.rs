@@ -1,5 +1,6 @@
 //! The context that each member of a simulated system receives.
 
+use std::cell::Cell;
 use std::fmt;
 use std::io::{self, ErrorKind};
 use std::net::{IpAddr, SocketAddr};
@@ -57,6 +58,7 @@ pub(crate) struct Inner {
     pub(crate) boot: u32,
     pub(crate) last_down: Option<Down>,
     pub(crate) shutdown: Shutdown,
+    pub(crate) has_read_shutdown: Cell<bool>,
     pub(crate) state: StateRegistry,
 }
 
@@ -231,8 +233,17 @@ impl SimContext {
     }
 
     /// A signal that is set when this member should end, because it is shut down or the run ends.
+    ///
+    /// If a server has called this method, the end of the run waits for its shutdown: see
+    /// [`Node::fail_on_shutdown_error`](crate::Node::fail_on_shutdown_error).
     pub fn shutdown(&self) -> &Shutdown {
+        self.inner.has_read_shutdown.set(true);
         &self.inner.shutdown
+    }
+
+    /// Whether the member has called [`Self::shutdown`] in this boot.
+    pub(crate) fn has_read_shutdown(&self) -> bool {
+        self.inner.has_read_shutdown.get()
     }
 
     /// The state that members publish for checks. All members of a run share it.

@@ -6,12 +6,13 @@ use std::time::Duration;
 use samestep_provider_traits::workload::Role;
 
 use crate::kernel::Down;
+use crate::kernel::fault_log::FaultFamily;
 use crate::net::{Partition, PartitionId};
 use crate::random::choice::ChoiceFamily;
 use crate::scenario::cluster::Cluster;
 use crate::scenario::cluster::ProcessFuture;
 use crate::scenario::context::{LocalityInfo, Peer};
-use crate::world::SimWorld;
+use crate::world::{SimWorld, enter};
 
 /// A plan of faults that a test applies to its system.
 pub trait FaultInjector {
@@ -36,6 +37,9 @@ pub struct FaultContext {
 
 impl FaultContext {
     pub(crate) fn new(cluster: Cluster) -> Self {
+        if let Some(world) = cluster.world() {
+            enter(world.shared.id, |core| core.programs.may_signal = true);
+        }
         Self { cluster }
     }
 
@@ -93,6 +97,47 @@ impl FaultContext {
             _ if self.cluster.is_healed() => {}
             Down::Graceful => self.cluster.shut_down_until_healed(index, DEFAULT_GRACE).await,
             Down::Crash | Down::CrashAndWipe => self.cluster.take_down(index, how),
+        }
+    }
+
+    /// Kills the process of a member, as SIGKILL does. Unlike after a power cut, the page cache survives, writes in
+    /// flight complete, and the operating system closes the sockets. A later crash can still lose unsynced data.
+    ///
+    /// The member stays down until [`Self::boot`] or healing, even if it [restarts](crate::Node::restarts). Reports
+    /// count the fault as [`FaultFamily::Crash`], and the next boot sees [`Down::Crash`]. If the member is already
+    /// down, nothing happens.
+    pub fn kill_process(&self, name: &str) {
+        let index = self.index(name);
+        if !self.cluster.is_healed() {
+            self.cluster.end_process(index, Some(FaultFamily::Crash));
+        }
+    }
+
+    /// Sends the signal `number` of Linux to a member. If the member is down, nothing happens.
+    ///
+    /// | Signal | Effect |
+    /// |---|---|
+    /// | SIGKILL (9) | [`Self::kill_process`] |
+    /// | SIGSTOP (19) | [`Self::pause`] |
+    /// | SIGCONT (18) | [`Self::resume`]; a program also gets the signal |
+    /// | any other | goes to the first process of each program that samestep-guest runs on the member |
+    ///
+    /// If the signal ends a program, the run does not fail. The member is then down until [`Self::boot`] or healing.
+    /// This covers the default action, exit code 128 + `number`, and a handler that exits with 0. For signals other
+    /// than SIGINT, SIGQUIT and SIGTERM, that handler must exit within 1 s. After these three, another exit code
+    /// within the program's grace period is a [failed shutdown](crate::Node::fail_on_shutdown_error).
+    ///
+    /// # Panics
+    ///
+    /// If `number` is not in `1..=64`. Also if the signal needs a program, and the member has never started one.
+    #[track_caller]
+    pub fn signal(&self, name: &str, number: i32) {
+        let index = self.index(name);
+        let Ok(signal @ 1..=SIGNAL_MAX) = u8::try_from(number) else {
+            panic!("cannot send signal {number} to {name}: use a number from 1 to {SIGNAL_MAX}");
+        };
+        if !self.cluster.is_healed() {
+            self.cluster.signal(index, signal);
         }
     }
 
@@ -192,6 +237,7 @@ const LATE_SLEEP: Duration = Duration::from_micros(1);
 /// Duration of a sleep of zero.
 const ZERO_SLEEP: Duration = Duration::from_millis(1);
 const DEFAULT_GRACE: Duration = Duration::from_secs(2);
+const SIGNAL_MAX: u8 = 64;
 
 #[cfg(test)]
 mod tests {

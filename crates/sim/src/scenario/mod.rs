@@ -67,6 +67,8 @@ pub struct Test {
     pub(crate) liveness_limit: Duration,
     pub(crate) has_ext4: bool,
     pub(crate) end_rule: EndRule,
+    /// Whether the run gives verdicts on servers, such as on their shutdown.
+    pub(crate) judges_servers: bool,
     pub(crate) finishers: Finishers,
     /// Describes the definition. Its hash in a replay line shows whether the configuration changed.
     pub(crate) description: String,
@@ -141,6 +143,7 @@ impl Test {
             liveness_limit: Duration::from_secs(120),
             has_ext4: false,
             end_rule: EndRule::AllClients,
+            judges_servers: true,
             finishers: Finishers::default(),
             description: String::new(),
         }
@@ -367,6 +370,8 @@ impl Test {
                 group,
                 on_error: OnError::default(),
                 is_panic_an_error: false,
+                fails_on_crash_loop: false,
+                fails_on_shutdown_error: false,
                 is_auditor: false,
                 image: None,
             });
@@ -409,6 +414,10 @@ pub struct Node<'a> {
 impl Node<'_> {
     /// Boots a server again after it ended with an error, as a supervisor does. The server stays down for the time
     /// `after`. By default, an error fails the test.
+    ///
+    /// Only the server's process ends: the page cache survives, writes in flight complete, and the operating system
+    /// closes the sockets. The next boot sees [`Down::Crash`](crate::Down::Crash), but no fault is counted. A server that
+    /// keeps failing gets a warning: see [`fail_on_crash_loop`](Self::fail_on_crash_loop).
     pub fn restarts(self, after: Duration) -> Self {
         let first = self.first;
         for member in &mut self.test.members[first..] {
@@ -426,6 +435,36 @@ impl Node<'_> {
             member.is_panic_an_error = true;
         }
         node
+    }
+
+    /// Makes a crash loop of a server that [restarts](Self::restarts) a failure. By default, it is a warning with the
+    /// server's name, the number of failed boots and the last error.
+    ///
+    /// A crash loop is three boots in a row that fail while no fault acts and no member is down by a fault. If any
+    /// fault has acted, boots in the first 15 s after healing do not count.
+    ///
+    /// If the test ends shortly after a failed boot, the run continues for at most 120 s of simulated time. It stops
+    /// when the server has stayed up or is in a crash loop. The test's invariants are not evaluated in this time.
+    pub fn fail_on_crash_loop(self) -> Self {
+        for member in &mut self.test.members[self.first..] {
+            member.fails_on_crash_loop = true;
+        }
+        self
+    }
+
+    /// Makes an error, a panic or an overrun in a server's shutdown a failure. By default, it is a warning.
+    ///
+    /// After its last check, a run requests the shutdown, and waits for the servers that have called
+    /// [`SimContext::shutdown`]. A plain task has 5 s. A program of samestep-guest has its grace period, up to one hour.
+    /// The test's invariants are not evaluated in this time.
+    ///
+    /// Two things fail the run without this option: a false check such as `assert_always!`, and an error in the
+    /// instant of the request, unless the server restarts after it.
+    pub fn fail_on_shutdown_error(self) -> Self {
+        for member in &mut self.test.members[self.first..] {
+            member.fails_on_shutdown_error = true;
+        }
+        self
     }
 
     /// Starts each server with the files of `image`, all durable. By default, a disk is empty. A wiped disk has the

@@ -11,6 +11,7 @@ use crate::random::stream::Stream;
 use crate::wall_clock::{ClockConfiguration, Clocks};
 use crate::world::WorldState;
 use crate::world::nodes::Nodes;
+use crate::world::nodes::programs::Programs;
 use crate::world::schedule::{Schedule, SchedulePolicy};
 use crate::world::tasks::Tasks;
 use crate::world::thread_random::Ambient;
@@ -144,6 +145,7 @@ impl WorldConfig {
             panics: Vec::new(),
             failures: Vec::new(),
             diagnostics: Diagnostics::default(),
+            programs: Programs::default(),
             has_chaos: false,
             foreign_wakes: Vec::new(),
             polls_per_instant_max: self.polls_per_instant_max,

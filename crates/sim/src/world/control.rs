@@ -25,37 +25,56 @@ impl SimWorld {
     ///
     /// If a task of the node itself calls this method, that task runs on until it next waits.
     pub fn kill(&self, node: NodeId, how: Down) {
+        if !self.is_up(node) {
+            return;
+        }
+        // If a wipe would leave too few copies of the disk's data, the node keeps its disk.
+        let keeps_disk = how == Down::CrashAndWipe && !self.shared.core.borrow().disks.allows_wipe(node);
+        let how = if keeps_disk { Down::Crash } else { how };
+        let family = match how {
+            Down::Graceful => FaultFamily::GracefulReboot,
+            Down::Crash => FaultFamily::Crash,
+            Down::CrashAndWipe => FaultFamily::CrashAndWipe,
+        };
+        self.take_down(node, how, how, Some(family));
+    }
+
+    /// Like [`Self::kill`] with [`Down::Crash`], but the operating system survives. It completes the writes in flight,
+    /// keeps its page cache, and closes the sockets. `fault` is the family in which the end is counted.
+    pub(crate) fn end_process(&self, node: NodeId, fault: Option<FaultFamily>) {
+        if self.is_up(node) {
+            self.take_down(node, Down::Crash, Down::Graceful, fault);
+        }
+    }
+
+    /// Takes down a node that is up. The next boot sees `how`, and the disk and the network see `effect`.
+    fn take_down(&self, node: NodeId, how: Down, effect: Down, fault: Option<FaultFamily>) {
         let slots = {
             let core = &mut *self.shared.core.borrow_mut();
             let state = core.nodes.get_mut(node);
-            if state.state == NodeState::Down {
-                return;
-            }
-            // If a wipe would leave too few copies of the disk's data, the node keeps its disk.
-            let keeps_disk = how == Down::CrashAndWipe && !core.disks.allows_wipe(node);
-            let how = if keeps_disk { Down::Crash } else { how };
             state.state = NodeState::Down;
             state.last_down = Some(how);
             state.deferred.clear();
             state.busy_until = SimTime::ZERO;
-            let family = match how {
-                Down::Graceful => FaultFamily::GracefulReboot,
-                Down::Crash => FaultFamily::Crash,
-                Down::CrashAndWipe => FaultFamily::CrashAndWipe,
-            };
             let before = core.kernel.node.replace(node);
-            core.kernel.record([u64::from(b'D'), how as u64, 0, 0], || Traced::NodeDown);
-            core.kernel.fault(family, Some(node), String::new);
-            let leaving = if how == Down::Graceful { Leaving::Closing } else { Leaving::Crashing };
+            core.kernel.record([u64::from(b'D'), effect as u64, 0, 0], || Traced::NodeDown);
+            if let Some(family) = fault {
+                let detail = if how == effect { "" } else { "only the process died" };
+                core.kernel.fault(family, Some(node), || detail.to_owned());
+            }
+            let leaving = if effect == Down::Graceful { Leaving::Closing } else { Leaving::Crashing };
             core.network.node_down(&mut core.kernel, node, leaving);
-            core.disks.node_down(&mut core.kernel, &core.clocks, node, how);
+            core.disks.node_down(&mut core.kernel, &core.clocks, node, effect);
+            core.programs.node_down(&mut core.kernel, node);
             core.kernel.node = before;
             core.tasks.of_node(node)
         };
         let _current = make_current(self.shared.id);
+        let dying_before = self.shared.core.borrow_mut().programs.dying.replace(node);
         for slot in slots {
             self.shared.cancel(slot);
         }
+        self.shared.core.borrow_mut().programs.dying = dying_before;
         self.shared.flush_wakers();
     }
 

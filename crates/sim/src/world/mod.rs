@@ -46,6 +46,7 @@ use crate::wall_clock::Clocks;
 use crate::world::due_event::Due;
 use crate::world::foreign_wakes::ForeignWakes;
 use crate::world::nodes::Nodes;
+use crate::world::nodes::programs::Programs;
 use crate::world::ready::Ready;
 use crate::world::registry::{BootId, current};
 use crate::world::schedule::Schedule;
@@ -110,6 +111,7 @@ pub(crate) struct WorldState {
     pub(crate) panics: Vec<TaskPanic>,
     pub(crate) failures: Vec<Failure>,
     pub(crate) diagnostics: Diagnostics,
+    pub(crate) programs: Programs,
     /// Whether the test asked for faults. Without them, programs can rely on exact times.
     pub(crate) has_chaos: bool,
     /// Names of the tasks that another thread woke.

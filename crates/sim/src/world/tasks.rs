@@ -269,8 +269,17 @@ impl SimWorld {
             polls: task.polls,
             waits: task.waits.iter().map(ToString::to_string).collect(),
             last_error: task.node.and_then(|node| last_errors.remove(&node)),
+            ended_servers: Vec::new(),
         };
-        core.tasks.iter().map(state).collect()
+        let mut states: Vec<TaskState> = core.tasks.iter().map(state).collect();
+        let ended_server = |(node, returned): (&NodeId, &Option<String>)| {
+            let Some((at, status)) = core.programs.last_end(*node) else { return returned.clone() };
+            Some(format!("the program of {} ended at {at} with {status}", core.nodes.get(*node).name))
+        };
+        if let Some(last) = states.last_mut() {
+            last.ended_servers = core.diagnostics.servers.iter().filter_map(ended_server).collect();
+        }
+        states
     }
 
     /// Describes the tasks that have not ended, one per line: name, node, source location of the spawn, number of
@@ -280,6 +289,9 @@ impl SimWorld {
         let mut text = String::new();
         for task in self.task_states() {
             let _ = writeln!(text, "{task}");
+            for line in &task.ended_servers {
+                let _ = writeln!(text, "{line}");
+            }
         }
         text
     }

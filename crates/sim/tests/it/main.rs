@@ -25,5 +25,6 @@ mod seed;
 mod seeds;
 mod setters;
 mod storage_contract;
+mod supervision;
 mod timeline;
 mod world;

@@ -3,6 +3,7 @@
 mod executable;
 mod inputs;
 mod lines;
+mod registration;
 mod reporter;
 mod start;
 mod stopping;
@@ -10,6 +11,7 @@ mod symbols;
 mod unwind;
 
 use std::os::unix::process::ExitStatusExt;
+use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TimeProvider};
 
@@ -17,8 +19,9 @@ use crate::error::RunError;
 use crate::linux::launcher::Process;
 use crate::linux::patch::Table;
 use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
-use crate::linux::wire::{Answer, Code, Decision, ExitReason, Reply, Step, Turn};
+use crate::linux::wire::{Answer, BlockedThread, Code, Decision, ExitReason, Reply, Step, Turn};
 use crate::settings::{Main, OnLine, Settings, Stop};
+use registration::Registration;
 use reporter::Reporter;
 use stopping::{Raced, Stopping};
 
@@ -30,11 +33,14 @@ pub(crate) async fn execute<P: Providers>(
     stop: Option<Stop>,
     providers: P,
 ) -> Result<(), RunError> {
-    let host = providers.start_program();
-    let mut reporter = Reporter::new(providers.clone(), main, on_line, settings, host.restarts);
-    let (node, start) = start::prepare(main, settings, stop.is_some(), &providers, host)
-        .await
-        .map_err(|error| reporter.fail(error))?;
+    let mut registration = Registration::new(stop.is_some(), settings.grace);
+    let host = registration.complete(providers.start_program());
+    let restarts = host.restarts;
+    let mut reporter = Reporter::new(providers.clone(), main, on_line, settings, restarts);
+    let (node, start) =
+        start::prepare(main, settings, stop.is_some(), registration.may_signal(), &providers, host)
+            .await
+            .map_err(|error| reporter.fail(error))?;
     let mut stopping = Stopping::new(stop, settings.grace);
     let inspected = match &start.code {
         Code::Executable { path } => Some(inputs::inspect(path)),
@@ -67,18 +73,23 @@ pub(crate) async fn execute<P: Providers>(
             node.operate(handle, operation);
         }
         let reply = match turn.step {
-            Step::Wait { deadline, awaits_sends } => {
-                reporter.print_waits(|| {
-                    match process.send(&Reply::Describe).and_then(|()| process.receive()) {
-                        Ok(Turn { step: Step::Describe(threads), .. }) => threads,
-                        _ => Vec::new(),
-                    }
-                });
-                match stopping.race(&providers, node.wait(deadline, awaits_sends)).await {
+            Step::Wait { deadline, awaits_sends, needs_signal } => {
+                reporter.print_waits(|| describe(&mut process));
+                let is_stalled = needs_signal && !registration.was_signalled();
+                reporter.set_stalled(is_stalled.then(|| describe(&mut process)));
+                let answer = node.wait(deadline, awaits_sends);
+                let raced = stopping.race(&providers, &registration, is_stalled, answer).await;
+                reporter.set_stalled(None);
+                let signal =
+                    |signal| Reply::Signal(signal, Answer { clocks: node.clocks(), events: Vec::new() });
+                match raced {
                     Raced::Answer(answer) => Reply::Answer(answer),
-                    Raced::Stop => {
-                        Reply::Signal(SIGTERM, Answer { clocks: node.clocks(), events: Vec::new() })
+                    Raced::Stop => signal(SIGTERM),
+                    Raced::Signal(number) => {
+                        registration.note_signal(number, providers.time().now());
+                        signal(number)
                     }
+                    Raced::Deadlock => break ExitReason::Deadlock(describe(&mut process)),
                     Raced::Kill => {
                         return Err(RunError::Killed { grace: settings.grace, errors: reporter.errors() });
                     }
@@ -103,9 +114,33 @@ pub(crate) async fn execute<P: Providers>(
     node.finish();
     drop(process);
     let is_stopped = matches!(exit_reason, ExitReason::Signal(SIGTERM)) && stopping.has_begun();
-    reporter.verdict(if is_stopped { ExitReason::Exited(0) } else { exit_reason })
+    let exit_reason = if is_stopped { ExitReason::Exited(0) } else { exit_reason };
+    if let Some(end) = registration.signalled_end(&exit_reason, providers.time().now(), || reporter.errors())
+    {
+        // Passes on an unfinished last line.
+        reporter.errors();
+        providers.time().sleep(FLUSH_TIME).await;
+        return registration.go_down(end).await;
+    }
+    let is_simulated = registration.is_simulated();
+    registration.end(&exit_reason);
+    let verdict = reporter.verdict(exit_reason);
+    if verdict.is_err() && restarts && is_simulated {
+        providers.time().sleep(FLUSH_TIME).await;
+    }
+    verdict
+}
+
+/// Asks a process that waits where its threads wait.
+fn describe(process: &mut Process) -> Vec<BlockedThread> {
+    match process.send(&Reply::Describe).and_then(|()| process.receive()) {
+        Ok(Turn { step: Step::Describe(threads), .. }) => threads,
+        _ => Vec::new(),
+    }
 }
 
 const SIGTERM: u8 = 15;
+/// Time for the node's tasks to pass a program's last bytes to the sockets, before its end takes the node down.
+const FLUSH_TIME: Duration = Duration::from_nanos(1);
 /// Decisions for each request, of a function and of an executable. Saved replay lines depend on the first number.
 const DECISIONS_AHEAD: [usize; 2] = [16, 64];

@@ -3,9 +3,11 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_provider_traits::Providers;
+use samestep_provider_traits::simulator::{self, Simulator};
 
 use super::inputs;
 use super::lines::{Lines, without_colours};
@@ -16,6 +18,7 @@ use crate::settings::{Main, OnLine, Settings};
 
 pub(super) struct Reporter<P: Providers> {
     providers: P,
+    simulator: Option<Rc<dyn Simulator>>,
     on_line: OnLine,
     lines: Lines,
     /// The last part of standard error.
@@ -36,6 +39,8 @@ pub(super) struct Reporter<P: Providers> {
     loaded: BTreeSet<Vec<u8>>,
     /// The panics that an executable has printed in this turn. The last one may still lack its message.
     printed_panics: Vec<Panic>,
+    /// The threads of a program that has a deadlock, unless the test sends it a signal.
+    stalled: Option<Vec<BlockedThread>>,
 }
 
 struct FailedOpen {
@@ -61,6 +66,7 @@ impl<P: Providers> Reporter<P> {
     ) -> Self {
         Self {
             providers,
+            simulator: simulator::current(),
             on_line,
             lines: Lines::default(),
             errors: String::new(),
@@ -74,6 +80,7 @@ impl<P: Providers> Reporter<P> {
             executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
             loaded: BTreeSet::new(),
             printed_panics: Vec::new(),
+            stalled: None,
         }
     }
 
@@ -86,7 +93,14 @@ impl<P: Providers> Reporter<P> {
                     self.lines.push(stream, &bytes).iter().for_each(|line| self.emit(stream, line));
                 }
                 Report::Call(line) => self.emit(Stream::Stdout, &line),
-                Report::Check(bytes) => self.providers.apply_check(&bytes),
+                Report::Check(bytes) => self.deliver(
+                    |providers| providers.apply_check(&bytes),
+                    |simulator| simulator.apply_check(&bytes),
+                ),
+                Report::FalseCheck { thread, location, message } => {
+                    let thread = name(&thread).to_owned();
+                    return Err(self.fail(RunError::Panicked { thread, location, message }));
+                }
                 Report::Preempted { thread, stack } => self.providers.print_waits(&mut || {
                     vec![format!("thread {:?} is preempted in {}", name(&thread), call_site(&stack).caller)]
                 }),
@@ -210,8 +224,27 @@ impl<P: Providers> Reporter<P> {
         };
         let source =
             std::error::Error::source(&error).map(|source| format!(": {source}")).unwrap_or_default();
-        self.providers.fail(&cause, &format!("{error}{source}"));
+        let message = format!("{error}{source}");
+        self.deliver(
+            |providers| providers.fail(&cause, &message),
+            |simulator| simulator.fail(&cause, &message),
+        );
         error
+    }
+
+    /// Passes a verdict to the providers. If they do not forward it to the simulator, passes it there too.
+    fn deliver(&self, to_providers: impl FnOnce(&P), to_simulator: impl FnOnce(&dyn Simulator)) {
+        let Some(simulator) = &self.simulator else { return to_providers(&self.providers) };
+        let count = simulator.verdict_count();
+        to_providers(&self.providers);
+        if simulator.verdict_count() == count {
+            to_simulator(simulator.as_ref());
+        }
+    }
+
+    /// Sets the threads to report as a deadlock if the program is dropped.
+    pub(super) fn set_stalled(&mut self, threads: Option<Vec<BlockedThread>>) {
+        self.stalled = threads;
     }
 
     /// Ends the output, and returns the last part of standard error. It names the path of a failed open(2) if the
@@ -313,6 +346,12 @@ impl<P: Providers> Reporter<P> {
 
 impl<P: Providers> Drop for Reporter<P> {
     fn drop(&mut self) {
+        // A crash must not hide a deadlock whose report waited for a signal.
+        if let Some(threads) = self.stalled.take()
+            && self.simulator.as_ref().is_some_and(|simulator| !simulator.was_signalled())
+        {
+            self.fail(RunError::Deadlock { threads: waiting_threads(threads) });
+        }
         self.main_panics.iter().for_each(|panic| self.warn_of_panic(panic, "did not exit with this panic"));
     }
 }

@@ -21,6 +21,7 @@ pub(super) async fn prepare<P: Providers>(
     main: &Main<Entry>,
     settings: &Settings,
     may_be_stopped: bool,
+    may_be_signalled: bool,
     providers: &P,
     host: Host,
 ) -> Result<(Node<P>, Start), RunError> {
@@ -71,6 +72,7 @@ pub(super) async fn prepare<P: Providers>(
         },
         compute_limit: settings.compute_limit,
         may_be_stopped,
+        may_be_signalled,
         records_stacks: providers.wants_places(),
         traces_calls: settings.traces_calls,
     };

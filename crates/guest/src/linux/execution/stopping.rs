@@ -1,4 +1,4 @@
-//! The request to stop a program, and the grace period after it.
+//! The events that interrupt the wait of a program: signals, the request to stop, and the end of the grace period.
 
 use std::future::{pending, poll_fn};
 use std::pin::pin;
@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{Providers, TimeProvider};
 
+use super::registration::Registration;
 use crate::linux::wire::Answer;
 use crate::settings::Stop;
 
@@ -21,6 +22,10 @@ pub(super) enum Raced {
     Answer(Answer),
     Stop,
     Kill,
+    /// The test sent this signal.
+    Signal(u8),
+    /// The program needs a signal, and the test can send none.
+    Deadlock,
 }
 
 impl Stopping {
@@ -32,10 +37,13 @@ impl Stopping {
         self.until.is_some()
     }
 
-    /// Waits for the answer, the request to stop, or the end of the grace period.
+    /// Waits for the answer, a signal, the request to stop, or the end of the grace period. If `is_stalled`, also waits
+    /// until the test can send no more signals.
     pub(super) async fn race<P: Providers>(
         &mut self,
         providers: &P,
+        registration: &Registration,
+        is_stalled: bool,
         answer: impl Future<Output = Answer>,
     ) -> Raced {
         let until = self.until;
@@ -49,6 +57,11 @@ impl Stopping {
         let raced = poll_fn(|cx| {
             if self.request.as_mut().is_some_and(|request| request.as_mut().poll(cx).is_ready()) {
                 return Poll::Ready(Raced::Stop);
+            }
+            match registration.poll_signal(cx) {
+                Poll::Ready(Some(signal)) => return Poll::Ready(Raced::Signal(signal)),
+                Poll::Ready(None) if is_stalled => return Poll::Ready(Raced::Deadlock),
+                Poll::Ready(None) | Poll::Pending => {}
             }
             if let Poll::Ready(answer) = answer.as_mut().poll(cx) {
                 return Poll::Ready(Raced::Answer(answer));

@@ -341,6 +341,12 @@ impl Kernel {
             || self.threads.await_signals()
     }
 
+    /// Whether any signal from outside of the node would make the first process continue.
+    pub(crate) fn accepts_signals(&self) -> bool {
+        self.handles_end()
+            || self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_external())
+    }
+
     /// How the last wait of a thread ended.
     pub(crate) fn wakeup(&self, thread: ThreadId) -> Wakeup {
         self.threads.wakeup(thread)

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
-use crate::linux::kernel::{self, Effect, Files, Kernel, PROCESS_ID, SIGPIPE, SignalAction, ThreadId};
+use crate::linux::kernel::{self, Effect, Files, Kernel, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::wire::{
     BlockedThread, Decision, ExitReason, Link, Reply, Report, Stack, Start, Step, Stream, Turn,
 };
@@ -38,6 +38,8 @@ struct Process {
     parkers: BTreeMap<ThreadId, Arc<Parker<ProcessRef>>>,
     /// The order for the fiber that runs next.
     wake_reason: WakeReason,
+    /// See [`Start::may_be_signalled`].
+    may_be_signalled: bool,
     /// The machine's id of a thread that is about to leave the machine.
     leaving: Option<u32>,
     reports: Vec<Report>,
@@ -105,6 +107,7 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         machine,
         parkers: BTreeMap::new(),
         wake_reason: WakeReason::Run,
+        may_be_signalled: start.may_be_signalled,
         leaving: None,
         reports: Vec::new(),
         output_bytes: 0,
@@ -206,7 +209,7 @@ impl Process {
             Reply::Answer(answer) => self.kernel.handle_answer(answer),
             Reply::Signal(signal, answer) => {
                 self.kernel.handle_answer(answer);
-                if self.kernel.signal_process(PROCESS_ID, signal, None, None) == Effect::Ends {
+                if self.kernel.signal_program(signal) == Effect::Ends {
                     self.end(ExitReason::Signal(signal));
                 }
             }

@@ -179,9 +179,14 @@ pub(crate) fn note_idle_call() {
 
 /// Gives the node its turn until a deadline or an event.
 pub(super) fn give_turn(me: ThreadId, deadline: Option<Duration>) {
+    await_reply(me, deadline, false);
+}
+
+/// Sends a [`Step::Wait`], and handles the node's replies until one ends the wait.
+fn await_reply(me: ThreadId, deadline: Option<Duration>, needs_signal: bool) {
     with(|process| {
         let awaits_sends = process.kernel.node.files.awaits_sends();
-        process.send(Step::Wait { deadline, awaits_sends });
+        process.send(Step::Wait { deadline, awaits_sends, needs_signal });
     });
     while !with(Process::handle_reply) {
         let blocked = describe_all(me);
@@ -223,6 +228,11 @@ fn choose(me: ThreadId) -> ThreadId {
         match with(|process| process.decided_kernel().choose()) {
             Next::Run(thread) => return thread,
             Next::Sleep { deadline } => give_turn(me, deadline),
+            Next::Deadlock
+                if with(|process| process.may_be_signalled && process.kernel.accepts_signals()) =>
+            {
+                await_reply(me, None, true);
+            }
             Next::Deadlock => end(ExitReason::Deadlock(describe_all(me))),
         }
     }

@@ -6,6 +6,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::sync::atomic::Ordering;
 use std::{env, ptr, thread};
 
+use samestep_provider_traits::simulator;
+
 use super::entry::{Entry, address_of};
 use super::functions::{reports, threads};
 use super::server::Constructor;
@@ -43,6 +45,8 @@ pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static
         // SAFETY: the test process runs the same binary, and took the offset from a function of this type.
         let forward = unsafe { std::mem::transmute::<usize, fn(fn(&[u8]))>(address_of(offset)) };
         forward(reports::forward_check);
+    } else {
+        simulator::receive_false_checks(reports::report_false_check);
     }
     let machine = Machine {
         threads: Threads::Native { exists: calls::thread_exists, handle_signal: dispatch::handle_signal },

@@ -20,8 +20,10 @@ pub(crate) struct Start {
     pub(crate) node: NodeConfig,
     /// CPU time that the program may use between two system calls.
     pub(crate) compute_limit: Duration,
-    /// Whether the node may send signals.
+    /// Whether the node may ask the program to stop.
     pub(crate) may_be_stopped: bool,
+    /// Whether the test may send any signal.
+    pub(crate) may_be_signalled: bool,
     /// Whether the process reports where its threads are preempted, and where they wait in a deadlock.
     pub(crate) records_stacks: bool,
     /// Whether the process reports each system call.
@@ -89,6 +91,8 @@ pub(crate) enum Step {
         deadline: Option<Duration>,
         /// Whether a thread may wait for sent bytes to leave, so that the end of a send is an event.
         awaits_sends: bool,
+        /// Whether only a signal of the test can wake a thread. Without one, the program has a deadlock.
+        needs_signal: bool,
     },
     /// The answer to [`Reply::Describe`]: the threads that wait. The process still waits for an [`Answer`].
     Describe(Vec<BlockedThread>),
@@ -192,6 +196,12 @@ pub(crate) enum Report {
     },
     /// A check of the simulator, in the simulator's own encoding.
     Check(Vec<u8>),
+    /// A check that failed, in a program whose checks no simulator takes.
+    FalseCheck {
+        thread: String,
+        location: String,
+        message: String,
+    },
     /// The node differs from Linux in a way that this call can notice.
     Warning {
         message: String,

@@ -121,6 +121,15 @@ impl Signals {
             .any(|signal| self.action(signal.to_le_bytes()[0]).has_handler())
     }
 
+    /// Whether a handler waits for a signal other than those that a program causes itself.
+    pub(crate) fn handles_external(&self) -> bool {
+        use libc::{SIGABRT, SIGBUS, SIGCHLD, SIGFPE, SIGILL, SIGPIPE, SIGSEGV};
+        let is_own = |signal: u8| {
+            matches!(i32::from(signal), SIGABRT | SIGBUS | SIGCHLD | SIGFPE | SIGILL | SIGPIPE | SIGSEGV)
+        };
+        self.actions.iter().any(|(signal, action)| action.has_handler() && !is_own(*signal))
+    }
+
     /// The state of a child.
     pub(super) fn inherited(&self) -> Self {
         Self { actions: self.actions.clone(), ..Self::default() }
@@ -149,6 +158,17 @@ impl Kernel {
     /// Sends a signal to a thread of the running process, or to the first one that does not block it.
     pub(crate) fn send_signal(&mut self, signal: u8, thread: Option<ThreadId>) -> Effect {
         self.signal_process(self.process.id, signal, thread, None)
+    }
+
+    /// Sends a signal from outside of the node to the first process.
+    pub(crate) fn signal_program(&mut self, signal: u8) -> Effect {
+        // The process group of the first process is orphaned, so Linux discards the stop signals of a terminal.
+        let is_stop = matches!(i32::from(signal), libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU);
+        let action = self.find_process(PROCESS_ID).map(|process| process.signals.action(signal));
+        if is_stop && !action.is_some_and(SignalAction::has_handler) {
+            return Effect::None;
+        }
+        self.signal_process(PROCESS_ID, signal, None, None)
     }
 
     /// Like [`Self::send_signal`], for any process. The thread that gets the signal no longer waits.

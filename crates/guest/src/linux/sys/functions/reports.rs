@@ -3,6 +3,8 @@
 use std::cell::Cell;
 use std::{panic, thread};
 
+use samestep_provider_traits::simulator::FalseCheck;
+
 use crate::linux::process;
 use crate::linux::sys::dispatch::{in_kernel, is_in_program};
 use crate::linux::wire::Report;
@@ -49,6 +51,18 @@ pub(super) fn notice_panic() {
 pub(in crate::linux::sys) fn forward_check(bytes: &[u8]) {
     if is_in_program() {
         in_kernel(|| process::report(Report::Check(bytes.to_vec())));
+    }
+}
+
+/// Takes a check that has failed, if no simulator takes the program's checks.
+pub(in crate::linux::sys) fn report_false_check(FalseCheck { name, detail, file, line }: FalseCheck<'_>) {
+    if is_in_program() {
+        in_kernel(|| {
+            let (_, thread) = caller();
+            let separator = if detail.is_empty() { "" } else { ": " };
+            let message = format!("the check {name:?} is false{separator}{detail}");
+            process::report(Report::FalseCheck { thread, location: format!("{file}:{line}"), message });
+        });
     }
 }
 

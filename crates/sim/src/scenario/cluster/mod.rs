@@ -1,5 +1,10 @@
 //! The members of one run, and the operations on them: start, kill, shut down, boot.
 
+mod boots;
+mod ending;
+mod signals;
+mod supervision;
+
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
 use std::error::Error;
@@ -25,6 +30,9 @@ use crate::providers::SimTimeProvider;
 use crate::scenario::context::{Inner, LocalityInfo, Peer, SimContext};
 use crate::scenario::race::{Either, race};
 use crate::world::{SimJoinHandle, SimWorld, WeakSimWorld, enter};
+use boots::Boots;
+
+pub(crate) use ending::Ending;
 
 /// The work of a member during one boot.
 pub(crate) type Body = Rc<dyn Fn(SimContext) -> ProcessFuture>;
@@ -34,6 +42,7 @@ pub type ProcessFuture = Pin<Box<dyn Future<Output = Result<(), Box<dyn Error>>>
 
 /// A member before it is added to a world.
 #[derive(Clone)]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent of each other")]
 pub(crate) struct MemberPlan {
     pub(crate) peer: Peer,
     pub(crate) body: Body,
@@ -44,10 +53,22 @@ pub(crate) struct MemberPlan {
     pub(crate) on_error: OnError,
     /// Whether a panic of the member's main task counts as an error. Panics of tasks that it spawned do not.
     pub(crate) is_panic_an_error: bool,
+    pub(crate) fails_on_crash_loop: bool,
+    pub(crate) fails_on_shutdown_error: bool,
     /// Whether the member is the auditor, which runs only the final checks.
     pub(crate) is_auditor: bool,
     /// The files that the disk has before the first boot.
     pub(crate) image: Option<DiskImage>,
+}
+
+impl MemberPlan {
+    /// The time that the member stays down after an error. `None` if an error fails the run.
+    const fn restart_delay(&self) -> Option<Duration> {
+        match (self.peer.role, self.on_error) {
+            (Role::Server, OnError::Restart(after)) => Some(after),
+            _ => None,
+        }
+    }
 }
 
 /// What happens when a server ends with an error.
@@ -56,7 +77,7 @@ pub(crate) enum OnError {
     /// The run fails.
     #[default]
     Fail,
-    /// The server goes down, as after a crash, and boots again after this time.
+    /// The server's process ends, and the server boots again after this time.
     Restart(Duration),
 }
 
@@ -79,6 +100,21 @@ struct Shared {
     any_ended: Shutdown,
     /// Signals that faults are healed.
     healed: Shutdown,
+    healed_at: Cell<Option<Duration>>,
+    /// Whether the run gives verdicts on servers. Old replay lines and the builder of `compat` get none.
+    judges_servers: bool,
+    stage: Cell<Stage>,
+}
+
+/// The progress of a run towards its end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    /// The workload or the checks run.
+    Test,
+    /// The checks are done, and the suspects of a crash loop boot again.
+    Probation,
+    /// The servers shut down, and none boots again.
+    Shutdown,
 }
 
 struct Member {
@@ -87,16 +123,30 @@ struct Member {
     running: RefCell<Option<Running>>,
     /// Whether the member is a client that has ended, and was not booted again since.
     has_ended: Cell<bool>,
+    /// Whether the member's main task has begun to run, in any boot.
+    was_polled: Cell<bool>,
+    /// The last boot whose program got a signal.
+    signalled_boot: Cell<Option<u32>>,
+    /// Empty unless the member restarts after errors.
+    boots: RefCell<Boots>,
+    /// Whether a crash loop of the member was reported.
+    has_looped: Cell<bool>,
 }
 
 struct Running {
+    context: SimContext,
     shutdown: Shutdown,
     task: SimJoinHandle<()>,
 }
 
 impl Cluster {
     /// Adds a node to `world` for each member, and starts none of them.
-    pub(crate) fn new(world: &SimWorld, plans: Vec<MemberPlan>, state: StateRegistry) -> Self {
+    pub(crate) fn new(
+        world: &SimWorld,
+        plans: Vec<MemberPlan>,
+        state: StateRegistry,
+        judges_servers: bool,
+    ) -> Self {
         let plans = with_free_name(plans);
         let peers = plans.iter().map(|plan| plan.peer.clone()).collect();
         let clients = plans.iter().filter(|plan| plan.peer.role == Role::Client && !plan.is_auditor).count();
@@ -105,7 +155,16 @@ impl Cluster {
             if let Some(image) = &plan.image {
                 enter(world.shared.id, |core| core.disks.load(node, image));
             }
-            Member { plan, node, running: RefCell::new(None), has_ended: Cell::new(false) }
+            Member {
+                plan,
+                node,
+                running: RefCell::new(None),
+                has_ended: Cell::new(false),
+                was_polled: Cell::new(false),
+                signalled_boot: Cell::new(None),
+                boots: RefCell::default(),
+                has_looped: Cell::new(false),
+            }
         };
         let members: Vec<Member> = plans.into_iter().map(member).collect();
         world.network().set_groups(groups_of(&members));
@@ -118,6 +177,9 @@ impl Cluster {
             clients_ended: Shutdown::new(),
             any_ended: Shutdown::new(),
             healed: Shutdown::new(),
+            healed_at: Cell::new(None),
+            judges_servers,
+            stage: Cell::new(Stage::Test),
         };
         Self { shared: Rc::new(shared) }
     }
@@ -139,20 +201,23 @@ impl Cluster {
             // A plan of faults booted the client again, so the test waits for it again.
             self.shared.clients_left.set(self.shared.clients_left.get() + 1);
         }
-        if let (Role::Server, OnError::Restart(_)) = (member.plan.peer.role, member.plan.on_error) {
+        if member.plan.restart_delay().is_some() {
             enter(world.shared.id, |core| core.diagnostics.restarting.insert(member.node));
         }
+        self.note_start(&world, index);
         let shutdown = Shutdown::new();
         let context = self.context(&world, index, shutdown.clone());
+        let kept_context = context.clone();
         let (cluster, body) = (self.clone(), Rc::clone(&member.plan.body));
         let contains_panics = member.plan.is_panic_an_error;
         let (defined_at, name) = (member.plan.defined_at, &member.plan.peer.name);
         let task = world.spawn_at(defined_at, Some(member.node), name, async move {
+            cluster.shared.members[index].was_polled.set(true);
             let outcome =
                 if contains_panics { CatchUnwind(body(context)).await } else { body(context).await };
             cluster.ended(index, outcome);
         });
-        let before = member.running.borrow_mut().replace(Running { shutdown, task });
+        let before = member.running.borrow_mut().replace(Running { context: kept_context, shutdown, task });
         drop(before);
     }
 
@@ -168,6 +233,7 @@ impl Cluster {
             boot: world.boot_count(node),
             last_down: world.last_down(node),
             shutdown,
+            has_read_shutdown: Cell::new(false),
             state: self.shared.state.clone(),
         })
     }
@@ -179,14 +245,17 @@ impl Cluster {
             // A plan of faults booted it. Its checks run later.
             return;
         }
+        if outcome.is_ok() {
+            self.note_success(&world, index);
+        }
         match outcome {
             Ok(()) if plan.peer.role == Role::Client || self.shared.clients_left.get() == 0 => {
                 self.shared.any_ended.request();
             }
             Ok(()) => {}
             Err(error) => {
-                if let (Role::Server, OnError::Restart(after)) = (plan.peer.role, plan.on_error) {
-                    self.restart_after(&world, index, after);
+                if let Some(after) = plan.restart_delay() {
+                    self.restart(&world, index, after, with_causes(error.as_ref()));
                     return;
                 }
                 let message = format!("{}: {}", plan.peer.name, with_causes(error.as_ref()));
@@ -201,16 +270,6 @@ impl Cluster {
                 self.shared.clients_ended.request();
             }
         }
-    }
-
-    fn restart_after(&self, world: &SimWorld, index: usize, after: Duration) {
-        let cluster = self.clone();
-        let time = SimTimeProvider::new(world);
-        drop(world.spawn(None, "restart", async move {
-            cluster.take_down(index, Down::Crash);
-            time.sleep(after).await;
-            cluster.bring_up(index);
-        }));
     }
 
     /// Kills a member at once.
@@ -274,11 +333,11 @@ impl Cluster {
         running.as_ref().is_some_and(|running| !running.task.is_finished())
     }
 
-    /// Boots and starts a member that is down. Has no effect on a member that is up.
+    /// Boots and starts a member that is down. Has no effect on a member that is up, or in the final shutdown.
     pub(crate) fn bring_up(&self, index: usize) {
         let Ok(world) = self.shared.world.upgrade() else { return };
         let node = self.shared.members[index].node;
-        if !world.is_up(node) {
+        if !world.is_up(node) && self.shared.stage.get() != Stage::Shutdown {
             world.boot(node);
             self.start(index);
         }
@@ -292,6 +351,10 @@ impl Cluster {
     /// Boots all members that are down or shutting down, and resumes those that are paused.
     pub(crate) fn heal(&self) {
         self.shared.healed.request();
+        if let Some(world) = self.world() {
+            self.shared.healed_at.set(Some(world.now()));
+            enter(world.shared.id, |core| core.programs.end_signals(&mut core.kernel));
+        }
         for index in 0..self.len() {
             self.bring_up(index);
             if let Ok(world) = self.shared.world.upgrade() {

@@ -1,0 +1,118 @@
+//! The private protocol between samestep-guest and a simulator. It is not part of the public interface.
+//!
+//! A simulator [installs](install) its handle for the whole process, so a wrapper around its providers cannot drop the
+//! handle. [`Simulator`] has no provided methods, so a simulator cannot omit a part of the protocol.
+
+use std::rc::Rc;
+use std::sync::OnceLock;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use crate::Host;
+
+/// A simulator, as the programs of one node see it. A method with the name of a method of
+/// [`Providers`](crate::Providers) has the same contract.
+pub trait Simulator {
+    /// Records a line of a program's output.
+    fn print_line(&self, line: &str);
+    /// Whether messages should name source locations.
+    fn wants_places(&self) -> bool;
+    /// Records where a program waits.
+    fn print_waits(&self, describe: &mut dyn FnMut() -> Vec<String>);
+    /// Returns a number in `0..bound`.
+    fn decide(&self, kind: u32, bound: u64) -> u64;
+    /// Prepares the node for a program. A second call has no further effect.
+    fn start_program(&self) -> Host;
+    /// Adds a warning to the run.
+    fn warn(&self, cause: &str, message: &str);
+    /// Fails the run.
+    fn fail(&self, cause: &str, message: &str);
+    /// Notes an error that the program handles itself.
+    fn note_error(&self, message: &str);
+    /// Notes that the run depends on a file of the machine.
+    fn note_input(&self, name: &str, digest: u64);
+    /// Notes something that the seed does not decide.
+    fn note_uncontrolled(&self, cause: &str);
+    /// Records a check that a program made.
+    fn apply_check(&self, bytes: &[u8]);
+
+    /// Number of calls of [`Self::fail`] and [`Self::apply_check`] in this run. If a call on the providers leaves the
+    /// number unchanged, a wrapper has dropped that call.
+    fn verdict_count(&self) -> u64;
+    /// Registers a running program. `grace` is its time to end after a request to stop, if it accepts such a request.
+    fn add_program(&self, grace: Option<Duration>) -> ProgramId;
+    /// Unregisters a program. Destructors may call this, also after the run has ended.
+    fn remove_program(&self, program: ProgramId, end: ProgramEnd);
+    /// Returns the next signal that the test sent to `program`, or `None` if the test can send no more.
+    fn poll_signal(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<Option<u8>>;
+    /// Whether the test can still send a signal.
+    fn may_signal(&self) -> bool;
+    /// Whether the test has sent a signal to this node, in any boot.
+    fn was_signalled(&self) -> bool;
+}
+
+/// Identifies a program in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ProgramId(pub u64);
+
+/// The way in which a program ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProgramEnd {
+    /// Its future was dropped, or it failed without an exit status.
+    Aborted,
+    /// It ended by itself or after a request to stop. The text is its status, such as `exit code 0`.
+    Ended(String),
+    /// A signal of the test ended it. The simulator takes the node down.
+    Signalled(SignalledEnd),
+}
+
+/// The effect of a signal of the test that ended a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SignalledEnd {
+    /// The signal's default action killed the program.
+    Killed,
+    /// The program handled the signal, and exited without an error.
+    Exited,
+    /// The program handled the signal, and exited with this error.
+    Failed(String),
+}
+
+/// Sets the function that returns the handle for the task that this thread polls. Only the first call has an effect.
+pub fn install(resolve: Resolve) {
+    RESOLVE.get_or_init(|| resolve);
+}
+
+/// The handle for the node of the task that this thread polls or drops. `None` outside of a simulation.
+pub fn current() -> Option<Rc<dyn Simulator>> {
+    RESOLVE.get().and_then(|resolve| resolve())
+}
+
+/// Sets the receiver of [`report_false_check`]. The process of a program calls this if no simulator takes its checks.
+pub fn receive_false_checks(sink: fn(FalseCheck<'_>)) {
+    FALSE_CHECK_SINK.get_or_init(|| sink);
+}
+
+/// Reports a check that failed outside of a simulation. Has no effect outside of the process of a program.
+pub fn report_false_check(check: FalseCheck<'_>) {
+    if let Some(sink) = FALSE_CHECK_SINK.get() {
+        sink(check);
+    }
+}
+
+/// A check that failed, such as `assert_always!`.
+#[derive(Clone, Copy, Debug)]
+pub struct FalseCheck<'a> {
+    /// The name of the check.
+    pub name: &'a str,
+    /// Details of the violation. Can be empty.
+    pub detail: &'a str,
+    /// The source file of the check.
+    pub file: &'a str,
+    /// The line in `file`.
+    pub line: u32,
+}
+
+type Resolve = fn() -> Option<Rc<dyn Simulator>>;
+
+static RESOLVE: OnceLock<Resolve> = OnceLock::new();
+static FALSE_CHECK_SINK: OnceLock<fn(FalseCheck<'_>)> = OnceLock::new();

@@ -1,0 +1,145 @@
+//! The simulator's side of the private protocol with samestep-guest.
+
+use std::rc::Rc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use samestep_provider_traits::Host;
+use samestep_provider_traits::simulator::{self, ProgramEnd, ProgramId, Simulator};
+
+use crate::assertions::{apply_check, forward_checks};
+use crate::failure::Failure;
+use crate::kernel::NodeId;
+use crate::kernel::task_waker::WorldId;
+use crate::kernel::time::SimTime;
+use crate::random::choice::ChoiceFamily;
+use crate::wall_clock::correct_time;
+use crate::world::{enter, registry, try_enter};
+
+/// The handle of one node, or of the test itself.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NodeHandle {
+    pub(super) world: WorldId,
+    pub(super) node: Option<NodeId>,
+}
+
+/// Makes the handle of the current task available to all providers.
+pub(super) fn install() {
+    simulator::install(current);
+}
+
+fn current() -> Option<Rc<dyn Simulator>> {
+    let world = registry::current()?;
+    let handle = try_enter(world, |core| {
+        let node = core.programs.dying.or(core.kernel.node);
+        (!core.programs.is_legacy).then_some(NodeHandle { world, node })
+    });
+    Some(Rc::new(handle??))
+}
+
+impl Simulator for NodeHandle {
+    fn print_line(&self, line: &str) {
+        registry::note("output", line);
+    }
+
+    fn wants_places(&self) -> bool {
+        enter(self.world, |core| core.kernel.trace.is_keeping())
+    }
+
+    fn print_waits(&self, describe: &mut dyn FnMut() -> Vec<String>) {
+        let Self { world, node } = *self;
+        if enter(world, |core| core.kernel.trace.notes_waits_of(node)) {
+            let texts = describe();
+            enter(world, |core| core.kernel.trace.note_waits(core.kernel.now, node, texts));
+        }
+    }
+
+    fn decide(&self, kind: u32, bound: u64) -> u64 {
+        let node = self.node.map_or(0, |node| node.0 + 1);
+        let site = PROGRAMS + node * KINDS + kind.min(KINDS - 1);
+        enter(self.world, |core| core.kernel.choices.pick(ChoiceFamily::Schedule, site, bound))
+    }
+
+    fn start_program(&self) -> Host {
+        let mut host = Host::new(correct_time(SimTime::ZERO));
+        host.forward_checks = Some(forward_checks);
+        enter(self.world, |core| {
+            host.has_chaos = core.has_chaos;
+            if let Some(node) = self.node {
+                let state = core.nodes.get(node);
+                host.name.clone_from(&state.name);
+                host.address = Some(state.ip);
+                host.restarts = core.diagnostics.restarting.contains(&node);
+                core.network.program_started(node);
+                core.kernel.trace.leave_waits_to_program(node);
+            }
+        });
+        host
+    }
+
+    fn warn(&self, cause: &str, message: &str) {
+        try_enter(self.world, |core| core.diagnostics.warn(cause, message));
+    }
+
+    fn fail(&self, cause: &str, message: &str) {
+        enter(self.world, |core| {
+            core.programs.verdict_count += 1;
+            if core.failures.is_empty() {
+                core.diagnostics.cause = Some(cause.to_owned());
+            }
+            let name = self.node.map_or("test", |node| &core.nodes.get(node).name);
+            let message = format!("{name}: {message}");
+            core.fail(Failure::Error { message });
+        });
+    }
+
+    fn note_error(&self, message: &str) {
+        if let Some(node) = self.node {
+            enter(self.world, |core| core.diagnostics.last_errors.insert(node, message.to_owned()));
+        }
+    }
+
+    fn note_input(&self, name: &str, digest: u64) {
+        enter(self.world, |core| core.diagnostics.note_input(name, digest));
+    }
+
+    fn note_uncontrolled(&self, cause: &str) {
+        enter(self.world, |core| core.diagnostics.note_uncontrolled(cause));
+    }
+
+    fn apply_check(&self, bytes: &[u8]) {
+        try_enter(self.world, |core| core.programs.verdict_count += 1);
+        if !apply_check(bytes) {
+            self.fail("corrupt check", "the program sent a check that is corrupt, or from another binary");
+        }
+    }
+
+    fn verdict_count(&self) -> u64 {
+        enter(self.world, |core| core.programs.verdict_count)
+    }
+
+    fn add_program(&self, grace: Option<Duration>) -> ProgramId {
+        enter(self.world, |core| core.programs.add(self.node, grace))
+    }
+
+    fn remove_program(&self, program: ProgramId, end: ProgramEnd) {
+        try_enter(self.world, |core| core.programs.remove(&mut core.kernel, program, end));
+    }
+
+    fn poll_signal(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<Option<u8>> {
+        let waker = cx.waker().clone();
+        enter(self.world, |core| core.programs.poll_signal(&mut core.kernel, program, waker))
+    }
+
+    fn may_signal(&self) -> bool {
+        enter(self.world, |core| core.programs.may_signal)
+    }
+
+    fn was_signalled(&self) -> bool {
+        self.node.is_some_and(|node| enter(self.world, |core| core.programs.signalled.contains(&node)))
+    }
+}
+
+/// First site of programs' choices, after those of the world's own tasks.
+const PROGRAMS: u32 = 8;
+const KINDS: u32 = 8;

@@ -1,0 +1,153 @@
+//! Restarts of servers, and the verdicts on servers that end: crash loops, failed shutdowns and ended programs.
+
+use std::time::Duration;
+
+use samestep_provider_traits::TimeProvider;
+use samestep_provider_traits::workload::Role;
+
+use super::boots::Conditions;
+use super::{Cluster, Stage};
+use crate::failure::Failure;
+use crate::kernel::Down;
+use crate::kernel::fault_log::FaultFamily;
+use crate::providers::SimTimeProvider;
+use crate::world::{SimWorld, enter};
+
+impl Cluster {
+    /// Whether the run gives verdicts on this member.
+    pub(super) fn is_judged(&self, index: usize) -> bool {
+        self.shared.judges_servers && self.peer(index).role == Role::Server
+    }
+
+    /// Records the start of a boot.
+    pub(super) fn note_start(&self, world: &SimWorld, index: usize) {
+        if !self.is_judged(index) {
+            return;
+        }
+        let member = &self.shared.members[index];
+        if member.plan.restart_delay().is_some() {
+            let conditions = self.conditions(world);
+            member.boots.borrow_mut().handle_start(conditions);
+        }
+        enter(world.shared.id, |core| core.diagnostics.servers.insert(member.node, None));
+    }
+
+    /// Records that a member has ended without an error.
+    pub(super) fn note_success(&self, world: &SimWorld, index: usize) {
+        let member = &self.shared.members[index];
+        member.boots.borrow_mut().handle_success();
+        if !self.is_judged(index) || self.is_leaving(index) || self.shared.stage.get() != Stage::Test {
+            return;
+        }
+        let name = &member.plan.peer.name;
+        enter(world.shared.id, |core| {
+            let now = core.kernel.now;
+            let Some((at, status)) = core.programs.last_end(member.node) else {
+                core.diagnostics.servers.insert(member.node, Some(format!("{name} returned at {now}")));
+                return;
+            };
+            let message = format!(
+                "the program of {name} ended at {at} with {status}, while the test went on. A program ends with its \
+                 first process, so keep a daemon in the foreground"
+            );
+            core.diagnostics.warn(&format!("end of {name}"), &message);
+        });
+    }
+
+    /// Handles the error of a server that restarts after the time `after`.
+    pub(super) fn restart(&self, world: &SimWorld, index: usize, after: Duration, error: String) {
+        if !self.is_judged(index) {
+            self.restart_after_crash(world, index, after);
+            return;
+        }
+        if self.shared.stage.get() == Stage::Shutdown {
+            self.report_shutdown_error(world, index, &error);
+            return;
+        }
+        let member = &self.shared.members[index];
+        let conditions = self.conditions(world);
+        member.boots.borrow_mut().handle_failure(conditions, error);
+        if member.boots.borrow().is_looping() {
+            self.report_crash_loop(world, index);
+        }
+        // The caller is the server's main task, which has nothing left to do.
+        self.end_process(index, None);
+        if self.shared.stage.get() == Stage::Probation {
+            return;
+        }
+        let cluster = self.clone();
+        let time = SimTimeProvider::new(world);
+        let (node, boot) = (member.node, world.boot_count(member.node));
+        drop(world.spawn(None, "restart", async move {
+            time.sleep(after).await;
+            // Healing or a plan of faults may have booted the server earlier, and a fault may have ended that boot.
+            if cluster.world().is_some_and(|world| world.boot_count(node) == boot) {
+                cluster.bring_up(index);
+            }
+        }));
+    }
+
+    /// The restart of versions before [`V3`](crate::scenario::version::Version::V3), which is a power cut.
+    fn restart_after_crash(&self, world: &SimWorld, index: usize, after: Duration) {
+        let cluster = self.clone();
+        let time = SimTimeProvider::new(world);
+        drop(world.spawn(None, "restart", async move {
+            cluster.take_down(index, Down::Crash);
+            time.sleep(after).await;
+            cluster.bring_up(index);
+        }));
+    }
+
+    /// Ends the process of a member at once: see [`SimWorld::end_process`].
+    pub(crate) fn end_process(&self, index: usize, fault: Option<FaultFamily>) {
+        let member = &self.shared.members[index];
+        if let Some(world) = self.world() {
+            world.end_process(member.node, fault);
+        }
+        let running = member.running.borrow_mut().take();
+        drop(running);
+    }
+
+    fn conditions(&self, world: &SimWorld) -> Conditions {
+        let is_hit = |index: usize| {
+            let awaits_restart = self.shared.members[index].boots.borrow().failed_at().is_some();
+            let is_asked_to_end = self.is_unfinished(index) && self.is_leaving(index);
+            is_asked_to_end || !(self.is_running(index) || awaits_restart)
+        };
+        let faults = enter(world.shared.id, |core| {
+            FaultFamily::ALL.into_iter().map(|family| core.kernel.faults.count(family)).sum()
+        });
+        let has_outage = (0..self.len()).any(is_hit);
+        Conditions { now: world.now(), faults, has_outage, healed_at: self.shared.healed_at.get() }
+    }
+
+    pub(super) fn report_crash_loop(&self, world: &SimWorld, index: usize) {
+        let member = &self.shared.members[index];
+        let name = &member.plan.peer.name;
+        let message = member.boots.borrow().describe(name);
+        member.has_looped.set(true);
+        if member.plan.fails_on_crash_loop {
+            world.fail(Failure::Check { name: "crash loop".to_owned(), message });
+            return;
+        }
+        let message = format!("{}. `Node::fail_on_crash_loop` makes this a failure", message.trim_end());
+        let cause = format!("crash loop of {name}");
+        enter(world.shared.id, |core| {
+            // The last report has the highest count.
+            core.diagnostics.warnings.remove(&cause);
+            core.diagnostics.warn(&cause, &message);
+        });
+    }
+
+    pub(super) fn report_shutdown_error(&self, world: &SimWorld, index: usize, error: &str) {
+        let plan = &self.shared.members[index].plan;
+        let name = &plan.peer.name;
+        let message = format!("{name} failed in its shutdown: {}", error.trim_end());
+        if plan.fails_on_shutdown_error {
+            world.fail(Failure::Check { name: "shutdown".to_owned(), message });
+            return;
+        }
+        let message = format!("{message}. `Node::fail_on_shutdown_error` makes this a failure");
+        enter(world.shared.id, |core| core.diagnostics.warn(&format!("shutdown of {name}"), &message));
+    }
+}

@@ -1,0 +1,154 @@
+//! The programs that samestep-guest runs on the nodes, and the signals on their way to them.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::task::{Poll, Waker};
+use std::time::Duration;
+
+use samestep_provider_traits::simulator::{ProgramEnd, ProgramId, SignalledEnd};
+
+use crate::kernel::time::SimTime;
+use crate::kernel::{Kernel, NodeId};
+
+/// The programs of a world.
+#[derive(Debug, Default)]
+pub(crate) struct Programs {
+    /// Whether the run replays a line from before the ambient handle. Such a run has no ambient handle.
+    pub(crate) is_legacy: bool,
+    /// See [`Simulator::verdict_count`](samestep_provider_traits::simulator::Simulator::verdict_count).
+    pub(crate) verdict_count: u64,
+    /// The node whose tasks are being dropped. Calls from their destructors belong to it.
+    pub(crate) dying: Option<NodeId>,
+    /// Whether a plan of faults can still send a signal.
+    pub(crate) may_signal: bool,
+    /// The nodes that got a signal, in any boot.
+    pub(crate) signalled: BTreeSet<NodeId>,
+    /// The nodes that have started a program, in any boot.
+    hosts: BTreeSet<NodeId>,
+    running: BTreeMap<ProgramId, Program>,
+    boots: BTreeMap<NodeId, Boot>,
+    next_id: u64,
+}
+
+#[derive(Debug)]
+struct Program {
+    node: Option<NodeId>,
+    grace: Option<Duration>,
+    signals: VecDeque<u8>,
+    waker: Option<Waker>,
+}
+
+/// The state of a node that ends with its boot.
+#[derive(Debug, Default)]
+struct Boot {
+    has_started_program: bool,
+    /// Signals that were sent before the first program started.
+    early_signals: VecDeque<u8>,
+    /// The time and the status of the last program's end.
+    last_end: Option<(SimTime, String)>,
+    signalled_end: Option<SignalledEnd>,
+    /// The task that waits for `signalled_end`.
+    waker: Option<Waker>,
+}
+
+impl Programs {
+    pub(crate) fn add(&mut self, node: Option<NodeId>, grace: Option<Duration>) -> ProgramId {
+        let id = ProgramId(self.next_id);
+        self.next_id += 1;
+        let mut signals = VecDeque::new();
+        if let Some(node) = node {
+            self.hosts.insert(node);
+            let boot = self.boots.entry(node).or_default();
+            boot.has_started_program = true;
+            signals = std::mem::take(&mut boot.early_signals);
+        }
+        self.running.insert(id, Program { node, grace, signals, waker: None });
+        id
+    }
+
+    pub(crate) fn remove<E>(&mut self, kernel: &mut Kernel<E>, id: ProgramId, end: ProgramEnd) {
+        let Some(program) = self.running.remove(&id) else { return };
+        kernel.discard(program.waker);
+        let Some(boot) = program.node.and_then(|node| self.boots.get_mut(&node)) else { return };
+        match end {
+            ProgramEnd::Aborted => boot.last_end = None,
+            ProgramEnd::Ended(status) => boot.last_end = Some((kernel.now, status)),
+            ProgramEnd::Signalled(end) => {
+                boot.signalled_end = Some(end);
+                kernel.wake(boot.waker.take());
+            }
+        }
+    }
+
+    /// Forgets the boot of a node that goes down.
+    pub(crate) fn node_down<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId) {
+        kernel.wake(self.boots.remove(&node).and_then(|boot| boot.waker));
+    }
+
+    /// Sends a signal to the running programs of `node`. If this boot has started none yet, the first one gets it.
+    pub(crate) fn send_signal<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, signal: u8) {
+        let boot = self.boots.entry(node).or_default();
+        if !boot.has_started_program {
+            boot.early_signals.push_back(signal);
+        }
+        for program in self.running.values_mut().filter(|program| program.node == Some(node)) {
+            program.signals.push_back(signal);
+            kernel.wake(program.waker.take());
+        }
+    }
+
+    /// Notes that no more signals can come.
+    pub(crate) fn end_signals<E>(&mut self, kernel: &mut Kernel<E>) {
+        if std::mem::take(&mut self.may_signal) {
+            self.running.values_mut().for_each(|program| kernel.wake(program.waker.take()));
+        }
+    }
+
+    pub(crate) fn poll_signal<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        id: ProgramId,
+        waker: Waker,
+    ) -> Poll<Option<u8>> {
+        let may_signal = self.may_signal;
+        let program = self.running.get_mut(&id);
+        let Some(program) = program.filter(|program| may_signal || !program.signals.is_empty()) else {
+            kernel.discard(Some(waker));
+            return Poll::Ready(None);
+        };
+        kernel.discard(program.waker.replace(waker));
+        program.signals.pop_front().map_or(Poll::Pending, |signal| Poll::Ready(Some(signal)))
+    }
+
+    /// Returns how a signal ended a program of `node`. Until then, `waker` is called at that end, and when the node
+    /// goes down.
+    pub(crate) fn take_signalled_end<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        node: NodeId,
+        waker: Waker,
+    ) -> Option<SignalledEnd> {
+        let boot = self.boots.entry(node).or_default();
+        kernel.discard(boot.waker.replace(waker));
+        boot.signalled_end.take()
+    }
+
+    /// Whether `node` has started a program, in any boot.
+    pub(crate) fn is_host(&self, node: NodeId) -> bool {
+        self.hosts.contains(&node)
+    }
+
+    /// The longest grace period of the running programs of `node`. `None` if none accepts a request to stop.
+    pub(crate) fn grace(&self, node: NodeId) -> Option<Duration> {
+        self.of_node(node).filter_map(|program| program.grace).max()
+    }
+
+    /// The time and the status of the end of the last program in this boot of `node`. `None` if a program still runs.
+    pub(crate) fn last_end(&self, node: NodeId) -> Option<&(SimTime, String)> {
+        let last_end = self.boots.get(&node)?.last_end.as_ref();
+        last_end.filter(|_| self.of_node(node).next().is_none())
+    }
+
+    fn of_node(&self, node: NodeId) -> impl Iterator<Item = &Program> {
+        self.running.values().filter(move |program| program.node == Some(node))
+    }
+}

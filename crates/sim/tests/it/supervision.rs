@@ -1,0 +1,279 @@
+//! Verdicts on servers: restarts, kills of a process, crash loops and the shutdown at the end of a run.
+
+use std::error::Error;
+use std::future::pending;
+use std::time::Duration;
+
+use samestep_provider_traits::{File, OpenOptions, StorageProvider, TaskProvider, TimeProvider};
+use samestep_sim::{
+    Chaos, Check, CheckReport, Down, FaultContext, FaultFamily, SimContext, Test, assert_always,
+};
+
+type Outcome = Result<(), Box<dyn Error>>;
+
+const SECOND: Duration = Duration::from_secs(1);
+
+fn search() -> Check {
+    let check = Check::new().seeds(16).shrink_runs_max(0).check_every(0);
+    check.without_regressions().ignore_environment()
+}
+
+/// Runs a test with one more client, which ends after `seconds`.
+fn run_for(seconds: u32, define: impl Fn(&mut Test) + Send + Sync) -> CheckReport {
+    search().report(|test| {
+        define(test);
+        add_sleeper(test, seconds);
+    })
+}
+
+fn add_sleeper(test: &mut Test, seconds: u32) {
+    test.client("user", move |node| async move {
+        node.sleep(SECOND * seconds).await;
+        Ok(())
+    });
+}
+
+/// Adds a plan that calls `act` after one second.
+fn after_a_second(test: &mut Test, act: fn(&FaultContext)) {
+    test.chaos(Chaos::none().for_secs(3));
+    test.inject("plan", move |faults| async move {
+        faults.sleep(SECOND).await;
+        act(&faults);
+        Ok(())
+    });
+}
+
+#[track_caller]
+fn assert_report(report: &CheckReport, is_ok: bool, parts: &[&str]) {
+    let text = report.text();
+    assert!(report.is_ok() == is_ok && parts.iter().all(|part| text.contains(part)), "{text}");
+}
+
+#[track_caller]
+fn assert_quiet(report: &CheckReport) {
+    assert!(report.is_ok() && !report.text().contains("warning"), "{}", report.text());
+}
+
+/// Writes a file without a sync in the first boot, and expects it in later ones.
+async fn write_or_expect(node: &SimContext) -> Outcome {
+    let file = node.storage().open("state".as_ref(), OpenOptions::read_write().create()).await?;
+    if node.boot() == 0 {
+        file.write_all_at(vec![1; 9], 0).await.0?;
+    } else {
+        assert_eq!(node.last_down(), Some(Down::Crash));
+        assert_eq!(file.metadata().await?.len, 9, "the file is lost");
+    }
+    Ok(())
+}
+
+fn fails_once(test: &mut Test) {
+    let server = test.node("server", 1, |node| async move {
+        write_or_expect(&node).await?;
+        if node.boot() == 0 { Err("once".into()) } else { pending().await }
+    });
+    let _server = server.restarts(SECOND);
+    add_sleeper(test, 5);
+}
+
+#[test]
+fn a_restart_keeps_unsynced_data_and_is_no_fault() {
+    let report = search().report(fails_once);
+    assert_quiet(&report);
+    assert_eq!(report.acted(FaultFamily::Crash), 0);
+}
+
+#[test]
+fn a_restart_is_a_power_cut_in_lines_of_earlier_releases() {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("saved.txt");
+    let lines: Vec<String> = (0..16).map(|seed| format!("{seed}@7c36594c309a8879")).collect();
+    std::fs::write(&path, lines.join("\n")).unwrap();
+    let report = search().seeds(0).regressions(&path).report(fails_once);
+    assert_report(&report, false, &["the file is lost"]);
+    assert_eq!(report.acted(FaultFamily::Crash), 16);
+}
+
+#[test]
+fn a_killed_process_keeps_unsynced_data_and_stays_down_until_healing() {
+    let kills: [fn(&FaultContext); 2] =
+        [|faults| faults.kill_process("server"), |faults| faults.signal("server", 9)];
+    for kill in kills {
+        let report = run_for(5, |test| {
+            let server = test.node("server", 1, |node| async move {
+                assert!(node.boot() == 0 || node.time().now() >= 3 * SECOND);
+                write_or_expect(&node).await?;
+                node.state().publish("boot", node.boot());
+                pending().await
+            });
+            let _server = server.restarts(SECOND);
+            after_a_second(test, kill);
+            let state = test.state();
+            test.at_end("booted again", move |_| state.get("boot") == Some(1_u32));
+        });
+        assert_quiet(&report);
+        assert_eq!(report.acted(FaultFamily::Crash), 16);
+    }
+}
+
+#[test]
+fn sigstop_and_sigcont_pause_a_plain_task() {
+    assert_quiet(&run_for(9, |test| {
+        let _server = test.node("server", 1, |node| async move {
+            node.sleep(2 * SECOND).await;
+            assert_eq!(node.time().now().as_secs(), 4);
+            Ok(())
+        });
+        test.inject("plan", |faults| async move {
+            faults.sleep(SECOND).await;
+            faults.signal("server", 19);
+            faults.sleep(3 * SECOND).await;
+            faults.signal("server", 18);
+            Ok(())
+        });
+    }));
+}
+
+#[test]
+fn a_bad_or_undeliverable_signal_panics() {
+    let report = |act| {
+        run_for(5, move |test| {
+            let _server = test.node("server", 1, |_| pending());
+            after_a_second(test, act);
+        })
+    };
+    assert_report(&report(|faults| faults.signal("server", 0)), false, &["from 1 to 64"]);
+    assert_report(&report(|faults| faults.signal("server", 65)), false, &["from 1 to 64"]);
+    assert_report(&report(|faults| faults.signal("server", 15)), false, &["has started no program"]);
+}
+
+#[test]
+fn a_server_that_fails_at_every_boot_is_a_warning_or_on_request_a_failure() {
+    // Seconds of the test, of each boot, and until a restart.
+    for (seconds, lifetime, delay) in [(30, 0, 1), (1, 0, 20), (1, 0, 3_600), (30, 20, 1)] {
+        for is_strict in [false, true] {
+            let report = run_for(seconds, |test| {
+                let server = test.node("server", 1, move |node| async move {
+                    node.sleep(SECOND * lifetime).await;
+                    panic!("bad setting")
+                });
+                let server = server.restarts_on_panic(SECOND * delay);
+                if is_strict {
+                    let _server = server.fail_on_crash_loop();
+                }
+            });
+            assert_report(&report, !is_strict, &["server is in a crash loop", "boots failed", "bad setting"]);
+        }
+    }
+}
+
+/// A server that fails from its crash after one second until the time `recovers_at`. Faults are healed after 3 s.
+fn broken_by_a_crash(recovers_at: Duration) -> CheckReport {
+    run_for(4, |test| {
+        let server = test.node("server", 1, move |node| async move {
+            if node.boot() > 0 && node.time().now() < recovers_at {
+                Err("bad log".into())
+            } else {
+                pending().await
+            }
+        });
+        let _server = server.restarts(SECOND / 10);
+        after_a_second(test, |faults| faults.kill_process("server"));
+    })
+}
+
+#[test]
+fn only_a_server_that_does_not_recover_after_healing_gets_a_warning() {
+    assert_quiet(&broken_by_a_crash(8 * SECOND));
+    assert_report(&broken_by_a_crash(Duration::MAX), true, &["server is in a crash loop", "bad log"]);
+}
+
+#[test]
+fn the_outage_of_a_peer_explains_failures() {
+    assert_quiet(&run_for(5, |test| {
+        let _database = test.node("database", 1, |_| pending());
+        let server = test.node("server", 1, |node| async move {
+            node.sleep(SECOND / 10).await;
+            if (1..3).contains(&node.time().now().as_secs()) || node.boot() == 0 {
+                node.sleep(if node.boot() == 0 { SECOND } else { Duration::ZERO }).await;
+                return Err("no database".into());
+            }
+            pending().await
+        });
+        let _server = server.restarts(SECOND / 10).fail_on_crash_loop();
+        after_a_second(test, |faults| faults.kill_process("database"));
+    }));
+}
+
+/// A server that calls `end` when it has worked for `work` after the request to shut down.
+fn shutdown(work: Duration, is_strict: bool, end: fn(&SimContext) -> Outcome) -> CheckReport {
+    run_for(2, |test| {
+        let server = test.node("server", 1, move |node| async move {
+            node.shutdown().requested().await;
+            if !work.is_zero() {
+                node.sleep(work).await;
+                node.state().publish("closed", true);
+            }
+            end(&node)
+        });
+        if is_strict {
+            let _server = server.fail_on_shutdown_error();
+        }
+        let state = test.state();
+        test.always("open", move |_| state.get::<bool>("closed").is_none());
+    })
+}
+
+#[test]
+fn a_failed_shutdown_is_a_warning_or_on_request_a_failure() {
+    let failed = "server failed in its shutdown";
+    for is_strict in [false, true] {
+        assert_quiet(&shutdown(4 * SECOND, is_strict, |_| Ok(())));
+        assert_report(
+            &shutdown(SECOND, is_strict, |_| Err("no flush".into())),
+            !is_strict,
+            &[failed, "no flush"],
+        );
+        assert_report(
+            &shutdown(SECOND, is_strict, |_| panic!("no flush")),
+            !is_strict,
+            &[failed, "no flush"],
+        );
+        assert_report(&shutdown(6 * SECOND, is_strict, |_| Ok(())), !is_strict, &[failed, "still ran 5s"]);
+        let report = shutdown(SECOND, is_strict, |node| {
+            node.task().spawn("flush", async { panic!("no flush") });
+            Ok(())
+        });
+        assert_report(&report, !is_strict, &[failed, "no flush"]);
+    }
+}
+
+#[test]
+fn a_false_check_or_an_immediate_error_in_a_shutdown_fails() {
+    assert_report(&shutdown(Duration::ZERO, false, |_| Err("no flush".into())), false, &["no flush"]);
+    let report = shutdown(SECOND, false, |_| {
+        assert_always!(false, "flushed at the shutdown");
+        Ok(())
+    });
+    assert_report(&report, false, &["flushed at the shutdown"]);
+}
+
+#[test]
+fn a_server_that_ignores_its_shutdown_signal_is_not_awaited() {
+    assert_quiet(&run_for(2, |test| {
+        let _server = test.node("server", 1, |node| async move {
+            node.sleep(3 * SECOND).await;
+            panic!("the run went on")
+        });
+    }));
+}
+
+#[test]
+fn a_server_that_has_returned_is_named_only_in_a_failure() {
+    let report = |seconds| {
+        run_for(seconds, |test| {
+            let _server = test.node("server", 1, |_| async { Ok(()) });
+        })
+    };
+    assert_quiet(&report(1));
+    assert_report(&report(1_000), false, &["liveness", "server returned at 0.0"]);
+}
