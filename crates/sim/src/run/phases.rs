@@ -23,7 +23,7 @@ use crate::run::run_one;
 use crate::scenario::Finishers;
 use crate::scenario::attrition::Limits;
 use crate::scenario::bursts::Bursts;
-use crate::scenario::cluster::{Cluster, with_causes};
+use crate::scenario::cluster::{Cluster, Ending, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
@@ -86,6 +86,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         }
         enter(world.shared.id, |core| {
             core.has_chaos = test.chaos.is_some();
+            core.programs.is_legacy = version < Version::V3;
             core.disks.are_ext4 = test.has_ext4 || request.ext4_variant.is_some();
             if let Some(salt @ 1..) = request.ext4_variant {
                 core.kernel.choices.redraw(ChoiceFamily::Disk, salt);
@@ -99,7 +100,9 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
                 progress.begin_setup();
             }
         });
-        let cluster = Cluster::new(world, std::mem::take(&mut test.members), test.state.clone());
+        let judges_servers = test.judges_servers && version >= Version::V3 && !request.is_baseline;
+        let cluster =
+            Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
         let phases = Phases {
             cluster,
             duration,
@@ -203,13 +206,13 @@ struct Phases {
 }
 
 impl Phases {
-    async fn run(mut self) -> Result<(), String> {
+    async fn run(mut self) -> Result<Ending, String> {
         let crash = self.cluster.world().and_then(|world| self.crash_point.start(&world, &self.cluster));
         self.start().await;
         let have_ended = self.safety().await;
         self.count_work();
         if self.is_baseline {
-            return Ok(());
+            return Ok(self.cluster.end_test());
         }
         self.heal();
         if !have_ended {
@@ -222,8 +225,7 @@ impl Phases {
         self.tear_down().await?;
         self.audit().await?;
         self.check();
-        self.cluster.request_shutdown();
-        Ok(())
+        Ok(self.cluster.end_test())
     }
 
     /// Starts the members. If faults wait for the test's setup, holds them back until it has ended.
