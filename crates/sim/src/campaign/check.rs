@@ -8,16 +8,19 @@ use std::time::Duration;
 
 use crate::assertions::{AssertionStats, publish_checks};
 use crate::campaign::environment::{Environment, TestName};
-use crate::campaign::failure_text::{failure_text, notes, reach_text, steps_text, warnings_text};
+use crate::campaign::failure_text::{failure_text, notes, reach_text, warnings_text};
 use crate::campaign::fresh_process::{FreshProcess, ProcessRole, enter_check};
 use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::print_now;
+use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line};
-use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl, run_again};
+use crate::campaign::run_report::{replay_command, request_with_events, run_single};
+use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl};
 use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
-use crate::report::Timeline;
+use crate::kernel::trace::Keep;
+use crate::report::{Explanation, FailureDirectory, Timeline, export, prepare_export};
 use crate::run::fresh_thread;
 use crate::run::phases::run_test;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -28,7 +31,8 @@ use crate::scenario::Test;
 /// A run fails if a member or task returns an error or panics, if a check does not hold, if clients do not end in time,
 /// or if the world is deadlocked. Failures are grouped by their cause, such as the source line of a panic. The first
 /// run of each cause is shrunk: the test looks for the fewest random decisions that still fail with this cause. It
-/// prints the result with the command that reproduces the run.
+/// prints the faults that remain, the last output of each member, and the command that reproduces the run. It also
+/// writes a directory with this report as text and JSON, a timeline, and the whole output of each node.
 ///
 /// ```
 /// use samestep_sim::{Chaos, SimContext, check};
@@ -67,6 +71,8 @@ use crate::scenario::Test;
 /// | `SIM_SHRINK=60` | Maximum time to shrink failures, in seconds. 0 turns it off |
 /// | `SIM_TIMELINE=run.html` | Saves a single run's events as a page, or for Perfetto if the name ends in `.json` |
 /// | `SIM_UNTIL_EVENT=1234` | With a single run: stops it at this event, and prints what each task waits for |
+/// | `SIM_EXPORT=dir` | With a single run: writes each node's last files to `dir/NODE/`. `dir` must be empty |
+/// | `SIM_OUTPUT=dir` | The directory for the files of failures. Default: `sim-failures` in cargo's target directory |
 ///
 /// # Panics
 ///
@@ -98,7 +104,8 @@ pub fn replay(line: &str, define: impl Fn(&mut Test) + Send + Sync) {
 pub fn timeline(line: &str, define: impl Fn(&mut Test) + Send + Sync) -> Timeline {
     let replay: Replay =
         line.parse().unwrap_or_else(|error| panic!("cannot reproduce run {line:?}: {error}"));
-    Timeline::of_outcome(line, &run_again(&test_scenario(&define), &replay, None, 0, None))
+    let request = Request { keep: Keep::All, ..request_with_events(&replay) };
+    Timeline::of_outcome(line, &test_scenario(&define).run(&request))
 }
 
 /// The settings of a test campaign: how many seeds to run, and how to handle failures. [`check`] uses the defaults.
@@ -257,7 +264,12 @@ impl Check {
         let report = self.campaign(&environment, &test, &scenario, process, Some(test.command()));
         publish_checks(&report.checks);
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
-        assert!(report.failed.is_empty(), "{}", failure_text(&name, &test, &scenario, &report));
+        let directory = environment.failure_directory(&test);
+        assert!(
+            report.failed.is_empty(),
+            "{}",
+            failure_text(&name, &test, &scenario, &report, directory.as_ref())
+        );
         let notes = notes(&report);
         let output =
             format!("{name}: {} seeds passed\n{}{}", report.runs, notes.trim_start(), reach_text(&report));
@@ -269,7 +281,8 @@ impl Check {
         }
     }
 
-    /// Runs the test that `define` defines, and returns a report. Failed runs do not panic.
+    /// Runs the test that `define` defines, and returns a report. Failed runs do not panic. Their files
+    /// are written only if `SIM_OUTPUT` is set.
     ///
     /// # Panics
     ///
@@ -282,11 +295,12 @@ impl Check {
         let process = process.filter(|_| self.uses_process);
         let environment = self.environment();
         if let Some(replay) = environment.run_to_show() {
-            show_run(&scenario, &replay, &environment, process.as_ref());
+            show_run(&scenario, &replay, &environment, process.as_ref(), None);
         }
         let report = self.campaign(&environment, &test, &scenario, process, None);
         publish_checks(&report.checks);
-        let output = failure_text("check", &test, &scenario, &report);
+        let directory = environment.output.as_ref().and_then(|_| environment.failure_directory(&test));
+        let output = failure_text("check", &test, &scenario, &report, directory.as_ref());
         CheckReport { report, text: output }
     }
 
@@ -420,19 +434,30 @@ pub(crate) fn one_run(
     environment: &Environment,
     process: Option<&FreshProcess>,
 ) {
-    let report = show_run(scenario, replay, environment, process).report;
+    let directory = environment.one_run().and_then(|_| environment.failure_directory(&TestName::current()));
+    let report = show_run(scenario, replay, environment, process, directory.as_ref()).report;
     let failures: Vec<String> = report.failures.iter().map(ToString::to_string).collect();
     assert!(failures.is_empty(), "seed {} failed\n  {}", report.seed, failures.join("\n  "));
 }
 
-/// Runs a single run, prints how it ended, and writes the timeline if the environment asks for one.
+/// Runs a single run, prints how it ended, and writes the files that the environment asks for. If the run fails, also
+/// writes the files of the failure to `directory`.
+///
+/// # Panics
+///
+/// If the directory of `SIM_EXPORT` cannot be used.
 pub(crate) fn show_run(
     scenario: &dyn Scenario,
     replay: &Replay,
     environment: &Environment,
     process: Option<&FreshProcess>,
+    directory: Option<&FailureDirectory>,
 ) -> Outcome {
-    let outcome = with_watch(|| run_again(scenario, replay, environment.until_event, ATTEMPTS, process));
+    if let Some(path) = &environment.export {
+        prepare_export(path)
+            .unwrap_or_else(|error| panic!("cannot export to SIM_EXPORT={}: {error}", path.display()));
+    }
+    let outcome = with_watch(|| run_single(scenario, replay, environment, process));
     let mut output = String::new();
     let is_other = !outcome.fits(replay.config);
     if is_other {
@@ -466,15 +491,28 @@ pub(crate) fn show_run(
             }
         }
     }
-    output.push_str(&steps_text(scenario, replay, &outcome));
+    let explanation = Explanation::new(&outcome, &report.failures);
+    if environment.one_run().is_some() || outcome.failure().is_some() {
+        let request = Request { until_event: environment.until_event, ..request_with_events(replay) };
+        output.push_str(&explanation.text(Some(&|keep| scenario.run(&Request { keep, ..request.clone() }))));
+    }
     for note in &outcome.notes {
         let _ = writeln!(output, "{note}");
     }
     let warnings = warnings_text(&report.diagnostics.warnings);
     output.push_str(&warnings);
+    if let Some(directory) = directory.filter(|_| outcome.failure().is_some()) {
+        let replay = Replay { config: replay.config.or(Some(outcome.config)), ..replay.clone() };
+        let line = format!("{replay}{}", Inputs::of_run(&report.diagnostics));
+        let command = replay_command(&TestName::current(), &line);
+        let _ = writeln!(output, "  reproduce with: {command}");
+        output += &directory.write(&explanation.files(&output, &line, &command));
+    }
     if let Some(path) = &environment.timeline {
-        let timeline = Timeline::of_outcome(&format!("seed {seed}"), &outcome);
-        let _ = writeln!(output, "{}", write_timeline(path, &timeline));
+        let _ = writeln!(output, "{}", write_timeline(path, explanation.timeline()));
+    }
+    if let Some(path) = &environment.export {
+        output.push_str(&export(path, &outcome));
     }
     if environment.one_run().is_some() || is_other || !changes.is_empty() || !warnings.is_empty() {
         // The user asked for this text, or must see it. A test harness would hide printed text if the test passes.
@@ -495,9 +533,6 @@ fn write_timeline(path: &Path, timeline: &Timeline) -> String {
     }
 }
 
-/// How often a single run is compared with a repetition. If two equally likely orders differ, 20 comparisons miss it
-/// once in a million cases.
-const ATTEMPTS: u32 = 20;
 const EVENTS_SHOWN_MAX: usize = 20;
 
 #[cfg(test)]

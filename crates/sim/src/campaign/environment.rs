@@ -17,6 +17,7 @@ use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line, parse_seed};
 use crate::random::stream::combine;
+use crate::report::{FailureDirectory, default_root, directory_name};
 
 /// The environment variables of a campaign. A variable that is not set is `None`.
 #[derive(Clone, Debug, Default)]
@@ -45,6 +46,10 @@ pub(crate) struct Environment {
     pub(crate) until_event: Option<u64>,
     /// `SIM_TIMELINE`: writes a single run to this file, for Perfetto if the name ends in `.json`, otherwise as a page.
     pub(crate) timeline: Option<PathBuf>,
+    /// `SIM_OUTPUT`: the directory for the files of failures.
+    pub(crate) output: Option<PathBuf>,
+    /// `SIM_EXPORT`: writes the files of the nodes of a single run to this directory.
+    pub(crate) export: Option<PathBuf>,
 }
 
 /// An invalid environment variable. It is reported, because ignoring it would silently run another test.
@@ -109,6 +114,8 @@ impl Environment {
             inputs: inputs.unwrap_or_default(),
             until_event: variable(&value_of, "SIM_UNTIL_EVENT", number)?,
             timeline: variable(&value_of, "SIM_TIMELINE", path)?,
+            output: variable(&value_of, "SIM_OUTPUT", path)?,
+            export: variable(&value_of, "SIM_EXPORT", path)?,
         };
         if read.seed.is_some() && read.replay.is_some() {
             return Err(EnvironmentError::TwoRuns);
@@ -116,9 +123,11 @@ impl Environment {
         if read.seeds.is_some() && read.time_limit.is_some() {
             return Err(EnvironmentError::TwoLimits);
         }
-        for (name, is_set) in
-            [("SIM_UNTIL_EVENT", read.until_event.is_some()), ("SIM_TIMELINE", read.timeline.is_some())]
-        {
+        for (name, is_set) in [
+            ("SIM_UNTIL_EVENT", read.until_event.is_some()),
+            ("SIM_TIMELINE", read.timeline.is_some()),
+            ("SIM_EXPORT", read.export.is_some()),
+        ] {
             if is_set && read.one_run().is_none() {
                 return Err(EnvironmentError::NeedsOneRun { name });
             }
@@ -154,7 +163,30 @@ impl Environment {
 
     /// The single run that is selected, if its details are requested.
     pub(crate) fn run_to_show(&self) -> Option<Replay> {
-        self.one_run().filter(|_| self.until_event.is_some() || self.timeline.is_some())
+        self.one_run()
+            .filter(|_| self.until_event.is_some() || self.timeline.is_some() || self.export.is_some())
+    }
+
+    /// The directory for the failures of `test`. `None` without `SIM_OUTPUT` and a target directory of cargo.
+    fn failures_path(&self, test: &TestName) -> Option<PathBuf> {
+        let executable = std::env::current_exe().unwrap_or_default();
+        let target = std::env::var_os("CARGO_TARGET_DIR").map(PathBuf::from);
+        let root = self.output.clone().or_else(|| default_root(&executable, target))?;
+        let name = directory_name(test.package.as_deref(), &executable, test.test.as_deref());
+        Some(root.join(match self.shard {
+            Some((number, _)) => format!("{name}.shard-{number}"),
+            None => name,
+        }))
+    }
+
+    /// Removes the earlier failures of `test`, and returns the directory for those of this search.
+    pub(crate) fn failure_directory(&self, test: &TestName) -> Option<FailureDirectory> {
+        let open = if self.one_run().is_some() {
+            FailureDirectory::for_single_run
+        } else {
+            FailureDirectory::for_search
+        };
+        self.failures_path(test).map(open)
     }
 
     /// The single run that is selected, if any.
@@ -303,7 +335,7 @@ mod tests {
             "SIM_TIMELINE=\"\" is invalid: expected a file name"
         );
         assert_eq!(parse(&[("SIM_SEED", "1"), ("SIM_REPLAY", "1")]).unwrap_err(), EnvironmentError::TwoRuns);
-        for name in ["SIM_UNTIL_EVENT", "SIM_TIMELINE"] {
+        for name in ["SIM_UNTIL_EVENT", "SIM_TIMELINE", "SIM_EXPORT"] {
             assert_eq!(parse(&[(name, "1")]).unwrap_err(), EnvironmentError::NeedsOneRun { name });
         }
         let not_text = Environment::parse(|_| Err(VarError::NotUnicode(OsString::new())));

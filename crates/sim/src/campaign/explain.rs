@@ -22,12 +22,13 @@ impl Campaign<'_> {
         is_saved: bool,
         cause: String,
         failures: Vec<Failure>,
+        hash: u64,
     ) {
         let count = self.report.causes.entry(cause.clone()).or_default();
         *count += 1;
         let is_first = *count == 1;
         let mut run =
-            FailedRun { seed: replay.seed, failures, shrunk: None, replay, inputs, cause, is_first };
+            FailedRun { seed: replay.seed, failures, shrunk: None, replay, hash, inputs, cause, is_first };
         if is_first && self.report.causes.len() <= CAUSES_SHOWN_MAX {
             self.explain(&mut run, is_saved);
         }
@@ -57,6 +58,7 @@ impl Campaign<'_> {
             return;
         };
         (run.replay.seed, run.replay.tape) = (shrunk.seed, Some(shrunk.tape.clone()));
+        run.hash = shrunk.hash;
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
             && run.replay != first
             && let Err(error) =

@@ -3,7 +3,6 @@
 mod branches;
 pub(crate) mod check;
 pub(crate) mod determinism;
-mod disk_models;
 pub(crate) mod environment;
 mod explain;
 pub(crate) mod failure_text;
@@ -12,6 +11,7 @@ pub(crate) mod parallel;
 mod prepare;
 pub(crate) mod progress;
 pub(crate) mod replay_line;
+mod run_report;
 pub(crate) mod run_twice;
 mod search;
 pub(crate) mod shrink;
@@ -26,12 +26,9 @@ use crate::campaign::branches::Reach;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
-use crate::campaign::run_twice::run_twice;
 use crate::campaign::shrink::Shrunk;
 use crate::failure::Failure;
 use crate::kernel::fault_log::FaultFamily;
-use crate::kernel::trace::Keep;
-use crate::run::request::{Outcome, Request, Scenario};
 
 pub(crate) use search::run;
 
@@ -130,32 +127,14 @@ pub(crate) struct FailedRun {
     pub(crate) shrunk: Option<Shrunk>,
     /// The line that reproduces the failure: the shrunk run if there is one, otherwise the whole run.
     pub(crate) replay: Replay,
+    /// The hash of the run that `replay` selects.
+    hash: u64,
     /// The files of the machine that the whole run has read.
     inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
     /// Whether this is the first failure with its cause.
     pub(crate) is_first: bool,
-}
-
-/// Repeats a run and keeps its events. Compares it with up to `attempts` further repetitions, to detect differences
-/// that occur by chance.
-///
-/// Of a run with very many events, only the last ones are kept, unless `attempts` is 0.
-pub(crate) fn run_again(
-    scenario: &dyn Scenario,
-    replay: &Replay,
-    until_event: Option<u64>,
-    attempts: u32,
-    process: Option<&FreshProcess>,
-) -> Outcome {
-    let request = Request {
-        keeps_tape: true,
-        keep: if attempts > 0 { Keep::Last(EVENTS_KEPT_MAX) } else { Keep::All },
-        until_event,
-        ..replay.request()
-    };
-    run_twice(scenario, &request, attempts, process)
 }
 
 impl FailedRun {
@@ -191,28 +170,3 @@ pub(crate) const SHRINK_TIME_MAX: Duration = Duration::from_secs(60);
 /// Maximum number of causes whose first run is saved, shrunk and explained. The report has one line for each other
 /// cause.
 pub(crate) const CAUSES_SHOWN_MAX: usize = 8;
-/// A run with more events keeps only the last ones when it is explained. All of them could use up the memory.
-const EVENTS_KEPT_MAX: usize = 10_000_000;
-
-#[cfg(test)]
-mod tests {
-    use std::sync::Mutex;
-
-    use super::{EVENTS_KEPT_MAX, Replay, run_again};
-    use crate::Test;
-    use crate::campaign::check::test_scenario;
-    use crate::kernel::trace::Keep;
-    use crate::run::request::{Outcome, Request, Scenario};
-
-    #[test]
-    fn a_run_to_explain_is_made_once_and_compared_once() {
-        let define = |test: &mut Test| test.client("client", |_| async { Ok(()) });
-        let (scenario, runs) = (test_scenario(&define), Mutex::new(Vec::new()));
-        let noted = |request: &Request| -> Outcome {
-            runs.lock().unwrap().push(request.keep.clone());
-            scenario.run(request)
-        };
-        run_again(&noted, &Replay::of_seed(7), None, 1, None);
-        assert_eq!(runs.into_inner().unwrap(), [Keep::Last(EVENTS_KEPT_MAX), Keep::Hash]);
-    }
-}

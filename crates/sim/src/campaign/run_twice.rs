@@ -18,8 +18,20 @@ pub(crate) fn run_twice(
     process: Option<&FreshProcess>,
 ) -> Outcome {
     let mut outcome = scenario.run(request);
+    compare_with_repetitions(scenario, request, &mut outcome, attempts, process);
+    outcome
+}
+
+/// The part of [`run_twice`] after the first run, which gave `outcome`.
+pub(super) fn compare_with_repetitions(
+    scenario: &dyn Scenario,
+    request: &Request,
+    outcome: &mut Outcome,
+    attempts: u32,
+    process: Option<&FreshProcess>,
+) {
     if request.until_event.is_some() {
-        return outcome;
+        return;
     }
     let first = outcome.witness();
     let again = |keep| scenario.run(&Request { keep, ..request.clone() }).witness();
@@ -36,5 +48,4 @@ pub(crate) fn run_twice(
         }
         outcome.report.failures.insert(0, Failure::Divergence(divergence));
     }
-    outcome
 }

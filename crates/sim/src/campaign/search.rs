@@ -202,7 +202,7 @@ impl Campaign<'_> {
         let Some(cause) = cause else { return ControlFlow::Continue(()) };
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
-        self.take_failure(replay, inputs, is_saved, cause, report.failures);
+        self.take_failure(replay, inputs, is_saved, cause, report.failures, report.hash);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }
 

@@ -20,6 +20,8 @@ pub(crate) struct Shrunk {
     /// The seed of the shrunk run. It can differ from the seed that failed first.
     pub(crate) seed: u64,
     pub(crate) tape: Tape,
+    /// The hash of the shrunk run.
+    pub(crate) hash: u64,
     /// The failures of the shrunk run.
     pub(crate) failures: Vec<Failure>,
     /// Number of decisions before shrinking.
@@ -129,7 +131,7 @@ pub(crate) fn shrink(
     let Search { runs, best, .. } = search;
     let (tape, outcome) = best?;
     let failures = outcome.report.failures;
-    Some(Shrunk { seed, tape, failures, choices_before, runs, is_cut_short })
+    Some(Shrunk { seed, tape, hash: outcome.report.hash, failures, choices_before, runs, is_cut_short })
 }
 
 struct Search<'a> {

@@ -507,7 +507,7 @@ impl SimulationBuilder {
         if let (Some(replay), OnFailure::Panic) = (&only, on_failure) {
             one_run(scenario, replay, &environment, process.as_ref());
         } else if let Some(replay) = environment.run_to_show() {
-            show_run(scenario, &replay, &environment, process.as_ref());
+            show_run(scenario, &replay, &environment, process.as_ref(), None);
         }
         let name = test.test.clone().unwrap_or_else(|| "simulation".to_owned());
         let (master_seed, control) = environment.search(&name, settings.master_seed, settings.control);
@@ -532,7 +532,9 @@ impl SimulationBuilder {
         let report = campaign::run(&plan, scenario);
         publish_checks(&report.checks);
         let is_well = on_failure == OnFailure::Report || report.failed.is_empty();
-        assert!(is_well, "{}", failure_text(&name, &test, scenario, &report));
+        let directory =
+            (on_failure == OnFailure::Panic).then(|| environment.failure_directory(&test)).flatten();
+        assert!(is_well, "{}", failure_text(&name, &test, scenario, &report, directory.as_ref()));
         if !report.warnings.is_empty() {
             print_now(format_args!("{name}: {}", warnings_text(&report.warnings).trim_end()));
         }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use super::Disks;
 use super::tree::Tree;
+use super::tree::copy::ImageEntry;
 use crate::kernel::NodeId;
 
 /// The files of a disk, from which the servers of many runs start: see [`Node::disk`](crate::Node::disk).
@@ -16,6 +17,13 @@ pub struct DiskImage {
     tree: Arc<Tree>,
     /// Shows in a replay line whether the image has changed.
     digest: u64,
+}
+
+impl DiskImage {
+    /// All directory entries. Each directory comes before its children.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = ImageEntry> {
+        self.tree.image_entries()
+    }
 }
 
 impl Disks {

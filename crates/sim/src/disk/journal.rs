@@ -29,6 +29,7 @@ use super::operation::Request;
 use super::tree::InodeId;
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::incident::{Happened, Undone};
 use crate::kernel::time::SimTime;
 use crate::random::choice::ChoiceFamily;
 
@@ -218,6 +219,7 @@ impl Disk {
             kernel.fault(FaultFamily::LostName, Some(self.node), || {
                 format!("mode of {}", self.tree.path_of(inode).display())
             });
+            kernel.incident(Some(self.node), || Happened::Undone(self.tree.path_of(inode), Undone::OldMode));
         }
     }
 

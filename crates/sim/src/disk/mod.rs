@@ -57,6 +57,7 @@ pub use faults::DiskFault;
 pub use image::DiskImage;
 pub(crate) use operation::{Completion, OperationId, Request, Response};
 use operation::{Operation, Operations, State};
+pub(crate) use tree::copy::{ImageEntry, ImageKind};
 
 /// The disks of all nodes, and the operations in flight.
 ///

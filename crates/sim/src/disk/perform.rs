@@ -15,7 +15,7 @@ use super::{Disk, FileId, LockId};
 use crate::disk::choice_site::ChoiceSite;
 use crate::disk::fault_budget::CorruptionMap;
 use crate::kernel::Kernel;
-use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::{FaultEvent, FaultFamily};
 use crate::kernel::trace::{NO_FILE, Traced};
 use crate::random::choice::ChoiceFamily;
 
@@ -255,10 +255,7 @@ impl Disk {
         range: &Range<u64>,
     ) {
         let tree = &self.tree;
-        kernel.fault(family, Some(self.node), || {
-            let path = tree.path_of(inode);
-            format!("{}, offset {}, {} bytes", path.display(), range.start, range.end - range.start)
-        });
+        kernel.fault(family, Some(self.node), || FaultEvent::file_detail(&tree.path_of(inode), range));
     }
 
     pub(super) fn sector_range(&self, sector: u64) -> Range<u64> {

@@ -154,6 +154,7 @@ impl<E> Kernel<E> {
     #[cold]
     #[inline(never)]
     fn keep(&mut self, node: Option<NodeId>, what: Traced) {
+        self.incident_of_event(node, &what);
         self.trace.keep(self.now, node, self.task, what);
     }
 

@@ -6,6 +6,7 @@ use super::link::{LinkId, PARTITION_SITE, link_between};
 use super::{NetDue, Network, PartitionStrategy};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::tcp::connection::{EndId, Side, TcpState};
 use crate::random::choice::ChoiceFamily;
@@ -201,6 +202,11 @@ impl Network {
             }
         }
         self.review_all_probes(kernel);
+        let id = self.partitions.next_id;
+        kernel.incident(None, || Happened::Partitioned {
+            id,
+            links: links.iter().map(|link| link.nodes()).collect(),
+        });
         self.partitions.insert(links)
     }
 
@@ -221,6 +227,7 @@ impl Network {
     /// before.
     pub(crate) fn heal<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: PartitionId) {
         let Some(links) = self.partitions.remove(kernel, id) else { return };
+        kernel.incident(None, || Happened::Healed { id: id.0 });
         for link in links {
             let state = self.link_mut(link);
             state.partitions -= 1;

@@ -4,6 +4,7 @@ use super::config::resolved::Rates;
 use super::link::{LinkFault, link_between};
 use super::{NetDue, Network};
 use crate::kernel::event_queue::EventId;
+use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::tcp::connection::{EndId, Side, TcpState};
@@ -75,6 +76,7 @@ impl Network {
 
     /// Stops random faults, and heals all faults that are active.
     pub(crate) fn end_faults<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
+        kernel.incident(None, || Happened::FaultsEnded);
         self.faults.cancel(kernel);
         self.settings.end_faults();
         self.heal_all(kernel);

@@ -184,6 +184,11 @@ impl Providers for SimProviders {
 const PROGRAMS: u32 = 8;
 const KINDS: u32 = 8;
 
+/// The node whose program makes the scheduling decisions at `site`. `None` for those of the simulator.
+pub(crate) fn node_of_decision(site: u32) -> Option<NodeId> {
+    (site.checked_sub(PROGRAMS)? / KINDS).checked_sub(1).map(NodeId)
+}
+
 impl SimWorld {
     /// Returns the providers for the current boot of `node`. After `node` has booted again, call this method again.
     pub fn providers(&self, node: NodeId) -> SimProviders {

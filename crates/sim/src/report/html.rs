@@ -4,6 +4,7 @@ use serde_json::{Value, json};
 
 use crate::report::Timeline;
 use crate::report::mark::{Kind, Mark};
+use crate::report::output::readable;
 
 /// Implements [`Timeline::to_html`].
 pub(super) fn page(timeline: &Timeline) -> String {
@@ -11,7 +12,7 @@ pub(super) fn page(timeline: &Timeline) -> String {
     let total = marks.len();
     marks.retain(|mark| mark.kind != Kind::Timer && mark.text != "polled");
     let left_out = marks.len().saturating_sub(MARKS_MAX);
-    marks.drain(..left_out);
+    drop_oldest(&mut marks, left_out);
     let data = json!({
         "title": timeline.title,
         "seed": timeline.seed.to_string(),
@@ -20,6 +21,7 @@ pub(super) fn page(timeline: &Timeline) -> String {
         "kinds": Kind::ALL.map(Kind::name),
         "total": total,
         "leftOut": left_out,
+        "story": timeline.story.iter().map(|entry| entry.to_json(&timeline.nodes)).collect::<Vec<_>>(),
         "marks": marks.iter().map(row).collect::<Vec<_>>(),
     });
     // Each sequence that could end the script element begins with `<`.
@@ -44,6 +46,17 @@ pub(super) fn page(timeline: &Timeline) -> String {
     page + rest
 }
 
+/// Removes `count` marks: the oldest ones of the frequent kinds, and then the oldest lines of output.
+fn drop_oldest(marks: &mut Vec<Mark>, mut count: usize) {
+    for kept in [&[Kind::Check, Kind::Node, Kind::Output][..], &[Kind::Check, Kind::Node], &[]] {
+        marks.retain(|mark| {
+            let is_dropped = count > 0 && !kept.contains(&mark.kind);
+            count -= usize::from(is_dropped);
+            !is_dropped
+        });
+    }
+}
+
 /// The lane of the test itself, then one lane per node.
 fn lanes(timeline: &Timeline) -> Vec<&str> {
     [timeline.node_name(None)].into_iter().chain(timeline.nodes.iter().map(String::as_str)).collect()
@@ -53,7 +66,11 @@ fn lanes(timeline: &Timeline) -> Vec<&str> {
 fn row(mark: &Mark) -> Value {
     let lane = mark.node.map_or(0, |node| node.0 + 1);
     let task = mark.task.map(|task| task.0);
-    json!([mark.number, mark.time.as_nanos(), lane, mark.kind as u8, mark.text, task, mark.message])
+    let text = match (mark.kind, mark.text.split_once(": ")) {
+        (Kind::Output, Some((_, line))) => readable(line),
+        _ => mark.text.clone(),
+    };
+    json!([mark.number, mark.time.as_nanos(), lane, mark.kind as u8, text, task, mark.message])
 }
 
 fn escaped(text: &str) -> String {

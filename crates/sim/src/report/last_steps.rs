@@ -8,16 +8,19 @@ use crate::kernel::time::SimTime;
 use crate::kernel::trace::{Keep, TraceEvent, Traced};
 use crate::report::Timeline;
 use crate::report::mark::Kind;
+use crate::report::words::excerpt;
 use crate::run::request::Outcome;
 
-/// The last steps before the first failure of `outcome`: messages, faults, disk operations, notes, and the lines where
-/// members waited. The events of `outcome` must have been kept. `again` repeats the run to record the lines. Returns an
-/// empty text if the run did not fail.
-pub(crate) fn last_steps(outcome: &Outcome, again: &dyn Fn(Keep) -> Outcome) -> String {
-    let timeline = Timeline::of_outcome("", outcome);
+/// The last steps before the first failure of `outcome`: messages, disk operations, notes, and the lines where members
+/// waited. `again` repeats the run to record the lines. Returns an empty text if the run did not fail.
+pub(super) fn last_steps(
+    outcome: &Outcome,
+    timeline: &Timeline,
+    again: Option<&dyn Fn(Keep) -> Outcome>,
+) -> String {
     let Some(end) = timeline.events.iter().position(is_failure) else { return String::new() };
     let (events, failure) = (&timeline.events[..end], &timeline.events[end]);
-    let members = members(outcome, &timeline, events, failure);
+    let members = members(outcome, timeline, events, failure);
     if members.is_empty() {
         return String::new();
     }
@@ -25,36 +28,26 @@ pub(crate) fn last_steps(outcome: &Outcome, again: &dyn Fn(Keep) -> Outcome) -> 
     let marks = timeline.marks();
     for member in &members {
         let own = marks[..end].iter().rev().filter(|mark| mark.node == Some(*member));
-        let own = own.filter(|mark| !matches!(mark.kind, Kind::Task | Kind::Timer)).take(EVENTS_MAX);
+        // Faults and output have their own sections of the report.
+        let own =
+            own.filter(|mark| matches!(mark.kind, Kind::Node | Kind::Network | Kind::Disk | Kind::Note));
+        let mut own: Vec<_> = own.take(EVENTS_SEARCHED_MAX).collect();
+        own.dedup_by(|one, other| one.text == other.text);
+        let own = own.into_iter().take(EVENTS_MAX);
         steps.extend(own.map(|mark| Step::new(2 * mark.number + 1, mark.time, *member, mark.text.clone())));
     }
-    steps.extend(waits(outcome, &members, events, again));
+    if let Some(again) = again {
+        steps.extend(waits(outcome, &members, events, again));
+    }
     steps.sort_by_key(|step| step.order);
-    let names: Vec<&str> = members.iter().map(|node| timeline.node_name(Some(*node))).collect();
-    let width = names.iter().map(|name| name.len()).max().unwrap_or(0);
+    let name = |node: &NodeId| excerpt(timeline.node_name(Some(*node)));
+    let names: Vec<String> = members.iter().map(name).collect();
+    let width = names.iter().map(String::len).max().unwrap_or(0);
     let mut text = format!("  last events on {}:\n", names.join(" and "));
     for Step { time, member, text: what, .. } in &steps {
-        let _ = writeln!(text, "    {time}  {:width$}  {}", timeline.node_name(Some(*member)), excerpt(what));
+        let _ = writeln!(text, "    {time}  {:width$}  {}", name(member), excerpt(what));
     }
     text
-}
-
-/// The start of a text from the program, as one line. Control characters are escaped, because they could change the
-/// terminal.
-pub(crate) fn excerpt(text: &str) -> String {
-    let mut excerpt = String::new();
-    for character in text.chars() {
-        if excerpt.len() >= STEP_BYTES_MAX {
-            excerpt.push_str("..");
-            break;
-        }
-        if character.is_control() {
-            excerpt.extend(character.escape_default());
-        } else {
-            excerpt.push(character);
-        }
-    }
-    excerpt
 }
 
 /// An action or an observation of a member.
@@ -147,17 +140,26 @@ fn waits(
     let mut steps = Vec::new();
     for member in members {
         let own = report.waits.iter().rev().filter(|wait| wait.node == *member);
-        let own = own.filter(|wait| wait.number <= end).take(WAITS_MAX);
+        let mut own: Vec<_> = own.filter(|wait| wait.number <= end && !is_noise(&wait.text)).collect();
+        own.dedup_by(|one, other| one.text == other.text);
+        let own = own.into_iter().take(WAITS_MAX);
         steps.extend(own.map(|wait| Step::new(2 * wait.number, wait.time, *member, wait.text.clone())));
     }
     steps
 }
 
+/// Whether a thread waits in Go's runtime, or at a call site that has neither a source line nor a Rust function.
+fn is_noise(wait: &str) -> bool {
+    if !wait.starts_with("thread ") || wait.contains(" is preempted ") {
+        return false;
+    }
+    let has_line = wait.split(':').skip(1).any(|rest| rest.starts_with(|first: char| first.is_ascii_digit()));
+    wait.contains(" runtime.") || !(has_line || wait.contains("::"))
+}
+
 const MEMBERS_MAX: usize = 3;
-/// Long enough for a panic with its location, but too short for a JSON line with all its fields.
-const STEP_BYTES_MAX: usize = 300;
 /// Maximum number of events and waits per member.
-const EVENTS_MAX: usize = 8;
+const EVENTS_MAX: usize = 4;
 const WAITS_MAX: usize = 6;
 /// Maximum number of polls of all members together.
 const POLLS_MAX: usize = 40;

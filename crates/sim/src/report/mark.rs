@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::FaultEvent;
+use crate::kernel::fault_log::incident::OUTPUT;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::{DiskOperation, TaskId, TraceEvent, Traced};
 use crate::report::Timeline;
@@ -30,18 +32,20 @@ pub(super) enum Kind {
     Network,
     Disk,
     Note,
+    Output,
     Task,
     Timer,
 }
 
 impl Kind {
-    pub(super) const ALL: [Self; 8] = [
+    pub(super) const ALL: [Self; 9] = [
         Self::Check,
         Self::Fault,
         Self::Node,
         Self::Network,
         Self::Disk,
         Self::Note,
+        Self::Output,
         Self::Task,
         Self::Timer,
     ];
@@ -54,6 +58,7 @@ impl Kind {
             Self::Network => "network",
             Self::Disk => "disk",
             Self::Note => "notes",
+            Self::Output => "output",
             Self::Task => "tasks",
             Self::Timer => "timers and draws",
         }
@@ -116,6 +121,7 @@ fn mark(event: &TraceEvent, details: &mut Details<'_>, timeline: &Timeline) -> M
         }
         Traced::Fault { family } => (Kind::Fault, details.fault(family.name()), None),
         Traced::CheckFailed { name } => (Kind::Check, details.failure(name), None),
+        Traced::Note { name, value } if name == OUTPUT => (Kind::Output, format!("{name}: {value}"), None),
         Traced::Note { name, value } => (Kind::Note, format!("{name}: {value}"), None),
     };
     let TraceEvent { number, time, node, task, .. } = *event;
@@ -124,7 +130,7 @@ fn mark(event: &TraceEvent, details: &mut Details<'_>, timeline: &Timeline) -> M
 
 /// Details of faults and failed checks, in the order of their events.
 struct Details<'a> {
-    faults: std::slice::Iter<'a, crate::kernel::fault_log::FaultEvent>,
+    faults: std::slice::Iter<'a, FaultEvent>,
     failures: BTreeMap<&'a str, Vec<&'a str>>,
 }
 

@@ -1,12 +1,21 @@
 //! Shows a run as a trace for Perfetto, as an HTML page, or as text.
 
+mod decisions;
+mod directory;
+mod explanation;
+mod export;
 mod html;
 mod last_steps;
 mod mark;
+mod output;
 mod perfetto;
+mod story;
 mod timeline;
+mod words;
 
-pub(crate) use last_steps::{excerpt, last_steps};
+pub(crate) use directory::{FailureDirectory, default_root, directory_name};
+pub(crate) use explanation::Explanation;
+pub(crate) use export::{export, prepare_export};
 pub use timeline::Timeline;
 
 #[cfg(test)]

@@ -1,12 +1,12 @@
 'use strict';
 const data = JSON.parse(document.getElementById('data').textContent);
 const [NUMBER, TIME, LANE, KIND, TEXT, TASK, MESSAGE] = [0, 1, 2, 3, 4, 5, 6];
-const [CHECK, FAULT, NODE] = [0, 1, 2];
+const [CHECK, FAULT, NODE, NETWORK, DISK, NOTE, OUTPUT] = [0, 1, 2, 3, 4, 5, 6];
 const HIDDEN_AT_FIRST = new Set(['tasks', 'timers and draws']);
 const byId = id => document.getElementById(id);
 const chart = byId('chart'), canvas = byId('canvas'), pen = canvas.getContext('2d');
 const shown = data.kinds.map(kind => !HIDDEN_AT_FIRST.has(kind));
-let visible = [], chosen = null, from = 0, span = 1, colours = {};
+let visible = [], chosen = null, from = 0, span = 1, colours = {}, arrowCount = 0;
 
 const ends = new Map();
 data.marks.forEach(mark => {
@@ -33,25 +33,73 @@ function filter() {
   visible = data.marks.filter(mark => shown[mark[KIND]] && (wanted === '' ||
     mark[TEXT].toLowerCase().includes(wanted) || data.lanes[mark[LANE]].toLowerCase().includes(wanted) ||
     String(mark[NUMBER]) === wanted));
+  layOut();
   draw();
   list();
 }
 
 function showAll() {
-  const times = data.marks.map(mark => mark[TIME]);
-  from = times.length ? times[0] : 0;
-  const last = Math.max(data.end, times.length ? times[times.length - 1] : 0);
-  span = Math.max(last - from, 1000);
-  from -= span * 0.02;
-  span *= 1.04;
+  showBetween(data.marks.length ? data.marks[0][TIME] : 0, data.end, 0.02);
+}
+
+// Shows these times, with a margin on each side that is given as a share of the time between them.
+function showBetween(start, end, margin) {
+  const length = Math.max(end - start, 1000);
+  from = start - length * margin;
+  span = length * (1 + 2 * margin);
   draw();
 }
 
 const LEFT = 8, TOP = 26;
+// With more messages in view, arrows would hide each other.
+const ARROWS_MAX = 200;
+// The width in pixels of one bar of a density.
+const BAR = 3;
 const xOf = time => LEFT + (time - from) / span * (chart.clientWidth - 2 * LEFT);
 const timeOf = x => from + (x - LEFT) / (chart.clientWidth - 2 * LEFT) * span;
-const laneHeight = () => Math.max((chart.clientHeight - TOP) / data.lanes.length, 24);
-const yOf = lane => TOP + (lane + 0.5) * laneHeight();
+
+// Each lane has a first row for its state, faults and checks, and one row for each other kind that it shows.
+let lanes = [];
+function layOut() {
+  const kinds = data.lanes.map(() => new Set());
+  data.marks.forEach(mark => { if (mark[KIND] > NODE && shown[mark[KIND]]) kinds[mark[LANE]].add(mark[KIND]); });
+  const rowCount = kinds.reduce((sum, set) => sum + 1 + set.size, 0);
+  const space = chart.clientHeight - TOP;
+  // A first row needs only the height of its label. The other rows share the rest.
+  const head = rowCount === kinds.length ? space / rowCount : Math.min(space / rowCount, 26);
+  const row = (space - head * kinds.length) / Math.max(rowCount - kinds.length, 1);
+  let top = TOP;
+  lanes = kinds.map(set => {
+    const lane = { top, head, row, height: head + row * set.size, kinds: [...set].sort((a, b) => a - b) };
+    top += lane.height;
+    return lane;
+  });
+  [...byId('lanes').children].forEach((label, lane) => { label.style.top = yOf(lane) + 'px'; });
+}
+
+function yOf(lane, kind) {
+  const { top, head, row, kinds } = lanes[lane], index = kinds.indexOf(kind);
+  return index < 0 ? top + head / 2 : top + head + (index + 0.5) * row;
+}
+const yOfMark = mark => yOf(mark[LANE], mark[KIND]);
+
+// The times in which nodes were down, paused or cut off.
+const bands = [];
+const openBands = new Map();
+data.marks.filter(mark => mark[KIND] === NODE).forEach(mark => {
+  const open = openBands.get(mark[LANE]);
+  if (open) open.end = mark[TIME];
+  openBands.delete(mark[LANE]);
+  const what = { 'goes down': 'down', pauses: 'paused' }[mark[TEXT]];
+  if (!what) return;
+  const band = { lane: mark[LANE], what, start: mark[TIME], end: data.end };
+  bands.push(band);
+  openBands.set(mark[LANE], band);
+});
+data.story.filter(entry => entry.kind === 'partition').forEach(entry => entry.nodes.forEach(name => {
+  const lane = data.lanes.lastIndexOf(name);
+  if (lane >= 0) bands.unshift({ lane, what: 'partitioned', start: entry.time_ns, end: entry.until_ns ?? data.end });
+}));
 
 function firstAt(time) {
   let low = 0, high = visible.length;
@@ -69,79 +117,130 @@ function draw() {
   pen.setTransform(scale, 0, 0, scale, 0, 0);
   const style = getComputedStyle(document.documentElement);
   const colour = name => style.getPropertyValue('--' + name).trim();
-  colours = { ink: colour('ink'), faint: colour('faint'), line: colour('line'), arrow: colour('arrow'),
-    choice: colour('choice'), down: colour('down'), paused: colour('paused') };
-  const kindColours = data.kinds.map((_, kind) => colour('k' + Math.min(kind, 6)));
+  const names = ['ink', 'faint', 'line', 'panel', 'arrow', 'choice', 'down', 'paused', 'partitioned'];
+  colours = Object.fromEntries(names.map(name => [name, colour(name)]));
+  colours.kinds = data.kinds.map((_, kind) => colour('k' + Math.min(kind, 7)));
   pen.clearRect(0, 0, width, height);
-  drawScale(width, height);
+  pen.font = '11px system-ui, sans-serif';
   drawLanes(width);
-  const first = Math.max(firstAt(from) - 1, 0), last = firstAt(from + span);
-  const seen = visible.slice(first, Math.min(last + 1, visible.length));
+  drawScale(width, height);
+  const seen = visible.slice(Math.max(firstAt(from) - 1, 0), firstAt(from + span) + 1);
   drawArrows(seen);
+  const rows = lanes.map(() => data.kinds.map(() => []));
+  seen.forEach(mark => rows[mark[LANE]][mark[KIND]].push(mark));
   // The most important kinds are drawn last, so that they are on top.
   for (let kind = data.kinds.length - 1; kind >= 0; kind--) {
-    let lastX = {};
-    seen.forEach(mark => {
-      if (mark[KIND] !== kind) return;
-      const x = xOf(mark[TIME]), key = mark[LANE];
-      // Marks at the same place are drawn only once.
-      if (kind > NODE && lastX[key] !== undefined && x - lastX[key] < 0.7) return;
-      lastX[key] = x;
-      drawMark(mark, x, yOf(mark[LANE]), kindColours[kind]);
-    });
+    rows.forEach((row, lane) => drawRow(row[kind], lane, kind, width));
   }
   if (chosen) drawChoice();
+}
+
+function drawRow(marks, lane, kind, width) {
+  const y = yOf(lane, kind), { head, row, kinds } = lanes[lane];
+  pen.fillStyle = colours.kinds[kind];
+  const isDense = kind === NETWORK ? arrowCount === 0 && marks.length > 20 : marks.length > (kind === FAULT ? 12 : width / 12);
+  if (kind === OUTPUT || kind === NOTE) {
+    drawLines(marks, y, row, width);
+  } else if (isDense && kind !== CHECK && kind !== NODE) {
+    drawDensity(marks, y, (kind === FAULT ? head / 2 : row) - 4);
+  } else {
+    marks.forEach(mark => drawMark(mark, xOf(mark[TIME]), y, colours.kinds[kind]));
+  }
+  if (!kinds.includes(kind) || row < 14) return;
+  const labelWidth = pen.measureText(data.kinds[kind]).width + 8;
+  pen.fillStyle = colours.panel;
+  pen.fillRect(0, y - row / 2 + 1, labelWidth, 13);
+  pen.fillStyle = colours.kinds[kind];
+  pen.textBaseline = 'top';
+  pen.fillText(data.kinds[kind], 4, y - row / 2 + 2);
+}
+
+// Bars whose height grows with the square root of the number of marks, so that a single mark stays visible.
+function drawDensity(marks, y, height) {
+  const counts = new Map();
+  marks.forEach(mark => {
+    const bar = Math.floor(xOf(mark[TIME]) / BAR);
+    counts.set(bar, (counts.get(bar) || 0) + 1);
+  });
+  const most = Math.max(...counts.values(), 4);
+  pen.globalAlpha = 0.75;
+  counts.forEach((count, bar) => {
+    const barHeight = Math.max(height * Math.sqrt(count / most), 2);
+    pen.fillRect(bar * BAR, y + height / 2 - barHeight, BAR - 0.5, barHeight);
+  });
+  pen.globalAlpha = 1;
+}
+
+// A tick for each line, and the text of those that have room. The last lines come first, because they explain most.
+function drawLines(marks, y, height, width) {
+  const top = y - height / 2;
+  new Set(marks.map(mark => Math.round(xOf(mark[TIME])))).forEach(x => pen.fillRect(x, top + 1, 1, 6));
+  const limits = Array(Math.max(Math.floor((height - 8) / 13), 0)).fill(width);
+  const drawn = new Set();
+  pen.textBaseline = 'top';
+  for (let index = marks.length - 1; index >= 0; index--) {
+    const x = xOf(marks[index][TIME]), line = limits.findIndex(limit => x <= limit);
+    if (line < 0 || x < 0) continue;
+    const text = marks[index][TEXT].slice(0, 60), shape = text.replace(/\d+/g, '');
+    const textWidth = pen.measureText(text).width;
+    if (drawn.has(shape)) continue;
+    drawn.add(shape);
+    // A text ends at its tick, unless it would then start left of the chart.
+    const start = Math.max(x - textWidth - 3, 48);
+    if (start + textWidth > limits[line]) continue;
+    const lineTop = top + 8 + (limits.length - 1 - line) * 13;
+    pen.fillText(text, start, lineTop);
+    pen.fillRect(Math.round(x), lineTop, 1, 11);
+    limits[line] = start - 12;
+  }
 }
 
 function drawScale(width, height) {
   const wanted = span / Math.max(width / 110, 2), power = Math.pow(10, Math.floor(Math.log10(wanted)));
   const step = [1, 2, 5, 10].map(factor => factor * power).find(step => step >= wanted);
-  pen.font = '11px system-ui, sans-serif';
   pen.textBaseline = 'top';
   for (let time = Math.ceil(Math.max(from, 0) / step) * step; time <= from + span; time += step) {
     const x = xOf(time);
     pen.fillStyle = colours.line;
     pen.fillRect(Math.round(x), TOP - 6, 1, height - TOP + 6);
     pen.fillStyle = colours.faint;
-    pen.fillText(seconds(Math.round(time)), Math.min(x + 3, width - 60), 4);
+    if (x < width - 40) pen.fillText(seconds(Math.round(time)), x + 3, 4);
   }
 }
 
 function drawLanes(width) {
-  data.lanes.forEach((_, lane) => {
+  lanes.forEach(({ top, head }) => {
+    pen.fillStyle = colours.panel;
+    pen.fillRect(0, top, width, head);
     pen.fillStyle = colours.faint;
-    pen.fillRect(0, Math.round(yOf(lane)), width, 1);
+    pen.fillRect(0, Math.round(top), width, 1);
   });
-  const since = {};
-  const fill = (lane, what, start, end) => {
-    if (what !== 'down' && what !== 'paused') return;
+  pen.textBaseline = 'middle';
+  bands.forEach(({ lane, what, start, end }) => {
+    const left = Math.max(xOf(start), 0), right = Math.min(xOf(end), width);
+    if (right < left) return;
     pen.fillStyle = colours[what];
-    pen.fillRect(xOf(start), yOf(lane) - 9, Math.max(xOf(end) - xOf(start), 1), 18);
-  };
-  data.marks.forEach(mark => {
-    if (mark[KIND] !== NODE) return;
-    const before = since[mark[LANE]];
-    if (before) fill(mark[LANE], before[0], before[1], mark[TIME]);
-    const what = mark[TEXT].startsWith('goes down') ? 'down' : mark[TEXT].startsWith('pauses') ? 'paused' : 'up';
-    since[mark[LANE]] = [what, mark[TIME]];
+    pen.fillRect(left, lanes[lane].top + 1, Math.max(right - left, 2), lanes[lane].height - 1);
+    pen.fillStyle = colours.ink;
+    if (right - left > pen.measureText(what).width + 20) pen.fillText(what, left + 12, yOf(lane));
   });
-  Object.entries(since).forEach(([lane, [what, start]]) => fill(+lane, what, start, Math.max(data.end, start)));
 }
 
 function drawArrows(seen) {
-  const drawn = new Set();
+  const messages = new Set(seen.map(mark => mark[MESSAGE]).filter(message => message !== null));
+  arrowCount = messages.size <= ARROWS_MAX ? messages.size : 0;
+  byId('zoom-hint').hidden = messages.size <= ARROWS_MAX;
+  const isChosen = message => chosen !== null && chosen[MESSAGE] === message;
   pen.lineWidth = 1;
-  let budget = 4000;
-  for (const mark of seen) {
-    const pair = mark[MESSAGE] !== null && ends.get(mark[MESSAGE]);
-    if (!pair || pair.length < 2 || drawn.has(mark[MESSAGE]) || budget-- < 0) continue;
-    drawn.add(mark[MESSAGE]);
-    for (const end of pair.slice(1)) drawArrow(pair[0], end, chosen && chosen[MESSAGE] === mark[MESSAGE]);
-  }
+  messages.forEach(message => {
+    if (arrowCount === 0 && !isChosen(message)) return;
+    const [start, ...others] = ends.get(message);
+    others.forEach(end => drawArrow(start, end, isChosen(message)));
+  });
 }
 
 function drawArrow(start, end, isChosen) {
-  const [x0, y0, x1, y1] = [xOf(start[TIME]), yOf(start[LANE]), xOf(end[TIME]), yOf(end[LANE])];
+  const [x0, y0, x1, y1] = [xOf(start[TIME]), yOfMark(start), xOf(end[TIME]), yOfMark(end)];
   pen.strokeStyle = pen.fillStyle = isChosen ? colours.choice : colours.arrow;
   pen.globalAlpha = isChosen ? 1 : 0.6;
   pen.setLineDash(end[TEXT].endsWith(' is lost') ? [4, 3] : []);
@@ -188,7 +287,7 @@ function drawChoice() {
   pen.strokeStyle = colours.choice;
   pen.lineWidth = 2;
   pen.beginPath();
-  pen.arc(xOf(chosen[TIME]), yOf(chosen[LANE]), 11, 0, 2 * Math.PI);
+  pen.arc(xOf(chosen[TIME]), yOfMark(chosen), 11, 0, 2 * Math.PI);
   pen.stroke();
   pen.lineWidth = 1;
 }
@@ -222,12 +321,13 @@ function choose(mark, bringIntoView) {
 }
 
 function list() {
-  const middle = chosen ? firstAt(chosen[TIME]) : firstAt(from);
+  const index = visible.indexOf(chosen);
+  const middle = index >= 0 ? index : firstAt(chosen ? chosen[TIME] : from);
   const rows = visible.slice(Math.max(middle - 40, 0), middle + 80).map(mark => {
     const row = document.createElement('li');
     const text = exact(mark[TIME]) + '  ' + data.lanes[mark[LANE]] + '  ' + mark[TEXT];
     const button = element('button', text, { type: 'button', title: text });
-    button.style.borderLeftColor = 'var(--k' + Math.min(mark[KIND], 6) + ')';
+    button.style.borderLeftColor = 'var(--k' + Math.min(mark[KIND], 7) + ')';
     if (mark === chosen) button.setAttribute('aria-current', 'true');
     button.onclick = () => choose(mark, true);
     row.append(button);
@@ -238,11 +338,16 @@ function list() {
   if (current && current.scrollIntoView) current.scrollIntoView({ block: 'nearest' });
 }
 
+function rowDistance(mark, y) {
+  const { head, row } = lanes[mark[LANE]];
+  return Math.max(Math.abs(yOfMark(mark) - y) - (mark[KIND] > NODE ? row : head) / 2, 0) * 4;
+}
+
 function nearest(x, y) {
   let best = null, bestDistance = 15;
   const first = firstAt(timeOf(x - 15)), last = firstAt(timeOf(x + 15));
   for (const mark of visible.slice(first, last + 1)) {
-    const distance = Math.hypot(xOf(mark[TIME]) - x, yOf(mark[LANE]) - y) + mark[KIND] * 0.1;
+    const distance = Math.hypot(xOf(mark[TIME]) - x, rowDistance(mark, y)) + mark[KIND] * 0.1;
     if (distance < bestDistance) [best, bestDistance] = [mark, distance];
   }
   return best;
@@ -264,7 +369,24 @@ function walk(step) {
 
 function toFailure() {
   const failure = data.marks.find(mark => mark[KIND] === CHECK) || data.marks.find(mark => mark[KIND] === FAULT);
-  if (failure) { from = failure[TIME] - span / 2; choose(failure, true); }
+  if (failure) choose(failure, true);
+}
+
+// Zooms to an entry of the story, and selects the event at which it begins.
+function toEntry(entry) {
+  const reach = Math.min(data.end / 20, 5e8);
+  showBetween(entry.time_ns - reach, Math.min((entry.until_ns ?? entry.time_ns) + reach, data.end), 0.05);
+  const near = visible.filter(mark => mark[TIME] === entry.time_ns && entry.nodes.includes(data.lanes[mark[LANE]]));
+  choose(near.find(mark => mark[KIND] === NODE) || near.find(mark => mark[KIND] === FAULT) || null, false);
+}
+
+function storyRow(time, text, details, kind, onclick) {
+  const button = element('button', (time / 1e9).toFixed(3) + ' s  ' + text, { type: 'button', onclick });
+  button.dataset.kind = kind;
+  button.append(...details.map(detail => element('small', detail)));
+  const row = document.createElement('li');
+  row.append(button);
+  byId('story').append(row);
 }
 
 let dragged = null;
@@ -310,7 +432,7 @@ data.kinds.forEach((kind, number) => {
   if (!count) return;
   const label = document.createElement('label'), box = document.createElement('input'), patch = document.createElement('i');
   Object.assign(box, { type: 'checkbox', checked: shown[number], onchange: () => { shown[number] = box.checked; filter(); } });
-  patch.style.background = 'var(--k' + Math.min(number, 6) + ')';
+  patch.style.background = 'var(--k' + Math.min(number, 7) + ')';
   label.append(box, patch, kind + ' (' + count + ')');
   byId('kinds').append(label);
 });
@@ -318,15 +440,16 @@ data.lanes.forEach((name, lane) => {
   const label = element('span', name, { title: name });
   byId('lanes').append(label);
 });
-function place() {
-  [...byId('lanes').children].forEach((label, lane) => { label.style.top = (yOf(lane) - laneHeight() * 0.32) + 'px'; });
-  draw();
-}
+data.story.forEach(entry => storyRow(entry.time_ns, entry.text, entry.details, entry.kind, () => toEntry(entry)));
+data.marks.filter(mark => mark[KIND] === CHECK).forEach(mark => {
+  storyRow(mark[TIME], mark[TEXT].slice(0, 300), [], 'failure', () => choose(mark, true));
+});
+byId('story').hidden = byId('story').children.length === 0;
 byId('summary').textContent = 'Seed ' + data.seed + ', ' + data.total + ' events in ' + seconds(data.end) +
-  (data.leftOut ? '; the first ' + data.leftOut + ' are not shown' : '');
-window.onresize = place;
+  (data.leftOut ? '; ' + data.leftOut + ' early events are not shown' : '');
+window.onresize = filter;
 window.matchMedia('(prefers-color-scheme: dark)').onchange = draw;
+layOut();
 showAll();
-place();
 filter();
 if (data.marks.some(mark => mark[KIND] === CHECK)) toFailure();

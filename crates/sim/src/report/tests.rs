@@ -58,6 +58,7 @@ fn some_run() -> Timeline {
         events: (0..).zip(what).map(event).collect(),
         faults: vec![fault],
         failures: vec![failure],
+        story: Vec::new(),
     }
 }
 

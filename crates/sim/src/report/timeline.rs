@@ -9,6 +9,8 @@ use crate::kernel::fault_log::FaultEvent;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::TraceEvent;
 use crate::report::mark::{Mark, marks};
+use crate::report::story::{Entry, story};
+use crate::report::words::node_name;
 use crate::report::{html, perfetto};
 use crate::run::request::Outcome;
 use crate::world::SimWorld;
@@ -33,19 +35,23 @@ pub struct Timeline {
     pub(super) events: Vec<TraceEvent>,
     pub(super) faults: Vec<FaultEvent>,
     pub(super) failures: Vec<CheckFailure>,
+    pub(super) story: Vec<Entry>,
 }
 
 impl Timeline {
     /// Creates a timeline of the events of `world` so far. The timeline is empty unless the world [keeps its
     /// events](crate::WorldConfig::keep_trace).
     pub fn of(title: impl Into<String>, world: &SimWorld) -> Self {
+        let nodes: Vec<String> = world.nodes().into_iter().map(|node| world.node_name(node)).collect();
+        let faults = world.faults();
         Self {
             title: title.into(),
             seed: world.seed(),
             end: world.time(),
-            nodes: world.nodes().into_iter().map(|node| world.node_name(node)).collect(),
+            story: story(&faults, &nodes),
+            nodes,
             events: world.trace(),
-            faults: world.faults().events().to_vec(),
+            faults: faults.events().to_vec(),
             failures: Vec::new(),
         }
     }
@@ -57,6 +63,7 @@ impl Timeline {
             title: title.to_owned(),
             seed: report.seed,
             end: report.ended_at,
+            story: story(&report.faults, &outcome.nodes),
             nodes: outcome.nodes.clone(),
             events: report.trace.clone(),
             faults: report.faults.events().to_vec(),
@@ -84,8 +91,9 @@ impl Timeline {
     }
 
     /// Formats the run as one self-contained HTML page. The page has one lane per node, draws messages as arrows, and
-    /// marks faults and failed checks. You can zoom, filter and step through the events. The page leaves out polls and
-    /// timers, and shows at most the last 100,000 of the other events. It says how many events it leaves out.
+    /// marks faults, output and failed checks. It lists the story of the faults. You can zoom, filter and step through
+    /// the events. The page leaves out polls and timers, and shows at most 100,000 of the other events: those of nodes,
+    /// output and checks, and then the last ones. It says how many events it leaves out.
     pub fn to_html(&self) -> String {
         html::page(self)
     }
@@ -95,7 +103,7 @@ impl Timeline {
     }
 
     pub(super) fn node_name(&self, node: Option<NodeId>) -> &str {
-        node.map_or("test", |node| self.nodes.get(node.0 as usize).map_or("?", String::as_str))
+        node_name(&self.nodes, node)
     }
 }
 

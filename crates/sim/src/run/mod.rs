@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{JoinError, JoinHandle};
 
+use crate::disk::DiskImage;
 use crate::failure::Failure;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
@@ -34,6 +35,8 @@ pub(crate) struct RunPlan {
     /// Whether `after_instant` is called after each instant, or only after the first and those in which a task ended or
     /// anything failed.
     pub(crate) is_watched: bool,
+    /// Whether the report has the files of the nodes.
+    pub(crate) keeps_disks: bool,
 }
 
 /// The result of a run.
@@ -54,6 +57,8 @@ pub(crate) struct RunReport {
     /// Number of calls that changed the disks of servers during the workload.
     pub(crate) disk_calls: u64,
     pub(crate) has_ext4: bool,
+    /// The files of each node at the end. Empty unless they were kept.
+    pub(crate) disks: Vec<DiskImage>,
     /// The decisions. Empty unless they were kept.
     pub(crate) tape: Tape,
     pub(crate) faults: FaultLog,
@@ -73,7 +78,14 @@ pub(crate) type Main = SimJoinHandle<Result<(), String>>;
 impl RunPlan {
     /// A plan with the default limits: ten minutes of simulated time and a hundred million events.
     pub(crate) fn new(config: WorldConfig) -> Self {
-        Self { config, time_limit: TIME_LIMIT, events_max: EVENTS_MAX, stop_at_event: None, is_watched: true }
+        Self {
+            config,
+            time_limit: TIME_LIMIT,
+            events_max: EVENTS_MAX,
+            stop_at_event: None,
+            is_watched: true,
+            keeps_disks: false,
+        }
     }
 }
 
@@ -121,12 +133,15 @@ pub(crate) fn run_one(
         }
         Err(message) => world.fail(Failure::SetupPanic { message }),
     }
+    // Tasks that are dropped close their files, which can change them.
+    let image = |node| world.shared.core.borrow().disks.image(node);
+    let disks = if plan.keeps_disks { world.nodes().into_iter().map(image).collect() } else { Vec::new() };
     world.shared.end();
     // The rule may hold a handle to this world, which would keep the world's memory.
     if let Err(message) = contained(|| world.network().clear_rule()) {
         world.fail(Failure::Check { name: RULE.to_owned(), message });
     }
-    report(plan, &world)
+    report(plan, &world, disks)
 }
 
 /// Runs until there is a reason to stop. Returns that reason if it is a failure that is not recorded yet.
@@ -182,7 +197,7 @@ fn run_to_end(
     }
 }
 
-fn report(plan: &RunPlan, world: &SimWorld) -> RunReport {
+fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport {
     let core = world.shared.core.borrow();
     let panics = core.panics.iter().cloned().map(Failure::Panic);
     RunReport {
@@ -197,6 +212,7 @@ fn report(plan: &RunPlan, world: &SimWorld) -> RunReport {
         decisions: core.kernel.choices.made(),
         disk_calls: core.kernel.triggers.crash_points.passed,
         has_ext4: core.disks.are_ext4,
+        disks,
         tape: core.kernel.choices.tape(),
         faults: core.kernel.faults.clone(),
         trace: core.kernel.trace.events().to_vec(),

@@ -49,6 +49,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let setup_tape = test.choices.tape();
 
     let mut plan = RunPlan::new(world_config(request, &faults, &test));
+    plan.keeps_disks = request.keeps_disks;
     plan.stop_at_event = request.until_event;
     plan.is_watched = !test.invariants.is_empty() || request.until_event.is_some();
     // Plans of faults run even if the test sets no chaos.

@@ -42,6 +42,8 @@ pub(crate) struct Request {
     pub(crate) ext4_variant: Option<u64>,
     /// Whether the decisions are kept.
     pub(crate) keeps_tape: bool,
+    /// Whether the files of the nodes at the end are kept.
+    pub(crate) keeps_disks: bool,
     /// Which data of the events is kept.
     pub(crate) keep: Keep,
     /// If set, the run ends after this event.
@@ -59,6 +61,7 @@ impl Request {
             defaulted: &[],
             ext4_variant: None,
             keeps_tape: false,
+            keeps_disks: false,
             keep: Keep::Hash,
             until_event: None,
         }

@@ -21,6 +21,7 @@ use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::take_location;
 use crate::kernel::Down;
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::incident::Happened;
 use crate::providers::SimTimeProvider;
 use crate::scenario::context::{Inner, LocalityInfo, Peer, SimContext};
 use crate::scenario::race::{Either, race};
@@ -102,6 +103,9 @@ impl Cluster {
         let clients = plans.iter().filter(|plan| plan.peer.role == Role::Client && !plan.is_auditor).count();
         let member = |plan: MemberPlan| {
             let node = world.add_node(&plan.peer.name, plan.peer.ip);
+            if plan.peer.role == Role::Server {
+                enter(world.shared.id, |core| core.kernel.incident(Some(node), || Happened::ServerAdded));
+            }
             if let Some(image) = &plan.image {
                 enter(world.shared.id, |core| core.disks.load(node, image));
             }
@@ -228,6 +232,9 @@ impl Cluster {
     pub(crate) async fn shut_down(&self, indices: &[usize], grace: Duration) {
         let Ok(world) = self.shared.world.upgrade() else { return };
         let time = SimTimeProvider::new(&world);
+        for node in indices.iter().map(|index| self.node(*index)).filter(|node| world.is_up(*node)) {
+            enter(world.shared.id, |core| core.kernel.incident(Some(node), || Happened::ShutdownRequested));
+        }
         drop(world);
         let until = time.now() + grace;
         for index in indices {

@@ -46,7 +46,7 @@ fn a_rare_failure_is_reported_and_shrunk_beside_a_common_one() {
         });
         let text = report.text();
         assert!(text.contains("cause 2 of 2") && text.contains("money is lost"), "{text}");
-        assert!(text.contains("choice test.0.0 = 19"), "{text}");
+        assert!(text.contains("adds to its minimum: 19 in call 1"), "{text}");
     }
 }
 

@@ -19,6 +19,8 @@ fn child_with(name: &str, variables: &[(&str, &str)]) -> Output {
         "SIM_REPLAY",
         "SIM_UNTIL_EVENT",
         "SIM_TIMELINE",
+        "SIM_OUTPUT",
+        "SIM_EXPORT",
     ] {
         command.env_remove(name);
     }
@@ -182,6 +184,73 @@ fn sim_timeline_writes_the_run_to_a_file() {
     assert!(text.contains("cannot write the timeline to no/such/directory/run.html: "), "{text}");
 }
 
+/// The directory that the output of the child names.
+fn directory_of(text: &str) -> &Path {
+    let line = text.lines().find_map(|line| line.strip_prefix("  files:"));
+    Path::new(line.unwrap_or_else(|| panic!("no directory in {text}")).trim())
+}
+
+#[test]
+fn a_failure_gets_a_directory_that_the_next_search_replaces() {
+    let root = tempfile::tempdir().unwrap();
+    let output = ("SIM_OUTPUT", root.path().to_str().unwrap());
+    let text = complained("stores", &[output]);
+    let directory = directory_of(&text);
+    assert_eq!(directory, root.path().join("samestep-sim.it.environment-child-stores/1"));
+    let read = |name: &str| std::fs::read_to_string(directory.join(name)).unwrap();
+    assert!(text.contains(&read("report.txt")) && read("timeline.html").starts_with("<!doctype html>"));
+    let json: serde_json::Value = serde_json::from_str(&read("report.json")).unwrap();
+    assert_eq!(json["version"], 1);
+    assert_eq!(json["failure"]["message"], "client: it was unlucky");
+    assert_eq!(json["last_output"]["client"][0]["text"], "stored \u{1b}\"");
+    assert!(read(json["nodes"][0]["log"].as_str().unwrap()).ends_with("s  stored \\u{1b}\"\n"));
+    let replayed = complained("stores", &[output, ("SIM_REPLAY", json["replay"].as_str().unwrap())]);
+    assert!(directory_of(&replayed).ends_with("replay-1") && directory.exists(), "{replayed}");
+    assert_eq!(directory_of(&complained("stores", &[output])), directory);
+    assert!(!directory_of(&replayed).exists());
+}
+
+#[test]
+fn the_default_directory_is_below_the_target_directory() {
+    let text = complained("stores", &[]);
+    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
+    assert!(directory_of(&text).starts_with(target) && directory_of(&text).exists(), "{text}");
+}
+
+#[test]
+fn an_unwritable_directory_does_not_lose_the_report() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = complained("stores", &[("SIM_OUTPUT", file.path().to_str().unwrap())]);
+    assert!(
+        text.contains("cannot write the files of this failure") && text.contains("reproduce with"),
+        "{text}"
+    );
+}
+
+#[test]
+#[cfg(unix)]
+fn sim_export_writes_the_files_of_each_node() {
+    use std::os::unix::fs::MetadataExt;
+
+    let root = tempfile::tempdir().unwrap();
+    let (end, start) = (root.path().join("end"), root.path().join("start"));
+    let output = ("SIM_OUTPUT", root.path().to_str().unwrap());
+    let at_end = [("SIM_SEED", "1"), ("SIM_EXPORT", end.to_str().unwrap()), output];
+    let text = complained("stores", &at_end);
+    let file = end.join("client/data/sparse");
+    let metadata = std::fs::metadata(&file).unwrap_or_else(|error| panic!("{error}: {text}"));
+    assert_eq!((metadata.len(), metadata.mode() & 0o7777), ((1 << 24) + 3, 0o640));
+    assert!(metadata.blocks() < 1 << 12 && std::fs::read(&file).unwrap().ends_with(b"\0end"));
+    assert_eq!(std::fs::read_link(end.join("client/link")).unwrap(), Path::new("../../outside"));
+    assert!(!root.path().join("outside").exists());
+    assert!(complained("stores", &at_end).contains("the directory is not empty"));
+    output_of(
+        "stores",
+        &[("SIM_SEED", "1"), ("SIM_EXPORT", start.to_str().unwrap()), ("SIM_UNTIL_EVENT", "3"), output],
+    );
+    assert_eq!(std::fs::read_dir(start.join("client")).unwrap().count(), 0);
+}
+
 #[test]
 fn a_value_that_cannot_be_used_fails_the_test_and_is_named() {
     for (variables, expected) in [
@@ -257,7 +326,9 @@ mod child {
     use std::time::Duration;
 
     use samestep_provider_traits::workload::{Workload, WorkloadContext, WorkloadResult};
-    use samestep_provider_traits::{Providers, RandomProvider, TimeProvider};
+    use samestep_provider_traits::{
+        Attributes, File, NewEntry, OpenOptions, Providers, RandomProvider, StorageProvider, TimeProvider,
+    };
     use samestep_sim::{Check, NetworkConfiguration, SimulationBuilder, Test};
     use samestep_test_support::wait_until;
 
@@ -326,6 +397,29 @@ mod child {
             let luck = test.pick(bound);
             test.client("client", move |_| async move {
                 if luck == 1 { Err("it was unlucky".into()) } else { Ok(()) }
+            });
+        });
+    }
+
+    /// Writes files and a line. Then fails, but only if this process was started to see it fail.
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the parent process sets the variable")]
+    fn stores() {
+        let is_child = std::env::var_os(super::CHILD_KEY).is_some();
+        Check::new().seeds(1).without_regressions().without_process().run(|test| {
+            test.client("client", move |context| async move {
+                let (storage, path) = (context.storage(), "data/sparse".as_ref());
+                storage.create_dir_all("data".as_ref()).await?;
+                let file = storage.open(path, OpenOptions::read_write().create()).await?;
+                file.write_all_at(b"end".to_vec(), 1 << 24).await.0?;
+                let mut attributes = Attributes::default();
+                attributes.mode = Some(0o4640);
+                storage.set_attributes(path, attributes).await?;
+                storage
+                    .create_entry("link".as_ref(), NewEntry::Symlink { target: "../../outside".into() })
+                    .await?;
+                context.providers().print_line("stored \u{1b}\"");
+                if is_child { Err("it was unlucky".into()) } else { Ok(()) }
             });
         });
     }

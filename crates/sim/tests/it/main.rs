@@ -20,6 +20,7 @@ mod network;
 mod nodes;
 mod plans;
 mod readme;
+mod reports;
 mod search;
 mod seed;
 mod seeds;

@@ -40,7 +40,7 @@ fn the_first_program_finds_its_bug_when_its_one_line_is_missing() {
     let broken = check().stop_at_first_failure().report(define::<false>);
     assert!(!broken.is_ok());
     assert!(broken.text().contains("was acknowledged, but the next number is"), "{}", broken.text());
-    assert!(broken.text().contains("crash on counter"), "{}", broken.text());
+    assert!(broken.text().contains("counter loses power"), "{}", broken.text());
     println!("{}", broken.text());
 }
 

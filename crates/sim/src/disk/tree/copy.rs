@@ -1,13 +1,55 @@
 //! Copies of whole trees.
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 use xxhash_rust::xxh3::Xxh3;
 
 use super::inode::{Inode, Kind};
 use super::{ROOT, Tree};
 
+/// A directory entry with all that it names.
+pub(crate) struct ImageEntry {
+    /// Relative to the root.
+    pub(crate) path: PathBuf,
+    pub(crate) mode: u32,
+    pub(crate) kind: ImageKind,
+}
+
+pub(crate) enum ImageKind {
+    Directory,
+    /// `data` has the parts that are not all zeros, each with its offset. Hard links have the same `inode`.
+    File {
+        inode: u32,
+        len: u64,
+        data: Vec<(u64, Vec<u8>)>,
+    },
+    Symlink(PathBuf),
+    /// A FIFO or a socket.
+    Special,
+}
+
 impl Tree {
+    /// All entries. Each directory comes before its children.
+    pub(in crate::disk) fn image_entries(&self) -> impl Iterator<Item = ImageEntry> {
+        self.paths().into_iter().map(|(path, id)| {
+            let id = self.resolve(id);
+            let inode = &self.inodes[&id];
+            let kind = match inode {
+                Inode::Dir { .. } => ImageKind::Directory,
+                Inode::File(file) => match &file.kind {
+                    Kind::Regular | Kind::Alias(_) => {
+                        let len = file.contents.len();
+                        ImageKind::File { inode: id, len, data: file.contents.data(&(0..len)).collect() }
+                    }
+                    Kind::Symlink(target) => ImageKind::Symlink(target.clone()),
+                    Kind::Fifo | Kind::Socket => ImageKind::Special,
+                },
+            };
+            ImageEntry { path, mode: inode.stat().mode, kind }
+        })
+    }
+
     /// A copy of all that has a name, in which everything is durable. It has the sector size and the time of `like`.
     pub(in crate::disk) fn durable_copy(&self, like: &Self) -> Self {
         let mut inodes = BTreeMap::new();

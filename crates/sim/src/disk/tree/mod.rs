@@ -1,7 +1,7 @@
 //! The directory tree of a disk. Each directory has its current and its durable entries. A list has the changes between
 //! them.
 
-mod copy;
+pub(super) mod copy;
 mod durability;
 mod entries;
 mod inode;

@@ -15,6 +15,7 @@ pub(super) fn try_page(path: &Path) {
         assert_eq!(browser.complaints(), Vec::<String>::new());
         fits(&mut browser, width);
         walks_by_keys(&mut browser);
+        follows_the_story(&mut browser);
         zooms(&mut browser);
         is_dragged(&mut browser);
         filters(&mut browser);
@@ -39,6 +40,9 @@ fn fits(browser: &mut Browser, width: u32) {
     assert!(text(browser, lanes).ends_with("node-0,node-1,node-2,user"), "{}", text(browser, lanes));
     assert_eq!(browser.evaluate("chosen[KIND] === CHECK"), Value::Bool(true));
     assert_eq!(browser.evaluate("chosen[TIME] >= from && chosen[TIME] <= from + span"), Value::Bool(true));
+    // The run fills the width, and the lanes fill the height.
+    assert!(number(browser, "xOf(data.end) / chart.clientWidth") > 0.9);
+    assert!(number(browser, "chart.clientHeight - lanes.at(-1).top - lanes.at(-1).height").abs() < 1.0);
     // Something is drawn at the selected mark.
     let ink = "(() => {
         const x = Math.round(xOf(chosen[TIME])), y = Math.round(yOf(chosen[LANE]));
@@ -81,6 +85,18 @@ fn walks_by_keys(browser: &mut Browser) {
     assert!(at(browser) < before, "{} after {before}", at(browser));
     browser.evaluate("chart.focus()");
     browser.press("f");
+}
+
+/// A click on a partition in the story zooms to its band.
+fn follows_the_story(browser: &mut Browser) {
+    let whole = number(browser, "span");
+    browser.evaluate("document.querySelector('#story [data-kind=partition]').click()");
+    assert!(number(browser, "span") < whole);
+    let is_in_view =
+        "bands.some(band => band.what === 'partitioned' && band.start > from && band.start < from + span)";
+    assert_eq!(browser.evaluate(is_in_view), Value::Bool(true));
+    assert!(number(browser, "arrowCount") > 0.0);
+    browser.evaluate("toFailure()");
 }
 
 /// Keys, buttons and the wheel zoom. The wheel keeps the point under the mouse fixed.

@@ -4,11 +4,16 @@
 //! rolled or scheduled are not logged. An enabled family with a count of 0 therefore tested nothing, and is
 //! reported.
 
+pub(crate) mod incident;
+
 use std::fmt;
+use std::ops::Range;
+use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
 use crate::kernel::NodeId;
+use crate::kernel::fault_log::incident::Incident;
 use crate::kernel::time::SimTime;
 
 /// A family of faults. Reports count each family separately, and a test can turn each family off.
@@ -194,18 +199,34 @@ pub struct FaultEvent {
     pub detail: String,
 }
 
+impl FaultEvent {
+    /// The detail of a fault that acted on bytes of a file.
+    pub(crate) fn file_detail(path: &Path, range: &Range<u64>) -> String {
+        format!("{}, offset {}, {} bytes", path.display(), range.start, range.end - range.start)
+    }
+
+    /// The arguments of [`Self::file_detail`], if it made the detail.
+    pub(crate) fn file_range(&self) -> Option<(&str, Range<u64>)> {
+        let (path, extent) = self.detail.strip_suffix(" bytes")?.rsplit_once(", offset ")?;
+        let (offset, bytes) = extent.split_once(", ")?;
+        let offset: u64 = offset.parse().ok()?;
+        Some((path, offset..offset.checked_add(bytes.parse().ok()?)?))
+    }
+}
+
 /// The faults that took effect in a run: the number per family and, with
 /// [`WorldConfig::keep_trace`](crate::WorldConfig::keep_trace), each fault.
 #[derive(Clone, Debug)]
 pub struct FaultLog {
     counts: [u64; FaultFamily::ALL.len()],
     events: Option<Vec<FaultEvent>>,
+    incidents: Vec<Incident>,
 }
 
 impl FaultLog {
     /// A log that only counts.
     pub(crate) fn counting() -> Self {
-        Self { counts: [0; FaultFamily::ALL.len()], events: None }
+        Self { counts: [0; FaultFamily::ALL.len()], events: None, incidents: Vec::new() }
     }
 
     /// A log that counts faults and keeps each of them.
@@ -236,6 +257,11 @@ impl FaultLog {
     /// [`WorldConfig::keep_trace`](crate::WorldConfig::keep_trace).
     pub fn events(&self) -> &[FaultEvent] {
         self.events.as_deref().unwrap_or_default()
+    }
+
+    /// The incidents in order. Empty unless faults are kept.
+    pub(crate) fn incidents(&self) -> &[Incident] {
+        &self.incidents
     }
 }
 

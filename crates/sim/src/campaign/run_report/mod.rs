@@ -1,0 +1,110 @@
+//! Reports one run: repeats it as few times as needed, formats it, and writes its files.
+
+mod disk_models;
+#[cfg(test)]
+mod tests;
+
+use std::fmt::Write as _;
+
+use crate::campaign::FailedRun;
+use crate::campaign::environment::{Environment, TestName};
+use crate::campaign::fresh_process::FreshProcess;
+use crate::campaign::replay_line::Replay;
+use crate::campaign::run_twice::compare_with_repetitions;
+use crate::failure::Failure;
+use crate::kernel::trace::Keep;
+use crate::report::{Explanation, FailureDirectory};
+use crate::run::request::{Outcome, Request, Scenario};
+use disk_models::ext4_text;
+
+/// The report of a run that failed in a search. Also writes its files, if there is a `directory`.
+pub(super) fn run_text(
+    test: &TestName,
+    scenario: &dyn Scenario,
+    run: &FailedRun,
+    directory: Option<&FailureDirectory>,
+) -> String {
+    let request = request_with_events(&run.replay);
+    let mut outcome = scenario.run(&request);
+    let known = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
+    let is_divergence = matches!(known.first(), Some(Failure::Divergence(_)));
+    let mut text = heading(run);
+    if outcome.report.hash != run.hash && !is_divergence {
+        text.push_str("  the run differed when it was repeated for this report\n");
+        compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
+    }
+    let failures =
+        if is_divergence || outcome.failure().is_none() { known } else { &outcome.report.failures };
+    let explanation = Explanation::new(&outcome, failures);
+    let again = |keep| scenario.run(&Request { keep, ..request.clone() });
+    text.push_str(&explanation.text(is_worth_source_lines(&outcome).then_some(&again)));
+    let _ = writeln!(text, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
+    text.push_str(&ext4_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
+    let command = replay_command(test, &run.line());
+    let _ = writeln!(text, "  reproduce with: {command}");
+    match directory {
+        Some(directory) => text += &directory.write(&explanation.files(&text, &run.line(), &command)),
+        None => _ = writeln!(text, "  view with:      SIM_TIMELINE=run.html {command}"),
+    }
+    text
+}
+
+fn heading(run: &FailedRun) -> String {
+    let Some(shrunk) = &run.shrunk else { return format!("seed {}\n", run.seed) };
+    let cut = if shrunk.is_cut_short { ", stopped by a limit" } else { "" };
+    format!(
+        "seed {}, shrunk from {} random choices to {} in {} runs{cut}\n",
+        run.seed,
+        shrunk.choices_before,
+        shrunk.tape.len(),
+        shrunk.runs
+    )
+}
+
+/// Whether a search repeats the run to find source lines. A long run of executables costs seconds, and its threads
+/// mostly wait in a language runtime. A single run always looks for source lines.
+fn is_worth_source_lines(outcome: &Outcome) -> bool {
+    outcome.report.diagnostics.inputs.is_empty() || outcome.report.events <= EVENTS_OF_EXECUTABLES_MAX
+}
+
+/// Makes the single run that a user selected, and checks that it is deterministic.
+pub(super) fn run_single(
+    scenario: &dyn Scenario,
+    replay: &Replay,
+    environment: &Environment,
+    process: Option<&FreshProcess>,
+) -> Outcome {
+    let request = Request { until_event: environment.until_event, ..request_with_events(replay) };
+    let mut outcome = scenario.run(&Request { keeps_disks: environment.export.is_some(), ..request.clone() });
+    // A run that passes may be the replay of a rare divergence. A run that fails has already shown its failure.
+    let attempts = if outcome.failure().is_none() {
+        SINGLE_ATTEMPTS
+    } else if outcome.report.diagnostics.inputs.is_empty() {
+        let affordable = EVENTS_COMPARED_MAX / outcome.report.events.max(1);
+        u32::try_from(affordable).unwrap_or(u32::MAX).clamp(1, SINGLE_ATTEMPTS)
+    } else {
+        1
+    };
+    compare_with_repetitions(scenario, &request, &mut outcome, attempts, process);
+    outcome
+}
+
+/// The request for a run that is explained. Of a run with very many events, only the last ones are kept.
+pub(super) fn request_with_events(replay: &Replay) -> Request {
+    Request { keeps_tape: true, keep: Keep::Last(EVENTS_KEPT_MAX), ..replay.request() }
+}
+
+pub(super) fn replay_command(test: &TestName, line: &str) -> String {
+    format!("SIM_REPLAY='{line}' {}", test.command())
+}
+
+/// A run with more events keeps only the last ones when it is explained. All of them could use up the memory.
+const EVENTS_KEPT_MAX: usize = 10_000_000;
+/// How often a run of a search is repeated to locate a difference that its hash has shown.
+const SEARCH_ATTEMPTS: u32 = 3;
+/// How often a single run is compared with a repetition. If two equally likely orders differ, 20 comparisons miss it
+/// once in a million cases.
+const SINGLE_ATTEMPTS: u32 = 20;
+/// Number of events of all repetitions of a single run that fails.
+const EVENTS_COMPARED_MAX: u64 = 50_000;
+const EVENTS_OF_EXECUTABLES_MAX: u64 = 5_000;

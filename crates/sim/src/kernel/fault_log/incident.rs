@@ -1,0 +1,113 @@
+//! The facts from which a report tells the story of a run.
+//!
+//! Incidents are not events: they change no hash and make no decision. They are recorded only if the log keeps its
+//! faults, and none is dropped from a long run.
+
+use std::path::PathBuf;
+
+use crate::kernel::fault_log::FaultLog;
+use crate::kernel::time::SimTime;
+use crate::kernel::trace::Traced;
+use crate::kernel::{Kernel, NodeId};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Incident {
+    pub(crate) time: SimTime,
+    /// Number of events so far. A run that is stopped after this many events includes a crash, but nothing much later.
+    pub(crate) event: u64,
+    pub(crate) node: Option<NodeId>,
+    pub(crate) what: Happened,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Happened {
+    /// The node was added as a server.
+    ServerAdded,
+    /// A fault took effect. The value is its index in [`FaultLog::events`].
+    Fault(usize),
+    /// A program printed this line.
+    Output(String),
+    ShutdownRequested,
+    /// The node went down. If a fault caused this, the fault follows.
+    Down,
+    /// The crash interrupted this disk call, such as "a sync of wal/0".
+    CallInterrupted(String),
+    /// The crash killed only the process, and the kernel's cache survived.
+    CacheKept,
+    /// The crash undid an unsynced change of a directory entry or a mode.
+    Undone(PathBuf, Undone),
+    Rebooted,
+    Paused,
+    Resumed,
+    /// A partition closed these links, each from the first node to the second.
+    Partitioned {
+        id: u64,
+        links: Vec<(NodeId, NodeId)>,
+    },
+    Healed {
+        id: u64,
+    },
+    /// The time of chaos ended.
+    FaultsEnded,
+    /// A check failed, or a task panicked.
+    Failed,
+}
+
+/// The state of a path after a crash undid a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Undone {
+    Missing,
+    OldEntry,
+    OldMode,
+}
+
+/// The name of the notes that hold lines of output.
+pub(crate) const OUTPUT: &str = "output";
+
+impl FaultLog {
+    /// The incidents that can explain a failure. A failed run still completes its last instant, in which it may heal
+    /// all faults and boot nodes. These incidents are left out.
+    pub(crate) fn incidents_until_failure(&self) -> &[Incident] {
+        let end = self.incidents.last().map(|incident| incident.time);
+        let is_final = |incident: &Incident| incident.what == Happened::Failed && Some(incident.time) == end;
+        &self.incidents[..self.incidents.iter().position(is_final).unwrap_or(self.incidents.len())]
+    }
+}
+
+impl<E> Kernel<E> {
+    /// Records an incident. Calls `what` only if incidents are kept.
+    pub(crate) fn incident(&mut self, node: Option<NodeId>, what: impl FnOnce() -> Happened) {
+        if self.faults.events.is_some() {
+            self.faults.incidents.push(Incident {
+                time: self.now,
+                event: self.trace.count(),
+                node,
+                what: what(),
+            });
+        }
+    }
+
+    /// Records the incident that a kept event implies, if any.
+    pub(in crate::kernel) fn incident_of_event(&mut self, node: Option<NodeId>, event: &Traced) {
+        match event {
+            Traced::NodeDown => self.incident(node, || Happened::Down),
+            Traced::NodeBooted { boot: 1.. } => self.incident(node, || Happened::Rebooted),
+            Traced::NodePaused => self.incident(node, || Happened::Paused),
+            Traced::NodeResumed => self.incident(node, || Happened::Resumed),
+            Traced::CheckFailed { .. } | Traced::TaskEnded { panicked: true } => {
+                self.incident(node, || Happened::Failed)
+            }
+            Traced::Note { name, value } if name == OUTPUT => {
+                self.incident(node, || Happened::Output(value.clone()));
+            }
+            Traced::Fault { .. } => {
+                // The event has the node that was running, and the log has the node that was hit.
+                if let Some(fault) = self.faults.events().last() {
+                    let index = self.faults.events().len() - 1;
+                    self.incident(fault.node, || Happened::Fault(index));
+                }
+            }
+            _ => {}
+        }
+    }
+}

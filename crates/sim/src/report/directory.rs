@@ -1,0 +1,148 @@
+//! The directories with the files of a test's failures.
+//!
+//! Each failure's directory has a manifest that lists the files written to it. Only these files are ever removed.
+
+use std::fs::{self, File};
+use std::io::{self, ErrorKind, Write};
+use std::path::{Path, PathBuf};
+
+use crate::report::words::file_name;
+
+/// The directory of one test. It has a numbered subdirectory per failure.
+#[derive(Debug)]
+pub(crate) struct FailureDirectory {
+    path: PathBuf,
+    /// Precedes the number in the names of subdirectories.
+    prefix: &'static str,
+}
+
+impl FailureDirectory {
+    /// For the failures of a search. Removes the earlier failures of the test.
+    pub(crate) fn for_search(path: PathBuf) -> Self {
+        Self { path, prefix: "" }.cleared()
+    }
+
+    /// For the failure of a single run. Removes that of the previous single run, and keeps those of the search.
+    pub(crate) fn for_single_run(path: PathBuf) -> Self {
+        Self { path, prefix: "replay-" }.cleared()
+    }
+
+    /// Errors are ignored: a directory that remains only makes the next failure get a higher number.
+    fn cleared(self) -> Self {
+        for entry in fs::read_dir(&self.path).into_iter().flatten().flatten() {
+            let is_directory = entry.file_type().is_ok_and(|kind| kind.is_dir());
+            if is_directory && entry.file_name().to_string_lossy().starts_with(self.prefix) {
+                let _ = remove_failure(&entry.path());
+            }
+        }
+        self
+    }
+
+    /// Writes the files of one failure, given by name and contents. Returns a line that says whether this worked.
+    pub(crate) fn write(&self, files: &[(String, String)]) -> String {
+        match self.try_write(files) {
+            Ok(path) => format!("  files:          {}\n", path.display()),
+            Err(error) => {
+                format!("  cannot write the files of this failure to {}: {error}\n", self.path.display())
+            }
+        }
+    }
+
+    fn try_write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
+        let path = self.create_next()?;
+        let mut manifest = File::create_new(path.join(MANIFEST))?;
+        for (name, contents) in files {
+            let mut file = File::create_new(path.join(name))?;
+            writeln!(manifest, "{name}")?;
+            file.write_all(contents.as_bytes())?;
+        }
+        Ok(path)
+    }
+
+    /// Creates the subdirectory with the lowest free number. Concurrent searches never get the same one.
+    fn create_next(&self) -> io::Result<PathBuf> {
+        fs::create_dir_all(&self.path)?;
+        let mut number = 1_u64;
+        loop {
+            let path = self.path.join(format!("{}{number}", self.prefix));
+            match fs::create_dir(&path) {
+                Err(error) if error.kind() == ErrorKind::AlreadyExists => number += 1,
+                result => return result.map(|()| path),
+            }
+        }
+    }
+}
+
+/// Removes the files in the manifest, and then the directory if it is empty. Keeps a directory that the user renamed.
+fn remove_failure(path: &Path) -> io::Result<()> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    if name.trim_start_matches("replay-").parse::<u64>().is_err() {
+        return Ok(());
+    }
+    let manifest = fs::read_to_string(path.join(MANIFEST))?;
+    for name in manifest.lines().filter(|name| Path::new(name).file_name() == Some(name.as_ref())) {
+        let _ = fs::remove_file(path.join(name));
+    }
+    fs::remove_file(path.join(MANIFEST))?;
+    fs::remove_dir(path)
+}
+
+/// The directory for the failures of all tests, in the target directory of cargo that holds `executable`.
+pub(crate) fn default_root(executable: &Path, target_variable: Option<PathBuf>) -> Option<PathBuf> {
+    // The variable can be relative to a directory that the test does not know, so the executable comes first.
+    let is_profile = |path: &&Path| path.join(".cargo-lock").exists() || path.join(".fingerprint").exists();
+    let target = executable.ancestors().skip(1).find(is_profile).and_then(Path::parent).map(Path::to_owned);
+    Some(target.or(target_variable.filter(|path| path.is_absolute()))?.join("sim-failures"))
+}
+
+/// The name of a test's directory. Tests of different packages and executables can have the same name.
+pub(crate) fn directory_name(package: Option<&str>, executable: &Path, test: Option<&str>) -> String {
+    let stem = executable.file_stem().unwrap_or_default().to_string_lossy();
+    let is_hash = |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let binary = stem.rsplit_once('-').filter(|(_, hash)| is_hash(hash)).map_or(&*stem, |(name, _)| name);
+    let parts: Vec<&str> = [package, Some(binary), test].into_iter().flatten().collect();
+    file_name(&parts.join(".").replace("::", "-"))
+}
+
+const MANIFEST: &str = ".written-files";
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use super::{FailureDirectory, default_root, directory_name};
+
+    #[test]
+    fn a_search_removes_only_the_files_that_an_earlier_one_wrote() {
+        let root = tempfile::tempdir().unwrap();
+        let path = |name: &str| root.path().join(name);
+        let files = [("report.txt".to_owned(), "text".to_owned())];
+        let search = FailureDirectory::for_search(path(""));
+        for _ in 0..3 {
+            search.write(&files);
+        }
+        fs::write(path("1/notes.txt"), "mine").unwrap();
+        fs::rename(path("3"), path("kept")).unwrap();
+        fs::create_dir(path("7")).unwrap();
+        fs::write(path("7/report.txt"), "mine").unwrap();
+        FailureDirectory::for_single_run(path("")).write(&files);
+        assert!(path("2/report.txt").exists() && path("replay-1/report.txt").exists());
+        let search = FailureDirectory::for_search(path(""));
+        let exists = |name| path(name).exists();
+        assert_eq!(["1/notes.txt", "7/report.txt", "kept/report.txt"].map(exists), [true; 3]);
+        assert_eq!(["1/report.txt", "2", "replay-1"].map(exists), [false; 3]);
+        assert!(search.write(&files).ends_with("2\n"));
+    }
+
+    #[test]
+    fn the_default_is_in_the_target_directory_and_names_the_test() {
+        let target = tempfile::tempdir().unwrap();
+        let executable = target.path().join("debug/deps/it-0123456789abcdef");
+        assert_eq!(default_root(&executable, Some("relative".into())), None);
+        fs::create_dir_all(target.path().join("debug/.fingerprint")).unwrap();
+        assert_eq!(default_root(&executable, None), Some(target.path().join("sim-failures")));
+        assert_eq!(directory_name(Some("shop"), &executable, Some("a::b")), "shop.it.a-b");
+        assert_eq!(directory_name(None, Path::new("my-tool"), None), "my-tool");
+    }
+}

@@ -1,0 +1,126 @@
+//! Explains one run: its story, the last output of its members, its failure, and the last events.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde_json::{Map, Value, json};
+
+use crate::failure::Failure;
+use crate::kernel::NodeId;
+use crate::kernel::trace::Keep;
+use crate::report::Timeline;
+use crate::report::decisions::decisions;
+use crate::report::last_steps::last_steps;
+use crate::report::output::{LastLine, NodeOutput, outputs};
+use crate::report::story::story_text;
+use crate::report::words::{excerpt, file_names, node_name, printable, seconds};
+use crate::run::request::Outcome;
+
+pub(crate) struct Explanation<'a> {
+    outcome: &'a Outcome,
+    failures: &'a [Failure],
+    timeline: Timeline,
+    decisions: Vec<String>,
+    outputs: BTreeMap<NodeId, NodeOutput<'a>>,
+}
+
+impl<'a> Explanation<'a> {
+    /// `outcome` must have its events and its tape.
+    pub(crate) fn new(outcome: &'a Outcome, failures: &'a [Failure]) -> Self {
+        Self {
+            outcome,
+            failures,
+            timeline: Timeline::of_outcome(&format!("seed {}", outcome.report.seed), outcome),
+            decisions: decisions(outcome),
+            outputs: outputs(&outcome.report.faults),
+        }
+    }
+
+    pub(crate) const fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// The text for a terminal. If `again` is given, it may be called once to repeat the run for source lines.
+    pub(crate) fn text(&self, again: Option<&dyn Fn(Keep) -> Outcome>) -> String {
+        let mut text = story_text(&self.timeline.story);
+        if !self.decisions.is_empty() {
+            text.push_str("  other random decisions:\n");
+        }
+        for decision in &self.decisions {
+            let _ = writeln!(text, "    {}", excerpt(decision));
+        }
+        for (node, output) in &self.outputs {
+            text.push_str(&output.last_text(node_name(&self.outcome.nodes, Some(*node))));
+        }
+        text.push_str(&self.failures_text());
+        text + &last_steps(self.outcome, &self.timeline, again)
+    }
+
+    fn failures_text(&self) -> String {
+        let mut text = String::new();
+        if !self.failures.is_empty() {
+            let _ = writeln!(text, "  failure at {}:", seconds(self.outcome.report.ended_at));
+        }
+        for failure in self.failures.iter().take(FAILURES_SHOWN_MAX) {
+            let lines: Vec<String> = failure.to_string().lines().map(printable).collect();
+            let _ = writeln!(text, "    {}", lines.join("\n"));
+            if let Some(site) = self.site_of(failure) {
+                let _ = writeln!(text, "    checked at {site}");
+            }
+        }
+        text
+    }
+
+    /// The file and line of a failed check.
+    fn site_of(&self, failure: &Failure) -> Option<String> {
+        let mut checks = self.outcome.checks.failures().iter().filter(|check| check.name == failure.kind());
+        checks.find_map(|check| check.site).map(|site| format!("{}:{}", site.file(), site.line()))
+    }
+
+    /// The names and contents of the files of a failure's directory. `text` is the whole report, `line` the replay
+    /// line, and `command` the command that reproduces the run.
+    pub(crate) fn files(&self, text: &str, line: &str, command: &str) -> Vec<(String, String)> {
+        let logs: Vec<String> =
+            file_names(&self.outcome.nodes).iter().map(|name| format!("{name}.log")).collect();
+        let mut files = vec![
+            ("report.txt".to_owned(), text.to_owned()),
+            ("report.json".to_owned(), format!("{:#}\n", self.json(line, command, &logs))),
+            ("timeline.html".to_owned(), self.timeline.to_html()),
+        ];
+        for (node, name) in (0..).map(NodeId).zip(logs) {
+            files.push((name, self.outputs.get(&node).map(NodeOutput::log).unwrap_or_default()));
+        }
+        files
+    }
+
+    fn json(&self, line: &str, command: &str, logs: &[String]) -> Value {
+        let Outcome { report, nodes, .. } = self.outcome;
+        let failure = |failure: &Failure| json!({ "kind": failure.kind(), "message": failure.to_string(), "checked_at": self.site_of(failure) });
+        let mut last_output = Map::new();
+        for (node, output) in &self.outputs {
+            let lines: Vec<Value> = output.last_lines().iter().map(LastLine::to_json).collect();
+            if !lines.is_empty() {
+                last_output.insert(node_name(nodes, Some(*node)).to_owned(), lines.into());
+            }
+        }
+        json!({
+            "version": JSON_VERSION,
+            // Many readers of JSON round numbers above 2^53.
+            "seed": report.seed.to_string(),
+            "replay": line,
+            "command": command,
+            "failure": self.failures.first().map(failure),
+            "later_failures": self.failures.iter().skip(1).map(failure).collect::<Vec<_>>(),
+            "ended_at_ns": report.ended_at.as_nanos(),
+            "events": report.events,
+            "story": self.timeline.story.iter().map(|entry| entry.to_json(nodes)).collect::<Vec<_>>(),
+            "decisions": self.decisions,
+            "last_output": last_output,
+            "nodes": nodes.iter().zip(logs).map(|(name, log)| json!({ "name": name, "log": log })).collect::<Vec<_>>(),
+        })
+    }
+}
+
+/// Raised when a key of `report.json` is removed or changes its meaning.
+const JSON_VERSION: u32 = 1;
+const FAILURES_SHOWN_MAX: usize = 5;

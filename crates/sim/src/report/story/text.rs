@@ -1,0 +1,84 @@
+//! Formats the story for a terminal, and shortens a long one.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt::Write as _;
+
+use super::{Entry, Kind};
+use crate::report::words::{counted, excerpt, list, seconds};
+
+pub(in crate::report) fn story_text(story: &[Entry]) -> String {
+    let (minor, major): (Vec<&Entry>, Vec<&Entry>) =
+        story.iter().partition(|entry| entry.kind == Kind::Minor);
+    let mut text = String::new();
+    if story.is_empty() {
+        text.push_str("  faults: none\n");
+    }
+    if !major.is_empty() {
+        text.push_str("  faults:\n");
+    }
+    let shown = shown(&major);
+    let mut left_out = Vec::new();
+    for (index, entry) in major.into_iter().enumerate() {
+        if !shown.contains(&index) {
+            left_out.push(entry);
+            continue;
+        }
+        if !left_out.is_empty() {
+            let _ = writeln!(text, "  {:>9}  ({} left out)", "..", summary(&left_out));
+            left_out.clear();
+        }
+        write_entry(&mut text, entry, &format!("  [event {}]", entry.event));
+    }
+    if !minor.is_empty() {
+        text.push_str("  minor faults:\n");
+    }
+    for entry in minor {
+        write_entry(&mut text, entry, "");
+    }
+    text
+}
+
+/// The indexes of the entries to show: the first ones, the last ones, and the most important ones between them.
+fn shown(entries: &[&Entry]) -> BTreeSet<usize> {
+    if entries.len() <= FIRST + MIDDLE + LAST {
+        return (0..entries.len()).collect();
+    }
+    let middle = FIRST..entries.len() - LAST;
+    let mut shown: BTreeSet<usize> = (0..FIRST).chain(middle.end..entries.len()).collect();
+    // The number of these entries has a limit of its own.
+    shown.extend(middle.clone().filter(|index| matches!(entries[*index].kind, Kind::Fault | Kind::Heal)));
+    let mut crashes: Vec<usize> = middle.rev().filter(|index| entries[*index].kind == Kind::Crash).collect();
+    crashes.sort_by_key(|index| std::cmp::Reverse((entries[*index].is_severe, entries[*index].nodes.len())));
+    shown.extend(crashes.into_iter().take(MIDDLE));
+    shown
+}
+
+fn write_entry(text: &mut String, entry: &Entry, suffix: &str) {
+    let _ = writeln!(text, "  {:>9}  {}{suffix}", seconds(entry.time), excerpt(&entry.text));
+    let details_max = DETAILS_PER_NODE_MAX * entry.nodes.len().clamp(1, 5);
+    for detail in entry.details.iter().take(details_max) {
+        let _ = writeln!(text, "  {:9}    {}", "", excerpt(detail));
+    }
+    if entry.details.len() > details_max {
+        let _ = writeln!(text, "  {:9}    and {} more", "", entry.details.len() - details_max);
+    }
+}
+
+/// Such as "2 crashes and 1 pause".
+fn summary(entries: &[&Entry]) -> String {
+    let mut counts = BTreeMap::<Kind, usize>::new();
+    for entry in entries {
+        *counts.entry(entry.kind).or_default() += 1;
+    }
+    let item = |(kind, count): (Kind, usize)| {
+        let ending = if kind == Kind::Crash { "es" } else { "s" };
+        counted(count, kind.name(), &format!("{}{ending}", kind.name()))
+    };
+    list(counts.into_iter().map(item).collect())
+}
+
+/// Numbers of entries that a long story keeps.
+const FIRST: usize = 8;
+const MIDDLE: usize = 10;
+const LAST: usize = 18;
+const DETAILS_PER_NODE_MAX: usize = 5;
