@@ -99,6 +99,7 @@ impl Campaign<'_> {
         run.replay.seed = shrunk.seed;
         run.replay.tape = Some(shrunk.tape.clone());
         run.has_first_start_crash = shrunk.has_first_start_crash;
+        run.hash = shrunk.hash;
         if let (Some(path), Some(failure)) = (added, shrunk.failures.first())
             && run.replay != first
             && let Err(error) =

@@ -21,6 +21,8 @@ pub(crate) struct Shrunk {
     /// The seed of the shrunk run. It can differ from the seed that failed first.
     pub(crate) seed: u64,
     pub(crate) tape: Tape,
+    /// The hash of the shrunk run.
+    pub(crate) hash: u64,
     /// The failures of the shrunk run.
     pub(crate) failures: Vec<Failure>,
     pub(crate) has_first_start_crash: bool,
@@ -128,8 +130,8 @@ pub(crate) fn shrink(
     {}
     let is_cut_short = search.is_over();
     let Search { runs, best, .. } = search;
-    let RunReport { tape, failures, has_first_start_crash, .. } = best?;
-    Some(Shrunk { seed, tape, failures, has_first_start_crash, choices_before, runs, is_cut_short })
+    let RunReport { tape, hash, failures, has_first_start_crash, .. } = best?;
+    Some(Shrunk { seed, tape, hash, failures, has_first_start_crash, choices_before, runs, is_cut_short })
 }
 
 struct Search<'a> {

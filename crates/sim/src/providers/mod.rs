@@ -19,6 +19,7 @@ use simulator::NodeHandle;
 pub use network::{SimNetworkProvider, SimTcpListener, SimTcpStream, SimUdpSocket};
 pub use network_control::SimNetwork;
 pub use random::SimRandomProvider;
+pub(crate) use simulator::node_of_decision;
 pub use storage::{SimFile, SimLock, SimStorageProvider};
 pub use task::SimTaskProvider;
 pub use time::SimTimeProvider;

@@ -140,6 +140,11 @@ impl Simulator for NodeHandle {
     }
 }
 
+/// The node whose program makes the scheduling decisions at `site`. `None` for those of the simulator.
+pub(crate) fn node_of_decision(site: u32) -> Option<NodeId> {
+    (site.checked_sub(PROGRAMS)? / KINDS).checked_sub(1).map(NodeId)
+}
+
 /// First site of programs' choices, after those of the world's own tasks.
 const PROGRAMS: u32 = 8;
 const KINDS: u32 = 8;

@@ -45,6 +45,8 @@ pub(crate) struct Request {
     pub(crate) is_baseline: bool,
     /// Whether the decisions are kept.
     pub(crate) keeps_tape: bool,
+    /// Whether the files of the nodes at the end are kept.
+    pub(crate) keeps_disks: bool,
     /// Which data of the events is kept.
     pub(crate) keep: Keep,
     /// If set, the run ends after this event.
@@ -63,6 +65,7 @@ impl Request {
             ext4_variant: None,
             is_baseline: false,
             keeps_tape: false,
+            keeps_disks: false,
             keep: Keep::Hash,
             until_event: None,
         }

@@ -229,6 +229,7 @@ impl Campaign<'_> {
             failures: report.failures,
             shrunk: None,
             replay,
+            hash: report.hash,
             inputs,
             cause,
             is_first: false,
