@@ -45,6 +45,8 @@ pub trait Simulator {
     fn remove_program(&self, program: ProgramId, end: ProgramEnd);
     /// Returns the next signal that the test sent to `program`, or `None` if the test can send no more.
     fn poll_signal(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<Option<u8>>;
+    /// Adds the CPU time of a program's processes to that of the run. Destructors may call this.
+    fn add_cpu_time(&self, time: Duration);
     /// Whether the test can still send a signal.
     fn may_signal(&self) -> bool;
     /// Whether the test has sent a signal to this node, in any boot.

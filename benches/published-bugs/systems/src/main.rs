@@ -6,7 +6,6 @@ mod bugs;
 mod run;
 mod search;
 mod servers;
-mod shim;
 mod stores;
 mod work;
 

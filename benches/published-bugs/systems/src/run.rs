@@ -5,10 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use samestep_sim::{Chaos, Check, SimContext, Test, current_sim_seed};
+use samestep_sim::{Chaos, Check, SimContext, Test, current_sim_seed, mark_progress};
 
 use crate::Fallible;
-use crate::shim::{ChaosShim, TestShim, mark_progress};
 
 /// Defines a system with its workload.
 pub(crate) type Define = fn(&mut Test, Run);

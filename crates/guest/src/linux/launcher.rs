@@ -7,9 +7,11 @@ use std::os::unix::net::UnixStream;
 use std::os::unix::process::ExitStatusExt;
 use std::process::{Command, ExitStatus, Stdio};
 use std::sync::{Mutex, OnceLock, PoisonError};
+use std::time::Duration;
 
 use rustix::net::{SendAncillaryBuffer, SendAncillaryMessage, SendFlags, sendmsg};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use samestep_provider_traits::simulator;
 
 use crate::error::Unsupported;
 use crate::linux::affinity::SharedProcessor;
@@ -128,5 +130,10 @@ fn request(server: &Mutex<UnixStream>, request: Request, descriptors: &[Borrowed
     }
     let mut reply = [0; 4];
     server.read_exact(&mut reply)?;
+    let mut cpu_micros = [0; 8];
+    server.read_exact(&mut cpu_micros)?;
+    if let Some(simulator) = simulator::current() {
+        simulator.add_cpu_time(Duration::from_micros(u64::from_le_bytes(cpu_micros)));
+    }
     Ok(i32::from_le_bytes(reply))
 }

@@ -132,18 +132,20 @@ impl Progress {
         }
     }
 
-    /// Handles a message with data.
+    /// Handles a message with data. Returns whether it answers a request.
     #[inline]
-    pub(crate) fn send(&mut self, from: NodeId, to: NodeId) {
+    pub(crate) fn send(&mut self, from: NodeId, to: NodeId) -> bool {
         match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
             Ok([Member::Client { awaits_answer }, Member::Server(_)]) => *awaits_answer = true,
             Ok([Member::Server(server), Member::Client { awaits_answer }]) if *awaits_answer => {
                 *awaits_answer = false;
                 server.has_started = true;
                 self.work.answers += 1;
+                return true;
             }
             _ => {}
         }
+        false
     }
 
     fn end_first_starts(&mut self) {
@@ -170,6 +172,9 @@ impl<E> Kernel<E> {
         }
         let waker = progress.waker.take();
         self.wake(waker);
+        if let Some(node) = self.node.filter(|node| server_mut(&mut self.progress.members, *node).is_some()) {
+            self.confirmation(node);
+        }
         true
     }
 }

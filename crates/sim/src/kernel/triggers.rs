@@ -18,6 +18,8 @@ pub(crate) enum Source {
     Disk,
     Send,
     Check,
+    /// A server answers a client, or marks progress. This source has no classes and no rarity.
+    Confirmation,
 }
 
 /// An event that triggered a fault.
@@ -37,7 +39,9 @@ pub(crate) enum Arming {
     Off,
     /// The first few disk calls and checks of each class.
     Rare,
-    /// All events, as if none had happened before. Disk calls have this rarity.
+    /// The answers of servers, and their marks of progress.
+    Confirmations,
+    /// All events with classes, as if none had happened before. Disk calls have this rarity.
     Burst {
         rarity: u32,
     },
@@ -117,7 +121,7 @@ impl Triggers {
             Arming::Always if !self.is_calm => (rarity, count),
             Arming::Always => (rarity, count.saturating_mul(calm)),
             Arming::Rare if source != Source::Send && count <= RARE_COUNT_MAX => (rarity, count * calm),
-            Arming::Rare | Arming::Off => return None,
+            Arming::Rare | Arming::Confirmations | Arming::Off => return None,
             Arming::Burst { rarity: of_disk } => {
                 let count = increment(self.burst_counts.entry((node, class)).or_default());
                 (if source == Source::Disk { of_disk } else { rarity }, count)
@@ -180,8 +184,24 @@ impl<E> Kernel<E> {
         }
     }
 
+    /// Handles an answer or a mark of the server on `node`. If that confirms data which is not durable yet, a crash at
+    /// this moment loses it.
+    #[inline]
+    pub(crate) fn confirmation(&mut self, node: NodeId) {
+        if self.triggers.arming == Arming::Confirmations {
+            self.fire(0, Fired { source: Source::Confirmation, node, peer: None }, CONFIRMATION_RARITY);
+        }
+    }
+
     fn trigger(&mut self, class: u64, fired: Fired) {
-        let Some(one_in) = self.triggers.count(class, fired) else { return };
+        if let Some(one_in) = self.triggers.count(class, fired) {
+            self.fire(class, fired, one_in);
+        }
+    }
+
+    /// Decides whether the event triggers a fault, with the chance 1 / `one_in`.
+    #[cold]
+    fn fire(&mut self, class: u64, fired: Fired, one_in: u32) {
         let chance = Chance::one_in(1, one_in);
         // Each class counts its own decisions, so a shrunk run can keep a fault while it changes other code paths.
         let offset = u32::try_from(scale(class, u64::from(SITES - 1))).unwrap_or(0);
@@ -221,3 +241,4 @@ const CLASSES_MAX: usize = 4096;
 const CALM_CLASSES: u32 = 16;
 /// An event is rare until its class has occurred this often on its node.
 const RARE_COUNT_MAX: u32 = 4;
+const CONFIRMATION_RARITY: u32 = 2;

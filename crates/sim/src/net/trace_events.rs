@@ -33,8 +33,8 @@ pub(super) fn sent<E>(kernel: &mut Kernel<E>, node: NodeId, message: &SentMessag
     kernel.record_on(Some(node), words, || Traced::Sent { message: number, connection, to, bytes, digest });
     kernel.record_payload(payload);
     kernel.send(node, to, bytes);
-    if let Some(to) = to.filter(|_| bytes > 0) {
-        kernel.progress.send(node, to);
+    if bytes > 0 && to.is_some_and(|to| kernel.progress.send(node, to)) {
+        kernel.confirmation(node);
     }
 }
 

@@ -131,6 +131,10 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| core.programs.poll_signal(&mut core.kernel, program, waker))
     }
 
+    fn add_cpu_time(&self, time: Duration) {
+        try_enter(self.world, |core| core.diagnostics.cpu_time += time);
+    }
+
     fn may_signal(&self) -> bool {
         enter(self.world, |core| core.programs.may_signal)
     }

@@ -86,11 +86,16 @@ impl EventFaults {
         });
     }
 
+    /// Whether events can trigger crashes.
+    pub(super) const fn has_crashes(&self) -> bool {
+        self.rarities[Source::Disk as usize] > 0
+    }
+
     /// Injects a fault, and returns when its servers are back. Returns `None` if the node cannot be hit now.
     pub(super) async fn inject(&self, cluster: &Cluster, fired: Fired) -> Option<()> {
         let draw = Decider::new(cluster, ChoiceFamily::Event, fault_site(fired.node));
         let family = match fired.source {
-            Source::Disk => FaultFamily::Crash,
+            Source::Disk | Source::Confirmation => FaultFamily::Crash,
             Source::Send | Source::Check => self.families[draw.index(self.families.len())?],
         };
         // Some windows open after the event, such as between a sync and the answer that depends on it.

@@ -21,7 +21,7 @@ use rustix::process::{
 use super::{auxv, dispatch, image, startup};
 use crate::linux::wire::PipeEnds;
 
-/// A message to the server. The reply is an `i32`.
+/// A message to the server. The reply is an `i32`, and a `u64` with the CPU microseconds of the processes that it reaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Request {
     /// Make a process for the pipes that come along, and perhaps a table of sites. The reply is its id, or an error
@@ -127,6 +127,7 @@ fn serve() {
         return;
     }
     while let Some((request, ends)) = receive(&control) {
+        let cpu_micros_before = reaped_cpu_micros();
         let reply = match (request, ends) {
             (Request::Start, Some((ends, table))) => {
                 // SAFETY: the process has one thread.
@@ -142,7 +143,8 @@ fn serve() {
             (Request::Start, None) => -libc::EINVAL,
             (Request::Kill(id), _) => kill(id),
         };
-        if control.write_all(&reply.to_le_bytes()).is_err() {
+        let cpu_micros = reaped_cpu_micros().saturating_sub(cpu_micros_before);
+        if control.write_all(&[&reply.to_le_bytes()[..], &cpu_micros.to_le_bytes()].concat()).is_err() {
             return;
         }
     }
@@ -193,4 +195,15 @@ fn kill(id: i32) -> i32 {
     let status = waitpid(Some(id), WaitOptions::empty()).ok().flatten();
     while has_group && waitpgid(id, WaitOptions::empty()).is_ok() {}
     status.map_or(0, |(_, status)| status.as_raw())
+}
+
+/// The CPU time of all processes that this one has reaped, and of those that they have reaped.
+fn reaped_cpu_micros() -> u64 {
+    let mut usage = MaybeUninit::<libc::rusage>::zeroed();
+    // SAFETY: the pointer is valid for one `rusage`.
+    unsafe { libc::getrusage(libc::RUSAGE_CHILDREN, usage.as_mut_ptr()) };
+    // SAFETY: the structure has only integers, which are zero unless the call has set them.
+    let usage = unsafe { usage.assume_init() };
+    let micros = |time: libc::timeval| (time.tv_sec * 1_000_000 + time.tv_usec).cast_unsigned();
+    micros(usage.ru_utime) + micros(usage.ru_stime)
 }

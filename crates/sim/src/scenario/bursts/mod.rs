@@ -68,6 +68,7 @@ enum Site {
     Burst,
     Outage,
     Attrition,
+    LastPowerCut,
 }
 
 impl Driver {
@@ -95,16 +96,27 @@ impl Driver {
             due = due.saturating_add(pace.gap(&schedule)?);
             epoch += 2;
         }
-        // Healing ends the last burst, so it costs almost no work. It also meets the most state.
         self.sleep_until(last_due).await?;
         self.begin_epoch(epoch)?;
-        self.burst(pace.window(&schedule)?, None).await.map(drop)
+        self.last_burst(pace.window(&schedule)?).await
+    }
+
+    /// Healing ends this burst, so it costs almost no work. It also meets the most state. So in a data centre, it mostly
+    /// tests that all confirmed work is durable: all servers lose power right after a confirmation.
+    async fn last_burst(&self, window: Duration) -> Option<()> {
+        let decider = self.decider(Site::LastPowerCut);
+        let Some(outages) = &self.bursts.outages else { return self.burst(window, None).await.map(drop) };
+        if !decider.happens(Chance::one_in(3, 4))? {
+            return self.burst(window, None).await.map(drop);
+        }
+        self.next_event(Arming::Confirmations, self.now()?.saturating_add(window / 4)).await;
+        outages.cut_all_power(&decider).await
     }
 
     /// Waits until a burst is `due`. After `quiet_until`, a rare event can end the wait early, and is then returned.
     async fn wait_for_burst(&self, quiet_until: Duration, due: Duration) -> Option<Option<Fired>> {
         let pace = self.bursts.pace;
-        if pace.hits_rare_events() {
+        if pace.hits_rare_events() && self.bursts.events.is_some() {
             self.sleep_until(quiet_until.max(pace.quiet_after(Duration::ZERO)).min(due)).await?;
             if let Some(fired) = self.next_event(Arming::Rare, due).await {
                 return Some(Some(fired));
@@ -123,8 +135,9 @@ impl Driver {
         if let Some(outages) = &self.bursts.outages
             && outage.happens(Chance::one_in(1, 2))?
         {
-            if fired.is_none() && outage.happens(Chance::one_in(3, 4))? {
-                fired = self.next_event(Arming::Burst { rarity: FIRST_RARITY }, ends_at).await;
+            let aims = [None, Some(Arming::Confirmations), Some(Arming::Burst { rarity: FIRST_RARITY })];
+            if let (None, Some(arming)) = (fired, aims[outage.index(aims.len())?]) {
+                fired = self.next_event(arming, ends_at).await;
             }
             let focus = fired.and_then(|fired| self.cluster.index_of_node(fired.node));
             outages.inject(&outage, focus).await?;
@@ -148,6 +161,9 @@ impl Driver {
         let hits_max = 1 + decider.index(HITS_MAX)?;
         let mut rarity = FIRST_RARITY;
         let mut ends_at = self.now()?.saturating_add(window);
+        if fired.is_none() && events.has_crashes() && decider.happens(Chance::one_in(1, 4))? {
+            fired = self.next_event(Arming::Confirmations, self.now()?.saturating_add(window / 4)).await;
+        }
         let mut hits = 0;
         while hits < hits_max {
             if fired.is_none() {
@@ -172,7 +188,6 @@ impl Driver {
 
     /// Waits for an event that triggers a fault. Returns `None` if there is none before `until`.
     async fn next_event(&self, arming: Arming, until: Duration) -> Option<Fired> {
-        self.bursts.events.as_ref()?;
         self.with_state(|core| core.kernel.triggers.arm(arming))?;
         let world = self.cluster.world()?.shared.id;
         let raced = race(next_fired(world), self.sleep_until(until)).await;

@@ -55,7 +55,7 @@ impl Outages {
         group.rotate_left(position);
         let long = self.duration / 8..self.duration / 4 * 3;
         match kind {
-            Kind::PowerCutOfAll => self.cut_power(decider, &servers, &self.short_downtime()).await,
+            Kind::PowerCutOfAll => self.cut_all_power(decider).await,
             Kind::PowerCutOfMajority => {
                 self.cut_power(decider, &group[..=group.len() / 2], &self.short_downtime()).await
             }
@@ -73,6 +73,14 @@ impl Outages {
                 Some(())
             }
         }
+    }
+
+    pub(super) async fn cut_all_power(&self, decider: &Decider<'_>) -> Option<()> {
+        let cluster = decider.cluster();
+        if !self.families.contains(&FaultFamily::Crash) || cluster.is_healed() {
+            return Some(());
+        }
+        self.cut_power(decider, &self.limits.servers(cluster), &self.short_downtime()).await
     }
 
     /// Crashes the servers at one instant. Each boots again after its own time.
@@ -163,8 +171,7 @@ fn nodes_with(cluster: &Cluster, role: Role) -> Vec<NodeId> {
 }
 
 /// The kinds with their families, each as often as it is drawn.
-const KINDS: [(Kind, FaultFamily); 9] = [
-    (Kind::PowerCutOfAll, FaultFamily::Crash),
+const KINDS: [(Kind, FaultFamily); 8] = [
     (Kind::PowerCutOfAll, FaultFamily::Crash),
     (Kind::PowerCutOfAll, FaultFamily::Crash),
     (Kind::PowerCutOfMajority, FaultFamily::Crash),
