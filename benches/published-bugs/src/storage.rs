@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use okaywal::{Configuration, Entry, EntryId, LogManager, SegmentReader, WriteAheadLog};
 use samestep_guest::Program;
-use samestep_sim::{Chaos, StorageConfiguration, Test};
+use samestep_sim::{Chaos, StorageConfiguration, Test, mark_progress};
 
 use crate::{Bug, random};
 
@@ -35,7 +35,7 @@ pub(crate) const BUGS: &[Bug] = &[
         define: |test| {
             with_crashes(test, insert_with_redb_4);
             // Both slots are in one sector, which the default disk never tears. redb promises to survive such tears.
-            test.chaos(Chaos::swarm().for_secs(10).storage(StorageConfiguration::default().atomic_bytes(1)));
+            test.chaos(chaos().storage(StorageConfiguration::default().atomic_bytes(1)));
         },
     },
 ];
@@ -54,19 +54,16 @@ fn with_crashes(test: &mut Test, main: fn()) {
         node.sleep(Duration::from_secs(11)).await;
         Ok(())
     });
-    test.chaos(Chaos::swarm().for_secs(10));
+    test.chaos(chaos());
+}
+
+/// A crash during the creation of a store is not what these bugs are about.
+fn chaos() -> Chaos {
+    Chaos::swarm().for_secs(10).without_first_start_crashes()
 }
 
 fn confirmed() -> u64 {
     std::env::args().nth(1).unwrap().parse().unwrap()
-}
-
-/// Removes a store without confirmed records. A crash during its creation is not what these bugs are about.
-fn prepare_directory() {
-    if confirmed() == 0 {
-        let _maybe_missing = fs::remove_dir_all("store");
-    }
-    fs::create_dir_all("store").unwrap();
 }
 
 /// Checks the number of recovered records, and then adds one every half second. `add` returns whether it did.
@@ -79,6 +76,7 @@ fn serve(mut count: u64, mut add: impl FnMut(u64) -> bool) {
         if add(count) {
             count += 1;
             println!("{count}");
+            mark_progress("records");
         }
         sleep(Duration::from_millis(500));
     }
@@ -97,7 +95,7 @@ fn append_or_roll_back() {
             unreachable!("the log must stay below the size for a checkpoint")
         }
     }
-    prepare_directory();
+    fs::create_dir_all("store").unwrap();
     let recovered = Arc::default();
     let log = Configuration::default_for("store")
         .preallocate_bytes(16_384)
@@ -117,7 +115,7 @@ macro_rules! insert_with {
         fn $name() {
             use $redb::*;
             const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
-            prepare_directory();
+            fs::create_dir_all("store").unwrap();
             let database = $open(|path| Database::create(path).expect("the database must open"));
             let count = database.begin_write().unwrap().open_table(TABLE).unwrap().len().unwrap();
             serve(count, |key| {

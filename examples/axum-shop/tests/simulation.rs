@@ -41,6 +41,6 @@ fn confirmed_orders_survive() {
             Ok(shop.run(context.providers()).await?)
         });
         test.client("customer", |context| samestep_guest::run(context.providers(), customer));
-        test.chaos(Chaos::swarm().for_secs(10));
+        test.chaos(Chaos::datacenter().for_secs(10));
     });
 }

@@ -41,6 +41,6 @@ fn main() {
     samestep_sim::check(|test| {
         let _server = test.node("counter", 1, |node| samestep_guest::run(node.providers(), counter));
         test.client("visitor", |node| samestep_guest::run(node.providers(), visitor));
-        test.chaos(samestep_sim::Chaos::swarm().for_secs(10)); // crashes, torn writes, a network that fails
+        test.chaos(samestep_sim::Chaos::datacenter().for_secs(10)); // crashes, torn writes, a network that fails
     });
 }

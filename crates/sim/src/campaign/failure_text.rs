@@ -78,8 +78,8 @@ pub(crate) fn notes(report: &CampaignReport) -> String {
     for note in &report.notes {
         let _ = writeln!(output, "{note}");
     }
-    if let Some(untried) = report.work.untried().filter(|_| report.failed.is_empty()) {
-        let _ = writeln!(output, "{untried}");
+    if report.failed.is_empty() {
+        output.push_str(&report.work.untried());
     }
     if let Some(starvation) = report.work.starvation() {
         let _ = writeln!(output, "warning: {starvation}");

@@ -29,7 +29,7 @@ fn define<const SYNCS: bool>(test: &mut Test) {
         context.sleep(Duration::from_secs(30)).await;
         Ok(())
     });
-    test.chaos(Chaos::swarm().for_secs(30));
+    test.chaos(Chaos::datacenter().for_secs(30));
 }
 
 #[test]

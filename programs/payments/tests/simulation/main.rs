@@ -32,6 +32,6 @@ fn no_order_is_charged_twice() {
         });
         test.client("customer", |node| samestep_guest::run(node.providers(), customer::main));
         test.ext4_disks();
-        test.chaos(Chaos::swarm().for_secs(8));
+        test.chaos(Chaos::datacenter().for_secs(8));
     });
 }

@@ -13,7 +13,7 @@ use samestep_sim::oracle::{KvHistory, RegisterOutcome};
 use samestep_test_support::{Missing, require};
 
 use crate::client::post;
-use crate::scenario::{Scenario, after_script, assert_reproducible};
+use crate::scenario::{Scenario, assert_reproducible};
 
 #[derive(Clone, Copy, PartialEq)]
 enum Reads {
@@ -43,8 +43,7 @@ fn cluster(reads: Reads) -> Result<Scenario, Missing> {
 }
 
 fn member(path: &Path, name: &str) -> Program {
-    // A crash during the first start can leave a partial database, which bbolt never opens. The WAL is created later.
-    after_script("[ -d data/member/wal ] || rm -rf data", path)
+    Program::executable(path)
         .args(["--name", name, "--data-dir=data", "--logger=zap", "--log-level=warn"])
         .args(["--listen-peer-urls=http://0.0.0.0:2380", "--listen-client-urls=http://0.0.0.0:2379"])
         .arg(format!("--initial-advertise-peer-urls=http://{name}:2380"))

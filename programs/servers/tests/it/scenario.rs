@@ -86,7 +86,7 @@ impl Scenario {
     fn define(&self, test: &mut Test) {
         (self.define)(test, &self.runner);
         test.ext4_disks();
-        test.chaos(Chaos::swarm().for_secs(8));
+        test.chaos(Chaos::datacenter().for_secs(8).without_first_start_crashes());
         test.inject("crash", |faults| async move {
             let servers: Vec<&str> = faults.servers().collect();
             if !servers.is_empty() && faults.sleep(Duration::from_millis(2_000 + faults.pick(2_000))).await {

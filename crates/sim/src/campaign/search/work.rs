@@ -94,12 +94,25 @@ impl WorkSummary {
         ))
     }
 
-    /// The line that names the faults which a swarm leaves out, if the test has several servers.
-    pub(crate) fn untried(&self) -> Option<&'static str> {
-        (self.servers_max > 1 && matches!(self.chaos, Some((ChaosKind::Swarm, _)))).then_some(
-            "not tried: power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses and \
-             outages; `Chaos::datacenter()` adds them",
-        )
+    /// Lines about the faults that the servers did not meet.
+    pub(crate) fn untried(&self) -> String {
+        let mut text = String::new();
+        let Some((kind @ (ChaosKind::Swarm | ChaosKind::Datacenter), duration)) = self.chaos else { return text };
+        if kind == ChaosKind::Swarm && self.servers_max > 1 {
+            text.push_str(
+                "not tried: power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses \
+                 and outages; `Chaos::datacenter()` adds them\n",
+            );
+        }
+        let time = Duration::from_millis(self.median(&Measure::Millis));
+        if self.servers_max > 0 && time < duration / 2 {
+            let _ = writeln!(
+                text,
+                "the clients of the median run ended after {time:?}, before most faults were due: let them work for all \
+                 {duration:?} of chaos, or shorten that with `Chaos::for_secs`"
+            );
+        }
+        text
     }
 
     /// The marks of the test. If it has none, the answers and syncs that some run had.

@@ -1,11 +1,14 @@
 //! The strategies of the search. Each has a program with a bug that needs it.
 
 mod branches;
+mod bursts;
 mod chaos;
 mod crash_points;
+mod datacenter;
 mod events;
 mod ext4;
 mod released;
+mod work;
 
 use std::error::Error;
 use std::io::{self, ErrorKind};

@@ -1,0 +1,162 @@
+//! The outages of a data centre, and the limits that a test can set for them.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use samestep_provider_traits::{File, NetworkProvider, TcpListener, TcpStream, TimeProvider, UdpSocket};
+use samestep_sim::{
+    Attrition, Chaos, Down, FaultFamily, InvariantView, SimContext, Test, Traced, invariant_fn,
+};
+
+use super::{Outcome, create, search, sync_root, under};
+
+const SECOND: Duration = Duration::from_secs(1);
+
+type Seen = Arc<Mutex<BTreeSet<&'static str>>>;
+
+/// Returns the outages that three servers meet in 48 runs of a minute.
+fn outages(chaos: &Chaos) -> Vec<&'static str> {
+    let seen = Seen::default();
+    let report = search(48).report(|test| {
+        let of_servers = Arc::clone(&seen);
+        let _servers = test.node("server", 3, move |node| watch_peers(node, Arc::clone(&of_servers)));
+        watch_nodes(test, Arc::clone(&seen));
+        under(test, chaos.clone(), 60);
+    });
+    assert!(report.is_ok(), "{}", report.text());
+    seen.lock().unwrap().iter().copied().collect()
+}
+
+/// Sends heartbeats, and notes a long silence of all peers and a long pause of its own.
+async fn watch_peers(node: SimContext, seen: Seen) -> Outcome {
+    let socket = node.network().bind_udp(SocketAddr::new(node.my_ip(), 7)).await?;
+    if node.last_down() == Some(Down::Graceful) {
+        let mut order: Vec<(usize, Duration)> = node.state().get("restarts").unwrap_or_default();
+        order.push((node.number(), node.time().now()));
+        if let [.., (a, _), (b, _), (c, _)] = order[..]
+            && (b, c) == ((a + 1) % 3, (a + 2) % 3)
+        {
+            seen.lock().unwrap().insert("rolling restart");
+        }
+        node.state().publish("restarts", order);
+    }
+    let mut silent_seconds = 0;
+    while !node.shutdown().is_requested() {
+        for peer in node.servers().filter(|peer| peer.ip != node.my_ip()) {
+            let _may_be_lost = socket.send_to(vec![1], SocketAddr::new(peer.ip, 7)).await;
+        }
+        let before = node.time().now();
+        node.sleep(SECOND).await;
+        if node.time().now() > before + 15 * SECOND {
+            seen.lock().unwrap().insert("long pause");
+        }
+        silent_seconds += 1;
+        while node.time().timeout(SECOND / 1000, socket.recv_from(Vec::with_capacity(1))).await.is_ok() {
+            silent_seconds = 0;
+        }
+        if silent_seconds > 20 {
+            seen.lock().unwrap().insert("long partition");
+        }
+    }
+    Ok(())
+}
+
+fn watch_nodes(test: &mut Test, seen: Seen) {
+    let down_since = Mutex::new(std::collections::BTreeMap::new());
+    test.invariant(invariant_fn("watch", move |view: &InvariantView<'_>| {
+        let (mut seen, mut down_since) = (seen.lock().unwrap(), down_since.lock().unwrap());
+        for event in view.new_events() {
+            let now = event.time.since_start();
+            match event.what {
+                Traced::NodeDown => _ = down_since.insert(event.node, now),
+                Traced::NodeBooted { .. }
+                    if down_since.remove(&event.node).is_some_and(|at| now > at + 15 * SECOND) =>
+                {
+                    seen.insert("long downtime");
+                }
+                _ => {}
+            }
+        }
+        seen.extend(
+            [(2, "two are down"), (3, "all are down")]
+                .iter()
+                .find(|(count, _)| *count == down_since.len())
+                .map(|(_, name)| name),
+        );
+        Ok(())
+    }));
+}
+
+#[test]
+fn a_data_centre_has_each_outage() {
+    let all =
+        ["all are down", "long downtime", "long partition", "long pause", "rolling restart", "two are down"];
+    assert_eq!(outages(&Chaos::datacenter()), all);
+}
+
+#[test]
+fn outages_keep_to_the_limits_of_the_test() {
+    let attrition = Attrition::default;
+    let cases: [(Chaos, &[&str]); 4] = [
+        (Chaos::swarm().without(FaultFamily::GracefulReboot), &[]),
+        (Chaos::datacenter().attrition(attrition().down_max(Some(0)).pause(0)), &["long partition"]),
+        (
+            Chaos::datacenter()
+                .attrition(attrition().down_max(Some(1)).graceful(0))
+                .without(FaultFamily::Partition),
+            &["long downtime", "long pause"],
+        ),
+        (Chaos::datacenter().attrition(attrition().tag(Some(("zone".to_owned(), "b".to_owned())))), &[]),
+    ];
+    for (chaos, expected) in cases {
+        assert_eq!(outages(&chaos), expected, "{chaos:?}");
+    }
+}
+
+/// Confirms each byte just before its sync. The window is a thousandth of the time.
+async fn confirm_then_sync(node: SimContext) -> Outcome {
+    let log = create(&node, "log").await?;
+    sync_root(&node).await?;
+    let mut length = log.metadata().await?.len;
+    assert!(length >= node.state().get("confirmed").unwrap_or(0), "a confirmed byte is lost");
+    let listener = node.listen(80).await?;
+    loop {
+        let (stream, _) = listener.accept().await?;
+        log.write_all_at(vec![1], length).await.0?;
+        length += 1;
+        node.state().publish("confirmed", length);
+        let _client_may_be_gone = stream.write_all(vec![1]).await;
+        log.sync_data().await?;
+    }
+}
+
+#[test]
+fn most_runs_cut_the_power_right_after_an_answer() {
+    let report = search(32).shrink_runs_max(0).report(|test| {
+        let _server = test.node("server", 1, confirm_then_sync);
+        test.client("user", |node| async move {
+            while node.time().now() < 11 * SECOND {
+                let _stream = node.time().timeout(SECOND, node.connect("server:80")).await;
+                node.sleep(SECOND / 40).await;
+            }
+            Ok(())
+        });
+        test.chaos(Chaos::datacenter().for_secs(10));
+    });
+    assert!(report.failed_seeds().len() >= 20, "{}", report.text());
+}
+
+#[test]
+fn a_passing_swarm_of_several_servers_says_what_it_did_not_try() {
+    for (chaos, servers, says) in
+        [(Chaos::swarm(), 2, true), (Chaos::swarm(), 1, false), (Chaos::datacenter(), 2, false)]
+    {
+        let report = search(2).report(|test| {
+            let _servers = test.node("server", servers, |_| std::future::pending());
+            under(test, chaos.clone(), 1);
+        });
+        assert_eq!(report.text().contains("not tried: power cuts"), says, "{}", report.text());
+    }
+}
