@@ -53,7 +53,7 @@ fn write_image(root: &Path, image: &DiskImage) -> io::Result<Vec<String>> {
         }
         match write_entry(root, &entry, &mut files) {
             Ok(()) if matches!(entry.kind, ImageKind::Directory) => {
-                _ = directories.insert(entry.path, entry.mode)
+                directories.insert(entry.path, entry.mode);
             }
             Ok(()) => {}
             Err(error) => problems.push(format!("{}: {error}", entry.path.display())),

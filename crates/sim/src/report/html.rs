@@ -67,7 +67,7 @@ fn row(mark: &Mark) -> Value {
     let lane = mark.node.map_or(0, |node| node.0 + 1);
     let task = mark.task.map(|task| task.0);
     let text = match (mark.kind, mark.text.split_once(": ")) {
-        (Kind::Output, Some((_, line))) => readable(line),
+        (Kind::Output, Some((_, output))) => readable(output),
         _ => mark.text.clone(),
     };
     json!([mark.number, mark.time.as_nanos(), lane, mark.kind as u8, text, task, mark.message])

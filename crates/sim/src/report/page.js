@@ -96,9 +96,17 @@ data.marks.filter(mark => mark[KIND] === NODE).forEach(mark => {
   bands.push(band);
   openBands.set(mark[LANE], band);
 });
+// Partitions that overlap become one band.
+const lastPartitions = new Map();
 data.story.filter(entry => entry.kind === 'partition').forEach(entry => entry.nodes.forEach(name => {
-  const lane = data.lanes.lastIndexOf(name);
-  if (lane >= 0) bands.unshift({ lane, what: 'partitioned', start: entry.time_ns, end: entry.until_ns ?? data.end });
+  const lane = data.lanes.lastIndexOf(name), end = entry.until_ns ?? data.end, last = lastPartitions.get(lane);
+  if (last && entry.time_ns <= last.end) {
+    last.end = Math.max(last.end, end);
+  } else if (lane >= 0) {
+    const band = { lane, what: 'partitioned', start: entry.time_ns, end };
+    bands.unshift(band);
+    lastPartitions.set(lane, band);
+  }
 }));
 
 function firstAt(time) {
@@ -381,7 +389,7 @@ function toEntry(entry) {
 }
 
 function storyRow(time, text, details, kind, onclick) {
-  const button = element('button', (time / 1e9).toFixed(3) + ' s  ' + text, { type: 'button', onclick });
+  const button = element('button', (Math.floor(time / 1e6) / 1e3).toFixed(3) + ' s  ' + text, { type: 'button', onclick });
   button.dataset.kind = kind;
   button.append(...details.map(detail => element('small', detail)));
   const row = document.createElement('li');

@@ -112,7 +112,7 @@ fn a_panic_of_a_dropped_output_is_a_failure() {
 fn a_panic_of_a_rule_is_a_failure() {
     for (is_watched, count) in [(true, 1), (false, 1), (false, 2)] {
         let plan = RunPlan { is_watched, ..plan() };
-        let setup = |world: &SimWorld| {
+        let setup = |world: &SimWorld| -> Main {
             let node = world.add_node("node", IpAddr::V4(Ipv4Addr::LOCALHOST));
             let seen = Cell::new(0);
             world.network().set_rule(move |_| {

@@ -271,15 +271,15 @@ impl SimWorld {
             last_error: task.node.and_then(|node| last_errors.remove(&node)),
             ended_servers: Vec::new(),
         };
-        let mut states: Vec<TaskState> = core.tasks.iter().map(state).collect();
+        let mut listed: Vec<TaskState> = core.tasks.iter().map(state).collect();
         let ended_server = |(node, returned): (&NodeId, &Option<String>)| {
             let Some((at, status)) = core.programs.last_end(*node) else { return returned.clone() };
             Some(format!("the program of {} ended at {at} with {status}", core.nodes.get(*node).name))
         };
-        if let Some(last) = states.last_mut() {
+        if let Some(last) = listed.last_mut() {
             last.ended_servers = core.diagnostics.servers.iter().filter_map(ended_server).collect();
         }
-        states
+        listed
     }
 
     /// Describes the tasks that have not ended, one per line: name, node, source location of the spawn, number of

@@ -150,7 +150,7 @@ fn a_crash_is_hidden_neither_by_minor_faults_nor_by_many_pauses() {
         &text,
         &[
             " 0.000s  db-1 is paused",
-            "(33 pauses left out)",
+            "(35 pauses left out)",
             "41.000s  db-2 loses power",
             "89.000s  db-1 is paused",
             "minor faults:",

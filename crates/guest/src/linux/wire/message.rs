@@ -11,6 +11,7 @@ use super::{Decision, Errno, Handle, Operation, Outcome, WriteBack};
 
 /// The first message to a process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub(crate) struct Start {
     pub(crate) code: Code,
     pub(crate) arguments: Vec<Vec<u8>>,

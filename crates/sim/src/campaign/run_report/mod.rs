@@ -28,25 +28,25 @@ pub(super) fn run_text(
     let mut outcome = scenario.run(&request);
     let known = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
     let is_divergence = matches!(known.first(), Some(Failure::Divergence(_)));
-    let mut text = heading(run);
+    let mut output = heading(run);
     if outcome.report.hash != run.hash && !is_divergence {
-        text.push_str("  the run differed when it was repeated for this report\n");
+        output.push_str("  the run differed when it was repeated for this report\n");
         compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
     }
     let failures =
         if is_divergence || outcome.failure().is_none() { known } else { &outcome.report.failures };
     let explanation = Explanation::new(&outcome, failures);
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
-    text.push_str(&explanation.text(is_worth_source_lines(&outcome).then_some(&again)));
-    let _ = writeln!(text, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
-    text.push_str(&ext4_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
+    output.push_str(&explanation.text(is_worth_source_lines(&outcome).then_some(&again)));
+    let _ = writeln!(output, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
+    output.push_str(&ext4_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
     let command = replay_command(test, &run.line());
-    let _ = writeln!(text, "  reproduce with: {command}");
+    let _ = writeln!(output, "  reproduce with: {command}");
     match directory {
-        Some(directory) => text += &directory.write(&explanation.files(&text, &run.line(), &command)),
-        None => _ = writeln!(text, "  view with:      SIM_TIMELINE=run.html {command}"),
+        Some(directory) => output += &directory.write(&explanation.files(&output, &run.line(), &command)),
+        None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
     }
-    text
+    output
 }
 
 fn heading(run: &FailedRun) -> String {

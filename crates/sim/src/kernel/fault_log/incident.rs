@@ -95,7 +95,7 @@ impl<E> Kernel<E> {
             Traced::NodePaused => self.incident(node, || Happened::Paused),
             Traced::NodeResumed => self.incident(node, || Happened::Resumed),
             Traced::CheckFailed { .. } | Traced::TaskEnded { panicked: true } => {
-                self.incident(node, || Happened::Failed)
+                self.incident(node, || Happened::Failed);
             }
             Traced::Note { name, value } if name == OUTPUT => {
                 self.incident(node, || Happened::Output(value.clone()));

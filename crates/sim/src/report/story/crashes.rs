@@ -51,7 +51,7 @@ pub(super) fn entries<'a>(log: &'a FaultLog, names: &Names<'_>) -> (Vec<Entry>, 
             }
             (Happened::CallInterrupted(call), Some(outage)) => outage.calls.push(call.clone()),
             (Happened::CacheKept, Some(outage)) if outage.manner == Manner::PowerCut => {
-                outage.manner = Manner::Kill
+                outage.manner = Manner::Kill;
             }
             (Happened::Undone(path, state), Some(outage)) => {
                 outage.undone.entry(*state).or_default().push(path.display().to_string());

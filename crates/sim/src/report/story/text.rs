@@ -1,5 +1,6 @@
 //! Formats the story for a terminal, and shortens a long one.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
@@ -40,16 +41,31 @@ pub(in crate::report) fn story_text(story: &[Entry]) -> String {
 
 /// The indexes of the entries to show: the first ones, the last ones, and the most important ones between them.
 fn shown(entries: &[&Entry]) -> BTreeSet<usize> {
-    if entries.len() <= FIRST + MIDDLE + LAST {
+    if entries.len() <= WHOLE_MAX {
         return (0..entries.len()).collect();
     }
     let middle = FIRST..entries.len() - LAST;
     let mut shown: BTreeSet<usize> = (0..FIRST).chain(middle.end..entries.len()).collect();
     // The number of these entries has a limit of its own.
     shown.extend(middle.clone().filter(|index| matches!(entries[*index].kind, Kind::Fault | Kind::Heal)));
-    let mut crashes: Vec<usize> = middle.rev().filter(|index| entries[*index].kind == Kind::Crash).collect();
-    crashes.sort_by_key(|index| std::cmp::Reverse((entries[*index].is_severe, entries[*index].nodes.len())));
-    shown.extend(crashes.into_iter().take(MIDDLE));
+    let of_kinds = |kinds: &[Kind]| -> Vec<usize> {
+        middle.clone().rev().filter(|index| kinds.contains(&entries[*index].kind)).collect()
+    };
+    let mut crashes = of_kinds(&[Kind::Crash]);
+    crashes.sort_by_key(|index| Reverse((entries[*index].is_severe, entries[*index].nodes.len())));
+    for crash in crashes.into_iter().take(CRASHES) {
+        let is_its_boot = |index: &usize| {
+            entries[*index].kind == Kind::Boot && entries[*index].nodes.contains(&entries[crash].nodes[0])
+        };
+        shown.insert(crash);
+        shown.extend((crash..entries.len()).find(is_its_boot));
+    }
+    let mut outages = of_kinds(&[Kind::Partition, Kind::Pause]);
+    outages.sort_by_key(|index| {
+        let Entry { time, until, .. } = entries[*index];
+        Reverse(until.map_or(u64::MAX, |until| until.as_nanos() - time.as_nanos()))
+    });
+    shown.extend(outages.into_iter().take(LONGEST));
     shown
 }
 
@@ -77,8 +93,12 @@ fn summary(entries: &[&Entry]) -> String {
     list(counts.into_iter().map(item).collect())
 }
 
-/// Numbers of entries that a long story keeps.
-const FIRST: usize = 8;
-const MIDDLE: usize = 10;
-const LAST: usize = 18;
+/// A story with more entries is shortened.
+const WHOLE_MAX: usize = 36;
+/// Numbers of the first and the last entries that a shortened story keeps.
+const FIRST: usize = 6;
+const LAST: usize = 14;
+/// Numbers of crashes, and of the longest partitions and pauses, that it keeps between them.
+const CRASHES: usize = 8;
+const LONGEST: usize = 4;
 const DETAILS_PER_NODE_MAX: usize = 5;

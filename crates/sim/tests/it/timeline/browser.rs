@@ -93,7 +93,7 @@ fn follows_the_story(browser: &mut Browser) {
     browser.evaluate("document.querySelector('#story [data-kind=partition]').click()");
     assert!(number(browser, "span") < whole);
     let is_in_view =
-        "bands.some(band => band.what === 'partitioned' && band.start > from && band.start < from + span)";
+        "bands.some(band => band.what === 'partitioned' && band.end > from && band.start < from + span)";
     assert_eq!(browser.evaluate(is_in_view), Value::Bool(true));
     assert!(number(browser, "arrowCount") > 0.0);
     browser.evaluate("toFailure()");
