@@ -122,9 +122,9 @@ pub(crate) fn shrink(
     let choices_before = search.tape().len();
     search.attempts = DIVERGENCE_ATTEMPTS;
     search.drop_faults();
-    search.drop_setup();
     search.drop_groups(|key| Some(key.family));
     search.drop_groups(|key| Some((key.family, key.place)));
+    search.drop_setup();
     while (search.drop_pieces() | search.drop_shifting() | search.lower_values() | search.drop_pairs())
         && !search.is_over()
     {}
@@ -195,9 +195,8 @@ impl Search<'_> {
             self.try_without(is_minor);
         }
         self.drop_groups(|key| is_fault(key).then_some(key.number / EPOCH_DECISIONS));
-        self.drop_groups(|key| is_fault(key).then_some(key.family));
-        self.drop_groups(|key| MAJOR.contains(&key.family).then_some((key.family, key.place)));
         self.try_without(is_timing);
+        self.drop_groups(|key| is_fault(key).then_some((key.family, key.place)));
         self.try_without(|_| true);
     }
 
@@ -362,11 +361,11 @@ fn is_setup(key: &ChoiceKey) -> bool {
 }
 
 fn is_fault(key: &ChoiceKey) -> bool {
-    MAJOR.contains(&key.family) || MINOR.contains(&key.family) || key.family == ChoiceFamily::Disk
+    MAJOR.contains(&key.family) || MINOR.contains(&key.family)
 }
 
-/// The families that decide whether servers go down.
-const MAJOR: [ChoiceFamily; 2] = [ChoiceFamily::Node, ChoiceFamily::Event];
+/// The families that decide whether servers go down, and what their disks lose.
+const MAJOR: [ChoiceFamily; 3] = [ChoiceFamily::Node, ChoiceFamily::Event, ChoiceFamily::Disk];
 /// The families of faults that a run has by the hundred.
 const MINOR: [ChoiceFamily; 3] = [ChoiceFamily::Network, ChoiceFamily::Clock, ChoiceFamily::Buggify];
 /// Maximum number of decisions that are renumbered, and the maximum distance.

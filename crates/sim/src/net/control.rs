@@ -19,12 +19,14 @@ impl Network {
         link.note_change();
     }
 
-    /// Sets the latency of all messages until faults end.
-    pub(crate) fn slow_down<E>(&mut self, kernel: &mut Kernel<E>, latency: &Range<Duration>) {
+    /// Sets the latency of all messages. `until` tells the reader of a report when that ends.
+    pub(crate) fn slow_down<E>(&mut self, kernel: &mut Kernel<E>, latency: &Range<Duration>, until: &str) {
         let healthy = std::mem::replace(&mut self.settings.way, Nanos::new(latency));
         self.settings.healthy_way.get_or_insert(healthy);
         let Range { start, end } = latency;
-        kernel.fault(FaultFamily::SlowLink, None, || format!("all messages take {start:?} to {end:?}"));
+        kernel.fault(FaultFamily::SlowLink, None, || {
+            format!("all messages take {start:?} to {end:?}, until {until}")
+        });
     }
 
     /// Restores the latency from before [`Self::slow_down`].

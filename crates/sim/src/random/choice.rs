@@ -70,7 +70,7 @@ pub struct ChoiceKey {
     /// 0.
     pub place: u32,
     /// The position among the decisions of the same family at the same site, from 0. At each burst of faults, it jumps
-    /// to a multiple of 100,000.
+    /// to a multiple of 10,000.
     pub number: u32,
 }
 
@@ -377,9 +377,9 @@ enum Source {
 }
 
 /// The numbers that an epoch has for each site. A site that needs more goes on with those of the next epoch.
-pub(crate) const EPOCH_DECISIONS: u32 = 100_000;
+pub(crate) const EPOCH_DECISIONS: u32 = 10_000;
 /// Later epochs share the upper half of the numbers.
-const EPOCHS_MAX: u64 = 20_000;
+const EPOCHS_MAX: u64 = 200_000;
 
 #[cfg(test)]
 mod tests {

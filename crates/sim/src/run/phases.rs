@@ -53,7 +53,8 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let config = version.config(hash);
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
-    let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version);
+    let has_servers = test.members.iter().any(|member| member.peer.role == Role::Server);
+    let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version, has_servers);
     let families_on = faults.families();
     let crash_point = CrashPoint::given(&mut test.choices);
     let setup_tape = test.choices.used_tape();
@@ -275,7 +276,7 @@ impl Phases {
         }
         if let Some(latency) = &self.latency {
             let core = &mut *world.shared.core.borrow_mut();
-            core.network.slow_down(&mut core.kernel, latency);
+            core.network.slow_down(&mut core.kernel, latency, "faults are healed");
         }
         for (name, injector) in self.injectors.drain(..) {
             let injected = injector(FaultContext::new(self.cluster.clone()));

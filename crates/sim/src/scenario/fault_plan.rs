@@ -198,8 +198,9 @@ impl Chaos {
         self.duration
     }
 
-    /// Decides the faults of one run. Makes only the decisions that `version` has.
-    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version) -> Faults {
+    /// Decides the faults of one run. Makes only the decisions that `version` has. Bursts give servers time to
+    /// recover, so a test without servers has none.
+    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version, has_servers: bool) -> Faults {
         let mut draw = Draw { choices, without: &self.without, on: Vec::new() };
         let is_swarm = self.kind != ChaosKind::Given;
         let schedule = if is_swarm { draw.schedule() } else { SchedulePolicy::default() };
@@ -260,7 +261,9 @@ impl Chaos {
         if is_swarm && version >= Version::V3 {
             faults.is_early =
                 !self.spares_first_start && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
-            faults.bursts = self.bursts(choices, &mut faults);
+            if has_servers {
+                faults.bursts = self.bursts(choices, &mut faults);
+            }
         }
         faults
     }
@@ -412,7 +415,7 @@ mod tests {
             .clocks(ClockConfiguration::default());
         let of_nodes = [FaultFamily::Crash, FaultFamily::GracefulReboot, FaultFamily::Pause];
         for seed in 0..16 {
-            let families = chaos.resolve(&mut Choices::drawn(seed), Version::CURRENT).families();
+            let families = chaos.resolve(&mut Choices::drawn(seed), Version::CURRENT, true).families();
             assert!(families.iter().all(|family| of_nodes.contains(family)), "{families:?}");
         }
     }

@@ -53,6 +53,7 @@ fn requests(
     let scenario = test_scenario(&define);
     let outcome = scenario.run(&Request::of_seed(7));
     let run = FailedRun {
+        has_first_start_crash: false,
         seed: 7,
         shrunk: None,
         replay: Replay { config: Some(outcome.config), ..Replay::of_seed(7) },
@@ -101,6 +102,7 @@ fn expensive_runs_get_few_runs_on_ext4() {
     for (sleeps, has_executable, expected) in [(1, false, 48), (1, true, 6), (40_000, false, 2)] {
         let requests = requests(sleeps, has_executable, |scenario, run| {
             let shrunk = Shrunk {
+                has_first_start_crash: false,
                 seed: run.seed,
                 tape: Tape::new(),
                 hash: run.hash,

@@ -97,7 +97,9 @@ impl WorkSummary {
     /// Lines about the faults that the servers did not meet.
     pub(crate) fn untried(&self) -> String {
         let mut text = String::new();
-        let Some((kind @ (ChaosKind::Swarm | ChaosKind::Datacenter), duration)) = self.chaos else { return text };
+        let Some((kind @ (ChaosKind::Swarm | ChaosKind::Datacenter), duration)) = self.chaos else {
+            return text;
+        };
         if kind == ChaosKind::Swarm && self.servers_max > 1 {
             text.push_str(
                 "not tried: power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses \

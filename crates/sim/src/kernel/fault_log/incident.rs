@@ -32,6 +32,10 @@ pub(crate) enum Happened {
     Down,
     /// The crash interrupted this disk call, such as "a sync of wal/0".
     CallInterrupted(String),
+    /// The interrupted call has no effect, or only a part of it.
+    CallLost {
+        is_partial: bool,
+    },
     /// The crash killed only the process, and the kernel's cache survived.
     CacheKept,
     /// The crash undid an unsynced change of a directory entry or a mode.

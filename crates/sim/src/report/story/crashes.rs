@@ -16,6 +16,8 @@ struct Outage<'a> {
     node: NodeId,
     manner: Manner,
     calls: Vec<String>,
+    /// One sentence for each of `calls` that lacks its full effect.
+    lost_calls: Vec<String>,
     /// The ranges that the crash changed, by file and by the kind of change.
     ranges: BTreeMap<(&'a str, FaultFamily), Vec<Range<u64>>>,
     undone: BTreeMap<Undone, Vec<String>>,
@@ -50,6 +52,14 @@ pub(super) fn entries<'a>(log: &'a FaultLog, names: &Names<'_>) -> (Vec<Entry>, 
                 }
             }
             (Happened::CallInterrupted(call), Some(outage)) => outage.calls.push(call.clone()),
+            (Happened::CallLost { is_partial }, Some(outage)) => {
+                let part = if *is_partial { "the end of " } else { "" };
+                let call = outage
+                    .calls
+                    .last()
+                    .map(|call| format!("the crash loses {part}{call}, which was in flight"));
+                outage.lost_calls.extend(call);
+            }
             (Happened::CacheKept, Some(outage)) if outage.manner == Manner::PowerCut => {
                 outage.manner = Manner::Kill;
             }
@@ -87,7 +97,7 @@ fn entry(group: &[Outage<'_>], names: &Names<'_>) -> Entry {
     }
     let has_loss = group.iter().any(Outage::has_loss);
     if !has_loss && group.iter().any(|outage| outage.manner == Manner::PowerCut) {
-        details.push("no completed write is lost".to_owned());
+        details.push("no write is lost".to_owned());
     }
     let is_severe = has_loss || (group.len() > 1 && first.kind() == Kind::Crash);
     // A run that stops at the last node's event includes all of them.
@@ -123,6 +133,7 @@ impl<'a> Outage<'a> {
             node,
             manner: Manner::Exit,
             calls: Vec::new(),
+            lost_calls: Vec::new(),
             ranges: BTreeMap::new(),
             undone: BTreeMap::new(),
         }
@@ -154,7 +165,9 @@ impl<'a> Outage<'a> {
     }
 
     fn has_loss(&self) -> bool {
-        self.manner == Manner::Wipe || !self.ranges.is_empty() || !self.undone.is_empty()
+        let has_lost_change =
+            !self.ranges.is_empty() || !self.undone.is_empty() || !self.lost_calls.is_empty();
+        self.manner == Manner::Wipe || has_lost_change
     }
 
     fn text(&self, names: &Names<'_>) -> String {
@@ -164,7 +177,7 @@ impl<'a> Outage<'a> {
         self.manner.text(names, &[self.node], &during)
     }
 
-    /// One sentence for each kind of undone change, and one for each file with changed bytes.
+    /// One sentence for each lost call, each kind of undone change, and one for each file with changed bytes.
     fn losses(&self) -> Vec<String> {
         let undone = self.undone.iter().map(|(state, paths)| {
             let paths = list(paths.clone());
@@ -177,7 +190,7 @@ impl<'a> Outage<'a> {
             }
         });
         let changed = self.ranges.iter().map(|((path, family), ranges)| bytes_text(path, *family, ranges));
-        undone.chain(changed).collect()
+        self.lost_calls.iter().cloned().chain(undone).chain(changed).collect()
     }
 }
 
@@ -190,6 +203,7 @@ fn bytes_text(path: &str, family: FaultFamily, ranges: &[Range<u64>]) -> String 
         FaultFamily::CrashGarbage => format!("the crash fills {bytes} bytes of {path} with garbage, {place}"),
         FaultFamily::LatentError => format!("the crash makes {bytes} bytes of {path} unreadable, {place}"),
         // The ranges are whole sectors, of which the program may have written only a part.
+        _ if bytes == 1 => format!("the crash loses 1 unsynced byte of {path}, at offset {offset}"),
         _ => format!("the crash loses up to {bytes} unsynced bytes of {path}, {place}"),
     }
 }

@@ -106,7 +106,7 @@ impl Driver {
     async fn last_burst(&self, window: Duration) -> Option<()> {
         let decider = self.decider(Site::LastPowerCut);
         let Some(outages) = &self.bursts.outages else { return self.burst(window, None).await.map(drop) };
-        if !decider.happens(Chance::one_in(3, 4))? {
+        if !decider.happens(Chance::one_in(7, 8))? {
             return self.burst(window, None).await.map(drop);
         }
         self.next_event(Arming::Confirmations, self.now()?.saturating_add(window / 4)).await;
@@ -218,7 +218,7 @@ impl Driver {
         self.with_state(|core| {
             core.kernel.spared = Spared::default();
             if let Some(latency) = &self.bursts.latency {
-                core.network.slow_down(&mut core.kernel, latency);
+                core.network.slow_down(&mut core.kernel, latency, "this burst of faults ends");
             }
         })
     }

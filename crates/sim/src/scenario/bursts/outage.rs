@@ -9,6 +9,7 @@ use crate::disk::CrashKind;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
+use crate::random::choice::Chance;
 use crate::scenario::attrition::{Attrition, Limits};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::decider::Decider;
@@ -94,7 +95,11 @@ impl Outages {
         let mut boots = Vec::new();
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
             if !self.has_given_disks {
-                let kind = [CrashKind::LosesAll, CrashKind::Mixed][decider.index(2)?];
+                let kind = if decider.happens(Chance::one_in(1, 3))? {
+                    CrashKind::Mixed
+                } else {
+                    CrashKind::LosesAll
+                };
                 cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
             }
             cluster.take_down(index, Down::Crash);

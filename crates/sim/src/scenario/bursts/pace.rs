@@ -93,7 +93,7 @@ const SWARM: [Option<Kind>; 5] =
     [Some(Kind::Frequent), Some(Kind::Frequent), Some(Kind::AtRareEvents), Some(Kind::AtRareEvents), None];
 const DATACENTER: [Option<Kind>; 8] = [
     Some(Kind::Frequent),
-    Some(Kind::Frequent),
+    Some(Kind::AtRareEvents),
     Some(Kind::AtRareEvents),
     Some(Kind::Sparse),
     Some(Kind::Sparse),

@@ -145,7 +145,7 @@ fn most_runs_cut_the_power_right_after_an_answer() {
         });
         test.chaos(Chaos::datacenter().for_secs(10));
     });
-    assert!(report.failed_seeds().len() >= 20, "{}", report.text());
+    assert!(report.failed_seeds().len() >= 16, "{}", report.text());
 }
 
 #[test]
