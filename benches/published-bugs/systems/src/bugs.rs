@@ -2,7 +2,8 @@
 
 use crate::run::Define;
 use crate::servers::{LOST_ADDS, etcd, nats, sentinel};
-use crate::stores::{self, Fjall2, Fjall3, LOST_READ};
+use crate::stores::program::LOST_READ;
+use crate::stores::{self, Fjall2, Fjall3};
 
 /// A bug of a release. The workload is general: it knows nothing of the bug.
 pub(crate) struct Bug {
@@ -18,8 +19,8 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "etcd#14370: one member confirms before its fsync",
         symptoms: &[LOST_ADDS],
-        define: |test, run| etcd::define(test, run, "etcd-3.5.1", 1, &[]),
-        control: Some(|test, run| etcd::define(test, run, "etcd-3.4.23", 1, &[])),
+        define: |test, run| etcd::define(test, run, "etcd-3.5.1", 1),
+        control: Some(|test, run| etcd::define(test, run, "etcd-3.4.23", 1)),
     },
     // Replication is asynchronous by design, so no setting prevents the loss.
     Bug {
@@ -31,8 +32,8 @@ pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "nats-server#7564: a power cut loses confirmed messages",
         symptoms: &[LOST_ADDS],
-        define: |test, run| nats::define(test, run, "nats-2.12.1", 3, "nats.conf"),
-        control: Some(|test, run| nats::define(test, run, "nats-2.12.1", 3, "nats-sync-always.conf")),
+        define: |test, run| nats::define(test, run, "nats-2.12.1", "nats.conf"),
+        control: Some(|test, run| nats::define(test, run, "nats-2.12.1", "nats-sync-always.conf")),
     },
     // Commit 6566556 of fjall fixed it.
     Bug {

@@ -3,6 +3,8 @@
 //! The script `install` installs the servers.
 
 mod bugs;
+#[cfg(feature = "held-out")]
+mod held_out;
 mod run;
 mod search;
 mod servers;
@@ -19,6 +21,12 @@ use crate::bugs::Bug;
 use crate::run::{Faults, Settings};
 
 type Fallible<T = ()> = Result<T, Box<dyn Error>>;
+
+const BUGS: &[&[Bug]] = &[
+    bugs::BUGS,
+    #[cfg(feature = "held-out")]
+    held_out::BUGS,
+];
 
 #[derive(Parser)]
 struct Arguments {
@@ -98,7 +106,8 @@ impl Selection {
         header: &[&str],
         command: fn(&Bug, Settings, usize) -> bool,
     ) -> bool {
-        let bugs: Vec<&Bug> = bugs::BUGS.iter().filter(|bug| bug.name.contains(&self.filter)).collect();
+        let bugs: Vec<&Bug> =
+            BUGS.iter().copied().flatten().filter(|bug| bug.name.contains(&self.filter)).collect();
         assert!(!bugs.is_empty(), "no bug has {:?} in its name", self.filter);
         print_header(header);
         bugs.into_iter().filter(|bug| !command(bug, settings, self.runs)).count() == 0

@@ -101,18 +101,25 @@ impl Tally {
     }
 }
 
-/// Numbers of failures, by the start of their message without its digits.
+/// Numbers of failures, by their abridged message without its digits.
 #[derive(Default)]
 pub(crate) struct Causes(BTreeMap<String, usize>);
 
 impl Causes {
     pub(crate) fn add(&mut self, failure: &str) {
-        let message = failure.split(" these tasks are there").next().unwrap_or(failure);
+        let message = abridge(failure);
         let parts: Vec<&str> =
             message.split(|c: char| c.is_ascii_digit()).filter(|part| !part.is_empty()).collect();
-        let words = parts.join("N").split_whitespace().collect::<Vec<_>>().join(" ");
-        *self.0.entry(words.chars().take(CAUSE_CHARACTERS_MAX).collect()).or_default() += 1;
+        *self.0.entry(parts.join("N").chars().take(CAUSE_CHARACTERS_MAX).collect()).or_default() += 1;
     }
+}
+
+/// Returns the first line. Of a program's output, it keeps the first line that reports a fatal error, if there is one.
+fn abridge(failure: &str) -> String {
+    let first_line = failure.lines().next().unwrap_or_default();
+    let Some((exit, output)) = failure.split_once(", after it wrote: ") else { return first_line.to_owned() };
+    let is_fatal = |line: &&str| ["panic", "fatal"].iter().any(|word| line.to_lowercase().contains(word));
+    output.lines().find(is_fatal).map_or(first_line.to_owned(), |line| format!("{exit}: {line}"))
 }
 
 impl fmt::Display for Causes {

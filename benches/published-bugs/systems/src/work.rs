@@ -10,8 +10,8 @@ use crate::servers::{etcd, nats, postgres};
 use crate::stores::{self, Fjall3};
 
 const SYSTEMS: &[(&str, Define)] = &[
-    ("etcd, one member", |test, run| etcd::define(test, run, "etcd-3.5.1", 1, &[])),
-    ("nats, three members", |test, run| nats::define(test, run, "nats-2.12.1", 3, "nats.conf")),
+    ("etcd, one member", |test, run| etcd::define(test, run, "etcd-3.5.1", 1)),
+    ("nats, three members", |test, run| nats::define(test, run, "nats-2.12.1", "nats.conf")),
     ("postgres", postgres::define),
     ("fjall", stores::define::<Fjall3>),
 ];

@@ -12,7 +12,7 @@ use super::{add_servers, executable};
 use crate::Fallible;
 use crate::run::Run;
 
-pub(crate) fn define(test: &mut Test, run: Run, release: &str, members: usize, flags: &'static [&str]) {
+pub(crate) fn define(test: &mut Test, run: Run, release: &str, members: usize) {
     let path = executable(release, "etcd");
     add_servers(test, &run, Client::SERVERS, members, move |node| {
         let peers = node.servers().map(|peer| format!("{}=http://{}:2380", peer.name, peer.ip));
@@ -22,7 +22,6 @@ pub(crate) fn define(test: &mut Test, run: Run, release: &str, members: usize, f
             .arg(format!("--initial-advertise-peer-urls=http://{}:2380", node.my_ip()))
             .arg(format!("--advertise-client-urls=http://{}:2379", node.my_ip()))
             .arg(format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")))
-            .args(flags)
     });
     add_workload::<Client>(test, run);
 }

@@ -13,14 +13,11 @@ use super::{add_servers, executable, file};
 use crate::Fallible;
 use crate::run::Run;
 
-pub(crate) fn define(test: &mut Test, run: Run, release: &str, members: usize, configuration: &'static str) {
+pub(crate) fn define(test: &mut Test, run: Run, release: &str, configuration: &'static str) {
     let path = executable(release, "nats-server");
-    add_servers(test, &run, Client::SERVERS, members, move |node| {
+    add_servers(test, &run, Client::SERVERS, MEMBERS, move |node| {
         let program = Program::executable(&path).copy(file(configuration), "nats.conf");
         let program = program.args(["--config=nats.conf", "--name", node.name()]);
-        if members == 1 {
-            return program;
-        }
         let routes: Vec<String> = node.servers().map(|peer| format!("nats://{}:6222", peer.ip)).collect();
         program.args(["--cluster_name=set", "--cluster=nats://0.0.0.0:6222", "--routes", &routes.join(",")])
     });
@@ -32,7 +29,6 @@ struct Client {
     /// Prefix of the subjects of replies.
     inbox: String,
     requests: u64,
-    replicas: usize,
 }
 
 impl SetClient for Client {
@@ -43,11 +39,11 @@ impl SetClient for Client {
         let inbox = format!("_INBOX.{:x}", node.random().next_u64());
         let options = json!({ "verbose": false, "headers": true, "no_responders": true });
         connection.write(format!("CONNECT {options}\r\nSUB {inbox}.* 1\r\n")).await?;
-        Ok(Self { connection, inbox, requests: 0, replicas: node.servers().count() })
+        Ok(Self { connection, inbox, requests: 0 })
     }
 
     async fn create(&mut self) -> Fallible {
-        let stream = json!({ "name": "set", "subjects": ["set.*"], "num_replicas": self.replicas });
+        let stream = json!({ "name": "set", "subjects": ["set.*"], "num_replicas": MEMBERS });
         self.request("$JS.API.STREAM.CREATE.set", stream).await?;
         self.read().await.map(drop)
     }
@@ -59,7 +55,7 @@ impl SetClient for Client {
     async fn read(&mut self) -> Fallible<BTreeSet<u64>> {
         let info = self.request("$JS.API.STREAM.INFO.set", json!({ "subjects_filter": "set.*" })).await?;
         // Without a leader, a follower can answer from its own state.
-        if self.replicas > 1 && info["cluster"]["leader"].is_null() {
+        if info["cluster"]["leader"].is_null() {
             return Err("the stream has no leader".into());
         }
         let subjects = info["state"]["subjects"].as_object().into_iter().flatten();
@@ -101,3 +97,5 @@ impl Client {
         }
     }
 }
+
+const MEMBERS: usize = 3;

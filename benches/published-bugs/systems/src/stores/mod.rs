@@ -3,7 +3,7 @@
 //! The program prints each value that it has committed or read. At its next start, it gets these values as arguments.
 
 mod fjall;
-mod program;
+pub(crate) mod program;
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -14,7 +14,6 @@ use samestep_provider_traits::TimeProvider;
 use samestep_sim::{SimContext, Test};
 
 pub(crate) use self::fjall::{Fjall2, Fjall3};
-pub(crate) use self::program::LOST_READ;
 use self::program::{Observed, Store};
 use crate::Fallible;
 use crate::run::{CHAOS_TIME, RECOVERY_TIME_MAX, Run};

@@ -6,6 +6,7 @@ use std::{env, process, thread};
 
 use crate::Fallible;
 
+pub(crate) const LOST_COMMIT: &str = "a confirmed transaction is lost";
 pub(crate) const LOST_READ: &str = "a value that was read is lost";
 pub(super) const COMMITTED: &str = "committed";
 const READ: &str = "read";
@@ -81,9 +82,7 @@ fn recover<S: Store>(observed: &Observed) -> Fallible<S> {
     let mut sum = 0;
     for (index, name) in COUNTERS.into_iter().enumerate() {
         let value = decode(store.get(name)?.as_deref());
-        for (seen, guarantee) in
-            [(observed.committed, "a confirmed transaction is lost"), (observed.read, LOST_READ)]
-        {
+        for (seen, guarantee) in [(observed.committed, LOST_COMMIT), (observed.read, LOST_READ)] {
             if value < seen[index] {
                 return Err(format!(
                     "{guarantee}: counter {name} was {}, and is {value} after the restart",
