@@ -59,12 +59,9 @@ fn print_row(name: &str, define: Define, settings: Settings, runs: usize) -> boo
 /// Returns the confirmed operations of each seed, in ascending order. A run that fails counts until its failure.
 fn measure(define: Define, settings: Settings, runs: usize) -> (Vec<u64>, Causes) {
     let work = WorkBySeed::default();
-    let report = settings.check(runs).shrink_runs_max(0).report(|test| {
-        // Only a run with all choices at their defaults picks 0. The search makes such a run for comparison.
-        let is_drawn = test.pick(u64::from(u32::MAX)) != 0;
-        let run = Run::new(settings);
-        define(test, if is_drawn { run.counted_in(&work) } else { run });
-    });
+    // The search's own run without faults repeats the first seed, so it does not count.
+    let check = settings.check(runs).shrink_runs_max(0);
+    let report = check.report(|test| define(test, Run::new(settings).counted_in(&work)));
     let mut failures = Causes::default();
     report.failures().for_each(|failure| failures.add(&failure.to_string()));
     let work = work.lock().expect("no thread panics with this lock");
