@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
-use crate::random::choice::{ChoiceFamily, ChoiceKey, EPOCH_DECISIONS, Tape};
+use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS, Tape};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -194,7 +194,7 @@ impl Search<'_> {
         if !self.try_without(|key| is_minor(key) || is_timing(key)) {
             self.try_without(is_minor);
         }
-        self.drop_groups(|key| is_fault(key).then_some(key.number / EPOCH_DECISIONS));
+        self.drop_groups(|key| is_fault(key).then_some(key.number / SECTION_DECISIONS));
         self.try_without(is_timing);
         self.drop_groups(|key| is_fault(key).then_some((key.family, key.place)));
         self.try_without(|_| true);

@@ -145,7 +145,7 @@ pub(crate) struct Choices {
     redrawn: Option<ChoiceFamily>,
     /// One bit per family. If it is set, [`Self::happens`] returns `false` for the family.
     muted: u16,
-    /// The lowest number of further decisions on the tape: see [`Self::begin_epoch`].
+    /// The lowest number of further decisions on the tape: see [`Self::begin_section`].
     number_min: u64,
     /// The entries of the tape that the run has used, if they are kept.
     used: Option<Tape>,
@@ -206,11 +206,11 @@ impl Choices {
         self.muted = families.iter().fold(0, |muted, family| muted | 1 << *family as u16);
     }
 
-    /// Numbers the further decisions of all sites from `epoch` times [`EPOCH_DECISIONS`]. Their entries on a tape then
+    /// Numbers the further decisions of all sites from `section` times [`SECTION_DECISIONS`]. Their entries on a tape then
     /// stay valid if shrinking changes the number of earlier decisions.
-    pub(crate) fn begin_epoch(&mut self, epoch: u64) {
-        if epoch <= EPOCHS_MAX {
-            self.number_min = epoch * u64::from(EPOCH_DECISIONS);
+    pub(crate) fn begin_section(&mut self, section: u64) {
+        if section <= SECTIONS_MAX {
+            self.number_min = section * u64::from(SECTION_DECISIONS);
         }
     }
 
@@ -376,10 +376,10 @@ enum Source {
     Taped(Tape),
 }
 
-/// The numbers that an epoch has for each site. A site that needs more goes on with those of the next epoch.
-pub(crate) const EPOCH_DECISIONS: u32 = 10_000;
-/// Later epochs share the upper half of the numbers.
-const EPOCHS_MAX: u64 = 200_000;
+/// The numbers that a section has for each site. A site that needs more goes on with those of the next section.
+pub(crate) const SECTION_DECISIONS: u32 = 10_000;
+/// Later sections share the upper half of the numbers.
+const SECTIONS_MAX: u64 = 200_000;
 
 #[cfg(test)]
 mod tests {

@@ -92,9 +92,11 @@ impl Epilogue for () {
     fn run(self, _: &SimWorld, _: u64) {}
 }
 
-impl Epilogue for Ending {
+impl Epilogue for Option<Ending> {
     fn run(self, world: &SimWorld, events_max: u64) {
-        self.finish(world, events_max);
+        if let Some(ending) = self {
+            ending.finish(world, events_max);
+        }
     }
 }
 

@@ -102,7 +102,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
                 progress.begin_setup();
             }
         });
-        let judges_servers = test.judges_servers && version >= Version::V3 && !request.is_baseline;
+        let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
         let phases = Phases {
@@ -208,13 +208,13 @@ struct Phases {
 }
 
 impl Phases {
-    async fn run(mut self) -> Result<Ending, String> {
+    async fn run(mut self) -> Result<Option<Ending>, String> {
         let crash = self.cluster.world().and_then(|world| self.crash_point.start(&world, &self.cluster));
         self.start().await;
         let have_ended = self.safety().await;
         self.count_work();
         if self.is_baseline {
-            return Ok(self.cluster.end_test());
+            return Ok(None);
         }
         self.heal();
         if !have_ended {
@@ -227,7 +227,7 @@ impl Phases {
         self.tear_down().await?;
         self.audit().await?;
         self.check();
-        Ok(self.cluster.end_test())
+        Ok(Some(self.cluster.end_test()))
     }
 
     /// Starts the members. If faults wait for the test's setup, holds them back until it has ended.

@@ -3,7 +3,7 @@
 //! A real program needs dozens of disk calls to start, and seconds to elect a leader. Under constant faults it does no
 //! work, so it has nothing to lose.
 //!
-//! The seed alone decides when each burst is due, and each has its own epoch of decisions. So shrinking can remove
+//! The seed alone decides when each burst is due, and each has its own section of decisions. So shrinking can remove
 //! one burst without moving the others.
 
 mod outage;
@@ -78,15 +78,15 @@ impl Driver {
         let last_due = pace.last_due(&schedule)?;
         let mut due = pace.first_due(&schedule)?;
         let mut quiet_until = Duration::ZERO;
-        let mut epoch = 1;
+        let mut section = 1;
         while due < last_due {
             let window = pace.window(&schedule)?;
             // A system that has not recovered from the last burst skips this one.
             if due >= quiet_until {
-                self.begin_epoch(epoch)?;
+                self.begin_section(section)?;
                 let fired = self.wait_for_burst(quiet_until, due).await?;
                 let began_at = self.now()?;
-                self.begin_epoch(epoch + 1)?;
+                self.begin_section(section + 1)?;
                 if self.burst(window, fired).await? {
                     let length = self.now()?.saturating_sub(began_at);
                     self.wait_for_progress(last_due).await?;
@@ -94,10 +94,10 @@ impl Driver {
                 }
             }
             due = due.saturating_add(pace.gap(&schedule)?);
-            epoch += 2;
+            section += 2;
         }
         self.sleep_until(last_due).await?;
-        self.begin_epoch(epoch)?;
+        self.begin_section(section)?;
         self.last_burst(pace.window(&schedule)?).await
     }
 
@@ -238,8 +238,8 @@ impl Driver {
         Decider::new(&self.cluster, ChoiceFamily::Node, first + site as u32)
     }
 
-    fn begin_epoch(&self, epoch: u64) -> Option<()> {
-        self.with_state(|core| core.kernel.choices.begin_epoch(epoch))
+    fn begin_section(&self, section: u64) -> Option<()> {
+        self.with_state(|core| core.kernel.choices.begin_section(section))
     }
 
     fn with_state<T>(&self, body: impl FnOnce(&mut WorldState) -> T) -> Option<T> {

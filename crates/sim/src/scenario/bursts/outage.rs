@@ -66,6 +66,7 @@ impl Outages {
                 let minority = 1 + decider.index((group.len() - 1) / 2)?;
                 partition(decider, &group[..minority], decider.within(&long)?).await
             }
+            Kind::LongPause if self.limits.victims(cluster, first, true).is_none() => Some(()),
             Kind::LongPause => {
                 let (node, time) = (cluster.node(first), decider.within(&long)?);
                 cluster.world()?.pause(node);
