@@ -305,6 +305,9 @@ impl Disks {
         let before = (kernel.node.replace(operation.node), kernel.task);
         kernel.task = operation.task;
         let outcome = disk.perform(kernel, &mut self.corruption, &mut operation);
+        if matches!(operation.request, Request::Sync { .. }) {
+            kernel.progress.sync_ended(operation.node);
+        }
         (kernel.node, kernel.task) = before;
         operation.state = State::Over(outcome);
         kernel.wake(operation.waker.take());

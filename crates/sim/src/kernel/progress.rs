@@ -5,6 +5,8 @@ use std::task::Waker;
 use std::time::Duration;
 
 use crate::kernel::time::SimTime;
+use crate::kernel::trace::DiskOperation;
+use crate::kernel::triggers::Risk;
 use crate::kernel::{Kernel, NodeId};
 
 /// The work of a run while faults acted.
@@ -55,6 +57,8 @@ struct Server {
     booted_at: Option<SimTime>,
     has_started: bool,
     has_changed_disk: bool,
+    /// Whether a write has begun since the last sync of any file ended.
+    has_unsynced_write: bool,
 }
 
 impl Progress {
@@ -117,10 +121,18 @@ impl Progress {
         server.booted_at = None;
     }
 
-    pub(crate) fn disk_call(&mut self, node: NodeId, is_sync: bool) {
+    /// Handles the start of a call that changes the disk. Returns whether it is a server's sync of earlier writes.
+    pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation) -> bool {
+        let Some(server) = server_mut(&mut self.members, node) else { return false };
+        server.has_changed_disk = true;
+        server.has_unsynced_write |= operation == DiskOperation::Write;
+        self.work.syncs += u64::from(matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));
+        operation == DiskOperation::Sync && server.has_unsynced_write
+    }
+
+    pub(crate) fn sync_ended(&mut self, node: NodeId) {
         if let Some(server) = server_mut(&mut self.members, node) {
-            server.has_changed_disk = true;
-            self.work.syncs += u64::from(is_sync);
+            server.has_unsynced_write = false;
         }
     }
 
@@ -132,7 +144,7 @@ impl Progress {
         }
     }
 
-    /// Handles a message with data. Returns whether it answers a request.
+    /// Handles a message with data. Returns whether it is the answer of a server that has an unsynced write.
     #[inline]
     pub(crate) fn send(&mut self, from: NodeId, to: NodeId) -> bool {
         match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
@@ -141,7 +153,7 @@ impl Progress {
                 *awaits_answer = false;
                 server.has_started = true;
                 self.work.answers += 1;
-                return true;
+                return server.has_unsynced_write;
             }
             _ => {}
         }
@@ -172,8 +184,10 @@ impl<E> Kernel<E> {
         }
         let waker = progress.waker.take();
         self.wake(waker);
-        if let Some(node) = self.node.filter(|node| server_mut(&mut self.progress.members, *node).is_some()) {
-            self.confirmation(node);
+        if let Some(node) = self.node
+            && server_mut(&mut self.progress.members, node).is_some_and(|server| server.has_unsynced_write)
+        {
+            self.data_at_risk(node, Risk::Confirmation);
         }
         true
     }

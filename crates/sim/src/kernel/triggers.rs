@@ -18,8 +18,17 @@ pub(crate) enum Source {
     Disk,
     Send,
     Check,
-    /// A server answers a client, or marks progress. This source has no classes and no rarity.
+    /// A server has an unsynced write. This source has no classes and no rarity.
+    Unsynced(Risk),
+}
+
+/// A moment at which a server has an unsynced write, so that a power cut has an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Risk {
+    /// The server answers a client, or marks progress. It may confirm the write too early.
     Confirmation,
+    /// The server begins to sync. Its recovery must cope with any part of the write.
+    Sync,
 }
 
 /// An event that triggered a fault.
@@ -39,19 +48,26 @@ pub(crate) enum Arming {
     Off,
     /// The first few disk calls and checks of each class.
     Rare,
-    /// The answers of servers, and their marks of progress.
-    Confirmations,
+    /// The moments of this kind.
+    Unsynced(Risk),
     /// All events with classes, as if none had happened before. Disk calls have this rarity.
     Burst {
         rarity: u32,
     },
 }
 
+/// The rarity of faults per [`Source`] with classes. 0 turns the source off.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Rarities {
+    pub(crate) disk: u32,
+    pub(crate) send: u32,
+    pub(crate) check: u32,
+}
+
 /// The triggers of a world. All are off by default.
 #[derive(Debug, Default)]
 pub(crate) struct Triggers {
-    /// The rarity of faults per [`Source`]. 0 turns the source off.
-    pub(crate) rarities: [u32; 3],
+    pub(crate) rarities: Rarities,
     /// Whether faults become rarer as the program shows more classes. A large program then still makes progress.
     pub(crate) is_calm: bool,
     arming: Arming,
@@ -108,7 +124,15 @@ impl Triggers {
 
     /// Counts an event. Returns n if it triggers a fault with the chance 1 / n, and `None` if it triggers none.
     fn count(&mut self, class: u64, Fired { source, node, .. }: Fired) -> Option<u32> {
-        let rarity = Some(self.rarities[source as usize]).filter(|rarity| *rarity > 0)?;
+        let rarity = match source {
+            Source::Disk => self.rarities.disk,
+            Source::Send => self.rarities.send,
+            Source::Check => self.rarities.check,
+            Source::Unsynced(_) => 0,
+        };
+        if rarity == 0 {
+            return None;
+        }
         let counts = &mut self.history(node).counts;
         let is_new = !counts.contains_key(&class);
         if is_new && counts.len() >= CLASSES_MAX {
@@ -121,7 +145,7 @@ impl Triggers {
             Arming::Always if !self.is_calm => (rarity, count),
             Arming::Always => (rarity, count.saturating_mul(calm)),
             Arming::Rare if source != Source::Send && count <= RARE_COUNT_MAX => (rarity, count * calm),
-            Arming::Rare | Arming::Confirmations | Arming::Off => return None,
+            Arming::Rare | Arming::Unsynced(_) | Arming::Off => return None,
             Arming::Burst { rarity: of_disk } => {
                 let count = increment(self.burst_counts.entry((node, class)).or_default());
                 (if source == Source::Disk { of_disk } else { rarity }, count)
@@ -142,7 +166,9 @@ impl Triggers {
 impl<E> Kernel<E> {
     /// Handles the start of a call that changes the disk of `node`. Its class is the kinds of the last three calls.
     pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation) {
-        self.progress.disk_call(node, matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));
+        if self.progress.disk_call(node, operation) {
+            self.data_at_risk(node, Risk::Sync);
+        }
         let points = &mut self.triggers.crash_points;
         if points.servers.contains(&node) {
             points.passed += 1;
@@ -155,7 +181,7 @@ impl<E> Kernel<E> {
         let history = self.triggers.history(node);
         history.disk_calls = pushed(history.disk_calls, 1 + operation as u8);
         history.events = pushed(history.events, 1 + operation as u8);
-        let class = combine(Source::Disk as u64, history.disk_calls.into());
+        let class = combine(DISK_CLASSES, history.disk_calls.into());
         self.coverage.reach(class, self.choices.made());
         self.trigger(class, Fired { source: Source::Disk, node, peer: None });
     }
@@ -163,7 +189,7 @@ impl<E> Kernel<E> {
     /// Handles a send. Its class is the magnitude of its size, and the two disk calls or sends before it.
     #[inline]
     pub(crate) fn send(&mut self, node: NodeId, peer: Option<NodeId>, bytes: u64) {
-        if self.triggers.rarities[Source::Send as usize] > 0 {
+        if self.triggers.rarities.send > 0 {
             self.classify_send(node, peer, bytes);
         }
     }
@@ -173,7 +199,7 @@ impl<E> Kernel<E> {
         let magnitude = u8::try_from(bytes.max(1).ilog2() / 2).unwrap_or(0);
         let history = self.triggers.history(node);
         history.events = pushed(history.events, SENDS + magnitude);
-        let class = combine(Source::Send as u64, history.events.into());
+        let class = combine(SEND_CLASSES, history.events.into());
         self.trigger(class, Fired { source: Source::Send, node, peer });
     }
 
@@ -184,12 +210,11 @@ impl<E> Kernel<E> {
         }
     }
 
-    /// Handles an answer or a mark of the server on `node`. If that confirms data which is not durable yet, a crash at
-    /// this moment loses it.
+    /// Handles a moment at which the server on `node` has an unsynced write.
     #[inline]
-    pub(crate) fn confirmation(&mut self, node: NodeId) {
-        if self.triggers.arming == Arming::Confirmations {
-            self.fire(0, Fired { source: Source::Confirmation, node, peer: None }, CONFIRMATION_RARITY);
+    pub(crate) fn data_at_risk(&mut self, node: NodeId, risk: Risk) {
+        if self.triggers.arming == Arming::Unsynced(risk) {
+            self.fire(0, Fired { source: Source::Unsynced(risk), node, peer: None }, UNSYNCED_RARITY);
         }
     }
 
@@ -231,6 +256,9 @@ const fn pushed(history: u32, event: u8) -> u32 {
     (history << 8 | event as u32) & 0xff_ffff
 }
 
+/// The first part of the hash of a class. Saved replay lines depend on these numbers.
+const DISK_CLASSES: u64 = 0;
+const SEND_CLASSES: u64 = 1;
 /// Number of sites per node.
 const SITES: u32 = 100;
 /// The first code of a send in a history. Lower codes are disk calls.
@@ -241,4 +269,4 @@ const CLASSES_MAX: usize = 4096;
 const CALM_CLASSES: u32 = 16;
 /// An event is rare until its class has occurred this often on its node.
 const RARE_COUNT_MAX: u32 = 4;
-const CONFIRMATION_RARITY: u32 = 2;
+const UNSYNCED_RARITY: u32 = 2;

@@ -1,6 +1,7 @@
 //! Trace events of the network.
 
 use crate::kernel::trace::Traced;
+use crate::kernel::triggers::Risk;
 use crate::kernel::{Kernel, NodeId};
 
 /// The current node starts `connection` to `to`.
@@ -34,7 +35,7 @@ pub(super) fn sent<E>(kernel: &mut Kernel<E>, node: NodeId, message: &SentMessag
     kernel.record_payload(payload);
     kernel.send(node, to, bytes);
     if bytes > 0 && to.is_some_and(|to| kernel.progress.send(node, to)) {
-        kernel.confirmation(node);
+        kernel.data_at_risk(node, Risk::Confirmation);
     }
 }
 

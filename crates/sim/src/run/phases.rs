@@ -13,6 +13,7 @@ use crate::assertions::{Checks, InvariantView, Invariants, Scope, disable_buggif
 use crate::disk::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
+use crate::kernel::triggers::Rarities;
 use crate::providers::SimTimeProvider;
 use crate::random::choice::{ChoiceFamily, Choices};
 use crate::run::RunPlan;
@@ -27,7 +28,7 @@ use crate::scenario::cluster::{Cluster, Ending, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
-use crate::scenario::fault_plan::{Chaos, Faults};
+use crate::scenario::fault_plan::{Chaos, Faults, Parts};
 use crate::scenario::race::{Either, race};
 use crate::scenario::setup;
 use crate::scenario::version::Version;
@@ -53,8 +54,11 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let config = version.config(hash);
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
-    let has_servers = test.members.iter().any(|member| member.peer.role == Role::Server);
-    let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version, has_servers);
+    let parts = Parts {
+        has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
+        has_setup: !test.setups.is_empty(),
+    };
+    let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version, parts);
     let families_on = faults.families();
     let crash_point = CrashPoint::given(&mut test.choices);
     let setup_tape = test.choices.used_tape();
@@ -416,6 +420,6 @@ pub(crate) fn end_faults(world: &SimWorld, storage: &StorageConfiguration) {
     disable_buggify();
     let core = &mut *world.shared.core.borrow_mut();
     core.time_chaos = TimeChaos::none();
-    core.kernel.triggers.rarities = [0; 3];
+    core.kernel.triggers.rarities = Rarities::default();
     core.network.end_faults(&mut core.kernel);
 }

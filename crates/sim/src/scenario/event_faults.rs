@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::task_waker::WorldId;
-use crate::kernel::triggers::{Arming, Fired, Source, fault_site};
+use crate::kernel::triggers::{Arming, Fired, Rarities, Source, fault_site};
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::net::config::latency::Nanos;
@@ -22,8 +22,7 @@ use crate::world::{SimWorld, enter};
 /// The faults at events in one run.
 #[derive(Clone, Debug)]
 pub(crate) struct EventFaults {
-    /// See [`Triggers::rarities`](crate::kernel::triggers::Triggers::rarities).
-    rarities: [u32; 3],
+    rarities: Rarities,
     /// The faults at sends and checks. Disk calls trigger only crashes.
     families: Vec<FaultFamily>,
     /// Whether a fault makes all events of its node rare again. Such a run repeats faults, but makes little progress.
@@ -40,19 +39,25 @@ impl EventFaults {
         let mut pick = |offset: u32, bound: usize| {
             usize::try_from(choices.pick(ChoiceFamily::Setup, SETUP + offset, bound as u64)).unwrap_or(0)
         };
-        let mut rarities = [0; 3];
+        let mut rarities = Rarities::default();
         if allowed.contains(&FaultFamily::Crash) {
-            rarities[Source::Disk as usize] = DISK_RARITIES[pick(0, DISK_RARITIES.len())];
+            rarities.disk = DISK_RARITIES[pick(0, DISK_RARITIES.len())];
         }
         if !allowed.is_empty() {
-            rarities[Source::Send as usize] = SEND_RARITIES[pick(1, SEND_RARITIES.len())];
-            rarities[Source::Check as usize] = CHECK_RARITIES[pick(2, CHECK_RARITIES.len())];
+            rarities.send = SEND_RARITIES[pick(1, SEND_RARITIES.len())];
+            rarities.check = CHECK_RARITIES[pick(2, CHECK_RARITIES.len())];
         }
         // One of the faults, or all of them. The first counts twice: partitions keep the state that a bug has built up.
         let family = allowed.get(pick(3, allowed.len() + 2).saturating_sub(1));
         let families = family.map_or(allowed.to_vec(), |family| vec![*family]);
         let (repeats, is_calm) = (pick(4, 2) == 1, pick(5, 2) == 1);
-        (rarities != [0; 3]).then(|| Self { rarities, families, repeats, is_calm, limits: limits.clone() })
+        (rarities != Rarities::default()).then(|| Self {
+            rarities,
+            families,
+            repeats,
+            is_calm,
+            limits: limits.clone(),
+        })
     }
 
     /// Starts the task that injects dense faults. It ends when faults are healed.
@@ -88,14 +93,14 @@ impl EventFaults {
 
     /// Whether events can trigger crashes.
     pub(super) const fn has_crashes(&self) -> bool {
-        self.rarities[Source::Disk as usize] > 0
+        self.rarities.disk > 0
     }
 
     /// Injects a fault, and returns when its servers are back. Returns `None` if the node cannot be hit now.
     pub(super) async fn inject(&self, cluster: &Cluster, fired: Fired) -> Option<()> {
         let draw = Decider::new(cluster, ChoiceFamily::Event, fault_site(fired.node));
         let family = match fired.source {
-            Source::Disk | Source::Confirmation => FaultFamily::Crash,
+            Source::Disk | Source::Unsynced(_) => FaultFamily::Crash,
             Source::Send | Source::Check => self.families[draw.index(self.families.len())?],
         };
         // Some windows open after the event, such as between a sync and the answer that depends on it.

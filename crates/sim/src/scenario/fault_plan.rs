@@ -60,7 +60,7 @@ impl Chaos {
     /// - partitions, pauses and downtimes that last an eighth to three quarters of the [time of chaos](Self::for_secs)
     ///
     /// To reach a timeout of your system, such as that of a failover, let the chaos last three or four times as long.
-    /// Clients should work for that whole time, because half of the runs have only one to three late bursts of faults.
+    /// Clients should work for that whole time, because most runs have only a few late bursts of faults.
     pub fn datacenter() -> Self {
         Self { kind: ChaosKind::Datacenter, ..Self::swarm() }
     }
@@ -200,7 +200,7 @@ impl Chaos {
 
     /// Decides the faults of one run. Makes only the decisions that `version` has. Bursts give servers time to
     /// recover, so a test without servers has none.
-    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version, has_servers: bool) -> Faults {
+    pub(crate) fn resolve(&self, choices: &mut Choices, version: Version, parts: Parts) -> Faults {
         let mut draw = Draw { choices, without: &self.without, on: Vec::new() };
         let is_swarm = self.kind != ChaosKind::Given;
         let schedule = if is_swarm { draw.schedule() } else { SchedulePolicy::default() };
@@ -259,9 +259,10 @@ impl Chaos {
             on,
         };
         if is_swarm && version >= Version::V3 {
-            faults.is_early =
-                !self.spares_first_start && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
-            if has_servers {
+            faults.is_early = parts.has_setup
+                && !self.spares_first_start
+                && choices.happens(ChoiceFamily::Setup, EARLY, Chance::one_in(1, 8));
+            if parts.has_servers {
                 faults.bursts = self.bursts(choices, &mut faults);
             }
         }
@@ -271,7 +272,7 @@ impl Chaos {
     /// Moves faults from `dense` into bursts, unless the run stays dense. Faults that the test has set are not moved.
     fn bursts(&self, choices: &mut Choices, dense: &mut Faults) -> Option<Bursts> {
         let is_datacenter = self.kind == ChaosKind::Datacenter;
-        let pace = Pace::draw(choices, self.duration, is_datacenter)?;
+        let pace = Pace::draw(choices, self.duration, is_datacenter, dense.is_early)?;
         let stays_slow =
             !pace.is_sparse() && choices.happens(ChoiceFamily::Setup, STAYS_SLOW, Chance::one_in(1, 2));
         Some(Bursts {
@@ -345,6 +346,13 @@ impl fmt::Debug for Chaos {
     }
 }
 
+/// The parts of a test that decide the timing of its faults.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Parts {
+    pub(crate) has_servers: bool,
+    pub(crate) has_setup: bool,
+}
+
 /// The faults of one run.
 #[derive(Debug)]
 pub(crate) struct Faults {
@@ -403,7 +411,7 @@ const STAYS_SLOW: u32 = 2_005;
 #[cfg(test)]
 mod tests {
     use super::{
-        Chaos, Choices, ClockConfiguration, FaultFamily, NetworkConfiguration, NetworkFaults,
+        Chaos, Choices, ClockConfiguration, FaultFamily, NetworkConfiguration, NetworkFaults, Parts,
         StorageConfiguration, Version,
     };
 
@@ -415,7 +423,13 @@ mod tests {
             .clocks(ClockConfiguration::default());
         let of_nodes = [FaultFamily::Crash, FaultFamily::GracefulReboot, FaultFamily::Pause];
         for seed in 0..16 {
-            let families = chaos.resolve(&mut Choices::drawn(seed), Version::CURRENT, true).families();
+            let families = chaos
+                .resolve(
+                    &mut Choices::drawn(seed),
+                    Version::CURRENT,
+                    Parts { has_servers: true, has_setup: false },
+                )
+                .families();
             assert!(families.iter().all(|family| of_nodes.contains(family)), "{families:?}");
         }
     }

@@ -15,7 +15,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use crate::kernel::fault_arrivals::Spared;
-use crate::kernel::triggers::{Arming, Fired};
+use crate::kernel::triggers::{Arming, Fired, Risk};
 use crate::random::choice::{Chance, ChoiceFamily};
 use crate::scenario::attrition::Limits;
 use crate::scenario::cluster::Cluster;
@@ -101,16 +101,16 @@ impl Driver {
         self.last_burst(pace.window(&schedule)?).await
     }
 
-    /// Healing ends this burst, so it costs almost no work. It also meets the most state. So in a data centre, it mostly
-    /// tests that all confirmed work is durable: all servers lose power right after a confirmation.
+    /// Healing ends this burst, so it costs almost no work. It also meets the most state. So in a data centre, it is
+    /// mostly a power cut of all servers, at a moment when one of them has an unsynced write.
     async fn last_burst(&self, window: Duration) -> Option<()> {
         let decider = self.decider(Site::LastPowerCut);
         let Some(outages) = &self.bursts.outages else { return self.burst(window, None).await.map(drop) };
         if !decider.happens(Chance::one_in(7, 8))? {
             return self.burst(window, None).await.map(drop);
         }
-        self.next_event(Arming::Confirmations, self.now()?.saturating_add(window / 4)).await;
-        outages.cut_all_power(&decider).await
+        let left = self.bursts.pace.duration().saturating_sub(self.now()?);
+        outages.cut_all_power(&decider, self.next_unsynced_write(left / 8 * 7).await).await
     }
 
     /// Waits until a burst is `due`. After `quiet_until`, a rare event can end the wait early, and is then returned.
@@ -135,12 +135,14 @@ impl Driver {
         if let Some(outages) = &self.bursts.outages
             && outage.happens(Chance::one_in(1, 2))?
         {
-            let aims = [None, Some(Arming::Confirmations), Some(Arming::Burst { rarity: FIRST_RARITY })];
-            if let (None, Some(arming)) = (fired, aims[outage.index(aims.len())?]) {
-                fired = self.next_event(arming, ends_at).await;
+            if fired.is_none() {
+                fired = match outage.index(3)? {
+                    0 => None,
+                    1 => self.next_unsynced_write(window).await,
+                    _ => self.next_event(Arming::Burst { rarity: self.rarity()? }, ends_at).await,
+                };
             }
-            let focus = fired.and_then(|fired| self.cluster.index_of_node(fired.node));
-            outages.inject(&outage, focus).await?;
+            outages.inject(&outage, fired).await?;
             return Some(true);
         }
         self.open()?;
@@ -159,10 +161,10 @@ impl Driver {
         let Some(events) = &self.bursts.events else { return Some(0) };
         let decider = self.decider(Site::Burst);
         let hits_max = 1 + decider.index(HITS_MAX)?;
-        let mut rarity = FIRST_RARITY;
+        let mut rarity = self.rarity()?;
         let mut ends_at = self.now()?.saturating_add(window);
         if fired.is_none() && events.has_crashes() && decider.happens(Chance::one_in(1, 4))? {
-            fired = self.next_event(Arming::Confirmations, self.now()?.saturating_add(window / 4)).await;
+            fired = self.next_unsynced_write(window / 2).await;
         }
         let mut hits = 0;
         while hits < hits_max {
@@ -172,7 +174,7 @@ impl Driver {
             let Some(event) = fired.take() else { break };
             if events.inject(&self.cluster, event).await.is_some() {
                 hits += 1;
-                rarity = LATER_RARITIES[decider.index(LATER_RARITIES.len())?];
+                rarity = START_RARITIES[decider.index(START_RARITIES.len())?];
                 ends_at = self.now()?.saturating_add(window);
             }
         }
@@ -184,6 +186,24 @@ impl Driver {
         let decider = self.decider(Site::Attrition);
         let servers = limits.servers(&self.cluster);
         limits.hit(&decider, *servers.get(decider.index(servers.len())?)?, Decider::duration).await
+    }
+
+    /// The rarity of disk calls for the first fault of a burst. At time 0, the servers are starting.
+    fn rarity(&self) -> Option<u32> {
+        if !self.now()?.is_zero() {
+            return Some(RARITY);
+        }
+        Some(START_RARITIES[self.decider(Site::Burst).index(START_RARITIES.len())?])
+    }
+
+    /// Waits for a server that confirms work while it has an unsynced write. After half of `limit`, waits for a sync.
+    async fn next_unsynced_write(&self, limit: Duration) -> Option<Fired> {
+        let began_at = self.now()?;
+        match self.next_event(Arming::Unsynced(Risk::Confirmation), began_at.saturating_add(limit / 2)).await
+        {
+            None => self.next_event(Arming::Unsynced(Risk::Sync), began_at.saturating_add(limit)).await,
+            fired => fired,
+        }
     }
 
     /// Waits for an event that triggers a fault. Returns `None` if there is none before `until`.
@@ -258,6 +278,7 @@ impl Driver {
 }
 
 const HITS_MAX: usize = 3;
-/// The first fault of a burst hits one of the next few events. A later one can be deep in a long recovery.
-const FIRST_RARITY: u32 = 3;
-const LATER_RARITIES: [u32; 4] = [2, 3, 8, 30];
+/// While servers work, a fault hits one of their next few disk calls.
+const RARITY: u32 = 3;
+/// While they start, it can be deep in a long recovery.
+const START_RARITIES: [u32; 5] = [2, 3, 8, 20, 40];

@@ -7,6 +7,7 @@ use samestep_provider_traits::workload::Role;
 
 use crate::disk::CrashKind;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::triggers::{Fired, Risk, Source};
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
 use crate::random::choice::Chance;
@@ -37,8 +38,8 @@ enum Kind {
 }
 
 impl Outages {
-    /// Injects one outage, and returns when it is over. It hits the member `focus`, if that is a server.
-    pub(super) async fn inject(&self, decider: &Decider<'_>, focus: Option<usize>) -> Option<()> {
+    /// Injects one outage, and returns when it is over. If `fired` is an event of a server, it hits that server.
+    pub(super) async fn inject(&self, decider: &Decider<'_>, fired: Option<Fired>) -> Option<()> {
         let cluster = decider.cluster();
         let servers = self.limits.servers(cluster);
         let allowed = KINDS.into_iter().filter(|(_, family)| self.families.contains(family));
@@ -48,6 +49,7 @@ impl Outages {
         }
         let kind = kinds[decider.index(kinds.len())?];
         let drawn = servers[decider.index(servers.len())?];
+        let focus = fired.and_then(|fired| cluster.index_of_node(fired.node));
         let first = focus.filter(|index| servers.contains(index)).unwrap_or(drawn);
         // The servers of one kind, beginning with `first`.
         let mut group: Vec<usize> =
@@ -56,11 +58,11 @@ impl Outages {
         group.rotate_left(position);
         let long = self.duration / 8..self.duration / 4 * 3;
         match kind {
-            Kind::PowerCutOfAll => self.cut_all_power(decider).await,
+            Kind::PowerCutOfAll => self.cut_all_power(decider, fired).await,
             Kind::PowerCutOfMajority => {
-                self.cut_power(decider, &group[..=group.len() / 2], &self.short_downtime()).await
+                self.cut_power(decider, fired, &group[..=group.len() / 2], &self.short_downtime()).await
             }
-            Kind::LongDowntime => self.cut_power(decider, &[first], &long).await,
+            Kind::LongDowntime => self.cut_power(decider, fired, &[first], &long).await,
             Kind::RollingRestart => self.restart_each(decider, &group).await,
             Kind::LongPartition => {
                 let minority = 1 + decider.index((group.len() - 1) / 2)?;
@@ -77,30 +79,30 @@ impl Outages {
         }
     }
 
-    pub(super) async fn cut_all_power(&self, decider: &Decider<'_>) -> Option<()> {
+    pub(super) async fn cut_all_power(&self, decider: &Decider<'_>, fired: Option<Fired>) -> Option<()> {
         let cluster = decider.cluster();
         if !self.families.contains(&FaultFamily::Crash) || cluster.is_healed() {
             return Some(());
         }
-        self.cut_power(decider, &self.limits.servers(cluster), &self.short_downtime()).await
+        self.cut_power(decider, fired, &self.limits.servers(cluster), &self.short_downtime()).await
     }
 
     /// Crashes the servers at one instant. Each boots again after its own time.
     async fn cut_power(
         &self,
         decider: &Decider<'_>,
+        fired: Option<Fired>,
         servers: &[usize],
         downtime: &Range<Duration>,
     ) -> Option<()> {
         let cluster = decider.cluster();
+        // An early confirmation shows if the write is lost. A weak recovery shows if only a part of it is.
+        let is_confirmed = fired.is_some_and(|fired| fired.source == Source::Unsynced(Risk::Confirmation));
+        let mixes = Chance::one_in(if is_confirmed { 1 } else { 5 }, 8);
         let mut boots = Vec::new();
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
             if !self.has_given_disks {
-                let kind = if decider.happens(Chance::one_in(1, 3))? {
-                    CrashKind::Mixed
-                } else {
-                    CrashKind::LosesAll
-                };
+                let kind = if decider.happens(mixes)? { CrashKind::Mixed } else { CrashKind::LosesAll };
                 cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
             }
             cluster.take_down(index, Down::Crash);

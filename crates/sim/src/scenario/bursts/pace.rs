@@ -11,6 +11,8 @@ pub(crate) struct Pace {
     kind: Kind,
     /// How long faults act.
     duration: Duration,
+    /// Whether the first burst is due at once, because the run tests faults during its setup.
+    hits_setup: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,7 +21,7 @@ enum Kind {
     Frequent,
     /// Like [`Self::Frequent`], and a rare event can begin a burst early.
     AtRareEvents,
-    /// One to three bursts, however long faults act. Even a system with long timeouts recovers between them.
+    /// Few and late bursts. Even a system with long timeouts recovers between them.
     Sparse,
 }
 
@@ -29,14 +31,19 @@ impl Pace {
         choices: &mut Choices,
         duration: Duration,
         is_datacenter: bool,
+        hits_setup: bool,
     ) -> Option<Self> {
         let kinds: &[Option<Kind>] = if is_datacenter { &DATACENTER } else { &SWARM };
         let index = choices.pick(ChoiceFamily::Setup, SITE, kinds.len() as u64);
-        Some(Self { kind: kinds[usize::try_from(index).unwrap_or(0)]?, duration })
+        Some(Self { kind: kinds[usize::try_from(index).unwrap_or(0)]?, duration, hits_setup })
     }
 
     pub(in crate::scenario) fn is_sparse(self) -> bool {
         self.kind == Kind::Sparse
+    }
+
+    pub(super) const fn duration(self) -> Duration {
+        self.duration
     }
 
     pub(super) fn hits_rare_events(self) -> bool {
@@ -46,6 +53,7 @@ impl Pace {
     /// Some runs have an early burst. It hits the first start, and a workload that ends within milliseconds.
     pub(super) fn first_due(self, schedule: &Decider<'_>) -> Option<Duration> {
         match schedule.seeded_index(6)? {
+            _ if self.hits_setup => Some(Duration::ZERO),
             _ if self.is_sparse() => self.gap(schedule),
             0 => Some(Duration::ZERO),
             1 => Some(self.unit() / (1 << schedule.seeded_index(EARLY_HALVINGS)?)),
@@ -56,7 +64,10 @@ impl Pace {
     /// The time from one burst until the next is due.
     pub(super) fn gap(self, schedule: &Decider<'_>) -> Option<Duration> {
         let range = match self.kind {
-            Kind::Sparse => self.duration / 10 * 3..self.duration / 10 * 8,
+            Kind::Sparse => {
+                let longest = (self.duration / 5 * 4).min(SPARSE_GAP_MAX);
+                longest / 2..longest
+            }
             Kind::Frequent | Kind::AtRareEvents => self.unit() / 2..self.unit() * 3,
         };
         Some(schedule.seeded(&range)?.max(GAP_MIN))
@@ -91,10 +102,12 @@ impl Pace {
 /// The paces, each as often as it is drawn. The first is the default outcome.
 const SWARM: [Option<Kind>; 5] =
     [Some(Kind::Frequent), Some(Kind::Frequent), Some(Kind::AtRareEvents), Some(Kind::AtRareEvents), None];
-const DATACENTER: [Option<Kind>; 8] = [
+const DATACENTER: [Option<Kind>; 10] = [
     Some(Kind::Frequent),
     Some(Kind::AtRareEvents),
     Some(Kind::AtRareEvents),
+    Some(Kind::Sparse),
+    Some(Kind::Sparse),
     Some(Kind::Sparse),
     Some(Kind::Sparse),
     Some(Kind::Sparse),
@@ -105,4 +118,5 @@ const SITE: u32 = 2_003;
 /// An early burst comes after 1 ms to 1 s.
 const EARLY_HALVINGS: usize = 11;
 const GAP_MIN: Duration = Duration::from_micros(1);
+const SPARSE_GAP_MAX: Duration = Duration::from_secs(30);
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
