@@ -20,6 +20,7 @@ use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
+use crate::random::choice::is_branched;
 use crate::report::{Explanation, FailureDirectory, Timeline, export, prepare_export};
 use crate::run::fresh_thread;
 use crate::run::phases::run_test;
@@ -285,11 +286,9 @@ impl Check {
             "{}",
             failure_text(&name, &test, &scenario, &report, directory.as_ref())
         );
-        if let Some(starvation) = report.work.starvation().filter(|_| self.fails_on_starvation) {
-            panic!("{name}: {starvation}");
-        }
         let (notes, work, reach) = (notes(&report), report.work.text(), reach_text(&report));
         let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
+        assert!(!self.is_starved(&report), "{output}`Check::fail_on_starvation` makes this a failure");
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
             eprint!("{output}");
         } else {
@@ -318,8 +317,13 @@ impl Check {
         publish_checks(&report.checks);
         let directory = environment.output.as_ref().and_then(|_| environment.failure_directory(&test));
         let output = failure_text("check", &test, &scenario, &report, directory.as_ref());
-        let is_starved = self.fails_on_starvation && report.work.starvation().is_some();
+        let is_starved = self.is_starved(&report);
         CheckReport { report, is_starved, text: output }
+    }
+
+    /// Whether the search must fail, because it is starved.
+    fn is_starved(&self, report: &CampaignReport) -> bool {
+        self.fails_on_starvation && report.work.starvation().is_some()
     }
 
     fn environment(&self) -> Environment {
@@ -512,6 +516,9 @@ pub(crate) fn show_run(
             }
         }
     }
+    if environment.replay.is_some() && environment.until_event.is_none() && outcome.failure().is_none() {
+        output.push_str(&passed_replay_text(replay, &outcome));
+    }
     let explanation = Explanation::new(&outcome, &report.failures);
     if environment.one_run().is_some() || outcome.failure().is_some() {
         let request = Request { until_event: environment.until_event, ..request_with_events(replay) };
@@ -542,6 +549,17 @@ pub(crate) fn show_run(
         eprint!("{output}");
     }
     outcome
+}
+
+/// Says that a replay line did not fail. That shows a fix only if the line still describes the same run.
+fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
+    let tape = replay.tape.iter().filter(|tape| !is_branched(tape)).flatten();
+    let unused = tape.filter(|(key, _)| !outcome.report.tape.contains_key(key)).count();
+    let hint = match unused {
+        0 => "check that the line is complete".to_owned(),
+        _ => format!("the run did not reach {unused} of the line's decisions, so it has taken another path"),
+    };
+    format!("this replay passes: {hint}. To confirm a fix, search again\n")
 }
 
 /// Writes the timeline to a file. Returns a line that says whether this worked.

@@ -86,7 +86,7 @@ impl Environment {
     fn parse(value_of: impl Fn(&str) -> Result<String, VarError>) -> Result<Self, EnvironmentError> {
         let seed = |text: &str| parse_seed(text).ok_or("expected a number from 0 to 2^64 - 1");
         let count = |text: &str| match parse_seed(text) {
-            None => Err("expected a number"),
+            None => Err("expected a whole number"),
             Some(0) => Err("expected at least 1, because 0 would test nothing"),
             Some(count) => Ok(count),
         };
@@ -332,7 +332,7 @@ mod tests {
             output(&[("SIM_SEEDS", "0")]),
             "SIM_SEEDS=\"0\" is invalid: expected at least 1, because 0 would test nothing"
         );
-        assert_eq!(output(&[("SIM_JOBS", "-1")]), "SIM_JOBS=\"-1\" is invalid: expected a number");
+        assert_eq!(output(&[("SIM_JOBS", "-1")]), "SIM_JOBS=\"-1\" is invalid: expected a whole number");
         assert_eq!(output(&[("SIM_CHECK", "")]), "SIM_CHECK=\"\" is invalid: expected a number");
         assert!(output(&[("SIM_REPLAY", "7:node.1=2")]).contains("has the decision \"node.1=2\""));
         assert_eq!(

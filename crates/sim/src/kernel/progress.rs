@@ -14,8 +14,10 @@ use crate::kernel::{Kernel, NodeId};
 pub(crate) struct Work {
     /// The number of calls of [`mark_progress`](crate::mark_progress), by name.
     pub(crate) marks: BTreeMap<String, u64>,
-    /// Number of attempts of clients to connect to servers.
+    /// Number of attempts of clients to connect to servers, or to names and addresses that no member has.
     pub(crate) connects: u64,
+    /// The first such name.
+    pub(crate) unknown_name: Option<String>,
     /// Number of times that a server sent data to a client that had connected or sent since its last answer.
     pub(crate) answers: u64,
     /// Number of syncs of files and directories on servers.
@@ -59,6 +61,8 @@ struct Server {
     has_changed_disk: bool,
     /// Whether a write has begun since the last sync of any file ended.
     has_unsynced_write: bool,
+    /// The time of the last answer or mark.
+    confirmed_at: Option<SimTime>,
 }
 
 impl Progress {
@@ -121,13 +125,18 @@ impl Progress {
         server.booted_at = None;
     }
 
-    /// Handles the start of a call that changes the disk. Returns whether it is a server's sync of earlier writes.
-    pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation) -> bool {
-        let Some(server) = server_mut(&mut self.members, node) else { return false };
+    /// Handles the start of a call that changes the disk. Returns the risk of a power cut now, if there is one.
+    pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation, now: SimTime) -> Option<Risk> {
+        let server = server_mut(&mut self.members, node)?;
         server.has_changed_disk = true;
         server.has_unsynced_write |= operation == DiskOperation::Write;
         self.work.syncs += u64::from(matches!(operation, DiskOperation::Sync | DiskOperation::SyncDir));
-        operation == DiskOperation::Sync && server.has_unsynced_write
+        match operation {
+            // The answer has overtaken the write.
+            DiskOperation::Write if server.confirmed_at == Some(now) => Some(Risk::Confirmation),
+            DiskOperation::Sync if server.has_unsynced_write => Some(Risk::Sync),
+            _ => None,
+        }
     }
 
     pub(crate) fn sync_ended(&mut self, node: NodeId) {
@@ -144,16 +153,26 @@ impl Progress {
         }
     }
 
+    /// Handles an attempt to reach an unused address, or a `name` that no member has.
+    pub(crate) fn connect_to_unknown(&mut self, from: NodeId, name: Option<&str>) {
+        if matches!(self.members.get(from.0 as usize), Some(Member::Client { .. })) {
+            self.work.connects += 1;
+            if self.work.unknown_name.is_none() {
+                self.work.unknown_name = name.map(str::to_owned);
+            }
+        }
+    }
+
     /// Handles a message with data. Returns whether it is the answer of a server that has an unsynced write.
     #[inline]
-    pub(crate) fn send(&mut self, from: NodeId, to: NodeId) -> bool {
+    pub(crate) fn send(&mut self, from: NodeId, to: NodeId, now: SimTime) -> bool {
         match self.members.get_disjoint_mut([from.0 as usize, to.0 as usize]) {
             Ok([Member::Client { awaits_answer }, Member::Server(_)]) => *awaits_answer = true,
             Ok([Member::Server(server), Member::Client { awaits_answer }]) if *awaits_answer => {
                 *awaits_answer = false;
                 server.has_started = true;
                 self.work.answers += 1;
-                return server.has_unsynced_write;
+                return server.confirm(now);
             }
             _ => {}
         }
@@ -185,7 +204,7 @@ impl<E> Kernel<E> {
         let waker = progress.waker.take();
         self.wake(waker);
         if let Some(node) = self.node
-            && server_mut(&mut self.progress.members, node).is_some_and(|server| server.has_unsynced_write)
+            && server_mut(&mut self.progress.members, node).is_some_and(|server| server.confirm(self.now))
         {
             self.data_at_risk(node, Risk::Confirmation);
         }
@@ -194,6 +213,12 @@ impl<E> Kernel<E> {
 }
 
 impl Server {
+    /// Handles an answer or a mark. Returns whether the server has an unsynced write.
+    const fn confirm(&mut self, now: SimTime) -> bool {
+        self.confirmed_at = Some(now);
+        self.has_unsynced_write
+    }
+
     /// The part of the current boot that lies between `since` and `now`.
     fn up_time(&self, since: SimTime, now: SimTime) -> Duration {
         self.booted_at.map_or(Duration::ZERO, |booted_at| elapsed(booted_at.max(since), now))

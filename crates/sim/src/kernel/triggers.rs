@@ -166,8 +166,8 @@ impl Triggers {
 impl<E> Kernel<E> {
     /// Handles the start of a call that changes the disk of `node`. Its class is the kinds of the last three calls.
     pub(crate) fn disk_call(&mut self, node: NodeId, operation: DiskOperation) {
-        if self.progress.disk_call(node, operation) {
-            self.data_at_risk(node, Risk::Sync);
+        if let Some(risk) = self.progress.disk_call(node, operation, self.now) {
+            self.data_at_risk(node, risk);
         }
         let points = &mut self.triggers.crash_points;
         if points.servers.contains(&node) {

@@ -8,8 +8,10 @@ use crate::kernel::{Kernel, NodeId};
 pub(super) fn connecting<E>(kernel: &mut Kernel<E>, connection: u64, to: Option<NodeId>) {
     let target = to.map_or(u64::MAX, |node| u64::from(node.0));
     kernel.record([CONNECTING, connection, target, 0], || Traced::Connecting { connection, to });
-    if let Some((from, to)) = kernel.node.zip(to) {
-        kernel.progress.connect(from, to);
+    match (kernel.node, to) {
+        (Some(from), Some(to)) => kernel.progress.connect(from, to),
+        (Some(from), None) => kernel.progress.connect_to_unknown(from, None),
+        (None, _) => {}
     }
 }
 
@@ -34,7 +36,7 @@ pub(super) fn sent<E>(kernel: &mut Kernel<E>, node: NodeId, message: &SentMessag
     kernel.record_on(Some(node), words, || Traced::Sent { message: number, connection, to, bytes, digest });
     kernel.record_payload(payload);
     kernel.send(node, to, bytes);
-    if bytes > 0 && to.is_some_and(|to| kernel.progress.send(node, to)) {
+    if bytes > 0 && to.is_some_and(|to| kernel.progress.send(node, to, kernel.now)) {
         kernel.data_at_risk(node, Risk::Confirmation);
     }
 }

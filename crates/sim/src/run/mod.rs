@@ -65,6 +65,8 @@ pub(crate) struct RunReport {
     pub(crate) work: Option<Work>,
     /// See [`Progress::has_first_start_crash`](crate::kernel::progress::Progress::has_first_start_crash).
     pub(crate) has_first_start_crash: bool,
+    /// Whether the test sent a signal.
+    pub(crate) has_signals: bool,
     /// The decisions that the run used. Empty unless they were kept.
     pub(crate) tape: Tape,
     pub(crate) faults: FaultLog,
@@ -247,6 +249,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         disks,
         work: core.kernel.progress.measured.clone(),
         has_first_start_crash: core.kernel.progress.has_first_start_crash,
+        has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),
         faults: core.kernel.faults.clone(),
         trace: core.kernel.trace.events().to_vec(),

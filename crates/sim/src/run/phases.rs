@@ -45,6 +45,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let defined = contained(|| define(&mut test));
     // Plans of faults run even if the test sets no chaos.
     let mut chaos = test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet));
+    let has_plans = !test.injectors.is_empty();
     if request.is_baseline {
         chaos = chaos.as_ref().map(Chaos::baseline);
         test.injectors.clear();
@@ -112,7 +113,8 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         let phases = Phases {
             cluster,
             duration,
-            ready: ready.filter(|_| !faults.is_early),
+            ready,
+            is_early: faults.is_early,
             is_baseline: request.is_baseline,
             bursts: faults.bursts,
             attrition: faults.attrition,
@@ -135,7 +137,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     drop(scope);
     report.tape.extend(setup_tape);
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
-    Outcome { chaos, ..finish(report, checks, config, families_on, watch) }
+    Outcome { chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
 }
 
 fn world_config(request: &Request, faults: &Faults, test: &Test) -> WorldConfig {
@@ -161,7 +163,18 @@ pub(crate) fn finish(
         Rc::into_inner(checks).expect("the checks must have no other owner after the run").into_inner();
     let Watch { nodes, dump, state, .. } = watch;
     let states = state.get_all_states();
-    Outcome { report, checks, config, families_on, chaos: None, nodes, dump, states, notes: Vec::new() }
+    Outcome {
+        report,
+        checks,
+        config,
+        families_on,
+        chaos: None,
+        has_plans: false,
+        nodes,
+        dump,
+        states,
+        notes: Vec::new(),
+    }
 }
 
 /// Calls invariants after each instant, and takes the task dump that a request asks for.
@@ -190,8 +203,10 @@ impl Watch {
 struct Phases {
     cluster: Cluster,
     duration: Option<Duration>,
-    /// The signal that the system is ready, if faults wait for it.
+    /// The signal that the test's setup has ended, if it has one.
     ready: Option<Shutdown>,
+    /// Whether faults begin without that signal.
+    is_early: bool,
     /// See [`Request::is_baseline`].
     is_baseline: bool,
     bursts: Option<Bursts>,
@@ -242,7 +257,7 @@ impl Phases {
         }
         self.cluster.start_all(Role::Server);
         self.cluster.start_all(Role::Client);
-        let Some(ready) = &self.ready else { return };
+        let Some(ready) = self.ready.as_ref().filter(|_| !self.is_early) else { return };
         let (id, time) = (world.shared.id, SimTimeProvider::new(&world));
         drop(world);
         enter(id, |core| core.kernel.choices.mute(FAULT_FAMILIES));
@@ -252,7 +267,7 @@ impl Phases {
             let message = format!(
                 "the system is not ready after {limit:?} without faults; these tasks are there:\n{dump}"
             );
-            world.fail(Failure::Check { name: "setup".to_owned(), message });
+            world.fail(Failure::Check { name: SETUP.to_owned(), message });
         }
         enter(id, |core| {
             core.kernel.choices.mute(&[]);
@@ -358,7 +373,9 @@ impl Phases {
             let message = format!(
                 "{who} still running {limit:?} after all faults were healed; these tasks are there:\n{dump}"
             );
-            world.fail(Failure::Check { name: "liveness".to_owned(), message });
+            let is_ready = self.ready.as_ref().is_none_or(Shutdown::is_requested);
+            let name = if is_ready { "liveness" } else { SETUP };
+            world.fail(Failure::Check { name: name.to_owned(), message });
         }
     }
 
@@ -393,6 +410,8 @@ impl Phases {
     }
 }
 
+/// The name of the failure of a setup that does not end.
+const SETUP: &str = "setup";
 /// The families in which faults happen by chance.
 const FAULT_FAMILIES: &[ChoiceFamily] =
     &[ChoiceFamily::Latency, ChoiceFamily::Network, ChoiceFamily::Disk, ChoiceFamily::Clock];

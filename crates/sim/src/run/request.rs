@@ -88,6 +88,8 @@ pub(crate) struct Outcome {
     pub(crate) families_on: Vec<FaultFamily>,
     /// The kind of the chaos and its duration, if the test has faults.
     pub(crate) chaos: Option<(ChaosKind, Duration)>,
+    /// Whether the test has plans of faults.
+    pub(crate) has_plans: bool,
     /// Names of the nodes, by number.
     pub(crate) nodes: Vec<String>,
     /// What each task waited for, if the run was ended early.

@@ -481,8 +481,8 @@ impl Node<'_> {
     /// Makes a crash loop of a server that [restarts](Self::restarts) a failure. By default, it is a warning with the
     /// server's name, the number of failed boots and the last error.
     ///
-    /// A crash loop is three boots in a row that fail while no fault acts and no member is down by a fault. If any
-    /// fault has acted, boots in the first 15 s after healing do not count.
+    /// A crash loop is three boots in a row that fail within ten minutes each, while no fault acts and no member is down
+    /// by a fault. Boots in the first 15 s after a fault, or after the healing of faults, do not count.
     ///
     /// If the test ends shortly after a failed boot, the run continues for at most 120 s of simulated time. It stops
     /// when the server has stayed up or is in a crash loop. The test's invariants are not evaluated in this time.

@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::kernel::Down;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::Traced;
 use crate::net::Leaving;
@@ -61,6 +62,9 @@ impl SimWorld {
             if let Some(family) = fault {
                 let detail = if how == effect { "" } else { "only the process died" };
                 core.kernel.fault(family, Some(node), || detail.to_owned());
+                if how != effect {
+                    core.kernel.incident(Some(node), || Happened::CacheKept);
+                }
             }
             let leaving = if effect == Down::Graceful { Leaving::Closing } else { Leaving::Crashing };
             core.network.node_down(&mut core.kernel, node, leaving);

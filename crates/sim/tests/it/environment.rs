@@ -13,6 +13,7 @@ fn child_with(name: &str, variables: &[(&str, &str)]) -> Output {
     for name in [
         "SIM_SEED",
         "SIM_SEEDS",
+        "SIM_CPU_TIME",
         "SIM_JOBS",
         "SIM_CHECK",
         "SIM_SHRINK",
@@ -116,6 +117,13 @@ fn sim_replay_reproduces_a_printed_failure() {
 }
 
 /// The failure must not depend on the output that a test harness captures, because that would be lost.
+#[test]
+fn a_replay_that_passes_says_if_it_took_another_path() {
+    let text = output_of("counts", &[("SIM_REPLAY", "7:node.0.1=1")]);
+    assert!(text.contains("did not reach 1 of the line's decisions"), "{text}");
+    assert!(output_of("counts", &[("SIM_REPLAY", "7:")]).contains("check that the line is complete"));
+}
+
 #[test]
 fn a_failure_is_printed_and_saved_before_shrinking() {
     let dir = tempfile::tempdir().unwrap();

@@ -116,6 +116,42 @@ fn a_killed_process_keeps_unsynced_data_and_stays_down_until_healing() {
 }
 
 #[test]
+fn the_report_tells_a_signal_and_a_killed_process_from_a_power_cut() {
+    let report = run_for(5, |test| {
+        let _server = test.node("server", 1, |_| pending());
+        after_a_second(test, |faults| faults.signal("server", 9));
+        test.at_end("never", |_| false);
+    });
+    assert_report(
+        &report,
+        false,
+        &["the test sends signal 9 to server", "only the process of server is killed"],
+    );
+}
+
+#[test]
+fn a_server_that_recovers_from_a_kill_or_seldom_fails_is_in_no_crash_loop() {
+    assert_quiet(&run_for(20, |test| {
+        let server = test.node("server", 1, |node| async move {
+            if (1..=4).contains(&node.boot()) { Err("the lock is stale".into()) } else { pending().await }
+        });
+        let _server = server.restarts(SECOND / 10);
+        after_a_second(test, |faults| {
+            faults.kill_process("server");
+            faults.boot("server");
+        });
+    }));
+    assert_quiet(&run_for(4 * 3_600, |test| {
+        test.liveness_limit(5 * 3_600 * SECOND);
+        let server = test.node("server", 1, |node| async move {
+            node.sleep(3_500 * SECOND).await;
+            Err("the hourly restart".into())
+        });
+        let _server = server.restarts(SECOND);
+    }));
+}
+
+#[test]
 fn sigstop_and_sigcont_pause_a_plain_task() {
     assert_quiet(&run_for(9, |test| {
         let _server = test.node("server", 1, |node| async move {

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::failure::escaped;
+use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::progress::{MARKS_MAX, Work};
 use crate::run::request::Outcome;
 use crate::scenario::fault_plan::ChaosKind;
@@ -18,7 +19,12 @@ pub(crate) struct WorkSummary {
     /// The work of a run without faults, if the test has faults.
     pub(super) baseline: Option<Work>,
     chaos: Option<(ChaosKind, Duration)>,
+    /// Whether the test has a swarm or a plan of faults, and whether any run had a fault.
+    wants_faults: bool,
+    has_fault: bool,
     servers_max: u32,
+    /// The first name that a client looked up in vain.
+    unknown_name: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -36,7 +42,12 @@ impl WorkSummary {
         let Some(work) = &outcome.report.work else { return };
         self.runs += 1;
         self.chaos = outcome.chaos;
+        self.wants_faults |=
+            outcome.has_plans || self.chaos.is_some_and(|(kind, _)| kind != ChaosKind::Given);
+        self.has_fault |= outcome.report.has_signals
+            || FaultFamily::ALL.iter().any(|it| outcome.report.faults.count(*it) > 0);
         self.servers_max = self.servers_max.max(work.servers);
+        self.unknown_name = self.unknown_name.take().or_else(|| work.unknown_name.clone());
         for (measure, value) in measures(work) {
             let is_known = !matches!(measure, Measure::Marks(_)) || self.histograms.contains_key(&measure);
             if value > 0 && (is_known || self.marks().count() < MARKS_MAX) {
@@ -79,12 +90,18 @@ impl WorkSummary {
             return None;
         } else if percent_up * 4 < self.possible(&Measure::PercentUp) {
             format!("in the median run, servers were up for only {percent_up} % of the time")
-        } else if self.median(&Measure::Connects) > 0 && self.median(&Measure::Answers) == 0 {
-            return Some(
-                "the search is starved: clients tried to connect, but in the median run no server answered. Check that \
-                 the servers start, or count the test's work with `mark_progress`"
+        } else if self.servers_max > 0
+            && self.median(&Measure::Connects) > 0
+            && self.median(&Measure::Answers) == 0
+        {
+            let next_step = match &self.unknown_name {
+                Some(name) => format!("No member is called {name:?}"),
+                None => "Check the ports, and that the servers start, or count the work with `mark_progress`"
                     .to_owned(),
-            );
+            };
+            return Some(format!(
+                "the search is starved: clients tried to connect, but in the median run no server answered. {next_step}"
+            ));
         } else {
             return None;
         };
@@ -97,6 +114,13 @@ impl WorkSummary {
     /// Lines about the faults that the servers did not meet.
     pub(crate) fn untried(&self) -> String {
         let mut text = String::new();
+        if let Some((_, duration)) = self.chaos.filter(|_| self.wants_faults && !self.has_fault) {
+            let _ = writeln!(
+                text,
+                "warning: no fault took effect in any run. Faults and plans of faults end with the clients, or after \
+                 {duration:?}, which `Chaos::for_secs` sets"
+            );
+        }
         let Some((kind @ (ChaosKind::Swarm | ChaosKind::Datacenter), duration)) = self.chaos else {
             return text;
         };
@@ -117,11 +141,12 @@ impl WorkSummary {
         text
     }
 
-    /// The marks of the test. If it has none, the answers and syncs that some run had.
+    /// The marks of the test. If it has none, the answers and syncs. Leaves out measures that are 0 both in the
+    /// median run and without faults.
     fn shown(&self) -> Vec<Measure> {
         let of_baseline = self.baseline.iter().flat_map(measures).filter(|(_, value)| *value > 0);
         let mut all: Vec<Measure> = of_baseline.map(|(measure, _)| measure).collect();
-        all.extend(self.histograms.keys().cloned());
+        all.extend(self.histograms.keys().filter(|measure| self.median(measure) > 0).cloned());
         all.sort();
         all.dedup();
         let has_marks = matches!(all.first(), Some(Measure::Marks(_)));

@@ -36,6 +36,7 @@ fn two_faults(request: &Request) -> Outcome {
         config: 0,
         families_on: Vec::new(),
         chaos: None,
+        has_plans: false,
         nodes: Vec::new(),
         dump: None,
         states: std::collections::BTreeMap::new(),

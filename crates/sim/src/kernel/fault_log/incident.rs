@@ -28,6 +28,8 @@ pub(crate) enum Happened {
     /// A program printed this line.
     Output(String),
     ShutdownRequested,
+    /// The test sent this signal.
+    Signalled(u8),
     /// The node went down. If a fault caused this, the fault follows.
     Down,
     /// The crash interrupted this disk call, such as "a sync of wal/0".

@@ -51,6 +51,7 @@ impl Network {
         }
         let is_part_of_name = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         if host.is_empty() || !host.bytes().all(is_part_of_name) {
+            kernel.progress.connect_to_unknown(node, Some(host));
             return Err(LookupError::Malformed(host.to_owned()));
         }
         let chance = self.settings.chaos.lookup_failure;
@@ -60,6 +61,10 @@ impl Network {
             return Err(LookupError::Failed(host.to_owned()));
         }
         let found = self.hosts.resolve(host);
-        if found.is_empty() { Err(LookupError::Unknown(host.to_owned())) } else { Ok(found) }
+        if found.is_empty() {
+            kernel.progress.connect_to_unknown(node, Some(host));
+            return Err(LookupError::Unknown(host.to_owned()));
+        }
+        Ok(found)
     }
 }

@@ -98,6 +98,7 @@ pub(super) fn story(log: &FaultLog, nodes: &[String]) -> Vec<Entry> {
     entries.extend(families::entries(other_faults, &names));
     entries.extend(partitions::entries(incidents, &names));
     entries.extend(pauses(incidents, &names));
+    entries.extend(incidents.iter().filter_map(|incident| signal(incident, &names)));
     entries.extend(together(
         incidents,
         &names,
@@ -136,6 +137,12 @@ fn together(
         Entry::new(group[0], kind, nodes, text)
     };
     incidents.chunk_by(|one, next| one.time == next.time && one.node != next.node).map(entry).collect()
+}
+
+fn signal(incident: &Incident, names: &Names<'_>) -> Option<Entry> {
+    let (Happened::Signalled(number), Some(node)) = (&incident.what, incident.node) else { return None };
+    let text = format!("the test sends signal {number} to {}", names.of(node));
+    Some(Entry::new(incident, Kind::Fault, vec![node], text))
 }
 
 fn pauses(incidents: &[Incident], names: &Names<'_>) -> Vec<Entry> {

@@ -5,12 +5,11 @@ use std::time::Duration;
 
 use samestep_provider_traits::workload::Role;
 
-use crate::disk::CrashKind;
+use crate::disk::CrashKind::{self, LosesAll, Mixed, Torn};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::triggers::{Fired, Risk, Source};
 use crate::kernel::{Down, NodeId};
 use crate::net::Partition;
-use crate::random::choice::Chance;
 use crate::scenario::attrition::{Attrition, Limits};
 use crate::scenario::cluster::Cluster;
 use crate::scenario::decider::Decider;
@@ -97,12 +96,16 @@ impl Outages {
     ) -> Option<()> {
         let cluster = decider.cluster();
         // An early confirmation shows if the write is lost. A weak recovery shows if only a part of it is.
-        let is_confirmed = fired.is_some_and(|fired| fired.source == Source::Unsynced(Risk::Confirmation));
-        let mixes = Chance::one_in(if is_confirmed { 1 } else { 5 }, 8);
+        let kinds: &[CrashKind] = match fired.map(|fired| fired.source) {
+            Some(Source::Unsynced(Risk::Confirmation)) => {
+                &[LosesAll, LosesAll, LosesAll, LosesAll, LosesAll, Mixed, Torn]
+            }
+            _ => &[LosesAll, Mixed, Torn],
+        };
         let mut boots = Vec::new();
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
             if !self.has_given_disks {
-                let kind = if decider.happens(mixes)? { CrashKind::Mixed } else { CrashKind::LosesAll };
+                let kind = kinds[decider.index(kinds.len())?];
                 cluster.world()?.shared.core.borrow_mut().disks.set_next_crash(cluster.node(index), kind);
             }
             cluster.take_down(index, Down::Crash);

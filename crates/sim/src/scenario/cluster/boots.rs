@@ -30,6 +30,8 @@ pub(super) struct Boots {
     unexplained: u32,
     /// The conditions at the start of the last boot.
     started: Conditions,
+    /// The start of the last boot before which a new fault had acted.
+    disturbed_at: Option<Duration>,
     /// The time at which the last boot failed.
     failed_at: Option<Duration>,
     /// The time that a boot must stay up to show that the server has recovered. `None` without a recent failure.
@@ -42,6 +44,9 @@ impl Boots {
         if self.failed_at.take().is_none() {
             // A fault ended the previous boot.
             self.unexplained = 0;
+        }
+        if conditions.faults > self.started.faults {
+            self.disturbed_at = Some(conditions.now);
         }
         self.count += 1;
         self.started = conditions;
@@ -58,7 +63,7 @@ impl Boots {
         let is_under_faults = is_explained && self.started.healed_at.is_none();
         let proof_max = if is_under_faults { PROOF_UNDER_FAULTS_MAX } else { PROOF_MAX };
         self.proof = Some(lifetime.saturating_mul(2).saturating_add(PROOF_MIN).min(proof_max));
-        self.unexplained = if is_explained { 0 } else { self.unexplained + 1 };
+        self.unexplained = if is_explained || lifetime > LIFETIME_MAX { 0 } else { self.unexplained + 1 };
         self.failures += 1;
         self.failed_at = Some(conditions.now);
         self.last_error = error;
@@ -69,7 +74,9 @@ impl Boots {
         if self.started.is_settled() {
             return false;
         }
-        let is_recovering = conditions.healed_at.is_some() && conditions.faults > 0;
+        let is_recent = |at: Duration| self.started.now < at.saturating_add(SETTLE_TIME);
+        let is_recovering = (conditions.healed_at.is_some() && conditions.faults > 0)
+            || self.disturbed_at.is_some_and(is_recent);
         let has_outage = self.started.has_outage || conditions.has_outage;
         is_recovering || has_outage || conditions.faults > self.started.faults
     }
@@ -106,7 +113,9 @@ impl Boots {
 
 /// Number of unexplained failures in a row that make a crash loop.
 const FAILURES_MIN: u32 = 3;
-/// Time after healing in which earlier faults still explain a failure. For example, a peer may still be starting.
+/// A boot that lasts longer is no part of a crash loop.
+const LIFETIME_MAX: Duration = Duration::from_secs(600);
+/// Time in which earlier faults still explain a failure. For example, a peer may still be starting.
 const SETTLE_TIME: Duration = Duration::from_secs(15);
 const PROOF_MIN: Duration = Duration::from_secs(1);
 const PROOF_MAX: Duration = Duration::from_secs(60);

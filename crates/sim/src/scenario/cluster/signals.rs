@@ -9,6 +9,7 @@ use samestep_provider_traits::simulator::SignalledEnd;
 use super::Cluster;
 use crate::kernel::Down;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::fault_log::incident::Happened;
 use crate::world::{SimWorld, enter, registry};
 
 impl Cluster {
@@ -21,7 +22,10 @@ impl Cluster {
         let Some(world) = self.world().filter(|_| self.is_up(index)) else { return };
         let node = self.node(index);
         registry::note("signal", &format!("{signal} to {}", self.peer(index).name));
-        enter(world.shared.id, |core| core.programs.signalled.insert(node));
+        enter(world.shared.id, |core| {
+            core.programs.signalled.insert(node);
+            core.kernel.incident(Some(node), || Happened::Signalled(signal));
+        });
         match signal {
             SIGKILL => self.end_process(index, Some(FaultFamily::Crash)),
             SIGSTOP => world.pause(node),

@@ -125,6 +125,13 @@ fn a_setup_that_never_ends_fails_the_run() {
         test.chaos(Chaos::swarm());
     });
     assert!(failure.unwrap().contains("the system is not ready after 120s"));
+    // Some of these runs inject faults during the setup. They have the same cause.
+    let report = search(24).shrink_runs_max(0).report(|test| {
+        let _store = test.node("store", 1, |node| keep_identity(node, false));
+        test.setup("create tables", |_| std::future::pending());
+        test.chaos(Chaos::swarm());
+    });
+    assert!(report.failures().all(|failure| failure.kind() == "setup"), "{}", report.text());
 }
 
 /// Has a bug in its first start, and optionally forgets to sync its counter.

@@ -88,6 +88,31 @@ fn a_starved_run_can_panic() {
 }
 
 #[test]
+fn a_wrong_name_starves_the_search_despite_a_mark_in_the_setup() {
+    for (target, symptom) in
+        [("sever:80", r#"No member is called "sever""#), ("10.9.9.9:80", "no server answered")]
+    {
+        let report = search(16).fail_on_starvation().report(|test| {
+            let _server = test.node("server", 1, |node| serve(node, Work::Answers));
+            test.setup("setup", |_| async { Ok(mark_progress("tables")) });
+            test.client("user", move |node| async move {
+                Ok(drop(node.time().timeout(20 * TICK, node.connect(target)).await))
+            });
+            test.chaos(Chaos::swarm().for_secs(1));
+        });
+        assert!(!report.is_ok() && report.text().contains(symptom), "{}", report.text());
+    }
+}
+
+#[test]
+fn a_plan_that_injects_no_fault_gets_a_warning() {
+    for (ticks, has_warning) in [(50, false), (500, true)] {
+        let report = search(2).report(|test| shop(test, Work::Answers, ticks * TICK));
+        assert_eq!(report.text().contains("no fault took effect"), has_warning, "{}", report.text());
+    }
+}
+
+#[test]
 fn a_workload_that_ends_before_most_faults_gets_a_note() {
     for (seconds, has_note) in [(2, true), (20, false)] {
         let report = search(3).report(|test| {
