@@ -58,6 +58,7 @@ pub enum IterationControl {
 
 /// The settings of a campaign.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "these options are independent of each other")]
 pub(crate) struct CampaignPlan {
     pub(crate) name: String,
     /// The first seeds, in order. Further seeds are drawn from `master_seed`.

@@ -191,12 +191,12 @@ impl Disk {
         self.commit_if_due(kernel.now);
         let transaction = self.journal.replace(Journal::default()).and_then(|journal| journal.transaction);
         let mut records = transaction.map(|transaction| transaction.records).unwrap_or_default();
-        let lost_count = if kind != CrashKind::LosesAll {
+        let lost_count = if kind == CrashKind::LosesAll {
+            records.len()
+        } else {
             let site = ChoiceSite::CrashNames.of(self.node);
             let count = kernel.choices.pick(ChoiceFamily::Disk, site, records.len() as u64 + 1);
             usize::try_from(count).expect("at most all records")
-        } else {
-            records.len()
         };
         for record in records.split_off(records.len() - lost_count).into_iter().rev() {
             self.undo(kernel, record);

@@ -68,9 +68,10 @@ struct Server {
 impl Progress {
     /// Adds the member on the next node, which is up.
     pub(crate) fn add_member(&mut self, is_server: bool) {
-        self.members.push(match is_server {
-            true => Member::Server(Server { booted_at: Some(SimTime::ZERO), ..Server::default() }),
-            false => Member::Client { awaits_answer: false },
+        self.members.push(if is_server {
+            Member::Server(Server { booted_at: Some(SimTime::ZERO), ..Server::default() })
+        } else {
+            Member::Client { awaits_answer: false }
         });
     }
 

@@ -28,7 +28,6 @@ use crate::world::{SchedulePolicy, WorldConfig};
 /// # let _ = chaos;
 /// ```
 #[derive(Clone, PartialEq)]
-#[expect(clippy::struct_excessive_bools, reason = "these options are independent of each other")]
 pub struct Chaos {
     duration: Duration,
     kind: ChaosKind,

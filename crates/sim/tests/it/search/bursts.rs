@@ -67,7 +67,10 @@ fn the_next_burst_waits_for_progress() {
             let counted = if node.boot() == 0 { Arc::default() } else { Arc::clone(&commits) };
             slow_starter(node, recovery, counted)
         });
-        test.setup("setup", |node| async move { Ok(node.sleep(SECOND).await) });
+        test.setup("setup", |node| async move {
+            node.sleep(SECOND).await;
+            Ok(())
+        });
         under(test, Chaos::swarm(), 60);
     });
     commits.sort_unstable();
@@ -97,10 +100,14 @@ fn most_runs_have_no_fault_before_the_system_is_ready() {
     let early_runs = |chaos: Chaos| {
         let runs: Vec<Vec<Duration>> = per_run(32, |test, times| {
             let _store = test.node("store", 1, |node| slow_starter(node, Duration::ZERO, Arc::default()));
-            test.setup("setup", |node| async move { Ok(node.time().sleep_until(5 * SECOND).await) });
+            test.setup("setup", |node| async move {
+                node.time().sleep_until(5 * SECOND).await;
+                Ok(())
+            });
             test.client("user", |node| async move {
                 assert!(node.time().now() >= 5 * SECOND, "the client must wait for the setup");
-                Ok(node.sleep(3 * SECOND).await)
+                node.sleep(3 * SECOND).await;
+                Ok(())
             });
             test.chaos(chaos.clone().for_secs(3));
             test.invariant(FaultTimes(times));

@@ -38,7 +38,8 @@ fn shop(test: &mut Test, work: Work, down_at: Duration) {
             node.time().sleep_until(number * TICK - TICK / 2).await;
             let _stream = node.time().timeout(TICK / 2, node.connect("server:80")).await;
         }
-        Ok(node.sleep(TICK).await)
+        node.sleep(TICK).await;
+        Ok(())
     });
     test.chaos(Chaos::none().for_secs(10));
     test.inject("outage", move |faults| async move {
@@ -94,9 +95,13 @@ fn a_wrong_name_starves_the_search_despite_a_mark_in_the_setup() {
     {
         let report = search(16).fail_on_starvation().report(|test| {
             let _server = test.node("server", 1, |node| serve(node, Work::Answers));
-            test.setup("setup", |_| async { Ok(mark_progress("tables")) });
+            test.setup("setup", |_| async {
+                mark_progress("tables");
+                Ok(())
+            });
             test.client("user", move |node| async move {
-                Ok(drop(node.time().timeout(20 * TICK, node.connect(target)).await))
+                let _stream = node.time().timeout(20 * TICK, node.connect(target)).await;
+                Ok(())
             });
             test.chaos(Chaos::swarm().for_secs(1));
         });
@@ -117,7 +122,10 @@ fn a_workload_that_ends_before_most_faults_gets_a_note() {
     for (seconds, has_note) in [(2, true), (20, false)] {
         let report = search(3).report(|test| {
             let _server = test.node("server", 1, |_| std::future::pending());
-            test.client("user", move |node| async move { Ok(node.sleep(10 * seconds * TICK).await) });
+            test.client("user", move |node| async move {
+                node.sleep(10 * seconds * TICK).await;
+                Ok(())
+            });
             test.chaos(Chaos::datacenter());
         });
         assert_eq!(report.text().contains("before most faults were due"), has_note, "{}", report.text());
