@@ -3,7 +3,6 @@
 pub(crate) mod check;
 pub(crate) mod determinism;
 pub(crate) mod environment;
-mod explain;
 pub(crate) mod failure_text;
 pub(crate) mod fresh_process;
 pub(crate) mod parallel;

@@ -6,7 +6,6 @@ use std::fmt;
 use std::io::{self, Write};
 use std::time::Duration;
 
-use crate::campaign::search::branches::Reach;
 use crate::campaign::stopwatch::WallTimer;
 
 /// Prints a message at once.
@@ -27,11 +26,12 @@ impl<'a> Progress<'a> {
         Self { name, timer: WallTimer::start(), next: Cell::new(FIRST_AFTER) }
     }
 
-    /// Reports that `runs` of `count` runs were made, and that `failed` of them failed.
-    pub(crate) fn report_runs(&self, runs: usize, count: usize, failed: usize, reach: Reach) {
+    /// Reports that `runs` of `count` runs were made, and that `failed` of them failed. `last_new` is the last run that
+    /// reached something new, or 0.
+    pub(crate) fn report_runs(&self, runs: usize, count: usize, failed: usize, last_new: u64) {
         self.print_throttled(|seconds| {
             let of = if count == usize::MAX { String::new() } else { format!(" of {count}") };
-            let new = match reach.last_new {
+            let new = match last_new {
                 0 => String::new(),
                 run => format!(", run {run} was the last to reach something new"),
             };

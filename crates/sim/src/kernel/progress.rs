@@ -40,6 +40,8 @@ pub(crate) struct Progress {
     pub(crate) measured: Option<Work>,
     /// Whether the test has a setup that has not ended.
     is_in_setup: bool,
+    /// The server that answered a client last. It is often the leader.
+    pub(crate) last_answerer: Option<NodeId>,
     pub(crate) last_mark: Option<SimTime>,
     /// The task that waits for the next mark.
     pub(crate) waker: Option<Waker>,
@@ -173,6 +175,7 @@ impl Progress {
                 *awaits_answer = false;
                 server.has_started = true;
                 self.work.answers += 1;
+                self.last_answerer = Some(from);
                 return server.confirm(now);
             }
             _ => {}

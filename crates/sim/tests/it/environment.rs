@@ -264,8 +264,8 @@ fn a_value_that_cannot_be_used_fails_the_test_and_is_named() {
     for (variables, expected) in [
         (&[("SIM_SEED", "seven")][..], "SIM_SEED=\"seven\" is invalid: expected a number from 0 to 2^64 - 1"),
         (&[("SIM_SEEDS", "0")], "SIM_SEEDS=\"0\" is invalid: expected at least 1"),
-        (&[("SIM_JOBS", "many")], "SIM_JOBS=\"many\" is invalid: expected a number"),
-        (&[("SIM_CHECK", "1.5")], "SIM_CHECK=\"1.5\" is invalid: expected a number"),
+        (&[("SIM_JOBS", "many")], "SIM_JOBS=\"many\" is invalid: expected a whole number"),
+        (&[("SIM_CHECK", "1.5")], "SIM_CHECK=\"1.5\" is invalid: expected a whole number"),
         (
             &[("SIM_REPLAY", "1@x")],
             "SIM_REPLAY=\"1@x\" is invalid: the replay line has the configuration \"x\"",

@@ -37,7 +37,7 @@ struct Client {
 impl SetClient for Client {
     const SERVERS: &str = "sentinel";
     /// A failover begins after 30 s without an answer.
-    const DURATION: Duration = Duration::from_secs(60);
+    const DURATION: Duration = Duration::from_secs(120);
 
     async fn connect(node: &SimContext, server: &str) -> Fallible<Self> {
         let mut sentinel = Redis(Connection::open(node, server, 26379).await?);

@@ -1,6 +1,7 @@
 //! The order of the runs of a campaign: saved runs, seeds and branches, then crash points.
 
 pub(super) mod branches;
+mod explain;
 pub(super) mod work;
 
 use std::collections::BTreeMap;
@@ -9,7 +10,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use crate::assertions::all_sometimes_reached;
-use crate::campaign::explain::Causes;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::parallel::run_in_order;
 use crate::campaign::progress::Progress;
@@ -17,6 +17,7 @@ use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, regressions};
 use crate::campaign::run_twice::run_twice;
 use crate::campaign::search::branches::Corpus;
+use crate::campaign::search::explain::Causes;
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::diagnostics::WARNINGS_MAX;
@@ -51,17 +52,17 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
     campaign.report
 }
 
-pub(super) struct Campaign<'a> {
-    pub(super) plan: &'a CampaignPlan,
-    pub(super) scenario: &'a dyn Scenario,
-    pub(super) report: CampaignReport,
+struct Campaign<'a> {
+    plan: &'a CampaignPlan,
+    scenario: &'a dyn Scenario,
+    report: CampaignReport,
     /// Number of runs in a row that reached nothing new, and number of sites that were reached so far.
     plateau: usize,
     reached: usize,
     timer: WallTimer,
     /// The CPU time of the runs so far, without shrinking.
     cpu_time: Duration,
-    pub(super) causes: Causes,
+    causes: Causes,
 }
 
 impl Campaign<'_> {
@@ -125,7 +126,7 @@ impl Campaign<'_> {
                 corpus.learn(&generation[index], &outcome.report);
                 flow = self.take(outcome, cost, &generation[index], false);
                 has_enough = self.has_enough();
-                progress.report_runs(made, count, self.report.failed_runs(), corpus.reach());
+                progress.report_runs(made, count, self.report.failed_runs(), corpus.reach().last_new);
                 if has_enough { ControlFlow::Break(()) } else { flow }
             });
         }

@@ -148,7 +148,7 @@ impl Driver {
         self.open()?;
         let hits = self.hit_events(window, fired).await?;
         if self.decider(Site::Attrition).happens(Chance::one_in(1, if hits == 0 { 1 } else { 4 }))? {
-            self.hit_any_server().await;
+            self.hit_servers().await;
         }
         self.sleep_until(ends_at).await?;
         self.close()?;
@@ -181,11 +181,21 @@ impl Driver {
         Some(hits)
     }
 
-    async fn hit_any_server(&self) -> Option<()> {
-        let limits = self.bursts.attrition.as_ref().filter(|_| !self.cluster.is_healed())?;
+    /// Hits a random server, whatever it does. Without outages, hits up to three in a row: a bug can need a fault on each
+    /// replica before any has caught up.
+    async fn hit_servers(&self) -> Option<()> {
+        let limits = self.bursts.attrition.as_ref()?;
         let decider = self.decider(Site::Attrition);
         let servers = limits.servers(&self.cluster);
-        limits.hit(&decider, *servers.get(decider.index(servers.len())?)?, Decider::duration).await
+        let hits_max = if self.bursts.outages.is_some() { 1 } else { HITS_MAX };
+        let first = decider.index(servers.len())?;
+        for index in servers.iter().cycle().skip(first).take(hits_max.min(servers.len())) {
+            if self.cluster.is_healed() {
+                break;
+            }
+            limits.hit(&decider, *index, Decider::duration).await?;
+        }
+        Some(())
     }
 
     /// The rarity of disk calls for the first fault of a burst. At time 0, the servers are starting.

@@ -37,7 +37,8 @@ enum Kind {
 }
 
 impl Outages {
-    /// Injects one outage, and returns when it is over. If `fired` is an event of a server, it hits that server.
+    /// Injects one outage, and returns when it is over. It hits the server of the event `fired`, or without one the
+    /// server that clients use.
     pub(super) async fn inject(&self, decider: &Decider<'_>, fired: Option<Fired>) -> Option<()> {
         let cluster = decider.cluster();
         let servers = self.limits.servers(cluster);
@@ -48,7 +49,9 @@ impl Outages {
         }
         let kind = kinds[decider.index(kinds.len())?];
         let drawn = servers[decider.index(servers.len())?];
-        let focus = fired.and_then(|fired| cluster.index_of_node(fired.node));
+        let last_answerer = cluster.world()?.shared.core.borrow().kernel.progress.last_answerer;
+        let focus =
+            fired.map(|fired| fired.node).or(last_answerer).and_then(|node| cluster.index_of_node(node));
         let first = focus.filter(|index| servers.contains(index)).unwrap_or(drawn);
         // The servers of one kind, beginning with `first`.
         let mut group: Vec<usize> =
