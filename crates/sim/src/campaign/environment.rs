@@ -91,7 +91,7 @@ impl Environment {
             Some(count) => Ok(count),
         };
         let jobs = |text: &str| count(text).and_then(|jobs| usize::try_from(jobs).map_err(|_| "too large"));
-        let number = |text: &str| parse_seed(text).ok_or("expected a number");
+        let number = |text: &str| parse_seed(text).ok_or("expected a whole number");
         let path =
             |text: &str| if text.is_empty() { Err("expected a file name") } else { Ok(PathBuf::from(text)) };
         let shard = |text: &str| {
@@ -333,11 +333,11 @@ mod tests {
             "SIM_SEEDS=\"0\" is invalid: expected at least 1, because 0 would test nothing"
         );
         assert_eq!(output(&[("SIM_JOBS", "-1")]), "SIM_JOBS=\"-1\" is invalid: expected a whole number");
-        assert_eq!(output(&[("SIM_CHECK", "")]), "SIM_CHECK=\"\" is invalid: expected a number");
+        assert_eq!(output(&[("SIM_CHECK", "")]), "SIM_CHECK=\"\" is invalid: expected a whole number");
         assert!(output(&[("SIM_REPLAY", "7:node.1=2")]).contains("has the decision \"node.1=2\""));
         assert_eq!(
             output(&[("SIM_SEED", "1"), ("SIM_UNTIL_EVENT", "?")]),
-            "SIM_UNTIL_EVENT=\"?\" is invalid: expected a number"
+            "SIM_UNTIL_EVENT=\"?\" is invalid: expected a whole number"
         );
         assert_eq!(
             output(&[("SIM_SEED", "1"), ("SIM_TIMELINE", "")]),

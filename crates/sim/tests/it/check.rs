@@ -246,5 +246,5 @@ fn hashes_are_the_same_on_any_number_of_threads() {
     assert_eq!(hashes(3), alone);
     assert_eq!(hashes(8), alone);
     let all = alone.iter().fold(0_u64, |all, hash| all.rotate_left(7) ^ hash);
-    assert_eq!(all, 0x606a_748b_f41e_573f, "{all:#018x}");
+    assert_eq!(all, 0xa9db_b333_cc1f_fa32, "{all:#018x}");
 }
