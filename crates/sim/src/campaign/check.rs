@@ -231,7 +231,7 @@ impl Check {
     /// Fails the test if the search is starved. By default, that is a warning.
     ///
     /// After its seeds, a search makes one run without faults. It is starved if its median run did less than a tenth of
-    /// that run's work while faults acted. The work is what the test [marks](crate::mark_progress). If it marks nothing,
+    /// that run's work while faults acted. [Marks](crate::mark_progress) count as work. If the test has none,
     /// the work is the requests that servers answered and their syncs. Such a search is also starved if servers were up
     /// for less than a quarter of the time, or answered no client that connected.
     pub fn fail_on_starvation(self) -> Self {

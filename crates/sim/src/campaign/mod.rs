@@ -140,7 +140,7 @@ pub(crate) struct FailedRun {
     inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
-    /// Whether this run stands for its cause in the report. That is the first run with the cause that has no crash in a
+    /// Whether this run represents its cause in the report. That is the first run with the cause that has no crash in a
     /// first start, or else the first of all.
     pub(crate) is_first: bool,
     /// Whether a server crashed in its first start. After shrinking, this describes the shrunk run.

@@ -19,7 +19,7 @@ impl Network {
         link.note_change();
     }
 
-    /// Sets the latency of all messages. `until` tells the reader of a report when that ends.
+    /// Sets the latency of all messages. `until` describes the end of this fault in a report.
     pub(crate) fn slow_down<E>(&mut self, kernel: &mut Kernel<E>, latency: &Range<Duration>, until: &str) {
         let healthy = std::mem::replace(&mut self.settings.way, Nanos::new(latency));
         self.settings.healthy_way.get_or_insert(healthy);

@@ -136,6 +136,9 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let mut report = run_one(&plan, setup, &mut |world| watch.look(world));
     drop(scope);
     report.tape.extend(setup_tape);
+    // A crash point and a plan of faults are crashes that the test has asked for.
+    report.has_first_start_crash &=
+        crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
     Outcome { chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
 }

@@ -188,6 +188,11 @@ impl Chaos {
         Self { duration, storage, network, ..Self::quiet() }
     }
 
+    /// Whether these faults can take a server down in its first start.
+    pub(crate) const fn hits_first_start(&self) -> bool {
+        self.attrition.is_some() && !self.spares_first_start
+    }
+
     pub(crate) const fn kind(&self) -> ChaosKind {
         self.kind
     }

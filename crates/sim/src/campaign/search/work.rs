@@ -56,7 +56,7 @@ impl WorkSummary {
         }
     }
 
-    /// Whether a run without faults would tell more about these runs.
+    /// Whether these runs have faults and work, so that a run without faults is worth its cost.
     pub(super) fn needs_baseline(&self) -> bool {
         self.chaos.is_some() && (self.servers_max > 0 || self.marks().next().is_some())
     }

@@ -20,7 +20,7 @@ pub(crate) struct Outages {
     /// The families that the test has not left out.
     pub(in crate::scenario) families: Vec<FaultFamily>,
     pub(in crate::scenario) limits: Limits,
-    /// Whether the test sets what a crash does to a disk. If not, a power cut never keeps the page cache.
+    /// Whether the test configures the disks. If not, a power cut never keeps the page cache.
     pub(in crate::scenario) has_given_disks: bool,
     /// How long faults act.
     pub(in crate::scenario) duration: Duration,

@@ -177,6 +177,13 @@ fn failures_after_a_crash_in_the_first_start_are_listed_last() {
 }
 
 #[test]
+fn the_failure_of_a_crash_point_is_not_listed_apart() {
+    let check = search(1).crash_points(1).shrink_runs_max(0).stop_at_first_failure();
+    let report = check.report(|test| half_made_store(test, Chaos::none(), true));
+    assert!(!report.is_ok() && !report.text().contains("first start"), "{}", report.text());
+}
+
+#[test]
 fn an_option_leaves_out_crashes_in_the_first_start() {
     for chaos in [Chaos::swarm(), Chaos::datacenter()] {
         let chaos = chaos.without_first_start_crashes();

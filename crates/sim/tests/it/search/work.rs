@@ -30,7 +30,7 @@ async fn serve(node: SimContext, work: Work) -> Outcome {
     }
 }
 
-/// A client makes 100 requests in 10 s. The server goes down for good at `down_at`.
+/// A client makes 100 requests in 10 s. The server stays down from `down_at`.
 fn shop(test: &mut Test, work: Work, down_at: Duration) {
     let _server = test.node("server", 1, move |node| serve(node, work));
     test.client("user", move |node| async move {
