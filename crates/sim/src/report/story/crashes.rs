@@ -97,7 +97,7 @@ fn entry(group: &[Outage<'_>], names: &Names<'_>) -> Entry {
     }
     let has_loss = group.iter().any(Outage::has_loss);
     if !has_loss && group.iter().any(|outage| outage.manner == Manner::PowerCut) {
-        details.push("no write is lost".to_owned());
+        details.push("all writes to files survive; only data in memory is lost".to_owned());
     }
     let is_severe = has_loss || (group.len() > 1 && first.kind() == Kind::Crash);
     // A run that stops at the last node's event includes all of them.
