@@ -13,7 +13,7 @@ fn check() -> Check {
 
 #[test]
 fn a_lease_that_is_not_checked_after_an_await_is_found_and_explained() {
-    let check = check().stop_at_first_failure().shrink_runs_max(80).shrink_time_max(Duration::MAX);
+    let check = check().stop_at_first_failure().shrink_runs_max(200).shrink_time_max(Duration::MAX);
     let report = check.report(|test| server::define(test, false));
     let text = report.text();
     assert!(text.contains("no lease writes after a later one") && text.contains("shrunk from "), "{text}");
