@@ -69,6 +69,7 @@ enum Site {
     Outage,
     Attrition,
     LastPowerCut,
+    FirstKill,
 }
 
 impl Driver {
@@ -131,6 +132,9 @@ impl Driver {
             return Some(false);
         }
         let ends_at = self.now()?.saturating_add(window);
+        if self.kill_in_first_start(ends_at).await? {
+            return Some(true);
+        }
         let outage = self.decider(Site::Outage);
         if let Some(outages) = &self.bursts.outages
             && outage.happens(Chance::one_in(1, 2))?
@@ -152,6 +156,24 @@ impl Driver {
         }
         self.sleep_until(ends_at).await?;
         self.close()?;
+        Some(true)
+    }
+
+    /// In half of a data centre's bursts that hit the setup, kills a process at one of its first syncs. The next boot
+    /// finds files that look complete, and may never sync them. Returns whether this burst was of that kind.
+    async fn kill_in_first_start(&self, until: Duration) -> Option<bool> {
+        let decider = self.decider(Site::FirstKill);
+        let is_first = self.bursts.pace.hits_setup() && self.now()?.is_zero();
+        let Some(outages) = self.bursts.outages.as_ref().filter(|_| is_first) else { return Some(false) };
+        if !decider.happens(Chance::one_in(1, 2))? {
+            return Some(false);
+        }
+        for _ in 0..decider.index(SYNCS_SKIPPED_MAX + 1)? {
+            self.next_event(Arming::Unsynced(Risk::Sync), until).await;
+        }
+        if let Some(fired) = self.next_event(Arming::Unsynced(Risk::Sync), until).await {
+            outages.kill(&decider, fired.node).await?;
+        }
         Some(true)
     }
 
@@ -288,6 +310,8 @@ impl Driver {
 }
 
 const HITS_MAX: usize = 3;
+/// Half of all syncs are events, so this covers about the first ten.
+const SYNCS_SKIPPED_MAX: usize = 3;
 /// While servers work, a fault hits one of their next few disk calls.
 const RARITY: u32 = 3;
 /// While they start, it can be deep in a long recovery.

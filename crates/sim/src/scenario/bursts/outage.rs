@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::workload::Role;
 
-use crate::disk::CrashKind::{self, LosesAll, Mixed, Torn};
+use crate::disk::CrashKind::{self, Clean, LosesAll, Mixed, Torn};
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::triggers::{Fired, Risk, Source};
 use crate::kernel::{Down, NodeId};
@@ -89,7 +89,15 @@ impl Outages {
         self.cut_power(decider, fired, &self.limits.servers(cluster), &self.short_downtime()).await
     }
 
-    /// Crashes the servers at one instant. Each boots again after its own time.
+    /// Kills the process of `node`, whose page cache survives, and boots it again.
+    pub(super) async fn kill(&self, decider: &Decider<'_>, node: NodeId) -> Option<()> {
+        let mut servers = self.limits.servers(decider.cluster());
+        servers.retain(|index| {
+            decider.cluster().node(*index) == node && self.families.contains(&FaultFamily::Crash)
+        });
+        self.crash(decider, &[Clean], &servers, &self.short_downtime()).await
+    }
+
     async fn cut_power(
         &self,
         decider: &Decider<'_>,
@@ -97,7 +105,6 @@ impl Outages {
         servers: &[usize],
         downtime: &Range<Duration>,
     ) -> Option<()> {
-        let cluster = decider.cluster();
         // An early confirmation shows if the write is lost. A weak recovery shows if only a part of it is.
         let kinds: &[CrashKind] = match fired.map(|fired| fired.source) {
             Some(Source::Unsynced(Risk::Confirmation)) => {
@@ -105,6 +112,18 @@ impl Outages {
             }
             _ => &[LosesAll, Mixed, Torn],
         };
+        self.crash(decider, kinds, servers, downtime).await
+    }
+
+    /// Crashes the servers at one instant, each in one of the ways in `kinds`. Each boots again after its own time.
+    async fn crash(
+        &self,
+        decider: &Decider<'_>,
+        kinds: &[CrashKind],
+        servers: &[usize],
+        downtime: &Range<Duration>,
+    ) -> Option<()> {
+        let cluster = decider.cluster();
         let mut boots = Vec::new();
         for index in servers.iter().copied().filter(|index| self.limits.allows_outage(cluster, *index)) {
             if !self.has_given_disks {

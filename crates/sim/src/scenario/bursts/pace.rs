@@ -46,6 +46,10 @@ impl Pace {
         self.duration
     }
 
+    pub(super) const fn hits_setup(self) -> bool {
+        self.hits_setup
+    }
+
     pub(super) fn hits_rare_events(self) -> bool {
         self.kind == Kind::AtRareEvents
     }

@@ -115,19 +115,18 @@ fn outages_keep_to_the_limits_of_the_test() {
     }
 }
 
-/// Confirms each byte just before its sync. The window is a thousandth of the time.
-async fn confirm_then_sync(node: SimContext) -> Outcome {
+/// Answers shortly before each sync. That window is less than a thousandth of the time, and has no disk call.
+async fn answer_then_sync(node: SimContext) -> Outcome {
+    assert!(node.state().get("is in the window") != Some(true), "the power was cut in the window");
     let log = create(&node, "log").await?;
-    sync_root(&node).await?;
-    let mut length = log.metadata().await?.len;
-    assert!(length >= node.state().get("confirmed").unwrap_or(0), "a confirmed byte is lost");
     let listener = node.listen(80).await?;
     loop {
         let (stream, _) = listener.accept().await?;
-        log.write_all_at(vec![1], length).await.0?;
-        length += 1;
-        node.state().publish("confirmed", length);
+        log.write_all_at(vec![1], 0).await.0?;
+        node.state().publish("is in the window", true);
         let _client_may_be_gone = stream.write_all(vec![1]).await;
+        node.sleep(SECOND / 100_000).await;
+        node.state().publish("is in the window", false);
         log.sync_data().await?;
     }
 }
@@ -135,7 +134,7 @@ async fn confirm_then_sync(node: SimContext) -> Outcome {
 #[test]
 fn most_runs_cut_the_power_right_after_an_answer() {
     let report = search(32).shrink_runs_max(0).report(|test| {
-        let _server = test.node("server", 1, confirm_then_sync);
+        let _server = test.node("server", 1, answer_then_sync);
         test.client("user", |node| async move {
             while node.time().now() < 11 * SECOND {
                 let _stream = node.time().timeout(SECOND, node.connect("server:80")).await;
@@ -146,6 +145,35 @@ fn most_runs_cut_the_power_right_after_an_answer() {
         test.chaos(Chaos::datacenter().for_secs(10));
     });
     assert!(report.failed_seeds().len() >= 16, "{}", report.text());
+}
+
+/// Syncs each marker only in the boot that writes it. A kill between the two calls leaves it unsynced.
+async fn trust_the_markers(node: SimContext) -> Outcome {
+    for name in ["a", "b", "c", "d", "e", "f"] {
+        let marker = create(&node, name).await?;
+        sync_root(&node).await?;
+        if marker.metadata().await?.len == 0 {
+            assert!(node.state().get::<bool>("has started").is_none(), "a marker is lost");
+            marker.write_all_at(vec![1], 0).await.0?;
+            marker.sync_data().await?;
+        }
+    }
+    node.state().publish("has started", true);
+    std::future::pending().await
+}
+
+#[test]
+fn a_first_start_is_killed_before_a_sync() {
+    let report = search(1_000).shrink_runs_max(0).report(|test| {
+        let _server = test.node("server", 1, trust_the_markers);
+        test.setup("setup", |node| async move {
+            node.sleep(SECOND).await;
+            Ok(())
+        });
+        under(test, Chaos::datacenter(), 10);
+    });
+    // Other crashes in the setup find it in about 4 runs, and the aimed kills in about 17 more.
+    assert!(report.failed_seeds().len() >= 12, "{}", report.text());
 }
 
 #[test]
