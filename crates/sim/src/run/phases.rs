@@ -64,18 +64,12 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let crash_point = CrashPoint::given(&mut test.choices);
     let setup_tape = test.choices.used_tape();
 
+    let duration = chaos.as_ref().map(Chaos::duration);
     let mut plan = RunPlan::new(world_config(request, &faults, &test));
     plan.keeps_disks = request.keeps_disks;
     plan.stop_at_event = request.until_event;
     plan.is_watched = !test.invariants.is_empty() || request.until_event.is_some();
-    let duration = chaos.as_ref().map(Chaos::duration);
-    plan.time_limit = duration.unwrap_or_default().saturating_add(test.liveness_limit.saturating_mul(4));
-    if !test.setups.is_empty() {
-        plan.time_limit = plan.time_limit.saturating_add(test.liveness_limit);
-    }
-    if crash_point.call > 0 {
-        plan.time_limit = plan.time_limit.saturating_add(2 * RECOVERY_TIME);
-    }
+    plan.time_limit = time_limit(&test, duration, &crash_point);
     let checks = Rc::new(RefCell::new(Checks::new(faults.buggify)));
     let wants_events = wants_events(&test);
     let mut watch = Watch {
@@ -93,6 +87,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         }
         enter(world.shared.id, |core| {
             core.has_chaos = test.chaos.is_some();
+            core.chaos_time = duration;
             core.programs.is_legacy = version < Version::V3;
             core.disks.are_ext4 = test.has_ext4 || request.ext4_variant.is_some();
             if let Some(salt @ 1..) = request.ext4_variant {
@@ -141,6 +136,16 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
     Outcome { chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
+}
+
+/// The simulated time after which a run is abandoned, although no phase has exceeded its own limit.
+fn time_limit(test: &Test, chaos_time: Option<Duration>, crash_point: &CrashPoint) -> Duration {
+    let phases = if test.setups.is_empty() { 4 } else { 5 };
+    let recovery = if crash_point.call > 0 { 2 * RECOVERY_TIME } else { Duration::ZERO };
+    chaos_time
+        .unwrap_or_default()
+        .saturating_add(test.liveness_limit.saturating_mul(phases))
+        .saturating_add(recovery)
 }
 
 fn world_config(request: &Request, faults: &Faults, test: &Test) -> WorldConfig {

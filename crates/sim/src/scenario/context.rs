@@ -17,7 +17,7 @@ use crate::providers::{
     SimNetworkProvider, SimProviders, SimRandomProvider, SimStorageProvider, SimTaskProvider, SimTcpListener,
     SimTcpStream, SimTimeProvider,
 };
-use crate::world::registry;
+use crate::world::{registry, try_enter};
 
 /// Gives a member (a server or a client) access to its simulated world, its own name and address, and the other
 /// members. A member receives a new context at each boot. Clones are handles to the same boot.
@@ -249,6 +249,13 @@ impl SimContext {
     /// The state that members publish for checks. All members of a run share it.
     pub fn state(&self) -> &StateRegistry {
         &self.inner.state
+    }
+
+    /// The length of the time in which the test injects faults, so that a client can work until they end. `None` if the
+    /// test has neither [chaos](crate::Test::chaos) nor a plan of faults. A search's run without faults has the same
+    /// value.
+    pub fn chaos_time(&self) -> Option<Duration> {
+        try_enter(registry::current()?, |core| core.chaos_time)?
     }
 
     /// Number of earlier boots of this member: 0 at its first boot.

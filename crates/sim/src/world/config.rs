@@ -147,6 +147,7 @@ impl WorldConfig {
             diagnostics: Diagnostics::default(),
             programs: Programs::default(),
             has_chaos: false,
+            chaos_time: None,
             foreign_wakes: Vec::new(),
             polls_per_instant_max: self.polls_per_instant_max,
             events_max: u64::MAX,

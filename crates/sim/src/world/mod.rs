@@ -114,6 +114,8 @@ pub(crate) struct WorldState {
     pub(crate) programs: Programs,
     /// Whether the test asked for faults. Without them, programs can rely on exact times.
     pub(crate) has_chaos: bool,
+    /// See [`SimContext::chaos_time`](crate::SimContext::chaos_time).
+    pub(crate) chaos_time: Option<Duration>,
     /// Names of the tasks that another thread woke.
     pub(crate) foreign_wakes: Vec<String>,
     pub(crate) polls_per_instant_max: u64,
