@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Program::new`], [`run`] | run a function of the test binary |
 //! | [`Program::executable`] | runs an executable |
+//! | [`request`], [`Program::on_request`] | let a function ask its test |
 //! | [`check_support`] | checks whether this host can run programs |
 //!
 //! A failed run returns a [`RunError`].
@@ -24,4 +25,4 @@ mod platform;
 
 pub use error::{RunError, Unsupported, WaitingThread};
 pub use platform::check_support;
-pub use program::{Program, run};
+pub use program::{Program, request, run};

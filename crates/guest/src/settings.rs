@@ -3,6 +3,7 @@
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::pin::Pin;
+use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 /// The code of a program. `F` describes a function of the test binary.
@@ -12,7 +13,6 @@ pub(crate) enum Main<F> {
     Executable(PathBuf),
 }
 
-#[derive(Debug)]
 pub(crate) struct Settings {
     pub(crate) arguments: Vec<OsString>,
     pub(crate) environment: Vec<(OsString, OsString)>,
@@ -27,7 +27,10 @@ pub(crate) struct Settings {
     pub(crate) traces_calls: bool,
     pub(crate) compute_limit: Duration,
     pub(crate) grace: Duration,
+    pub(crate) on_request: Option<OnRequest>,
 }
 
 pub(crate) type OnLine = Box<dyn FnMut(&str)>;
+pub(crate) type OnRequest = Rc<dyn Fn(Vec<u8>) -> Response>;
+pub(crate) type Response = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 pub(crate) type Stop = Pin<Box<dyn Future<Output = ()>>>;

@@ -27,6 +27,10 @@ impl Entry {
     }
 }
 
+pub(crate) fn ask_test(_bytes: &[u8]) -> Option<Vec<u8>> {
+    None
+}
+
 pub(crate) async fn execute<P: Providers>(
     _main: &Main<Entry>,
     _settings: &Settings,

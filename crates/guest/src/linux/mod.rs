@@ -18,4 +18,4 @@ mod node;
 
 pub(crate) use execution::execute;
 pub use launcher::check_support;
-pub(crate) use sys::Entry;
+pub(crate) use sys::{Entry, ask_test};

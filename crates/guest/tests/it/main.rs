@@ -12,6 +12,7 @@ mod http;
 mod node;
 mod preemption;
 mod raw;
+mod requests;
 mod restricted;
 mod signals;
 mod start;

@@ -53,7 +53,7 @@ pub(super) async fn prepare<P: Providers>(
     };
     let directory = prepare_disk(providers.storage(), &settings.directory, &settings.copies, &shares).await?;
     let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
-    let node = Node::new(providers.clone(), date, &shares);
+    let node = Node::new(providers.clone(), date, &shares, settings.on_request.clone());
     let start = Start {
         code,
         arguments: settings.arguments.iter().map(bytes).collect(),

@@ -201,7 +201,7 @@ impl std::fmt::Display for Frame {
 }
 
 /// The functions of `sys` that answer a program or preempt it.
-const HANDLERS: [&str; 3] = ["on_trapped_call", "answer_direct_call", "on_time_used"];
+const HANDLERS: [&str; 4] = ["on_trapped_call", "answer_direct_call", "on_time_used", "ask_test"];
 const SITE_HANDLER: &str = "on_illegal_instruction";
 /// The functions of the C library that the test binary defines, and that preempt or end a program.
 const FUNCTIONS: [&str; 14] = [

@@ -29,6 +29,7 @@ use std::time::Duration;
 use samestep_provider_traits::{NetworkProvider, Providers, TcpStream, TimeProvider};
 
 use crate::linux::wire::{Answer, Clocks, Event, Handle, Operation, Outcome, WriteBack};
+use crate::settings::{OnRequest, Response};
 use closing::Closing;
 pub(crate) use date::Date;
 use file::OpenFiles;
@@ -40,6 +41,7 @@ use tasks::Task;
 /// Dropping it ends all tasks at once, as a crash of the program's machine would.
 pub(crate) struct Node<P: Providers> {
     world: World<P>,
+    on_request: Option<OnRequest>,
 }
 
 /// The state that the tasks share.
@@ -67,8 +69,9 @@ struct Socket<P: Providers> {
 }
 
 impl<P: Providers> Node<P> {
-    pub(crate) fn new(providers: P, date: Date, shares: &[PathBuf]) -> Self {
+    pub(crate) fn new(providers: P, date: Date, shares: &[PathBuf], on_request: Option<OnRequest>) -> Self {
         Self {
+            on_request,
             world: World {
                 providers,
                 reports: Rc::default(),
@@ -99,6 +102,9 @@ impl<P: Providers> Node<P> {
             Operation::Connect { address } => self.world.connect(socket, address),
             Operation::BindDatagrams { address, also } => self.world.bind_datagrams(socket, address, also),
             Operation::LookUp { name } => self.world.look_up(socket, &name),
+            Operation::Request { bytes } => {
+                self.world.respond(socket, self.on_request.as_ref().map(|on_request| on_request(bytes)));
+            }
             Operation::Accept { listener } => self.world.with(listener, |found| found.incoming.push(socket)),
             Operation::Receive => self.world.with(socket, |found| found.incoming.push(socket)),
             Operation::SetKeepAlive(timeout) => {
@@ -217,6 +223,13 @@ impl<P: Providers> World<P> {
         if let Some(Socket { receiver: Some(receiver), .. }) = replaced {
             receiver.detach();
         }
+    }
+
+    fn respond(&self, socket: Handle, response: Option<Response>) {
+        let Some(response) = response else { return self.report(socket, Outcome::Response(None)) };
+        let world = self.clone();
+        let task = async move { world.report(socket, Outcome::Response(Some(response.await.into()))) };
+        self.add(socket, |_, _| [Some(Task::spawn(&self.providers, "respond to a request", task)), None]);
     }
 
     fn look_up(&self, socket: Handle, name: &str) {

@@ -56,6 +56,11 @@ pub(crate) enum Operation {
     },
     /// Find the addresses of a name. The outcome is [`Outcome::Addresses`].
     LookUp { name: String },
+    /// Ask the test. The outcome is [`Outcome::Response`].
+    Request {
+        #[serde(with = "serde_bytes")]
+        bytes: Vec<u8>,
+    },
     /// Ask the disk. The outcome is [`Outcome::Disk`], for `call`.
     Disk { call: Handle, request: DiskRequest },
     /// Ask the open file with this handle. The outcome is [`Outcome::Disk`], for `call`.
@@ -75,6 +80,8 @@ pub(crate) enum Outcome {
     Sent(Result<usize, Errno>),
     Datagram(Result<(SocketAddr, ByteBuf), Errno>),
     Addresses(Result<Vec<IpAddr>, Errno>),
+    /// `None` if the test takes no requests.
+    Response(Option<ByteBuf>),
     Disk(Result<DiskReply, Errno>),
 }
 

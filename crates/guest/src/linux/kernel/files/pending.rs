@@ -26,7 +26,7 @@ impl Files {
     pub(crate) fn take_outcome(&mut self, id: FileId) -> Result<(Outcome, Handle), Errno> {
         let Kind::Pending(pending) = &mut self.file(id).kind else { return Err(libc::EBADF) };
         let (call, outcome) = (pending.call, pending.outcome.take().ok_or(libc::EAGAIN)?);
-        if matches!(outcome, Outcome::Addresses(_)) {
+        if matches!(outcome, Outcome::Addresses(_) | Outcome::Response(_)) {
             self.requests.close(call);
         } else {
             self.requests.forget(call);

@@ -32,6 +32,7 @@ pub(super) use processes::{adopt_memory, execute_first};
 pub(super) use signals::{SignalInfo, deliver_fault};
 pub(super) use threads::exists as thread_exists;
 pub(super) use time::read_clock;
+pub(super) use waiting::ask_node;
 
 /// The error of a call that the program must make again after its signal handler. Linux calls it `ERESTARTSYS`.
 pub(super) const RESTART: Errno = 512;

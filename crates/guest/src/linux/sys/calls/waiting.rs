@@ -86,7 +86,9 @@ fn holding_until<R>(file: FileId, deadline: Option<Duration>, f: impl FnOnce() -
 ///
 /// Signals do not interrupt the wait: the node performs the request in any case. A program that repeated an
 /// interrupted write would write its bytes twice.
-pub(super) fn ask_node(make: impl FnOnce(Handle) -> (Handle, Operation)) -> Result<(Outcome, Handle), Errno> {
+pub(in crate::linux::sys) fn ask_node(
+    make: impl FnOnce(Handle) -> (Handle, Operation),
+) -> Result<(Outcome, Handle), Errno> {
     let pending = with_files(|files| files.request(make));
     until_ready(&[(pending, ready::IN)], None, OnSignal::Continues, |kernel| {
         kernel.node.files.take_outcome(pending)

@@ -10,6 +10,7 @@ mod heap;
 mod hooks;
 mod processes;
 pub(super) mod reports;
+pub(super) mod requests;
 pub(super) mod threads;
 
 use std::ffi::{CStr, c_char, c_void};
