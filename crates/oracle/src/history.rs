@@ -7,8 +7,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use crate::clock::now;
-use crate::linearizability::{Verdict, check};
+use crate::linearizability::{Entry, STEPS_MAX, check};
 use crate::specification::{Register, RegisterOperation, Specification};
+use crate::verdict::Verdict;
 
 /// Records the calls of all clients to one object, and checks whether the object is linearizable. Clones share one
 /// history, on one thread.
@@ -92,6 +93,10 @@ impl<S: Specification> History<S> {
     /// must contain all calls that returned, and may contain others. Each call must come after all calls that had
     /// returned before it began.
     ///
+    /// A [`Register`] to which no value is written twice is checked in O(n log n) time. The empty register counts as
+    /// written. Other histories need a search, whose time can grow exponentially with the number of concurrent calls.
+    /// In rare cases, so does a compare-and-set with a mismatch.
+    ///
     /// Returns [`Verdict::Undecided`] after ten million steps of the search.
     pub fn check(&self) -> Verdict<S> {
         self.check_within(STEPS_MAX)
@@ -99,9 +104,7 @@ impl<S: Specification> History<S> {
 
     /// Like [`Self::check`], but returns [`Verdict::Undecided`] after `steps_max` steps of the search.
     pub fn check_within(&self, steps_max: u64) -> Verdict<S> {
-        let shared = self.shared.borrow();
-        let calls: Vec<&Call<S>> = shared.calls.values().collect();
-        check(shared.specification.as_ref(), &calls, steps_max)
+        check_all(&[self], steps_max).map_or(Verdict::Linearizable, |(_, verdict)| verdict)
     }
 
     /// Number of calls in the history.
@@ -113,6 +116,16 @@ impl<S: Specification> History<S> {
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
+}
+
+/// Checks objects of one specification. Returns the index of one that does not pass, with the verdict on it.
+fn check_all<S: Specification>(histories: &[&History<S>], steps_max: u64) -> Option<(usize, Verdict<S>)> {
+    let histories: Vec<_> = histories.iter().map(|history| history.shared.borrow()).collect();
+    let objects: Vec<Vec<_>> =
+        histories.iter().map(|history| history.calls.values().map(Call::to_entry).collect()).collect();
+    let (index, failure) = check(histories.first()?.specification.as_ref(), &objects, steps_max)?;
+    let calls: Vec<_> = histories[index].calls.values().collect();
+    Some((index, Verdict::of(failure, &calls, steps_max)))
 }
 
 impl<S: Specification> Clone for History<S> {
@@ -203,6 +216,11 @@ impl<S: Specification> Call<S> {
     pub fn outcome(&self) -> Option<&S::Outcome> {
         self.returned.as_ref().map(|returned| &returned.outcome)
     }
+
+    fn to_entry(&self) -> Entry<'_, S> {
+        let returned = self.returned.as_ref().map(|returned| (returned.moment, &returned.outcome));
+        Entry { operation: &self.operation, invoked: self.invoked, returned }
+    }
 }
 
 /// `#3 a: Read -> Value(None)`, with its times if there is a [clock](crate::set_clock).
@@ -228,7 +246,7 @@ impl<S: Specification> fmt::Debug for Call<S> {
 }
 
 /// Seconds with nine digits: `1.000250000s`.
-struct Seconds(Duration);
+pub(crate) struct Seconds(pub(crate) Duration);
 
 impl fmt::Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -282,21 +300,15 @@ impl<K: Clone + Ord, V: Clone + Ord + fmt::Debug> KvHistory<K, V> {
         self.key(key).invoke(client, operation)
     }
 
-    /// Checks the history of each key. Returns the first key whose history is not linearizable, or else the first
-    /// undecided one, with the verdict on it. Returns `None` if all histories are linearizable.
+    /// Checks the history of each key. Returns a key whose history is not linearizable, or else the first undecided
+    /// one, with the verdict on it. Returns `None` if all histories are linearizable.
+    ///
+    /// The keys take turns with growing limits, so a long search does not delay a violation of another key. Among
+    /// violations that are found within the same limit, the first key is returned.
     pub fn check(&self) -> Option<(K, Verdict<Register<V>>)> {
         let keys = self.keys.borrow();
-        let mut undecided = None;
-        for (key, history) in keys.iter() {
-            match history.check() {
-                Verdict::Linearizable => {}
-                violation @ Verdict::Violation(_) => return Some((key.clone(), violation)),
-                verdict @ Verdict::Undecided { .. } => {
-                    undecided.get_or_insert_with(|| (key.clone(), verdict));
-                }
-            }
-        }
-        undecided
+        let (index, verdict) = check_all(&keys.values().collect::<Vec<_>>(), STEPS_MAX)?;
+        Some((keys.keys().nth(index)?.clone(), verdict))
     }
 
     fn key(&self, key: K) -> History<Register<V>> {
@@ -321,5 +333,3 @@ impl<K: fmt::Debug, V: Clone + Ord + fmt::Debug> fmt::Debug for KvHistory<K, V> 
         f.debug_map().entries(self.keys.borrow().iter()).finish()
     }
 }
-
-const STEPS_MAX: u64 = 10_000_000;

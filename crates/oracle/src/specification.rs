@@ -25,9 +25,35 @@ pub trait Specification {
         outcome: Option<&Self::Outcome>,
     ) -> Option<Self::State>;
 
-    /// Whether an operation with this outcome never changes the state. Explanations of a violation can omit such
-    /// operations if they do not matter.
+    /// Whether an operation with this outcome never changes the state. The search does not branch on such operations,
+    /// so it is much shorter. `false` is always safe; a wrong `true` can cause a wrong verdict.
     fn is_read(&self, operation: &Self::Operation, outcome: Option<&Self::Outcome>) -> bool;
+
+    /// Describes a call to a [`Register`], for which there are faster algorithms.
+    #[doc(hidden)]
+    fn access<'a>(
+        &self,
+        _operation: &'a Self::Operation,
+        _outcome: Option<&'a Self::Outcome>,
+    ) -> Option<Access<&'a Self::State>> {
+        None
+    }
+}
+
+/// The meaning of a call to a register, if the call takes effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[expect(unnameable_types, reason = "only `Register` may implement `Specification::access`")]
+pub enum Access<V> {
+    /// The call neither changes nor observes the value.
+    Nothing,
+    /// The register has this value.
+    Read(V),
+    /// The register does not have this value.
+    Mismatch(V),
+    /// The register gets this value.
+    Write(V),
+    /// The register has the first value, and gets the second one, which differs.
+    Swap(V, V),
 }
 
 /// A register that holds one value or none, like a key of a key-value store.
@@ -48,7 +74,7 @@ impl<V> Default for Register<V> {
 }
 
 /// An operation on a [`Register`]. This enum is exhaustive.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum RegisterOperation<V> {
     /// Reads the register's value.
     Read,
@@ -64,7 +90,7 @@ pub enum RegisterOperation<V> {
 }
 
 /// The outcome of a [`RegisterOperation`]. This enum is exhaustive.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum RegisterOutcome<V> {
     /// The register's value: the outcome of a read.
     Value(Option<V>),
@@ -102,5 +128,26 @@ impl<V: Clone + Ord + fmt::Debug> Specification for Register<V> {
 
     fn is_read(&self, operation: &RegisterOperation<V>, outcome: Option<&RegisterOutcome<V>>) -> bool {
         matches!(operation, RegisterOperation::Read) || matches!(outcome, Some(RegisterOutcome::Mismatch))
+    }
+
+    /// Returns `None` if the outcome is that of another operation.
+    fn access<'a>(
+        &self,
+        operation: &'a RegisterOperation<V>,
+        outcome: Option<&'a RegisterOutcome<V>>,
+    ) -> Option<Access<&'a Option<V>>> {
+        use RegisterOperation::{CompareAndSet, Read, Write};
+        use RegisterOutcome::{Done, Mismatch, Value};
+        Some(match (operation, outcome) {
+            (Read, Some(Value(value))) => Access::Read(value),
+            (Write(new), None | Some(Done)) => Access::Write(new),
+            (CompareAndSet { expected, new }, None | Some(Done)) if expected != new => {
+                Access::Swap(expected, new)
+            }
+            (CompareAndSet { expected, .. }, Some(Done)) => Access::Read(expected),
+            (CompareAndSet { expected, .. }, Some(Mismatch)) => Access::Mismatch(expected),
+            (Read | CompareAndSet { .. }, None) => Access::Nothing,
+            _ => return None,
+        })
     }
 }

@@ -12,6 +12,7 @@ pub mod c;
 pub mod child;
 #[cfg(all(feature = "docker", target_os = "linux", target_arch = "x86_64"))]
 pub mod docker;
+pub mod histories;
 #[cfg(all(feature = "kernel", target_os = "linux"))]
 pub mod kernel;
 #[cfg(feature = "lmdb")]

@@ -37,6 +37,8 @@ capabilities! {
     DirectIo = "direct-io",
     /// A kernel and an architecture on which `guest` runs programs.
     Guest = "guest",
+    /// Histories with known verdicts, in the directory that `SAMESTEP_HISTORIES` names.
+    Histories = "histories",
     /// A kernel that has io_uring and allows its use.
     IoUring = "io-uring",
     /// The system's LMDB library and its header.
