@@ -52,7 +52,9 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         (from, to) if is_trait(from) && is_trait(to) => Some("trait crates must not depend on each other"),
         // The adapters are tested on real sockets with the libraries that use them.
         ("provider-adapters", "tokio-providers") if is_dev => None,
-        (_, "outbox") => Some("outbox assembles focused crates, so none of them may depend on it"),
+        (_, "outbox" | "workloads") => {
+            Some("that crate assembles focused crates, so none of them may depend on it")
+        }
         // `interpose` defines functions of the C library, which a program can do only once.
         ("lane-runner", "replay-traits") | ("sim" | "guest", "interpose") => None,
         ("lane-runner", _) => Some("lane-runner may depend on replay-traits only"),
@@ -93,7 +95,13 @@ impl<'a> Layer<'a> {
 }
 
 /// The only edges to focused crates.
-const ASSEMBLED: &[(&str, &str)] = &[("outbox", "emission"), ("outbox", "wal")];
+const ASSEMBLED: &[(&str, &str)] = &[
+    ("outbox", "emission"),
+    ("outbox", "wal"),
+    ("workloads", "guest"),
+    ("workloads", "oracle"),
+    ("workloads", "sim"),
+];
 
 /// Crates that are a part of one focused crate, but useful alone. No other focused crate may depend on them.
 const LOWER_LAYERS: &[(&str, &str)] =

@@ -1,0 +1,70 @@
+//! The way in which the driver reaches an adapter.
+
+use std::error::Error;
+use std::marker::PhantomData;
+
+use samestep_oracle::{Answer, Checker};
+use samestep_sim::{SimContext, mark_progress};
+
+use crate::client::AsyncClient;
+
+pub(crate) trait Connector<M: Checker>: 'static {
+    type Connection;
+
+    /// Whether the connector calls [`mark_write`]. Otherwise the client does.
+    const MARKS_WRITES: bool = false;
+
+    async fn connect(&self, node: &SimContext, server: &str) -> Result<Self::Connection, ConnectionError>;
+
+    /// Returns the connection for the next call.
+    async fn call(
+        connection: Self::Connection,
+        operation: M::Operation,
+    ) -> Result<(Answer<M::Outcome>, Self::Connection), ConnectionError>;
+
+    /// An operation that the adapter still performs. Only a thread of an embedded store outlasts its client's timeout.
+    fn open_call(&self) -> Option<M::Operation> {
+        None
+    }
+}
+
+pub(crate) fn mark_write() {
+    mark_progress("confirmed writes");
+}
+
+pub(crate) enum ConnectionError {
+    /// A fault can cause this error. Another connection may work.
+    Broken(String),
+    /// The adapter has crashed, so the test fails.
+    Fatal(Box<dyn Error>),
+}
+
+/// The message of `error`, and those of its sources that it does not contain.
+pub(crate) fn with_sources(error: &dyn Error) -> String {
+    let mut text = error.to_string();
+    for source in std::iter::successors(error.source(), |error| (*error).source()).map(ToString::to_string) {
+        if !text.contains(&source) {
+            text = format!("{text}: {source}");
+        }
+    }
+    text
+}
+
+/// Calls an [`AsyncClient`] in the task of the driver.
+pub(crate) struct Direct<C>(pub(crate) PhantomData<C>);
+
+impl<M: Checker, C: AsyncClient<M>> Connector<M> for Direct<C> {
+    type Connection = C;
+
+    async fn connect(&self, node: &SimContext, server: &str) -> Result<C, ConnectionError> {
+        C::open(node, server).await.map_err(|error| ConnectionError::Broken(with_sources(&*error)))
+    }
+
+    async fn call(
+        mut client: C,
+        operation: M::Operation,
+    ) -> Result<(Answer<M::Outcome>, C), ConnectionError> {
+        let answer = client.call(operation).await;
+        Ok((answer.map_err(|error| ConnectionError::Broken(with_sources(&*error)))?, client))
+    }
+}

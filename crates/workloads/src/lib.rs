@@ -1,0 +1,27 @@
+//! Workloads that generate the calls to a system, record them and check them.
+//!
+//! | Entry point | Purpose |
+//! |---|---|
+//! | [`Workload`] | adds the clients and the check to a test |
+//! | [`Client`] | the adapter to a blocking client library, or to an embedded store |
+//! | [`AsyncClient`] | the adapter for a client that is a task of the simulator |
+//!
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+// From the bottom up.
+mod client;
+mod connector;
+mod generators;
+
+mod driver;
+mod guest;
+
+mod workload;
+
+pub use client::{AsyncClient, Client, Fallible};
+pub use generators::Model;
+/// The checkers, with their operations and outcomes.
+#[doc(no_inline)]
+pub use samestep_oracle as oracle;
+pub use workload::Workload;
