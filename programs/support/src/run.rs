@@ -76,16 +76,16 @@ pub fn check_alone<T: Termination + 'static>(main: fn() -> T) {
     });
 }
 
-fn each_twice() -> Check {
+pub(crate) fn each_twice() -> Check {
     Check::new().seeds(4).check_every(1).without_regressions()
 }
 
 /// Runs a program that must neither panic in any thread nor rely on the simulator's keep-alive.
-async fn run(program: Program, providers: SimProviders) -> Result<(), Box<dyn Error>> {
+pub async fn run(program: Program, providers: SimProviders) -> Result<(), Box<dyn Error>> {
     Ok(program.fail_on_panic().linux_keep_alive().run(providers).await?)
 }
 
-fn search(seeds: usize) -> Check {
+pub(crate) fn search(seeds: usize) -> Check {
     let check = Check::new().seeds(seeds).ignore_environment().without_regressions();
     check.without_process().stop_at_first_failure().shrink_runs_max(0)
 }
@@ -102,6 +102,10 @@ fn define<T: Termination + 'static>(test: &mut Test, server: fn() -> T, clients:
     test.node("server", 1, move |node| run(for_server(Program::new(server)), node.providers()));
     test.client("clients", move |node| run(for_clients(Program::new(clients)), node.providers()));
     test.chaos(Chaos::swarm().for_secs(20));
+    add_two_crashes(test);
+}
+
+pub(crate) fn add_two_crashes(test: &mut Test) {
     let kills = Rc::new(Cell::new(0));
     test.at_end("the server was killed", {
         let kills = Rc::clone(&kills);

@@ -1,22 +1,15 @@
-//! The workload of most servers: clients increment a counter, which must never go back.
+//! The workload of the small HTTP servers, which can only increment a counter. It must never go back.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::time::Duration;
 
+use samestep_provider_traits::{TcpStream, TimeProvider};
 use samestep_sim::{SimContext, Test};
 
-use crate::client::post;
-
-/// A part of the failure that a lost increment causes.
-pub(crate) const LOSS: &str = "a confirmed increment is lost";
-
-/// Adds two clients. `increment` returns the counter's new value, or `None` if the request failed.
-pub(crate) fn add_clients(
-    test: &mut Test,
-    increment: impl AsyncFn(&SimContext) -> Option<u64> + Copy + 'static,
-) {
+/// Adds two clients of the node `server`.
+pub(crate) fn add_clients(test: &mut Test) {
     let confirmed = Rc::new(RefCell::new(BTreeSet::new()));
     test.clients("client", 2, move |node| {
         let confirmed = Rc::clone(&confirmed);
@@ -24,9 +17,12 @@ pub(crate) fn add_clients(
             let mut left = INCREMENTS;
             while left > 0 {
                 let before = confirmed.borrow().last().copied().unwrap_or(0);
-                if let Some(count) = increment(&node).await {
+                if let Ok(Some(count)) = node.time().timeout(TIMEOUT, increment(&node)).await {
                     let is_new = confirmed.borrow_mut().insert(count);
-                    assert!(is_new && count > before, "{LOSS}: the counter was {before}, and is now {count}");
+                    assert!(
+                        is_new && count > before,
+                        "a confirmed increment is lost: the counter was {before}, and is now {count}"
+                    );
                     left -= 1;
                 }
                 node.sleep(PAUSE).await;
@@ -36,11 +32,29 @@ pub(crate) fn add_clients(
     });
 }
 
-/// Increments the counter of the HTTP server on the node `server`.
-pub(crate) async fn increment_by_http(node: &SimContext) -> Option<u64> {
-    Some(post(node, "server:80", "/", "").await?.parse().expect("the body must be a number"))
+/// Returns the counter's new value, or `None` if the request failed. The client is a task, so it costs no process.
+async fn increment(node: &SimContext) -> Option<u64> {
+    let stream = node.connect("server:80").await.ok()?;
+    stream.write_all(b"POST / HTTP/1.0\r\nContent-Length: 0\r\n\r\n".to_vec()).await.0.ok()?;
+    let mut response = Vec::new();
+    loop {
+        let (length, buffer) = stream.read(Box::new([0; 1024])).await;
+        response.extend(&buffer[..length.ok().filter(|length| *length > 0)?]);
+        if let Some(body) = body(&response) {
+            return Some(body.parse().expect("the body must be a number"));
+        }
+    }
+}
+
+/// The body of a response, if it is complete and the status is 200.
+fn body(response: &[u8]) -> Option<&str> {
+    let (head, body) = str::from_utf8(response).ok()?.split_once("\r\n\r\n")?;
+    let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: "))?;
+    (head.split(' ').nth(1) == Some("200") && length.parse() == Ok(body.len())).then_some(body)
 }
 
 /// Confirmed increments per client. With [`PAUSE`], the clients outlast the scenario's own crash.
 const INCREMENTS: u32 = 10;
 const PAUSE: Duration = Duration::from_millis(500);
+/// Time after which a client abandons a request.
+const TIMEOUT: Duration = Duration::from_secs(2);

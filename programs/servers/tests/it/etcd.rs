@@ -1,37 +1,22 @@
-//! Three members of etcd. The reads and writes of two clients must be linearizable.
+//! Three members of etcd. The reads, writes and compare-and-sets of their clients must be linearizable.
 
-use std::cell::Cell;
-use std::error::Error;
 use std::path::Path;
-use std::rc::Rc;
 use std::time::Duration;
 
 use samestep_guest::Program;
-use samestep_provider_traits::RandomProvider;
-use samestep_sim::SimContext;
-use samestep_sim::oracle::{KvHistory, RegisterOutcome};
 use samestep_test_support::{Missing, require};
+use samestep_workloads::oracle::{Answer, RegisterOperation, RegisterOutcome, Registers};
+use samestep_workloads::{Client, Fallible};
+use serde_json::{Value, json};
 
-use crate::client::post;
-use crate::scenario::{Scenario, assert_reproducible};
+use crate::scenario::{Scenario, assert_reproducible, workload};
 
-#[derive(Clone, Copy, PartialEq)]
-enum Reads {
-    /// A quorum confirms that the member is current.
-    Linearizable,
-    /// The member answers from its own state.
-    Serializable,
-}
-
-fn cluster(reads: Reads) -> Result<Scenario, Missing> {
+fn cluster<const IS_SERIALIZABLE: bool>() -> Result<Scenario, Missing> {
     let path = programs_servers::find("etcd")?;
     Ok(Scenario::new(move |test, runner| {
         let path = path.clone();
         runner.servers(test, "etcd", 3, move |node| member(&path, node.name()));
-        let workload =
-            Rc::new(Workload { history: KvHistory::new(), key: Cell::new(0), value: Cell::new(0), reads });
-        test.linearizable_store("each key is linearizable", &workload.history);
-        test.clients("client", 2, move |node| Rc::clone(&workload).run(node));
+        workload(Registers::new()).on_servers::<Etcd<IS_SERIALIZABLE>>(test, "etcd");
         // Clients still reach the member whose state becomes stale.
         test.inject("partition", |faults| async move {
             faults.sleep(Duration::from_secs(3)).await;
@@ -53,61 +38,65 @@ fn member(path: &Path, name: &str) -> Program {
         )
 }
 
-/// The state that the clients share.
-struct Workload {
-    history: KvHistory<u32, u32>,
-    /// The key in use. It changes after each write with an unknown outcome, since each doubles the checker's search.
-    key: Cell<u32>,
-    /// The last value that a client has tried to write.
-    value: Cell<u32>,
-    reads: Reads,
+/// A client of the JSON gateway. A member answers a serializable read from its own state, without a quorum.
+struct Etcd<const IS_SERIALIZABLE: bool> {
+    agent: ureq::Agent,
+    host: String,
 }
 
-impl Workload {
-    /// Writes to one member and then reads from one, until both have succeeded in [`ROUNDS`] rounds.
-    ///
-    /// etcd's JSON gateway takes keys and values in Base64. Any four digits are valid Base64.
-    async fn run(self: Rc<Self>, node: SimContext) -> Result<(), Box<dyn Error>> {
-        let any_member = || format!("etcd-{}:2379", node.random().random_range(0..3));
-        let mut rounds = 0;
-        while rounds < ROUNDS {
-            node.sleep(Duration::from_millis(500)).await;
-            self.value.update(|value| value + 1);
-            let (key, value) = (self.key.get(), self.value.get());
-            let request = format!(r#"{{"key":"{key:04}","value":"{value:04}"}}"#);
-            let write = self.history.put(node.name(), key, value);
-            if post(&node, &any_member(), "/v3/kv/put", &request).await.is_none() {
-                self.key.update(|key| key + 1);
-                continue;
-            }
-            write.returned(RegisterOutcome::Done);
+impl<const IS_SERIALIZABLE: bool> Client<Registers> for Etcd<IS_SERIALIZABLE> {
+    fn open(host: &str) -> Fallible<Self> {
+        Ok(Self { agent: ureq::agent(), host: host.to_owned() })
+    }
 
-            let is_serializable = self.reads == Reads::Serializable;
-            let request = format!(r#"{{"key":"{key:04}","serializable":{is_serializable}}}"#);
-            let read = self.history.get(node.name(), key);
-            if let Some(response) = post(&node, &any_member(), "/v3/kv/range", &request).await {
-                let value = response.split_once(r#""value":"#).and_then(|(_, rest)| rest.split('"').nth(1));
-                read.returned(RegisterOutcome::Value(value.map(str::parse).transpose()?));
-                rounds += 1;
+    fn call(
+        &mut self,
+        (key, operation): (u64, RegisterOperation<u64>),
+    ) -> Fallible<Answer<RegisterOutcome<u64>>> {
+        // The gateway takes keys and values in Base64. Any eight digits are valid Base64.
+        let encode = |number: u64| format!("{number:08}");
+        let key = encode(key);
+        Ok(Answer::Done(match operation {
+            RegisterOperation::Read => {
+                let response = self.post("range", &json!({ "key": key, "serializable": IS_SERIALIZABLE }))?;
+                RegisterOutcome::Value(response["kvs"][0]["value"].as_str().map(str::parse).transpose()?)
             }
-        }
-        Ok(())
+            RegisterOperation::Write(new) => {
+                self.post("put", &json!({ "key": key, "value": new.map(encode) }))?;
+                RegisterOutcome::Done
+            }
+            RegisterOperation::CompareAndSet { expected, new } => {
+                let request = json!({
+                    "compare": [{ "key": key, "target": "VALUE", "value": expected.map(encode) }],
+                    "success": [{ "request_put": { "key": key, "value": new.map(encode) } }],
+                });
+                let has_succeeded = self.post("txn", &request)?["succeeded"] == true;
+                if has_succeeded { RegisterOutcome::Done } else { RegisterOutcome::Mismatch }
+            }
+        }))
+    }
+}
+
+impl<const IS_SERIALIZABLE: bool> Etcd<IS_SERIALIZABLE> {
+    fn post(&self, method: &str, request: &Value) -> Fallible<Value> {
+        let url = format!("http://{}:2379/v3/kv/{method}", self.host);
+        Ok(serde_json::from_str(
+            &self.agent.post(url).send(request.to_string())?.body_mut().read_to_string()?,
+        )?)
     }
 }
 
 #[test]
 fn default_reads_are_linearizable() {
-    require!(cluster(Reads::Linearizable)).assert_passes();
+    require!(cluster::<false>()).assert_passes();
 }
 
 #[test]
 fn serializable_reads_are_stale() {
-    require!(cluster(Reads::Serializable)).assert_finds("each key is linearizable");
+    require!(cluster::<true>()).assert_finds("linearizable");
 }
 
 #[test]
 fn a_seed_is_reproducible() {
-    assert_reproducible(|| cluster(Reads::Linearizable));
+    assert_reproducible(cluster::<false>);
 }
-
-const ROUNDS: u32 = 6;

@@ -17,7 +17,7 @@ fn http_counter(path: PathBuf, script: Option<&'static str>) -> Scenario {
         runner.servers(test, "server", 1, move |_| {
             Program::executable(&path).args(script).copy("files", "/srv").current_dir("/srv")
         });
-        counter::add_clients(test, counter::increment_by_http);
+        counter::add_clients(test);
     })
 }
 

@@ -1,6 +1,5 @@
 //! Unmodified executables on nodes that crash.
 
-mod client;
 mod counter;
 mod etcd;
 mod languages;

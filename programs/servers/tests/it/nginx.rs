@@ -15,7 +15,7 @@ fn proxy() -> Result<Scenario, Missing> {
             let nginx = Program::executable(&path).args(["-e", "stderr", "-p", "/", "-c", "nginx.conf"]);
             nginx.copy("files/nginx.conf", "nginx.conf")
         });
-        counter::add_clients(test, counter::increment_by_http);
+        counter::add_clients(test);
     });
     Ok(scenario.expect_lines(2, "served by worker"))
 }

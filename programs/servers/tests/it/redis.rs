@@ -1,11 +1,11 @@
 //! Redis with an append-only file, which a forked child rewrites after every few commands.
 
-use samestep_sim::SimContext;
+use redis::Commands;
 use samestep_test_support::{Missing, require};
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{Client, Fallible};
 
-use crate::client::exchange;
-use crate::counter;
-use crate::scenario::{Scenario, after_script, assert_reproducible};
+use crate::scenario::{Scenario, after_script, assert_reproducible, workload};
 
 /// A crash can leave zeros in place of an unsynced append. Redis then refuses to start, and asks for this command.
 const REPAIR: &str =
@@ -20,15 +20,25 @@ fn redis(appendfsync: &'static str) -> Result<Scenario, Missing> {
                 .args(["--protected-mode", "no", "--appendonly", "yes", "--appendfsync", appendfsync])
                 .args(["--auto-aof-rewrite-min-size", "200", "--auto-aof-rewrite-percentage", "100"])
         });
-        counter::add_clients(test, increment);
+        workload(Set::new()).on_servers::<Redis>(test, "redis");
     });
     Ok(scenario.expect_lines(1, "Background AOF rewrite finished successfully"))
 }
 
-async fn increment(node: &SimContext) -> Option<u64> {
-    let parse =
-        |reply: &[u8]| str::from_utf8(reply).ok()?.strip_prefix(':')?.strip_suffix("\r\n")?.parse().ok();
-    exchange(node, "redis:6379", "INCR count\r\n", parse).await
+struct Redis(redis::Connection);
+
+impl Client<Set> for Redis {
+    fn open(host: &str) -> Fallible<Self> {
+        Ok(Self(redis::Client::open((host, 6379))?.get_connection()?))
+    }
+
+    fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+        Ok(Answer::Done(match operation {
+            SetOperation::Add(element) => self.0.sadd("set", element).map(|()| SetOutcome::Changed)?,
+            SetOperation::Remove(element) => self.0.srem("set", element).map(|()| SetOutcome::Changed)?,
+            SetOperation::Read => SetOutcome::Elements(self.0.smembers("set")?),
+        }))
+    }
 }
 
 #[test]
@@ -38,7 +48,7 @@ fn appendfsync_always_keeps_confirmed_writes() {
 
 #[test]
 fn appendfsync_everysec_loses_confirmed_writes() {
-    require!(redis("everysec")).assert_finds(counter::LOSS);
+    require!(redis("everysec")).assert_finds("are lost");
 }
 
 #[test]

@@ -16,6 +16,7 @@ use samestep_guest::Program;
 use samestep_provider_traits::TimeProvider;
 use samestep_sim::{Chaos, Check, Down, FaultFamily, Node, SimContext, Test};
 use samestep_test_support::{Capability, Missing, child, docker, require, size};
+use samestep_workloads::{Model, Workload};
 use seccompiler::BpfProgram;
 
 /// Programs and their clients. Each run has ext4-like disks, the faults that its seed draws, and one more crash.
@@ -163,6 +164,11 @@ impl Runner {
         };
         Ok(program.on_line(record).run(providers).await?)
     }
+}
+
+/// A workload in which each client makes up to 40 calls, since the client libraries are unoptimized.
+pub(crate) fn workload<M: Model>(checker: M) -> Workload<M> {
+    Workload::new(checker).pause(Duration::from_millis(200))
 }
 
 /// Starts a server as a container's entry point does: a shell runs `script`, and then becomes the server. In the
