@@ -1,59 +1,46 @@
-//! Published bugs of storage engines. Each workload prints the number of records that it has confirmed.
+//! Published bugs of storage engines. One thread changes a set every half second.
 
 use std::fs::{self, File};
 use std::io;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
-use std::thread::sleep;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use okaywal::{Configuration, Entry, EntryId, LogManager, SegmentReader, WriteAheadLog};
-use samestep_guest::Program;
-use samestep_sim::{Chaos, StorageConfiguration, Test, mark_progress};
+use samestep_sim::{Chaos, StorageConfiguration, Test};
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{Client, Fallible, Workload};
 
 use crate::{Bug, random};
 
 pub(crate) const BUGS: &[Bug] = &[
     Bug {
         name: "okaywal: entries are lost after a rollback",
-        symptoms: &["confirmed records are lost"],
-        define: |test| with_crashes(test, append_or_roll_back),
+        symptoms: &["confirmed adds are lost"],
+        define: with_crashes::<Okaywal>,
     },
     Bug {
         name: "redb 1: panic in the repair",
         symptoms: &["/tree_store/btree.rs"],
-        define: |test| with_crashes(test, insert_with_redb_1),
+        define: with_crashes::<Redb1>,
     },
     Bug {
         name: "redb 4: a crash while the file grows",
-        symptoms: &["/redb-4", "the database must open"],
-        define: |test| with_crashes(test, grow_with_redb_4),
+        symptoms: &["/redb-4", "the store does not open"],
+        define: with_crashes::<GrowingRedb4>,
     },
     Bug {
         name: "redb 4: the repair validates a torn commit slot",
-        symptoms: &["confirmed records are lost"],
+        symptoms: &["confirmed adds are lost"],
         define: |test| {
-            with_crashes(test, insert_with_redb_4);
+            with_crashes::<Redb4>(test);
             // Both slots are in one sector, which the default disk never tears. redb promises to survive such tears.
             test.chaos(chaos().storage(StorageConfiguration::default().atomic_bytes(1)));
         },
     },
 ];
 
-/// A test of one server under the default faults. Each boot learns how many records the earlier ones have confirmed.
-fn with_crashes(test: &mut Test, main: fn()) {
-    let _store = test.node("store", 1, move |node| async move {
-        let state = node.state().clone();
-        let program = Program::new(main).arg(state.get::<u64>("confirmed").unwrap_or(0).to_string());
-        let program = program.on_line(move |line| {
-            line.parse::<u64>().into_iter().for_each(|count| state.publish("confirmed", count))
-        });
-        Ok(program.run(node.providers()).await?)
-    });
-    test.client("user", |node| async move {
-        node.sleep(Duration::from_secs(11)).await;
-        Ok(())
-    });
+fn with_crashes<C: Client<Set> + Clone + Send>(test: &mut Test) {
+    Workload::new(Set::new()).clients(1).pause(Duration::from_millis(500)).embedded::<C>(test, "store");
     test.chaos(chaos());
 }
 
@@ -62,90 +49,118 @@ fn chaos() -> Chaos {
     Chaos::swarm().for_secs(10).without_first_start_crashes()
 }
 
-fn confirmed() -> u64 {
-    std::env::args().nth(1).unwrap().parse().unwrap()
+/// No engine syncs the directories of its files.
+fn sync_directories(path: &str) -> io::Result<()> {
+    [path, "."].into_iter().try_for_each(|directory| File::open(directory)?.sync_all())
 }
 
-/// Checks the number of recovered records, and then adds one every half second. `add` returns whether it did.
-fn serve(mut count: u64, mut add: impl FnMut(u64) -> bool) {
-    assert!(count >= confirmed(), "confirmed records are lost");
-    for directory in ["store", "."] {
-        File::open(directory).unwrap().sync_all().unwrap();
-    }
-    loop {
-        if add(count) {
-            count += 1;
-            println!("{count}");
-            mark_progress("records");
+/// Each element is an entry of the log. One in five is rolled back.
+#[derive(Clone)]
+struct Okaywal {
+    log: WriteAheadLog,
+    elements: Elements,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Elements(Arc<Mutex<Vec<u64>>>);
+
+impl LogManager for Elements {
+    fn recover(&mut self, entry: &mut Entry<'_>) -> io::Result<()> {
+        // An entry that a crash has cut off is not an element.
+        for chunk in entry.read_all_chunks().into_iter().flatten().flatten() {
+            self.0.lock().unwrap().push(u64::from_be_bytes(*chunk.first_chunk().unwrap()));
         }
-        sleep(Duration::from_millis(500));
+        Ok(())
+    }
+
+    fn checkpoint_to(&mut self, _: EntryId, _: &mut SegmentReader, _: &WriteAheadLog) -> io::Result<()> {
+        unreachable!("the log must stay below the size for a checkpoint")
     }
 }
 
-fn append_or_roll_back() {
-    #[derive(Debug)]
-    struct Counter(Arc<AtomicU64>);
-    impl LogManager for Counter {
-        fn recover(&mut self, entry: &mut Entry<'_>) -> io::Result<()> {
-            self.0.fetch_add(matches!(entry.read_all_chunks(), Ok(Some(_))).into(), SeqCst);
-            Ok(())
-        }
+impl Client<Set> for Okaywal {
+    fn open(path: &str) -> Fallible<Self> {
+        fs::create_dir_all(path)?;
+        let elements = Elements::default();
+        let log = Configuration::default_for(path).preallocate_bytes(16_384).open(elements.clone())?;
+        // A killed process can leave an entry that is not synced.
+        fs::read_dir(path)?.try_for_each(|entry| File::open(entry?.path())?.sync_all())?;
+        sync_directories(path)?;
+        Ok(Self { log, elements })
+    }
 
-        fn checkpoint_to(&mut self, _: EntryId, _: &mut SegmentReader, _: &WriteAheadLog) -> io::Result<()> {
-            unreachable!("the log must stay below the size for a checkpoint")
+    fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+        let mut elements = self.elements.0.lock().unwrap();
+        match operation {
+            SetOperation::Add(element) => {
+                let mut entry = self.log.begin_entry()?;
+                entry.write_chunk(&element.to_be_bytes().repeat(12))?;
+                if random(5) == 0 {
+                    entry.rollback()?;
+                    return Ok(Answer::Refused);
+                }
+                entry.commit()?;
+                elements.push(element);
+                Ok(Answer::Done(SetOutcome::Changed))
+            }
+            SetOperation::Remove(_) => Ok(Answer::Refused),
+            SetOperation::Read => Ok(Answer::Done(SetOutcome::Elements(elements.clone()))),
         }
     }
-    fs::create_dir_all("store").unwrap();
-    let recovered = Arc::default();
-    let log = Configuration::default_for("store")
-        .preallocate_bytes(16_384)
-        .open(Counter(Arc::clone(&recovered)))
-        .unwrap();
-    serve(recovered.load(SeqCst), |_| {
-        let mut entry = log.begin_entry().unwrap();
-        entry.write_chunk(&[1; 100]).unwrap();
-        let commits = random(5) > 0;
-        if commits { entry.commit().map(drop) } else { entry.rollback() }.unwrap();
-        commits
-    });
 }
 
-macro_rules! insert_with {
+/// Each element is a key, with a value of `$value_bytes`.
+macro_rules! adapter {
     ($name:ident, $redb:ident, $open:ident, $value_bytes:literal) => {
-        fn $name() {
-            use $redb::*;
-            const TABLE: TableDefinition<u64, &[u8]> = TableDefinition::new("records");
-            fs::create_dir_all("store").unwrap();
-            let database = $open(|path| Database::create(path).expect("the database must open"));
-            let count = database.begin_write().unwrap().open_table(TABLE).unwrap().len().unwrap();
-            serve(count, |key| {
-                let transaction = database.begin_write().unwrap();
-                transaction.open_table(TABLE).unwrap().insert(key, &vec![1; $value_bytes][..]).unwrap();
-                transaction.commit().unwrap();
-                true
-            });
+        #[derive(Clone)]
+        struct $name(Arc<$redb::Database>);
+
+        impl Client<Set> for $name {
+            fn open(path: &str) -> Fallible<Self> {
+                fs::create_dir_all(path)?;
+                let database = $open(|file| Ok($redb::Database::create(file)?))?;
+                sync_directories(path)?;
+                Ok(Self(Arc::new(database)))
+            }
+
+            fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+                use $redb::ReadableTable;
+                let transaction = self.0.begin_write()?;
+                let mut table = transaction.open_table($redb::TableDefinition::<u64, &[u8]>::new("set"))?;
+                match operation {
+                    SetOperation::Add(element) => drop(table.insert(element, &vec![1; $value_bytes][..])?),
+                    SetOperation::Remove(element) => drop(table.remove(element)?),
+                    SetOperation::Read => {
+                        let elements = table.iter()?.map(|row| Ok(row?.0.value()));
+                        return Ok(Answer::Done(SetOutcome::Elements(elements.collect::<Fallible<_>>()?)));
+                    }
+                }
+                drop(table);
+                transaction.commit()?;
+                Ok(Answer::Done(SetOutcome::Changed))
+            }
         }
     };
 }
 
-insert_with!(insert_with_redb_1, redb_1, open_a_copy, 6_000);
-insert_with!(insert_with_redb_4, redb_4, open_in_place, 8);
-insert_with!(grow_with_redb_4, redb_4, open_in_place, 66_000);
+adapter!(Redb1, redb_1, open_a_copy, 6_000);
+adapter!(Redb4, redb_4, open_in_place, 8);
+adapter!(GrowingRedb4, redb_4, open_in_place, 66_000);
 
-fn open_in_place<T>(open: fn(&str) -> T) -> T {
+fn open_in_place<T>(open: fn(&str) -> Fallible<T>) -> Fallible<T> {
     open(DATA)
 }
 
 /// Repairs a copy, so that a crash cannot interrupt the repair of the database itself. redb 1.0.5 does not survive
 /// that, because of other bugs.
-fn open_a_copy<T>(open: fn(&str) -> T) -> T {
+fn open_a_copy<T>(open: fn(&str) -> Fallible<T>) -> Fallible<T> {
     const COPY: &str = "store/copy";
-    if confirmed() > 0 {
-        fs::write(COPY, fs::read(DATA).unwrap()).unwrap();
+    if fs::exists(DATA)? {
+        fs::write(COPY, fs::read(DATA)?)?;
     }
-    let database = open(COPY);
-    fs::rename(COPY, DATA).unwrap();
-    database
+    let database = open(COPY)?;
+    fs::rename(COPY, DATA)?;
+    Ok(database)
 }
 
 const DATA: &str = "store/data";

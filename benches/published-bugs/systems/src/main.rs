@@ -11,15 +11,13 @@ mod servers;
 mod stores;
 mod work;
 
-use std::error::Error;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
+use samestep_sim::Chaos;
 
 use crate::bugs::Bug;
-use crate::run::{Faults, Settings};
-
-type Fallible<T = ()> = Result<T, Box<dyn Error>>;
+use crate::run::Settings;
 
 const BUGS: &[&[Bug]] = &[
     bugs::BUGS,
@@ -37,9 +35,9 @@ struct Arguments {
     /// Inject no faults.
     #[arg(long, global = true, conflicts_with = "swarm")]
     no_faults: bool,
-    /// Use neither `Test::setup`, `mark_progress` nor `without_first_start_crashes`.
+    /// Also crash servers in their first start.
     #[arg(long, global = true)]
-    plain: bool,
+    first_start: bool,
     /// The master seed of the first search.
     #[arg(long, global = true, default_value_t = 0)]
     seed: u64,
@@ -88,12 +86,12 @@ fn main() -> ExitCode {
 
 impl Arguments {
     fn settings(&self) -> Settings {
-        let faults = match (self.no_faults, self.swarm) {
-            (true, _) => Faults::None,
-            (false, true) => Faults::Swarm,
-            (false, false) => Faults::Datacenter,
+        let chaos = match (self.no_faults, self.swarm) {
+            (true, _) => Chaos::none,
+            (false, true) => Chaos::swarm,
+            (false, false) => Chaos::datacenter,
         };
-        Settings { faults, is_plain: self.plain, master_seed: self.seed }
+        Settings { chaos, has_first_start_crashes: self.first_start, master_seed: self.seed }
     }
 }
 

@@ -7,7 +7,7 @@ use samestep_bench_harness::usage::tree_cpu_seconds;
 use samestep_sim::{Check, CheckReport};
 
 use crate::bugs::Bug;
-use crate::run::{Define, Run, Settings};
+use crate::run::{Define, Settings};
 
 pub(crate) const FIND_HEADER: &[&str] = &["Bug", "Runs to the find", "CPU seconds", "Other failures"];
 pub(crate) const PASS_HEADER: &[&str] = &["Control of", "Runs", "Finds", "CPU seconds", "Other failures"];
@@ -70,7 +70,7 @@ fn first_find(bug: &Bug, settings: Settings, runs_max: usize) -> (Tally, Option<
 }
 
 fn report(check: &Check, define: Define, settings: Settings) -> CheckReport {
-    check.report(|test| define(test, Run::new(settings)))
+    check.report(|test| define(test, settings))
 }
 
 /// The sum of some searches.

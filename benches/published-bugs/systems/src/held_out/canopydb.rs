@@ -1,16 +1,19 @@
 //! canopydb, with a checkpoint every second. At its default of 30 s, a run would have none.
 
 use std::fs;
+use std::sync::Arc;
 use std::time::Duration;
 
 use canopydb::{Database, DbOptions, EnvOptions};
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{Client, Fallible};
 
-use crate::Fallible;
-use crate::stores::program::Store;
+use crate::stores::{decode, padding};
 
-pub(super) struct Canopy(Database);
+#[derive(Clone)]
+pub(super) struct Canopy(Arc<Database>);
 
-impl Store for Canopy {
+impl Client<Set> for Canopy {
     fn open(directory: &str) -> Fallible<Self> {
         fs::create_dir_all(directory)?;
         let mut options = DbOptions::default();
@@ -19,28 +22,28 @@ impl Store for Canopy {
         let database = Database::with_options(EnvOptions::new(directory), options)?;
         // A killed process can leave a transaction that is not synced.
         database.sync()?;
-        Ok(Self(database))
+        Ok(Self(Arc::new(database)))
     }
 
-    fn get(&self, key: &str) -> Fallible<Option<Vec<u8>>> {
-        let transaction = self.0.begin_read()?;
-        let Some(tree) = transaction.get_tree(TREE)? else { return Ok(None) };
-        Ok(tree.get(key.as_bytes())?.map(|value| value.to_vec()))
-    }
-
-    fn update(&self, keys: &[&str], change: impl Fn(Option<&[u8]>) -> Vec<u8>) -> Fallible<Vec<Vec<u8>>> {
+    fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+        let (SetOperation::Add(element) | SetOperation::Remove(element)) = operation else {
+            let transaction = self.0.begin_read()?;
+            let elements = match transaction.get_tree(TREE)? {
+                Some(tree) => tree.keys()?.map(|key| decode(&key?)).collect::<Fallible<_>>()?,
+                None => Vec::new(),
+            };
+            return Ok(Answer::Done(SetOutcome::Elements(elements)));
+        };
         let transaction = self.0.begin_write()?;
         let mut tree = transaction.get_or_create_tree(TREE)?;
-        let mut values = Vec::new();
-        for key in keys {
-            let value = change(tree.get(key.as_bytes())?.as_deref());
-            tree.insert(key.as_bytes(), &value)?;
-            values.push(value);
+        match operation {
+            SetOperation::Add(_) => tree.insert(&element.to_be_bytes(), &padding())?,
+            _ => drop(tree.delete(&element.to_be_bytes())?),
         }
         drop(tree);
         transaction.commit()?;
-        Ok(values)
+        Ok(Answer::Done(SetOutcome::Changed))
     }
 }
 
-const TREE: &[u8] = b"counters";
+const TREE: &[u8] = b"set";

@@ -1,51 +1,50 @@
 //! Two releases of surrealkv, with their default options.
 
-use std::sync::Mutex;
+use std::sync::{Arc, Mutex};
 
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{Client, Fallible};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::Fallible;
-use crate::stores::program::Store;
+use crate::stores::{decode, padding};
 
 macro_rules! store {
     ($name:ident, $surrealkv:ident) => {
+        #[derive(Clone)]
         pub(super) struct $name {
-            store: $surrealkv::Store,
+            store: Arc<$surrealkv::Store>,
             /// Runs the store's task, which writes the log.
-            runtime: Runtime,
+            runtime: Arc<Runtime>,
             /// Serializes transactions, so that none has a conflict.
-            writer: Mutex<()>,
+            writer: Arc<Mutex<()>>,
         }
 
-        impl Store for $name {
-            fn open(directory: &str) -> Fallible<Self> {
+        impl Client<Set> for $name {
+            fn open(path: &str) -> Fallible<Self> {
                 let runtime = Builder::new_multi_thread().worker_threads(1).build()?;
                 let mut options = $surrealkv::Options::new();
-                options.dir = directory.into();
-                let store = runtime.block_on(async { $surrealkv::Store::new(options) })?;
-                Ok(Self { store, runtime, writer: Mutex::new(()) })
+                options.dir = path.into();
+                let store = Arc::new(runtime.block_on(async { $surrealkv::Store::new(options) })?);
+                // Dropping the store needs its runtime, so a shutdown leaves the store open.
+                std::mem::forget(Arc::clone(&store));
+                Ok(Self { store, runtime: Arc::new(runtime), writer: Arc::default() })
             }
 
-            fn get(&self, key: &str) -> Fallible<Option<Vec<u8>>> {
-                Ok(self.store.begin()?.get(key.as_bytes())?)
-            }
-
-            fn update(
-                &self,
-                keys: &[&str],
-                change: impl Fn(Option<&[u8]>) -> Vec<u8>,
-            ) -> Fallible<Vec<Vec<u8>>> {
+            fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+                let (SetOperation::Add(element) | SetOperation::Remove(element)) = operation else {
+                    let entries = self.store.begin()?.scan(&[0][..]..&[u8::MAX][..], None)?;
+                    let elements = entries.iter().map(|entry| decode(&entry.0));
+                    return Ok(Answer::Done(SetOutcome::Elements(elements.collect::<Fallible<_>>()?)));
+                };
                 let _writer = self.writer.lock().map_err(|_| "another writer panicked")?;
                 let mut transaction = self.store.begin()?;
                 transaction.set_durability($surrealkv::Durability::Immediate);
-                let mut values = Vec::new();
-                for key in keys {
-                    let value = change(transaction.get(key.as_bytes())?.as_deref());
-                    transaction.set(key.as_bytes(), &value)?;
-                    values.push(value);
+                match operation {
+                    SetOperation::Add(_) => transaction.set(&element.to_be_bytes(), &padding())?,
+                    _ => transaction.delete(&element.to_be_bytes())?,
                 }
                 self.runtime.block_on(transaction.commit())?;
-                Ok(values)
+                Ok(Answer::Done(SetOutcome::Changed))
             }
         }
     };

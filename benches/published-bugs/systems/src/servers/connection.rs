@@ -2,8 +2,7 @@
 
 use samestep_provider_traits::TcpStream;
 use samestep_sim::{SimContext, SimTcpStream};
-
-use crate::Fallible;
+use samestep_workloads::Fallible;
 
 pub(super) struct Connection {
     stream: SimTcpStream,

@@ -1,20 +1,18 @@
 //! etcd, through its JSON gateway. Each value of the set is a key.
 
-use std::collections::BTreeSet;
-
 use samestep_guest::Program;
 use samestep_sim::{SimContext, Test};
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{AsyncClient, Fallible, Workload};
 use serde_json::{Value, json};
 
 use super::connection::Connection;
-use super::set::{SetClient, add_workload};
 use super::{add_servers, executable};
-use crate::Fallible;
-use crate::run::Run;
+use crate::run::{CHAOS_TIME, Settings};
 
-pub(crate) fn define(test: &mut Test, run: Run, release: &str, members: usize) {
+pub(crate) fn define(test: &mut Test, settings: Settings, release: &str, members: usize) {
     let path = executable(release, "etcd");
-    add_servers(test, &run, Client::SERVERS, members, move |node| {
+    add_servers(test, "etcd", members, move |node| {
         let peers = node.servers().map(|peer| format!("{}=http://{}:2380", peer.name, peer.ip));
         Program::executable(&path)
             .args(["--name", node.name(), "--data-dir=data"])
@@ -23,36 +21,37 @@ pub(crate) fn define(test: &mut Test, run: Run, release: &str, members: usize) {
             .arg(format!("--advertise-client-urls=http://{}:2379", node.my_ip()))
             .arg(format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")))
     });
-    add_workload::<Client>(test, run);
+    Workload::new(Set::new()).on_servers_async::<Client>(test, "etcd");
+    settings.add_faults(test, CHAOS_TIME);
 }
 
 struct Client(Connection);
 
-impl SetClient for Client {
-    const SERVERS: &str = "etcd";
-
-    async fn connect(node: &SimContext, server: &str) -> Fallible<Self> {
+impl AsyncClient<Set> for Client {
+    async fn open(node: &SimContext, server: &str) -> Fallible<Self> {
         Connection::open(node, server, 2379).await.map(Self)
     }
 
-    async fn create(&mut self) -> Fallible {
-        self.read().await.map(drop)
-    }
-
     /// The gateway takes keys in Base64. Any eight digits are valid Base64.
-    async fn add(&mut self, value: u64) -> Fallible {
-        self.post("/v3/kv/put", json!({ "key": format!("{value:08}") })).await.map(drop)
-    }
-
-    /// The range from a zero byte to a zero byte has all keys.
-    async fn read(&mut self) -> Fallible<BTreeSet<u64>> {
-        let response = self.post("/v3/kv/range", json!({ "key": "AA==", "range_end": "AA==" })).await?;
-        let entries = response["kvs"].as_array().into_iter().flatten();
-        entries.map(|entry| Ok(entry["key"].as_str().ok_or("an entry has no key")?.parse()?)).collect()
+    async fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+        let key = |element| json!({ "key": format!("{element:08}") });
+        match operation {
+            SetOperation::Add(element) => self.post("/v3/kv/put", key(element)).await?,
+            SetOperation::Remove(element) => self.post("/v3/kv/deleterange", key(element)).await?,
+            SetOperation::Read => return Ok(Answer::Done(SetOutcome::Elements(self.read().await?))),
+        };
+        Ok(Answer::Done(SetOutcome::Changed))
     }
 }
 
 impl Client {
+    /// The range from a zero byte to a zero byte has all keys.
+    async fn read(&mut self) -> Fallible<Vec<u64>> {
+        let response = self.post("/v3/kv/range", json!({ "key": "AA==", "range_end": "AA==" })).await?;
+        let entries = response["kvs"].as_array().into_iter().flatten();
+        entries.map(|entry| Ok(entry["key"].as_str().ok_or("an entry has no key")?.parse()?)).collect()
+    }
+
     async fn post(&mut self, path: &str, request: Value) -> Fallible<Value> {
         let request = request.to_string();
         let head = format!("POST {path} HTTP/1.1\r\nHost: etcd\r\nContent-Length: {}\r\n\r\n", request.len());

@@ -1,4 +1,4 @@
-//! Installed servers, each with a client for the same workload.
+//! Installed servers, each with an adapter for the workload of a set.
 
 mod connection;
 pub(crate) mod etcd;
@@ -6,27 +6,20 @@ pub(crate) mod nats;
 pub(crate) mod postgres;
 mod redis;
 pub(crate) mod sentinel;
-mod set;
 
 use std::path::{Path, PathBuf};
 
 use samestep_guest::Program;
 use samestep_sim::{Node, SimContext, Test};
 
-pub(crate) use self::set::LOST_ADDS;
-use crate::run::Run;
-
 /// Adds servers that run the result of `program`. A server that exits with an error fails the run.
 fn add_servers<'a>(
     test: &'a mut Test,
-    run: &Run,
     name: &str,
     count: usize,
     program: impl Fn(&SimContext) -> Program + 'static,
 ) -> Node<'a> {
-    let run = run.clone();
     test.node(name, count, move |node| {
-        run.record_seed();
         let program = program(&node).stop_when(node.shutdown().requested());
         async move { Ok(program.run(node.providers()).await?) }
     })

@@ -1,27 +1,26 @@
 //! NATS JetStream, with one stream that all members replicate. Each value of the set is the subject of a message.
 
-use std::collections::BTreeSet;
-
 use samestep_guest::Program;
 use samestep_provider_traits::RandomProvider;
 use samestep_sim::{SimContext, Test};
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{AsyncClient, Fallible, Workload};
 use serde_json::{Value, json};
 
 use super::connection::Connection;
-use super::set::{SetClient, add_workload};
 use super::{add_servers, executable, file};
-use crate::Fallible;
-use crate::run::Run;
+use crate::run::{CHAOS_TIME, Settings};
 
-pub(crate) fn define(test: &mut Test, run: Run, release: &str, configuration: &'static str) {
+pub(crate) fn define(test: &mut Test, settings: Settings, release: &str, configuration: &'static str) {
     let path = executable(release, "nats-server");
-    add_servers(test, &run, Client::SERVERS, MEMBERS, move |node| {
+    add_servers(test, "nats", MEMBERS, move |node| {
         let program = Program::executable(&path).copy(file(configuration), "nats.conf");
         let program = program.args(["--config=nats.conf", "--name", node.name()]);
         let routes: Vec<String> = node.servers().map(|peer| format!("nats://{}:6222", peer.ip)).collect();
         program.args(["--cluster_name=set", "--cluster=nats://0.0.0.0:6222", "--routes", &routes.join(",")])
     });
-    add_workload::<Client>(test, run);
+    Workload::new(Set::new().allow_stale_reads()).on_servers_async::<Client>(test, "nats");
+    settings.add_faults(test, CHAOS_TIME);
 }
 
 struct Client {
@@ -31,28 +30,35 @@ struct Client {
     requests: u64,
 }
 
-impl SetClient for Client {
-    const SERVERS: &str = "nats";
-
-    async fn connect(node: &SimContext, server: &str) -> Fallible<Self> {
+impl AsyncClient<Set> for Client {
+    async fn open(node: &SimContext, server: &str) -> Fallible<Self> {
         let connection = Connection::open(node, server, 4222).await?;
         let inbox = format!("_INBOX.{:x}", node.random().next_u64());
         let options = json!({ "verbose": false, "headers": true, "no_responders": true });
         connection.write(format!("CONNECT {options}\r\nSUB {inbox}.* 1\r\n")).await?;
-        Ok(Self { connection, inbox, requests: 0 })
+        let mut client = Self { connection, inbox, requests: 0 };
+        let info = client.request("$JS.API.STREAM.INFO.set", json!({})).await;
+        if info.is_err_and(|error| error.to_string().contains("stream not found")) {
+            let stream = json!({ "name": "set", "subjects": ["set.*"], "num_replicas": MEMBERS });
+            client.request("$JS.API.STREAM.CREATE.set", stream).await?;
+        }
+        Ok(client)
     }
 
-    async fn create(&mut self) -> Fallible {
-        let stream = json!({ "name": "set", "subjects": ["set.*"], "num_replicas": MEMBERS });
-        self.request("$JS.API.STREAM.CREATE.set", stream).await?;
-        self.read().await.map(drop)
+    async fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+        match operation {
+            SetOperation::Add(element) => {
+                self.request(&format!("set.{element}"), element.into()).await?;
+                Ok(Answer::Done(SetOutcome::Changed))
+            }
+            SetOperation::Remove(_) => Ok(Answer::Refused),
+            SetOperation::Read => Ok(Answer::Done(SetOutcome::Elements(self.read().await?))),
+        }
     }
+}
 
-    async fn add(&mut self, value: u64) -> Fallible {
-        self.request(&format!("set.{value}"), value.into()).await.map(drop)
-    }
-
-    async fn read(&mut self) -> Fallible<BTreeSet<u64>> {
+impl Client {
+    async fn read(&mut self) -> Fallible<Vec<u64>> {
         let info = self.request("$JS.API.STREAM.INFO.set", json!({ "subjects_filter": "set.*" })).await?;
         // Without a leader, a follower can answer from its own state.
         if info["cluster"]["leader"].is_null() {
@@ -61,9 +67,7 @@ impl SetClient for Client {
         let subjects = info["state"]["subjects"].as_object().into_iter().flatten();
         subjects.map(|(subject, _)| Ok(subject.trim_start_matches("set.").parse()?)).collect()
     }
-}
 
-impl Client {
     async fn request(&mut self, subject: &str, request: Value) -> Fallible<Value> {
         self.requests += 1;
         let reply_subject = format!("{}.{}", self.inbox, self.requests);

@@ -1,33 +1,30 @@
 //! A client of one Redis server.
 
-use std::collections::BTreeSet;
-
 use samestep_sim::SimContext;
+use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
+use samestep_workloads::{AsyncClient, Fallible};
 
 use super::connection::Connection;
-use super::set::SetClient;
-use crate::Fallible;
 
 /// A connection with the protocol RESP2.
 pub(super) struct Redis(pub(super) Connection);
 
-impl SetClient for Redis {
-    const SERVERS: &str = "redis";
-
-    async fn connect(node: &SimContext, server: &str) -> Fallible<Self> {
+impl AsyncClient<Set> for Redis {
+    async fn open(node: &SimContext, server: &str) -> Fallible<Self> {
         Connection::open(node, server, 6379).await.map(Self)
     }
 
-    async fn create(&mut self) -> Fallible {
-        self.read().await.map(drop)
-    }
-
-    async fn add(&mut self, value: u64) -> Fallible {
-        self.command(&format!("SADD set {value}")).await.map(drop)
-    }
-
-    async fn read(&mut self) -> Fallible<BTreeSet<u64>> {
-        self.command("SMEMBERS set").await?.iter().map(|member| Ok(member.parse()?)).collect()
+    async fn call(&mut self, operation: SetOperation) -> Fallible<Answer<SetOutcome>> {
+        let command = match operation {
+            SetOperation::Add(element) => format!("SADD set {element}"),
+            SetOperation::Remove(element) => format!("SREM set {element}"),
+            SetOperation::Read => {
+                let members = self.command("SMEMBERS set").await?;
+                let elements = members.iter().map(|member| member.parse()).collect::<Result<_, _>>()?;
+                return Ok(Answer::Done(SetOutcome::Elements(elements)));
+            }
+        };
+        self.command(&command).await.map(|_| Answer::Done(SetOutcome::Changed))
     }
 }
 
