@@ -22,8 +22,8 @@ jobs:
     env:
       # A skip is a failure, except for steps that have their own job.
       SAMESTEP_REQUIRE: all
-      # A hosted runner has no piers, and refuses mounts to an ordinary user.
-      SAMESTEP_OPTIONAL: piers,mount
+      # A hosted runner has no piers or histories, and refuses mounts to an ordinary user.
+      SAMESTEP_OPTIONAL: piers,histories,mount
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere

@@ -25,8 +25,8 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 180
     env:
-      # A hosted runner has no piers, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
-      SAMESTEP_OPTIONAL: piers,mount,nightly
+      # A hosted runner has no piers or histories, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
+      SAMESTEP_OPTIONAL: piers,histories,mount,nightly
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
