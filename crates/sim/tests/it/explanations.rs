@@ -106,7 +106,7 @@ fn the_report_shows_the_last_events_of_the_failed_member_and_its_peer() {
     let line_of = |code: &str| include_str!("explanations.rs").lines().position(|line| line.contains(code));
     let read = line_of("stream.read_exact(vec![0]).await.0?;").unwrap() + 1;
     for expected in [
-        "6.000s  only the process of server is killed".to_owned(),
+        "6.000s  only the process of server is killed; the crash keeps".to_owned(),
         "last events on client and server:".to_owned(),
         "  client  sends 5 bytes to server".to_owned(),
         format!(r"s  \u{{1b}}[31mconnected {} .. x", "x".repeat(205)),

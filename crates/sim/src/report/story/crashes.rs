@@ -113,10 +113,10 @@ impl Manner {
             (Self::Exit, _) => format!("the processes of {who} end"),
             (Self::Shutdown, _) => sentence(names, nodes, ["is shut down", "are shut down"]),
             (Self::Kill, 1) => {
-                format!("only the process of {who} is killed{during}; its files keep unsynced data")
+                format!("only the process of {who} is killed{during}; the crash keeps its unsynced data")
             }
             (Self::Kill, _) => {
-                format!("only the processes of {who} are killed; their files keep unsynced data")
+                format!("only the processes of {who} are killed; the crash keeps their unsynced data")
             }
             (Self::PowerCut, _) => sentence(names, nodes, ["loses power", "lose power"]) + during,
             (Self::Wipe, _) => {
