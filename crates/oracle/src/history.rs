@@ -231,11 +231,7 @@ impl<S: Specification> fmt::Display for Call<S> {
             Some(returned) => write!(f, " -> {:?}", returned.outcome)?,
             None => f.write_str(" -> unknown")?,
         }
-        match (self.began, self.returned.as_ref().and_then(|returned| returned.ended)) {
-            (Some(began), Some(ended)) => write!(f, " ({} to {})", Seconds(began), Seconds(ended)),
-            (Some(began), None) => write!(f, " (from {} on)", Seconds(began)),
-            (None, _) => Ok(()),
-        }
+        write!(f, "{}", Times(self.began, self.returned.as_ref().and_then(|returned| returned.ended)))
     }
 }
 
@@ -245,8 +241,21 @@ impl<S: Specification> fmt::Debug for Call<S> {
     }
 }
 
+/// The start and the end of a call, such as ` (1.000000000s to 1.000250000s)`. It is empty without a clock.
+pub(crate) struct Times(pub(crate) Option<Duration>, pub(crate) Option<Duration>);
+
+impl fmt::Display for Times {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match *self {
+            Self(Some(began), Some(ended)) => write!(f, " ({} to {})", Seconds(began), Seconds(ended)),
+            Self(Some(began), None) => write!(f, " (from {} on)", Seconds(began)),
+            Self(None, _) => Ok(()),
+        }
+    }
+}
+
 /// Seconds with nine digits: `1.000250000s`.
-pub(crate) struct Seconds(pub(crate) Duration);
+struct Seconds(Duration);
 
 impl fmt::Display for Seconds {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::clock::now;
-use crate::history::{CallId, Seconds};
+use crate::history::{CallId, Times};
 
 /// The end of a call, as its client saw it. This enum is exhaustive.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -150,11 +150,7 @@ impl<O: fmt::Debug, T: fmt::Debug> fmt::Display for RecordedCall<O, T> {
             Answer::Refused => f.write_str(" -> refused")?,
             Answer::Unknown => f.write_str(" -> unknown")?,
         }
-        match (self.invoked.time, self.answered.and_then(|event| event.time)) {
-            (Some(began), Some(ended)) => write!(f, " ({} to {})", Seconds(began), Seconds(ended)),
-            (Some(began), None) => write!(f, " (from {} on)", Seconds(began)),
-            (None, _) => Ok(()),
-        }
+        Times(self.invoked.time, self.answered.and_then(|event| event.time)).fmt(f)
     }
 }
 

@@ -84,5 +84,5 @@ impl<M: Model, C: Connector<M>> Driver<M, C> {
     }
 }
 
-/// Ends the attempt if calls take no time.
+/// Bounds the extra calls if they take no simulated time.
 const CALLS_MAX: usize = 400;

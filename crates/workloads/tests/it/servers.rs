@@ -91,7 +91,7 @@ fn a_client_survives_crashes_and_finds_their_losses() {
 }
 
 #[test]
-fn a_call_that_blocks_for_ever_has_an_unknown_outcome() {
+fn a_call_that_never_returns_has_an_unknown_outcome() {
     require!(guest_support());
     assert_passes(1, |test| {
         let workload = Workload::new(Log::new()).clients(1);

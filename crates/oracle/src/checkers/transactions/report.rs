@@ -7,7 +7,8 @@ use super::Isolation;
 use super::graph::{Edge, Kind};
 use super::interned::{Action, Interned};
 use crate::checkers::error::{Anomaly, CheckError, Violation};
-use crate::history::Seconds;
+use crate::checkers::evidence::verdict;
+use crate::history::Times;
 use crate::recording::Answer;
 
 /// A longer transaction shows only the steps that take part in the anomaly.
@@ -55,10 +56,7 @@ impl<'a> Report<'a> {
     }
 
     pub(super) fn into_result(self) -> Result<(), CheckError> {
-        if self.violations.is_empty() {
-            return Ok(());
-        }
-        Err(CheckError::Violated(self.violations.into_values().collect()))
+        verdict(self.violations.into_values().map(Some))
     }
 
     fn insert(
@@ -122,11 +120,7 @@ impl<'a> Report<'a> {
             Answer::Refused => " -> refused",
             Answer::Unknown => " -> unknown",
         };
-        let times = match (transaction.invoked.time, transaction.confirmed.and_then(|event| event.time)) {
-            (Some(began), Some(ended)) => format!(" ({} to {})", Seconds(began), Seconds(ended)),
-            (Some(began), None) => format!(" (from {} on)", Seconds(began)),
-            (None, _) => String::new(),
-        };
+        let times = Times(transaction.invoked.time, transaction.confirmed.and_then(|event| event.time));
         format!("{} client {}: {}{answer}{times}", transaction.id, transaction.client, steps.join(", "))
     }
 

@@ -17,7 +17,7 @@ pub(super) struct Frame {
 ///
 /// After a wrong choice, a plain stack tries all orders of the later calls before it revises that choice. Here a frame
 /// gets a *level* that grows with the number of frames at its position. Level 0 comes first, then the pending calls,
-/// and then the higher levels. Frames that are far behind all others wait.
+/// and then the higher levels. A frame waits if its position is far below the highest one.
 pub(super) struct Agenda {
     levels: Vec<Vec<Frame>>,
     /// The frames for which only pending calls are left. The highest position is next.
@@ -66,5 +66,5 @@ impl Agenda {
 }
 
 const LEVEL_GROWTH: u64 = 256;
-/// The number of positions by which a frame may be behind, and still come first.
+/// Maximum distance from the highest position at which a frame can be popped.
 const DISTANCE_MAX: usize = 32;
