@@ -189,6 +189,16 @@ pub trait TcpStream: Clone + 'static {
         false
     }
 
+    /// Takes the operating system's socket out of the stream, so that another thread or runtime can use it. Returns it
+    /// with the bytes that were received and not yet read. Afterwards all handles are closed. No read or write may
+    /// begin during the call.
+    ///
+    /// This method is optional, and needs [`Self::poll_recv`] and [`Self::poll_send`]. If it returns `None`, as the
+    /// default does, the stream stays as it was.
+    fn detach(&self) -> impl Future<Output = Option<(std::net::TcpStream, Vec<u8>)>> + use<Self> {
+        std::future::ready(None)
+    }
+
     /// Sets how long the peer of an idle connection may be unreachable, before this end fails with
     /// [`TimedOut`](io::ErrorKind::TimedOut). With `None` it never fails, as on Linux without `SO_KEEPALIVE`.
     ///

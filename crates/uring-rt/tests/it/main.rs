@@ -7,6 +7,7 @@ mod cancel;
 mod cli;
 mod contract;
 mod cross_shard;
+mod detach;
 mod direct_calls;
 mod drops;
 mod fairness;

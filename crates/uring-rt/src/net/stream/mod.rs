@@ -1,5 +1,6 @@
 //! TCP connections: their handles, and how they end.
 
+mod detach;
 mod receive;
 mod send;
 
@@ -11,6 +12,7 @@ use std::net::SocketAddr;
 use std::os::fd::OwnedFd;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
+use std::time::Duration;
 
 use rustix::net::{Shutdown, SocketType, sockopt};
 use samestep_local_sync::WaitList;
@@ -115,12 +117,16 @@ impl State {
         self.receiving.is_in_flight() || self.sending.needs_fd()
     }
 
-    /// Waits until no operation needs the descriptor, and closes it. Other handles may start operations meanwhile.
-    async fn close_when_quiet(&self) {
+    /// Waits until no operation needs the descriptor. Other handles may start operations meanwhile.
+    async fn until_quiet(&self) {
         while self.needs_fd() {
             self.sending.waiters.futures().until_true(|| !self.sending.needs_fd()).await;
             self.receiving.waiters.futures().until_true(|| !self.receiving.is_in_flight()).await;
         }
+    }
+
+    async fn close_when_quiet(&self) {
+        self.until_quiet().await;
         drop(self.fd.take());
         self.sending.waiters.notify();
         self.receiving.waiters.notify();
@@ -266,6 +272,27 @@ impl TcpStream for UringStream {
         Ok(())
     }
 
+    fn detach(&self) -> impl Future<Output = Option<(std::net::TcpStream, Vec<u8>)>> + use<> {
+        let stream = self.clone();
+        async move { stream.state().detach().await }
+    }
+
+    /// Sends the first probe after half of `timeout`, and gives up after three. The kernel counts whole seconds, so the
+    /// shortest timeout is 4 s.
+    fn set_keep_alive(&self, timeout: Option<Duration>) {
+        let whole_seconds =
+            |time: Duration| Duration::from_secs(time.as_secs().clamp(1, KEEP_ALIVE_SECONDS_MAX));
+        // These calls fail only if the socket is closed.
+        let _ = self.with_fd(|fd| {
+            if let Some(timeout) = timeout {
+                sockopt::set_tcp_keepidle(fd, whole_seconds(timeout / 2))?;
+                sockopt::set_tcp_keepintvl(fd, whole_seconds(timeout / 6))?;
+                sockopt::set_tcp_keepcnt(fd, 3)?;
+            }
+            Ok(sockopt::set_socket_keepalive(fd, timeout.is_some())?)
+        });
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         local_addr(&*self.fd()?)
     }
@@ -320,6 +347,8 @@ const TAG_RECEIVE: Tag = 1;
 const TAG_READABLE: Tag = 2;
 const TAG_SEND: Tag = 3;
 const TAG_WRITABLE: Tag = 4;
+/// Linux refuses longer times for `TCP_KEEPIDLE` and `TCP_KEEPINTVL`.
+const KEEP_ALIVE_SECONDS_MAX: u64 = 32_767;
 
 #[cfg(test)]
 mod tests {

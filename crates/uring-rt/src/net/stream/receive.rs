@@ -84,6 +84,15 @@ impl Receiving {
         self.operation.get().is_some()
     }
 
+    /// Whether an error follows the unread bytes. The kernel reports it only once.
+    pub(super) fn has_failed(&self) -> bool {
+        matches!(self.end.get(), End::Failed(_) | End::Reset)
+    }
+
+    pub(super) fn unread_bytes(&self) -> usize {
+        self.inbox.borrow().iter().map(|chunk| chunk.unread.len()).sum()
+    }
+
     fn note_length(&self, bytes: usize) {
         self.next.set(if bytes >= LONG_BYTES { Next::Wait } else { Next::Multishot });
     }
@@ -115,7 +124,7 @@ impl State {
         }
     }
 
-    fn take_chunks(&self, sink: &mut Sink<'_>) -> io::Result<()> {
+    pub(super) fn take_chunks(&self, sink: &mut Sink<'_>) -> io::Result<()> {
         let (mut inbox, mut driver) = (self.receiving.inbox.borrow_mut(), self.core.driver.borrow_mut());
         while let Some(chunk) = inbox.front_mut() {
             let bytes = match &chunk.bytes {
