@@ -5,7 +5,10 @@
     doc = "- [`PollStream`] gives a connection the stream traits of tokio, futures or hyper."
 )]
 #![cfg_attr(feature = "hyper", doc = "- [`HyperExecutor`] and [`HyperTimer`] run hyper's tasks and timers.")]
-#![cfg_attr(feature = "serve", doc = "- [`serve()`] serves an axum `Router`, or any other tower service.")]
+#![cfg_attr(
+    feature = "serve",
+    doc = "- [`serve()`] serves an axum `Router`, or any other tower service. [`ServeOptions`] adds TLS and limits."
+)]
 //!
 // The README's program needs the feature, and is a doc test.
 #![cfg_attr(feature = "tokio-io", doc = include_str!("../README.md"))]
@@ -36,6 +39,6 @@ mod tokio_io;
 #[cfg(feature = "hyper")]
 pub use hyper::{HyperExecutor, HyperTimer};
 #[cfg(feature = "serve")]
-pub use serve::serve;
+pub use serve::{RequestBody, ServeOptions, serve};
 #[cfg(any(feature = "futures-io", feature = "hyper", feature = "tokio-io"))]
 pub use stream::PollStream;

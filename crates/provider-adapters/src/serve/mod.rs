@@ -1,46 +1,59 @@
 //! An HTTP server for tower services.
 
+mod activity;
+mod body;
+mod budget;
+mod connection;
+mod options;
+mod relay;
 mod socket;
 mod tokio_context;
 
-use std::cell::Cell;
 use std::error::Error;
 use std::future::{Future, poll_fn};
 use std::io::{self, ErrorKind};
-use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::Duration;
 
 use hyper::body::{Body, Incoming};
-use hyper::service::{Service as _, service_fn};
 use hyper::{Request, Response};
-use hyper_util::rt::TokioIo;
-use hyper_util::server::conn::auto::Builder;
-use hyper_util::service::TowerToHyperService;
-use samestep_provider_traits::{Providers, TaskProvider, TcpListener, TcpStream, TimeProvider};
-use tokio::sync::watch;
+use samestep_provider_traits::{Providers, TcpListener, TimeProvider};
+use tokio::sync::{Semaphore, watch};
 use tower_service::Service;
 
-use self::socket::Socket;
+pub use self::body::RequestBody;
+use self::connection::Server;
+pub use self::options::ServeOptions;
 use self::tokio_context::TokioContext;
-use crate::HyperTimer;
 
 type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Serves an axum `Router`, or any other tower service, until `shutdown` completes. Needs feature `serve`.
+/// [`ServeOptions`] adds TLS, timeouts and a limit of connections.
 ///
-/// Each connection is a task of `world`, and speaks HTTP/1 or HTTP/2 without TLS. Each request has the peer's
-/// [`SocketAddr`] as an extension. A connection is closed if its first request, or the next head of an HTTP/1 request,
-/// takes more than 30 s to arrive.
+/// Each connection is a task of `world`, and speaks HTTP/1 or HTTP/2. A connection is closed if its first request, or
+/// the next head of an HTTP/1 request, takes more than 30 s to arrive.
 ///
-/// Handlers run on the caller's thread. They may use tokio's timers and `tokio::spawn`, as axum does for each
-/// WebSocket. If the caller is not within a tokio runtime, such tasks run on one extra thread until this function
-/// returns. That thread is outside of any simulation.
+/// Each request has the peer's [`SocketAddr`](std::net::SocketAddr) as an extension, also as the `ConnectInfo` of axum
+/// 0.8. Pass the `Router` itself, without `into_make_service_with_connect_info`.
+///
+/// # Threads
+///
+/// Handlers run on the caller's thread, and yield at tokio's channels and locks as they do on tokio. They may use
+/// tokio's timers, sockets and `tokio::spawn`, as axum does for each WebSocket. If the caller is not within a tokio
+/// runtime, such tasks run on one extra thread, outside of any simulation. That thread stays when this function
+/// returns, so a pool of connections that several shards share keeps working. A later server reuses it.
+///
+/// On uring-rt, the socket of an upgraded HTTP/1 connection moves to tokio, so its messages do not cross threads.
+///
+/// # Shutdown
 ///
 /// After `shutdown`, the listener is closed, and each connection ends after its requests in flight. An upgraded
-/// connection, such as a WebSocket, has 2 s to end by itself. The function returns when all connections have ended.
+/// connection, such as a WebSocket, has 2 s to end by itself. Over HTTP/2, that time begins when the other requests of
+/// its connection have ended. The function returns when all connections have ended.
 ///
 /// # Errors
 ///
@@ -50,24 +63,15 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// # Example
 ///
 /// ```
+/// use std::net::SocketAddr;
+///
+/// use axum::{Router, extract::ConnectInfo, routing::get};
 /// use samestep_provider_adapters::serve;
 /// use samestep_provider_traits::{NetworkProvider, Providers, TimeProvider};
 /// use samestep_tokio_providers::{TokioProviders, TokioRuntime};
-/// # use std::task::{Context, Poll};
-/// # #[derive(Clone)]
-/// # struct Hello;
-/// # impl<R> tower_service::Service<R> for Hello {
-/// #     type Response = hyper::Response<String>;
-/// #     type Error = std::convert::Infallible;
-/// #     type Future = std::future::Ready<Result<Self::Response, Self::Error>>;
-/// #     fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-/// #         Poll::Ready(Ok(()))
-/// #     }
-/// #     fn call(&mut self, _: R) -> Self::Future {
-/// #         std::future::ready(Ok(hyper::Response::new("hello".to_owned())))
-/// #     }
-/// # }
-/// # let router = Hello;
+///
+/// let hello = async |ConnectInfo(peer): ConnectInfo<SocketAddr>| format!("hello, {peer}");
+/// let router = Router::new().route("/", get(hello));
 ///
 /// let world = TokioProviders::new(".", 7);
 /// TokioRuntime::new()?.block_on(async {
@@ -88,20 +92,35 @@ where
     S: Service<Request<Incoming>, Response = Response<B>, Error: Into<BoxError>> + Clone + 'static,
     B: Body<Error: Into<BoxError>> + 'static,
 {
+    run(ServeOptions::new(), world, listener, service, |body| body.incoming, shutdown).await
+}
+
+/// Accepts connections until `shutdown`, and waits for their end. `convert` makes the body that `service` takes.
+async fn run<P, S, R, B>(
+    options: ServeOptions,
+    world: &P,
+    listener: impl TcpListener,
+    service: S,
+    convert: fn(RequestBody) -> R,
+    shutdown: impl Future<Output = ()>,
+) -> io::Result<()>
+where
+    P: Providers,
+    S: Service<Request<R>, Response = Response<B>, Error: Into<BoxError>> + Clone + 'static,
+    R: 'static,
+    B: Body<Error: Into<BoxError>> + 'static,
+{
     let tokio = TokioContext::new(world.task().clone())?;
-    let mut builder = Builder::new(tokio.clone());
-    builder.http1().timer(HyperTimer::new(world.time().clone())).header_read_timeout(HEAD_TIMEOUT);
-    // WebSockets over HTTP/2 begin with an extended CONNECT.
-    builder.http2().timer(HyperTimer::new(world.time().clone())).enable_connect_protocol();
-    let server =
-        Rc::new(Server { time: world.time().clone(), builder, service: TowerToHyperService::new(service) });
+    let slots = Arc::new(Semaphore::new(options.connections_max.min(Semaphore::MAX_PERMITS)));
+    let server = Rc::new(Server::new(options, world.time().clone(), tokio.clone(), service, convert));
     // Each connection holds a receiver until it has ended.
     let stop = watch::Sender::new(false);
     let accept_all = async {
         loop {
+            let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
             match listener.accept().await {
                 Ok((stream, peer)) => {
-                    tokio.spawn("http", Rc::clone(&server).connection(stream, peer, stop.subscribe()));
+                    tokio.spawn("http", Rc::clone(&server).connection(stream, peer, stop.subscribe(), slot));
                 }
                 Err(error) => match error.kind() {
                     ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset => {}
@@ -118,77 +137,8 @@ where
     let closed = listener.close().await;
     stop.send_replace(true);
     stop.closed().await;
-    failure.map_or(closed, Err)
-}
-
-/// The state that the connections of one server share.
-struct Server<T, K, S> {
-    time: T,
-    builder: Builder<TokioContext<K>>,
-    service: TowerToHyperService<S>,
-}
-
-impl<T, K, S, B> Server<T, K, S>
-where
-    T: TimeProvider,
-    K: TaskProvider,
-    S: Service<Request<Incoming>, Response = Response<B>, Error: Into<BoxError>> + Clone + 'static,
-    B: Body<Error: Into<BoxError>> + 'static,
-{
-    async fn connection(
-        self: Rc<Self>,
-        stream: impl TcpStream,
-        peer: SocketAddr,
-        mut stop: watch::Receiver<bool>,
-    ) {
-        let socket = Socket::new(stream.clone());
-        // The server's future may be dropped, too. That also counts as a request to stop.
-        let mut stopped = async || drop(stop.wait_for(|is_stopped| *is_stopped).await);
-        if let Err(error) = self.requests(socket.clone(), peer, stopped()).await {
-            // A body has failed. If the end of the stream delimits it, the client must not see a clean end.
-            if error.downcast_ref().is_some_and(hyper::Error::is_user) {
-                let _ = stream.reset().await;
-            }
-        } else if let Some(relay) = socket.into_relay() {
-            let grace = async {
-                stopped().await;
-                self.time.sleep(UPGRADE_GRACE).await;
-            };
-            // The box keeps this future out of connections that are never upgraded.
-            Box::pin(unless_interrupted(relay, grace)).await;
-        }
-    }
-
-    /// Serves requests until the connection has ended or is upgraded.
-    async fn requests(
-        &self,
-        socket: Socket<impl TcpStream>,
-        peer: SocketAddr,
-        stopped: impl Future<Output = ()>,
-    ) -> Result<(), BoxError> {
-        let has_request = Cell::new(false);
-        let service = service_fn(|mut request: Request<Incoming>| {
-            has_request.set(true);
-            request.extensions_mut().insert(peer);
-            self.service.call(request)
-        });
-        let mut connection = pin!(self.builder.serve_connection_with_upgrades(TokioIo::new(socket), service));
-        let served = async {
-            if let Some(ended) = unless_interrupted(connection.as_mut(), stopped).await {
-                return ended;
-            }
-            connection.as_mut().graceful_shutdown();
-            connection.await
-        };
-        // hyper's timeout begins only when the first bytes have shown the protocol.
-        let silence = async {
-            self.time.sleep(HEAD_TIMEOUT).await;
-            if has_request.get() {
-                std::future::pending::<()>().await;
-            }
-        };
-        unless_interrupted(served, silence).await.unwrap_or(Ok(()))
-    }
+    failure.map_or(closed, Err)?;
+    server.shutdown_result()
 }
 
 /// Runs `future`, unless `interruption` completes first.
@@ -204,6 +154,10 @@ async fn unless_interrupted<T>(
     .await
 }
 
-const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
-const UPGRADE_GRACE: Duration = Duration::from_secs(2);
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The time that a connection gets to end by itself, when nothing on it is known to be in flight.
+const GRACE: Duration = Duration::from_secs(2);
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -1,117 +1,153 @@
 //! The stream that hyper sees.
 //!
-//! After an upgrade, hyper hands the stream to a task that may run on any thread, but a provider's stream belongs to
-//! one. So the task of the connection takes the stream back, leaves a pipe in its place, and relays between the two.
+//! After an upgrade, hyper passes the stream to a task that may run on any thread, but a provider's stream belongs to
+//! one. So the task of the connection keeps an [`Owner`], with which it replaces the transport under the [`Socket`].
 
-use std::future::{Future, pending};
-use std::io::{self, IoSlice};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
 use std::mem;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, Waker, ready};
 
 use samestep_provider_traits::TcpStream;
 use send_wrapper::SendWrapper;
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, DuplexStream, ReadBuf, copy, duplex, split};
-use tokio::sync::oneshot;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::unless_interrupted;
+use super::activity::Activity;
+use super::lock;
 use crate::PollStream;
 
-/// A connection. The task of the connection has one handle, and hyper has the other.
-pub(super) struct Socket<S>(Arc<Mutex<Transport<S>>>);
+/// hyper's handle of a connection.
+pub(super) struct Socket<S>(Arc<Mutex<Shared<S>>>);
+
+/// The handle of the connection's task. Its drop closes the connection.
+pub(super) struct Owner<S>(Arc<Mutex<Shared<S>>>);
+
+pub(super) trait Io: AsyncRead + AsyncWrite + Unpin {}
+
+impl<T: AsyncRead + AsyncWrite + Unpin> Io for T {}
+
+struct Shared<S> {
+    transport: Transport<S>,
+    activity: Arc<Activity>,
+    is_socket_dropped: bool,
+    /// The waker of each [`Waiter`].
+    wakers: [Option<Waker>; 3],
+}
 
 enum Transport<S> {
-    /// With the wakers of other threads, which wait for the pipe.
-    Local(SendWrapper<PollStream<S>>, Vec<Waker>),
-    Piped {
-        pipe: DuplexStream,
-        /// Its drop shows the relay that the handler has dropped the connection.
-        _in_use: oneshot::Sender<()>,
-    },
+    Local(SendWrapper<PollStream<S>>),
+    /// The owner has taken the local stream, and prepares its replacement.
+    Moving,
+    Upgraded(Box<dyn Io + Send>),
+    Closed,
 }
 
-trait Io: AsyncRead + AsyncWrite + Unpin {
-    /// See [`PollStream::poll_batch`].
-    fn poll_batch(&self, _: &Context<'_>) -> Poll<()> {
-        Poll::Ready(())
-    }
+#[derive(Clone, Copy)]
+enum Waiter {
+    Reader,
+    Writer,
+    Owner,
 }
 
-impl Io for DuplexStream {}
-
-impl<S> Io for PollStream<S> {
-    fn poll_batch(&self, cx: &Context<'_>) -> Poll<()> {
-        Self::poll_batch(self, cx)
-    }
+pub(super) fn socket<S: TcpStream>(stream: S, activity: Arc<Activity>) -> (Socket<S>, Owner<S>) {
+    let transport = Transport::Local(SendWrapper::new(PollStream::new(stream)));
+    let shared = Shared { transport, activity, is_socket_dropped: false, wakers: Default::default() };
+    let shared = Arc::new(Mutex::new(shared));
+    (Socket(Arc::clone(&shared)), Owner(shared))
 }
 
-impl<S: TcpStream> Socket<S> {
-    pub(super) fn new(stream: S) -> Self {
-        Self(Arc::new(Mutex::new(Transport::Local(SendWrapper::new(PollStream::new(stream)), Vec::new()))))
-    }
-
-    /// If hyper has passed its handle on, returns the future that relays the bytes. Call this when hyper is done.
-    pub(super) fn into_relay(self) -> Option<impl Future<Output = ()>> {
-        // If the other handle is gone, this one frees the stream here, on its own thread.
-        let this = Self(Arc::try_unwrap(self.0).err()?);
-        let ((pipe, own_end), (in_use, dropped)) = (duplex(PIPE_BYTES), oneshot::channel());
-        let local = mem::replace(&mut *this.lock(), Transport::Piped { pipe, _in_use: in_use });
-        let Transport::Local(stream, waiting) = local else {
+impl<S> Owner<S> {
+    /// If hyper has passed its handle on, takes the stream from it. Call this once, when hyper is done.
+    pub(super) fn take_upgraded(&self) -> Option<PollStream<S>> {
+        if lock(&self.0).is_socket_dropped {
+            return None;
+        }
+        let Transport::Local(stream) = self.replace(Transport::Moving) else {
             unreachable!("a connection is upgraded only once")
         };
-        waiting.into_iter().for_each(Waker::wake);
-        let ((mut from_peer, mut to_peer), (mut from_handler, mut to_handler)) =
-            (split(stream.take()), split(own_end));
-        Some(async move {
-            let outbound = async {
-                copy(&mut from_handler, &mut to_peer).await?;
-                to_peer.shutdown().await?;
-                // The handler may still read.
-                let _ = dropped.await;
-                io::Result::Ok(())
-            };
-            let inbound = async {
-                // After an error, the handler sees the end of the stream, and its next write ends the relay.
-                let _ = copy(&mut from_peer, &mut to_handler).await;
-                let _ = to_handler.shutdown().await;
-                pending::<()>().await;
-            };
-            unless_interrupted(outbound, inbound).await;
+        Some(stream.take())
+    }
+
+    /// Lets the socket use `io`, and closes that when the socket is dropped.
+    pub(super) async fn lend(&self, io: impl Io + Send + 'static) {
+        self.replace(Transport::Upgraded(Box::new(io)));
+        poll_fn(|cx| {
+            let mut shared = lock(&self.0);
+            if shared.is_socket_dropped {
+                return Poll::Ready(());
+            }
+            shared.keep(Waiter::Owner, cx.waker());
+            Poll::Pending
         })
+        .await;
+        self.replace(Transport::Closed);
+    }
+
+    fn replace(&self, transport: Transport<S>) -> Transport<S> {
+        let mut shared = lock(&self.0);
+        let former = mem::replace(&mut shared.transport, transport);
+        let wakers = mem::take(&mut shared.wakers);
+        drop(shared);
+        wakers.into_iter().flatten().for_each(Waker::wake);
+        former
     }
 }
 
-impl<S: 'static> Socket<S> {
-    fn lock(&self) -> MutexGuard<'_, Transport<S>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+impl<S> Drop for Owner<S> {
+    /// This also frees a local stream on its own thread.
+    fn drop(&mut self) {
+        self.replace(Transport::Closed);
     }
+}
 
+impl<S: 'static> Shared<S> {
+    /// Polls the current transport. Returns `None` if the owner has closed the connection.
     fn poll<T>(
-        &self,
+        &mut self,
+        waiter: Waiter,
         cx: &mut Context<'_>,
         call: impl FnOnce(Pin<&mut (dyn Io + 'static)>, &mut Context<'_>) -> Poll<T>,
-    ) -> Poll<T> {
-        match &mut *self.lock() {
-            Transport::Local(stream, waiting) if !stream.valid() => {
-                waiting.push(cx.waker().clone());
-                Poll::Pending
-            }
-            Transport::Local(stream, _) => call(Pin::new(&mut **stream), cx),
-            Transport::Piped { pipe, .. } => call(Pin::new(pipe), cx),
+    ) -> Poll<Option<T>> {
+        let polled = match &mut self.transport {
+            Transport::Local(stream) if stream.valid() => return call(Pin::new(&mut **stream), cx).map(Some),
+            Transport::Local(_) | Transport::Moving => Poll::Pending,
+            Transport::Upgraded(io) => call(Pin::new(&mut **io), cx).map(Some),
+            Transport::Closed => Poll::Ready(None),
+        };
+        if polled.is_pending() {
+            self.keep(waiter, cx.waker());
+        }
+        polled
+    }
+}
+
+impl<S> Shared<S> {
+    fn keep(&mut self, waiter: Waiter, waker: &Waker) {
+        match &mut self.wakers[waiter as usize] {
+            Some(kept) => kept.clone_from(waker),
+            empty => *empty = Some(waker.clone()),
         }
     }
 }
 
-impl<S> Clone for Socket<S> {
-    fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+impl<S> Drop for Socket<S> {
+    fn drop(&mut self) {
+        let mut shared = lock(&self.0);
+        shared.is_socket_dropped = true;
+        let owner = shared.wakers[Waiter::Owner as usize].take();
+        drop(shared);
+        owner.into_iter().for_each(Waker::wake);
     }
 }
 
 impl<S: 'static> AsyncRead for Socket<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        self.poll(cx, |io, cx| io.poll_read(cx, buf))
+        let mut shared = lock(&self.0);
+        let read = ready!(shared.poll(Waiter::Reader, cx, |io, cx| io.poll_read(cx, buf)));
+        shared.activity.note_progress();
+        Poll::Ready(read.unwrap_or(Ok(())))
     }
 }
 
@@ -125,10 +161,15 @@ impl<S: 'static> AsyncWrite for Socket<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.poll(cx, |io, cx| {
-            ready!(io.poll_batch(cx));
-            io.poll_write_vectored(cx, slices)
-        })
+        let mut shared = lock(&self.0);
+        if let Transport::Local(stream) = &shared.transport
+            && stream.valid()
+        {
+            ready!(stream.poll_batch(cx));
+        }
+        let written = shared.poll(Waiter::Writer, cx, |io, cx| io.poll_write_vectored(cx, slices));
+        shared.activity.note_write(written.is_pending());
+        written.map(unless_closed)
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -136,13 +177,15 @@ impl<S: 'static> AsyncWrite for Socket<S> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(cx, AsyncWrite::poll_flush)
+        lock(&self.0).poll(Waiter::Writer, cx, AsyncWrite::poll_flush).map(unless_closed)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll(cx, AsyncWrite::poll_shutdown)
+        lock(&self.0).poll(Waiter::Writer, cx, AsyncWrite::poll_shutdown).map(unless_closed)
     }
 }
 
-/// The most bytes that wait in each direction between the handler and the relay.
-const PIPE_BYTES: usize = 64 * 1024;
+fn unless_closed<T>(result: Option<io::Result<T>>) -> io::Result<T> {
+    result
+        .unwrap_or_else(|| Err(io::Error::new(ErrorKind::BrokenPipe, "the server has closed the connection")))
+}

@@ -1,13 +1,19 @@
 //! A tokio runtime for handlers that expect one.
 
+use std::cell::OnceCell;
 use std::future::{Future, poll_fn};
 use std::io;
+use std::mem::ManuallyDrop;
 use std::pin::pin;
 use std::rc::Rc;
+use std::sync::Mutex;
 
 use hyper::rt::Executor;
 use samestep_provider_traits::TaskProvider;
-use tokio::runtime::{Builder, Handle, Runtime};
+use tokio::runtime::{Builder, Handle};
+
+use super::budget::Budget;
+use super::lock;
 
 /// Spawns tasks on a provider, and polls them within the context of a tokio runtime.
 #[derive(Clone)]
@@ -18,19 +24,29 @@ pub(super) struct TokioContext<K> {
 
 struct Tokio {
     handle: Handle,
-    /// `None` if the caller's runtime is used.
-    own: Option<Runtime>,
+    /// Stays empty while the caller's runtime serves all needs.
+    own: OnceCell<Handle>,
+    budget: Budget,
 }
+
+/// The runtimes of servers that have ended, each with the process that has its thread.
+///
+/// They never stop, because their tasks and sockets may still be in use, as in a pool that all shards share. Later
+/// servers reuse them.
+static SPARE_RUNTIMES: Mutex<Vec<(u32, Handle)>> = Mutex::new(Vec::new());
 
 impl<K: TaskProvider> TokioContext<K> {
     pub(super) fn new(tasks: K) -> io::Result<Self> {
-        let tokio = if let Ok(handle) = Handle::try_current() {
-            Tokio { handle, own: None }
-        } else {
-            let own = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-            Tokio { handle: own.handle().clone(), own: Some(own) }
-        };
-        Ok(Self { tasks, tokio: Rc::new(tokio) })
+        let own = OnceCell::new();
+        let handle = Handle::try_current().or_else(|_| own_runtime(&own).cloned())?;
+        Ok(Self { tasks, tokio: Rc::new(Tokio { handle, own, budget: Budget::new() }) })
+    }
+
+    /// Registers `socket` with the server's own runtime. The caller's may lack an I/O driver, and tokio would panic.
+    pub(super) fn register(&self, socket: std::net::TcpStream) -> io::Result<tokio::net::TcpStream> {
+        let _entered = own_runtime(&self.tokio.own)?.enter();
+        socket.set_nonblocking(true)?;
+        tokio::net::TcpStream::from_std(socket)
     }
 
     pub(super) fn spawn(&self, name: &str, future: impl Future + 'static) {
@@ -45,7 +61,7 @@ impl<K: TaskProvider> TokioContext<K> {
             let mut future = pin!(future);
             poll_fn(|cx| {
                 let _entered = tokio.handle.enter();
-                future.as_mut().poll(cx)
+                tokio.budget.poll(cx, |cx| future.as_mut().poll(cx))
             })
             .await
         }
@@ -59,8 +75,27 @@ impl<K: TaskProvider, F: Future + 'static> Executor<F> for TokioContext<K> {
 }
 
 impl Drop for Tokio {
-    /// A plain drop would block this thread until tokio's blocking jobs have ended.
     fn drop(&mut self) {
-        self.own.take().into_iter().for_each(Runtime::shutdown_background);
+        lock(&SPARE_RUNTIMES).extend(self.own.take().map(|own| (process_id(), own)));
     }
+}
+
+/// Returns the runtime in `own`. If there is none, takes a spare one or starts one.
+fn own_runtime(own: &OnceCell<Handle>) -> io::Result<&Handle> {
+    if let Some(handle) = own.get() {
+        return Ok(handle);
+    }
+    if let Some((_, spare)) = lock(&SPARE_RUNTIMES).pop_if(|(process, _)| *process == process_id()) {
+        return Ok(own.get_or_init(|| spare));
+    }
+    let runtime = ManuallyDrop::new(Builder::new_multi_thread().worker_threads(1).enable_all().build()?);
+    Ok(own.get_or_init(|| runtime.handle().clone()))
+}
+
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the child of a fork lacks the threads of its parent's runtimes"
+)]
+fn process_id() -> u32 {
+    std::process::id()
 }

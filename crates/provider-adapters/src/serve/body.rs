@@ -1,0 +1,116 @@
+//! Bodies that report their state to the [`Activity`] of their connection.
+
+use std::io::IoSlice;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use hyper::body::{Body, Buf, Bytes, Frame, Incoming, SizeHint};
+
+use super::activity::{Activity, Guard, State};
+
+/// The body of a request to [`ServeOptions::serve`](crate::ServeOptions::serve). An axum `Router` accepts it.
+#[derive(Debug)]
+pub struct RequestBody {
+    pub(super) incoming: Incoming,
+    activity: Arc<Activity>,
+    receiving: Option<Guard>,
+}
+
+pub(super) struct ResponseBody<B> {
+    body: Pin<Box<B>>,
+    in_flight: Guard,
+    working: Option<Guard>,
+}
+
+/// A part of a response. HTTP/2 drops a body while its last part is still in a queue.
+pub(super) struct Part<D> {
+    data: D,
+    _in_flight: Guard,
+}
+
+impl RequestBody {
+    pub(super) fn new(incoming: Incoming, activity: Arc<Activity>) -> Self {
+        Self { incoming, activity, receiving: None }
+    }
+}
+
+impl Body for RequestBody {
+    type Data = Bytes;
+    type Error = hyper::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
+        let this = self.get_mut();
+        let polled = Pin::new(&mut this.incoming).poll_frame(cx);
+        keep_while_pending(&polled, &mut this.receiving, || this.activity.enter(State::Receiving));
+        polled
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.incoming.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.incoming.size_hint()
+    }
+}
+
+impl<B> ResponseBody<B> {
+    pub(super) fn new(body: B, in_flight: Guard) -> Self {
+        Self { body: Box::pin(body), in_flight, working: None }
+    }
+}
+
+impl<B: Body> Body for ResponseBody<B> {
+    type Data = Part<B::Data>;
+    type Error = B::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
+        let this = self.get_mut();
+        let activity = this.in_flight.activity();
+        let polled = this.body.as_mut().poll_frame(cx);
+        keep_while_pending(&polled, &mut this.working, || activity.enter(State::Working));
+        polled
+            .map_ok(|frame| frame.map_data(|data| Part { data, _in_flight: activity.enter(State::InFlight) }))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.body.size_hint()
+    }
+}
+
+impl<D: Buf> Buf for Part<D> {
+    fn remaining(&self) -> usize {
+        self.data.remaining()
+    }
+
+    fn chunk(&self) -> &[u8] {
+        self.data.chunk()
+    }
+
+    fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
+        self.data.chunks_vectored(slices)
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.data.advance(count);
+    }
+}
+
+fn keep_while_pending<T>(polled: &Poll<T>, guard: &mut Option<Guard>, enter: impl FnOnce() -> Guard) {
+    if polled.is_pending() {
+        guard.get_or_insert_with(enter);
+    } else {
+        *guard = None;
+    }
+}

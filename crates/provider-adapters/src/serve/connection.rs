@@ -1,0 +1,281 @@
+//! One connection: its handshake, its requests, its upgrade and its timeouts.
+
+use std::cell::Cell;
+use std::future::{Future, pending, poll_fn};
+use std::io::{self, Cursor, ErrorKind};
+use std::net::SocketAddr;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use axum::extract::ConnectInfo;
+use hyper::body::{Body, Incoming};
+use hyper::service::{Service as _, service_fn};
+use hyper::{Method, Request, Response};
+use hyper_util::rt::TokioIo;
+use hyper_util::server::conn::auto::Builder;
+use hyper_util::service::TowerToHyperService;
+use samestep_provider_traits::{TaskProvider, TcpStream, TimeProvider};
+use tokio::io::{AsyncReadExt, join};
+use tokio::sync::{OwnedSemaphorePermit, watch};
+use tokio::task::coop::unconstrained;
+use tower_service::Service;
+
+use super::activity::{Activity, Guard, State};
+use super::body::{RequestBody, ResponseBody};
+use super::relay::relay;
+use super::socket::{Io, Owner, socket};
+use super::tokio_context::TokioContext;
+use super::{BoxError, GRACE, ServeOptions, unless_interrupted};
+use crate::{HyperTimer, PollStream};
+
+/// The state that the connections of one server share.
+pub(super) struct Server<T, K, S, R> {
+    options: ServeOptions,
+    time: T,
+    tokio: TokioContext<K>,
+    builder: Builder<TokioContext<K>>,
+    service: TowerToHyperService<S>,
+    convert: fn(RequestBody) -> R,
+    /// The number of connections whose requests the shutdown timeout has interrupted.
+    interrupted: Cell<usize>,
+}
+
+/// The way in which the requests of a connection have ended.
+#[derive(PartialEq)]
+enum End {
+    /// The connection is closed, or it was upgraded.
+    Complete,
+    /// A response is incomplete. If the end of the stream delimits it, the client must not see a clean end.
+    Reset,
+}
+
+impl<T, K, S, R, B> Server<T, K, S, R>
+where
+    T: TimeProvider,
+    K: TaskProvider,
+    S: Service<Request<R>, Response = Response<B>, Error: Into<BoxError>> + Clone + 'static,
+    R: 'static,
+    B: Body<Error: Into<BoxError>> + 'static,
+{
+    pub(super) fn new(
+        options: ServeOptions,
+        time: T,
+        tokio: TokioContext<K>,
+        service: S,
+        convert: fn(RequestBody) -> R,
+    ) -> Self {
+        let mut builder = Builder::new(tokio.clone());
+        builder.http1().timer(HyperTimer::new(time.clone())).header_read_timeout(options.head_timeout);
+        // WebSockets over HTTP/2 begin with an extended CONNECT.
+        builder.http2().timer(HyperTimer::new(time.clone())).enable_connect_protocol();
+        let service = TowerToHyperService::new(service);
+        Self { options, time, tokio, builder, service, convert, interrupted: Cell::new(0) }
+    }
+
+    /// Fails if the shutdown has interrupted requests.
+    pub(super) fn shutdown_result(&self) -> io::Result<()> {
+        let (count @ 1.., Some(timeout)) = (self.interrupted.get(), self.options.shutdown_timeout) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the shutdown timeout of {timeout:?} interrupted requests on {count} of the connections: raise it, or end \
+             long responses at the shutdown"
+        );
+        Err(io::Error::new(ErrorKind::TimedOut, message))
+    }
+
+    pub(super) async fn connection(
+        self: Rc<Self>,
+        stream: impl TcpStream,
+        peer: SocketAddr,
+        mut stop: watch::Receiver<bool>,
+        _slot: OwnedSemaphorePermit,
+    ) {
+        let activity = Arc::<Activity>::default();
+        let (socket, owner) = socket(stream.clone(), Arc::clone(&activity));
+        let served = async {
+            match self.handshake(socket, &mut stop).await {
+                Some(io) => self.requests(io, &stream, peer, &activity, &mut stop).await,
+                None => End::Complete,
+            }
+        };
+        // hyper's timeout begins only when the first bytes have shown the protocol.
+        let silence = async {
+            self.time.sleep(self.options.head_timeout).await;
+            if activity.has_request() {
+                pending::<()>().await;
+            }
+        };
+        if unless_interrupted(served, silence).await == Some(End::Reset) {
+            let _ = stream.reset().await;
+        } else if let Some(upgraded) = owner.take_upgraded() {
+            let grace = async {
+                stopped(&mut stop).await;
+                self.time.sleep(self.options.shutdown_timeout.unwrap_or(GRACE).min(GRACE)).await;
+            };
+            // The box keeps this future out of connections that are never upgraded.
+            Box::pin(unless_interrupted(self.upgraded(upgraded, &owner), grace)).await;
+        }
+    }
+
+    /// Returns the stream for hyper. Returns `None` if the TLS handshake fails, or the shutdown interrupts it.
+    #[cfg_attr(
+        not(feature = "rustls"),
+        expect(clippy::unused_async, unused_variables, reason = "only TLS has a handshake")
+    )]
+    async fn handshake(
+        &self,
+        socket: impl Io + Send + 'static,
+        stop: &mut watch::Receiver<bool>,
+    ) -> Option<Box<dyn Io + Send>> {
+        #[cfg(feature = "rustls")]
+        if let Some(config) = &self.options.tls {
+            // The boxes keep the state of TLS out of the task.
+            let accepted = Box::pin(tokio_rustls::TlsAcceptor::from(Arc::clone(config)).accept(socket));
+            return Some(Box::new(unless_interrupted(accepted, stopped(stop)).await?.ok()?));
+        }
+        Some(Box::new(socket))
+    }
+
+    /// Serves requests until the connection has ended or is upgraded.
+    async fn requests(
+        &self,
+        io: Box<dyn Io + Send>,
+        stream: &impl TcpStream,
+        peer: SocketAddr,
+        activity: &Arc<Activity>,
+        stop: &mut watch::Receiver<bool>,
+    ) -> End {
+        // hyper does not report the end of a tunnel, so its guard stays for as long as the connection.
+        let tunnel = Rc::default();
+        let service = service_fn(|request| self.respond(request, peer, activity, &tunnel));
+        let mut connection = pin!(self.builder.serve_connection_with_upgrades(TokioIo::new(io), service));
+
+        let mut is_idle = false;
+        let idle = async {
+            self.idle(stream, activity).await;
+            is_idle = true;
+        };
+        let idle_or_stopped = async { _ = unless_interrupted(idle, stopped(stop)).await };
+        if let Some(result) = unless_interrupted(connection.as_mut(), idle_or_stopped).await {
+            return End::of(result);
+        }
+        if is_idle && activity.is_in_flight() {
+            return End::Reset;
+        }
+
+        connection.as_mut().graceful_shutdown();
+        let limit = async {
+            unless_interrupted(self.drained(activity), self.idle(stream, activity)).await;
+        };
+        // The box keeps these timers out of connections that are still serving.
+        let limit = Box::pin(async { _ = unless_interrupted(limit, self.overdue(activity, stop)).await });
+        match unless_interrupted(connection, limit).await {
+            Some(result) => End::of(result),
+            None if activity.is_in_flight() => End::Reset,
+            None => End::Complete,
+        }
+    }
+
+    /// Calls the service, and counts the request in `activity`.
+    fn respond(
+        &self,
+        mut request: Request<Incoming>,
+        peer: SocketAddr,
+        activity: &Arc<Activity>,
+        open_tunnel: &Rc<Cell<Option<Guard>>>,
+    ) -> impl Future<Output = Result<Response<ResponseBody<B>>, S::Error>> + use<T, K, S, R, B> {
+        activity.note_request(request.version());
+        request.extensions_mut().insert(peer);
+        request.extensions_mut().insert(ConnectInfo(peer));
+        let is_tunnel = request.method() == Method::CONNECT && activity.is_http2();
+        let tunnel = is_tunnel.then(|| (activity.enter(State::Tunnel), Rc::clone(open_tunnel)));
+        let in_flight = activity.enter(State::InFlight);
+        let working = activity.enter(State::Working);
+        let request = request.map(|body| (self.convert)(RequestBody::new(body, Arc::clone(activity))));
+        let response = self.service.call(request);
+        async move {
+            let response = response.await?;
+            drop(working);
+            if let Some((guard, open_tunnel)) = tunnel.filter(|_| response.status().is_success()) {
+                open_tunnel.set(Some(guard));
+            }
+            Ok(response.map(|body| ResponseBody::new(body, in_flight)))
+        }
+    }
+
+    /// Completes when the connection has waited for its client for the idle timeout.
+    async fn idle(&self, stream: &impl TcpStream, activity: &Activity) {
+        let Some(timeout) = self.options.idle_timeout else { return pending().await };
+        let mut has_keep_alive = false;
+        let mut idle_samples = 0;
+        while idle_samples < IDLE_SAMPLES {
+            self.time.sleep(timeout / IDLE_SAMPLES).await;
+            idle_samples = if activity.sample_is_idle() { idle_samples + 1 } else { 0 };
+            // Short connections are spared these system calls.
+            if !std::mem::replace(&mut has_keep_alive, true) {
+                stream.set_keep_alive(Some(timeout));
+            }
+        }
+    }
+
+    /// Completes when no request was in flight for the time of grace. hyper would wait for tunnels, and for a client
+    /// that ignores the `GOAWAY` of HTTP/2. It closes HTTP/1 by itself.
+    async fn drained(&self, activity: &Activity) {
+        // No waker is needed, because a request begins during a poll of this task.
+        poll_fn(|_| if activity.is_http2() { Poll::Ready(()) } else { Poll::Pending }).await;
+        loop {
+            let was_in_flight = activity.is_in_flight();
+            self.time.sleep(if was_in_flight { DRAIN_INTERVAL } else { GRACE }).await;
+            if !was_in_flight && !activity.is_in_flight() {
+                return;
+            }
+        }
+    }
+
+    /// Completes when the shutdown timeout has passed.
+    async fn overdue(&self, activity: &Activity, stop: &mut watch::Receiver<bool>) {
+        let Some(timeout) = self.options.shutdown_timeout else { return pending().await };
+        stopped(stop).await;
+        self.time.sleep(timeout).await;
+        if activity.is_in_flight() {
+            self.interrupted.update(|count| count + 1);
+        }
+    }
+
+    /// Connects the handler of an upgrade with `stream`, until the handler drops its socket.
+    async fn upgraded<C: TcpStream>(&self, stream: PollStream<C>, owner: &Owner<C>) {
+        if let Some(timeout) = self.options.idle_timeout {
+            stream.stream().set_keep_alive(Some(timeout));
+        }
+        let Some((socket, unread)) = stream.stream().detach().await else {
+            return relay(stream, owner, &self.time).await;
+        };
+        if let Ok(socket) = self.tokio.register(socket) {
+            let (reader, writer) = socket.into_split();
+            owner.lend(join(Cursor::new(unread).chain(reader), writer)).await;
+        }
+    }
+}
+
+impl End {
+    fn of(result: Result<(), BoxError>) -> Self {
+        let has_body_failed =
+            result.is_err_and(|error| error.downcast_ref().is_some_and(hyper::Error::is_user));
+        if has_body_failed { Self::Reset } else { Self::Complete }
+    }
+}
+
+/// Completes at the shutdown, or when the server's future is dropped.
+async fn stopped(stop: &mut watch::Receiver<bool>) {
+    // A busy handler uses all of the task's budget in each poll, and must not delay this.
+    let _ = unconstrained(stop.wait_for(|is_stopped| *is_stopped)).await;
+}
+
+/// The number of times that a connection is sampled per idle timeout.
+const IDLE_SAMPLES: u32 = 4;
+/// The time between two checks for requests in flight, during a shutdown.
+const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
