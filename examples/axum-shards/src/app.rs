@@ -5,14 +5,15 @@ use std::net::SocketAddr;
 use axum::Router;
 use axum::body::Bytes;
 use axum::extract::ws::{CloseFrame, Message, WebSocket, WebSocketUpgrade, close_code};
-use axum::extract::{DefaultBodyLimit, Extension};
+use axum::extract::{ConnectInfo, DefaultBodyLimit};
 use axum::routing::{any, get, post};
 use tokio::sync::watch;
 
 /// The application of one shard. `stop` changes when the server shuts down.
 pub(crate) fn router(shard: usize, stop: watch::Receiver<()>) -> Router {
-    let hello =
-        async move |Extension(peer): Extension<SocketAddr>| format!("shard {shard} greets {}\n", peer.ip());
+    let hello = async move |ConnectInfo(peer): ConnectInfo<SocketAddr>| {
+        format!("shard {shard} greets {}\n", peer.ip())
+    };
     Router::new()
         .route("/", get(hello))
         .route("/length", post(async |body: Bytes| format!("{}\n", body.len())))

@@ -6,6 +6,8 @@
 mod app;
 #[cfg(target_os = "linux")]
 mod shards;
+#[cfg(target_os = "linux")]
+mod tls;
 
 #[cfg(target_os = "linux")]
 fn main() -> Result<(), Box<dyn std::error::Error>> {

@@ -3,14 +3,17 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
-use samestep_provider_adapters::serve;
+use samestep_provider_adapters::ServeOptions;
 use samestep_provider_traits::{Providers, TcpListener};
 use samestep_uring_rt::{DriverChoice, ListenOptions, Machine, Runtime, Shard, Signal, run_shards};
 use tokio::sync::{Mutex, watch};
 
 use crate::app::router;
+use crate::tls;
 
 /// Serves HTTP/1, HTTP/2 and WebSockets until Ctrl-C or SIGTERM.
 #[derive(Debug, clap::Parser)]
@@ -21,6 +24,12 @@ pub(crate) struct Options {
     /// Number of shards [default: one per core]
     #[arg(long)]
     shards: Option<usize>,
+    /// PEM file with the certificate chain; serves HTTPS instead of HTTP
+    #[arg(long, requires = "key")]
+    certificate: Option<PathBuf>,
+    /// PEM file with the private key of the certificate
+    #[arg(long, requires = "certificate")]
+    key: Option<PathBuf>,
 }
 
 pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
@@ -28,14 +37,30 @@ pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
         Some(count) => count,
         None => Machine::here()?.shards(),
     };
+    let mut server = ServeOptions::new()
+        .connections_max(10_000)
+        .idle_timeout(Duration::from_secs(60))
+        .shutdown_timeout(Duration::from_secs(25));
+    let mut scheme = "http";
+    if let (Some(certificate), Some(key)) = (&options.certificate, &options.key) {
+        server = server.tls(tls::config(certificate, key)?);
+        scheme = "https";
+    }
     let address = Arc::new(Mutex::new(options.listen));
     // Without io_uring, as in many containers, all shards use threads.
     let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
-    let ended = run_shards(count, &builder, move |shard| run_shard(shard, Arc::clone(&address)))?;
+    let ended = run_shards(count, &builder, move |shard| {
+        run_shard(shard, Arc::clone(&address), server.clone(), scheme)
+    })?;
     Ok(ended.into_iter().collect::<io::Result<()>>()?)
 }
 
-async fn run_shard(shard: Shard, address: Arc<Mutex<SocketAddr>>) -> io::Result<()> {
+async fn run_shard(
+    shard: Shard,
+    address: Arc<Mutex<SocketAddr>>,
+    server: ServeOptions,
+    scheme: &str,
+) -> io::Result<()> {
     let world = shard.providers(".", 1)?;
     let mut signals = world.process().signals(&[Signal::INTERRUPT, Signal::TERMINATE])?;
 
@@ -43,7 +68,7 @@ async fn run_shard(shard: Shard, address: Arc<Mutex<SocketAddr>>) -> io::Result<
     let mut address = address.lock_owned().await;
     let listener = world.network().listen(*address, ListenOptions::new().reuse_port(true)).await?;
     *address = listener.local_addr()?;
-    println!("shard {} listens on http://{address}", shard.number());
+    println!("shard {} listens on {scheme}://{address}", shard.number());
     drop(address);
 
     let (stop, stopped) = watch::channel(());
@@ -55,5 +80,5 @@ async fn run_shard(shard: Shard, address: Arc<Mutex<SocketAddr>>) -> io::Result<
         }
         stop.send_replace(());
     };
-    serve(&world, listener, router(shard.number(), stopped), shutdown).await
+    server.serve(&world, listener, router(shard.number(), stopped), shutdown).await
 }

@@ -2,5 +2,10 @@
 #![cfg(target_os = "linux")]
 
 mod client;
+mod gate;
+mod options;
 mod program;
 mod serve;
+mod server;
+mod tls;
+mod websockets;

@@ -1,50 +1,24 @@
-//! `serve` on both drivers of uring-rt.
+//! Requests, handlers and the shutdown of `serve`.
 
-use std::io::{self, ErrorKind, Read};
-use std::net::{SocketAddr, TcpStream};
-use std::sync::{Arc, mpsc};
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::WebSocketUpgrade;
-use axum::routing::{any, get};
-use http_body_util::{BodyExt, Channel};
-use hyper_util::rt::{TokioExecutor, TokioIo};
-use samestep_provider_adapters::serve;
-use samestep_provider_traits::{NetworkProvider, Providers, TcpListener};
-use samestep_test_support::{HANG_TIMEOUT, kernel, skip, wait_until};
-use samestep_uring_rt::{DriverChoice, Runtime};
-use tokio::sync::{Notify, oneshot};
+use axum::extract::ConnectInfo;
+use axum::routing::get;
+use http_body_util::Channel;
+use samestep_provider_adapters::ServeOptions;
+use samestep_test_support::wait_until;
+use tokio::io::AsyncReadExt;
+use tokio::sync::{Mutex, mpsc};
 
-use crate::client::{body, connect, echo_socket, request};
-
-/// Runs `client` against `router`. The server shuts down when the client drops the sender, and must then end.
-fn check(router: &Router, client: impl Fn(SocketAddr, oneshot::Sender<()>) + Sync) {
-    let ring = kernel::io_uring().inspect_err(skip).ok().map(|()| DriverChoice::Ring);
-    for driver in ring.into_iter().chain([DriverChoice::Threads]) {
-        let runtime = Runtime::builder().driver(driver).build().unwrap();
-        let world = runtime.providers(".", 1).unwrap();
-        let listener = runtime.block_on(world.network().bind(([127, 0, 0, 1], 0).into())).unwrap();
-        let (address, (stop, stopped)) = (listener.local_addr().unwrap(), oneshot::channel());
-        std::thread::scope(|scope| {
-            scope.spawn(|| client(address, stop));
-            runtime.block_on(serve(&world, listener, router.clone(), async { _ = stopped.await })).unwrap();
-        });
-    }
-}
-
-/// An echo that knows nothing of a shutdown.
-fn echo() -> Router {
-    let echo = async |upgrade: WebSocketUpgrade| {
-        upgrade.on_upgrade(async |mut socket| {
-            while let Some(Ok(message)) = socket.recv().await {
-                let _ = socket.send(message).await;
-            }
-        })
-    };
-    Router::new().route("/echo", any(echo))
-}
+use crate::client::{Http2, body, connect, request};
+use crate::gate::Gate;
+use crate::server::{Host, Server, check, drivers, hosts};
 
 #[test]
 fn handlers_use_tokio_over_both_protocols() {
@@ -52,53 +26,109 @@ fn handlers_use_tokio_over_both_protocols() {
         tokio::time::sleep(Duration::from_millis(1)).await;
         tokio::spawn(async { "spawned" }).await.unwrap()
     };
-    check(&Router::new().route("/", get(handler)), |address, _stop| {
-        assert_eq!(body(request(address, "/")), "spawned");
-        tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(async {
-            let io = TokioIo::new(tokio::net::TcpStream::connect(address).await.unwrap());
-            let (mut sender, connection) =
-                hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();
-            tokio::spawn(connection);
-            let request = hyper::Request::get(format!("http://{address}/")).body(Body::empty()).unwrap();
-            let reply = sender.send_request(request).await.unwrap();
-            assert_eq!(reply.into_body().collect().await.unwrap().to_bytes(), "spawned");
-        });
+    check(&Router::new().route("/", get(handler)), None, |server| {
+        assert_eq!(body(request(server.address, "/")), "spawned");
+        let mut client = Http2::connect(server.address);
+        let reply = client.get("/");
+        assert_eq!(client.body(reply).unwrap(), "spawned");
     });
 }
 
 #[test]
-fn a_websocket_is_closed_by_its_client_or_after_the_shutdown() {
-    check(&echo(), |address, stop| {
-        let mut closed = echo_socket(address);
-        closed.close(None).unwrap();
-        while closed.read().is_ok() {}
-        assert_eq!(closed.get_mut().read(&mut [0]).unwrap(), 0);
+fn handlers_get_the_address_of_the_peer() {
+    let handler = async |ConnectInfo(peer): ConnectInfo<SocketAddr>| peer.to_string();
+    for options in [None, Some(&ServeOptions::new())] {
+        check(&Router::new().route("/", get(handler)), options, |server| {
+            let stream = request(server.address, "/");
+            assert_eq!(stream.local_addr().unwrap().to_string(), body(stream));
+        });
+    }
+}
 
-        let mut open = echo_socket(address);
-        drop(stop);
-        assert_eq!(open.get_mut().read(&mut [0]).unwrap(), 0);
-    });
+#[test]
+fn a_handler_on_a_ready_channel_lets_others_run() {
+    for host in [hosts(), vec![Host::ShardInTokio]].concat() {
+        let [is_busy, is_released] = [(); 2].map(|()| Arc::new(AtomicBool::new(false)));
+        let (was_busy, release) = (Arc::clone(&is_busy), Arc::clone(&is_released));
+        let busy = async move || {
+            let (sender, mut receiver) = mpsc::channel(1);
+            is_busy.store(true, SeqCst);
+            while !is_released.swap(false, SeqCst) {
+                sender.send(()).await.unwrap();
+                receiver.recv().await;
+            }
+            "released"
+        };
+        let release = async move || release.store(true, SeqCst);
+        let router = Router::new().route("/busy", get(busy)).route("/release", get(release));
+        let server = Server::start(host, &router, None);
+        let release = || {
+            wait_until("the handler is busy", || was_busy.swap(false, SeqCst));
+            body(request(server.address, "/release"));
+        };
+
+        let over_http1 = request(server.address, "/busy");
+        release();
+        assert_eq!(body(over_http1), "released");
+
+        std::thread::scope(|scope| {
+            scope.spawn(release);
+            let mut client = Http2::connect(server.address);
+            let reply = client.get("/busy");
+            assert_eq!(client.body(reply).unwrap(), "released");
+        });
+        server.join().unwrap();
+    }
+}
+
+/// The first server opens the connection, and has ended before the second one starts.
+#[test]
+fn a_pooled_connection_outlives_its_server() {
+    for host in drivers() {
+        let database = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = database.local_addr().unwrap();
+        let pool = Arc::new(Mutex::new(None));
+        let query = async move || {
+            let mut pool = pool.lock().await;
+            if pool.is_none() {
+                *pool = Some(tokio::net::TcpStream::connect(address).await.unwrap());
+            }
+            format!("{:?}", pool.as_mut().unwrap().read_u8().await)
+        };
+        let router = Router::new().route("/", get(query));
+        let mut upstream = None;
+        for row in [1, 2] {
+            let server = Server::start(host, &router, None);
+            let reply = request(server.address, "/");
+            upstream.get_or_insert_with(|| database.accept().unwrap().0).write_all(&[row]).unwrap();
+            assert_eq!(body(reply), format!("Ok({row})"));
+            server.join().unwrap();
+        }
+    }
 }
 
 #[test]
 fn a_shutdown_waits_for_requests_in_flight_only() {
-    let (release, (entered, has_entered)) = (Arc::new(Notify::new()), mpsc::channel());
-    let released = Arc::clone(&release);
-    let slow = async move || {
-        entered.send(()).unwrap();
-        released.notified().await;
-        "done"
-    };
-    let has_entered = std::sync::Mutex::new(has_entered);
-    check(&Router::new().route("/", get(slow)), |address, stop| {
-        let (mut silent, in_flight) = (connect(address), request(address, "/"));
-        has_entered.lock().unwrap().recv_timeout(HANG_TIMEOUT).unwrap();
-        drop(stop);
-        wait_until("the listener is closed", || TcpStream::connect(address).is_err());
+    let gate = Gate::new();
+    check(&gate.router(), None, |server| {
+        let (mut silent, in_flight) = (connect(server.address), request(server.address, "/gate"));
+        gate.wait_for_handler();
+        server.stop();
+        wait_until("the listener is closed", || TcpStream::connect(server.address).is_err());
         assert_eq!(silent.read(&mut [0]).unwrap(), 0);
-        release.notify_one();
+        gate.release();
         assert_eq!(body(in_flight), "done");
     });
+}
+
+#[test]
+fn a_silent_http2_client_does_not_block_the_shutdown() {
+    for host in hosts() {
+        let server = Server::start(host, &Router::new(), None);
+        let mut silent = Http2::connect(server.address);
+        silent.get("/");
+        server.join().unwrap();
+    }
 }
 
 /// An HTTP/1.0 reply ends with its connection, so only a reset shows that it is incomplete.
@@ -112,8 +142,8 @@ fn a_body_that_fails_resets_the_connection() {
         });
         Body::new(body)
     };
-    check(&Router::new().route("/", get(failing)), |address, _stop| {
-        let reply = io::read_to_string(request(address, "/"));
+    check(&Router::new().route("/", get(failing)), None, |server| {
+        let reply = io::read_to_string(request(server.address, "/"));
         assert_eq!(reply.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset));
     });
 }

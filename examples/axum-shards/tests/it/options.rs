@@ -1,0 +1,138 @@
+//! The timeouts and limits of `ServeOptions`.
+
+use std::io::{self, ErrorKind, Read, Write};
+use std::time::Duration;
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::routing::{get, post};
+use http_body_util::Channel;
+use samestep_provider_adapters::ServeOptions;
+
+use crate::client::{Http2, body, connect, echo_socket, read_head, request};
+use crate::gate::Gate;
+use crate::server::{Server, check, echo, hosts};
+
+const SHORT: Duration = Duration::from_millis(100);
+
+/// Only the option under test can end a connection.
+fn patient() -> ServeOptions {
+    ServeOptions::new().head_timeout(Duration::MAX)
+}
+
+#[test]
+fn a_connection_beyond_the_limit_waits_for_a_slot() {
+    check(&echo().route("/", get(async || "served")), Some(&patient().connections_max(2)), |server| {
+        let (_silent, websocket) = (connect(server.address), echo_socket(server.address));
+        let waiting = request(server.address, "/");
+        std::thread::sleep(SHORT);
+        waiting.set_nonblocking(true).unwrap();
+        assert_eq!(waiting.peek(&mut [0]).unwrap_err().kind(), ErrorKind::WouldBlock);
+        waiting.set_nonblocking(false).unwrap();
+        drop(websocket);
+        assert_eq!(body(waiting), "served");
+    });
+}
+
+#[test]
+fn the_head_timeout_closes_silent_and_kept_connections() {
+    check(&Router::new(), Some(&ServeOptions::new().head_timeout(SHORT)), |server| {
+        for head in ["", "GET / HT", "GET / HTTP/1.1\r\nHost: a\r\n\r\n"] {
+            let mut stream = connect(server.address);
+            // The default would close it after 30 s.
+            stream.set_read_timeout(Some(Duration::from_secs(25))).unwrap();
+            let _ = stream.write_all(head.as_bytes());
+            let end = io::read_to_string(stream).map_err(|error| error.kind());
+            assert_ne!(end, Err(ErrorKind::WouldBlock), "after {head:?}");
+        }
+    });
+}
+
+/// The server has one slot, so an answer shows that the stalled client has lost it.
+#[test]
+fn the_idle_timeout_evicts_stalled_clients() {
+    let router = Router::new()
+        .route("/", get(async || "free"))
+        .route("/upload", post(async |_: Bytes| ()))
+        .route("/download", get(async || vec![7_u8; 64 << 20]));
+    check(&router, Some(&patient().idle_timeout(SHORT * 5).connections_max(1)), |server| {
+        let wait_for_slot = || assert_eq!(body(request(server.address, "/")), "free");
+        for head in
+            ["POST /upload HTTP/1.0\r\nContent-Length: 9\r\n\r\nhalf", "GET /download HTTP/1.0\r\n\r\n"]
+        {
+            let mut stalled = connect(server.address);
+            stalled.write_all(head.as_bytes()).unwrap();
+            wait_for_slot();
+            let end = io::copy(&mut stalled, &mut io::sink());
+            assert_eq!(end.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset), "after {head:?}");
+        }
+
+        // This client answers no ping, and grants no window.
+        let mut stalled = Http2::connect(server.address);
+        let download = stalled.get("/download");
+        wait_for_slot();
+        assert!(stalled.body(download).is_err());
+    });
+}
+
+#[test]
+fn the_idle_timeout_closes_an_idle_http2_connection() {
+    check(&Router::new(), Some(&patient().idle_timeout(SHORT * 5)), |server| {
+        let mut client = Http2::connect(server.address);
+        client.get("/");
+        client.wait_for_close();
+    });
+}
+
+#[test]
+fn the_idle_timeout_spares_handlers_streams_and_websockets() {
+    let gate = Gate::new();
+    let late = gate.clone();
+    let stream = async move || {
+        let (mut sender, body) = Channel::<Bytes, io::Error>::new(1);
+        tokio::spawn(async move { sender.send_data(late.pass().await.into()).await });
+        Body::new(body)
+    };
+    let router = gate.router().merge(echo()).route("/stream", get(stream));
+    let timeout = SHORT * 5;
+    check(&router, Some(&patient().idle_timeout(timeout)), |server| {
+        let mut websocket = echo_socket(server.address);
+        let replies = ["/gate", "/stream"].map(|path| {
+            let reply = request(server.address, path);
+            gate.wait_for_handler();
+            reply
+        });
+        std::thread::sleep(timeout * 3);
+        for _ in &replies {
+            gate.release();
+        }
+        assert_eq!(replies.map(body), ["done", "done"]);
+        websocket.send("late".into()).unwrap();
+        assert_eq!(websocket.read().unwrap(), "late".into());
+    });
+}
+
+#[test]
+fn the_shutdown_timeout_resets_an_endless_response_and_reports_it() {
+    let endless = async || {
+        let (sender, body) = Channel::<Bytes, io::Error>::new(1);
+        std::mem::forget(sender);
+        Body::new(body)
+    };
+    for host in hosts() {
+        let options = patient().shutdown_timeout(SHORT);
+        let server = Server::start(host, &echo().route("/", get(endless)), Some(&options));
+        let (mut reply, _websocket) = (request(server.address, "/"), echo_socket(server.address));
+        read_head(&mut reply);
+        let error = server.join().unwrap_err();
+        assert_eq!(error.kind(), ErrorKind::TimedOut);
+        assert!(error.to_string().contains("100ms interrupted requests on 1 of the connections"), "{error}");
+        assert_eq!(reply.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
+    }
+}
+
+#[test]
+#[should_panic = "idle_timeout must be at least 1ms, not 0ns"]
+fn a_timeout_of_zero_is_refused() {
+    let _ = ServeOptions::new().idle_timeout(Duration::ZERO);
+}
