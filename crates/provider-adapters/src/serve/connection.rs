@@ -210,14 +210,14 @@ where
     /// Completes when the connection has waited for its client for the idle timeout.
     async fn idle(&self, stream: &impl TcpStream, activity: &Activity) {
         let Some(timeout) = self.options.idle_timeout else { return pending().await };
-        let mut has_keep_alive = false;
+        let mut is_first_sample = true;
         let mut idle_samples = 0;
         while idle_samples < IDLE_SAMPLES {
             self.time.sleep(timeout / IDLE_SAMPLES).await;
             idle_samples = if activity.sample_is_idle() { idle_samples + 1 } else { 0 };
             // Short connections are spared these system calls.
-            if !std::mem::replace(&mut has_keep_alive, true) {
-                stream.set_keep_alive(Some(timeout));
+            if std::mem::take(&mut is_first_sample) {
+                limit_silence(stream, timeout);
             }
         }
     }
@@ -249,7 +249,7 @@ where
     /// Connects the handler of an upgrade with `stream`, until the handler drops its socket.
     async fn upgraded<C: TcpStream>(&self, stream: PollStream<C>, owner: &Owner<C>) {
         if let Some(timeout) = self.options.idle_timeout {
-            stream.stream().set_keep_alive(Some(timeout));
+            limit_silence(stream.stream(), timeout);
         }
         let Some((socket, unread)) = stream.stream().detach().await else {
             return relay(stream, owner, &self.time).await;
@@ -267,6 +267,12 @@ impl End {
             result.is_err_and(|error| error.downcast_ref().is_some_and(hyper::Error::is_user));
         if has_body_failed { Self::Reset } else { Self::Complete }
     }
+}
+
+/// Lets TCP end the connection if the client acknowledges nothing for `timeout`, whether or not bytes wait for it.
+fn limit_silence(stream: &impl TcpStream, timeout: Duration) {
+    stream.set_keep_alive(Some(timeout));
+    stream.set_user_timeout(timeout);
 }
 
 /// Completes at the shutdown, or when the server's future is dropped.

@@ -106,7 +106,8 @@ impl ServeOptions {
     ///
     /// This ends stalled uploads and downloads with a reset, and closes idle connections gracefully. It spares a
     /// connection while a handler works, or while a response waits for its next part. It also spares WebSockets, whose
-    /// handlers set their own limits. On uring-rt, TCP keep-alive ends such connections if the client has vanished.
+    /// handlers set their own limits. On uring-rt, TCP ends these connections too if their client has vanished, or
+    /// takes none of the waiting bytes for that time.
     ///
     /// The kernel takes more of a response only when the client has read a part of its buffer, which may be megabytes.
     /// So a timeout of a few seconds also ends slow downloads.

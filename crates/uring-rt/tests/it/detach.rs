@@ -1,4 +1,4 @@
-//! The operating system's socket under a stream: taking it out, and its keep-alive.
+//! The operating system's socket under a stream: taking it out, and its timeouts.
 
 use std::io::{self, ErrorKind, Write};
 use std::net::TcpStream as Peer;
@@ -75,6 +75,19 @@ fn keep_alive_gives_up_after_its_timeout() {
             assert_eq!(seconds_after(Some(Duration::ZERO)), Some(4));
             assert_eq!(seconds_after(Some(Duration::MAX)), Some(4 * 32_767));
             assert_eq!(seconds_after(None), None);
+        });
+    }
+}
+
+#[test]
+fn the_user_timeout_stays_in_the_range_of_the_kernel() {
+    for machine in machines() {
+        machine.world(|world| async move {
+            let (stream, _peer) = connection(&world).await;
+            stream.set_user_timeout(Duration::ZERO);
+            assert_eq!(stream.with_fd(|fd| Ok(sockopt::tcp_user_timeout(fd)?)).unwrap(), 1);
+            stream.set_user_timeout(Duration::MAX);
+            assert_eq!(stream.with_fd(|fd| Ok(sockopt::tcp_user_timeout(fd)?)).unwrap(), u32::MAX / 2);
         });
     }
 }

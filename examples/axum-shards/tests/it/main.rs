@@ -1,5 +1,6 @@
 //! Tests of the program, and of `serve` on both drivers.
 #![cfg(target_os = "linux")]
+#![expect(clippy::disallowed_methods, reason = "real clients and servers need threads and pauses")]
 
 mod client;
 mod gate;

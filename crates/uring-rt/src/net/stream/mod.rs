@@ -293,6 +293,12 @@ impl TcpStream for UringStream {
         });
     }
 
+    /// The kernel counts milliseconds, from 1 to 24 days.
+    fn set_user_timeout(&self, timeout: Duration) {
+        let millis = i32::try_from(timeout.as_millis()).unwrap_or(i32::MAX).max(1);
+        let _ = self.with_fd(|fd| Ok(sockopt::set_tcp_user_timeout(fd, millis.unsigned_abs())?));
+    }
+
     fn local_addr(&self) -> io::Result<SocketAddr> {
         local_addr(&*self.fd()?)
     }
