@@ -22,7 +22,9 @@ pub fn io_uring() -> Result<(), Missing> {
         if version[..] < [6, 1][..] {
             return Err(Capability::IoUring.missing(format!("Linux {} is older than 6.1", release.trim())));
         }
-        let Err(error) = io_uring::IoUring::new(2) else { return Ok(()) };
+        // The end of a ring interrupts the thread that made it, so a test's read with a timeout could fail.
+        let set_up = std::thread::scope(|scope| scope.spawn(|| io_uring::IoUring::new(2).map(drop)).join());
+        let Err(error) = set_up.expect("the probe must not panic") else { return Ok(()) };
         match Errno::from_io_error(&error) {
             Some(Errno::PERM | Errno::ACCESS | Errno::NOSYS) => {
                 Err(Capability::IoUring.missing(format!("io_uring_setup: {error}")))
