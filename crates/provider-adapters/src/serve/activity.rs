@@ -1,19 +1,25 @@
-//! Counts the work of a connection, so that its timeouts can tell a stalled client from a slow handler.
+//! Counts the work of a connection, so that its timeouts can distinguish a stalled client from a slow handler.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 
-use hyper::Version;
+use hyper::body::{Body, Incoming};
+use hyper::{Request, Version};
 
 /// The counters of one connection. They are atomic because a handler may pass its request's body to another thread.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
     counts: [AtomicU32; 4],
-    has_progress: AtomicBool,
+    /// The number of samples in a row that found the connection idle.
+    idle_samples: AtomicU32,
+    /// The number of bytes that hyper has taken from response bodies.
+    response_bytes: AtomicU64,
     /// The last write has to wait. Its bytes may be the end of a response, in a buffer of TLS or HTTP/2.
     is_blocked: AtomicBool,
     has_request: AtomicBool,
+    /// The last request has a body.
+    has_body: AtomicBool,
     is_http2: AtomicBool,
 }
 
@@ -42,21 +48,33 @@ impl Activity {
         Guard { activity: Arc::clone(self), state }
     }
 
-    pub(super) fn note_request(&self, version: Version) {
+    pub(super) fn note_request(&self, request: &Request<Incoming>) {
         self.has_request.store(true, Relaxed);
-        self.is_http2.store(version == Version::HTTP_2, Relaxed);
+        self.has_body.store(!request.body().is_end_stream(), Relaxed);
+        self.is_http2.store(request.version() == Version::HTTP_2, Relaxed);
     }
 
     pub(super) fn note_write(&self, is_blocked: bool) {
         self.is_blocked.store(is_blocked, Relaxed);
-        if !is_blocked {
-            self.note_progress();
-        }
     }
 
-    /// Bytes were read or written, or a request has changed its state.
+    pub(super) fn note_response_bytes(&self, count: usize) {
+        self.response_bytes.fetch_add(count as u64, Relaxed);
+        self.note_progress();
+    }
+
+    /// A body has advanced, or a request has changed its state. Pings and other frames of HTTP/2 do not count.
     pub(super) fn note_progress(&self) {
-        self.has_progress.store(true, Relaxed);
+        self.idle_samples.store(0, Relaxed);
+    }
+
+    pub(super) fn response_bytes(&self) -> u64 {
+        self.response_bytes.load(Relaxed)
+    }
+
+    /// Whether the client may send more bytes after the last response.
+    pub(super) fn may_receive(&self) -> bool {
+        self.is_http2() || self.has_body.load(Relaxed)
     }
 
     pub(super) fn has_request(&self) -> bool {
@@ -72,11 +90,13 @@ impl Activity {
         self.count(State::InFlight) > 0 || (self.is_blocked.load(Relaxed) && self.count(State::Tunnel) == 0)
     }
 
-    /// Whether only the client can make progress, and nothing has happened since the last call.
-    pub(super) fn sample_is_idle(&self) -> bool {
-        let had_progress = self.has_progress.swap(false, Relaxed);
+    /// Returns the number of calls in a row between which only the client could make progress, and made none.
+    pub(super) fn sample_idle(&self) -> u32 {
         let is_working = self.count(State::Working) > self.count(State::Receiving);
-        self.has_request() && !had_progress && !is_working && self.count(State::Tunnel) == 0
+        if !self.has_request() || is_working || self.count(State::Tunnel) > 0 {
+            self.note_progress();
+        }
+        self.idle_samples.fetch_add(1, Relaxed)
     }
 
     fn count(&self, state: State) -> u32 {

@@ -26,7 +26,7 @@ pub(super) struct ResponseBody<B> {
 /// A part of a response. HTTP/2 drops a body while its last part is still in a queue.
 pub(super) struct Part<D> {
     data: D,
-    _in_flight: Guard,
+    in_flight: Guard,
 }
 
 impl RequestBody {
@@ -77,7 +77,7 @@ impl<B: Body> Body for ResponseBody<B> {
         let polled = this.body.as_mut().poll_frame(cx);
         keep_while_pending(&polled, &mut this.working, || activity.enter(State::Working));
         polled
-            .map_ok(|frame| frame.map_data(|data| Part { data, _in_flight: activity.enter(State::InFlight) }))
+            .map_ok(|frame| frame.map_data(|data| Part { data, in_flight: activity.enter(State::InFlight) }))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -104,6 +104,7 @@ impl<D: Buf> Buf for Part<D> {
 
     fn advance(&mut self, count: usize) {
         self.data.advance(count);
+        self.in_flight.activity().note_response_bytes(count);
     }
 }
 

@@ -1,13 +1,12 @@
 //! One connection: its handshake, its requests, its upgrade and its timeouts.
 
 use std::cell::Cell;
-use std::future::{Future, pending, poll_fn};
+use std::future::{Future, pending};
 use std::io::{self, Cursor, ErrorKind};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use axum::extract::ConnectInfo;
@@ -22,11 +21,13 @@ use tokio::io::{AsyncReadExt, join};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::task::coop::unconstrained;
 use tower_service::Service;
+use tracing::debug;
 
 use super::activity::{Activity, Guard, State};
 use super::body::{RequestBody, ResponseBody};
 use super::relay::relay;
 use super::socket::{Io, Owner, socket};
+use super::tcp::{limit_silence, linger};
 use super::tokio_context::TokioContext;
 use super::{BoxError, GRACE, ServeOptions, unless_interrupted};
 use crate::{HyperTimer, PollStream};
@@ -87,37 +88,67 @@ where
         Err(io::Error::new(ErrorKind::TimedOut, message))
     }
 
+    /// Serves `stream` until it has ended, or the shutdown timeout has passed.
     pub(super) async fn connection(
         self: Rc<Self>,
         stream: impl TcpStream,
         peer: SocketAddr,
-        mut stop: watch::Receiver<bool>,
+        stop: watch::Receiver<bool>,
         _slot: OwnedSemaphorePermit,
     ) {
         let activity = Arc::<Activity>::default();
-        let (socket, owner) = socket(stream.clone(), Arc::clone(&activity));
+        let mut is_interrupted = false;
+        let overdue = async {
+            let Some(timeout) = self.options.shutdown_timeout else { return pending().await };
+            stopped(&stop).await;
+            self.time.sleep(timeout).await;
+            is_interrupted = activity.is_in_flight();
+        };
+        unless_interrupted(self.serve(&stream, peer, &activity, &stop), overdue).await;
+        if is_interrupted {
+            self.interrupted.update(|count| count + 1);
+            let _ = stream.reset().await;
+        }
+    }
+
+    async fn serve(
+        &self,
+        stream: &impl TcpStream,
+        peer: SocketAddr,
+        activity: &Arc<Activity>,
+        stop: &watch::Receiver<bool>,
+    ) {
+        let (socket, owner) = socket(stream.clone(), Arc::clone(activity));
         let served = async {
-            match self.handshake(socket, &mut stop).await {
-                Some(io) => self.requests(io, &stream, peer, &activity, &mut stop).await,
+            match self.handshake(socket, peer, stop).await {
+                Some(io) => self.requests(io, stream, peer, activity, stop).await,
                 None => End::Complete,
             }
         };
-        // hyper's timeout begins only when the first bytes have shown the protocol.
-        let silence = async {
-            self.time.sleep(self.options.head_timeout).await;
-            if activity.has_request() {
-                pending::<()>().await;
-            }
+        let Some(end) = unless_interrupted(served, self.silence(activity)).await else {
+            return debug!(%peer, "no request has arrived within the head timeout");
         };
-        if unless_interrupted(served, silence).await == Some(End::Reset) {
-            let _ = stream.reset().await;
+        activity.note_write(false);
+        // The boxes keep the futures of rare cases out of the task.
+        if end == End::Reset {
+            let _ = stream.clone().reset().await;
         } else if let Some(upgraded) = owner.take_upgraded() {
             let grace = async {
-                stopped(&mut stop).await;
-                self.time.sleep(self.options.shutdown_timeout.unwrap_or(GRACE).min(GRACE)).await;
+                stopped(stop).await;
+                self.time.sleep(GRACE).await;
             };
-            // The box keeps this future out of connections that are never upgraded.
             Box::pin(unless_interrupted(self.upgraded(upgraded, &owner), grace)).await;
+        } else if activity.may_receive() {
+            drop(owner);
+            Box::pin(linger(stream, activity, &self.time)).await;
+        }
+    }
+
+    /// Completes if the first request is late. hyper's timeout begins only when bytes have shown the protocol.
+    async fn silence(&self, activity: &Activity) {
+        self.time.sleep(self.options.head_timeout).await;
+        if activity.has_request() {
+            pending::<()>().await;
         }
     }
 
@@ -129,13 +160,17 @@ where
     async fn handshake(
         &self,
         socket: impl Io + Send + 'static,
-        stop: &mut watch::Receiver<bool>,
+        peer: SocketAddr,
+        stop: &watch::Receiver<bool>,
     ) -> Option<Box<dyn Io + Send>> {
         #[cfg(feature = "rustls")]
         if let Some(config) = &self.options.tls {
             // The boxes keep the state of TLS out of the task.
             let accepted = Box::pin(tokio_rustls::TlsAcceptor::from(Arc::clone(config)).accept(socket));
-            return Some(Box::new(unless_interrupted(accepted, stopped(stop)).await?.ok()?));
+            let accepted = unless_interrupted(accepted, stopped(stop)).await?;
+            return Some(Box::new(
+                accepted.inspect_err(|error| debug!(%peer, %error, "the TLS handshake failed")).ok()?,
+            ));
         }
         Some(Box::new(socket))
     }
@@ -147,7 +182,7 @@ where
         stream: &impl TcpStream,
         peer: SocketAddr,
         activity: &Arc<Activity>,
-        stop: &mut watch::Receiver<bool>,
+        stop: &watch::Receiver<bool>,
     ) -> End {
         // hyper does not report the end of a tunnel, so its guard stays for as long as the connection.
         let tunnel = Rc::default();
@@ -161,23 +196,23 @@ where
         };
         let idle_or_stopped = async { _ = unless_interrupted(idle, stopped(stop)).await };
         if let Some(result) = unless_interrupted(connection.as_mut(), idle_or_stopped).await {
-            return End::of(result);
+            return End::of(result, peer);
         }
-        if is_idle && activity.is_in_flight() {
+        if !(is_idle && activity.is_in_flight()) {
+            connection.as_mut().graceful_shutdown();
+            // The box keeps these timers out of connections that are still serving.
+            let limit = Box::pin(async {
+                _ = unless_interrupted(self.drained(activity), self.idle(stream, activity)).await
+            });
+            if let Some(result) = unless_interrupted(connection.as_mut(), limit).await {
+                return End::of(result, peer);
+            }
+        }
+        if activity.is_in_flight() {
+            debug!(%peer, "a request has stalled for the idle timeout");
             return End::Reset;
         }
-
-        connection.as_mut().graceful_shutdown();
-        let limit = async {
-            unless_interrupted(self.drained(activity), self.idle(stream, activity)).await;
-        };
-        // The box keeps these timers out of connections that are still serving.
-        let limit = Box::pin(async { _ = unless_interrupted(limit, self.overdue(activity, stop)).await });
-        match unless_interrupted(connection, limit).await {
-            Some(result) => End::of(result),
-            None if activity.is_in_flight() => End::Reset,
-            None => End::Complete,
-        }
+        End::Complete
     }
 
     /// Calls the service, and counts the request in `activity`.
@@ -188,7 +223,7 @@ where
         activity: &Arc<Activity>,
         open_tunnel: &Rc<Cell<Option<Guard>>>,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, S::Error>> + use<T, K, S, R, B> {
-        activity.note_request(request.version());
+        activity.note_request(&request);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(ConnectInfo(peer));
         let is_tunnel = request.method() == Method::CONNECT && activity.is_http2();
@@ -210,39 +245,24 @@ where
     /// Completes when the connection has waited for its client for the idle timeout.
     async fn idle(&self, stream: &impl TcpStream, activity: &Activity) {
         let Some(timeout) = self.options.idle_timeout else { return pending().await };
-        let mut is_first_sample = true;
-        let mut idle_samples = 0;
-        while idle_samples < IDLE_SAMPLES {
-            self.time.sleep(timeout / IDLE_SAMPLES).await;
-            idle_samples = if activity.sample_is_idle() { idle_samples + 1 } else { 0 };
-            // Short connections are spared these system calls.
-            if std::mem::take(&mut is_first_sample) {
-                limit_silence(stream, timeout);
-            }
+        let interval = timeout / IDLE_SAMPLES;
+        self.time.sleep(interval).await;
+        // Short connections are spared these system calls.
+        limit_silence(stream, timeout);
+        while activity.sample_idle() < IDLE_SAMPLES {
+            self.time.sleep(interval).await;
         }
     }
 
-    /// Completes when no request was in flight for the time of grace. hyper would wait for tunnels, and for a client
-    /// that ignores the `GOAWAY` of HTTP/2. It closes HTTP/1 by itself.
+    /// Completes when no request was in flight for the time of grace. hyper would wait for tunnels, for the rest of a
+    /// head, and for a client that ignores the `GOAWAY` of HTTP/2.
     async fn drained(&self, activity: &Activity) {
-        // No waker is needed, because a request begins during a poll of this task.
-        poll_fn(|_| if activity.is_http2() { Poll::Ready(()) } else { Poll::Pending }).await;
         loop {
             let was_in_flight = activity.is_in_flight();
             self.time.sleep(if was_in_flight { DRAIN_INTERVAL } else { GRACE }).await;
             if !was_in_flight && !activity.is_in_flight() {
                 return;
             }
-        }
-    }
-
-    /// Completes when the shutdown timeout has passed.
-    async fn overdue(&self, activity: &Activity, stop: &mut watch::Receiver<bool>) {
-        let Some(timeout) = self.options.shutdown_timeout else { return pending().await };
-        stopped(stop).await;
-        self.time.sleep(timeout).await;
-        if activity.is_in_flight() {
-            self.interrupted.update(|count| count + 1);
         }
     }
 
@@ -254,31 +274,29 @@ where
         let Some((socket, unread)) = stream.stream().detach().await else {
             return relay(stream, owner, &self.time).await;
         };
-        if let Ok(socket) = self.tokio.register(socket) {
-            let (reader, writer) = socket.into_split();
-            owner.lend(join(Cursor::new(unread).chain(reader), writer)).await;
+        match self.tokio.register(socket) {
+            Ok(socket) => {
+                let (reader, writer) = socket.into_split();
+                owner.lend(join(Cursor::new(unread).chain(reader), writer)).await;
+            }
+            Err(error) => tracing::error!(%error, "cannot move an upgraded connection to tokio"),
         }
     }
 }
 
 impl End {
-    fn of(result: Result<(), BoxError>) -> Self {
-        let has_body_failed =
-            result.is_err_and(|error| error.downcast_ref().is_some_and(hyper::Error::is_user));
+    fn of(result: Result<(), BoxError>, peer: SocketAddr) -> Self {
+        let Err(error) = result else { return Self::Complete };
+        debug!(%peer, %error, "a connection has failed");
+        let has_body_failed = error.downcast_ref().is_some_and(hyper::Error::is_user);
         if has_body_failed { Self::Reset } else { Self::Complete }
     }
 }
 
-/// Lets TCP end the connection if the client acknowledges nothing for `timeout`, whether or not bytes wait for it.
-fn limit_silence(stream: &impl TcpStream, timeout: Duration) {
-    stream.set_keep_alive(Some(timeout));
-    stream.set_user_timeout(timeout);
-}
-
 /// Completes at the shutdown, or when the server's future is dropped.
-async fn stopped(stop: &mut watch::Receiver<bool>) {
+async fn stopped(stop: &watch::Receiver<bool>) {
     // A busy handler uses all of the task's budget in each poll, and must not delay this.
-    let _ = unconstrained(stop.wait_for(|is_stopped| *is_stopped)).await;
+    let _ = unconstrained(stop.clone().wait_for(|is_stopped| *is_stopped)).await;
 }
 
 /// The number of times that a connection is sampled per idle timeout.

@@ -7,6 +7,7 @@ mod connection;
 mod options;
 mod relay;
 mod socket;
+mod tcp;
 mod tokio_context;
 
 use std::error::Error;
@@ -42,10 +43,15 @@ type BoxError = Box<dyn Error + Send + Sync>;
 ///
 /// # Threads
 ///
-/// Handlers run on the caller's thread, and yield at tokio's channels and locks as they do on tokio. They may use
-/// tokio's timers, sockets and `tokio::spawn`, as axum does for each WebSocket. If the caller is not within a tokio
-/// runtime, such tasks run on one extra thread, outside of any simulation. That thread stays when this function
-/// returns, so a pool of connections that several shards share keeps working. A later server reuses it.
+/// Handlers run on the caller's thread, and yield at tokio's channels and locks as they do on tokio. A handler that
+/// blocks delays all connections and timeouts of its server, so pass such work to `tokio::task::spawn_blocking`.
+///
+/// Handlers may use tokio's timers, sockets and `tokio::spawn`, as axum does for each WebSocket. If the caller is not
+/// within a tokio runtime, each server has one extra thread for that, outside of any simulation. The thread stays when
+/// this function returns, so a pool of connections that several shards share keeps working. A later server reuses it.
+///
+/// Code before this call has no such runtime. To open a pool or run a migration first, use `block_on` of a
+/// multi-threaded tokio runtime of your own, and keep that runtime for as long as the pool.
 ///
 /// On uring-rt, the socket of an upgraded HTTP/1 connection moves to tokio, so its messages do not cross threads.
 ///
@@ -54,6 +60,13 @@ type BoxError = Box<dyn Error + Send + Sync>;
 /// After `shutdown`, the listener is closed, and each connection ends after its requests in flight. An upgraded
 /// connection, such as a WebSocket, has 2 s to end by itself. Over HTTP/2, that time begins when the other requests of
 /// its connection have ended. The function returns when all connections have ended.
+///
+/// If a client may still send bytes, the server waits for it to close, so that no reset destroys the end of a response.
+/// It gives up after 2 s of silence. Over HTTP/2, it adds 1 s per 32 KiB of responses, up to 256 s.
+///
+/// # Logs
+///
+/// The server reports through `tracing`: failures to accept as errors, and failures of one connection at level debug.
 ///
 /// # Errors
 ///
@@ -116,7 +129,13 @@ where
     // Each connection holds a receiver until it has ended.
     let stop = watch::Sender::new(false);
     let accept_all = async {
+        let mut was_full = false;
         loop {
+            if slots.available_permits() == 0 && !std::mem::replace(&mut was_full, true) {
+                tracing::warn!(
+                    "the server has reached `connections_max` for the first time: new connections wait"
+                );
+            }
             let slot = Arc::clone(&slots).acquire_owned().await.expect("the semaphore is never closed");
             match listener.accept().await {
                 Ok((stream, peer)) => {
@@ -126,6 +145,7 @@ where
                     ErrorKind::ConnectionAborted | ErrorKind::ConnectionReset => {}
                     ErrorKind::InvalidInput | ErrorKind::NotConnected => return error,
                     _ => {
+                        tracing::error!(%error, "cannot accept a connection");
                         world.note_error(&format!("cannot accept a connection: {error}"));
                         world.time().sleep(ACCEPT_PAUSE).await;
                     }

@@ -72,7 +72,8 @@ impl ServeOptions {
     /// [`Self::serve`], and so each shard, counts its own.
     ///
     /// At the limit, new connections wait in the listener's backlog. Without a limit, clients can take all descriptors
-    /// of the process, and handlers then cannot open files or sockets.
+    /// of the process, and handlers then cannot open files or sockets. So keep the sum over all shards well below
+    /// `ulimit -n`.
     ///
     /// # Panics
     ///
@@ -101,7 +102,7 @@ impl ServeOptions {
         self
     }
 
-    /// Sets how long a connection may move no byte while the server waits for its client. Default: no limit. It applies
+    /// Sets how long the server waits for a client without progress in any body. Default: no limit. It applies
     /// from the first request on, and the server notices within a further quarter of that time.
     ///
     /// This ends stalled uploads and downloads with a reset, and closes idle connections gracefully. It spares a
@@ -109,8 +110,8 @@ impl ServeOptions {
     /// handlers set their own limits. On uring-rt, TCP ends these connections too if their client has vanished, or
     /// takes none of the waiting bytes for that time.
     ///
-    /// The kernel takes more of a response only when the client has read a part of its buffer, which may be megabytes.
-    /// So a timeout of a few seconds also ends slow downloads.
+    /// The kernel takes more of a response only when the client has read a part of its buffer, which may be 2 MB.
+    /// So a timeout of 60 s may also end a download that is slower than 35 kB/s.
     ///
     /// # Panics
     ///

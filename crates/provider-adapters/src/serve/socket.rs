@@ -144,10 +144,8 @@ impl<S> Drop for Socket<S> {
 
 impl<S: 'static> AsyncRead for Socket<S> {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut shared = lock(&self.0);
-        let read = ready!(shared.poll(Waiter::Reader, cx, |io, cx| io.poll_read(cx, buf)));
-        shared.activity.note_progress();
-        Poll::Ready(read.unwrap_or(Ok(())))
+        let read = lock(&self.0).poll(Waiter::Reader, cx, |io, cx| io.poll_read(cx, buf));
+        read.map(|read| read.unwrap_or(Ok(())))
     }
 }
 
@@ -162,13 +160,14 @@ impl<S: 'static> AsyncWrite for Socket<S> {
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
         let mut shared = lock(&self.0);
-        if let Transport::Local(stream) = &shared.transport
-            && stream.valid()
-        {
-            ready!(stream.poll_batch(cx));
-        }
+        let local = match &shared.transport {
+            Transport::Local(stream) if stream.valid() => Some(stream),
+            _ => None,
+        };
+        let is_local = local.is_some();
+        ready!(local.map_or(Poll::Ready(()), |stream| stream.poll_batch(cx)));
         let written = shared.poll(Waiter::Writer, cx, |io, cx| io.poll_write_vectored(cx, slices));
-        shared.activity.note_write(written.is_pending());
+        shared.activity.note_write(is_local && written.is_pending());
         written.map(unless_closed)
     }
 

@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "real clients and servers need threads and pauses")]
 
 mod client;
+mod frames;
 mod gate;
 mod options;
 mod program;

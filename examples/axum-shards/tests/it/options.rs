@@ -8,8 +8,10 @@ use axum::body::{Body, Bytes};
 use axum::routing::{get, post};
 use http_body_util::Channel;
 use samestep_provider_adapters::ServeOptions;
+use samestep_test_support::wait_until;
 
 use crate::client::{Http2, body, connect, echo_socket, read_head, request};
+use crate::frames::{PING, frame, http2_request};
 use crate::gate::Gate;
 use crate::server::{Server, check, echo, hosts};
 
@@ -67,11 +69,10 @@ fn the_idle_timeout_evicts_stalled_clients() {
             assert_eq!(end.map_err(|error| error.kind()), Err(ErrorKind::ConnectionReset), "after {head:?}");
         }
 
-        // This client answers no ping, and grants no window.
-        let mut stalled = Http2::connect(server.address);
-        let download = stalled.get("/download");
-        wait_for_slot();
-        assert!(stalled.body(download).is_err());
+        let mut pinging = http2_request(server.address, 0);
+        wait_until("the server has reset the connection", || {
+            pinging.write_all(&frame(PING, 0, 0, &[0; 8])).is_err()
+        });
     });
 }
 

@@ -17,8 +17,9 @@ use tokio::io::AsyncReadExt;
 use tokio::sync::{Mutex, mpsc};
 
 use crate::client::{Http2, body, connect, request};
+use crate::frames::{DATA, HEADERS, WINDOW_UPDATE, frame, http2_request, read_frame};
 use crate::gate::Gate;
-use crate::server::{Host, Server, check, drivers, hosts};
+use crate::server::{BEYOND_GRACE, Host, Server, check, drivers, hosts};
 
 #[test]
 fn handlers_use_tokio_over_both_protocols() {
@@ -121,10 +122,43 @@ fn a_shutdown_waits_for_requests_in_flight_only() {
     });
 }
 
+/// The whole response fits into the kernel's buffers. The client reads late, and then sends window updates.
 #[test]
-fn a_silent_http2_client_does_not_block_the_shutdown() {
+fn a_late_http2_reader_gets_its_whole_response_at_the_shutdown() {
+    const LENGTH: usize = 1 << 20;
+    check(&Router::new().route("/", get(async || vec![7_u8; LENGTH])), None, |server| {
+        let mut stream = http2_request(server.address, u32::MAX / 2);
+        while read_frame(&mut stream).0 != HEADERS {}
+        server.stop();
+        std::thread::sleep(BEYOND_GRACE);
+        let mut received = 0;
+        while received < LENGTH {
+            if let (DATA, length) = read_frame(&mut stream) {
+                received += length;
+                stream.write_all(&frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes())).unwrap();
+            }
+        }
+    });
+}
+
+#[test]
+fn a_reply_reaches_a_client_whose_body_no_handler_reads() {
+    const LENGTH: usize = 16 << 20;
+    check(&Router::new().route("/", get(async || "early")), None, |server| {
+        let mut stream = connect(server.address);
+        let head = format!("GET / HTTP/1.0\r\nContent-Length: {LENGTH}\r\n\r\n");
+        stream.write_all(&[head.into_bytes(), vec![7; LENGTH]].concat()).unwrap();
+        assert_eq!(body(stream), "early");
+    });
+}
+
+#[test]
+fn silent_clients_do_not_block_the_shutdown() {
     for host in hosts() {
-        let server = Server::start(host, &Router::new(), None);
+        let server =
+            Server::start(host, &Router::new(), Some(&ServeOptions::new().head_timeout(Duration::MAX)));
+        let mut half_a_head = connect(server.address);
+        half_a_head.write_all(b"GET / HT").unwrap();
         let mut silent = Http2::connect(server.address);
         silent.get("/");
         server.join().unwrap();

@@ -4,6 +4,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
 use axum::Router;
 use axum::extract::WebSocketUpgrade;
@@ -14,6 +15,9 @@ use samestep_test_support::{kernel, skip, wait_until};
 use samestep_tokio_providers::{TokioProviders, TokioRuntime};
 use samestep_uring_rt::{DriverChoice, Runtime};
 use tokio::sync::oneshot;
+
+/// Longer than the 2 s that `serve` gives a connection to end by itself.
+pub(crate) const BEYOND_GRACE: Duration = Duration::from_millis(2500);
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Host {

@@ -15,10 +15,7 @@ use tungstenite::protocol::Role;
 
 use crate::client::{Http2, body, connect, echo_socket, read_head, request};
 use crate::gate::Gate;
-use crate::server::{Host, Server, check, echo};
-
-/// Longer than the 2 s that `serve` gives a connection to end by itself.
-const BEYOND_GRACE: Duration = Duration::from_millis(2500);
+use crate::server::{BEYOND_GRACE, Host, Server, check, echo};
 
 #[test]
 fn a_websocket_is_closed_by_its_client_or_after_the_shutdown() {
