@@ -16,6 +16,7 @@
 #![deny(unsafe_code)]
 
 mod durable;
+mod links;
 // Reads one LMDB file.
 mod lmdb;
 // Reads and writes directories of such files as one log.

@@ -77,7 +77,9 @@ impl DataFile {
     /// [`OpenError`] if the file cannot be read, if a meta page is corrupt, or if a page in use is missing. Other pages
     /// are checked when they are read.
     pub fn open(path: impl AsRef<Path>) -> Result<Self, OpenError> {
-        Self::with_reader(Arc::new(File::open(path)?), MetaChoice::Newest)
+        let path = path.as_ref();
+        let file = File::open(path).map_err(|error| crate::links::explain(path, error))?;
+        Self::with_reader(Arc::new(file), MetaChoice::Newest)
     }
 }
 

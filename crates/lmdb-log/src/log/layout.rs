@@ -4,6 +4,8 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::links;
+
 /// The names of the directories, files and tables of a log.
 ///
 /// By default, epoch 700 is the directory `epoch-700` with the file `data.mdb`, and its events are in the table
@@ -55,20 +57,44 @@ impl Layout {
 
     /// The epochs in `dir`, sorted by number and then by name.
     ///
-    /// An epoch is a directory. A file is ignored, even if it has the name of an epoch.
+    /// An epoch is a directory, or a symbolic link to one. A file is ignored, even if it has the name of an epoch.
+    ///
+    /// # Errors
+    ///
+    /// An I/O error if `dir` cannot be read, or if the type of an entry with an epoch's name is unknown. An example is
+    /// a link to a disk that is not mounted.
     pub fn epochs_in(&self, dir: &Path) -> io::Result<Vec<EpochDir>> {
         let mut epochs = Vec::new();
         for entry in fs::read_dir(dir)? {
             let path = entry?.path();
             let name = path.file_name().and_then(|name| name.to_str());
             if let Some(number) = name.and_then(|name| self.parse_epoch_name(name))
-                && path.is_dir()
+                && links::follow(&path)?.is_some_and(|found| found.is_dir())
             {
                 epochs.push(EpochDir { number, path });
             }
         }
         epochs.sort();
         Ok(epochs)
+    }
+
+    /// Fails if `epoch` is the directory of an epoch, and a later epoch beside it is out of reach.
+    pub(crate) fn check_later_epochs(&self, epoch: &Path) -> io::Result<()> {
+        let number_of = |path: &Path| self.parse_epoch_name(path.file_name()?.to_str()?);
+        let Some(number) = number_of(epoch) else { return Ok(()) };
+        let dir = epoch.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let entries = match fs::read_dir(dir) {
+            // A writer needs only the right to search the directory.
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Ok(()),
+            entries => entries?,
+        };
+        for entry in entries {
+            let path = entry?.path();
+            if number_of(&path) > Some(number) {
+                links::follow(&path)?;
+            }
+        }
+        Ok(())
     }
 
     /// A data file in `dir` or in any of its directories.

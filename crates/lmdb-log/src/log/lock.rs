@@ -235,6 +235,8 @@ impl Drop for WriteGuard {
 /// Locks a log for writing. `path` is the log's lock file, not LMDB's `lock.mdb`. Creates the file if necessary, and
 /// writes this process's id to it. No other reader or writer can lock the log.
 ///
+/// If the disk or the quota has no room for the id, the file stays empty, and the record lock alone protects the log.
+///
 /// # Errors
 ///
 /// [`LockError::InUse`] if another reader or writer has the log open, or another [`LockError`].
@@ -255,12 +257,9 @@ pub fn write(path: &Path, ids: ProcessIds) -> Result<WriteGuard, LockError> {
             continue;
         }
         let stale = judge(path, &file, ids)?;
-        let text = format!("{}\n", own_pid());
-        // Write the text over the old one, and truncate the file afterwards. So it is never empty, which some readers
-        // of process ids cannot handle.
-        let written = file.write_all_at(text.as_bytes(), 0).and_then(|()| file.set_len(text.len() as u64));
+        let written = write_own_pid(&file);
         if written.is_err() && is_new {
-            // For example, the disk is full. The lock is still held.
+            // The lock is still held.
             let _removed = std::fs::remove_file(path);
         }
         written.map_err(failed)?;
@@ -268,6 +267,23 @@ pub fn write(path: &Path, ids: ProcessIds) -> Result<WriteGuard, LockError> {
         return Ok(WriteGuard { path: path.to_owned(), stale, held: Some(held) });
     }
     Err(LockError::Moving { path: path.to_owned() })
+}
+
+/// Replaces the content of a locked file with the id of this process, if there is room for it.
+fn write_own_pid(file: &File) -> io::Result<()> {
+    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
+    let text = format!("{}\n", own_pid());
+    // Write the text over the old one, and truncate the file afterwards. So it is not empty in between, which some
+    // readers of process ids cannot handle.
+    match file.write_all_at(text.as_bytes(), 0).and_then(|()| file.set_len(text.len() as u64)) {
+        // The caller may be about to free space.
+        Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge) => {
+            // An old or partial id would name another process.
+            let _emptied = file.set_len(0);
+            Ok(())
+        }
+        written => written,
+    }
 }
 
 /// Why a log could not be locked.

@@ -46,9 +46,9 @@ impl EpochLog {
     ///
     /// # Errors
     ///
-    /// [`LogError::List`] if the directory cannot be read. [`LogError::SameEpoch`] if two directories have the same
-    /// epoch. [`LogError::OtherNames`] if there is no epoch, but a data file in a location that does not match
-    /// `layout`.
+    /// [`LogError::List`] if the directory cannot be read, or if an epoch is a link that cannot be followed.
+    /// [`LogError::SameEpoch`] if two directories have the same epoch. [`LogError::OtherNames`] if there is no epoch,
+    /// but a data file in a location that does not match `layout`.
     pub fn open(dir: &Path, layout: Layout) -> Result<Self, LogError> {
         let list = |source| LogError::List { path: dir.to_owned(), source };
         let epochs = layout.epochs_in(dir).map_err(list)?;
@@ -316,7 +316,7 @@ impl ReplaySource for LogReader {
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
-    /// The directory of epochs cannot be read.
+    /// The directory of epochs cannot be read, or an epoch is a link that cannot be followed.
     #[error("the epochs in {} cannot be listed", path.display())]
     List {
         /// The directory of the epochs.

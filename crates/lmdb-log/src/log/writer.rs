@@ -47,6 +47,9 @@ impl WriteOptions {
 ///
 /// The caller must hold the log's write lock. LMDB also locks its own file, `lock.mdb`, next to the data file.
 ///
+/// While another program has a read transaction of LMDB open, freed pages are not reused, and the file grows faster.
+/// If that program is killed, the next write releases its transaction.
+///
 /// A process can have only one `EpochWriter` per `lock.mdb`. A second one fails with [`WriteError::InUse`], because
 /// closing either would release the locks of both. In a migrated log, the old directory and the first epoch share one
 /// `lock.mdb`.
@@ -97,6 +100,7 @@ impl<'g> EpochWriter<'g> {
     ) -> Result<Self, WriteError> {
         let path = data_path(dir, layout)?;
         let io = |source| WriteError::Io { path: path.clone(), source };
+        layout.check_later_epochs(dir).map_err(io)?;
         // Another thread must not replace the file between this check and the rename.
         let turn = held::turn();
         if fs::metadata(&path).is_ok_and(|metadata| metadata.len() > 0) {
@@ -129,7 +133,8 @@ impl<'g> EpochWriter<'g> {
     ///
     /// [`WriteError::Damaged`] if a page is corrupt, because LMDB could then crash or overwrite good pages.
     /// [`WriteError::NoTable`] if the events are in another table than `layout` says.
-    /// [`WriteError::Unsupported`] if the log can only be read. Other problems give another [`WriteError`].
+    /// [`WriteError::Unsupported`] if the log can only be read. [`WriteError::Io`] if a later epoch beside `dir` is a
+    /// link that cannot be followed. Other problems give another [`WriteError`].
     pub fn open(
         dir: &Path,
         number: u64,
@@ -138,6 +143,7 @@ impl<'g> EpochWriter<'g> {
         guard: &'g WriteGuard,
     ) -> Result<Self, WriteError> {
         let path = data_path(dir, layout)?;
+        layout.check_later_epochs(dir).map_err(|source| WriteError::Io { path: path.clone(), source })?;
         let file = DataFile::open(&path).map_err(|source| WriteError::Open { path: path.clone(), source })?;
         let read = |source| WriteError::Read { path: path.clone(), source };
         let structure = structure::check(&file).map_err(read)?;
@@ -209,7 +215,7 @@ impl<'g> EpochWriter<'g> {
     pub fn put_pairs(&mut self, table: &str, pairs: &[(&str, &[u8])]) -> Result<(), WriteError> {
         let env = self.env();
         let put = || -> Result<(), heed::Error> {
-            let mut transaction = env.write_txn()?;
+            let mut transaction = begin(env)?;
             let database = env.create_database::<Str, Bytes>(&mut transaction, Some(table))?;
             for (key, value) in pairs {
                 database.put(&mut transaction, key, value)?;
@@ -250,7 +256,7 @@ impl<'g> EpochWriter<'g> {
         let env = self.env();
         let (mut last, mut misplaced) = (self.last, None);
         let append = || -> Result<(), heed::Error> {
-            let mut transaction = env.write_txn()?;
+            let mut transaction = begin(env)?;
             let database = self.events_table(&mut transaction)?;
             for (number, value) in events {
                 if number <= last {
@@ -290,6 +296,15 @@ impl Drop for EpochWriter<'_> {
             env.prepare_for_closing().wait();
         }
     }
+}
+
+/// Begins a write transaction.
+///
+/// A killed reader keeps its slot in `lock.mdb`, and LMDB reuses no page that this reader could see. So the slots of
+/// dead processes are released first. That takes one `fcntl` per reading process, and no system call without one.
+fn begin(env: &Env) -> Result<RwTxn<'_>, heed::Error> {
+    env.clear_stale_readers()?;
+    env.write_txn()
 }
 
 /// The path of the data file, if events can be written to it.

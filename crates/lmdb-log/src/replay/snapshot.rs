@@ -160,7 +160,7 @@ impl SnapshotStore {
         let path = self.dir.join(slot);
         let mut bytes = Vec::new();
         let read = File::open(&path).and_then(|mut file| file.read_to_end(&mut bytes));
-        match read {
+        match read.map_err(|error| crate::links::explain(&path, error)) {
             Ok(_) => {}
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
             Err(source) => return Err(SnapshotError::Io { path, source }),

@@ -6,6 +6,8 @@ mod corruption;
 mod crafted_pages;
 mod epochs;
 mod foreign_keys;
+mod killed_reader;
+mod links;
 mod live_copy;
 mod live_read;
 mod locks;
