@@ -23,6 +23,8 @@ pub mod compat;
 mod durable;
 #[cfg(feature = "ipc")]
 pub mod ipc;
+#[cfg(feature = "vere")]
+mod links;
 pub mod machine;
 pub mod play;
 #[cfg(feature = "vere")]

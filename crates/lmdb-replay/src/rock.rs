@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 
 use samestep_noun::{CueError, CueLimits, Noun};
 
-use crate::durable;
+use crate::{durable, links};
 
 /// A saved kernel, in a format that every release of Vere can load. It includes a list of the kernel's jets, the
 /// functions that Vere replaces by native code.
@@ -63,24 +63,24 @@ impl Rock {
 /// The rocks of the pier at `root`: for each, the last event that it includes, and its path. Sorted by event.
 ///
 /// Files that are not named `<decimal number>.jam` are ignored. If the directory does not exist, the result is empty.
+/// A link that cannot be followed is listed, and [`read`] returns its error.
 ///
 /// # Errors
 ///
 /// An error of the operating system, if the directory cannot be listed.
 pub fn list(root: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
-    let entries = match fs::read_dir(root.join(ROCK_DIR)) {
-        Ok(entries) => entries,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
-        Err(error) => return Err(error),
-    };
+    let dir = root.join(ROCK_DIR);
+    if links::follow(&dir)?.is_none() {
+        return Ok(Vec::new());
+    }
     let mut rocks = Vec::new();
-    for entry in entries {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
         let number =
             path.file_name().and_then(|name| name.to_str()).and_then(|name| name.strip_suffix(".jam"));
         let number = number.filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()));
         if let Some(number) = number.and_then(|digits| digits.parse().ok())
-            && path.is_file()
+            && links::follow(&path).map_or(true, |found| found.is_some_and(|found| found.is_file()))
         {
             rocks.push((number, path));
         }
@@ -101,7 +101,7 @@ pub fn path(root: &Path, number: u64) -> PathBuf {
 /// [`RockError::Io`].
 pub fn read(root: &Path, number: u64) -> Result<Vec<u8>, RockError> {
     let path = path(root, number);
-    fs::read(&path).map_err(|source| RockError::Io { path, source })
+    links::follow(&path).and_then(|_| fs::read(&path)).map_err(|source| RockError::Io { path, source })
 }
 
 /// Writes `jam` as the rock of event `number` in the pier at `root`, and returns its path. The file is durable on

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::play::chain;
 use super::walk::for_each_event;
-use super::{Failed, Outcome, PierArgs, print_message};
+use super::{Failed, Outcome, PierArgs, print_message, warn_if_newer};
 use crate::vere::{Access, Job, Pier, StoredEvent, Survey};
 use samestep_lmdb_log::Event;
 
@@ -35,6 +35,7 @@ pub(super) struct DumpArgs {
 
 pub(super) fn run_show(args: &ShowArgs) -> Result<Outcome, Failed> {
     let pier = args.pier.open(Access::Read)?;
+    warn_if_newer(&pier);
     let life = life(&pier)?;
     let mut reader = pier.corrupt_log()?.reader(args.number.into())?;
     let Some(event) = reader.next_event()? else {
@@ -57,6 +58,7 @@ pub(super) fn run_show(args: &ShowArgs) -> Result<Outcome, Failed> {
 
 pub(super) fn run_dump(args: &DumpArgs) -> Result<Outcome, Failed> {
     let pier = args.pier.open(Access::Read)?;
+    warn_if_newer(&pier);
     let life = life(&pier)?;
     let mut out = BufWriter::new(io::stdout().lock());
     let mut is_after_end = true;

@@ -1,7 +1,7 @@
 //! `info` and `epochs`.
 
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use samestep_lmdb_log::Layout;
 use serde_json::{Value, json};
@@ -11,6 +11,7 @@ use super::{
     Failed, Outcome, Output, PierArgs, counted, human_bytes, of_open, of_read, print_json, print_message,
     survey_of, text_of,
 };
+use crate::vere::versions::{is_newer, newer_disk_version};
 use crate::vere::{
     DataError, DataSurvey, DiskVersion, EpochSurvey, Pier, SnapshotFiles, Survey, TextFile, ship_name,
 };
@@ -28,7 +29,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let identity = survey.identity();
     if args.pier.json {
         print_json(&json!({
-            "disk_version": disk_number(survey.disk),
+            "disk_version": disk_number(&pier),
             "who": identity.map(|identity| identity.who.to_string()),
             "ship": identity.map(|identity| ship_name(identity.who)),
             "fake": identity.map(|identity| identity.is_fake),
@@ -44,7 +45,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     }
     let mut out = Output;
     let or_unknown = |text: Option<String>| text.unwrap_or_else(|| "unknown".to_owned());
-    writeln!(out, "disk      version {}", disk_number(survey.disk))?;
+    writeln!(out, "disk      version {}", disk_number(&pier))?;
     writeln!(out, "who       {}", or_unknown(identity.map(|identity| ship_name(identity.who))))?;
     writeln!(out, "fake      {}", or_unknown(identity.map(|identity| identity.is_fake.to_string())))?;
     writeln!(out, "life      {}", or_unknown(identity.map(|identity| identity.life.to_string())))?;
@@ -80,7 +81,7 @@ pub(super) fn run_epochs(args: &Args) -> Result<Outcome, Failed> {
     let (_, outcome) = report_unreadable(&pier, &survey);
     if args.pier.json {
         let epochs: Vec<Value> = survey.epochs.iter().map(epoch_json).collect();
-        print_json(&json!({ "disk_version": disk_number(survey.disk), "epochs": epochs }))?;
+        print_json(&json!({ "disk_version": disk_number(&pier), "epochs": epochs }))?;
         return Ok(outcome);
     }
     let mut out = Output;
@@ -93,13 +94,14 @@ pub(super) fn run_epochs(args: &Args) -> Result<Outcome, Failed> {
         let data = epoch.data.as_ref().ok();
         let bounds = data.and_then(|data| data.bounds);
         let number = |number: Option<u64>| number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+        let unread = || if is_of_newer_version(&pier, &epoch.path) { "newer" } else { "corrupt" };
         writeln!(
             out,
             "{:<16} {:>12} {:>12} {:>12}  {:<5} {:<8} {}",
             epoch.name,
             number(bounds.map(|(first, _)| first)),
             number(bounds.map(|(_, last)| last)),
-            data.map_or_else(|| "corrupt".to_owned(), |data| human_bytes(data.bytes)),
+            data.map_or_else(|| unread().to_owned(), |data| human_bytes(data.bytes)),
             printable(&epoch.epoc),
             printable(&epoch.vere),
             snapshot_text(&epoch.snapshot),
@@ -122,6 +124,9 @@ fn report_unreadable(pier: &Pier, survey: &Survey) -> (Vec<PathBuf>, Outcome) {
     let (mut unreadable, mut outcome) = (Vec::new(), Outcome::Sound);
     for (dir, data) in files {
         let Err(error) = data else { continue };
+        if is_of_newer_version(pier, &dir) {
+            continue;
+        }
         let path = dir.join(Layout::VERE.data_file);
         print_message(format_args!("{}: {}", path.display(), chain(error)));
         unreadable.push(path);
@@ -136,11 +141,16 @@ fn report_unreadable(pier: &Pier, survey: &Survey) -> (Vec<PathBuf>, Outcome) {
     (unreadable, outcome)
 }
 
-fn disk_number(disk: DiskVersion) -> u8 {
-    match disk {
+/// Whether the log, or its directory `dir`, has a newer version. Such a directory may need no data file.
+fn is_of_newer_version(pier: &Pier, dir: &Path) -> bool {
+    is_newer(dir) || is_newer(&pier.log_dir())
+}
+
+fn disk_number(pier: &Pier) -> u64 {
+    match pier.disk_version() {
         DiskVersion::Flat => 1,
         DiskVersion::Migrating => 2,
-        DiskVersion::Epochs => 3,
+        DiskVersion::Epochs => newer_disk_version(&pier.log_dir()).unwrap_or(3),
     }
 }
 

@@ -4,7 +4,7 @@ use std::io::Write;
 
 use serde_json::json;
 
-use super::{Failed, Outcome, Output, PierArgs, print_json};
+use super::{Failed, Outcome, Output, PierArgs, print_json, warn_if_newer};
 use crate::vere::{Access, Pier, PierError};
 use samestep_lmdb_log::lock::{Evidence, Holder, LockError, LockState, ProcessIds};
 
@@ -18,7 +18,10 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
     let ids = if args.pier.force { ProcessIds::Ignore } else { ProcessIds::Honour };
     // Opening for reading checks every lock, and releases its own at once.
     let found = match Pier::open(&args.pier.pier, Access::Read, ids) {
-        Ok(pier) => pier.stale_lock().cloned().map_or(LockState::Free, LockState::Stale),
+        Ok(pier) => {
+            warn_if_newer(&pier);
+            pier.stale_lock().cloned().map_or(LockState::Free, LockState::Stale)
+        }
         Err(
             PierError::Lock(LockError::InUse { holder, .. }) | PierError::EnvironmentInUse { holder, .. },
         ) => LockState::Held(holder),

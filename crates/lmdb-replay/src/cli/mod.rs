@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use clap::{Parser, Subcommand};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-use crate::vere::maintain::{MaintainError, Refusal};
+use crate::vere::maintain::{MaintainError, Refusal, refuse_unknown};
 use crate::vere::{Access, Pier, PierError, Survey};
 use samestep_lmdb_log::LogError;
 use samestep_lmdb_log::WriteError;
@@ -299,13 +299,22 @@ impl PierArgs {
 impl PierArgs {
     /// Opens the pier for a command that only inspects it. If another process has the pier, opens it without a lock.
     fn open_for_inspection(&self) -> Result<Pier, Failed> {
-        match self.open(Access::Read) {
+        let pier = match self.open(Access::Read) {
             Err(failed) if failed.outcome() == Outcome::InUse => {
                 print_message(format_args!("the pier is read without a lock: {}", failed.chain()));
-                Ok(Pier::open_unlocked(&self.pier)?)
+                Pier::open_unlocked(&self.pier)?
             }
-            opened => opened,
-        }
+            opened => opened?,
+        };
+        warn_if_newer(&pier);
+        Ok(pier)
+    }
+}
+
+/// Prints a message if the log or an epoch has a newer version than this release supports.
+fn warn_if_newer(pier: &Pier) {
+    if let Err(MaintainError::Refused(newer)) = refuse_unknown(&pier.log_dir()) {
+        print_message(format_args!("{newer}; the values are read as stored, and may be incomplete"));
     }
 }
 

@@ -9,7 +9,10 @@ use samestep_noun::{CueError, CueLimits};
 use serde_json::json;
 
 use super::play::chain;
-use super::{Failed, Outcome, Output, PierArgs, at, human_bytes, print_json, print_message, text_of};
+use super::{
+    Failed, Outcome, Output, PierArgs, at, human_bytes, print_json, print_message, text_of, warn_if_newer,
+};
+use crate::links;
 use crate::machine::{Budget, Machine, NockMachine};
 use crate::play::{PlayOptions, Start, play};
 use crate::rock::{self, Rock, RockError};
@@ -53,10 +56,11 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
 
 fn list(args: &PierArgs) -> Result<Outcome, Failed> {
     let pier = args.open(Access::Read)?;
+    warn_if_newer(&pier);
     let mut rows = Vec::new();
     let mut outcome = Outcome::Sound;
     for (number, path) in at(pier.root(), rock::list(pier.root()))? {
-        let bytes = at(&path, fs::read(&path))?;
+        let bytes = at(&path, links::follow(&path).and_then(|_| fs::read(&path)))?;
         let (mug, error) = match Rock::decode(&bytes, &CueLimits::default()) {
             Ok(rock) => (Some(format!("{:08x}", rock.kernel.mug())), None),
             // The rock may be sound, and a replay with enough memory can start from it.

@@ -44,9 +44,7 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         .then(|| "events: run without --quick to check them".to_owned())
         .into_iter()
         .chain(
-            refuse_unknown(&pier.log_dir())
-                .err()
-                .map(|error| format!("events and snapshots of a newer version: {error}")),
+            refuse_unknown(&pier.log_dir()).err().map(|error| format!("files of a newer version: {error}")),
         )
         .chain(unchecked)
         .collect();

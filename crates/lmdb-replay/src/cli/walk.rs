@@ -4,9 +4,8 @@ use std::ops::ControlFlow;
 
 use samestep_lmdb_log::{Event, Index, LogError};
 
-use super::{Failed, Outcome, of_log, print_message};
+use super::{Failed, Outcome, of_log};
 use crate::vere::Pier;
-use crate::vere::maintain::{MaintainError, refuse_unknown};
 
 /// Calls `visit` for each event from `from` on, and for each gap and each corruption between them.
 ///
@@ -16,9 +15,6 @@ pub(super) fn for_each_event(
     from: Option<u64>,
     visit: &mut Visit<'_>,
 ) -> Result<Outcome, Failed> {
-    if let Err(MaintainError::Refused(newer)) = refuse_unknown(&pier.log_dir()) {
-        print_message(format_args!("{newer}; the values are read as stored, and may be incomplete"));
-    }
     let log = pier.corrupt_log()?;
     let Some(first) = log.first() else { return Ok(Outcome::Sound) };
     let mut reader = log.reader(from.map_or(first, Index::new))?;

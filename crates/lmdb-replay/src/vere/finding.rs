@@ -4,7 +4,7 @@ use std::fmt;
 use std::path::PathBuf;
 
 use crate::vere::event::EventError;
-use crate::vere::meta::MetaIssue;
+use crate::vere::meta::{DISK_VERSION_MAX, MetaIssue};
 use samestep_lmdb_log::structure::DamagedPage;
 
 /// A problem that the check of a pier found, and its location.
@@ -313,6 +313,12 @@ pub enum Problem {
         /// The text of the error with its causes.
         why: String,
     },
+    /// A newer release of Vere wrote the data file. The files in its directory were not checked.
+    #[error("disk version {found} is newer than {DISK_VERSION_MAX}, the newest that this release supports")]
+    NewerDiskVersion {
+        /// The version in the table META.
+        found: u64,
+    },
     /// More than three findings of one kind, merged into one. They usually have one cause.
     #[error("{first}; {more} more findings of this kind{}", in_events(first, events))]
     Repeated {
@@ -357,7 +363,11 @@ impl Problem {
             | Self::MetaTransactions { .. }
             | Self::PageSpared(_)
             | Self::Leaked { .. } => 1,
-            Self::Meta(_) | Self::MetaDiffers { .. } | Self::FlatAndEpochs | Self::Migrating => 2,
+            Self::Meta(_)
+            | Self::MetaDiffers { .. }
+            | Self::NewerDiskVersion { .. }
+            | Self::FlatAndEpochs
+            | Self::Migrating => 2,
             Self::EpocMissing | Self::EpocEmpty | Self::EpocUnknown { .. } | Self::VereMissing => 3,
             Self::FirstEvent { .. }
             | Self::Gap { .. }
@@ -397,6 +407,7 @@ impl Problem {
             | Self::EpocMissing
             | Self::EpocEmpty
             | Self::EpocUnknown { .. }
+            | Self::NewerDiskVersion { .. }
             | Self::EpochName { .. }
             | Self::PageSpared(_)
             | Self::StartMissing
@@ -509,7 +520,7 @@ impl Problem {
             Self::EpocMissing | Self::EpocEmpty => {
                 "write \"1\" (north.bin) or \"2\" (image.bin) to epoc.txt before any Vere starts; delete nothing"
             }
-            Self::EpocUnknown { .. } => {
+            Self::EpocUnknown { .. } | Self::NewerDiskVersion { .. } => {
                 "a newer runtime wrote this: use that runtime, or a newer release of this program"
             }
             Self::VereMissing | Self::StaleLock { .. } | Self::Leaked { .. } => "nothing",

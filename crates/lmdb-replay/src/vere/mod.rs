@@ -4,6 +4,7 @@
 //! from Vere 3.0 on), and epoch versions 1 and 2. Of Vere's snapshots, which are images of its memory, it reads only
 //! the number of the last event.
 
+mod directory_lock;
 mod event;
 mod finding;
 mod job;
@@ -18,7 +19,7 @@ mod start_points;
 mod survey;
 mod text;
 mod verify;
-mod versions;
+pub(crate) mod versions;
 
 pub use event::{EventError, StoredEvent};
 pub use finding::{Finding, Problem, Severity};

@@ -3,8 +3,11 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::links;
+use crate::vere::directory_lock::{self, DirectoryLock, is_out_of_space};
 use crate::vere::meta::MetaRecord;
 use crate::vere::survey::read_newest;
+use crate::vere::versions::is_newer;
 use samestep_lmdb_log::lock::{self, Holder, LockError, ProcessIds, ReadGuard, Stale, WriteGuard};
 use samestep_lmdb_log::{EpochDir, Layout};
 use samestep_lmdb_log::{EpochLog, LogError};
@@ -45,8 +48,20 @@ pub enum Access {
 enum Guard {
     Read(ReadGuard),
     Write(WriteGuard),
+    /// Write access on a disk that had no room for the lock file.
+    Directory(DirectoryLock),
     /// No lock: a ship may be running.
     None,
+}
+
+impl Guard {
+    /// Fails if another process uses the log in a way that the lock file does not show.
+    fn check_others(&self, log_dir: &Path) -> Result<(), PierError> {
+        match self {
+            Self::Directory(_) => check_environments(log_dir),
+            Self::Read(_) | Self::Write(_) | Self::None => check_unused(log_dir),
+        }
+    }
 }
 
 impl Pier {
@@ -55,6 +70,9 @@ impl Pier {
     /// For reading, no file is created. So if the pier has no lock file, nothing is locked, and [`Self::is_held`]
     /// returns `false`.
     ///
+    /// Writing needs no free space. If the lock file cannot be created for lack of it, the log's directory is locked
+    /// instead, and the file before the next change that finds room for it. Until then, files can only be removed.
+    ///
     /// With [`ProcessIds::Ignore`], a process id in the lock file does not count as a lock. Use it if another program
     /// has reused the id of a stopped ship.
     ///
@@ -62,27 +80,29 @@ impl Pier {
     ///
     /// [`PierError::NoLog`] if there is no log. [`PierError::Lock`] or [`PierError::EnvironmentInUse`] if another
     /// process has the pier open. [`PierError::Open`] or [`PierError::NoVersion`] if the disk version is corrupt and
-    /// there are no epochs either.
+    /// there are no epochs either. [`PierError::Io`] if an epoch is a link that cannot be followed.
     pub fn open(root: &Path, access: Access, ids: ProcessIds) -> Result<Self, PierError> {
-        let log_dir = root.join(LOG_DIR);
-        if !log_dir.is_dir() {
-            return Err(PierError::NoLog { path: log_dir });
-        }
+        let log_dir = existing_log_dir(root)?;
         let path = root.join(LOCK_FILE);
         let guard = match access {
             Access::Read => Guard::Read(lock::read(&path, ids)?),
             Access::Write => {
                 // A write lock replaces the content of the lock file, and removes the file at its end. So do not take
                 // it while a ship runs that only has its process id there.
-                if let Err(error) = check_environments(&log_dir) {
+                if let Err(error) = check_unused(&log_dir) {
                     // As for readers, an error of the lock file comes first. This does not change the file.
                     drop(lock::read(&path, ids)?);
                     return Err(error);
                 }
-                Guard::Write(lock::write(&path, ids)?)
+                match lock::write(&path, ids) {
+                    Err(LockError::Io { source, .. }) if is_out_of_space(&source) => {
+                        Guard::Directory(DirectoryLock::take(&log_dir, path, ids)?)
+                    }
+                    locked => Guard::Write(locked?),
+                }
             }
         };
-        check_environments(&log_dir)?;
+        guard.check_others(&log_dir)?;
         let disk = disk_version(&log_dir)?;
         Ok(Self { root: root.to_owned(), disk, guard })
     }
@@ -96,10 +116,7 @@ impl Pier {
     ///
     /// Those of [`Self::open`], except the ones about other processes.
     pub fn open_unlocked(root: &Path) -> Result<Self, PierError> {
-        let log_dir = root.join(LOG_DIR);
-        if !log_dir.is_dir() {
-            return Err(PierError::NoLog { path: log_dir });
-        }
+        let log_dir = existing_log_dir(root)?;
         let disk = disk_version(&log_dir)?;
         Ok(Self { root: root.to_owned(), disk, guard: Guard::None })
     }
@@ -145,6 +162,7 @@ impl Pier {
         match &self.guard {
             Guard::Read(guard) => guard.is_held(),
             Guard::Write(_) => true,
+            Guard::Directory(lock) => lock.has_file(),
             Guard::None => false,
         }
     }
@@ -154,7 +172,7 @@ impl Pier {
         match &self.guard {
             Guard::Read(guard) => guard.stale(),
             Guard::Write(guard) => guard.stale(),
-            Guard::None => None,
+            Guard::Directory(_) | Guard::None => None,
         }
     }
 
@@ -167,7 +185,7 @@ impl Pier {
         if !self.is_held() {
             drop(lock::read(&self.root.join(LOCK_FILE), ProcessIds::Honour)?);
         }
-        check_environments(&self.log_dir())
+        self.guard.check_others(&self.log_dir())
     }
 
     /// The directories with events, oldest first: the epochs, or a single directory for a flat log.
@@ -223,9 +241,17 @@ impl Pier {
         }
     }
 
-    pub(crate) fn write_guard(&self) -> &WriteGuard {
+    /// If the disk had no room for the lock file, tries again to lock it. Unless the caller `frees_space`, that must
+    /// succeed.
+    pub(crate) fn complete_lock(&self, frees_space: bool) -> Result<(), PierError> {
+        let Guard::Directory(lock) = &self.guard else { return Ok(()) };
+        Ok(if frees_space { lock.lock_file_if_room() } else { lock.lock_file().map(drop) }?)
+    }
+
+    pub(crate) fn write_guard(&self) -> Result<&WriteGuard, PierError> {
         match &self.guard {
-            Guard::Write(guard) => guard,
+            Guard::Write(guard) => Ok(guard),
+            Guard::Directory(lock) => Ok(lock.lock_file()?),
             Guard::Read(_) | Guard::None => {
                 panic!("the pier is open for reading only: to change it, open it with `Access::Write`")
             }
@@ -293,8 +319,23 @@ fn by(holder: &Holder) -> String {
     holder.pid.map_or_else(|| "another process".to_owned(), |pid| format!("process {pid}"))
 }
 
+fn existing_log_dir(root: &Path) -> Result<PathBuf, PierError> {
+    let path = root.join(LOG_DIR);
+    match links::is_dir(&path) {
+        Ok(true) => Ok(path),
+        Ok(false) => Err(PierError::NoLog { path }),
+        Err(source) => Err(PierError::Io { path, source }),
+    }
+}
+
+/// Fails if another process has locked the directory of the log, or has one of its environments open.
+pub(crate) fn check_unused(log_dir: &Path) -> Result<(), PierError> {
+    directory_lock::check_unlocked(log_dir)?;
+    check_environments(log_dir)
+}
+
 /// Fails if another process has one of the environments of the log open.
-pub(crate) fn check_environments(log_dir: &Path) -> Result<(), PierError> {
+fn check_environments(log_dir: &Path) -> Result<(), PierError> {
     let io = |path: &Path, source| PierError::Io { path: path.to_owned(), source };
     let epochs = Layout::VERE.epochs_in(log_dir).map_err(|source| io(log_dir, source))?;
     for dir in epochs.iter().map(|epoch| epoch.path.as_path()).chain([log_dir]) {
@@ -318,12 +359,12 @@ fn event_before(dir: &Path) -> Result<u64, PierError> {
     Ok(bounds.map_or(0, |(first, _)| first.saturating_sub(1)))
 }
 
-/// The disk version in the META table beside the epochs. If that is corrupt and there are epochs,
+/// The disk version in the META table beside the epochs. If that is newer, or if it is corrupt and there are epochs,
 /// [`DiskVersion::Epochs`].
 fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
     let path = log_dir.join(Layout::VERE.data_file);
     let epochs = Layout::VERE.epochs_in(log_dir);
-    let has_epochs = !epochs.map_err(|source| PierError::Io { path: path.clone(), source })?.is_empty();
+    let has_epochs = !epochs.map_err(|source| PierError::Io { path: log_dir.to_owned(), source })?.is_empty();
     let record = match read_newest(&path, MetaRecord::read) {
         Ok(record) => record.map_err(|source| PierError::Read { path: path.clone(), source }),
         Err(source) => Err(PierError::Open { path: path.clone(), source }),
@@ -334,6 +375,8 @@ fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
         Ok(Some(_)) => Ok(DiskVersion::Epochs),
         // `verify` reports the corruption.
         Ok(None) | Err(_) if has_epochs => Ok(DiskVersion::Epochs),
+        // Each command checks for a newer version.
+        Ok(None) | Err(_) if is_newer(log_dir) => Ok(DiskVersion::Epochs),
         Ok(None) => Err(PierError::NoVersion { path }),
         Err(error) => Err(error),
     }

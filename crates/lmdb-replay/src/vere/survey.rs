@@ -1,9 +1,9 @@
 //! An overview of a pier. It reads only the first and the last event of each epoch.
 
-use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::links;
 use crate::vere::meta::{Identity, MetaRecord};
 use crate::vere::pier::{DiskVersion, Pier};
 use crate::vere::snapshot_event;
@@ -92,11 +92,10 @@ impl SnapshotFiles {
     /// Lists the [`SNAPSHOT_FILES`] in `dir`.
     pub(crate) fn in_dir(dir: &Path) -> io::Result<Self> {
         let mut files = Vec::new();
+        links::follow(dir)?;
         for name in SNAPSHOT_FILES {
-            match fs::metadata(dir.join(name)) {
-                Ok(metadata) => files.push((name.to_owned(), metadata.len())),
-                Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-                Err(error) => return Err(error),
+            if let Some(metadata) = links::follow(&dir.join(name))? {
+                files.push((name.to_owned(), metadata.len()));
             }
         }
         let mut snapshot = Self { files, event: None };

@@ -18,14 +18,19 @@ pub(super) struct Newer {
 }
 
 /// Whether [`newer_in`] finds a version.
-pub(super) fn is_newer(dir: &Path) -> bool {
+pub(crate) fn is_newer(dir: &Path) -> bool {
     matches!(newer_in(dir), Ok(Some(_)))
+}
+
+/// The disk version of the data file in `dir`, if it is newer than this crate knows.
+pub(crate) fn newer_disk_version(dir: &Path) -> Option<u64> {
+    disk_version(&dir.join(Layout::VERE.data_file)).filter(|found| *found > u64::from(DISK_VERSION_MAX))
 }
 
 /// Checks the files directly in `dir`, which is a log or an epoch. A corrupt version is ignored.
 pub(super) fn newer_in(dir: &Path) -> io::Result<Option<Newer>> {
-    let path = dir.join(Layout::VERE.data_file);
-    if let Some(found) = disk_version(&path).filter(|found| *found > u64::from(DISK_VERSION_MAX)) {
+    if let Some(found) = newer_disk_version(dir) {
+        let path = dir.join(Layout::VERE.data_file);
         return Ok(Some(Newer { path, what: "disk", found, known: DISK_VERSION_MAX }));
     }
     let path = dir.join(EPOC_FILE);

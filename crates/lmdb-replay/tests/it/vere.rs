@@ -120,12 +120,12 @@ fn versions_and_first_events_are_checked() {
     let root = dir.path().join("pier");
     make_pier(&root, ZOD, 0);
     put(&root, &[(5, value(0, &job(5)))]);
-    fs::write(root.join(".urb/log/0i0/epoc.txt"), "3").unwrap();
+    fs::write(root.join(".urb/log/0i0/epoc.txt"), "0").unwrap();
     fs::remove_file(root.join(".urb/log/0i0/vere.txt")).unwrap();
     assert_eq!(
         problems(&root),
         [
-            Problem::EpocUnknown { text: "3".to_owned() },
+            Problem::EpocUnknown { text: "0".to_owned() },
             Problem::VereMissing,
             Problem::FirstEvent { expected: 1, found: 5 },
             Problem::NoStart { first: 5 },

@@ -8,9 +8,13 @@ mod corruptions;
 mod kernel;
 #[cfg(target_os = "linux")]
 mod kills;
+mod links;
 mod lmdb_0_9;
 mod migrate;
 mod model;
+mod newer;
+#[cfg(target_os = "linux")]
+mod no_space;
 mod piers;
 mod play;
 mod salvage;

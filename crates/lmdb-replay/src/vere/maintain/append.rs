@@ -28,7 +28,7 @@ impl<'p> Appender<'p> {
         refuse_unknown(&pier.log_dir())?;
         // `log` fails if two directories have the same epoch, before one of them is chosen here.
         let newest = pier.log()?.epochs().last().cloned().ok_or(Refusal::NoEpoch)?;
-        let guard = pier.write_guard();
+        let guard = pier.write_guard()?;
         let writer = EpochWriter::open(&newest.path, newest.number, Layout::VERE, options, guard)?;
         Ok(Self { writer })
     }

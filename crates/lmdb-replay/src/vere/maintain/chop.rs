@@ -2,10 +2,9 @@
 
 use std::fs;
 
-use crate::durable::OWN_TEMPORARY;
 use crate::vere::finding::Severity;
 use crate::vere::maintain::error::{MaintainError, Refusal};
-use crate::vere::maintain::step::{Plan, Step, at};
+use crate::vere::maintain::step::{Plan, Step, at, chopped_prefix};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::pier::{DiskVersion, Pier};
 use crate::vere::start_points::is_rock;
@@ -42,6 +41,8 @@ impl ChopOptions {
 ///
 /// All kept epochs must be sound. To check this, every page and event of them is read.
 ///
+/// The plan needs no free space.
+///
 /// # Errors
 ///
 /// [`Refusal`] if the kept epochs have a problem, or could not be replayed without the older ones.
@@ -56,7 +57,7 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
     refuse_unknown(&log_dir)?;
     let mut plan = Plan { steps: Vec::new(), write: WriteOptions::default() };
     // Epochs that an interrupted chop has already moved aside.
-    let prefix = format!("{OWN_TEMPORARY}chop-");
+    let prefix = chopped_prefix();
     for entry in at(&log_dir, fs::read_dir(&log_dir))? {
         let entry = at(&log_dir, entry)?;
         if entry.file_name().to_string_lossy().starts_with(&prefix) {

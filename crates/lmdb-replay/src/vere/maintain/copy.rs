@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use crate::durable::{OWN_TEMPORARY, sync_dir};
+use crate::links;
 use crate::vere::Pier;
 use crate::vere::finding::Severity;
 use crate::vere::maintain::created::{NewDirs, Temporary, publish};
@@ -191,7 +192,7 @@ pub fn files_to_copy(root: &Path) -> io::Result<Vec<PathBuf>> {
     let mut files = Vec::new();
     for dir in COPIED_DIRS {
         let dir = PathBuf::from(dir);
-        if kind_of(&root.join(&dir))?.is_some_and(|kind| kind.is_dir()) {
+        if links::is_dir(&root.join(&dir))? {
             list(root, &dir, &mut files)?;
         }
     }
@@ -209,7 +210,7 @@ fn list(root: &Path, dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         let entry = entry?;
         let name = entry.file_name();
         let (path, text) = (dir.join(&name), name.to_string_lossy());
-        let Some(kind) = kind_of(&entry.path())? else { continue };
+        let Some(kind) = links::follow(&entry.path())? else { continue };
         if kind.is_dir() && text != "tmp" && !text.starts_with(OWN_TEMPORARY) {
             list(root, &path, files)?;
         } else if kind.is_file() && text != ENVIRONMENT_LOCK_FILE {
@@ -217,24 +218,6 @@ fn list(root: &Path, dir: &Path, files: &mut Vec<PathBuf>) -> io::Result<()> {
         }
     }
     Ok(())
-}
-
-/// The type of the file at `path`, or `None` if there is none.
-///
-/// The owner may have moved an old epoch to another disk, and left a link to it. If that disk is not mounted, a copy
-/// would lack the epoch. So a dangling link is an error.
-fn kind_of(path: &Path) -> io::Result<Option<fs::FileType>> {
-    match fs::metadata(path) {
-        Ok(metadata) => Ok(Some(metadata.file_type())),
-        Err(error) if path.is_symlink() => Err(io::Error::new(
-            error.kind(),
-            format!("the link {} cannot be followed: {error}", path.display()),
-        )),
-        Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::NotADirectory) => {
-            Ok(None)
-        }
-        Err(error) => Err(error),
-    }
 }
 
 fn copy_all(from: &Path, to: &Path, begin: &mut dyn FnMut(&Path)) -> Result<Copied, MaintainError> {

@@ -6,7 +6,8 @@ use std::io;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::durable::{replace, sync_dir};
+use crate::durable::{OWN_TEMPORARY, replace, sync_dir};
+use crate::vere::directory_lock::is_out_of_space;
 use crate::vere::maintain::error::MaintainError;
 use crate::vere::meta::{Identity, MetaRecord, TABLE};
 use crate::vere::pier::Pier;
@@ -108,6 +109,7 @@ impl Plan {
         // A plan renames or removes each directory that it creates. Those that are left are unfinished.
         let mut unfinished = Vec::new();
         let done = self.steps.iter().try_for_each(|step| {
+            pier.complete_lock(step.frees_space())?;
             begin(step);
             if let Step::MakeDir(path) = step
                 && !path.exists()
@@ -125,6 +127,17 @@ impl Plan {
 }
 
 impl Step {
+    /// Whether the step removes files, or moves an epoch aside for its removal.
+    fn frees_space(&self) -> bool {
+        match self {
+            Self::Remove(_) => true,
+            Self::Rename { to, .. } => {
+                to.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&chopped_prefix()))
+            }
+            _ => false,
+        }
+    }
+
     fn run(&self, pier: &Pier, write: WriteOptions) -> Result<(), MaintainError> {
         match self {
             Self::MakeDir(path) => at(path, make_dir(path)),
@@ -132,17 +145,21 @@ impl Step {
             Self::Link { from, to } => at(to, link(from, to)),
             Self::Text { dir, name, text } => at(&dir.join(name), replace(dir, name, text.as_bytes())),
             Self::MakeData { dir, number, version, identity } => {
-                let mut writer = EpochWriter::create(dir, *number, Layout::VERE, write, pier.write_guard())?;
+                let mut writer = EpochWriter::create(dir, *number, Layout::VERE, write, pier.write_guard()?)?;
                 let pairs = identity.pairs(*version);
                 let pairs = pairs.each_ref().map(|(key, value)| (*key, value.as_slice()));
                 Ok(writer.put_pairs(TABLE, &pairs)?)
             }
             Self::SetVersion { dir, version } => {
-                let mut writer = EpochWriter::open(dir, 0, Layout::VERE, write, pier.write_guard())?;
+                let mut writer = EpochWriter::open(dir, 0, Layout::VERE, write, pier.write_guard()?)?;
                 Ok(writer.put_pairs(TABLE, &[("version", &[*version])])?)
             }
             Self::Check { dir, identity } => check(&dir.join(Layout::VERE.data_file), *identity),
-            Self::Rename { from, to } => at(to, rename(from, to)),
+            Self::Rename { from, to } => match rename(from, to) {
+                // The new directory entry may need a block. If the removal is interrupted, the next chop finishes it.
+                Err(error) if self.frees_space() && is_out_of_space(&error) => at(from, remove(from)),
+                renamed => at(to, renamed),
+            },
             Self::Remove(path) => at(path, remove(path)),
         }
     }
@@ -170,6 +187,11 @@ impl fmt::Display for Step {
             Self::Remove(path) => write!(f, "remove {}", path.display()),
         }
     }
+}
+
+/// The start of the name of an epoch that `chop` has moved aside.
+pub(super) fn chopped_prefix() -> String {
+    format!("{OWN_TEMPORARY}chop-")
 }
 
 pub(super) fn at<T>(path: &Path, outcome: io::Result<T>) -> Result<T, MaintainError> {

@@ -8,6 +8,7 @@ use samestep_lmdb_log::Layout;
 use samestep_lmdb_log::lock::{self, LockState};
 
 use crate::durable::OWN_TEMPORARY;
+use crate::links;
 use crate::vere::finding::{Finding, OLD_CHOP, OWN_CHOP, Problem, Severity};
 use crate::vere::loss_record::{self, LossRecord};
 use crate::vere::meta::Identity;
@@ -16,7 +17,7 @@ use crate::vere::start_points::{has_start, leads_to};
 use crate::vere::survey::{EpochSurvey, Survey};
 use crate::vere::verify::collect::Findings;
 use crate::vere::verify::data_file::Opened;
-use crate::vere::versions::is_newer;
+use crate::vere::versions::{is_newer, newer_disk_version};
 
 mod collect;
 mod data_file;
@@ -51,6 +52,8 @@ impl Verified {
 }
 
 /// Checks `pier`, and changes nothing.
+///
+/// A log or an epoch of a newer version gets one warning, and is not checked further.
 ///
 /// With [`Depth::Events`], `progress` is called for each event, with its number and the number of the last event.
 ///
@@ -104,8 +107,8 @@ fn check(
     let survey = Survey::of(pier)?;
     let last = survey.last().unwrap_or(0);
     let identity = most_common_identity(pier, &survey);
-    // Only the pages and the event numbers of a newer version can be judged.
-    let depth = if is_newer(&pier.log_dir()) { Depth::Pages } else { depth };
+    // A newer version may keep its events and states elsewhere, so the rules of the known ones do not apply.
+    let has_newer_epoch = survey.epochs.iter().any(|epoch| is_newer(&epoch.path));
     let mut check = Check {
         findings: Findings::default(),
         events: 0,
@@ -113,10 +116,15 @@ fn check(
         last,
         progress,
         identity,
-        has_start: has_start(pier.root(), &survey),
+        has_start: has_newer_epoch || has_start(pier.root(), &survey),
     };
+    if check.newer_disk(&pier.log_dir()) {
+        return Ok((survey, check.findings, 0));
+    }
     check.names(pier, &survey)?;
-    check.top(pier, &survey);
+    if !has_newer_epoch || pier.log_dir().join(Layout::VERE.data_file).exists() {
+        check.top(pier, &survey);
+    }
     match survey.disk {
         DiskVersion::Epochs => {
             check.epochs(pier, &survey);
@@ -153,6 +161,13 @@ struct Check<'p> {
 impl Check<'_> {
     fn add(&mut self, path: &Path, problem: Problem) {
         self.findings.add(path, problem);
+    }
+
+    /// Adds a finding if the data file in `dir` has a newer disk version, and returns whether it has.
+    fn newer_disk(&mut self, dir: &Path) -> bool {
+        let Some(found) = newer_disk_version(dir) else { return false };
+        self.add(&dir.join(Layout::VERE.data_file), Problem::NewerDiskVersion { found });
+        true
     }
 
     /// Checks names: duplicate epochs, files instead of directories, leftovers, the lock file.
@@ -251,11 +266,16 @@ impl Check<'_> {
             self.add(&pier.log_dir(), Problem::NoEpoch);
         }
         let mut before: Option<&EpochSurvey> = None;
-        let depth = self.depth;
         for (at, epoch) in survey.epochs.iter().enumerate() {
+            if is_newer(&epoch.path) {
+                if !self.newer_disk(&epoch.path) {
+                    let text = epoch.epoc.text().unwrap_or_default().to_owned();
+                    self.add(&epoch.path, Problem::EpocUnknown { text });
+                }
+                before = None;
+                continue;
+            }
             self.texts(epoch);
-            let is_known = !is_newer(&epoch.path);
-            self.depth = if is_known { depth } else { Depth::Pages };
             let end = before.filter(|before| before.number != epoch.number).and_then(end_of);
             let first = epoch.data.as_ref().ok().and_then(|data| data.bounds).map(|(first, _)| first);
             // The events may follow those of the previous epoch even if the directory has a wrong name.
@@ -268,15 +288,13 @@ impl Check<'_> {
                 _ => {}
             }
             let number = end.filter(|_| is_misnamed).unwrap_or(epoch.number);
-            if is_known {
-                self.start(pier, survey, epoch, number);
-            }
+            self.start(pier, survey, epoch, number);
             before = Some(epoch);
             let path = epoch.path.join(Layout::VERE.data_file);
             // The events that this epoch should have, according to its name and that of the next epoch.
             let next = survey.epochs[at + 1..].iter().map(|next| next.number);
             let own = (epoch.number.saturating_add(1), next.filter(|next| *next > epoch.number).min());
-            if !path.exists() {
+            if matches!(links::follow(&path), Ok(None)) {
                 self.add(&path, Problem::NoDataFile { first: own.0, last: own.1 });
                 continue;
             }

@@ -16,15 +16,16 @@ use self::merge::{Merge, Recovered};
 pub use self::report::{Salvaged, SalvagedEpoch};
 use self::source::Source;
 use crate::durable::OWN_TEMPORARY;
+use crate::links;
 use crate::rock;
 use crate::vere::loss_record::LossRecord;
 use crate::vere::maintain::create::EpochFormat;
 use crate::vere::maintain::created::{NewDirs, Temporary, publish};
 use crate::vere::maintain::error::{MaintainError, Refusal};
-use crate::vere::maintain::step::{at, copy, make_dir};
+use crate::vere::maintain::step::{at, chopped_prefix, copy, make_dir};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::meta::{Identity, TABLE};
-use crate::vere::pier::{Access, LOCK_FILE, LOG_DIR, Pier, PierError, SNAPSHOT_DIR, check_environments};
+use crate::vere::pier::{Access, LOCK_FILE, LOG_DIR, Pier, PierError, SNAPSHOT_DIR, check_unused};
 use crate::vere::ranges::Ranges;
 use crate::vere::start_points::has_start;
 use crate::vere::survey::{
@@ -93,11 +94,11 @@ pub fn salvage_with(
         return Err(Refusal::Exists { path: urb }.into());
     }
     let log_dir = from.join(LOG_DIR);
-    if !log_dir.is_dir() {
+    if !at(&log_dir, links::is_dir(&log_dir))? {
         return Err(PierError::NoLog { path: log_dir }.into());
     }
     let _reading = lock::read(&from.join(LOCK_FILE), ids).map_err(PierError::from)?;
-    check_environments(&log_dir)?;
+    check_unused(&log_dir)?;
     refuse_unknown(&log_dir)?;
     let mut new_dirs = NewDirs::default();
     at(to, new_dirs.create_all(to))?;
@@ -302,7 +303,7 @@ impl Work<'_> {
 
     /// Copies a file, if it exists and can be read. Fails if the copy cannot be written.
     fn copy_file(&mut self, from: &Path, to: &Path) -> Result<(), MaintainError> {
-        if !from.exists() {
+        if matches!(links::follow(from), Ok(None)) {
             return Ok(());
         }
         let Err(error) = copy(from, to) else { return Ok(()) };
@@ -362,7 +363,7 @@ fn epoch_dirs(log_dir: &Path) -> Result<EpochDirs, MaintainError> {
     for epoch in at(log_dir, Layout::VERE.epochs_in(log_dir))? {
         epochs.entry(epoch.number).or_default().push(epoch.path);
     }
-    let prefix = format!("{OWN_TEMPORARY}chop-");
+    let prefix = chopped_prefix();
     for (name, path) in entries(log_dir)? {
         let number = name.strip_prefix(&prefix).and_then(|name| Layout::VERE.parse_epoch_name(name));
         if let Some(number) = number {
@@ -375,7 +376,7 @@ fn epoch_dirs(log_dir: &Path) -> Result<EpochDirs, MaintainError> {
 /// Older parts of a flat log, `chop/data_FIRST-LAST.mdb.bak`, with the number of the event before each.
 fn chopped_by_old_runtime(log_dir: &Path) -> Result<Vec<(u64, PathBuf)>, MaintainError> {
     let dir = log_dir.join("chop");
-    if !dir.is_dir() {
+    if !at(&dir, links::is_dir(&dir))? {
         return Ok(Vec::new());
     }
     let number = |name: &str| {

@@ -1,0 +1,67 @@
+//! Tests logs of newer versions, whose files differ from the known ones.
+
+use std::fs;
+use std::path::Path;
+
+use samestep_lmdb_replay::lock::{self, ProcessIds};
+use samestep_lmdb_replay::{EpochWriter, Layout};
+use serde_json::Value;
+
+use crate::cli::stdout;
+use crate::model::{WRITE, copy_tree, make_three_epochs, run, scratch, text};
+
+fn set_disk_version(dir: &Path) {
+    let guard = lock::write(&dir.join("lock"), ProcessIds::Honour).unwrap();
+    let mut writer = EpochWriter::open(dir, 0, Layout::VERE, WRITE, &guard).unwrap();
+    writer.put_pairs("META", &[("version", &[4]), ("life", b"another encoding")]).unwrap();
+}
+
+/// Leaves only an `epoc.txt` of version 3 in the epoch.
+fn replace_epoch(dir: &Path) {
+    fs::remove_dir_all(dir).unwrap();
+    fs::create_dir(dir).unwrap();
+    fs::write(dir.join("epoc.txt"), "3").unwrap();
+}
+
+#[test]
+fn every_command_names_the_newer_version_and_no_loss() {
+    let dir = scratch();
+    let [known, root] = ["known", "pier"].map(|name| dir.path().join(name));
+    make_three_epochs(&known);
+    let changes: [fn(&Path); 7] = [
+        |log| replace_epoch(&log.join("0i0")),
+        |log| replace_epoch(&log.join("0i40")),
+        |log| replace_epoch(&log.join("0i60")),
+        |log| {
+            replace_epoch(&log.join("0i60"));
+            fs::write(log.join("0i60/data.mdb"), "another format").unwrap();
+        },
+        |log| set_disk_version(&log.join("0i40")),
+        set_disk_version,
+        |log| {
+            set_disk_version(log);
+            for name in ["0i0", "0i40", "0i60"] {
+                fs::remove_dir_all(log.join(name)).unwrap();
+            }
+        },
+    ];
+    for (at, change) in changes.iter().enumerate() {
+        copy_tree(&known, &root);
+        change(&root.join(".urb/log"));
+        let pier = text(&root);
+        let report: Value = serde_json::from_str(&stdout(&run(&["verify", "--json", pier]))).unwrap();
+        let [finding] = &report["findings"].as_array().unwrap()[..] else { panic!("{at}: {report}") };
+        assert!(finding["severity"] == "warning" && finding["lost"] == "nothing", "{at}: {report}");
+        let commands = "info,epochs,verify,dump,stats,lock,rock list,play,roll,chop,migrate,rock save";
+        let commands = commands.split(',').map(|words| words.split(' ').chain([pier]).collect());
+        for words in commands.chain([vec!["show", pier, "61"]]) {
+            let output = run(&words);
+            let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            assert!(said.contains("is newer than"), "{at} {words:?}: {said}");
+            for word in ["salvage", "restore", "corrupt ", "remove"] {
+                assert!(!said.contains(word), "{at} {words:?}: {said}");
+            }
+        }
+        fs::remove_dir_all(&root).unwrap();
+    }
+}
