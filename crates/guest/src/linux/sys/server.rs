@@ -18,7 +18,7 @@ use rustix::process::{
     waitpid,
 };
 
-use super::{auxv, dispatch, image, startup};
+use super::{auxv, dispatch, host_vdso, image, startup};
 use crate::linux::wire::PipeEnds;
 
 /// A message to the server. The reply is an `i32`, and a `u64` with the CPU microseconds of the processes that it reaped.
@@ -83,6 +83,8 @@ extern "C" fn before_main(_: c_int, _: *mut *mut c_char, environment: *mut *mut 
     }
     // SAFETY: the C library passes the environment that Linux made, and no thread has started yet.
     unsafe { auxv::hide_vdso(environment) };
+    // SAFETY: as above.
+    unsafe { host_vdso::redirect() };
     serve();
     std::process::exit(0);
 }

@@ -18,19 +18,19 @@ use samestep_test_support::{Capability, Missing, require};
 
 use crate::{Program, RunError, check_support};
 
-fn support() -> Result<(), Missing> {
+pub(super) fn support() -> Result<(), Missing> {
     check_support().map_err(|error| Capability::Guest.missing(error))
 }
 
 /// The output of a program.
-fn run(seed: u64, main: fn()) -> Result<String, RunError> {
+pub(super) fn run(seed: u64, main: fn()) -> Result<String, RunError> {
     let output = Rc::new(RefCell::new(String::new()));
     let shared = Rc::clone(&output);
     let program = Program::new(main).on_line(move |line| shared.borrow_mut().push_str(line));
     MemoryWorld::new(seed).block_on(|providers| program.run(providers)).map(|()| output.take())
 }
 
-fn assert_follows_the_seed(main: fn()) {
+pub(super) fn assert_follows_the_seed(main: fn()) {
     let [first, again, other] = [1, 1, 2].map(|seed| run(seed, main).unwrap());
     assert_eq!(first, again);
     assert_ne!(first, other);
