@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
 use samestep_provider_traits::StorageProvider;
@@ -68,7 +69,7 @@ pub struct AsyncWal<S: StorageProvider> {
     log: Log,
     disk: ProviderDisk<S>,
     /// The index of the last sealed segment from which an entry was read by index.
-    cached: Option<(SegmentId, SegmentIndex)>,
+    cached: Option<(SegmentId, Arc<SegmentIndex>)>,
     /// Set if a failed write rolled back acknowledged records, until a call that writes or syncs has reported it.
     loss: Option<Failure>,
 }

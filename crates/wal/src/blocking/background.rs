@@ -41,7 +41,7 @@ pub(crate) struct ReadSide<D> {
     /// The newest segment, if it is open here.
     pub(crate) active: Option<SegmentId>,
     /// The index of the last sealed segment from which an entry was read by index.
-    pub(crate) cached: Option<(SegmentId, SegmentIndex)>,
+    pub(crate) cached: Option<(SegmentId, Arc<SegmentIndex>)>,
 }
 
 impl<D: Disk> WalInner<D> {

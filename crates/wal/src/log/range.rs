@@ -8,7 +8,7 @@ use samestep_replay_traits::Index;
 use crate::error::ReadError;
 use crate::format::{to_u64, to_usize};
 use crate::log::Log;
-use crate::op::Op;
+use crate::op::{FileName, Op};
 use crate::read::cursor::Cursor;
 use crate::read::scan::CHUNK_BYTES;
 use crate::record::Entry;
@@ -40,8 +40,10 @@ impl Entries {
     /// Like [`Cursor::seek`].
     pub(crate) fn seek(&mut self) -> Result<Option<Op>, ReadError> {
         let op = self.cursor.seek()?;
-        if let Some(Op::ReadAt { buf, .. }) = &op {
-            self.bytes_read += to_u64(buf.len());
+        if let Some(Op::ReadAt { file, buf, .. }) = &op {
+            // A long sidecar says nothing about the size of the range.
+            let counted_max = if matches!(file, FileName::Sidecar(_)) { CHUNK_BYTES_MIN } else { u64::MAX };
+            self.bytes_read += to_u64(buf.len()).min(counted_max);
             self.cursor.set_chunk_bytes(self.bytes_read.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES));
         }
         Ok(op)

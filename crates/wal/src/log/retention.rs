@@ -10,6 +10,7 @@ use crate::id::{LogId, SegmentId};
 use crate::op::FileName;
 use crate::read::prune_watermark::PruneWatermark;
 use crate::read::span::{Sealed, SealedSpans};
+use crate::read::view_cache::ViewCache;
 
 /// The first live index, and the sealed segments that hold live entries.
 #[derive(Debug)]
@@ -20,11 +21,17 @@ pub(super) struct Retention {
     live_first: Index,
     /// The same index, shared with readers.
     pruned: PruneWatermark,
+    views: ViewCache,
 }
 
 impl Retention {
     pub(super) fn new(sealed: VecDeque<Sealed>, live_first: Index) -> Self {
-        Self { sealed: Arc::new(sealed), live_first, pruned: PruneWatermark::default() }
+        Self {
+            sealed: Arc::new(sealed),
+            live_first,
+            pruned: PruneWatermark::default(),
+            views: ViewCache::default(),
+        }
     }
 
     pub(super) fn live_first(&self) -> Index {
@@ -48,6 +55,10 @@ impl Retention {
         self.pruned.clone()
     }
 
+    pub(super) fn views(&self) -> ViewCache {
+        self.views.clone()
+    }
+
     /// The sealed segment that holds the live entry `index`.
     pub(super) fn segment_of(&self, index: Index) -> &Sealed {
         &self.sealed[self.position_of(index)]
@@ -62,6 +73,7 @@ impl Retention {
             from: range.start,
             end: range.end,
             pruned: self.watermark(),
+            views: self.views(),
         }
     }
 
@@ -103,6 +115,7 @@ impl Retention {
     fn publish(&mut self, first: Index, active: SegmentId) {
         self.live_first = first;
         self.pruned.raise(first, self.lowest(active));
+        self.views.prune(self.lowest(active));
     }
 
     fn position_of(&self, index: Index) -> usize {

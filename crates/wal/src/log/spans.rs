@@ -1,6 +1,7 @@
 //! The segments of an open log, as spans for readers.
 
 use std::ops::Range;
+use std::sync::Arc;
 
 use samestep_replay_traits::Index;
 
@@ -64,17 +65,18 @@ impl Log {
         let is_active = segment.id == self.active.id;
         let offset = if is_active { self.active.view.offset_of(index) } else { None };
         let (log_id, pruned) = (self.log_id, self.retention.watermark());
-        (Span { log_id, segment, from: index, is_active, hint: Hint::None, pruned }, offset)
+        let views = self.retention.views();
+        (Span { log_id, segment, from: index, is_active, hint: Hint::None, pruned, views }, offset)
     }
 
     fn active_span(&self, range: Range<Index>) -> Span {
         let segment = Sealed { live_end: range.end, ..self.active.as_sealed() };
         let hint = if segment.truncates {
-            Hint::View(self.active.view.part(&range))
+            Hint::View(Arc::new(self.active.view.part(&range)))
         } else {
             self.active.view.offset_of(range.start).map_or(Hint::None, Hint::Offset)
         };
         let (log_id, from, pruned) = (self.log_id, range.start, self.retention.watermark());
-        Span { log_id, segment, from, is_active: true, hint, pruned }
+        Span { log_id, segment, from, is_active: true, hint, pruned, views: self.retention.views() }
     }
 }

@@ -1,6 +1,7 @@
 //! Reads entries in order, without I/O: a cursor that moves over the live entries of several segments.
 
 use std::io;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use samestep_replay_traits::Index;
@@ -14,7 +15,7 @@ use crate::read::chunk::Chunk;
 use crate::read::scan::{CHUNK_BYTES, Part, Peek, Scan};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
-use crate::read::span::{Span, Spans};
+use crate::read::span::{CHEAP_SCAN_BYTES, Span, Spans};
 use crate::record::{Entry, EntryRef};
 
 /// Reads the entries of a log in order, over several segments. Skips truncated and pruned entries.
@@ -43,7 +44,7 @@ enum CursorState {
     Sidecar(Span, SidecarStep),
     /// The segment is being opened.
     Opening(Span, Hint),
-    /// Scans the headers of a segment with truncations, to find out which entries are dead.
+    /// Scans the headers of a segment, to find the offsets of its live entries.
     Indexing(Scan, SegmentIndex),
     /// Returns entries.
     Yielding(Yielding),
@@ -68,14 +69,14 @@ pub(crate) enum Hint {
     /// Offset of the only wanted entry. This is enough even if other entries in the segment are dead.
     Exact(u64),
     /// Offsets of all live entries.
-    View(SegmentIndex),
+    View(Arc<SegmentIndex>),
 }
 
 #[derive(Debug)]
 struct Yielding {
     scan: Scan,
     /// If present, only the entries in it are live.
-    view: Option<SegmentIndex>,
+    view: Option<Arc<SegmentIndex>>,
     /// The scan jumped to the offset of this entry because of a hint, and has not checked the frame there yet.
     jumped_to: Option<Index>,
     state: YieldState,
@@ -275,7 +276,7 @@ impl Cursor {
     }
 
     /// The offsets of the live entries in its segment, if the cursor had to index it.
-    pub(crate) fn into_view(self) -> Option<SegmentIndex> {
+    pub(crate) fn into_view(self) -> Option<Arc<SegmentIndex>> {
         match self.state {
             CursorState::Yielding(yielding) => yielding.view,
             _ => None,
@@ -340,9 +341,13 @@ impl Cursor {
                     return Ok(Some(Op::Open { file: FileName::Segment(span.segment.id) }));
                 }
                 CursorState::Indexing(scan, view) => {
-                    if index_some(scan, view)? == Peek::Read {
-                        return Ok(Some(scan.read()));
-                    }
+                    let is_whole = match index_some(scan, view) {
+                        Ok(Peek::Read) => return Ok(Some(scan.read())),
+                        Ok(Peek::Frame | Peek::End) => true,
+                        // Without truncations, the entries before the corruption are live.
+                        Err(_) if !scan.span().segment.truncates && !self.indexes => false,
+                        Err(corruption) => return Err(corruption),
+                    };
                     let CursorState::Indexing(mut scan, view) =
                         std::mem::replace(&mut self.state, CursorState::Between)
                     else {
@@ -352,7 +357,8 @@ impl Cursor {
                     if !offset.is_some_and(|offset| scan.jump(offset, scan.span().from)) {
                         scan.restart();
                     }
-                    self.state = CursorState::Yielding(Yielding::new(scan, Some(view)));
+                    let view = is_whole.then(|| scan.span().share(view));
+                    self.state = CursorState::Yielding(Yielding::new(scan, view));
                 }
                 CursorState::Yielding(yielding) => match yielding.find_live() {
                     Ok(Peek::Read) => return Ok(Some(yielding.scan.read())),
@@ -392,7 +398,7 @@ impl Cursor {
 }
 
 impl Yielding {
-    fn new(scan: Scan, view: Option<SegmentIndex>) -> Self {
+    fn new(scan: Scan, view: Option<Arc<SegmentIndex>>) -> Self {
         Self { scan, view, jumped_to: None, state: YieldState::Moving }
     }
 
@@ -419,7 +425,40 @@ impl Yielding {
                 }
                 return Ok(peek);
             }
-            self.scan.advance();
+            if !self.skip_dead_entries() {
+                self.scan.advance();
+            }
+        }
+    }
+
+    /// If the scan is at the start of a long run of dead entries, moves past the run and returns true.
+    #[cold]
+    fn skip_dead_entries(&mut self) -> bool {
+        let (header, span, here) = (self.scan.header(), self.scan.span(), self.scan.offset());
+        let index = Index::new(header.index);
+        if header.kind != Kind::Entry || index < span.from {
+            return false;
+        }
+        let live = match &self.view {
+            Some(view) => {
+                let previous = index.previous().and_then(|previous| view.offset_of(previous));
+                if index > span.from && previous.is_none_or(|previous| previous > here) {
+                    // The run began earlier, and a wanted entry with a lower index may follow.
+                    return false;
+                }
+                view.offset_of(index).filter(|_| index < span.segment.live_end)
+            }
+            None if span.segment.truncates => return false,
+            None => None,
+        };
+        let is_far = |offset: u64| offset.saturating_sub(here) > CHEAP_SCAN_BYTES;
+        match live {
+            Some(offset) => is_far(offset) && self.scan.jump(offset, index),
+            None if !span.is_active && is_far(span.segment.end) => {
+                self.scan.cut_before_frame();
+                true
+            }
+            None => false,
         }
     }
 
@@ -447,9 +486,14 @@ impl Yielding {
 
 /// The first state for reading a segment.
 fn enter(mut span: Span) -> CursorState {
+    if span.hint == Hint::None && span.is_cached() && !span.needs_no_offsets() {
+        return match span.views.get(&span.segment) {
+            Some(view) => CursorState::Opening(span, Hint::View(view)),
+            None => CursorState::Sidecar(span, SidecarStep::Open),
+        };
+    }
     if span.hint != Hint::None || span.is_active || span.from <= span.segment.first_index {
-        // Without truncations, a hint for the first entry is useless. With truncations, the whole segment must be
-        // scanned.
+        // Without truncations, a hint for the first entry is useless. A small segment with truncations is scanned.
         let hint = std::mem::take(&mut span.hint);
         return CursorState::Opening(span, hint);
     }
@@ -501,7 +545,9 @@ fn begin(mut scan: Scan, hint: Hint, indexes: bool) -> CursorState {
     {
         return CursorState::Yielding(Yielding { jumped_to: Some(from), ..Yielding::new(scan, view) });
     }
-    if truncates || indexes {
+    // One scan of a large segment spares later readers theirs.
+    let is_worth_a_view = if scan.span().is_cached() { !scan.span().needs_no_offsets() } else { indexes };
+    if truncates || is_worth_a_view {
         let view = SegmentIndex::new(scan.span().segment.first_index);
         return CursorState::Indexing(scan, view);
     }

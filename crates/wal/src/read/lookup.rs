@@ -1,6 +1,7 @@
 //! Reads one entry by its index, without I/O.
 
 use std::io;
+use std::sync::Arc;
 
 use samestep_replay_traits::Index;
 
@@ -27,7 +28,12 @@ pub struct Lookup {
 impl Lookup {
     /// Looks for `index` in `span`, at `offset` if that is known, or else with `view`. If `offset` is given, the
     /// segment's file must be open.
-    pub(crate) fn new(mut span: Span, index: Index, offset: Option<u64>, view: Option<SegmentIndex>) -> Self {
+    pub(crate) fn new(
+        mut span: Span,
+        index: Index,
+        offset: Option<u64>,
+        view: Option<Arc<SegmentIndex>>,
+    ) -> Self {
         let is_open = offset.is_some();
         let segment = span.segment.id;
         span.from = index;
@@ -73,7 +79,7 @@ impl Lookup {
     /// # Panics
     ///
     /// If the entry is not found yet.
-    pub(crate) fn into_result(self) -> (Entry, Option<SegmentIndex>) {
+    pub(crate) fn into_result(self) -> (Entry, Option<Arc<SegmentIndex>>) {
         (self.result.expect("the entry must be found before `into_result`"), self.cursor.into_view())
     }
 }

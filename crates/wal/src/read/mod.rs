@@ -9,3 +9,4 @@ pub(crate) mod segment_index;
 pub(crate) mod sidecar;
 pub(crate) mod span;
 pub(crate) mod truncations;
+pub(crate) mod view_cache;

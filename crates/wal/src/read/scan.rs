@@ -208,6 +208,12 @@ impl Scan {
         self.is_cut = true;
     }
 
+    /// Like [`Self::cut`], and drops the frame that was peeked at.
+    pub(crate) fn cut_before_frame(&mut self) {
+        self.current = None;
+        self.cut();
+    }
+
     pub(crate) fn is_cut(&self) -> bool {
         self.is_cut
     }

@@ -76,7 +76,8 @@ pub(crate) fn plan(segment: &Sealed, from: Index, file_bytes: u64) -> Option<(u6
 /// Converts the bytes that [`plan`] selected to a hint.
 pub(crate) fn hint(bytes: &[u8], span: &Span) -> Hint {
     if span.segment.truncates {
-        return decode(bytes, span.log_id, &span.segment).map_or(Hint::None, Hint::View);
+        return decode(bytes, span.log_id, &span.segment)
+            .map_or(Hint::None, |view| Hint::View(span.share(view)));
     }
     bytes.first_chunk().map_or(Hint::None, |at| Hint::Offset(u64::from(u32::from_le_bytes(*at)) * ALIGN))
 }

@@ -11,6 +11,8 @@ use crate::id::{LogId, SegmentId};
 use crate::op::{DiskError, Op};
 use crate::read::cursor::Hint;
 use crate::read::prune_watermark::PruneWatermark;
+use crate::read::segment_index::SegmentIndex;
+use crate::read::view_cache::ViewCache;
 
 /// A segment that no longer receives appends.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,16 @@ pub(crate) struct Sealed {
     pub(crate) truncates: bool,
 }
 
+impl Sealed {
+    /// Whether a scan of the segment costs enough to avoid it.
+    pub(crate) fn is_large(&self) -> bool {
+        self.end > CHEAP_SCAN_BYTES
+    }
+}
+
+/// Maximum number of bytes that a reader scans instead of seeking past them.
+pub(crate) const CHEAP_SCAN_BYTES: u64 = 64 << 10;
+
 /// A range of entries in one segment, with the data that a reader needs to find and verify them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Span {
@@ -40,9 +52,29 @@ pub struct Span {
     /// Offsets that are known from the log's memory.
     pub(crate) hint: Hint,
     pub(crate) pruned: PruneWatermark,
+    pub(crate) views: ViewCache,
 }
 
 impl Span {
+    /// Whether the segment's view belongs in the [`ViewCache`].
+    pub(crate) fn is_cached(&self) -> bool {
+        !self.is_active && self.segment.is_large()
+    }
+
+    /// Offers the verified `view` of the whole segment to later readers.
+    pub(crate) fn share(&self, view: SegmentIndex) -> Arc<SegmentIndex> {
+        let view = Arc::new(view);
+        if self.is_cached() {
+            self.views.insert(&self.segment, Arc::clone(&view));
+        }
+        view
+    }
+
+    /// Whether a scan from the segment's start meets only wanted entries, until the range ends.
+    pub(crate) fn needs_no_offsets(&self) -> bool {
+        self.from <= self.segment.first_index && !self.segment.truncates
+    }
+
     /// Returns the reason for a failed read: a prune has removed the segment, or the disk failed.
     pub(crate) fn explain(&self, op: &Op, error: io::Error) -> ReadError {
         match self.pruned.first_live_if_pruned(self.segment.id) {
@@ -73,6 +105,7 @@ pub(crate) struct SealedSpans {
     pub(crate) from: Index,
     pub(crate) end: Index,
     pub(crate) pruned: PruneWatermark,
+    pub(crate) views: ViewCache,
 }
 
 impl Spans {
@@ -116,6 +149,7 @@ impl Iterator for SealedSpans {
                     is_active: false,
                     hint: Hint::None,
                     pruned: self.pruned.clone(),
+                    views: self.views.clone(),
                 });
             }
         }

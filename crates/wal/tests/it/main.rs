@@ -23,6 +23,7 @@ mod raft_rs;
 mod random;
 mod random_async;
 mod random_full;
+mod read_costs;
 mod read_races;
 mod reads;
 mod recorder;

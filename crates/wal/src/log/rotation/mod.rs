@@ -267,6 +267,9 @@ impl Log {
         self.pending_ops.push_optional(Op::Create { file });
         self.pending_ops.push_optional(Op::WriteAt { file, offset: 0, buf });
         self.pending_ops.push_optional(Op::Close { file });
+        if sealed.truncates && sealed.is_large() {
+            self.retention.views().insert(&sealed, old.view.clone().into());
+        }
         self.retention.push(sealed);
     }
 }

@@ -1,0 +1,112 @@
+//! Keeps the offsets of sealed segments that were costly to find.
+
+use std::collections::VecDeque;
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use crate::id::SegmentId;
+use crate::read::segment_index::SegmentIndex;
+use crate::read::span::Sealed;
+
+/// The verified views of some large, sealed segments. Clones belong to the same log.
+///
+/// If a segment has truncations, a seek needs its whole sidecar. If it has no valid sidecar, a seek needs a scan. The
+/// readers of a log share the result, so that only the first one pays for it.
+#[derive(Clone, Default)]
+pub(crate) struct ViewCache(Arc<Mutex<Views>>);
+
+/// The least recently used view comes first.
+type Views = VecDeque<(Key, Arc<SegmentIndex>)>;
+
+/// The id of a segment, the end of its frames, and the checksum of the last one.
+type Key = (SegmentId, u64, u32);
+
+impl ViewCache {
+    pub(crate) fn get(&self, segment: &Sealed) -> Option<Arc<SegmentIndex>> {
+        let mut views = self.views();
+        let position = views.iter().rposition(|(key, _)| *key == key_of(segment))?;
+        let (key, view) = views.remove(position)?;
+        views.push_back((key, Arc::clone(&view)));
+        Some(view)
+    }
+
+    /// Adds or replaces the view of `segment`. It stays until the next insertion, even if it exceeds the limit.
+    pub(crate) fn insert(&self, segment: &Sealed, view: Arc<SegmentIndex>) {
+        let mut views = self.views();
+        views.retain(|((id, ..), _)| *id != segment.id);
+        let mut entries = view.len() + views.iter().map(|(_, view)| view.len()).sum::<usize>();
+        while (entries > ENTRIES_MAX || views.len() >= VIEWS_MAX)
+            && let Some((_, oldest)) = views.pop_front()
+        {
+            entries -= oldest.len();
+        }
+        views.push_back((key_of(segment), view));
+    }
+
+    /// Drops the views of the segments before `lowest`.
+    pub(crate) fn prune(&self, lowest: SegmentId) {
+        self.views().retain(|((id, ..), _)| *id >= lowest);
+    }
+
+    fn views(&self) -> MutexGuard<'_, Views> {
+        // Each element is valid alone, so a panic leaves nothing inconsistent.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl fmt::Debug for ViewCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ViewCache").finish_non_exhaustive()
+    }
+}
+
+/// Two caches are equal if they belong to the same log.
+impl PartialEq for ViewCache {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+impl Eq for ViewCache {}
+
+fn key_of(segment: &Sealed) -> Key {
+    (segment.id, segment.end, segment.end_chain)
+}
+
+/// Maximum number of offsets in all views: 16 MiB.
+const ENTRIES_MAX: usize = 4 << 20;
+const VIEWS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use samestep_replay_traits::Index;
+
+    use super::*;
+
+    fn segment(id: u64) -> Sealed {
+        let (id, index) = (SegmentId::new(id), Index::new(1));
+        Sealed {
+            id,
+            first_index: index,
+            live_end: index,
+            end: 0,
+            end_chain: 0,
+            start_chain: 0,
+            truncates: true,
+        }
+    }
+
+    #[test]
+    fn least_recently_used_and_pruned_views_are_dropped() {
+        let cache = ViewCache::default();
+        let half = Arc::new(SegmentIndex::from_offsets(Index::new(1), vec![0; ENTRIES_MAX / 2]));
+        let kept = || [1, 2, 3].map(|id| cache.get(&segment(id)).is_some());
+        cache.insert(&segment(1), Arc::clone(&half));
+        cache.insert(&segment(2), Arc::clone(&half));
+        assert!(cache.get(&segment(1)).is_some());
+        cache.insert(&segment(3), half);
+        assert_eq!(kept(), [true, false, true]);
+        cache.prune(SegmentId::new(3));
+        assert_eq!(kept(), [false, false, true]);
+    }
+}

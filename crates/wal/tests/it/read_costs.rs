@@ -1,0 +1,130 @@
+//! The number of bytes that short reads take from large segments.
+
+use std::ops::Range;
+
+use samestep_wal::{CommitPolicy, FileName, Index, NewRecord, Op, SegmentId, Wal};
+
+use crate::model::options;
+use crate::support::disk::{Image, SimDisk};
+
+const LAST: u64 = 10_000;
+const DEAD: [u8; 8] = [0xFF; 8];
+
+fn open(image: &Image) -> (Wal<SimDisk>, SimDisk) {
+    let disk = SimDisk::from_image(image);
+    let mut options = options(CommitPolicy::StrictSync, None);
+    options.segment_bytes = 2 << 20;
+    (Wal::open_on(disk.clone(), options).unwrap().0, disk)
+}
+
+/// Appends entries whose payloads are their indices.
+fn append(wal: &Wal<SimDisk>, range: Range<u64>) {
+    append_all(wal, &range.map(u64::to_le_bytes).collect::<Vec<_>>());
+}
+
+fn append_all(wal: &Wal<SimDisk>, payloads: &[[u8; 8]]) {
+    for batch in payloads.chunks(50) {
+        wal.append_batch(&batch.iter().map(NewRecord::from).collect::<Vec<_>>()).unwrap();
+    }
+}
+
+/// Appends `count` entries, calls `between`, and truncates them.
+fn append_dead(wal: &Wal<SimDisk>, count: usize, between: impl FnOnce()) {
+    let from = wal.next_index();
+    append_all(wal, &vec![DEAD; count]);
+    between();
+    wal.truncate_suffix(from).unwrap();
+}
+
+/// A log of [`LAST`] entries in sealed segments. `in_the_middle` runs after entry 4,999.
+fn log(in_the_middle: impl FnOnce(&Wal<SimDisk>)) -> (Wal<SimDisk>, SimDisk) {
+    let (wal, disk) = open(&Image::new());
+    append(&wal, 1..5000);
+    in_the_middle(&wal);
+    append(&wal, 5000..LAST + 1);
+    wal.rotate().unwrap();
+    (wal, disk)
+}
+
+fn bytes_read(disk: &SimDisk, read: impl FnOnce()) -> usize {
+    disk.take_trace();
+    read();
+    disk.take_trace().iter().map(|op| if let Op::ReadAt { buf, .. } = op { buf.len() } else { 0 }).sum()
+}
+
+fn read_forty(wal: &Wal<SimDisk>, from: u64) {
+    let entries = wal.entries(Index::new(from)..Index::new(LAST + 1), 320).unwrap();
+    let payloads: Vec<&[u8]> = entries.iter().map(|entry| &entry.payload[..]).collect();
+    assert_eq!(payloads, (from..from + 40).map(u64::to_le_bytes).collect::<Vec<_>>());
+}
+
+fn assert_reads_are_short(wal: &Wal<SimDisk>, disk: &SimDisk) {
+    for from in [1, 2, 4980, 5000, 9000] {
+        let bytes = bytes_read(disk, || read_forty(wal, from));
+        assert!(bytes <= 16 << 10, "entries from {from}: {bytes}");
+        let bytes = bytes_read(disk, || {
+            assert_eq!(wal.read(Index::new(from)).unwrap().payload[..], from.to_le_bytes())
+        });
+        assert!(bytes <= 8 << 10, "entry {from}: {bytes}");
+    }
+    let mut reader = wal.reader(Index::new(1)).unwrap();
+    let mut follower = wal.follow(Index::new(1));
+    for index in 1..=LAST {
+        assert_eq!(reader.next_entry().unwrap().unwrap().payload, index.to_le_bytes());
+        assert_eq!(follower.next_entry(wal).unwrap().unwrap().payload, index.to_le_bytes());
+    }
+    assert!(reader.next_entry().unwrap().is_none() && follower.next_entry(wal).unwrap().is_none());
+}
+
+#[test]
+fn only_the_first_read_of_a_segment_pays_for_its_offsets() {
+    let histories: [fn(&Wal<SimDisk>); 4] = [
+        |_| {},
+        |wal| append_dead(wal, 1, || {}),
+        |wal| append_dead(wal, 5000, || {}),
+        |wal| append_dead(wal, 5000, || wal.rotate().unwrap()),
+    ];
+    let sidecar = FileName::Sidecar(SegmentId::FIRST).to_string();
+    for history in histories {
+        let (wal, disk) = log(history);
+        assert_reads_are_short(&wal, &disk);
+        wal.close().unwrap();
+        let mut image = disk.image();
+
+        let (wal, disk) = open(&image);
+        let bytes = bytes_read(&disk, || read_forty(&wal, 1));
+        assert!(bytes <= image[&sidecar].len() + (8 << 10), "the first read: {bytes}");
+        assert_reads_are_short(&wal, &disk);
+
+        image.remove(&sidecar);
+        let (wal, disk) = open(&image);
+        read_forty(&wal, 2);
+        assert_reads_are_short(&wal, &disk);
+    }
+}
+
+/// The dead copy of entry 6,001 is far from the live one, but the live entry 6,000 lies between them.
+#[test]
+fn skipping_dead_entries_skips_no_live_one() {
+    let (wal, _) = open(&Image::new());
+    append(&wal, 1..6000);
+    append_dead(&wal, 2, || {});
+    append(&wal, 6000..6001);
+    append_dead(&wal, 5000, || {});
+    append(&wal, 6001..LAST + 1);
+    read_forty(&wal, 5980);
+    wal.rotate().unwrap();
+    read_forty(&wal, 5980);
+}
+
+#[test]
+fn entries_before_corruption_are_read_without_a_sidecar() {
+    let (wal, disk) = log(|_| {});
+    wal.close().unwrap();
+    let mut image = disk.image();
+    image.remove(&FileName::Sidecar(SegmentId::FIRST).to_string());
+    image.get_mut(&FileName::Segment(SegmentId::FIRST).to_string()).unwrap()[200_000..200_100].fill(7);
+    let (wal, _) = open(&image);
+    read_forty(&wal, 100);
+    wal.entries(Index::new(100)..Index::new(LAST), u64::MAX).unwrap_err();
+}
