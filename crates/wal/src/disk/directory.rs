@@ -20,8 +20,18 @@ impl Directory {
     }
 
     /// Opens an existing file for reading, and for writing if `writes` is set.
+    ///
+    /// The target of a dangling link may be on a disk that is not mounted, so its error is not `NotFound`.
     pub(crate) fn open_file(&self, name: &str, writes: bool) -> io::Result<File> {
-        self.open_with(name, if writes { OFlags::RDWR } else { OFlags::RDONLY })
+        self.open_with(name, if writes { OFlags::RDWR } else { OFlags::RDONLY }).map_err(|error| {
+            match rustix::fs::readlinkat(&*self.0, name, Vec::new()) {
+                Ok(target) if error.kind() == io::ErrorKind::NotFound => io::Error::other(format!(
+                    "the link {name} to {} cannot be followed: mount its disk, or correct the link",
+                    target.to_string_lossy()
+                )),
+                _ => error,
+            }
+        })
     }
 
     /// Opens a file, or creates it.

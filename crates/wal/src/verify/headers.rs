@@ -163,6 +163,9 @@ impl Verify {
     }
 
     pub(super) fn corruption(&mut self, corruption: Damage) {
+        if corruption.kind == DamageKind::Missing && self.unreadable.contains(&corruption.segment) {
+            return;
+        }
         self.note(FileName::Segment(corruption.segment), Problem::Damage(corruption));
     }
 }

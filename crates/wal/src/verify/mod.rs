@@ -51,6 +51,8 @@ pub struct Verify {
     newest: Option<SegmentId>,
     /// Segments whose headers do not fit the log.
     misfits: BTreeSet<SegmentId>,
+    /// Segments that are in the directory, but cannot be opened or read.
+    unreadable: BTreeSet<SegmentId>,
     log_id: Option<LogId>,
     /// The contents of sealed segments, kept until their sidecars are checked.
     views: BTreeMap<SegmentId, SegmentIndex>,
@@ -192,6 +194,7 @@ impl Verify {
             is_judged: false,
             newest: None,
             misfits: BTreeSet::new(),
+            unreadable: BTreeSet::new(),
             log_id: None,
             views: BTreeMap::new(),
             taken: None,
@@ -371,6 +374,9 @@ impl Verify {
         // If the file was there a moment ago, the process that has the log open has pruned it.
         if !is_gone {
             self.note(file, Problem::Unreadable(DiskError::new(op, error)));
+            if let FileName::Segment(id) = file {
+                self.unreadable.insert(id);
+            }
         }
         if let (Phase::OpenHeader(id) | Phase::ReadHeader(id), true) = (self.phase, is_gone) {
             self.found.remove(&id);

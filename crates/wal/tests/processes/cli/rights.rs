@@ -1,4 +1,4 @@
-//! Users without permission to read the log.
+//! Files of a log that a user cannot read.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown};
@@ -59,5 +59,24 @@ fn copies_of_a_private_segment_are_private() {
         for path in [segment(&copy, 3), copy] {
             assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o077, 0, "{}", path.display());
         }
+    }
+}
+
+/// The segment may be on a disk that is not mounted. So it is not lost, and `repair` must not drop it.
+#[test]
+fn a_dangling_link_is_not_a_missing_segment() {
+    let _alone = crate::alone();
+    for number in [2, 3] {
+        let (_temp, dir) = log(true);
+        fs::remove_file(segment(&dir, number)).unwrap();
+        std::os::unix::fs::symlink("unmounted", segment(&dir, number)).unwrap();
+        let repair = ["repair", "log", "--loss-budget", "100000", "--accept-damage", "--apply"];
+        for words in [&["verify", "log"][..], &["dump", "log"], &repair] {
+            let said = run(&dir, words);
+            assert!(!said.starts_with("exit 0") && said.contains("mount its disk"), "{words:?}: {said}");
+            assert!(!said.contains("--accept-damage"), "{words:?}: {said}");
+        }
+        samestep_wal::Wal::open(&dir, crate::support::small()).unwrap_err();
+        assert!(segment(&dir, number).is_symlink());
     }
 }
