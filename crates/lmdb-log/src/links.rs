@@ -1,4 +1,4 @@
-//! Tells a missing file from a symbolic link whose target is out of reach.
+//! Distinguishes a missing file from a symbolic link whose target is out of reach.
 
 use std::fs::{self, Metadata};
 use std::io;

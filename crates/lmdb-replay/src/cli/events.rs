@@ -8,7 +8,7 @@ use samestep_noun::{CueError, Noun};
 use serde_json::{Value, json};
 
 use super::play::chain;
-use super::walk::for_each_event;
+use super::walk::{for_each_event, refuse_if_newer};
 use super::{Failed, Outcome, PierArgs, print_message, warn_if_newer};
 use crate::vere::{Access, Job, Pier, StoredEvent, Survey};
 use samestep_lmdb_log::Event;
@@ -38,7 +38,11 @@ pub(super) fn run_show(args: &ShowArgs) -> Result<Outcome, Failed> {
     warn_if_newer(&pier);
     let life = life(&pier)?;
     let mut reader = pier.corrupt_log()?.reader(args.number.into())?;
-    let Some(event) = reader.next_event()? else {
+    let event = reader.next_event();
+    if let Err(error) = &event {
+        refuse_if_newer(&pier, error)?;
+    }
+    let Some(event) = event? else {
         return Err(Failed::Usage(after_end(args.number)));
     };
     let mut out = io::stdout().lock();

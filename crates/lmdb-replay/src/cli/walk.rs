@@ -6,6 +6,8 @@ use samestep_lmdb_log::{Event, Index, LogError};
 
 use super::{Failed, Outcome, of_log};
 use crate::vere::Pier;
+use crate::vere::maintain::refuse_unknown;
+use crate::vere::versions::is_newer;
 
 /// Calls `visit` for each event from `from` on, and for each gap and each corruption between them.
 ///
@@ -30,6 +32,7 @@ pub(super) fn for_each_event(
             }
             Err(error) => error,
         };
+        refuse_if_newer(pier, &error)?;
         // An error of the disk is more urgent than corruption, and than the gap that it leaves.
         if outcome != Outcome::Disk {
             outcome = of_log(&error);
@@ -38,6 +41,21 @@ pub(super) fn for_each_event(
             return Ok(outcome);
         }
     }
+}
+
+/// Fails with the version if `error` is about a file of a newer version. Such a file may be sound.
+pub(super) fn refuse_if_newer(pier: &Pier, error: &LogError) -> Result<(), Failed> {
+    if let LogError::Open { path, .. }
+    | LogError::Read { path, .. }
+    | LogError::NoTable { path, .. }
+    | LogError::Gap { path, .. }
+    | LogError::EarlyEvent { path, .. }
+    | LogError::EpochStart { path, .. } = error
+        && path.ancestors().take_while(|dir| dir.starts_with(pier.log_dir())).any(is_newer)
+    {
+        refuse_unknown(&pier.log_dir())?;
+    }
+    Ok(())
 }
 
 /// A callback for each event and for each error that hides events.

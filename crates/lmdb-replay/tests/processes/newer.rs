@@ -58,7 +58,7 @@ fn every_command_names_the_newer_version_and_no_loss() {
             let output = run(&words);
             let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             assert!(said.contains("is newer than"), "{at} {words:?}: {said}");
-            for word in ["salvage", "restore", "corrupt ", "remove"] {
+            for word in ["salvage", "restore", "corrupt ", "cannot be read"] {
                 assert!(!said.contains(word), "{at} {words:?}: {said}");
             }
         }
