@@ -117,7 +117,7 @@ mod tests {
         SeccompRule, TargetArch,
     };
 
-    use super::super::tests::{assert_follows_the_seed, run, support};
+    use super::super::tests::{run, support};
     use super::*;
 
     type Function = unsafe extern "C" fn(usize, usize, usize, usize, usize) -> i64;
@@ -167,12 +167,12 @@ mod tests {
     }
 
     #[test]
-    fn random_bytes_of_the_vdso_follow_the_seed() {
+    fn random_bytes_of_the_vdso_are_those_of_the_system_call() {
         require!(support());
         if find(c"__vdso_getrandom").is_none() {
             return;
         }
-        assert_follows_the_seed(|| {
+        let by_vdso = || {
             let getrandom = find(c"__vdso_getrandom").unwrap();
             let (mut parameters, mut bytes) = ([-1 as c_int; 16], [0_u8; 16]);
             // SAFETY: the buffers have the lengths that the function expects.
@@ -184,7 +184,14 @@ mod tests {
                 assert_eq!(getrandom((&raw mut bytes).expose_provenance(), 16, 0, state, size), 16);
             }
             println!("{bytes:?}");
-        });
+        };
+        let by_call = || {
+            let mut bytes = [0_u8; 16];
+            // SAFETY: the buffer has this length.
+            assert_eq!(unsafe { libc::syscall(libc::SYS_getrandom, &raw mut bytes, 16_usize, 0) }, 16);
+            println!("{bytes:?}");
+        };
+        assert_eq!(run(1, by_vdso).unwrap(), run(1, by_call).unwrap());
     }
 
     /// Runs the other tests under a filter that refuses to make code of the vDSO's length writable, as a seal would.

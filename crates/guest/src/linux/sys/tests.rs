@@ -30,7 +30,7 @@ pub(super) fn run(seed: u64, main: fn()) -> Result<String, RunError> {
     MemoryWorld::new(seed).block_on(|providers| program.run(providers)).map(|()| output.take())
 }
 
-pub(super) fn assert_follows_the_seed(main: fn()) {
+fn assert_follows_the_seed(main: fn()) {
     let [first, again, other] = [1, 1, 2].map(|seed| run(seed, main).unwrap());
     assert_eq!(first, again);
     assert_ne!(first, other);
