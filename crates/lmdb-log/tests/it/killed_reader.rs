@@ -24,16 +24,16 @@ fn pages_are_reused_only_after_the_reader_is_killed() {
     if let Ok(epoch) = env::var(EPOCH_VARIABLE) {
         return hold_transaction(&epoch);
     }
-    let writes: [fn(&mut EpochWriter<'_>); 2] = [
+    let changes: [fn(&mut EpochWriter<'_>); 2] = [
         |writer| writer.append(["event"]).unwrap(),
         |writer| writer.put_pairs("pairs", &[("key", b"value")]).unwrap(),
     ];
-    for write in writes {
+    for change in changes {
         let dir = tempfile::tempdir().unwrap();
         let guard = lock::write(&dir.path().join("lock"), ProcessIds::Honour).unwrap();
         let options = WriteOptions::default().map_bytes(1 << 28);
         let mut writer = EpochWriter::create(dir.path(), 0, Layout::default(), options, &guard).unwrap();
-        write(&mut writer);
+        change(&mut writer);
         let mut command = Command::new(env::current_exe().unwrap());
         command.args(["pages_are_reused_only_after", "--nocapture"]).env(EPOCH_VARIABLE, dir.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
@@ -42,7 +42,7 @@ fn pages_are_reused_only_after_the_reader_is_killed() {
         let mut growth = || {
             let bytes = || fs::metadata(dir.path().join("data.mdb")).unwrap().len();
             let before = bytes();
-            (0..30).for_each(|_| write(&mut writer));
+            (0..30).for_each(|_| change(&mut writer));
             bytes() - before
         };
         let beside_reader = growth();

@@ -63,7 +63,7 @@ fn assert_reads_are_short(wal: &Wal<SimDisk>, disk: &SimDisk) {
         let bytes = bytes_read(disk, || read_forty(wal, from));
         assert!(bytes <= 16 << 10, "entries from {from}: {bytes}");
         let bytes = bytes_read(disk, || {
-            assert_eq!(wal.read(Index::new(from)).unwrap().payload[..], from.to_le_bytes())
+            assert_eq!(wal.read(Index::new(from)).unwrap().payload[..], from.to_le_bytes());
         });
         assert!(bytes <= 8 << 10, "entry {from}: {bytes}");
     }
