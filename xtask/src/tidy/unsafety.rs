@@ -73,6 +73,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/wal/src", &["mmap"]),
     // Opens an LMDB environment that another program may have open.
     ("crates/lmdb-log/src", &["env"]),
+    // Reads with LMDB itself, as another program would.
+    ("crates/lmdb-log/tests/it", &["killed_reader"]),
     // The contract of owned buffers, and the aligned buffer for direct I/O.
     ("crates/provider-traits/src", &["io_buf", "aligned"]),
     // Lends the uninitialised memory of a reader to a provider.

@@ -1,11 +1,12 @@
 //! Tests a writer beside a reader that uses LMDB's own locks.
 
 use std::io::{self, BufRead, BufReader, Read};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::{env, fs};
 
 use samestep_lmdb_log::lock::{self, ProcessIds};
 use samestep_lmdb_log::{EpochWriter, Layout, WriteOptions};
+use samestep_test_support::child;
 
 const EPOCH_VARIABLE: &str = "SAMESTEP_TEST_EPOCH_TO_READ";
 
@@ -21,9 +22,7 @@ fn hold_transaction(epoch: &str) {
 
 #[test]
 fn pages_are_reused_only_after_the_reader_is_killed() {
-    if let Ok(epoch) = env::var(EPOCH_VARIABLE) {
-        return hold_transaction(&epoch);
-    }
+    child::enter(|| hold_transaction(&env::var(EPOCH_VARIABLE).unwrap()));
     let changes: [fn(&mut EpochWriter<'_>); 2] = [
         |writer| writer.append(["event"]).unwrap(),
         |writer| writer.put_pairs("pairs", &[("key", b"value")]).unwrap(),
@@ -34,8 +33,8 @@ fn pages_are_reused_only_after_the_reader_is_killed() {
         let options = WriteOptions::default().map_bytes(1 << 28);
         let mut writer = EpochWriter::create(dir.path(), 0, Layout::default(), options, &guard).unwrap();
         change(&mut writer);
-        let mut command = Command::new(env::current_exe().unwrap());
-        command.args(["pages_are_reused_only_after", "--nocapture"]).env(EPOCH_VARIABLE, dir.path());
+        let mut command = child::command();
+        command.env(EPOCH_VARIABLE, dir.path());
         command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::piped());
         let mut reader = command.spawn().unwrap();
         assert_eq!(BufReader::new(reader.stderr.take().unwrap()).lines().next().unwrap().unwrap(), "reading");

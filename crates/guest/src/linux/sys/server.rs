@@ -18,7 +18,8 @@ use rustix::process::{
     waitpid,
 };
 
-use super::{auxv, dispatch, host_vdso, image, startup};
+use super::functions::host_vdso;
+use super::{auxv, dispatch, image, startup};
 use crate::linux::wire::PipeEnds;
 
 /// A message to the server. The reply is an `i32`, and a `u64` with the CPU microseconds of the processes that it reaped.

@@ -8,6 +8,7 @@ mod addresses;
 mod direct;
 mod heap;
 mod hooks;
+pub(super) mod host_vdso;
 mod processes;
 pub(super) mod reports;
 pub(super) mod requests;

@@ -7,14 +7,14 @@ use std::arch::naked_asm;
 use std::ffi::{CStr, c_void};
 use std::ptr;
 
-use super::registers::PAGE_BYTES;
+use crate::linux::sys::registers::PAGE_BYTES;
 
 /// Makes each function of the vDSO that reads the machine jump to its system call.
 ///
 /// # Safety
 ///
 /// The process has one thread.
-pub(super) unsafe fn redirect() {
+pub(in crate::linux::sys) unsafe fn redirect() {
     // SAFETY: the name ends with a zero byte, and the flags load nothing.
     let library = unsafe { libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD) };
     if library.is_null() {
@@ -117,8 +117,8 @@ mod tests {
         SeccompRule, TargetArch,
     };
 
-    use super::super::tests::{run, support};
     use super::*;
+    use crate::linux::sys::tests::{run, support};
 
     type Function = unsafe extern "C" fn(usize, usize, usize, usize, usize) -> i64;
 
@@ -166,32 +166,32 @@ mod tests {
         run(1, main).unwrap();
     }
 
+    fn print_bytes_of_system_call() {
+        let mut bytes = [0_u8; 16];
+        // SAFETY: the buffer has this length.
+        assert_eq!(unsafe { libc::syscall(libc::SYS_getrandom, &raw mut bytes, 16_usize, 0) }, 16);
+        println!("{bytes:?}");
+    }
+
+    /// Before Linux 6.11, the vDSO lacks the function, and programs make the system call.
+    fn print_bytes_of_vdso() {
+        let Some(getrandom) = find(c"__vdso_getrandom") else { return print_bytes_of_system_call() };
+        let (mut parameters, mut bytes) = ([-1 as c_int; 16], [0_u8; 16]);
+        // SAFETY: the buffers have the lengths that the function expects.
+        unsafe {
+            assert_eq!(getrandom(0, 0, 0, (&raw mut parameters).expose_provenance(), usize::MAX), 0);
+            let [size, protection, flags, .., 0] = parameters else { panic!("{parameters:?}") };
+            let state = libc::mmap(ptr::null_mut(), PAGE_BYTES, protection, flags, -1, 0).addr();
+            let size = size.try_into().unwrap();
+            assert_eq!(getrandom((&raw mut bytes).expose_provenance(), 16, 0, state, size), 16);
+        }
+        println!("{bytes:?}");
+    }
+
     #[test]
     fn random_bytes_of_the_vdso_are_those_of_the_system_call() {
         require!(support());
-        if find(c"__vdso_getrandom").is_none() {
-            return;
-        }
-        let by_vdso = || {
-            let getrandom = find(c"__vdso_getrandom").unwrap();
-            let (mut parameters, mut bytes) = ([-1 as c_int; 16], [0_u8; 16]);
-            // SAFETY: the buffers have the lengths that the function expects.
-            unsafe {
-                assert_eq!(getrandom(0, 0, 0, (&raw mut parameters).expose_provenance(), usize::MAX), 0);
-                let [size, protection, flags, .., 0] = parameters else { panic!("{parameters:?}") };
-                let state = libc::mmap(ptr::null_mut(), PAGE_BYTES, protection, flags, -1, 0).addr();
-                let size = size.try_into().unwrap();
-                assert_eq!(getrandom((&raw mut bytes).expose_provenance(), 16, 0, state, size), 16);
-            }
-            println!("{bytes:?}");
-        };
-        let by_call = || {
-            let mut bytes = [0_u8; 16];
-            // SAFETY: the buffer has this length.
-            assert_eq!(unsafe { libc::syscall(libc::SYS_getrandom, &raw mut bytes, 16_usize, 0) }, 16);
-            println!("{bytes:?}");
-        };
-        assert_eq!(run(1, by_vdso).unwrap(), run(1, by_call).unwrap());
+        assert_eq!(run(1, print_bytes_of_vdso).unwrap(), run(1, print_bytes_of_system_call).unwrap());
     }
 
     /// Runs the other tests under a filter that refuses to make code of the vDSO's length writable, as a seal would.
@@ -199,7 +199,7 @@ mod tests {
     fn a_sealed_vdso_is_replaced_by_a_copy() {
         require!(support());
         let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
-        let Some(line) = maps.lines().find(|line| line.ends_with("[vdso]")) else { return };
+        let line = maps.lines().find(|line| line.ends_with("[vdso]")).unwrap_or("0-0");
         let mut bounds = line.split(['-', ' ']).map(|digits| u64::from_str_radix(digits, 16).unwrap());
         let (start, end) = (bounds.next().unwrap(), bounds.next().unwrap());
         let equals =
