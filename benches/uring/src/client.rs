@@ -2,7 +2,7 @@
 
 use std::io::{self, Read, Write};
 use std::net::TcpStream;
-use std::os::fd::AsFd;
+use std::os::fd::OwnedFd;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use rustix::event::epoll;
 
 use crate::http::{self, Load};
 use crate::peers::ECHO_BYTES;
-use crate::{Result, system};
+use crate::{Result, system, websocket};
 
 /// The kind of load.
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -31,6 +31,8 @@ pub(crate) enum Kind {
     HttpUpload,
     /// Send long HTTP bodies for a child process.
     HttpChild,
+    /// Like `echo`, with each 64 bytes in a WebSocket message.
+    WebSocket,
 }
 
 /// Loads the server. `echo` connects first. All kinds wait for the line "go" on the standard input before they start.
@@ -47,6 +49,7 @@ pub(crate) fn run(kind: Kind, port: u16, connections: u64, requests: u64) -> Res
         Kind::HttpReply => http(Load::Reply),
         Kind::HttpUpload => http(Load::Upload),
         Kind::HttpChild => http(Load::UploadToChild),
+        Kind::WebSocket => websocket::client::run(port, connections, requests),
     }
 }
 
@@ -64,18 +67,26 @@ pub(crate) fn wait_for_start() -> Result<()> {
     if line == "go\n" { Ok(()) } else { Err("the server has ended".into()) }
 }
 
+/// Appends the bytes to send for a payload, and the bytes to expect in return.
+pub(crate) type Framing = fn(payload: &[u8; ECHO_BYTES], sent: &mut Vec<u8>, expected: &mut Vec<u8>);
+
 /// A connection and its request in flight.
-struct Connection {
-    stream: TcpStream,
-    sent: [u8; ECHO_BYTES],
+struct Connection<'a> {
+    stream: &'a TcpStream,
+    sent: Vec<u8>,
+    expected: Vec<u8>,
     received: usize,
     since: Instant,
 }
 
-impl Connection {
-    fn send(&mut self, request: u64) -> io::Result<()> {
-        self.sent[..8].copy_from_slice(&request.to_le_bytes());
-        self.sent[ECHO_BYTES - 8..].copy_from_slice(&(!request).to_le_bytes());
+impl Connection<'_> {
+    fn send(&mut self, request: u64, framing: Framing) -> io::Result<()> {
+        let mut payload = [7; ECHO_BYTES];
+        payload[..8].copy_from_slice(&request.to_le_bytes());
+        payload[ECHO_BYTES - 8..].copy_from_slice(&(!request).to_le_bytes());
+        self.sent.clear();
+        self.expected.clear();
+        framing(&payload, &mut self.sent, &mut self.expected);
         self.received = 0;
         self.since = Instant::now();
         // The socket's buffer always has space for a request this small.
@@ -84,55 +95,79 @@ impl Connection {
 
     /// Reads the available bytes, and returns whether the answer is complete.
     fn receive(&mut self) -> io::Result<bool> {
-        let mut bytes = [0; ECHO_BYTES];
-        let count = match self.stream.read(&mut bytes[self.received..]) {
+        let mut bytes = [0; 2 * ECHO_BYTES];
+        let count = match self.stream.read(&mut bytes) {
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => return Ok(false),
             count => count?,
         };
-        let end = self.received + count;
-        if count == 0 || bytes[self.received..end] != self.sent[self.received..end] {
+        if count == 0 || !self.expected[self.received..].starts_with(&bytes[..count]) {
             return Err(io::Error::other("an answer is not what was sent"));
         }
-        self.received = end;
-        Ok(end == ECHO_BYTES)
+        self.received += count;
+        Ok(self.received == self.expected.len())
     }
 }
 
 fn echo(port: u16, connections: u64, requests: u64) -> Result<()> {
-    let events = epoll::create(epoll::CreateFlags::CLOEXEC)?;
-    let mut open = Vec::new();
+    let mut streams = Vec::new();
     for number in 0..connections {
         pace(number);
-        let stream = TcpStream::connect(("127.0.0.1", port))?;
-        stream.set_nodelay(true)?;
-        stream.set_nonblocking(true)?;
-        epoll::add(&events, stream.as_fd(), epoll::EventData::new_u64(number), epoll::EventFlags::IN)?;
-        open.push(Connection { stream, sent: [7; ECHO_BYTES], received: 0, since: Instant::now() });
+        streams.push(TcpStream::connect(("127.0.0.1", port))?);
     }
+    let exchange = Exchange::new(&streams)?;
     wait_for_start()?;
-    let mut started = 0;
-    for connection in open.iter_mut().take(usize::try_from(requests).unwrap_or(usize::MAX)) {
-        started += 1;
-        connection.send(started)?;
+    print_latencies(exchange.run(requests, |payload, sent, expected| {
+        sent.extend(payload);
+        expected.extend(payload);
+    })?);
+    Ok(())
+}
+
+/// Requests and their echoes, with one in flight per connection.
+pub(crate) struct Exchange<'a> {
+    events: OwnedFd,
+    open: Vec<Connection<'a>>,
+}
+
+impl<'a> Exchange<'a> {
+    pub(crate) fn new(streams: &'a [TcpStream]) -> io::Result<Self> {
+        let events = epoll::create(epoll::CreateFlags::CLOEXEC)?;
+        let mut open = Vec::new();
+        for (number, stream) in (0..).zip(streams) {
+            stream.set_nodelay(true)?;
+            stream.set_nonblocking(true)?;
+            epoll::add(&events, stream, epoll::EventData::new_u64(number), epoll::EventFlags::IN)?;
+            let since = Instant::now();
+            open.push(Connection { stream, sent: Vec::new(), expected: Vec::new(), received: 0, since });
+        }
+        Ok(Self { events, open })
     }
-    let mut latencies = Vec::with_capacity(usize::try_from(requests)?);
-    let mut ready = Vec::with_capacity(1024);
-    while (latencies.len() as u64) < requests {
-        ready.clear();
-        epoll::wait(&events, spare_capacity(&mut ready), None)?;
-        for event in &ready {
-            let connection = &mut open[usize::try_from(event.data.u64())?];
-            if connection.receive()? {
-                latencies.push(connection.since.elapsed());
-                if started < requests {
-                    started += 1;
-                    connection.send(started)?;
+
+    /// Sends `requests` requests, checks each answer, and returns the latencies.
+    pub(crate) fn run(mut self, requests: u64, framing: Framing) -> Result<Vec<Duration>> {
+        let mut started = 0;
+        for connection in self.open.iter_mut().take(usize::try_from(requests).unwrap_or(usize::MAX)) {
+            started += 1;
+            connection.send(started, framing)?;
+        }
+        let mut latencies = Vec::with_capacity(usize::try_from(requests)?);
+        let mut ready = Vec::with_capacity(1024);
+        while (latencies.len() as u64) < requests {
+            ready.clear();
+            epoll::wait(&self.events, spare_capacity(&mut ready), None)?;
+            for event in &ready {
+                let connection = &mut self.open[usize::try_from(event.data.u64())?];
+                if connection.receive()? {
+                    latencies.push(connection.since.elapsed());
+                    if started < requests {
+                        started += 1;
+                        connection.send(started, framing)?;
+                    }
                 }
             }
         }
+        Ok(latencies)
     }
-    print_latencies(latencies);
-    Ok(())
 }
 
 pub(crate) fn print_latencies(mut latencies: Vec<Duration>) {

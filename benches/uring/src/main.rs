@@ -21,6 +21,7 @@ mod rows;
 mod run;
 mod system;
 mod tasks;
+mod websocket;
 
 use std::path::PathBuf;
 use std::process::ExitCode;

@@ -12,6 +12,8 @@ use crate::peers::{self, Ours, Peer, Setup, fio};
 #[cfg(feature = "peers")]
 use crate::peers::{Compio, Glommio, Monoio, Tokio, TokioUring};
 use crate::rows::{Row, Subject, Work};
+#[cfg(feature = "peers")]
+use crate::websocket;
 use crate::{cross_core, http, net, raw, system, tasks};
 
 /// Does a row's work and returns the figures. Written files are checked afterwards, except fio's.
@@ -37,6 +39,14 @@ pub(crate) fn measure(row: &Row, subject: Subject, size: u64, dir: &Path) -> Res
         #[cfg(feature = "peers")]
         (Subject::Monoio, Work::Http(load)) => {
             Monoio::run(Setup::Timers, |peer| http::serve(peer, load, size))
+        }
+        #[cfg(feature = "peers")]
+        (Subject::Ours, Work::WebSocket { read_buffer_bytes }) => {
+            Ours::run(Setup::Timers, |ours| websocket::server::on_ours(ours, read_buffer_bytes, size))
+        }
+        #[cfg(feature = "peers")]
+        (Subject::Tokio, Work::WebSocket { read_buffer_bytes }) => {
+            Tokio::run(Setup::Timers, |tokio| websocket::server::on_tokio(tokio, read_buffer_bytes, size))
         }
         (Subject::OursVariant, Work::TimersFire) => {
             Ours::run(Setup::CoarseTimers, |peer| tasks::timers_fired(peer, size))
@@ -96,7 +106,7 @@ fn run<P: Peer>(work: Work, size: u64, dir: &Path, syncing: SyncMode) -> Sample 
         Work::AcceptBurst => P::run(Setup::Plain, |peer| net::accept_bursts(peer, size)),
         Work::PingPong(waiting) => cross_core::ping_pong::<P>(waiting, Responder::AtOnce, size),
         Work::Call(waiting) => cross_core::ping_pong::<P>(waiting, Responder::ByTask, size),
-        Work::Http(_) => unreachable!("only some runtimes run hyper"),
+        Work::Http(_) | Work::WebSocket { .. } => unreachable!("only some runtimes run hyper"),
         Work::Idle => P::run(Setup::Timers, |peer| tasks::idle(peer, size)),
         Work::MemoryConnections => P::run(Setup::Timers, |peer| net::idle_connections(peer, size)),
         Work::MemoryTasks => P::run(Setup::Plain, |peer| tasks::idle_tasks(peer, size)),

@@ -144,6 +144,18 @@ pub(crate) const ROWS: &[Row] = &[
     row("http-upload", Work::Http(Load::Upload), (128, 4), "hyper: bodies of 8 MiB, 4 connections"),
     row("http-child", Work::Http(Load::UploadToChild), (48, 4), "the same, each into a new `cat`"),
     row("http-idle", Work::Http(Load::Idle), (5000, 20), "hyper: connections that wait after one request"),
+    row(
+        "websocket-echo",
+        Work::WebSocket { read_buffer_bytes: None },
+        (50_000, 640),
+        "axum: messages of 64 bytes there and back, 64 connections",
+    ),
+    row(
+        "websocket-echo-4k",
+        Work::WebSocket { read_buffer_bytes: Some(4096) },
+        (50_000, 640),
+        "the same, with a `read_buffer_size` of 4 KiB instead of 128 KiB",
+    ),
     Row {
         counted: Some((500, 2500)),
         ..row(
@@ -211,6 +223,7 @@ pub(crate) enum Work {
     Accept,
     AcceptBurst,
     Http(Load),
+    WebSocket { read_buffer_bytes: Option<usize> },
     PingPong(WaitMode),
     Call(WaitMode),
     Idle,
@@ -270,6 +283,9 @@ impl Work {
             let name = subject.to_string();
             return name == "ours" || name == "tokio" || name == "monoio" && load != Load::UploadToChild;
         }
+        if let Self::WebSocket { .. } = self {
+            return cfg!(feature = "peers") && matches!(subject.to_string().as_str(), "ours" | "tokio");
+        }
         match subject {
             Subject::Baseline => !matches!(self, Self::MemoryTasks | Self::MemoryConnections),
             Subject::Ours => true,
@@ -299,6 +315,7 @@ impl Work {
             }
             Self::Http(Load::Upload | Load::UploadToChild) => "MiB",
             Self::Echo { .. } | Self::Http(_) => "request",
+            Self::WebSocket { .. } => "message",
             Self::PingPong(_) => "round trip",
             Self::Call(_) => "call",
             Self::Idle => "millisecond",
@@ -307,7 +324,10 @@ impl Work {
 
     /// Whether a client process takes part. Its system calls must not be counted.
     pub(crate) const fn has_client(self) -> bool {
-        matches!(self, Self::Echo { .. } | Self::Accept | Self::AcceptBurst | Self::Http(_))
+        matches!(
+            self,
+            Self::Echo { .. } | Self::Accept | Self::AcceptBurst | Self::Http(_) | Self::WebSocket { .. }
+        )
     }
 
     /// Number of operations per unit of size.
@@ -338,7 +358,7 @@ impl Work {
             Self::Append { .. } => "a bare ring: one write of a block for each writer, and one sync",
             Self::Stream { .. } => "a bare ring with registered file and buffers, 8 chunks at a time",
             Self::Idle => "a thread that sleeps",
-            Self::MemoryTasks | Self::MemoryConnections | Self::Http(_) => "none",
+            Self::MemoryTasks | Self::MemoryConnections | Self::Http(_) | Self::WebSocket { .. } => "none",
             Self::Echo { .. } => "a bare loop on epoll",
             Self::Accept | Self::AcceptBurst => "a bare loop of blocking calls",
             Self::PingPong(WaitMode::Asleep) | Self::Call(WaitMode::Asleep) => {

@@ -37,6 +37,11 @@ impl Ours {
     pub(crate) fn on(runtime: &Runtime) -> std::io::Result<Self> {
         Ok(Self { world: runtime.providers("/", 1)?, stats: runtime.stats_reader() })
     }
+
+    #[cfg(feature = "peers")]
+    pub(crate) fn world(&self) -> &UringProviders {
+        &self.world
+    }
 }
 
 impl Peer for Ours {
