@@ -10,7 +10,7 @@ use crate::sys::Sink;
 impl State {
     /// Ends the operations in flight. Returns the socket and the bytes that were received in advance.
     pub(super) async fn detach(self: &Rc<Self>) -> Option<(TcpStream, Vec<u8>)> {
-        self.sending.waiters.futures().until_true(|| !self.sending.has_bytes_in_flight()).await;
+        self.until_sends(|| !self.has_bytes_in_flight()).await;
         let cancel = || {
             self.cancel_receive();
             self.cancel_writable();
@@ -23,8 +23,7 @@ impl State {
         let fd = self.fd.take()?;
         let mut unread = Vec::with_capacity(self.receiving.unread_bytes());
         Sink::over(&mut unread, |sink| Some(self.take_chunks(sink)))?.ok()?;
-        self.sending.waiters.notify();
-        self.receiving.waiters.notify();
+        self.notify_all();
         Some((fd.into(), unread))
     }
 }

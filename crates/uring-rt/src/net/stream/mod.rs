@@ -1,8 +1,10 @@
 //! TCP connections: their handles, and how they end.
 
 mod detach;
+mod futures;
 mod receive;
 mod send;
+mod waiters;
 
 use std::cell::{Cell, OnceCell, Ref, RefCell};
 use std::fmt;
@@ -15,46 +17,40 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use rustix::net::{Shutdown, SocketType, sockopt};
-use samestep_local_sync::WaitList;
 use samestep_provider_traits::{BufResult, IoBuf, IoBufMut, TcpStream};
 
+use self::futures::{Read, WriteAll};
 use self::receive::Receiving;
 use self::send::Sending;
 use super::{cancelled, closed, local_addr, peer_addr, reset_on_close, shut_down, socket};
 use crate::base::slots::Key;
 use crate::operations::OpFuture;
 use crate::shard::ShardCore;
-use crate::sys::{Address, Completion, CompletionHandler, OnDrop, Sink, Submission, TAG_IGNORED, Tag};
+use crate::sys::{Address, Completion, CompletionHandler, OnDrop, Submission, TAG_IGNORED, Tag};
 
 /// One end of a TCP connection.
 ///
 /// After the first [`read`](TcpStream::read), the stream receives bytes in advance, in up to about 8 [receive
 /// buffers](crate::RuntimeBuilder::receive_buffers). Further bytes wait in the kernel, which copies long transfers
 /// straight to the reader. Reads are cancel-safe: if the future of one is dropped, the next one returns the bytes.
-#[derive(Clone)]
 pub struct UringStream {
-    handle: Rc<Handle>,
+    state: Rc<State>,
 }
 
-/// Closes the connection when the last handle is dropped.
-struct Handle(Rc<State>);
-
+/// The state of a connection. Each idle one has it, so rarely used parts are allocated on first use.
 struct State {
     core: Rc<ShardCore>,
     fd: RefCell<Option<OwnedFd>>,
-    /// The last handle was dropped.
-    is_dropped: Cell<bool>,
+    /// The number of `UringStream`s. Operations in flight also keep the state, but are not counted.
+    handles: Cell<u32>,
+    may_zero_copy: bool,
+    /// The last bytes arrived in a batch with those of other streams, and no reply was deferred since.
+    is_in_batch: Cell<bool>,
+    /// The sending side was shut down.
+    is_shut: Cell<bool>,
     receiving: Receiving,
-    sending: Sending,
-}
-
-/// The callers that wait for one direction.
-#[derive(Default)]
-struct Waiters {
-    /// Allocated on first use, because a stream that is only polled needs none.
-    futures: OnceCell<Box<WaitList>>,
-    /// The waker of the last pending `poll_recv` or `poll_send`.
-    polled: RefCell<Option<Waker>>,
+    /// Empty while each send was a direct call that did not have to wait.
+    sending: OnceCell<Box<Sending>>,
 }
 
 impl UringStream {
@@ -63,12 +59,12 @@ impl UringStream {
     /// Wraps a TCP socket that has `TCP_NODELAY`. Accepted sockets inherit it from the listener.
     pub(super) fn new(core: Rc<ShardCore>, fd: OwnedFd) -> Self {
         let may_zero_copy = core.zero_copy_bytes.is_some();
-        Self { handle: Rc::new(Handle(Rc::new(State::new(core, fd, may_zero_copy)))) }
+        Self { state: Rc::new(State::new(core, fd, may_zero_copy)) }
     }
 
     /// Wraps a stream socket of another family, which never uses zero-copy.
     pub(super) fn of_other_family(core: Rc<ShardCore>, fd: OwnedFd) -> Self {
-        Self { handle: Rc::new(Handle(Rc::new(State::new(core, fd, false)))) }
+        Self { state: Rc::new(State::new(core, fd, false)) }
     }
 
     pub(super) async fn connect(core: Rc<ShardCore>, address: SocketAddr) -> io::Result<Self> {
@@ -89,7 +85,7 @@ impl UringStream {
     }
 
     fn state(&self) -> &Rc<State> {
-        &self.handle.0
+        &self.state
     }
 }
 
@@ -99,10 +95,18 @@ impl State {
         Self {
             core,
             fd: RefCell::new(Some(fd)),
-            is_dropped: Cell::default(),
+            handles: Cell::new(1),
+            may_zero_copy,
+            is_in_batch: Cell::default(),
+            is_shut: Cell::default(),
             receiving: Receiving::new(),
-            sending: Sending::new(may_zero_copy),
+            sending: OnceCell::new(),
         }
+    }
+
+    /// Whether the last handle was dropped.
+    fn is_dropped(&self) -> bool {
+        self.handles.get() == 0
     }
 
     /// Starts an operation whose completions go to this state.
@@ -114,56 +118,35 @@ impl State {
 
     /// Whether an operation needs the descriptor. The rings look it up by its number, which must not be reused earlier.
     fn needs_fd(&self) -> bool {
-        self.receiving.is_in_flight() || self.sending.needs_fd()
+        self.receiving.is_in_flight() || self.sends_need_fd()
     }
 
     /// Waits until no operation needs the descriptor. Other handles may start operations meanwhile.
     async fn until_quiet(&self) {
         while self.needs_fd() {
-            self.sending.waiters.futures().until_true(|| !self.sending.needs_fd()).await;
-            self.receiving.waiters.futures().until_true(|| !self.receiving.is_in_flight()).await;
+            self.until_sends(|| !self.sends_need_fd()).await;
+            self.receiving.waiters.until_true(|| !self.receiving.is_in_flight()).await;
         }
     }
 
     async fn close_when_quiet(&self) {
         self.until_quiet().await;
         drop(self.fd.take());
-        self.sending.waiters.notify();
+        self.notify_all();
+    }
+
+    fn notify_all(&self) {
+        if let Some(sending) = self.sending.get() {
+            sending.waiters.notify();
+        }
         self.receiving.waiters.notify();
     }
 
     /// Closes the socket of a dropped stream if only the buffer of a zero-copy send keeps this state.
     fn close_if_dropped(&self) {
-        if self.is_dropped.get() && self.sending.is_in_flight() && !self.needs_fd() {
+        if self.is_dropped() && self.is_send_in_flight() && !self.needs_fd() {
             self.discard_unread();
             drop(self.fd.take());
-        }
-    }
-}
-
-impl Waiters {
-    fn futures(&self) -> &WaitList {
-        self.futures.get_or_init(Box::default)
-    }
-
-    /// Stores the waker of a caller without a future.
-    fn keep(&self, waker: &Waker) {
-        if !self.polled.borrow().as_ref().is_some_and(|kept| kept.will_wake(waker)) {
-            drop(self.polled.replace(Some(waker.clone())));
-        }
-    }
-
-    fn notify(&self) {
-        self.polled.take().into_iter().for_each(Waker::wake);
-        if let Some(futures) = self.futures.get() {
-            futures.notify();
-        }
-    }
-
-    fn each(&self, mut visit: impl FnMut(&Waker)) {
-        self.polled.borrow().iter().for_each(&mut visit);
-        if let Some(futures) = self.futures.get() {
-            futures.each(visit);
         }
     }
 }
@@ -183,22 +166,15 @@ impl CompletionHandler for State {
 
     fn each_waiter(&self, each: &mut dyn FnMut(&Waker, Option<&'static str>)) {
         self.receiving.waiters.each(|waker| each(waker, Some("recv")));
-        self.sending.waiters.each(|waker| each(waker, Some("a turn to send")));
+        if let Some(sending) = self.sending.get() {
+            sending.waiters.each(|waker| each(waker, Some("a turn to send")));
+        }
     }
 }
 
 impl TcpStream for UringStream {
-    fn read<B: IoBufMut>(&self, mut buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
-        let stream = self.clone();
-        async move {
-            if buf.bytes_total() == 0 {
-                return (Ok(0), buf);
-            }
-            let state = stream.state();
-            let take = || Sink::over(&mut buf, |sink| state.take(sink));
-            let count = state.receiving.waiters.futures().until(take).await;
-            (count, buf)
-        }
+    fn read<B: IoBufMut>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
+        Read::new(self.clone(), buf)
     }
 
     fn write<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<usize, B>> + use<B> {
@@ -212,12 +188,15 @@ impl TcpStream for UringStream {
         }
     }
 
+    fn write_all<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<(), B>> + use<B> {
+        WriteAll::New(self.clone(), buf)
+    }
+
     fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
         let state = self.state();
-        let count =
-            if buf.bytes_total() == 0 { Some(Ok(0)) } else { Sink::over(buf, |sink| state.take(sink)) };
+        let count = state.try_read(buf);
         if count.is_none() {
-            state.receiving.waiters.keep(cx.waker());
+            state.receiving.waiters.register_polled(cx.waker());
         }
         Some(count.map_or(Poll::Pending, Poll::Ready))
     }
@@ -230,17 +209,15 @@ impl TcpStream for UringStream {
     /// a queue with a latency goal it never does.
     fn should_defer_send(&self) -> bool {
         let state = self.state();
-        state.sending.is_in_batch.take() && state.core.defer_reply()
+        state.is_in_batch.take() && state.core.defer_reply()
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
         let stream = self.clone();
         async move {
-            let sending = &stream.state().sending;
-            if sending.has_bytes_in_flight() {
-                sending.waiters.futures().until_true(|| !sending.has_bytes_in_flight()).await;
-            }
-            sending.is_shut.set(true);
+            let state = stream.state();
+            state.until_sends(|| !state.has_bytes_in_flight()).await;
+            state.is_shut.set(true);
             shut_socket(&*stream.fd()?, Shutdown::Write)
         }
     }
@@ -316,24 +293,39 @@ fn shut_socket(fd: &OwnedFd, how: Shutdown) -> io::Result<()> {
     }
 }
 
-impl Drop for Handle {
-    /// The last handle is gone. The descriptor is closed when the operations in flight have ended.
-    fn drop(&mut self) {
-        let state = &self.0;
-        state.retract_receive();
-        if Rc::strong_count(state) == 1 {
-            return;
-        }
-        state.is_dropped.set(true);
-        state.end_receive();
-        state.cancel_writable();
-        // After a shutdown the peer already has the end of the stream, so the close can wait for the next turn.
-        if !state.sending.is_shut.get() {
-            state.core.reap_cancelled(|| Rc::strong_count(state) == 1);
-        }
-        state.discard_unread();
-        state.close_if_dropped();
+impl Clone for UringStream {
+    #[inline]
+    fn clone(&self) -> Self {
+        let handles = self.state.handles.get().checked_add(1);
+        self.state.handles.set(handles.expect("a stream must have fewer than 2^32 handles"));
+        Self { state: Rc::clone(&self.state) }
     }
+}
+
+impl Drop for UringStream {
+    #[inline]
+    fn drop(&mut self) {
+        self.state.handles.set(self.state.handles.get() - 1);
+        if self.state.is_dropped() {
+            drop_last_handle(&self.state);
+        }
+    }
+}
+
+/// Ends a stream without handles. The descriptor is closed when the operations in flight have ended.
+fn drop_last_handle(state: &Rc<State>) {
+    state.retract_receive();
+    if Rc::strong_count(state) == 1 {
+        return;
+    }
+    state.end_receive();
+    state.cancel_writable();
+    // After a shutdown the peer already has the end of the stream, so the close can wait for the next turn.
+    if !state.is_shut.get() {
+        state.core.reap_cancelled(|| Rc::strong_count(state) == 1);
+    }
+    state.discard_unread();
+    state.close_if_dropped();
 }
 
 impl Drop for State {

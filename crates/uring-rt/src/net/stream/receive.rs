@@ -10,7 +10,10 @@ use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::{State, TAG_READABLE, TAG_RECEIVE, Waiters};
+use samestep_provider_traits::IoBufMut;
+
+use super::waiters::Waiters;
+use super::{State, TAG_READABLE, TAG_RECEIVE};
 use crate::base::slots::Key;
 use crate::net::{closed, is_transient, reset_on_close, shut_down};
 use crate::sys::{Completion, ProvidedBuffer, Sink, Submission};
@@ -48,7 +51,7 @@ enum End {
     Open,
     Eof,
     /// This error number is reported once, and then the end of the stream.
-    Failed(i32),
+    Failed(i16),
     /// A handle has reset the stream.
     Reset,
 }
@@ -104,7 +107,19 @@ impl Receiving {
     }
 }
 
+impl End {
+    fn failed(number: i32) -> Self {
+        Self::Failed(i16::try_from(number).expect("the kernel's error numbers must be below 4096"))
+    }
+}
+
 impl State {
+    /// Moves received bytes into `buf`, and returns their number. Returns `None` if the reader has to wait.
+    #[inline]
+    pub(super) fn try_read(self: &Rc<Self>, buf: &mut impl IoBufMut) -> Option<io::Result<usize>> {
+        if buf.bytes_total() == 0 { Some(Ok(0)) } else { Sink::over(buf, |sink| self.take(sink)) }
+    }
+
     /// Moves received bytes into `sink`, or reports the end of the stream. If there is neither, starts a receive.
     pub(super) fn take(self: &Rc<Self>, sink: &mut Sink<'_>) -> Option<io::Result<()>> {
         let receiving = &self.receiving;
@@ -117,6 +132,7 @@ impl State {
             End::Eof => Some(Ok(())),
             End::Reset => Some(Err(closed())),
             End::Failed(number) => {
+                let number = i32::from(number);
                 // A lack of memory does not concern the connection, so the next read may continue.
                 receiving.end.set(if number == libc::ENOMEM { End::Open } else { End::Eof });
                 Some(Err(io::Error::from_raw_os_error(number)))
@@ -161,7 +177,7 @@ impl State {
                 }
                 Some(ended) => {
                     let failure = ended.err().map(|error| error.raw_os_error().unwrap_or(libc::EIO));
-                    receiving.end.set(failure.map_or(End::Eof, End::Failed));
+                    receiving.end.set(failure.map_or(End::Eof, End::failed));
                     return self.take(sink);
                 }
             }
@@ -202,7 +218,7 @@ impl State {
                 inbox.reserve_exact(1);
                 inbox.push_back(Chunk { bytes, unread: 0..count });
                 receiving.has_bytes.set(count >= LONG_BYTES);
-                self.sending.is_in_batch.set(self.core.is_reaping_batch());
+                self.is_in_batch.set(self.core.is_reaping_batch());
                 receiving.note_length(count);
             }
             Err(_) => match -completion.result {
@@ -211,12 +227,12 @@ impl State {
                     receiving.has_bytes.set(true);
                     receiving.next.set(Next::Starved);
                 }
-                error => receiving.note_end(End::Failed(error)),
+                error => receiving.note_end(End::failed(error)),
             },
         }
         if completion.is_last {
             receiving.operation.set(None);
-        } else if self.is_dropped.get() {
+        } else if self.is_dropped() {
             // The kernel may have missed the cancellation, see `cancelled`. The connection would stay open.
             self.cancel_receive();
         } else if receiving.inbox.borrow().len() >= INBOX_MAX {

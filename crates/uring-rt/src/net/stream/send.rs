@@ -12,15 +12,17 @@ use std::task::{Context, Poll, ready};
 use rustix::event::epoll;
 use samestep_provider_traits::{BufResult, IoBuf};
 
-use super::{State, TAG_SEND, TAG_WRITABLE, Waiters};
+use super::waiters::Waiters;
+use super::{State, TAG_SEND, TAG_WRITABLE};
 use crate::base::budget;
 use crate::base::slots::Key;
 use crate::net::closed;
 use crate::operations::OpFuture;
 use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, OnDrop, Submission, send_at_once};
 
+/// The sends that have to wait.
+#[derive(Default)]
 pub(super) struct Sending {
-    may_zero_copy: bool,
     /// A send is in flight. A zero-copy send stays so after its result, for as long as the peer does not take the
     /// bytes.
     is_in_flight: Cell<bool>,
@@ -32,48 +34,39 @@ pub(super) struct Sending {
     is_half_closed: Cell<bool>,
     /// An epoll instance that is readable when a half-closed socket is writable.
     writable: OnceCell<OwnedFd>,
-    /// The last bytes arrived in a batch with those of other streams, and no reply was deferred since.
-    pub(super) is_in_batch: Cell<bool>,
-    pub(super) is_shut: Cell<bool>,
     pub(super) waiters: Waiters,
 }
 
-impl Sending {
-    #[inline]
-    pub(super) fn new(may_zero_copy: bool) -> Self {
-        Self {
-            may_zero_copy,
-            is_in_flight: Cell::default(),
-            send: Cell::default(),
-            wait: Cell::default(),
-            is_half_closed: Cell::default(),
-            writable: OnceCell::new(),
-            is_in_batch: Cell::default(),
-            is_shut: Cell::default(),
-            waiters: Waiters::default(),
-        }
+impl State {
+    fn sending(&self) -> &Sending {
+        self.sending.get_or_init(Box::default)
     }
 
-    pub(super) fn is_in_flight(&self) -> bool {
-        self.is_in_flight.get()
+    pub(super) fn is_send_in_flight(&self) -> bool {
+        self.sending.get().is_some_and(|sending| sending.is_in_flight.get())
     }
 
     /// Whether a send has not passed its bytes to the socket yet.
     pub(super) fn has_bytes_in_flight(&self) -> bool {
-        self.send.get().is_some()
+        self.sending.get().is_some_and(|sending| sending.send.get().is_some())
     }
 
-    pub(super) fn needs_fd(&self) -> bool {
-        self.has_bytes_in_flight() || self.wait.get().is_some()
+    pub(super) fn sends_need_fd(&self) -> bool {
+        self.has_bytes_in_flight() || self.sending.get().is_some_and(|sending| sending.wait.get().is_some())
     }
-}
 
-impl State {
+    /// Waits until a `condition` on the sending side is true.
+    pub(super) async fn until_sends(&self, condition: impl Fn() -> bool) {
+        if !condition() {
+            self.sending().waiters.until_true(condition).await;
+        }
+    }
+
     /// Sends by a direct call. Returns `None` if the send has to go through the ring.
     #[inline]
     pub(super) fn try_send(&self, bytes: &[u8]) -> Option<io::Result<usize>> {
         let is_short = (1..AT_ONCE_BYTES_MAX).contains(&bytes.len()) && !self.is_zero_copy(bytes.len());
-        if !is_short || self.sending.is_in_flight() || !self.core.may_call_directly() {
+        if !is_short || self.is_send_in_flight() || !self.core.may_call_directly() {
             return None;
         }
         let sent = send_at_once(self.fd.borrow().as_ref()?, &[IoSlice::new(bytes)])?;
@@ -97,7 +90,7 @@ impl State {
     }
 
     fn is_zero_copy(&self, bytes: usize) -> bool {
-        self.sending.may_zero_copy && self.core.zero_copy_bytes.is_some_and(|least| bytes >= least)
+        self.may_zero_copy && self.core.zero_copy_bytes.is_some_and(|least| bytes >= least)
     }
 
     /// Waits for earlier sends, then sends from the front of `buf`.
@@ -106,8 +99,7 @@ impl State {
         buf: B,
         prepare: fn(&OwnedFd, B) -> Submission,
     ) -> BufResult<usize, B> {
-        let sending = &self.sending;
-        sending.waiters.futures().until_true(|| !sending.is_in_flight() || self.fd.borrow().is_none()).await;
+        self.until_sends(|| !self.is_send_in_flight() || self.fd.borrow().is_none()).await;
         if buf.bytes_init() == 0 {
             return (Ok(0), buf);
         }
@@ -124,15 +116,16 @@ impl State {
             TAG_SEND,
             OnDrop::Cancel,
         );
+        let sending = self.sending();
         sending.is_in_flight.set(op.is_started());
         sending.send.set(op.key());
         op.await.into_sent()
     }
 
     pub(super) fn sent(&self, completion: &Completion) {
-        self.sending.send.set(None);
-        self.sending.is_in_flight.set(!completion.is_last);
-        self.sending.waiters.notify();
+        self.sending().send.set(None);
+        self.sending().is_in_flight.set(!completion.is_last);
+        self.sending().waiters.notify();
     }
 
     pub(super) fn poll_send(
@@ -140,55 +133,55 @@ impl State {
         cx: &Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let sending = &self.sending;
         let Some(first) = slices.iter().position(|slice| !slice.is_empty()) else {
             return Poll::Ready(Ok(0));
         };
         // The bytes of a write in flight come first.
-        if !sending.has_bytes_in_flight() {
+        if !self.has_bytes_in_flight() {
             ready!(budget::poll_spend(cx));
             let fd = self.fd.borrow();
             let fd = fd.as_ref().ok_or_else(closed)?;
             if let Some(sent) = send_at_once(fd, &slices[first..]) {
                 return Poll::Ready(sent.inspect(|count| self.core.count_direct_call(*count)));
             }
+            let sending = self.sending();
             if sending.wait.get().is_none() {
                 sending.wait.set(Some(self.start(self.wait_writable(fd)?, TAG_WRITABLE)?));
             }
         }
-        sending.waiters.keep(cx.waker());
+        self.sending().waiters.register_polled(cx.waker());
         Poll::Pending
     }
 
     fn wait_writable(&self, fd: &OwnedFd) -> io::Result<Submission> {
-        if !self.sending.is_half_closed.get() {
+        if !self.sending().is_half_closed.get() {
             return Ok(Submission::poll(fd, libc::POLLOUT));
         }
-        if let Some(writable) = self.sending.writable.get() {
+        if let Some(writable) = self.sending().writable.get() {
             return Ok(Submission::poll(writable, libc::POLLIN));
         }
         let writable = epoll::create(epoll::CreateFlags::CLOEXEC)?;
         epoll::add(&writable, fd, epoll::EventData::new_u64(0), epoll::EventFlags::OUT)?;
-        Ok(Submission::poll(self.sending.writable.get_or_init(|| writable), libc::POLLIN))
+        Ok(Submission::poll(self.sending().writable.get_or_init(|| writable), libc::POLLIN))
     }
 
     pub(super) fn became_writable(&self, events: i32) {
         if events == i32::from(libc::POLLRDHUP) {
-            self.sending.is_half_closed.set(true);
+            self.sending().is_half_closed.set(true);
         }
-        self.sending.wait.set(None);
-        self.sending.waiters.notify();
+        self.sending().wait.set(None);
+        self.sending().waiters.notify();
     }
 
     pub(super) fn cancel_writable(&self) {
-        if let Some(key) = self.sending.wait.get() {
+        if let Some(key) = self.sending.get().and_then(|sending| sending.wait.get()) {
             self.core.driver.borrow_mut().cancel(key);
         }
     }
 
     pub(super) fn cancel_sends(&self) {
         self.cancel_writable();
-        if let Some(key) = self.sending.send.get() {
+        if let Some(key) = self.sending.get().and_then(|sending| sending.send.get()) {
             self.core.driver.borrow_mut().cancel(key);
         }
     }

@@ -101,6 +101,10 @@ impl TcpStream for UringUnixStream {
         self.0.write(buf)
     }
 
+    fn write_all<B: IoBuf>(&self, buf: B) -> impl Future<Output = BufResult<(), B>> + use<B> {
+        self.0.write_all(buf)
+    }
+
     fn poll_recv<B: IoBufMut>(&self, cx: &mut Context<'_>, buf: &mut B) -> Option<Poll<io::Result<usize>>> {
         self.0.poll_recv(cx, buf)
     }

@@ -1,7 +1,7 @@
 //! Keeps the memory of finished tasks, for new tasks.
 //!
-//! The pool has blocks of a few sizes. Each block comes from the global allocator and is freed there separately. So any
-//! thread can free a task, with or without a pool.
+//! The pool has a list of blocks per size. Each block comes from the global allocator and is freed there
+//! separately. So any thread can free a task, with or without a pool.
 
 use std::alloc::{Layout, alloc, dealloc, handle_alloc_error};
 use std::cell::Cell;
@@ -126,9 +126,9 @@ const fn layout_of_block(size: usize) -> Layout {
     }
 }
 
-/// Sizes are multiples of this, a cache line, up to 1 KiB.
-const STEP_BYTES: usize = 64;
-const SIZES: usize = 17;
+/// Sizes are multiples of this, up to 1 KiB. The allocator rounds up again, so a larger step would waste memory.
+const STEP_BYTES: usize = 8;
+const SIZES: usize = 1024 / STEP_BYTES + 1;
 const ALIGN_BYTES: usize = 16;
 /// The maximum number of free blocks that a pool keeps.
 const COUNT_MAX: usize = 4096;
@@ -151,9 +151,9 @@ mod tests {
         assert_eq!(blocks.count.get(), 1);
         let (small, wide) = (blocks.take(layout(64, 8)), blocks.take(layout(100, 128)));
         assert!(small != one && wide != one);
-        assert_eq!(blocks.take(layout(128, 16)), one);
+        assert_eq!(blocks.take(layout(104, 16)), one);
         assert_eq!(blocks.count.get(), 0);
-        for (block, layout) in [(small, layout(64, 8)), (wide, layout(100, 128)), (one, layout(128, 16))] {
+        for (block, layout) in [(small, layout(64, 8)), (wide, layout(100, 128)), (one, layout(104, 16))] {
             // SAFETY: taken above with the same layout.
             unsafe { free(block, &Size::of(layout)) };
         }
