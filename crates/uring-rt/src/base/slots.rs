@@ -111,21 +111,6 @@ impl<T> Slots<T> {
         Some(value)
     }
 
-    /// Like [`Self::remove`], but drops the value in place. This saves a copy of large values whose contents were
-    /// already taken. Returns whether there was a value.
-    #[inline]
-    pub(crate) fn discard(&mut self, key: Key) -> bool {
-        let Some(slot) = self.entries.get_mut(key.index() as usize) else { return false };
-        if slot.generation != key.generation() || matches!(slot.state, State::Free(_)) {
-            return false;
-        }
-        slot.generation = if slot.generation == GENERATION_MAX { 1 } else { slot.generation + 1 };
-        let next = self.free.replace(key.index());
-        self.len -= 1;
-        slot.state = State::Free(next);
-        true
-    }
-
     #[inline]
     pub(crate) fn get_mut(&mut self, key: Key) -> Option<&mut T> {
         match self.entries.get_mut(key.index() as usize)? {
@@ -204,12 +189,7 @@ mod tests {
                     model.insert(key, number);
                 } else {
                     let key = given[which % given.len()];
-                    // Either method removes the value.
-                    if number % 2 == 0 {
-                        prop_assert_eq!(slots.remove(key), model.remove(&key));
-                    } else {
-                        prop_assert_eq!(slots.discard(key), model.remove(&key).is_some());
-                    }
+                    prop_assert_eq!(slots.remove(key), model.remove(&key));
                 }
                 prop_assert_eq!(slots.len(), model.len());
             }

@@ -4,13 +4,23 @@
 //! the operation.
 
 use super::{OpFuture, State};
+use crate::base::slots::Key;
 use crate::io_scheduler::WaitingRequest;
 use crate::shard::ShardCore;
 use crate::sys::Effect;
 
 impl Drop for OpFuture {
+    #[inline]
     fn drop(&mut self) {
-        let State::InFlight(key) = self.state else { return };
+        if let State::InFlight(key) = self.state {
+            self.abandon(key);
+        }
+    }
+}
+
+impl OpFuture {
+    #[inline(never)]
+    fn abandon(&mut self, key: Key) {
         let mut driver = self.core.driver.borrow_mut();
         let mut effects: Vec<Effect> = driver.abandon(key, self.on_drop).into_iter().collect();
         if let Some(cancelled) = self.queued.take().and_then(WaitingRequest::leave) {

@@ -5,7 +5,7 @@ mod dropped;
 use std::future::Future;
 use std::pin::Pin;
 use std::rc::Rc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use crate::base::slots::Key;
 use crate::io_scheduler::{Class, DeviceScheduler, WaitingRequest};
@@ -27,13 +27,15 @@ pub(crate) struct OpFuture {
 enum State {
     InFlight(Key),
     /// The driver was shut down, so the operation was not started.
-    Refused(Option<Outcome>),
+    Refused(Box<Outcome>),
     Over,
 }
 
 impl OpFuture {
     /// Starts an operation on `ring`. `owner` is notified of its end, under `tag`. If this future is dropped earlier,
     /// `owner` also gets the outcome.
+    #[expect(clippy::inline_always, reason = "a call would copy the submission")]
+    #[inline(always)]
     pub(crate) fn start(
         core: &Rc<ShardCore>,
         ring: RingId,
@@ -45,7 +47,7 @@ impl OpFuture {
         let started = core.driver.borrow_mut().start(ring, prepared, owner, tag, AwaitMode::Awaited);
         let state = match started {
             Ok(key) => State::InFlight(key),
-            Err(Closed(outcome)) => State::Refused(Some(outcome)),
+            Err(Closed(outcome)) => State::Refused(outcome),
         };
         Self { core: Rc::clone(core), state, on_drop, queued: None }
     }
@@ -105,7 +107,7 @@ impl OpFuture {
     fn of(core: &Rc<ShardCore>, started: Result<Key, Closed>) -> Self {
         let state = match started {
             Ok(key) => State::InFlight(key),
-            Err(Closed(outcome)) => State::Refused(Some(outcome)),
+            Err(Closed(outcome)) => State::Refused(outcome),
         };
         Self { core: Rc::clone(core), state, on_drop: OnDrop::Leave, queued: None }
     }
@@ -119,22 +121,30 @@ impl OpFuture {
     pub(crate) fn is_started(&self) -> bool {
         !matches!(self.state, State::Refused(_))
     }
+
+    #[cold]
+    fn take_refusal(&mut self) -> Outcome {
+        match std::mem::replace(&mut self.state, State::Over) {
+            State::Refused(outcome) => *outcome,
+            State::InFlight(_) | State::Over => panic!("an operation was polled after its end"),
+        }
+    }
 }
 
 impl Future for OpFuture {
     type Output = Outcome;
 
-    #[inline]
+    #[expect(
+        clippy::inline_always,
+        reason = "the caller then moves the buffer once, and not the whole outcome"
+    )]
+    #[inline(always)]
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Outcome> {
-        let outcome = match &mut self.state {
-            State::InFlight(key) => {
-                let key = *key;
-                std::task::ready!(self.core.driver.borrow_mut().poll(key, cx))
-            }
-            State::Refused(outcome) => outcome.take().expect("an operation was polled after its end"),
-            State::Over => panic!("an operation was polled after its end"),
-        };
-        self.state = State::Over;
-        Poll::Ready(outcome)
+        let this = &mut *self;
+        let State::InFlight(key) = this.state else { return Poll::Ready(this.take_refusal()) };
+        let mut driver = this.core.driver.borrow_mut();
+        ready!(driver.poll_ended(key, cx));
+        this.state = State::Over;
+        Poll::Ready(driver.take(key))
     }
 }

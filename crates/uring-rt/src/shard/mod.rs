@@ -351,9 +351,10 @@ impl ShardCore {
                 wait = self.prepare_to_wait();
             }
         }
-        if wait != Wait::No || self.driver.borrow().has_work() {
+        let waits = !matches!(wait, Wait::No);
+        if waits || self.driver.borrow().has_work() {
             let mut effects = self.effects.borrow_mut();
-            let sleeps = heartbeat.filter(|_| wait != Wait::No);
+            let sleeps = heartbeat.filter(|_| waits);
             if let Some(heartbeat) = sleeps {
                 heartbeat.park();
             }
@@ -361,7 +362,7 @@ impl ShardCore {
             if let Some(heartbeat) = sleeps {
                 heartbeat.unpark();
             }
-            if wait != Wait::No {
+            if waits {
                 self.remote.awake();
                 self.driver.borrow_mut().signal_events(false);
             }
@@ -377,7 +378,7 @@ impl ShardCore {
                 panic!("{}", ring_failure(&error));
             }
             self.remote.take_woken(|task| self.queues.push(task));
-            if wait != Wait::No {
+            if waits {
                 self.fire_timers();
             }
             // Operations that ended freed capacity on their devices.
@@ -441,11 +442,12 @@ impl ShardCore {
         }
         let until = self.next_event();
         self.remote.prepare_sleep();
-        self.driver.borrow_mut().signal_events(true);
+        let mut driver = self.driver.borrow_mut();
+        driver.signal_events(true);
         // Work published before the announcement is seen here; later work signals the eventfd.
-        if self.remote.has_woken() || self.driver.borrow().has_urgent_events() {
+        if self.remote.has_woken() || driver.has_urgent_events() {
             self.remote.awake();
-            self.driver.borrow_mut().signal_events(false);
+            driver.signal_events(false);
             return Wait::No;
         }
         Counters::count(&self.counters.parks, 1);
@@ -453,6 +455,7 @@ impl ShardCore {
     }
 
     /// When the next timer or scheduled device is due, in nanoseconds since the shard's start.
+    #[inline]
     fn next_event(&self) -> Option<u64> {
         let timer_ns = {
             let timers = self.timers.borrow();

@@ -293,6 +293,7 @@ impl State {
     }
 
     /// Like [`Self::fd`], without raising the reference count. The result must not be held across an await.
+    #[inline]
     fn open_fd(&self) -> io::Result<Ref<'_, Arc<OwnedFd>>> {
         let message = "the file is closed: `close` was called on one of its handles";
         Ref::filter_map(self.fd.borrow(), Option::as_ref)
@@ -326,27 +327,28 @@ impl State {
     }
 
     /// Checks the offset of a read or write, and the alignment that a direct file needs.
+    #[inline]
     fn check_offset(&self, buf: &impl IoBuf, len: usize, offset: u64) -> io::Result<()> {
-        // The kernel takes signed offsets, and -1 means the current position of the descriptor.
-        if offset > OFFSET_MAX {
-            let message = format!("offset {offset} exceeds the maximum of {OFFSET_MAX}");
-            return Err(io::Error::new(ErrorKind::InvalidInput, message));
-        }
-        if self.alignment.get() == Alignment::NONE {
-            return Ok(());
-        }
+        // Both alignments are powers of two.
         let Alignment { memory_bytes, offset_bytes } = self.alignment.get();
-        let is_kept = buf.stable_ptr().addr().is_multiple_of(memory_bytes)
-            && offset.is_multiple_of(offset_bytes)
-            && (len as u64).is_multiple_of(offset_bytes);
-        if is_kept {
-            return Ok(());
-        }
-        let message = format!(
-            "direct I/O of {len} bytes at offset {offset} is not aligned: length and offset must be multiples of \
-             {offset_bytes}, and the buffer's address of {memory_bytes}"
-        );
-        Err(io::Error::new(ErrorKind::InvalidInput, message))
+        let is_aligned = buf.stable_ptr().addr() & (memory_bytes - 1) == 0
+            && (offset | len as u64) & (offset_bytes - 1) == 0;
+        // The kernel takes signed offsets, and -1 means the current position of the descriptor.
+        if is_aligned && offset <= OFFSET_MAX { Ok(()) } else { Err(self.invalid_offset(len, offset)) }
+    }
+
+    #[cold]
+    fn invalid_offset(&self, len: usize, offset: u64) -> io::Error {
+        let Alignment { memory_bytes, offset_bytes } = self.alignment.get();
+        let message = if offset > OFFSET_MAX {
+            format!("offset {offset} exceeds the maximum of {OFFSET_MAX}")
+        } else {
+            format!(
+                "direct I/O of {len} bytes at offset {offset} is not aligned: length and offset must be multiples of \
+                 {offset_bytes}, and the buffer's address of {memory_bytes}"
+            )
+        };
+        io::Error::new(ErrorKind::InvalidInput, message)
     }
 
     /// Returns the file's current metadata.

@@ -8,11 +8,14 @@ use samestep_provider_traits::Alignment;
 use super::{State, TAG_SYNC_DATA, TAG_WRITE_EVEN, TAG_WRITE_ODD, Waits};
 use crate::io_scheduler::{Charge, Class, DeviceScheduler, Direction, REQUESTS_MAX, Transfer, Urgency};
 use crate::operations::OpFuture;
+use crate::shard::devices::Device;
 use crate::storage::pending_writes::WriteEpoch;
 use crate::sys::{CompletionHandler, OnDrop, RingId, Submission, Tag};
 
 impl State {
     /// Starts an operation, and counts it if it was started.
+    #[expect(clippy::inline_always, reason = "a call would copy the submission")]
+    #[inline(always)]
     pub(super) fn start(self: &Rc<Self>, prepared: Submission, tag: Tag) -> OpFuture {
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
         self.track(OpFuture::start(&self.core, RingId::Main, prepared, Some(owner), tag, OnDrop::Leave))
@@ -20,13 +23,31 @@ impl State {
 
     /// Starts a read or write. It uses the poll ring if the device is polled, and waits for its turn if the device is
     /// scheduled.
+    #[expect(clippy::inline_always, reason = "a call would copy the submission")]
+    #[inline(always)]
     pub(super) fn start_transfer(
         self: &Rc<Self>,
         prepared: Submission,
         tag: Tag,
         class: Option<u32>,
     ) -> OpFuture {
-        let Some(device) = self.device.get() else { return self.start(prepared, tag) };
+        match self.device.get() {
+            Some(device) if device.schedule().is_some() || device.polled_part_bytes().is_some() => {
+                self.start_on_device(device, prepared, tag, class)
+            }
+            _ => self.start(prepared, tag),
+        }
+    }
+
+    /// Starts a read or write on a device that is polled or scheduled.
+    #[inline(never)]
+    fn start_on_device(
+        self: &Rc<Self>,
+        device: &Device,
+        prepared: Submission,
+        tag: Tag,
+        class: Option<u32>,
+    ) -> OpFuture {
         let polled = device.polled_part_bytes().filter(|_| self.is_polled_safely(&prepared));
         if let Some(schedule) = device.schedule()
             && prepared.transfer_bytes().is_some()
@@ -99,6 +120,7 @@ impl State {
         Err(io::Error::new(ErrorKind::ResourceBusy, message))
     }
 
+    #[inline]
     pub(super) fn track(&self, op: OpFuture) -> OpFuture {
         if op.is_started() {
             self.op_started();

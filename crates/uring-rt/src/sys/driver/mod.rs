@@ -4,6 +4,11 @@
 //! dropping the future frees nothing. The operation's result then goes to the record's [`CompletionHandler`]. All
 //! operations must have ended before the driver is freed; otherwise it leaks their buffers: see [`Driver::drain`].
 
+#![expect(
+    clippy::inline_always,
+    reason = "calls would copy the large values of each operation several times"
+)]
+
 mod counters;
 mod deferred;
 mod drain;
@@ -11,8 +16,10 @@ mod dropped_futures;
 mod outcome;
 mod polled;
 mod provided;
+mod record;
 mod samples;
 pub(crate) mod split;
+mod turn;
 
 use std::collections::VecDeque;
 use std::io;
@@ -25,19 +32,16 @@ use std::time::Duration;
 pub use self::counters::RingStats;
 pub(crate) use self::counters::{DriverCounters, RingCounters};
 pub(crate) use self::dropped_futures::OnDrop;
-use self::dropped_futures::release_effect;
 pub(crate) use self::outcome::{Closed, Outcome, Owned, outcome};
 use self::provided::ProvidedBuffers;
+use self::record::{Record, SparePayloads, State};
 use self::samples::Samples;
-use self::split::SplitTransfer;
-use super::ring::{Cqe, Registered, Wait, is_retryable, picked_buffer};
+use super::ring::{Cqe, Registered};
 use super::task::WakeTarget;
 use crate::base::preempt_flags::{PreemptFlags, PreemptReason};
 use crate::base::slots::{Key, Slots};
-use crate::io_scheduler::Charge;
 use crate::sys::memory::receive_buffers::Arena;
 use crate::sys::memory::registered_arena::DmaArena;
-use crate::sys::ring::erased::Erased;
 use crate::sys::ring::handle::RingHandle;
 use crate::sys::ring::message::USER_DATA_SILENT;
 use crate::sys::ring::sqe::{Opcode, Sqe, Submission};
@@ -116,6 +120,7 @@ pub(crate) struct Driver {
     poll: Option<usize>,
     /// Freed only after all rings are drained; otherwise leaked.
     records: ManuallyDrop<Slots<Record>>,
+    payloads: SparePayloads,
     /// Flags whether operations may be in flight on the latency ring.
     preempt_flags: Rc<PreemptFlags>,
     cqes: Vec<Cqe>,
@@ -169,32 +174,6 @@ pub(crate) enum RingId {
     Poll,
 }
 
-/// The state of an operation in flight.
-struct Record {
-    owned: Erased,
-    fills: Option<u32>,
-    owner: Option<Rc<dyn CompletionHandler>>,
-    tag: Tag,
-    ring: RingId,
-    op: Opcode,
-    /// The result of a zero-copy send that has not released its buffer yet.
-    result_before: Option<i32>,
-    /// Present if the operation is split into parts.
-    parts: Option<Box<SplitTransfer>>,
-    /// The charge for the device's time. Dropped when the operation has ended.
-    charge: Option<Charge>,
-    state: State,
-}
-
-enum State {
-    Awaited(Option<WakeTarget>),
-    Detached,
-    /// A part of another operation, with the part's number.
-    Part(Key, usize),
-    /// The operation has ended with this result, and its future has not been polled since.
-    Ended(i32),
-}
-
 /// Work that is left after reaping, to be done without a borrow of the driver.
 pub(crate) enum Effect {
     /// Wake the future of an operation that has ended.
@@ -227,6 +206,7 @@ impl Driver {
             poll: None,
             rings: std::iter::once(main).chain(latency).map(new_state).collect(),
             records: ManuallyDrop::new(Slots::new()),
+            payloads: SparePayloads::default(),
             preempt_flags: Rc::default(),
             cqes: Vec::new(),
             deferred: Vec::new(),
@@ -293,7 +273,7 @@ impl Driver {
         Ok(one)
     }
 
-    #[inline]
+    #[inline(always)]
     fn record(
         &mut self,
         ring: RingId,
@@ -302,17 +282,24 @@ impl Driver {
         tag: Tag,
         await_mode: AwaitMode,
     ) -> Result<(Key, Sqe), Closed> {
-        let Submission { op, owned, fills, charge } = prepared;
         if self.phase != Phase::Open {
-            let kept = Owned { value: owned, filled: None };
-            return Err(Closed(Outcome { result: -libc::ECANCELED, owned: kept, _owner: owner }));
+            return Err(Closed::new(prepared, owner));
         }
+        let op = prepared.op;
+        let payload = if prepared.owned.is_some() {
+            let mut payload = self.payloads.take();
+            payload.owned = prepared.owned;
+            payload.fills = prepared.fills;
+            payload.charge = prepared.charge;
+            Some(payload)
+        } else {
+            None
+        };
         let state = match await_mode {
             AwaitMode::Awaited => State::Awaited(None),
             AwaitMode::Detached => State::Detached,
         };
-        let (result_before, parts) = (None, None);
-        let record = Record { owned, fills, owner, tag, ring, op, result_before, parts, charge, state };
+        let record = Record { owner, tag, ring, op, result_before: 0, payload, state };
         let key = self.records.insert(record);
         self.counters.started += 1;
         if let Some(samples) = &mut self.samples {
@@ -326,18 +313,13 @@ impl Driver {
         Ok((key, Sqe { user_data: key.to_bits(), is_linked: false, op }))
     }
 
-    /// Returns the outcome of an awaited operation if it has ended. Otherwise `cx` is woken when it ends.
-    #[inline]
-    pub(crate) fn poll(&mut self, key: Key, cx: &mut Context<'_>) -> Poll<Outcome> {
+    /// Returns ready if an awaited operation has ended, and can be [taken](Self::take). Otherwise `cx` is woken when it
+    /// ends.
+    #[inline(always)]
+    pub(crate) fn poll_ended(&mut self, key: Key, cx: &Context<'_>) -> Poll<()> {
         let record = self.records.get_mut(key).expect("an awaited operation must have a record");
         match &mut record.state {
-            State::Ended(result) => {
-                let result = *result;
-                let outcome = record.outcome(result);
-                // The outcome was taken out, so dropping the rest of the record has no effect.
-                self.records.discard(key);
-                Poll::Ready(outcome)
-            }
+            State::Ended(_) => Poll::Ready(()),
             State::Awaited(Some(waker)) if waker.will_wake(cx.waker()) => Poll::Pending,
             State::Awaited(waker) => {
                 *waker = Some(WakeTarget::of(cx.waker()));
@@ -345,62 +327,6 @@ impl Driver {
             }
             State::Detached | State::Part(..) => unreachable!("a detached operation must not be polled"),
         }
-    }
-
-    /// Runs one turn of the rings: submits queued operations, waits if `wait` says so, and adds the remaining work to
-    /// `effects`. Enters a ring only if there is a reason to, and more than once only for a backlog of
-    /// submissions or completions. Never waits while submissions are left.
-    ///
-    /// # Errors
-    ///
-    /// If the kernel rejects the call: an invariant of this crate is broken, or the ring is closed.
-    pub(crate) fn turn(&mut self, wait: Wait, effects: &mut Vec<Effect>) -> io::Result<()> {
-        self.has_woken = false;
-        let is_busy = wait == Wait::No;
-        if !self.deferred.is_empty() {
-            self.push_deferred();
-        }
-        for index in (0..self.rings.len()).rev() {
-            if self.rings[index].is_quiet() && index > 0 {
-                continue;
-            }
-            self.submit_backlog(index, effects)?;
-            // A polled device reports completions only when it is asked, so the thread must not sleep.
-            let is_polling = self.is_polling();
-            let is_poll_ring = is_polling && self.poll == Some(index);
-            let wait = if index == 0 && !is_polling { wait } else { Wait::No };
-            let ring = &self.rings[index].ring;
-            let has_events = ring.has_events();
-            // Do not wait if there are events already, here or from another ring. If the kernel has refused a
-            // submission for now, the next turn tries again.
-            let has_left = !self.rings[index].backlog.is_empty()
-                || self.rings[index + 1..].iter().any(RingState::has_submissions);
-            let has_progress = has_events || has_left || self.has_woken || !effects.is_empty();
-            let wait = if has_progress { Wait::No } else { wait };
-            // If a ring shows no events, only an enter can produce completions.
-            if wait != Wait::No || has_events || is_poll_ring || ring.pending() > 0 {
-                self.enter(index, wait)?;
-                if self.reap(index, effects) >= POSTED_PER_ENTER && is_busy {
-                    self.reap_backlog(index, effects)?;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// The kernel posts few completions per enter. A busy shard would fall behind with one enter per turn.
-    #[inline(never)]
-    fn reap_backlog(&mut self, index: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
-        for _ in 1..ENTERS_MAX {
-            if !self.rings[index].ring.has_events() {
-                break;
-            }
-            self.enter(index, Wait::No)?;
-            if self.reap(index, effects) < POSTED_PER_ENTER {
-                break;
-            }
-        }
-        Ok(())
     }
 
     /// Whether the last turn woke tasks. Wake-ups that are left in its effects do not count.
@@ -519,16 +445,16 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, key: Key) -> Outcome {
-        let record =
-            self.records.get_mut(key).expect("the caller must check that the operation has a record");
+    /// Frees the record of an operation that has ended. Drop the outcome without a borrow of the driver.
+    #[inline(always)]
+    pub(crate) fn take(&mut self, key: Key) -> Outcome {
+        let record = self.records.remove(key).expect("the caller must check that the operation has a record");
         let State::Ended(result) = record.state else {
+            // The kernel may still use its buffers.
+            std::mem::forget(record);
             unreachable!("the caller must check that the operation has ended")
         };
-        let outcome = record.outcome(result);
-        // The outcome was taken out, so dropping the rest of the record has no effect.
-        self.records.discard(key);
-        outcome
+        record.into_outcome(result, &mut self.payloads)
     }
 
     /// Queues a chain, all of which is submitted in one call.
@@ -543,179 +469,6 @@ impl Driver {
             self.counters.backlogged += 1;
             state.backlog.extend(chain);
         }
-    }
-
-    /// Submits the backlog, in as many calls as it needs. Submissions are left only if the kernel accepts no more for
-    /// now.
-    #[inline]
-    fn submit_backlog(&mut self, index: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
-        if self.rings[index].backlog.is_empty() { Ok(()) } else { self.submit_all(index, effects) }
-    }
-
-    #[cold]
-    fn submit_all(&mut self, index: usize, effects: &mut Vec<Effect>) -> io::Result<()> {
-        while !self.rings[index].backlog.is_empty() {
-            let left = self.rings[index].backlog.len();
-            self.flush_backlog(index);
-            if self.rings[index].backlog.is_empty() {
-                break;
-            }
-            self.enter(index, Wait::No)?;
-            self.reap(index, effects);
-            if self.rings[index].backlog.len() == left && self.rings[index].ring.free_entries() == 0 {
-                break;
-            }
-        }
-        Ok(())
-    }
-
-    fn flush_backlog(&mut self, index: usize) {
-        let state = &mut self.rings[index];
-        while !state.backlog.is_empty() {
-            let linked_len = state.backlog.iter().take_while(|sqe| sqe.is_linked).count();
-            let chain_len = state.backlog.len().min(linked_len + 1);
-            if !state.may_push(chain_len) {
-                return;
-            }
-            for _ in 0..chain_len {
-                let sqe = state.backlog.pop_front().expect("the backlog must contain the whole chain");
-                state.push(sqe);
-            }
-        }
-    }
-
-    fn enter(&mut self, index: usize, wait: Wait) -> io::Result<()> {
-        self.rings[index].counters.enters += 1;
-        match self.rings[index].ring.enter(wait) {
-            Err(error) if is_retryable(&error) => {
-                // A wait that lasted as long as it was to is no error.
-                let has_timed_out = error.raw_os_error() == Some(libc::ETIME);
-                self.counters.harmless_errors += u64::from(!has_timed_out);
-                Ok(())
-            }
-            entered => entered,
-        }
-    }
-
-    /// Handles the completions of a ring, and returns their number.
-    fn reap(&mut self, index: usize, effects: &mut Vec<Effect>) -> u64 {
-        let before = self.rings[index].counters.completions;
-        if self.rings[index].ring.is_kernel() {
-            // More completions may arrive meanwhile. They are left to the next turn.
-            for _ in 0..REAPED_MAX {
-                let Some(cqe) = self.rings[index].ring.next_completion() else { break };
-                self.complete(index, cqe, effects);
-            }
-        } else {
-            let mut cqes = std::mem::take(&mut self.cqes);
-            self.rings[index].ring.reap(&mut cqes);
-            for cqe in cqes.drain(..) {
-                self.complete(index, cqe, effects);
-            }
-            self.cqes = cqes;
-        }
-        if self.latency == Some(index) && self.rings[index].in_flight == 0 {
-            self.preempt_flags.clear(PreemptReason::UrgentInFlight);
-        }
-        self.rings[index].counters.completions - before
-    }
-
-    fn complete(&mut self, index: usize, cqe: Cqe, effects: &mut Vec<Effect>) {
-        self.rings[index].counters.completions += 1;
-        if cqe.user_data >= USER_DATA_RESERVED {
-            return;
-        }
-        let buffer = picked_buffer(cqe.flags).map(|buffer| self.picked(index, buffer));
-        let key = Key::from_bits(cqe.user_data);
-        let is_polled = self.poll == Some(index) && self.records.get(key).is_some();
-        if is_polled && self.is_refused(key, cqe.result, effects) {
-            return;
-        }
-        let Some(record) = self.records.get_mut(key) else {
-            self.counters.stale += 1;
-            if let Some(buffer) = buffer {
-                self.give_back(buffer);
-            }
-            return;
-        };
-        let tag = record.tag;
-        if cqe.has_more() {
-            if matches!(record.op, Opcode::SendZeroCopy { .. }) {
-                record.result_before = Some(cqe.result);
-            } else if let Some(samples) = &mut self.samples {
-                samples.end(key, &record.op);
-            }
-            if let Some(owner) = &record.owner {
-                let completion = Completion {
-                    tag,
-                    result: cqe.result,
-                    buffer,
-                    is_last: false,
-                    owned: None,
-                    was_reported: false,
-                };
-                effects.push(Effect::Notify(Rc::clone(owner), completion));
-            }
-            return;
-        }
-        self.rings[index].in_flight -= 1;
-        if let State::Part(whole, number) = record.state {
-            drop(self.records.remove(key));
-            self.part_ended(whole, number, cqe.result, effects);
-            return;
-        }
-        let result = if cqe.is_notification() { record.result_before.unwrap_or(0) } else { cqe.result };
-        self.end(key, result, buffer, effects);
-    }
-
-    /// Ends an operation, after the last of its parts if it has any.
-    fn end(&mut self, key: Key, result: i32, buffer: Option<ProvidedBuffer>, effects: &mut Vec<Effect>) {
-        let record =
-            self.records.get_mut(key).expect("the caller must check that the operation has a record");
-        record.charge = None;
-        if let Some(samples) = &mut self.samples {
-            samples.end(key, &record.op);
-        }
-        let tag = record.tag;
-        match std::mem::replace(&mut record.state, State::Ended(result)) {
-            State::Awaited(waker) => {
-                if tag != TAG_IGNORED
-                    && let Some(owner) = &record.owner
-                    && owner.wants_completion(tag)
-                {
-                    let completion =
-                        Completion { tag, result, buffer, is_last: true, owned: None, was_reported: false };
-                    effects.push(Effect::Notify(Rc::clone(owner), completion));
-                }
-                // To queue a task of this thread runs no foreign code, so it is safe under the borrow.
-                match waker.map(WakeTarget::wake_here) {
-                    Some(Err(other)) => effects.push(Effect::Wake(other)),
-                    Some(Ok(())) => self.has_woken = true,
-                    None => {}
-                }
-            }
-            State::Detached => {
-                let owner = record.owner.take();
-                let Outcome { owned, .. } = self.take(key);
-                let mut effect = release_effect(owner, tag, result, owned, false);
-                if let Effect::Notify(_, completion) = &mut effect {
-                    completion.buffer = buffer;
-                }
-                effects.push(effect);
-            }
-            State::Ended(_) | State::Part(..) => {
-                unreachable!("the kernel completed an operation after its last completion")
-            }
-        }
-    }
-}
-
-impl Record {
-    /// Takes the outcome out of the record, with the operation's buffers.
-    #[inline]
-    fn outcome(&mut self, result: i32) -> Outcome {
-        let value = std::mem::replace(&mut self.owned, Erased::new(()));
-        Outcome { result, owned: Owned::new(value, self.fills, result), _owner: self.owner.take() }
     }
 }
 
@@ -756,6 +509,7 @@ impl RingState {
         self.ring.pending() > 0 || !self.backlog.is_empty()
     }
 
+    #[inline(always)]
     fn push(&mut self, sqe: Sqe) {
         self.counters.submissions += 1;
         // SAFETY: the record owns the memory that the operation points at, because one `Submission` had both. Its
@@ -775,11 +529,5 @@ fn unrecorded(op: Opcode) -> Sqe {
 pub(crate) const TAG_IGNORED: Tag = 0;
 /// User data from here on never is a key, as generations end below it.
 const USER_DATA_RESERVED: u64 = USER_DATA_SILENT;
-/// The maximum number of completions that one turn handles per ring.
-const REAPED_MAX: usize = 1 << 14;
-/// Linux 6.13 and later complete this many deferred operations per enter.
-const POSTED_PER_ENTER: u64 = 20;
-/// A turn takes about as many completions as it polls tasks. More would only wait in the receive buffers.
-const ENTERS_MAX: usize = 3;
 /// How long dropping a driver waits for its operations to end.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);

@@ -20,14 +20,15 @@ pub(crate) struct Outcome {
 
 /// The values that an operation owned, after the kernel is done with them.
 pub(crate) struct Owned {
-    pub(super) value: Erased,
+    /// `None` if the operation owned nothing.
+    pub(super) value: Option<Erased>,
     /// How many bytes the kernel wrote to the start of the buffer. `None` if the operation fills no buffer.
     pub(super) filled: Option<usize>,
 }
 
 impl Owned {
     #[inline]
-    pub(super) fn new(value: Erased, fills: Option<u32>, result: i32) -> Self {
+    pub(super) fn new(value: Option<Erased>, fills: Option<u32>, result: i32) -> Self {
         let filled = fills.map(|len| {
             let count = u32::try_from(result).unwrap_or(0);
             assert!(count <= len, "the kernel reported {count} bytes for a buffer of {len} bytes");
@@ -37,14 +38,15 @@ impl Owned {
     }
 
     /// Returns the owned value. For buffers that the operation fills, use [`Self::into_filled`].
+    #[inline(always)]
     pub(crate) fn take<T: 'static>(self) -> T {
-        self.value.take()
+        self.value.expect("the operation must own a value").take()
     }
 
     /// Returns the buffer of a read or receive, with its filled length set.
     pub(crate) fn into_filled<B: IoBufMut>(self) -> B {
         let filled = self.filled;
-        let mut buf: B = self.value.take();
+        let mut buf: B = self.take();
         set_filled(&mut buf, filled);
         buf
     }
@@ -52,7 +54,7 @@ impl Owned {
     /// Like [`Self::into_filled`], for an operation that owns another value besides the buffer.
     pub(crate) fn into_filled_with<B: IoBufMut, T: 'static>(self) -> (B, T) {
         let filled = self.filled;
-        let (mut buf, extra): (B, T) = self.value.take();
+        let (mut buf, extra): (B, T) = self.take();
         set_filled(&mut buf, filled);
         (buf, extra)
     }
@@ -69,7 +71,7 @@ impl Submission {
 
     /// Returns the values of an operation that was not started.
     pub(crate) fn into_owned<T: 'static>(self) -> T {
-        self.owned.take()
+        self.owned.expect("the operation must own a value").take()
     }
 }
 
@@ -95,6 +97,7 @@ impl Outcome {
     }
 
     /// Returns the number of bytes that a read or receive has filled, and its buffer.
+    #[inline(always)]
     pub(crate) fn into_filled<B: IoBufMut>(self) -> (io::Result<usize>, B) {
         let filled = self.owned.filled;
         let mut buf: B = self.owned.take();
@@ -112,7 +115,15 @@ fn set_filled<B: IoBufMut>(buf: &mut B, filled: Option<usize>) -> usize {
 }
 
 /// The driver was shut down, so the operation was not started. Holds the values that it owned.
-pub(crate) struct Closed(pub(crate) Outcome);
+pub(crate) struct Closed(pub(crate) Box<Outcome>);
+
+impl Closed {
+    #[cold]
+    pub(super) fn new(prepared: Submission, owner: Option<Rc<dyn CompletionHandler>>) -> Self {
+        let kept = Owned { value: prepared.owned, filled: None };
+        Self(Box::new(Outcome { result: -libc::ECANCELED, owned: kept, _owner: owner }))
+    }
+}
 
 impl std::fmt::Debug for Closed {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {

@@ -10,7 +10,6 @@ use super::{
 };
 use crate::base::slots::Key;
 use crate::io_scheduler::Charge;
-use crate::sys::ring::erased::Erased;
 use crate::sys::ring::sqe::{Opcode, Sqe};
 
 /// The parts of an operation, and their results.
@@ -48,32 +47,31 @@ impl Driver {
         self.rings[index].in_flight -= 1;
         let left = total.div_ceil(part_bytes) as usize;
         let record = self.records.get_mut(whole).expect("the new operation must have a record");
-        record.parts = Some(Box::new(SplitTransfer { part_bytes, results: vec![None; left], left }));
+        let payload = record.payload.as_mut().expect("a read or write must own its buffer");
+        payload.parts = Some(Box::new(SplitTransfer { part_bytes, results: vec![None; left], left }));
         Ok(whole)
     }
 
     /// Starts a part. Its `charge` is kept until the part has ended. Call this once for each part that was not left
     /// out, while the driver is open.
     pub(crate) fn start_held(&mut self, whole: Key, number: usize, charge: Option<Charge>) {
-        let record = self.records.get(whole).expect("a split operation must not end before its parts");
-        let (ring, parts) =
-            (record.ring, record.parts.as_ref().expect("a part must belong to a split operation"));
-        let start = u32::try_from(number).expect("the number of a part must fit 32 bits") * parts.part_bytes;
+        let record = self.records.get_mut(whole).expect("a split operation must not end before its parts");
+        let (ring, part_bytes) = (record.ring, record.parts().part_bytes);
+        let start = u32::try_from(number).expect("the number of a part must fit 32 bits") * part_bytes;
         let total = record.op.transfer_bytes().expect("a split operation must be a read or a write");
         let op = record
             .op
-            .part(start, parts.part_bytes.min(total - start))
+            .part(start, part_bytes.min(total - start))
             .expect("a part must be within its operation");
+        let mut payload = self.payloads.take();
+        payload.charge = charge;
         let key = self.records.insert(Record {
-            owned: Erased::new(()),
-            fills: None,
             owner: None,
             tag: TAG_IGNORED,
             ring,
             op,
-            result_before: None,
-            parts: None,
-            charge,
+            result_before: 0,
+            payload: Some(payload),
             state: State::Part(whole, number),
         });
         let index = self.index_of(ring);
@@ -92,7 +90,7 @@ impl Driver {
     pub(super) fn part_ended(&mut self, whole: Key, number: usize, result: i32, effects: &mut Vec<Effect>) {
         let record = self.records.get_mut(whole).expect("a split operation must not end before its parts");
         let op = record.op;
-        let parts = record.parts.as_mut().expect("a part must belong to a split operation");
+        let parts = record.parts();
         assert!(parts.results[number].replace(result).is_none(), "a part must end only once");
         parts.left -= 1;
         if parts.left > 0 {

@@ -37,6 +37,7 @@ impl Erased {
     /// # Panics
     ///
     /// If the value is not a `T`.
+    #[inline]
     pub(crate) fn take<T: 'static>(self) -> T {
         assert!((self.table.type_id)() == TypeId::of::<T>(), "`take` must name the type of the stored value");
         let this = ManuallyDrop::new(self);

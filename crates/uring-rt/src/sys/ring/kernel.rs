@@ -201,6 +201,45 @@ impl KernelRing {
         self.uring.completion().next().map(|entry| cqe_of(&entry))
     }
 
+    /// A shortcut of [`Self::entry`], for a read of a registered file into registered memory.
+    #[inline]
+    fn fixed_read(&self, sqe: &Sqe) -> Option<squeue::Entry> {
+        let Sqe { op: Opcode::Read { fd, to, len, offset }, is_linked: false, user_data } = *sqe else {
+            return None;
+        };
+        let file = Fixed(self.files.of(fd)?.into());
+        self.arena.as_ref().filter(|arena| arena.contains(to, len))?.note_operation();
+        Some(opcode::ReadFixed::new(file, to, len, 0).offset(offset).build().user_data(user_data))
+    }
+
+    /// Converts a submission to the kernel's form, with the registered file and memory if it has any.
+    #[inline(never)]
+    fn entry(&self, sqe: &Sqe) -> squeue::Entry {
+        let slot = match sqe.op {
+            Opcode::Read { fd, .. } | Opcode::Write { fd, .. } => self.files.of(fd),
+            _ => None,
+        };
+        // Without direct I/O the bytes are copied, and a registered buffer then costs more than it saves. Files without
+        // direct I/O have no slot. Direct ones have no slot only if the table was full.
+        let may_be_fixed =
+            slot.is_some() || self.files.is_full() || matches!(sqe.op, Opcode::SendZeroCopy { .. });
+        let fixed = self
+            .arena
+            .as_ref()
+            .filter(|_| may_be_fixed)
+            .filter(|arena| sqe.op.memory().is_some_and(|(at, len)| arena.contains(at, len)));
+        if let Some(arena) = fixed {
+            arena.note_operation();
+        }
+        match sqe.op {
+            Opcode::RecvMulti { fd, .. } if !self.has_receive_limit => {
+                let receive = opcode::Recv::new(Fd(fd), ptr::null_mut(), 0).buf_group(BUFFER_GROUP);
+                receive.build().flags(squeue::Flags::BUFFER_SELECT).user_data(sqe.user_data)
+            }
+            _ => entry_of(sqe, fixed.is_some(), slot),
+        }
+    }
+
     fn register(&self) -> io::Result<u32> {
         let fd = self.uring.as_raw_fd();
         let mut update = RingUpdate {
@@ -264,30 +303,10 @@ impl KernelRing {
 }
 
 impl Ring for KernelRing {
+    #[expect(clippy::inline_always, reason = "the driver calls it directly, for each operation")]
+    #[inline(always)]
     unsafe fn push(&mut self, sqe: Sqe) -> Result<(), Full> {
-        let slot = match sqe.op {
-            Opcode::Read { fd, .. } | Opcode::Write { fd, .. } => self.files.of(fd),
-            _ => None,
-        };
-        // Without direct I/O the bytes are copied, and a registered buffer then costs more than it saves. Files without
-        // direct I/O have no slot. Direct ones have no slot only if the table was full.
-        let may_be_fixed =
-            slot.is_some() || self.files.is_full() || matches!(sqe.op, Opcode::SendZeroCopy { .. });
-        let fixed = self
-            .arena
-            .as_ref()
-            .filter(|_| may_be_fixed)
-            .filter(|arena| sqe.op.memory().is_some_and(|(at, len)| arena.contains(at, len)));
-        if let Some(arena) = fixed {
-            arena.note_operation();
-        }
-        let entry = match sqe.op {
-            Opcode::RecvMulti { fd, .. } if !self.has_receive_limit => {
-                let receive = opcode::Recv::new(Fd(fd), ptr::null_mut(), 0).buf_group(BUFFER_GROUP);
-                receive.build().flags(squeue::Flags::BUFFER_SELECT).user_data(sqe.user_data)
-            }
-            _ => entry_of(&sqe, fixed.is_some(), slot),
-        };
+        let entry = self.fixed_read(&sqe).unwrap_or_else(|| self.entry(&sqe));
         // SAFETY: the caller guarantees the same conditions.
         unsafe { self.uring.submission().push(&entry) }.map_err(|_| Full)?;
         self.pending += 1;
@@ -302,6 +321,8 @@ impl Ring for KernelRing {
         self.pending
     }
 
+    #[expect(clippy::inline_always, reason = "the driver calls it directly, in each turn")]
+    #[inline(always)]
     fn enter(&mut self, wait: Wait) -> io::Result<()> {
         let to_submit = u32::try_from(self.pending).expect("the number of submissions must fit 32 bits");
         // The kernel keeps completions that did not fit. This enter moves them to the queue as far as they fit.

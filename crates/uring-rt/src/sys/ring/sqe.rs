@@ -182,7 +182,8 @@ impl Opcode {
 /// An operation, and all memory that it may touch.
 pub(crate) struct Submission {
     pub(crate) op: Opcode,
-    pub(crate) owned: Erased,
+    /// `None` if the operation touches no memory of its own.
+    pub(crate) owned: Option<Erased>,
     /// The maximum number of bytes that it writes to its buffer, if it fills one.
     pub(crate) fills: Option<u32>,
     /// The charge for the device's time, if the device is scheduled.
@@ -191,7 +192,11 @@ pub(crate) struct Submission {
 
 impl Submission {
     fn new(op: Opcode, owned: Erased) -> Self {
-        Self { op, owned, fills: None, charge: None }
+        Self { op, owned: Some(owned), fills: None, charge: None }
+    }
+
+    fn without_memory(op: Opcode) -> Self {
+        Self { op, owned: None, fills: None, charge: None }
     }
 
     /// The number of bytes that a read or write is to transfer. `None` for other operations.
@@ -225,7 +230,7 @@ impl Submission {
     pub(crate) fn read<B: IoBufMut>(fd: &impl AsRawFd, mut buf: B, offset: u64) -> Self {
         let (to, len) = (buf.stable_mut_ptr(), clip(buf.bytes_total()));
         let op = Opcode::Read { fd: fd.as_raw_fd(), to, len, offset };
-        Self { op, owned: Erased::new(buf), fills: Some(len), charge: None }
+        Self { op, owned: Some(Erased::new(buf)), fills: Some(len), charge: None }
     }
 
     pub(crate) fn write<B: IoBuf>(fd: &impl AsRawFd, buf: B, offset: u64) -> Self {
@@ -237,7 +242,7 @@ impl Submission {
         let (to, len) = (buf.stable_mut_ptr(), clip(buf.bytes_total()));
         Self {
             op: Opcode::Recv { fd: fd.as_raw_fd(), to, len },
-            owned: Erased::new(buf),
+            owned: Some(Erased::new(buf)),
             fills: Some(len),
             charge: None,
         }
@@ -245,7 +250,7 @@ impl Submission {
 
     /// Receives into the ring's own buffers.
     pub(crate) fn recv_multi(fd: &impl AsRawFd, bytes_max: usize) -> Self {
-        Self::new(Opcode::RecvMulti { fd: fd.as_raw_fd(), bytes_max: clip(bytes_max) }, Erased::new(()))
+        Self::without_memory(Opcode::RecvMulti { fd: fd.as_raw_fd(), bytes_max: clip(bytes_max) })
     }
 
     pub(crate) fn send<B: IoBuf>(fd: &impl AsRawFd, buf: B) -> Self {
@@ -259,7 +264,7 @@ impl Submission {
     }
 
     pub(crate) fn accept(fd: &impl AsRawFd) -> Self {
-        Self::new(Opcode::Accept { fd: fd.as_raw_fd() }, Erased::new(()))
+        Self::without_memory(Opcode::Accept { fd: fd.as_raw_fd() })
     }
 
     pub(crate) fn connect(fd: &impl AsRawFd, address: Address) -> Self {
@@ -269,28 +274,28 @@ impl Submission {
     }
 
     pub(crate) fn fsync(fd: &impl AsRawFd) -> Self {
-        Self::new(Opcode::Fsync { fd: fd.as_raw_fd(), data_only: false }, Erased::new(()))
+        Self::without_memory(Opcode::Fsync { fd: fd.as_raw_fd(), data_only: false })
     }
 
     pub(crate) fn fdatasync(fd: &impl AsRawFd) -> Self {
-        Self::new(Opcode::Fsync { fd: fd.as_raw_fd(), data_only: true }, Erased::new(()))
+        Self::without_memory(Opcode::Fsync { fd: fd.as_raw_fd(), data_only: true })
     }
 
     pub(crate) fn fallocate(fd: &impl AsRawFd, len: u64) -> Self {
-        Self::new(Opcode::Fallocate { fd: fd.as_raw_fd(), len }, Erased::new(()))
+        Self::without_memory(Opcode::Fallocate { fd: fd.as_raw_fd(), len })
     }
 
     pub(crate) fn deallocate(fd: &impl AsRawFd, range: std::ops::Range<u64>) -> Self {
         let (offset, len) = (range.start, range.end - range.start);
-        Self::new(Opcode::Deallocate { fd: fd.as_raw_fd(), offset, len }, Erased::new(()))
+        Self::without_memory(Opcode::Deallocate { fd: fd.as_raw_fd(), offset, len })
     }
 
     pub(crate) fn truncate(fd: &impl AsRawFd, len: u64) -> Self {
-        Self::new(Opcode::Truncate { fd: fd.as_raw_fd(), len }, Erased::new(()))
+        Self::without_memory(Opcode::Truncate { fd: fd.as_raw_fd(), len })
     }
 
     pub(crate) fn poll(fd: &impl AsRawFd, events: i16) -> Self {
-        Self::new(Opcode::Poll { fd: fd.as_raw_fd(), events }, Erased::new(()))
+        Self::without_memory(Opcode::Poll { fd: fd.as_raw_fd(), events })
     }
 
     /// Reads the counter into a box that the operation owns.
@@ -343,7 +348,7 @@ impl Submission {
 
     /// Closes a descriptor. The caller must not use it afterwards.
     pub(crate) fn close(fd: &impl AsRawFd) -> Self {
-        Self::new(Opcode::Close { fd: fd.as_raw_fd() }, Erased::new(()))
+        Self::without_memory(Opcode::Close { fd: fd.as_raw_fd() })
     }
 
     pub(crate) fn timeout(after: Duration) -> Self {
@@ -361,7 +366,7 @@ impl Submission {
         let len = clip(buf.bytes_total());
         let header = message.point_at_buffer(buf.stable_mut_ptr(), len);
         let op = Opcode::RecvMsg { fd: fd.as_raw_fd(), header };
-        Self { op, owned: Erased::new((buf, message)), fills: Some(len), charge: None }
+        Self { op, owned: Some(Erased::new((buf, message))), fills: Some(len), charge: None }
     }
 
     /// Sends a datagram through `message`, which the outcome returns. Without a `target`, it goes to the address that

@@ -50,7 +50,8 @@ impl WakeTarget {
 
     /// Puts a task of this thread into its queue, which runs no user code. Any other target is returned. So is a task
     /// that has finished, as this may be its last reference.
-    #[inline]
+    #[expect(clippy::inline_always, reason = "a call would cost as much as the body")]
+    #[inline(always)]
     pub(crate) fn wake_here(self) -> Result<(), Self> {
         let here = CURRENT.get();
         match self {
