@@ -144,7 +144,7 @@ impl Runtime {
             placement: Placement::Unbound,
             io_properties: IoProperties::new(),
             dma_bytes: 4 << 20,
-            huge_pages: HugePages::None,
+            huge_pages: HugePages::WherePossible,
             workers_max: 16,
             task_run: CompletionMode::default(),
         }
@@ -371,7 +371,8 @@ impl RuntimeBuilder {
     }
 
     /// Sets the size in bytes and the kind of pages of the buffer arena, from which [`DmaBuffer`]s for file I/O are
-    /// allocated. Each shard has its own arena. Default: 4 MiB of normal pages. A size of 0 disables the arena.
+    /// allocated. Each shard has its own arena. Default: 4 MiB with [`HugePages::WherePossible`]. A size of 0 disables
+    /// the arena. With normal pages, a long transfer consists of many segments, which some disks handle much slower.
     ///
     /// The arena is created for the first buffer. It is registered with the kernel, which locks its memory. Without
     /// `CAP_IPC_LOCK`, a user may lock at most `RLIMIT_MEMLOCK` bytes. If that is too little, the size is halved until
@@ -380,7 +381,8 @@ impl RuntimeBuilder {
     /// result.
     ///
     /// If the arena is full, buffers come from the heap. For reuse, the shard keeps up to 16 MiB of dropped heap
-    /// buffers that have at least 64 KiB each.
+    /// buffers that have at least 64 KiB each. With huge pages, the first 16 MiB of such buffers come from a second
+    /// region of transparent huge pages, which is not registered.
     pub fn dma_arena(self, bytes: usize, huge_pages: HugePages) -> Self {
         Self { dma_bytes: bytes, huge_pages, ..self }
     }

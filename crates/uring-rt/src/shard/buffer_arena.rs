@@ -1,7 +1,7 @@
 //! A shard's arena of buffers. It is created for the first buffer, as large as the kernel permits. If it is full or
 //! missing, buffers come from the heap.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::io;
 use std::rc::Rc;
 
@@ -10,13 +10,15 @@ use rustix::process::{Resource, getrlimit};
 use crate::base::arena_info::{ArenaInfo, HugePages, Registration};
 use crate::base::features::{Choice, Feature};
 use crate::shard::ShardCore;
-use crate::sys::{DmaArena, DmaBuffer, Driver, Registered, SpareBuffers};
+use crate::sys::{DmaArena, DmaBuffer, Driver, HUGE_BYTES, Registered, SpareBuffers};
 
 /// The arena of a shard, and the buffers of the heap that replace it.
 pub(crate) struct Dma {
     wanted_bytes: usize,
     huge_pages: HugePages,
     created: RefCell<Option<CreatedArena>>,
+    /// Huge pages for large buffers that do not fit into the arena. Created for the first one.
+    overflow: OnceCell<Option<Rc<DmaArena>>>,
     heap: Rc<SpareBuffers>,
     from_heap: Cell<u64>,
 }
@@ -30,8 +32,8 @@ struct CreatedArena {
 
 impl Dma {
     pub(crate) fn new(wanted_bytes: usize, huge_pages: HugePages) -> Self {
-        let (created, heap, from_heap) = Default::default();
-        Self { wanted_bytes, huge_pages, created, heap, from_heap }
+        let (created, overflow, heap, from_heap) = Default::default();
+        Self { wanted_bytes, huge_pages, created, overflow, heap, from_heap }
     }
 
     /// The source of buffers on the heap.
@@ -52,7 +54,7 @@ impl Dma {
         }
     }
 
-    /// Returns `None`, and counts a buffer of the heap, if the arena is full.
+    /// If the arena is full, counts a miss and tries the overflow region. Returns `None` for a buffer of the heap.
     fn alloc_in_arena(&self, driver: &RefCell<Driver>, len: usize) -> Option<DmaBuffer> {
         let mut created = self.created.borrow_mut();
         let created = created.get_or_insert_with(|| self.make(&mut driver.borrow_mut()));
@@ -60,7 +62,18 @@ impl Dma {
         if taken.is_none() {
             self.from_heap.set(self.from_heap.get() + 1);
         }
-        taken
+        taken.or_else(|| self.alloc_in_overflow(len))
+    }
+
+    /// On normal pages, a transfer of 1 MiB has up to 256 segments. The kernel splits it if the device takes fewer, and
+    /// a virtual disk handles each segment separately.
+    fn alloc_in_overflow(&self, len: usize) -> Option<DmaBuffer> {
+        let is_wanted = self.wanted_bytes > 0 && self.huge_pages != HugePages::None;
+        if !is_wanted || !(OVERFLOW_BUFFER_BYTES_MIN..=OVERFLOW_BYTES).contains(&len) {
+            return None;
+        }
+        let overflow = self.overflow.get_or_init(|| DmaArena::overflow(OVERFLOW_BYTES).ok());
+        overflow.as_ref()?.take(len)
     }
 
     /// Creates the largest arena that the kernel registers: the wanted size, or a half of it, a quarter, and so on. If
@@ -73,7 +86,7 @@ impl Dma {
         }
         let mut bytes = self.wanted_bytes;
         loop {
-            let Ok(arena) = DmaArena::new(bytes, self.huge_pages) else {
+            let Ok(arena) = DmaArena::new(bytes, self.pages_for(bytes)) else {
                 return without(Registration::NoMemory);
             };
             let registration = match driver.register_arena(&arena) {
@@ -94,6 +107,11 @@ impl Dma {
             let arena = if registration.is_used() { Some(arena) } else { unlocked() };
             return CreatedArena { arena, registration, memlock_bytes };
         }
+    }
+
+    /// The kind of pages for an arena of `bytes`. A huge page would round a reduced size up again.
+    fn pages_for(&self, bytes: usize) -> HugePages {
+        if bytes < self.wanted_bytes.min(HUGE_BYTES) { HugePages::None } else { self.huge_pages }
     }
 
     pub(crate) fn info(&self) -> ArenaInfo {
@@ -163,4 +181,26 @@ fn is_for_want_of_locked_memory(error: &io::Error) -> bool {
 
 /// Size below which a registered arena is not worth its cost.
 const BYTES_MIN: usize = 64 * 1024;
+/// The size of the overflow region. Only the pages that were used take memory.
+const OVERFLOW_BYTES: usize = 16 << 20;
+/// Smaller buffers have few segments anyway.
+const OVERFLOW_BUFFER_BYTES_MIN: usize = 64 * 1024;
 const ALIGNMENT_BYTES: usize = 4096;
+
+#[cfg(test)]
+mod tests {
+    use super::{Dma, HugePages};
+
+    #[test]
+    fn an_arena_that_is_reduced_below_a_huge_page_has_normal_pages() {
+        let cases = [
+            (4 << 20, 4 << 20, HugePages::WherePossible),
+            (4 << 20, 2 << 20, HugePages::WherePossible),
+            (4 << 20, 1 << 20, HugePages::None),
+            (1 << 20, 1 << 20, HugePages::WherePossible),
+        ];
+        for (wanted_bytes, bytes, expected) in cases {
+            assert_eq!(Dma::new(wanted_bytes, HugePages::WherePossible).pages_for(bytes), expected);
+        }
+    }
+}

@@ -21,6 +21,7 @@ pub(crate) use driver::{
     ProvidedBuffer, RingId, TAG_IGNORED, Tag, outcome,
 };
 pub(crate) use fork::ForkMark;
+pub(crate) use memory::pages::HUGE_BYTES;
 pub(crate) use memory::receive_buffers::Arena;
 pub use memory::registered_arena::DmaBuffer;
 pub(crate) use memory::registered_arena::{DmaArena, SpareBuffers};

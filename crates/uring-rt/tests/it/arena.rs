@@ -135,3 +135,30 @@ fn streams_of_direct_files_use_the_arena() {
     });
     assert_eq!(runtime.stats().arena_bytes_taken, 0);
 }
+
+/// The overflow region is split by halves, so its buffers are aligned to their size. The heap does not align that far.
+#[test]
+fn large_buffers_beyond_the_arena_are_aligned_for_huge_pages() {
+    const MIB: usize = 1 << 20;
+    for machine in machines() {
+        let runtime = machine.build(|builder| builder.dma_arena(2 * MIB, HugePages::WherePossible));
+        let root = require!(direct_root());
+        let world = runtime.providers(root.path(), 1).unwrap();
+        let mut buffers: Vec<_> = (0..20).map(|_| runtime.alloc_dma(MIB)).collect();
+        let in_arena = buffers.iter().filter(|buffer| buffer.is_in_arena()).count();
+        assert_eq!(in_arena, runtime.info().arena().bytes / MIB);
+        assert_eq!(runtime.stats().arena_misses, 20 - in_arena as u64);
+        let overflow = &buffers[in_arena..in_arena + 16];
+        assert!(overflow.iter().all(|buffer| buffer.stable_ptr().addr().is_multiple_of(MIB)), "{machine:?}");
+        buffers.truncate(in_arena + 2);
+        let (mut from, to) = (buffers.pop().unwrap(), buffers.pop().unwrap());
+        from.fill(7);
+        runtime.block_on(async {
+            let file = open(&world).await;
+            file.write_all_at(from, 0).await.0.unwrap();
+            let (outcome, to) = file.read_exact_at(to, 0).await;
+            outcome.unwrap();
+            assert!(to[..] == vec![7; MIB]);
+        });
+    }
+}

@@ -106,4 +106,4 @@ impl Drop for Pages {
 
 const PAGE_BYTES: usize = 4096;
 /// The size of a huge page on x86-64 and most other architectures.
-const HUGE_BYTES: usize = 2 << 20;
+pub(crate) const HUGE_BYTES: usize = 2 << 20;

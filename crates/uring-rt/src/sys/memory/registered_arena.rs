@@ -23,6 +23,8 @@ use crate::sys::memory::buddy::{Block, BuddyAllocator, PAGE_BYTES};
 pub(crate) struct DmaArena {
     pages: Pages,
     huge_pages: HugePages,
+    /// The region is not the arena of its shard, but takes the large buffers that do not fit there.
+    is_overflow: bool,
     blocks: RefCell<BuddyAllocator>,
     /// The ring that has registered the region first, from which others clone the registration.
     registered_in: Cell<Option<RawFd>>,
@@ -41,6 +43,15 @@ impl DmaArena {
     ///
     /// If `bytes` is zero.
     pub(crate) fn new(bytes: usize, wanted: HugePages) -> io::Result<Rc<Self>> {
+        Self::map(bytes, wanted).map(Rc::new)
+    }
+
+    /// Like [`Self::new`], for a region of transparent huge pages whose buffers count as those of the heap.
+    pub(crate) fn overflow(bytes: usize) -> io::Result<Rc<Self>> {
+        Ok(Rc::new(Self { is_overflow: true, ..Self::map(bytes, HugePages::WherePossible)? }))
+    }
+
+    fn map(bytes: usize, wanted: HugePages) -> io::Result<Self> {
         let huge = || Pages::new(bytes, PageSize::HugeReserved).map(|pages| (pages, HugePages::Reserved));
         let advised =
             || Pages::new(bytes, PageSize::HugeWherePossible).map(|pages| (pages, HugePages::WherePossible));
@@ -51,13 +62,14 @@ impl DmaArena {
             HugePages::None => usual()?,
         };
         let count = u32::try_from(pages.len() / PAGE_BYTES).map_err(|_| io::ErrorKind::OutOfMemory)?;
-        Ok(Rc::new(Self {
+        Ok(Self {
             pages,
             huge_pages,
+            is_overflow: false,
             blocks: RefCell::new(BuddyAllocator::new(count)),
             registered_in: Cell::new(None),
             operations: Cell::new(0),
-        }))
+        })
     }
 
     /// The size of the arena.
@@ -180,7 +192,7 @@ impl SpareBuffers {
 impl DmaBuffer {
     /// Whether the buffer comes from the shard's arena, and not from the heap.
     pub fn is_in_arena(&self) -> bool {
-        matches!(self.0, Backing::Arena { .. })
+        matches!(&self.0, Backing::Arena { arena, .. } if !arena.is_overflow)
     }
 
     fn start(&self) -> NonNull<u8> {
