@@ -1,10 +1,17 @@
 //! A thread-per-core async runtime on io_uring.
 //!
+//! Each of these pages has an example that runs:
+//!
 //! | To | Start with |
 //! |---|---|
 //! | run one shard on the current thread | [`Runtime`] |
-//! | run several shards, each on its own thread | [`run_shards`] |
-//! | divide CPU time between task queues | [`UringTasks`] |
+//! | read, write and sync files | [`UringStorage`] |
+//! | stream a file, with read-ahead or write-behind | [`StreamReader`] |
+//! | use TCP and UDP sockets | [`UringNetwork`] |
+//! | serve connections, and shut down gracefully | [`UringListener`] |
+//! | sleep, or limit the time of a future | [`UringTime`] |
+//! | divide CPU time between classes of tasks | [`UringTasks`] |
+//! | run several shards, and call between them | [`run_shards`] |
 //! | keep one value on every shard | [`Sharded`] |
 //!
 //! Sockets, files and timers come from [`UringProviders`], through the traits of `samestep-provider-traits`.

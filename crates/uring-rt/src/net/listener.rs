@@ -25,6 +25,65 @@ use crate::sys::{AwaitMode, Completion, CompletionHandler, Submission, is_ready}
 ///
 /// Connections wait in the kernel until [`accept`](TcpListener::accept) returns them, so a dropped future loses none.
 /// Several shards can share one socket through [`listener_from`](crate::UringNetwork::listener_from).
+///
+/// To serve an axum `Router` or another tower service, pass the listener to `samestep_provider_adapters::serve`.
+///
+/// # Example
+///
+/// A server with a task per connection and a time limit per request. At its shutdown it stops accepting, and waits for
+/// the requests in flight.
+///
+/// ```
+/// use std::io;
+/// use std::time::Duration;
+///
+/// use samestep_provider_traits::{
+///     JoinHandle, NetworkProvider, Providers, TaskProvider, TcpListener, TcpStream, TimeProvider,
+/// };
+/// use samestep_uring_rt::sync::Gate;
+/// use samestep_uring_rt::{DriverChoice, Runtime, UringListener, UringProviders, UringStream};
+///
+/// async fn accept_all(world: UringProviders, listener: UringListener, requests: Gate) -> io::Result<()> {
+///     loop {
+///         let (stream, peer) = listener.accept().await?;
+///         let Ok(in_flight) = requests.enter() else { return Ok(()) };
+///         let answered = world.time().timeout(Duration::from_secs(60), answer(stream));
+///         // A task continues after its handle is dropped.
+///         drop(world.task().spawn("request", async move {
+///             if !matches!(answered.await, Ok(Ok(()))) {
+///                 eprintln!("the request of {peer} failed");
+///             }
+///             drop(in_flight);
+///         }));
+///     }
+/// }
+///
+/// async fn answer(stream: UringStream) -> io::Result<()> {
+///     let (read, request) = stream.read_exact(vec![0; 5]).await;
+///     read?;
+///     stream.write_all(request.to_ascii_uppercase()).await.0
+/// }
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let world = runtime.providers(".", 7)?;
+/// runtime.block_on(async {
+///     let listener = world.network().bind_to("127.0.0.1:0").await?;
+///     let address = listener.local_addr()?;
+///     let requests = Gate::new();
+///     let server = world.task().spawn("accept", accept_all(world.clone(), listener, requests.clone()));
+///
+///     let client = world.network().connect(address).await?;
+///     client.write_all("hello").await.0?;
+///     let (read, reply) = client.read_exact(vec![0; 5]).await;
+///     read?;
+///     assert_eq!(reply, b"HELLO");
+///
+///     server.abort();
+///     requests.close().await;
+///     Ok::<_, io::Error>(())
+/// })?;
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 pub struct UringListener {
     accepts: Accepts,
 }

@@ -59,6 +59,40 @@ use crate::shard::ShardCore;
 use crate::shard::time::UringTime;
 
 /// The network provider of one shard: creates TCP, UDP and Unix sockets for its tasks.
+///
+/// # Example
+///
+/// Send bytes over TCP, and a datagram over UDP. [`UringListener`] has an example of a server.
+///
+/// ```
+/// use samestep_provider_traits::{NetworkProvider, Providers, TcpListener, TcpStream, UdpSocket};
+/// use samestep_uring_rt::{DriverChoice, Runtime};
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let world = runtime.providers(".", 7)?;
+/// let (network, any_port) = (world.network(), "127.0.0.1:0".parse()?);
+/// runtime.block_on(async {
+///     let listener = network.bind(any_port).await?;
+///     let client = network.connect(listener.local_addr()?).await?;
+///     let (server, _peer) = listener.accept().await?;
+///     client.write_all("ping").await.0?;
+///     client.shutdown().await?;
+///     // An operation takes its buffer, and returns it beside the result.
+///     let (read, buf) = server.read_exact(vec![0; 4]).await;
+///     read?;
+///     assert_eq!(buf, b"ping");
+///     assert_eq!(server.read(buf).await.0?, 0, "the client has ended its stream");
+///
+///     let sender = network.bind_udp(any_port).await?;
+///     let receiver = network.bind_udp(any_port).await?;
+///     sender.send_to("pong", receiver.local_addr()?).await.0?;
+///     let (received, buf) = receiver.recv_from(Vec::with_capacity(1500)).await;
+///     assert_eq!(received?, (4, sender.local_addr()?));
+///     assert_eq!(buf, b"pong");
+///     Ok::<_, std::io::Error>(())
+/// })?;
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone)]
 pub struct UringNetwork(pub(crate) Rc<ShardCore>);
 

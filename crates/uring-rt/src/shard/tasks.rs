@@ -60,7 +60,8 @@ use crate::sys::JoinRef;
 ///         assert_eq!((query.await.unwrap()?, scan.await.unwrap()?), (100, 100));
 ///         Ok::<_, std::io::Error>(())
 ///     })?;
-///     println!("{}", runtime.stats().to_prometheus("0"));
+///     let stats = runtime.stats();
+///     assert!(stats.queues.iter().any(|queue| queue.name == "scans" && queue.polls > 0));
 ///     runtime.shutdown()?;
 ///     Ok(())
 /// }

@@ -16,6 +16,33 @@ use crate::shard::ShardCore;
 
 /// The time provider of one shard. Its monotonic clock begins at zero when the runtime starts. Timers are cheap: they
 /// are entries in a timer wheel, and the kernel has a timer only for the next one.
+///
+/// # Example
+///
+/// Run a job at a fixed rate, and limit the time of a future:
+///
+/// ```
+/// use std::future::pending;
+/// use std::time::Duration;
+///
+/// use samestep_provider_traits::{Providers, TimeProvider};
+/// use samestep_uring_rt::{DriverChoice, Runtime};
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let world = runtime.providers(".", 7)?;
+/// let (time, period) = (world.time(), Duration::from_millis(2));
+/// runtime.block_on(async {
+///     // Deadlines do not drift if a tick is late. Repeated calls of `sleep` would.
+///     let start = time.now();
+///     for tick in 1..=3 {
+///         time.sleep_until(start + period * tick).await;
+///         assert!(time.now() >= start + period * tick);
+///     }
+///     assert_eq!(time.timeout(period, async { 42 }).await, Ok(42));
+///     assert!(time.timeout(period, pending::<()>()).await.is_err());
+/// });
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone)]
 pub struct UringTime(pub(crate) Rc<ShardCore>);
 

@@ -53,11 +53,21 @@ use crate::shards::start_and_end::{FailureGuard, LeaveGuard, StartBarrier, Watch
 ///
 /// # Example
 ///
+/// Each shard sends a closure to the next one, which runs it on its own thread:
+///
 /// ```
+/// use std::thread;
+///
 /// use samestep_uring_rt::{DriverChoice, Runtime, run_shards};
 ///
 /// let builder = Runtime::builder().driver(DriverChoice::RingOrThreads);
-/// assert_eq!(run_shards(2, &builder, |shard| async move { shard.number() })?, [0, 1]);
+/// let outputs = run_shards(2, &builder, |shard| async move {
+///     let next = (shard.number() + 1) % shard.count();
+///     let there = shard.submit_to(next, || async { thread::current().id() }).await;
+///     assert_ne!(there.expect("the next shard serves calls"), thread::current().id());
+///     shard.number()
+/// })?;
+/// assert_eq!(outputs, [0, 1]);
 /// # Ok::<_, Box<dyn std::error::Error>>(())
 /// ```
 pub fn run_shards<P, Fut, T>(

@@ -40,6 +40,39 @@ use crate::sys::{
 };
 
 /// The storage provider of one shard: files and directories below a root directory. All paths are relative to the root.
+///
+/// # Example
+///
+/// Replace a file so that a crash leaves either the old or the new contents, and read it back:
+///
+/// ```
+/// use std::path::Path;
+///
+/// use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
+/// use samestep_uring_rt::{DriverChoice, Runtime};
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let dir = tempfile::tempdir()?;
+/// let world = runtime.providers(dir.path(), 7)?;
+/// let (storage, draft, settings) = (world.storage(), Path::new("settings.new"), Path::new("settings"));
+/// runtime.block_on(async {
+///     let file = storage.open(draft, OpenOptions::read_write().create_new()).await?;
+///     // An operation takes its buffer, and returns it beside the result.
+///     let (written, _buf) = file.write_all_and_sync("shards = 4", 0).await;
+///     written?;
+///     file.close().await?;
+///     storage.rename(draft, settings).await?;
+///     storage.sync_dir(Path::new(".")).await?;
+///
+///     let file = storage.open(settings, OpenOptions::read_only()).await?;
+///     let (read, buf) = file.read_exact_at(vec![0; 6], 0).await;
+///     read?;
+///     assert_eq!(buf, b"shards");
+///     assert_eq!(file.metadata().await?.len, 10);
+///     file.close().await
+/// })?;
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone)]
 pub struct UringStorage {
     core: Rc<ShardCore>,

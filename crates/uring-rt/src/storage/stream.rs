@@ -28,6 +28,40 @@ pub struct Streaming {
 }
 
 /// Reads a file from front to back, with read-ahead. Created by [`UringFile::stream_reader`].
+///
+/// # Example
+///
+/// Write a file with a [`StreamWriter`], and read it back chunk by chunk:
+///
+/// ```
+/// use std::path::Path;
+///
+/// use samestep_provider_traits::{OpenOptions, Providers, StorageProvider};
+/// use samestep_uring_rt::{DriverChoice, Runtime, Streaming};
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let dir = tempfile::tempdir()?;
+/// let world = runtime.providers(dir.path(), 7)?;
+/// let streaming = Streaming { chunk_bytes: 64 * 1024, chunks_max: 4 };
+/// let lines = runtime.block_on(async {
+///     let file = world.storage().open(Path::new("log"), OpenOptions::read_write().create_new()).await?;
+///     let mut writer = file.stream_writer(streaming);
+///     for number in 0..20_000 {
+///         writer.write(format!("line {number}\n").as_bytes()).await?;
+///     }
+///     let length = writer.position();
+///     writer.finish().await?;
+///
+///     let mut reader = file.stream_reader(0..length, streaming);
+///     let mut lines = 0;
+///     while let Some(chunk) = reader.next_chunk().await {
+///         lines += chunk?.iter().filter(|byte| **byte == b'\n').count();
+///     }
+///     Ok::<_, std::io::Error>(lines)
+/// })?;
+/// assert_eq!(lines, 20_000);
+/// # Ok::<_, Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Debug)]
 pub struct StreamReader {
     chunks: ReadMany,
@@ -39,7 +73,7 @@ pub struct StreamReader {
 /// Writes a file from front to back, with several writes in flight. Created by [`UringFile::stream_writer`].
 ///
 /// The file is complete and durable after [`Self::finish`]. If the writer is dropped earlier, the writes that were
-/// started may still reach the file.
+/// started may still reach the file. [`StreamReader`] has an example.
 pub struct StreamWriter {
     file: UringFile,
     streaming: Streaming,
