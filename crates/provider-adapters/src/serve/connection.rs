@@ -275,6 +275,7 @@ where
             return relay(stream, owner, &self.time).await;
         };
         match self.tokio.register(socket) {
+            Ok(socket) if unread.is_empty() => owner.lend(socket).await,
             Ok(socket) => {
                 let (reader, writer) = socket.into_split();
                 owner.lend(join(Cursor::new(unread).chain(reader), writer)).await;

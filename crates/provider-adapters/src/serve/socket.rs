@@ -132,6 +132,23 @@ impl<S> Shared<S> {
     }
 }
 
+impl<S: 'static> Socket<S> {
+    fn write(
+        &self,
+        cx: &mut Context<'_>,
+        call: impl FnOnce(Pin<&mut (dyn Io + 'static)>, &mut Context<'_>) -> Poll<io::Result<usize>>,
+    ) -> Poll<io::Result<usize>> {
+        let mut shared = lock(&self.0);
+        match &shared.transport {
+            Transport::Local(stream) if stream.valid() => ready!(stream.poll_batch(cx)),
+            _ => return shared.poll(Waiter::Writer, cx, call).map(unless_closed),
+        }
+        let written = shared.poll(Waiter::Writer, cx, call);
+        shared.activity.note_write(written.is_pending());
+        written.map(unless_closed)
+    }
+}
+
 impl<S> Drop for Socket<S> {
     fn drop(&mut self) {
         let mut shared = lock(&self.0);
@@ -151,7 +168,7 @@ impl<S: 'static> AsyncRead for Socket<S> {
 
 impl<S: 'static> AsyncWrite for Socket<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
+        self.write(cx, |io, cx| io.poll_write(cx, bytes))
     }
 
     fn poll_write_vectored(
@@ -159,16 +176,7 @@ impl<S: 'static> AsyncWrite for Socket<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        let mut shared = lock(&self.0);
-        let local = match &shared.transport {
-            Transport::Local(stream) if stream.valid() => Some(stream),
-            _ => None,
-        };
-        let is_local = local.is_some();
-        ready!(local.map_or(Poll::Ready(()), |stream| stream.poll_batch(cx)));
-        let written = shared.poll(Waiter::Writer, cx, |io, cx| io.poll_write_vectored(cx, slices));
-        shared.activity.note_write(is_local && written.is_pending());
-        written.map(unless_closed)
+        self.write(cx, |io, cx| io.poll_write_vectored(cx, slices))
     }
 
     fn is_write_vectored(&self) -> bool {
