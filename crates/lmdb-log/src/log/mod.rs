@@ -2,6 +2,7 @@
 
 pub(crate) mod layout;
 pub mod lock;
+mod space;
 pub(crate) mod writer;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -18,6 +18,7 @@ use crate::lmdb::structure::{self, DamagedPage};
 use crate::log::layout::Layout;
 use crate::log::lock::WriteGuard;
 use crate::log::lock::held::{self, EnvironmentLock, Inode};
+use crate::log::space::{allocate_lock_file, explain_short_write};
 
 /// Options for writing with LMDB.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,16 +177,17 @@ impl<'g> EpochWriter<'g> {
     ) -> Result<Self, WriteError> {
         let path = dir.join(LOCK_FILE);
         let io = |source| WriteError::Io { path: path.clone(), source };
-        // An environment is identified by the inode of its lock file. If the file exists, it is not opened here,
-        // because closing it would release the locks of an environment that shares it.
+        // An environment is identified by the inode of its lock file. An existing file is opened only after the
+        // registration, because closing it would release the locks of an environment that shares it.
         let turn = held::turn();
         if Inode::of_path(&path).map_err(io)?.is_none() {
             create_empty(&path).map_err(io)?;
         }
         let inode = Inode::of_path(&path).map_err(io)?.ok_or_else(|| io(io::ErrorKind::NotFound.into()))?;
         let lock = EnvironmentLock::register(inode);
-        drop(turn);
         let lock = lock.ok_or_else(|| WriteError::InUse { path: dir.to_owned() })?;
+        allocate_lock_file(&path).map_err(io)?;
+        drop(turn);
         let map_bytes = options.map_bytes;
         let env = crate::lmdb::env::open(dir, map_bytes).map_err(|error| match error {
             heed::Error::Io(source) if source.kind() == io::ErrorKind::OutOfMemory => {
@@ -448,7 +450,9 @@ impl WriteError {
                 Self::InUse { path }
             }
             heed::Error::Mdb(MdbError::MapFull) => Self::MapFull { path },
-            heed::Error::Io(source) => Self::Io { path, source },
+            heed::Error::Io(source) => {
+                Self::Io { path, source: explain_short_write(&dir.join(DATA_FILE), source) }
+            }
             error => Self::Lmdb { path, source: Box::new(error) },
         }
     }
