@@ -7,18 +7,22 @@ use std::path::Path;
 /// The metadata of the file at `path`, after links. `None` if there is no such directory entry.
 ///
 /// The owner may have moved files to another disk, and left a link to them. If that disk is not mounted, the files
-/// still exist. So a dangling link is an error.
+/// still exist. So a dangling link anywhere in `path` is an error.
 pub(crate) fn follow(path: &Path) -> io::Result<Option<Metadata>> {
     let error = match fs::metadata(path) {
         Ok(metadata) => return Ok(Some(metadata)),
         Err(error) => error,
     };
-    if let Ok(target) = fs::read_link(path) {
-        let (link, target) = (path.display(), target.display());
-        let why = format!(
-            "the link {link} to {target} cannot be followed: {error}; mount its disk, or correct the link"
-        );
-        return Err(io::Error::new(error.kind(), why));
+    for link in path.ancestors() {
+        if let Ok(target) = fs::read_link(link)
+            && let Err(cause) = fs::metadata(link)
+        {
+            let (link, target) = (link.display(), target.display());
+            let why = format!(
+                "the link {link} to {target} cannot be followed: {cause}; mount its disk, or correct the link"
+            );
+            return Err(io::Error::new(cause.kind(), why));
+        }
     }
     match error.kind() {
         io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => Ok(None),

@@ -114,6 +114,7 @@ pub fn write(root: &Path, number: u64, jam: &[u8]) -> Result<PathBuf, RockError>
     let path = path(root, number);
     let dir = root.join(ROCK_DIR);
     let write = || {
+        links::follow(&path)?;
         fs::create_dir_all(&dir)?;
         durable::sync_dir(&root.join(URB_DIR))?;
         durable::replace(&dir, format!("{number}.jam"), jam)
@@ -136,11 +137,13 @@ pub(crate) fn write_file(path: &Path, jam: &[u8]) -> io::Result<()> {
 }
 
 /// Fails if [`write_file`] could not create the file, because it has no name or no directory, or is a directory itself.
+/// Also fails for a dangling link, which the file would replace.
 #[cfg(feature = "cli")]
 pub(crate) fn check_file(path: &Path) -> io::Result<()> {
     if path.file_name().is_none() || path.is_dir() {
         return Err(io::ErrorKind::IsADirectory.into());
     }
+    links::follow(path)?;
     fs::metadata(dir_of(path)).map(drop)
 }
 
@@ -171,4 +174,4 @@ pub enum RockError {
 }
 
 const URB_DIR: &str = ".urb";
-const ROCK_DIR: &str = ".urb/roc";
+pub(crate) const ROCK_DIR: &str = ".urb/roc";

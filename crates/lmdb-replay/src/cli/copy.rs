@@ -9,7 +9,7 @@ use serde_json::json;
 use super::{Failed, Outcome, Output, at, counted, human_bytes, print_json, text_of};
 use crate::vere::maintain::{
     Copied, Live, MaintainError, Refusal, SalvageOptions, export_with, files_to_copy, import_with, is_copy,
-    refuse_unknown, salvage_with,
+    refuse_incomplete, refuse_unknown, salvage_with,
 };
 use crate::vere::{Access, Identity, LOG_DIR, Pier, PierError};
 use samestep_lmdb_log::WriteOptions;
@@ -71,6 +71,9 @@ pub(super) fn run_export(args: &ExportArgs) -> Result<Outcome, Failed> {
     let CopyArgs { from, to, .. } = &args.copy;
     let live = if args.live { Live::Allow } else { Live::Refuse };
     if args.copy.dry_run {
+        if from.join(LOG_DIR).is_dir() {
+            refuse_incomplete(from)?;
+        }
         return args.copy.show(to, live, is_copy);
     }
     let copied = export_with(from, to, live, args.copy.ids(), |file| args.copy.print_file(file))?;

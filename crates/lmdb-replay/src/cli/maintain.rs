@@ -1,5 +1,6 @@
 //! `roll`, `chop` and `migrate`: print or run a plan.
 
+use std::fs;
 use std::io::Write;
 
 use serde_json::json;
@@ -10,7 +11,7 @@ use crate::vere::maintain::{
     ChopOptions, Plan, RollOptions, SnapshotClaim, Step, plan_chop, plan_migrate, plan_next_epoch, plan_roll,
 };
 use crate::vere::{Access, Pier};
-use samestep_lmdb_log::WriteOptions;
+use samestep_lmdb_log::{Layout, WriteOptions};
 
 #[derive(Debug, clap::Args)]
 struct ChangeArgs {
@@ -52,8 +53,29 @@ pub(super) fn run_roll(args: &RollArgs) -> Result<Outcome, Failed> {
 pub(super) fn run_chop(args: &ChopArgs) -> Result<Outcome, Failed> {
     let pier = args.change.open()?;
     let plan = plan_chop(&pier, ChopOptions { keep: args.keep })?;
+    print_removed_links(&plan);
     args.change.run(&pier, &plan)?;
     args.change.report(plan.steps())
+}
+
+/// Prints the links to epochs and data files that a chop removes. Their targets remain, and still use space.
+fn print_removed_links(plan: &Plan) {
+    let removed = plan.steps().iter().filter_map(|step| match step {
+        Step::Rename { from: path, .. } | Step::Remove(path) => Some(path),
+        _ => None,
+    });
+    let dirs = removed.clone().filter(|path| !path.is_symlink());
+    let deleted: Vec<_> = dirs.filter_map(|dir| fs::canonicalize(dir).ok()).collect();
+    for epoch in removed {
+        let link = if epoch.is_symlink() { epoch.clone() } else { epoch.join(Layout::VERE.data_file) };
+        if link.is_symlink()
+            && let Ok(target) = fs::canonicalize(&link)
+            && !deleted.iter().any(|dir| target.starts_with(dir))
+        {
+            let (link, target) = (link.display(), target.display());
+            print_message(format_args!("`chop` removes only the link {link}: its data remains in {target}"));
+        }
+    }
 }
 
 pub(super) fn run_migrate(args: &RollArgs) -> Result<Outcome, Failed> {

@@ -1,14 +1,15 @@
 //! `verify`: prints every problem with its location, loss and remedy.
 
-use std::io::Write;
+use std::io::{self, Write};
 
+use samestep_lmdb_log::OpenError;
 use serde_json::{Value, json};
 
 use super::play::{chain, of_play};
 use super::{Failed, Outcome, Output, PierArgs, counted, of_pier, print_json, progress_bar, text_of};
 use crate::machine::{Budget, NockMachine};
 use crate::play::{MugCheck, PlayError, PlayOptions, Start, play};
-use crate::vere::maintain::refuse_unknown;
+use crate::vere::maintain::{MaintainError, refuse_unknown};
 use crate::vere::{Access, Depth, Finding, Pier, PierError, Problem, Severity, Verified, verify};
 
 #[derive(Debug, clap::Args)]
@@ -43,9 +44,10 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         .quick
         .then(|| "events: run without --quick to check them".to_owned())
         .into_iter()
-        .chain(
-            refuse_unknown(&pier.log_dir()).err().map(|error| format!("files of a newer version: {error}")),
-        )
+        .chain(match refuse_unknown(&pier.log_dir()) {
+            Err(MaintainError::Refused(newer)) => Some(format!("files of a newer version: {newer}")),
+            _ => None,
+        })
         .chain(unchecked)
         .collect();
     pier.check_still_alone()?;
@@ -132,19 +134,31 @@ const NO_REPLAY: &str = "mugs of events: pass --replay to check them";
 
 const ADVICE: &str = "restore the file from a copy, or `salvage` what is readable into a new pier";
 
-/// Reports a pier so corrupt that its disk version is unknown.
+/// Reports a pier whose disk version cannot be read.
 fn corrupt(args: &Args, error: &PierError) -> Result<Outcome, Failed> {
     let mut why = error.to_string();
     if let Some(source) = std::error::Error::source(error) {
         why = format!("{why}: {source}");
     }
+    let problem = match error {
+        PierError::Open { source: OpenError::NewerVersion { found }, .. } => {
+            Some(Problem::NewerLmdbVersion { found: *found })
+        }
+        PierError::Open { source: OpenError::Io(source), .. } if source.kind() == io::ErrorKind::NotFound => {
+            Some(Problem::NoDataFile { first: 1, last: None })
+        }
+        _ => None,
+    };
+    let severity = problem.as_ref().map_or(Severity::Damage, Problem::severity);
+    let advice = problem.as_ref().map_or(ADVICE, Problem::advice);
     if args.pier.json {
-        let finding = json!({ "severity": "damage", "invariant": 1, "what": why, "lost": "the content of the file",
-            "advice": ADVICE });
+        let lost = if severity == Severity::Damage { "the content of the file" } else { "nothing" };
+        let finding = json!({ "severity": severity.to_string(), "invariant": 1, "what": why, "lost": lost,
+            "advice": advice });
         print_json(&json!({ "is_sound": false, "events": 0, "epochs": 0, "findings": [finding],
             "not_checked": ["all else"] }))?;
     } else {
-        writeln!(Output, "damage  {why}\n        do:   {ADVICE}")?;
+        writeln!(Output, "{severity:7} {why}\n        do:   {advice}")?;
     }
     Ok(Outcome::Findings)
 }

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use crate::vere::event::EventError;
 use crate::vere::meta::{DISK_VERSION_MAX, MetaIssue};
+use crate::vere::survey::EPOCH_VERSION_MAX;
+use crate::vere::versions::newer_epoch_version;
 use samestep_lmdb_log::structure::DamagedPage;
 
 /// A problem that the check of a pier found, and its location.
@@ -99,7 +101,7 @@ pub enum Problem {
     #[error("epoc.txt is empty")]
     EpocEmpty,
     /// `epoc.txt` contains an unknown version of the epoch's format.
-    #[error("epoc.txt contains {text:?}, but must contain 1 or 2")]
+    #[error("{}", unknown_epoc(text))]
     EpocUnknown {
         /// The text in `epoc.txt`, or a description if the content is not text.
         text: String,
@@ -329,6 +331,21 @@ pub enum Problem {
         /// The events of all these findings, as ranges. Empty if the findings are not about events.
         events: String,
     },
+    /// A newer LMDB wrote the data file. The files in its directory were not checked.
+    #[error("LMDB data version {found} is newer than 1, the newest that this release supports")]
+    NewerLmdbVersion {
+        /// The format version in the meta pages.
+        found: u32,
+    },
+}
+
+fn unknown_epoc(text: &str) -> String {
+    match newer_epoch_version(text) {
+        Some(found) => format!(
+            "epoch version {found} is newer than {EPOCH_VERSION_MAX}, the newest that this release supports"
+        ),
+        None => format!("epoc.txt contains {text:?}, but must contain 1 or 2"),
+    }
 }
 
 fn in_events(first: &Problem, events: &str) -> String {
@@ -362,6 +379,7 @@ impl Problem {
             | Self::ShortButFree { .. }
             | Self::MetaTransactions { .. }
             | Self::PageSpared(_)
+            | Self::NewerLmdbVersion { .. }
             | Self::Leaked { .. } => 1,
             Self::Meta(_)
             | Self::MetaDiffers { .. }
@@ -408,6 +426,7 @@ impl Problem {
             | Self::EpocEmpty
             | Self::EpocUnknown { .. }
             | Self::NewerDiskVersion { .. }
+            | Self::NewerLmdbVersion { .. }
             | Self::EpochName { .. }
             | Self::PageSpared(_)
             | Self::StartMissing
@@ -506,7 +525,14 @@ impl Problem {
             Self::Replay { .. } => {
                 "compare the event with a backup; `play` shows details, and `play --soft-mugs` continues after it"
             }
-            Self::Unopenable { .. } | Self::NoDataFile { .. } | Self::Page(_) | Self::MorePages { .. } => {
+            Self::NoDataFile { .. } => {
+                "check that the disk of this directory is mounted; if it is, restore the file from a backup, \
+                 or `salvage` the readable events into a new pier"
+            }
+            Self::NewerLmdbVersion { .. } => {
+                "use the runtime that wrote the file, or copy it with `mdb_dump` of the newer LMDB and `mdb_load` of 0.9"
+            }
+            Self::Unopenable { .. } | Self::Page(_) | Self::MorePages { .. } => {
                 "restore the file from a backup, or `salvage` the readable events into a new pier"
             }
             Self::Unreadable { .. } => "check the disk and its cables first, then copy the pier",

@@ -80,7 +80,7 @@ impl Pier {
     ///
     /// [`PierError::NoLog`] if there is no log. [`PierError::Lock`] or [`PierError::EnvironmentInUse`] if another
     /// process has the pier open. [`PierError::Open`] or [`PierError::NoVersion`] if the disk version is corrupt and
-    /// there are no epochs either. [`PierError::Io`] if an epoch is a link that cannot be followed.
+    /// there are no epochs either. [`PierError::Io`] if the log or an epoch needs a link that cannot be followed.
     pub fn open(root: &Path, access: Access, ids: ProcessIds) -> Result<Self, PierError> {
         let log_dir = existing_log_dir(root)?;
         let path = root.join(LOCK_FILE);
@@ -363,6 +363,7 @@ fn event_before(dir: &Path) -> Result<u64, PierError> {
 /// [`DiskVersion::Epochs`].
 fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
     let path = log_dir.join(Layout::VERE.data_file);
+    links::follow(&path).map_err(|source| PierError::Io { path: path.clone(), source })?;
     let epochs = Layout::VERE.epochs_in(log_dir);
     let has_epochs = !epochs.map_err(|source| PierError::Io { path: log_dir.to_owned(), source })?.is_empty();
     let record = match read_newest(&path, MetaRecord::read) {
@@ -375,6 +376,8 @@ fn disk_version(log_dir: &Path) -> Result<DiskVersion, PierError> {
         Ok(Some(_)) => Ok(DiskVersion::Epochs),
         // `verify` reports the corruption.
         Ok(None) | Err(_) if has_epochs => Ok(DiskVersion::Epochs),
+        // The file may be a flat log.
+        Err(error @ PierError::Open { source: OpenError::NewerVersion { .. }, .. }) => Err(error),
         // Each command checks for a newer version.
         Ok(None) | Err(_) if is_newer(log_dir) => Ok(DiskVersion::Epochs),
         Ok(None) => Err(PierError::NoVersion { path }),

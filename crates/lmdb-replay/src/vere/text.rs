@@ -4,6 +4,8 @@ use std::fs::File;
 use std::io::{self, Read};
 use std::path::Path;
 
+use crate::links;
+
 /// A small text file: `epoc.txt` or `vere.txt`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -17,11 +19,13 @@ pub enum TextFile {
 }
 
 impl TextFile {
-    /// Reads a file of at most `bytes_max` bytes.
+    /// Reads a file of at most `bytes_max` bytes. A dangling link is an error.
     pub(crate) fn read(path: &Path, bytes_max: u64) -> io::Result<Self> {
         let file = match File::open(path) {
             Ok(file) => file,
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Self::Missing),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {
+                return links::follow(path).map(|_| Self::Missing);
+            }
             Err(error) => return Err(error),
         };
         let mut bytes = Vec::new();

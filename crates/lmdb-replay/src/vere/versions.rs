@@ -3,8 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use samestep_lmdb_log::{DataFile, Layout};
+use samestep_lmdb_log::{DataFile, Layout, OpenError};
 
+use crate::links;
 use crate::vere::meta::{DISK_VERSION_MAX, TABLE};
 use crate::vere::survey::{EPOC_BYTES_MAX, EPOC_FILE, EPOCH_VERSION_MAX};
 use crate::vere::text::TextFile;
@@ -27,15 +28,32 @@ pub(crate) fn newer_disk_version(dir: &Path) -> Option<u64> {
     disk_version(&dir.join(Layout::VERE.data_file)).filter(|found| *found > u64::from(DISK_VERSION_MAX))
 }
 
-/// Checks the files directly in `dir`, which is a log or an epoch. A corrupt version is ignored.
+/// LMDB's data version of the data file in `dir`, if it is newer than this crate knows.
+pub(super) fn newer_lmdb_version(dir: &Path) -> Option<u32> {
+    match DataFile::open(dir.join(Layout::VERE.data_file)) {
+        Err(OpenError::NewerVersion { found }) => Some(found),
+        _ => None,
+    }
+}
+
+/// The version in the `text` of an `epoc.txt`, if it is newer than this crate knows.
+pub(super) fn newer_epoch_version(text: &str) -> Option<u64> {
+    leading_number(text).filter(|found| *found > u64::from(EPOCH_VERSION_MAX))
+}
+
+/// Checks the files directly in `dir`, which is a log or an epoch. A corrupt version is ignored. A dangling link is an
+/// error, because it hides a version.
 pub(super) fn newer_in(dir: &Path) -> io::Result<Option<Newer>> {
+    let path = dir.join(Layout::VERE.data_file);
+    links::follow(&path)?;
+    if let Some(found) = newer_lmdb_version(dir) {
+        return Ok(Some(Newer { path, what: "LMDB data", found: found.into(), known: 1 }));
+    }
     if let Some(found) = newer_disk_version(dir) {
-        let path = dir.join(Layout::VERE.data_file);
         return Ok(Some(Newer { path, what: "disk", found, known: DISK_VERSION_MAX }));
     }
     let path = dir.join(EPOC_FILE);
-    let found = TextFile::read(&path, EPOC_BYTES_MAX)?.text().and_then(leading_number);
-    let found = found.filter(|found| *found > u64::from(EPOCH_VERSION_MAX));
+    let found = TextFile::read(&path, EPOC_BYTES_MAX)?.text().and_then(newer_epoch_version);
     Ok(found.map(|found| Newer { path, what: "epoch", found, known: EPOCH_VERSION_MAX }))
 }
 

@@ -4,11 +4,12 @@ use std::fs;
 use std::path::Path;
 
 use samestep_lmdb_replay::lock::{self, ProcessIds};
-use samestep_lmdb_replay::{EpochWriter, Layout};
+use samestep_lmdb_replay::vere::DiskVersion;
+use samestep_lmdb_replay::{DataFile, EpochWriter, Layout};
 use serde_json::Value;
 
 use crate::cli::stdout;
-use crate::model::{WRITE, copy_tree, make_three_epochs, run, scratch, text};
+use crate::model::{WRITE, copy_tree, make_pier, make_three_epochs, run, scratch, text};
 
 fn set_disk_version(dir: &Path) {
     let guard = lock::write(&dir.join("lock"), ProcessIds::Honour).unwrap();
@@ -23,12 +24,34 @@ fn replace_epoch(dir: &Path) {
     fs::write(dir.join("epoc.txt"), "3").unwrap();
 }
 
+/// Sets the data version in both meta pages to that of LMDB 1.0.
+fn set_lmdb_version(dir: &Path) {
+    let path = dir.join("data.mdb");
+    let page_bytes = DataFile::open(&path).unwrap().page_bytes();
+    let mut bytes = fs::read(&path).unwrap();
+    bytes[20] = 3;
+    bytes[page_bytes + 20] = 3;
+    fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn flat_log_of_a_newer_lmdb_is_not_corrupt() {
+    let dir = scratch();
+    let root = dir.path().join("pier");
+    make_pier(&root, DiskVersion::Flat, 5);
+    set_lmdb_version(&root.join(".urb/log"));
+    let said = stdout(&run(&["verify", text(&root)]));
+    assert!(said.starts_with("warning") && !said.contains("salvage"), "{said}");
+}
+
 #[test]
 fn every_command_names_the_newer_version_and_no_loss() {
     let dir = scratch();
     let [known, root] = ["known", "pier"].map(|name| dir.path().join(name));
     make_three_epochs(&known);
-    let changes: [fn(&Path); 7] = [
+    let changes: [fn(&Path); 9] = [
+        set_lmdb_version,
+        |log| set_lmdb_version(&log.join("0i40")),
         |log| replace_epoch(&log.join("0i0")),
         |log| replace_epoch(&log.join("0i40")),
         |log| replace_epoch(&log.join("0i60")),
@@ -58,7 +81,7 @@ fn every_command_names_the_newer_version_and_no_loss() {
             let output = run(&words);
             let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             assert!(said.contains("is newer than"), "{at} {words:?}: {said}");
-            for word in ["salvage", "restore", "corrupt ", "cannot be read"] {
+            for word in ["salvage", "restore", "corrupt ", "cannot be read", "must contain"] {
                 assert!(!said.contains(word), "{at} {words:?}: {said}");
             }
         }

@@ -1,4 +1,4 @@
-//! Tests `chop` on a disk without free blocks or inodes.
+//! Tests commands on a disk without free blocks or inodes.
 
 use std::fs;
 use std::path::Path;
@@ -8,6 +8,7 @@ use samestep_test_support::c;
 
 use crate::model::{command, copy_tree, epochs, make_three_epochs, scratch, text, tree};
 
+const EBUSY: &str = "16";
 const ENOSPC: &str = "28";
 const EDQUOT: &str = "122";
 
@@ -72,4 +73,34 @@ fn roll_changes_nothing_without_a_lock_file() {
     let output = roll.output().unwrap();
     assert_eq!(output.status.code(), Some(5), "{output:?}");
     assert_eq!(tree(&root), before);
+}
+
+#[test]
+fn roll_reports_a_full_disk_at_the_new_file() {
+    let dir = scratch();
+    let root = dir.path().join("pier");
+    make_three_epochs(&root);
+    let (before, library) = (tree(&root), preload(dir.path()));
+    for (calls, file) in [("lock", "-roll/lock.mdb"), ("short", "-roll "), ("create", "-roll/north.bin")] {
+        for errno in [ENOSPC, EDQUOT] {
+            fs::write(root.join(".vere.lock"), "").unwrap();
+            let output = without_space(&["roll", text(&root)], &library, calls, errno).output().unwrap();
+            let said = String::from_utf8_lossy(&output.stderr);
+            assert!(said.contains(file) && said.contains(&format!("os error {errno})")), "{calls}: {said}");
+            assert_eq!(output.status.code(), Some(5), "{calls}: {said}");
+            assert_eq!(tree(&root), before, "{calls}");
+        }
+    }
+}
+
+#[test]
+fn chop_names_an_epoch_that_is_a_mount_point() {
+    let dir = scratch();
+    let root = dir.path().join("pier");
+    make_three_epochs(&root);
+    let output =
+        without_space(&["chop", text(&root)], &preload(dir.path()), "rename", EBUSY).output().unwrap();
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(said.contains("log/0i0 ") && said.contains("unmount it"), "{said}");
+    assert_eq!(epochs(&root), [0, 40, 60]);
 }

@@ -1,10 +1,13 @@
 //! `chop`: removes the oldest epochs.
 
 use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
 
+use crate::rock::ROCK_DIR;
 use crate::vere::finding::Severity;
 use crate::vere::maintain::error::{MaintainError, Refusal};
-use crate::vere::maintain::step::{Plan, Step, at, chopped_prefix};
+use crate::vere::maintain::step::{Plan, Step, at, chopped_prefix, parent};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::pier::{DiskVersion, Pier};
 use crate::vere::start_points::is_rock;
@@ -46,6 +49,7 @@ impl ChopOptions {
 /// # Errors
 ///
 /// [`Refusal`] if the kept epochs have a problem, or could not be replayed without the older ones.
+/// [`Refusal::Damaged`] also if a link to a kept file leads through a directory that the plan would remove.
 pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainError> {
     if pier.disk_version() != DiskVersion::Epochs {
         return Err(Refusal::NotEpochs.into());
@@ -68,7 +72,7 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
     let verified = at(&log_dir, verify_by_file(pier, Depth::Events))?;
     let epochs = &verified.survey.epochs;
     let Some(surplus) = epochs.len().checked_sub(options.keep).filter(|surplus| *surplus > 0) else {
-        return Ok(plan);
+        return refuse_links_into_removed(pier, plan);
     };
     let (old, kept) = epochs.split_at(surplus);
     let start = &kept[0];
@@ -80,7 +84,7 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
         // The epoch may have been created with a wrong event for its snapshot.
         None => return Err(Refusal::StartUnknown { epoch: start.number }.into()),
     }
-    let is_kept = |path: &std::path::Path| !old.iter().any(|epoch| path.starts_with(&epoch.path));
+    let is_kept = |path: &Path| !old.iter().any(|epoch| path.starts_with(&epoch.path));
     for finding in &verified.findings {
         if finding.severity() > Severity::Note && is_kept(&finding.path) {
             let (path, why) = (finding.path.clone(), finding.problem.to_string());
@@ -93,5 +97,55 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
         plan.steps.push(Step::Rename { from: epoch.path.clone(), to: aside.clone() });
         plan.steps.push(Step::Remove(aside));
     }
+    refuse_links_into_removed(pier, plan)
+}
+
+/// Returns `plan`, unless it would delete a file of the remaining pier, or break a link to one.
+fn refuse_links_into_removed(pier: &Pier, plan: Plan) -> Result<Plan, MaintainError> {
+    let log_dir = pier.log_dir();
+    let real_log_dir = at(&log_dir, fs::canonicalize(&log_dir))?;
+    let paths = plan.steps.iter().filter_map(|step| match step {
+        Step::Rename { from: path, .. } | Step::Remove(path) => Some(path),
+        _ => None,
+    });
+    let removed: Vec<PathBuf> =
+        paths.clone().filter_map(|path| Some(real_log_dir.join(path.file_name()?))).collect();
+    let epochs = pier.epochs()?.into_iter().map(|epoch| epoch.path);
+    let others = [log_dir, pier.snapshot_dir(), pier.root().join(ROCK_DIR)];
+    let is_kept = |path: &PathBuf| path.exists() && !paths.clone().any(|removed| removed == path);
+    for dir in epochs.chain(others).filter(|dir| is_kept(dir) && dir.is_dir()) {
+        let entries = at(&dir, fs::read_dir(&dir))?.map(|entry| Ok(entry?.path()));
+        let entries: Vec<PathBuf> = at(&dir, entries.collect())?;
+        for path in [dir].into_iter().chain(entries).filter(is_kept) {
+            if let Some(target) = at(&path, leads_through(&path, &removed))? {
+                let why = format!(
+                    "it is a link into {}, which `chop` would remove; move its data out of there first",
+                    target.display()
+                );
+                return Err(Refusal::Damaged { path, why }.into());
+            }
+        }
+    }
     Ok(plan)
+}
+
+/// The first of `removed` that the resolution of `path` visits. Their parents must be canonical.
+///
+/// `path` must exist, so its links have no cycle.
+fn leads_through<'r>(path: &Path, removed: &'r [PathBuf]) -> io::Result<Option<&'r PathBuf>> {
+    for part in path.ancestors() {
+        let Some(name) = part.file_name() else { continue };
+        let dir = fs::canonicalize(parent(part))?;
+        let entry = dir.join(name);
+        let mut found = removed.iter().find(|removed| entry.starts_with(removed));
+        if found.is_none()
+            && let Ok(target) = fs::read_link(&entry)
+        {
+            found = leads_through(&dir.join(target), removed)?;
+        }
+        if found.is_some() {
+            return Ok(found);
+        }
+    }
+    Ok(None)
 }

@@ -16,7 +16,7 @@ use crate::vere::maintain::created::{NewDirs, Temporary, publish};
 use crate::vere::maintain::error::{MaintainError, Refusal};
 use crate::vere::maintain::step::{at, copy, make_dir, remove};
 use crate::vere::maintain::versions::refuse_unknown;
-use crate::vere::pier::{Access, ENVIRONMENT_LOCK_FILE, LOG_DIR, PierError, SNAPSHOT_DIR};
+use crate::vere::pier::{Access, DiskVersion, ENVIRONMENT_LOCK_FILE, LOG_DIR, PierError, SNAPSHOT_DIR};
 use crate::vere::verify::{Depth, verify};
 use samestep_lmdb_log::Layout;
 use samestep_lmdb_log::live_copy::{self, LiveCopyError};
@@ -58,7 +58,8 @@ pub struct Copied {
 /// [`Refusal::Exists`] if `to` exists and is not a copy of `from`. [`MaintainError::Pier`] if another process has the
 /// pier open and `live` is [`Live::Refuse`], or if another export to `to` is running. [`MaintainError::BadCopy`] if a
 /// data file is corrupt or changes too often. [`Refusal::UnknownVersion`] if a newer release of Vere wrote the log,
-/// because it may have files that this crate does not know. After an error, nothing is left of the copy.
+/// because it may have files that this crate does not know. [`Refusal::Damaged`] if an epoch has no data file. After an
+/// error, nothing is left of the copy.
 pub fn export(from: &Path, to: &Path, live: Live, begin: impl FnMut(&Path)) -> Result<Copied, MaintainError> {
     export_with(from, to, live, ProcessIds::Honour, begin)
 }
@@ -77,7 +78,7 @@ pub fn export_with(
     mut begin: impl FnMut(&Path),
 ) -> Result<Copied, MaintainError> {
     if from.join(LOG_DIR).is_dir() {
-        refuse_unknown(&from.join(LOG_DIR))?;
+        refuse_incomplete(from)?;
     }
     let temporary = temporary_path(to);
     let _alone = lock_beside(&temporary, ids)?;
@@ -92,8 +93,9 @@ pub fn export_with(
     };
     let _unfinished = at(&temporary, Temporary::create(&temporary))?;
     let copied = copy_all(from, &temporary, &mut begin)?;
-    // A running ship may have started a newer epoch meanwhile.
-    refuse_unknown(&temporary.join(LOG_DIR))?;
+    // A running ship may have started a newer epoch meanwhile, or a disk may have been unmounted.
+    refuse_incomplete(from)?;
+    refuse_incomplete(&temporary)?;
     at(to, publish(&temporary, to))?;
     Ok(copied)
 }
@@ -149,6 +151,25 @@ pub fn import_with(
     at(&urb, publish(&temporary.join(".urb"), &urb))?;
     new_dirs.keep();
     Ok(copied)
+}
+
+/// Fails if a copy of the pier at `root` could lack events: the log is newer, or an epoch has no data file.
+///
+/// An epoch that Vere did not finish looks like one on an unmounted disk, so the newest epoch is no exception.
+pub(crate) fn refuse_incomplete(root: &Path) -> Result<(), MaintainError> {
+    let log_dir = root.join(LOG_DIR);
+    refuse_unknown(&log_dir)?;
+    for epoch in at(&log_dir, Layout::VERE.epochs_in(&log_dir))? {
+        let path = epoch.path.join(Layout::VERE.data_file);
+        let has_data = at(&path, links::follow(&path))?.is_some_and(|found| found.is_file());
+        // Until a migration ends, the flat log has all events.
+        if !has_data && Pier::open_unlocked(root)?.disk_version() == DiskVersion::Epochs {
+            let why = "the epoch has no data file, so a copy could lack events; check that its disk is mounted; \
+                       if Vere crashed while it created this epoch, move the directory out of .urb/log";
+            return Err(Refusal::Damaged { path: epoch.path, why: why.to_owned() }.into());
+        }
+    }
+    Ok(())
 }
 
 fn exists(path: &Path) -> MaintainError {

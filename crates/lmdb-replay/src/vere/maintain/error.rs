@@ -125,7 +125,7 @@ pub enum Refusal {
     UnknownVersion {
         /// The file with the version.
         path: PathBuf,
-        /// The kind of version: `disk` or `epoch`.
+        /// The kind of version: `disk`, `epoch` or `LMDB data`.
         what: &'static str,
         /// The version that was found.
         found: u64,

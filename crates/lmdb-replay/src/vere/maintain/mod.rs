@@ -17,9 +17,9 @@ mod versions;
 
 pub use append::Appender;
 pub use chop::{ChopOptions, plan_chop};
-#[cfg(feature = "cli")]
-pub(crate) use copy::is_copy;
 pub use copy::{Copied, Live, export, export_with, files_to_copy, import, import_with};
+#[cfg(feature = "cli")]
+pub(crate) use copy::{is_copy, refuse_incomplete};
 pub use create::{EpochFormat, PierSpec, create_pier};
 pub use error::{MaintainError, Refusal};
 pub use migrate::plan_migrate;

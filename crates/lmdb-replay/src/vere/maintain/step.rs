@@ -141,7 +141,10 @@ impl Step {
     fn run(&self, pier: &Pier, write: WriteOptions) -> Result<(), MaintainError> {
         match self {
             Self::MakeDir(path) => at(path, make_dir(path)),
-            Self::Copy { from, to } => at(from, copy(from, to)),
+            Self::Copy { from, to } => match copy(from, to) {
+                Err(error) if is_out_of_space(&error) => at(to, Err(error)),
+                copied => at(from, copied),
+            },
             Self::Link { from, to } => at(to, link(from, to)),
             Self::Text { dir, name, text } => at(&dir.join(name), replace(dir, name, text.as_bytes())),
             Self::MakeData { dir, number, version, identity } => {
@@ -158,6 +161,13 @@ impl Step {
             Self::Rename { from, to } => match rename(from, to) {
                 // The new directory entry may need a block. If the removal is interrupted, the next chop finishes it.
                 Err(error) if self.frees_space() && is_out_of_space(&error) => at(from, remove(from)),
+                Err(error) if self.frees_space() && error.kind() == io::ErrorKind::ResourceBusy => {
+                    let why = format!(
+                        "{error}; if the epoch is a mount point, unmount it, remove the empty directory, \
+                         and run `chop` again"
+                    );
+                    at(from, Err(io::Error::new(error.kind(), why)))
+                }
                 renamed => at(to, renamed),
             },
             Self::Remove(path) => at(path, remove(path)),

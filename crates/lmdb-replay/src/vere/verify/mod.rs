@@ -17,7 +17,7 @@ use crate::vere::start_points::{has_start, leads_to};
 use crate::vere::survey::{EpochSurvey, Survey};
 use crate::vere::verify::collect::Findings;
 use crate::vere::verify::data_file::Opened;
-use crate::vere::versions::{is_newer, newer_disk_version};
+use crate::vere::versions::{is_newer, newer_disk_version, newer_lmdb_version};
 
 mod collect;
 mod data_file;
@@ -163,10 +163,12 @@ impl Check<'_> {
         self.findings.add(path, problem);
     }
 
-    /// Adds a finding if the data file in `dir` has a newer disk version, and returns whether it has.
+    /// Adds a finding if the data file in `dir` has a newer disk or LMDB version, and returns whether it has.
     fn newer_disk(&mut self, dir: &Path) -> bool {
-        let Some(found) = newer_disk_version(dir) else { return false };
-        self.add(&dir.join(Layout::VERE.data_file), Problem::NewerDiskVersion { found });
+        let lmdb = newer_lmdb_version(dir).map(|found| Problem::NewerLmdbVersion { found });
+        let disk = || newer_disk_version(dir).map(|found| Problem::NewerDiskVersion { found });
+        let Some(problem) = lmdb.or_else(disk) else { return false };
+        self.add(&dir.join(Layout::VERE.data_file), problem);
         true
     }
 
@@ -275,7 +277,11 @@ impl Check<'_> {
                 before = None;
                 continue;
             }
-            self.texts(epoch);
+            // An empty directory may be a mount point, so only its data file is reported, with that advice.
+            let is_empty = fs::read_dir(&epoch.path).is_ok_and(|mut entries| entries.next().is_none());
+            if !is_empty {
+                self.texts(epoch);
+            }
             let end = before.filter(|before| before.number != epoch.number).and_then(end_of);
             let first = epoch.data.as_ref().ok().and_then(|data| data.bounds).map(|(first, _)| first);
             // The events may follow those of the previous epoch even if the directory has a wrong name.
@@ -288,7 +294,9 @@ impl Check<'_> {
                 _ => {}
             }
             let number = end.filter(|_| is_misnamed).unwrap_or(epoch.number);
-            self.start(pier, survey, epoch, number);
+            if !is_empty {
+                self.start(pier, survey, epoch, number);
+            }
             before = Some(epoch);
             let path = epoch.path.join(Layout::VERE.data_file);
             // The events that this epoch should have, according to its name and that of the next epoch.
