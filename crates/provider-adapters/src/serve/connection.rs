@@ -128,6 +128,7 @@ where
         let Some(end) = unless_interrupted(served, self.silence(activity)).await else {
             return debug!(%peer, "no request has arrived within the head timeout");
         };
+        // hyper is done, so a blocked write no longer belongs to a response.
         activity.note_write(false);
         // The boxes keep the futures of rare cases out of the task.
         if end == End::Reset {
@@ -202,7 +203,7 @@ where
             connection.as_mut().graceful_shutdown();
             // The box keeps these timers out of connections that are still serving.
             let limit = Box::pin(async {
-                _ = unless_interrupted(self.drained(activity), self.idle(stream, activity)).await
+                unless_interrupted(self.drained(activity), self.idle(stream, activity)).await;
             });
             if let Some(result) = unless_interrupted(connection.as_mut(), limit).await {
                 return End::of(result, peer);
@@ -254,7 +255,7 @@ where
         }
     }
 
-    /// Completes when no request was in flight for the time of grace. hyper would wait for tunnels, for the rest of a
+    /// Completes when no request was in flight for [`GRACE`]. hyper would wait for tunnels, for the rest of a
     /// head, and for a client that ignores the `GOAWAY` of HTTP/2.
     async fn drained(&self, activity: &Activity) {
         loop {

@@ -1,4 +1,4 @@
-//! Copies the bytes of an upgraded connection between a stream that cannot leave its thread and a handler on any thread.
+//! Copies bytes between an upgraded stream that cannot leave its thread, and a handler on any thread.
 
 use std::future::pending;
 use std::io;
