@@ -1,5 +1,7 @@
 //! etcd, through its JSON gateway. Each value of the set is a key.
 
+use std::time::Duration;
+
 use samestep_guest::Program;
 use samestep_sim::{SimContext, Test};
 use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
@@ -9,6 +11,9 @@ use serde_json::{Value, json};
 use super::connection::Connection;
 use super::{add_servers, executable};
 use crate::run::{CHAOS_TIME, Settings};
+
+/// Gives 400 calls per run. The rate of finds depends on the calls per run, so only rates at this pause are comparable.
+const PAUSE: Duration = Duration::from_millis(75);
 
 pub(crate) fn define(test: &mut Test, settings: Settings, release: &str, members: usize) {
     let path = executable(release, "etcd");
@@ -21,7 +26,7 @@ pub(crate) fn define(test: &mut Test, settings: Settings, release: &str, members
             .arg(format!("--advertise-client-urls=http://{}:2379", node.my_ip()))
             .arg(format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")))
     });
-    Workload::new(Set::new()).on_servers_async::<Client>(test, "etcd");
+    Workload::new(Set::new()).pause(PAUSE).on_servers_async::<Client>(test, "etcd");
     settings.add_faults(test, CHAOS_TIME);
 }
 
