@@ -155,7 +155,7 @@ where
 /// hyper represents time as [`Instant`]. The timer reads one `Instant` when it is created and adds the provider's
 /// time to it. So hyper's behaviour depends on the provider alone.
 pub struct HyperTimer<T> {
-    time: SendWrapper<T>,
+    pub(crate) time: SendWrapper<T>,
     /// An instant and the provider's time at that instant.
     origin: (Instant, Duration),
 }
@@ -167,6 +167,11 @@ impl<T: TimeProvider> HyperTimer<T> {
         let origin = (Instant::now(), time.now());
         Self { time: SendWrapper::new(time), origin }
     }
+
+    /// Converts `instant` to the provider's time. An instant before the origin has already passed.
+    pub(crate) fn provider_time(&self, instant: Instant) -> Duration {
+        self.origin.1.saturating_add(instant.saturating_duration_since(self.origin.0))
+    }
 }
 
 impl<T: TimeProvider> Timer for HyperTimer<T> {
@@ -177,10 +182,7 @@ impl<T: TimeProvider> Timer for HyperTimer<T> {
     }
 
     fn sleep_until(&self, deadline: Instant) -> Pin<Box<dyn Sleep>> {
-        let (instant, at) = self.origin;
-        // An instant before the origin has already passed.
-        let deadline = at.saturating_add(deadline.saturating_duration_since(instant));
-        Box::pin(HyperSleep::new(self.time.sleep_until(deadline)))
+        Box::pin(HyperSleep::new(self.time.sleep_until(self.provider_time(deadline))))
     }
 
     fn now(&self) -> Instant {
@@ -202,12 +204,12 @@ impl<T> fmt::Debug for HyperTimer<T> {
 }
 
 /// A sleep of any provider. Boxed, because the wrapper cannot return a pinned reference to its contents.
-struct HyperSleep {
+pub(crate) struct HyperSleep {
     sleep: SendWrapper<Pin<Box<dyn Future<Output = ()>>>>,
 }
 
 impl HyperSleep {
-    fn new(sleep: impl Future<Output = ()> + 'static) -> Self {
+    pub(crate) fn new(sleep: impl Future<Output = ()> + 'static) -> Self {
         Self { sleep: SendWrapper::new(Box::pin(sleep)) }
     }
 }

@@ -7,9 +7,12 @@ use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64};
 use hyper::body::{Body, Incoming};
 use hyper::{Request, Version};
 
-/// The counters of one connection. They are atomic because a handler may pass its request's body to another thread.
+/// The counters of one connection, or of one HTTP/2 stream. They are atomic because a handler may pass its request's
+/// body to another thread.
 #[derive(Debug, Default)]
 pub(super) struct Activity {
+    /// A stream's states and progress also count for its connection.
+    connection: Option<Arc<Activity>>,
     counts: [AtomicU32; 4],
     /// The number of samples in a row that found the connection idle.
     idle_samples: AtomicU32,
@@ -32,7 +35,7 @@ pub(super) enum State {
     Working,
     /// The request's body waits for bytes from the client.
     Receiving,
-    /// The request is a `CONNECT` over HTTP/2, as for a WebSocket.
+    /// The request has opened a tunnel with a `CONNECT` over HTTP/2, as for a WebSocket.
     Tunnel,
 }
 
@@ -43,8 +46,18 @@ pub(super) struct Guard {
 }
 
 impl Activity {
+    pub(super) fn of_stream(connection: &Arc<Self>) -> Arc<Self> {
+        Arc::new(Self { connection: Some(Arc::clone(connection)), ..Self::default() })
+    }
+
+    pub(super) fn is_stream(&self) -> bool {
+        self.connection.is_some()
+    }
+
     pub(super) fn enter(self: &Arc<Self>, state: State) -> Guard {
-        self.counts[state as usize].fetch_add(1, Relaxed);
+        for activity in self.with_connection() {
+            activity.counts[state as usize].fetch_add(1, Relaxed);
+        }
         Guard { activity: Arc::clone(self), state }
     }
 
@@ -59,13 +72,15 @@ impl Activity {
     }
 
     pub(super) fn note_response_bytes(&self, count: usize) {
-        self.response_bytes.fetch_add(count as u64, Relaxed);
+        self.connection.as_deref().unwrap_or(self).response_bytes.fetch_add(count as u64, Relaxed);
         self.note_progress();
     }
 
     /// A body has advanced, or a request has changed its state. Pings and other frames of HTTP/2 do not count.
-    pub(super) fn note_progress(&self) {
-        self.idle_samples.store(0, Relaxed);
+    fn note_progress(&self) {
+        for activity in self.with_connection() {
+            activity.idle_samples.store(0, Relaxed);
+        }
     }
 
     pub(super) fn response_bytes(&self) -> u64 {
@@ -90,13 +105,19 @@ impl Activity {
         self.count(State::InFlight) > 0 || (self.is_blocked.load(Relaxed) && self.count(State::Tunnel) == 0)
     }
 
-    /// Returns the number of calls in a row between which only the client could make progress, and made none.
+    /// Returns the number of calls in a row that found the server waiting for the client, without progress between them.
     pub(super) fn sample_idle(&self) -> u32 {
         let is_working = self.count(State::Working) > self.count(State::Receiving);
-        if !self.has_request() || is_working || self.count(State::Tunnel) > 0 {
-            self.note_progress();
+        let has_begun = self.is_stream() || self.has_request();
+        if !has_begun || is_working || self.count(State::Tunnel) > 0 {
+            self.idle_samples.store(0, Relaxed);
+            return 0;
         }
-        self.idle_samples.fetch_add(1, Relaxed)
+        self.idle_samples.fetch_add(1, Relaxed) + 1
+    }
+
+    fn with_connection(&self) -> impl Iterator<Item = &Self> {
+        std::iter::once(self).chain(self.connection.as_deref())
     }
 
     fn count(&self, state: State) -> u32 {
@@ -112,7 +133,9 @@ impl Guard {
 
 impl Drop for Guard {
     fn drop(&mut self) {
-        self.activity.counts[self.state as usize].fetch_sub(1, Relaxed);
+        for activity in self.activity.with_connection() {
+            activity.counts[self.state as usize].fetch_sub(1, Relaxed);
+        }
         self.activity.note_progress();
     }
 }

@@ -17,16 +17,24 @@ pub struct RequestBody {
     receiving: Option<Guard>,
 }
 
-pub(super) struct ResponseBody<B> {
+pub(super) struct ResponseBody<B: Body> {
     body: Pin<Box<B>>,
+    /// The end of a long part. While hyper waits for room for it, the stream's task runs and can time out.
+    tail: Option<Box<B::Data>>,
     in_flight: Guard,
     working: Option<Guard>,
 }
 
 /// A part of a response. HTTP/2 drops a body while its last part is still in a queue.
 pub(super) struct Part<D> {
-    data: D,
+    data: Data<D>,
     in_flight: Guard,
+}
+
+enum Data<D> {
+    Original(D),
+    /// The bytes before a [`ResponseBody::tail`].
+    Head(Bytes),
 }
 
 impl RequestBody {
@@ -58,9 +66,21 @@ impl Body for RequestBody {
     }
 }
 
-impl<B> ResponseBody<B> {
+impl<B: Body> ResponseBody<B> {
     pub(super) fn new(body: B, in_flight: Guard) -> Self {
-        Self { body: Box::pin(body), in_flight, working: None }
+        Self { body: Box::pin(body), tail: None, in_flight, working: None }
+    }
+
+    fn part(&mut self, mut data: B::Data) -> Part<B::Data> {
+        let activity = self.in_flight.activity();
+        let data = if activity.is_stream() && data.remaining() > 2 * TAIL_BYTES {
+            let head = data.copy_to_bytes(data.remaining() - TAIL_BYTES);
+            self.tail = Some(Box::new(data));
+            Data::Head(head)
+        } else {
+            Data::Original(data)
+        };
+        Part { data, in_flight: activity.enter(State::InFlight) }
     }
 }
 
@@ -73,37 +93,51 @@ impl<B: Body> Body for ResponseBody<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
         let this = self.get_mut();
-        let activity = this.in_flight.activity();
-        let polled = this.body.as_mut().poll_frame(cx);
-        keep_while_pending(&polled, &mut this.working, || activity.enter(State::Working));
-        polled
-            .map_ok(|frame| frame.map_data(|data| Part { data, in_flight: activity.enter(State::InFlight) }))
+        let polled = match this.tail.take() {
+            Some(tail) => Poll::Ready(Some(Ok(Frame::data(*tail)))),
+            None => this.body.as_mut().poll_frame(cx),
+        };
+        keep_while_pending(&polled, &mut this.working, || this.in_flight.activity().enter(State::Working));
+        polled.map_ok(|frame| frame.map_data(|data| this.part(data)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.is_end_stream()
+        self.tail.is_none() && self.body.is_end_stream()
     }
 
+    /// hyper asks before the first frame.
     fn size_hint(&self) -> SizeHint {
         self.body.size_hint()
     }
 }
 
+impl<D: Buf> Part<D> {
+    fn bytes(&self) -> &dyn Buf {
+        match &self.data {
+            Data::Original(data) => data,
+            Data::Head(head) => head,
+        }
+    }
+}
+
 impl<D: Buf> Buf for Part<D> {
     fn remaining(&self) -> usize {
-        self.data.remaining()
+        self.bytes().remaining()
     }
 
     fn chunk(&self) -> &[u8] {
-        self.data.chunk()
+        self.bytes().chunk()
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        self.data.chunks_vectored(slices)
+        self.bytes().chunks_vectored(slices)
     }
 
     fn advance(&mut self, count: usize) {
-        self.data.advance(count);
+        match &mut self.data {
+            Data::Original(data) => data.advance(count),
+            Data::Head(head) => head.advance(count),
+        }
         self.in_flight.activity().note_response_bytes(count);
     }
 }
@@ -115,3 +149,6 @@ fn keep_while_pending<T>(polled: &Poll<T>, guard: &mut Option<Guard>, enter: imp
         *guard = None;
     }
 }
+
+/// The default size of an HTTP/2 frame.
+const TAIL_BYTES: usize = 16 * 1024;

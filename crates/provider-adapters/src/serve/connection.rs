@@ -1,4 +1,4 @@
-//! One connection: its handshake, its requests, its upgrade and its timeouts.
+//! One connection: its handshake, its requests and its upgrade.
 
 use std::cell::Cell;
 use std::future::{Future, pending};
@@ -7,7 +7,6 @@ use std::net::SocketAddr;
 use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::ConnectInfo;
 use hyper::body::{Body, Incoming};
@@ -23,11 +22,13 @@ use tokio::task::coop::unconstrained;
 use tower_service::Service;
 use tracing::debug;
 
-use super::activity::{Activity, Guard, State};
+use super::activity::{Activity, State};
 use super::body::{RequestBody, ResponseBody};
 use super::relay::relay;
 use super::socket::{Io, Owner, socket};
+use super::streams::{NextRole, Role, Streams};
 use super::tcp::{limit_silence, linger};
+use super::timeouts::{HeadTimer, drained, idle_connection, silence};
 use super::tokio_context::TokioContext;
 use super::{BoxError, GRACE, ServeOptions, unless_interrupted};
 use crate::{HyperTimer, PollStream};
@@ -37,7 +38,7 @@ pub(super) struct Server<T, K, S, R> {
     options: ServeOptions,
     time: T,
     tokio: TokioContext<K>,
-    builder: Builder<TokioContext<K>>,
+    timer: HyperTimer<T>,
     service: TowerToHyperService<S>,
     convert: fn(RequestBody) -> R,
     /// The number of connections whose requests the shutdown timeout has interrupted.
@@ -68,12 +69,9 @@ where
         service: S,
         convert: fn(RequestBody) -> R,
     ) -> Self {
-        let mut builder = Builder::new(tokio.clone());
-        builder.http1().timer(HyperTimer::new(time.clone())).header_read_timeout(options.head_timeout);
-        // WebSockets over HTTP/2 begin with an extended CONNECT.
-        builder.http2().timer(HyperTimer::new(time.clone())).enable_connect_protocol();
+        let timer = HyperTimer::new(time.clone());
         let service = TowerToHyperService::new(service);
-        Self { options, time, tokio, builder, service, convert, interrupted: Cell::new(0) }
+        Self { options, time, tokio, timer, service, convert, interrupted: Cell::new(0) }
     }
 
     /// Fails if the shutdown has interrupted requests.
@@ -125,7 +123,8 @@ where
                 None => End::Complete,
             }
         };
-        let Some(end) = unless_interrupted(served, self.silence(activity)).await else {
+        let silence = silence(&self.time, self.options.head_timeout, activity);
+        let Some(end) = unless_interrupted(served, silence).await else {
             return debug!(%peer, "no request has arrived within the head timeout");
         };
         // hyper is done, so a blocked write no longer belongs to a response.
@@ -142,14 +141,6 @@ where
         } else if activity.may_receive() {
             drop(owner);
             Box::pin(linger(stream, activity, &self.time)).await;
-        }
-    }
-
-    /// Completes if the first request is late. hyper's timeout begins only when bytes have shown the protocol.
-    async fn silence(&self, activity: &Activity) {
-        self.time.sleep(self.options.head_timeout).await;
-        if activity.has_request() {
-            pending::<()>().await;
         }
     }
 
@@ -185,26 +176,22 @@ where
         activity: &Arc<Activity>,
         stop: &watch::Receiver<bool>,
     ) -> End {
-        // hyper does not report the end of a tunnel, so its guard stays for as long as the connection.
-        let tunnel = Rc::default();
-        let service = service_fn(|request| self.respond(request, peer, activity, &tunnel));
-        let mut connection = pin!(self.builder.serve_connection_with_upgrades(TokioIo::new(io), service));
+        let next_role = NextRole::default();
+        let builder = self.builder(&next_role);
+        let service = service_fn(|request| self.respond(request, peer, activity, &next_role));
+        let mut connection = pin!(builder.serve_connection_with_upgrades(TokioIo::new(io), service));
 
+        let idle = || idle_connection(&self.time, self.options.idle_timeout, stream, activity);
         let mut is_idle = false;
-        let idle = async {
-            self.idle(stream, activity).await;
-            is_idle = true;
-        };
-        let idle_or_stopped = async { _ = unless_interrupted(idle, stopped(stop)).await };
+        let idle_or_stopped = async { is_idle = unless_interrupted(idle(), stopped(stop)).await.is_some() };
         if let Some(result) = unless_interrupted(connection.as_mut(), idle_or_stopped).await {
             return End::of(result, peer);
         }
         if !(is_idle && activity.is_in_flight()) {
             connection.as_mut().graceful_shutdown();
             // The box keeps these timers out of connections that are still serving.
-            let limit = Box::pin(async {
-                unless_interrupted(self.drained(activity), self.idle(stream, activity)).await;
-            });
+            let limit =
+                Box::pin(async { _ = unless_interrupted(drained(&self.time, activity), idle()).await });
             if let Some(result) = unless_interrupted(connection.as_mut(), limit).await {
                 return End::of(result, peer);
             }
@@ -216,54 +203,52 @@ where
         End::Complete
     }
 
-    /// Calls the service, and counts the request in `activity`.
+    fn builder(&self, next_role: &NextRole) -> Builder<Streams<T, K>> {
+        let streams =
+            Streams { time: self.time.clone(), tokio: self.tokio.clone(), next: Rc::clone(next_role) };
+        let mut builder = Builder::new(streams);
+        let head_timeout = self.options.head_timeout;
+        builder
+            .http1()
+            .timer(HeadTimer { timer: self.timer.clone(), head_timeout })
+            .header_read_timeout(head_timeout);
+        // WebSockets over HTTP/2 begin with an extended CONNECT.
+        builder.http2().enable_connect_protocol();
+        builder
+    }
+
+    /// Calls the service, and counts the request in the activity of its `connection`.
     fn respond(
         &self,
         mut request: Request<Incoming>,
         peer: SocketAddr,
-        activity: &Arc<Activity>,
-        open_tunnel: &Rc<Cell<Option<Guard>>>,
+        connection: &Arc<Activity>,
+        next_role: &NextRole,
     ) -> impl Future<Output = Result<Response<ResponseBody<B>>, S::Error>> + use<T, K, S, R, B> {
-        activity.note_request(&request);
+        connection.note_request(&request);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(ConnectInfo(peer));
-        let is_tunnel = request.method() == Method::CONNECT && activity.is_http2();
-        let tunnel = is_tunnel.then(|| (activity.enter(State::Tunnel), Rc::clone(open_tunnel)));
+        let activity = match self.options.idle_timeout.filter(|_| connection.is_http2()) {
+            Some(idle_timeout) => {
+                let stream = Activity::of_stream(connection);
+                next_role.set(Some(Role::Request { activity: Arc::clone(&stream), idle_timeout }));
+                stream
+            }
+            None => Arc::clone(connection),
+        };
+        let tunnel_role =
+            (request.method() == Method::CONNECT && connection.is_http2()).then(|| Rc::clone(next_role));
         let in_flight = activity.enter(State::InFlight);
         let working = activity.enter(State::Working);
-        let request = request.map(|body| (self.convert)(RequestBody::new(body, Arc::clone(activity))));
-        let response = self.service.call(request);
+        let response =
+            self.service.call(request.map(|body| (self.convert)(RequestBody::new(body, activity))));
         async move {
             let response = response.await?;
             drop(working);
-            if let Some((guard, open_tunnel)) = tunnel.filter(|_| response.status().is_success()) {
-                open_tunnel.set(Some(guard));
+            if let Some(role) = tunnel_role.filter(|_| response.status().is_success()) {
+                role.set(Some(Role::Tunnel(in_flight.activity().enter(State::Tunnel))));
             }
             Ok(response.map(|body| ResponseBody::new(body, in_flight)))
-        }
-    }
-
-    /// Completes when the connection has waited for its client for the idle timeout.
-    async fn idle(&self, stream: &impl TcpStream, activity: &Activity) {
-        let Some(timeout) = self.options.idle_timeout else { return pending().await };
-        let interval = timeout / IDLE_SAMPLES;
-        self.time.sleep(interval).await;
-        // Short connections are spared these system calls.
-        limit_silence(stream, timeout);
-        while activity.sample_idle() < IDLE_SAMPLES {
-            self.time.sleep(interval).await;
-        }
-    }
-
-    /// Completes when no request was in flight for [`GRACE`]. hyper would wait for tunnels, for the rest of a
-    /// head, and for a client that ignores the `GOAWAY` of HTTP/2.
-    async fn drained(&self, activity: &Activity) {
-        loop {
-            let was_in_flight = activity.is_in_flight();
-            self.time.sleep(if was_in_flight { DRAIN_INTERVAL } else { GRACE }).await;
-            if !was_in_flight && !activity.is_in_flight() {
-                return;
-            }
         }
     }
 
@@ -300,8 +285,3 @@ async fn stopped(stop: &watch::Receiver<bool>) {
     // A busy handler uses all of the task's budget in each poll, and must not delay this.
     let _ = unconstrained(stop.clone().wait_for(|is_stopped| *is_stopped)).await;
 }
-
-/// The number of times that a connection is sampled per idle timeout.
-const IDLE_SAMPLES: u32 = 4;
-/// The time between two checks for requests in flight, during a shutdown.
-const DRAIN_INTERVAL: Duration = Duration::from_millis(100);

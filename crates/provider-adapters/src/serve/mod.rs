@@ -7,7 +7,9 @@ mod connection;
 mod options;
 mod relay;
 mod socket;
+mod streams;
 mod tcp;
+mod timeouts;
 mod tokio_context;
 
 use std::error::Error;

@@ -88,6 +88,7 @@ impl ServeOptions {
 
     /// Sets the time in which a new connection must finish its TLS handshake and send the head of its first request.
     /// Default: 30 s. Over HTTP/1, it also limits the wait for each later head, and so the keep-alive.
+    /// The server then reads on for a quarter of that time, up to 1 s, in case a blocking handler has delayed it.
     ///
     /// Behind a load balancer, choose more than the balancer's idle timeout. Otherwise it may send a request on a
     /// connection that the server is closing.
@@ -109,6 +110,8 @@ impl ServeOptions {
     /// connection while a handler works, or while a response waits for its next part. It also spares WebSockets, whose
     /// handlers set their own limits. On uring-rt, TCP ends these connections too if their client has vanished, or
     /// takes none of the waiting bytes for that time.
+    ///
+    /// If an HTTP/2 stream stalls beside others that are active, the server resets that stream alone, a quarter later.
     ///
     /// The kernel takes more of a response only when the client has read a part of its buffer, which may be 2 MB.
     /// So a timeout of 60 s may also end a download that is slower than 35 kB/s.

@@ -8,7 +8,6 @@ use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Mutex;
 
-use hyper::rt::Executor;
 use samestep_provider_traits::TaskProvider;
 use tokio::runtime::{Builder, Handle};
 
@@ -65,12 +64,6 @@ impl<K: TaskProvider> TokioContext<K> {
             })
             .await
         }
-    }
-}
-
-impl<K: TaskProvider, F: Future + 'static> Executor<F> for TokioContext<K> {
-    fn execute(&self, future: F) {
-        self.spawn("http stream", future);
     }
 }
 

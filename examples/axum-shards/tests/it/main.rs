@@ -1,6 +1,10 @@
 //! Tests of the program, and of `serve` on both drivers.
 #![cfg(target_os = "linux")]
-#![expect(clippy::disallowed_methods, reason = "real clients and servers need threads and pauses")]
+#![expect(
+    clippy::disallowed_methods,
+    clippy::disallowed_types,
+    reason = "real clients need threads and clocks"
+)]
 
 mod client;
 mod frames;

@@ -1,7 +1,8 @@
 //! The timeouts and limits of `ServeOptions`.
 
 use std::io::{self, ErrorKind, Read, Write};
-use std::time::Duration;
+use std::sync::{Arc, Barrier};
+use std::time::{Duration, Instant};
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -11,7 +12,7 @@ use samestep_provider_adapters::ServeOptions;
 use samestep_test_support::wait_until;
 
 use crate::client::{Http2, body, connect, echo_socket, read_head, request};
-use crate::frames::{PING, frame, http2_request};
+use crate::frames::{DATA, PING, RST_STREAM, frame, get_frame, http2_request, read_frame};
 use crate::gate::Gate;
 use crate::server::{Server, check, echo, hosts};
 
@@ -50,6 +51,39 @@ fn the_head_timeout_closes_silent_and_kept_connections() {
     });
 }
 
+/// All requests arrive while the thread is blocked, and their timers are due before it reads them.
+#[test]
+fn the_head_timeout_spares_requests_behind_a_blocking_handler() {
+    const HEAD: &[u8] = b"GET / HTTP/1.1\r\nHost: a\r\n\r\n";
+    let timeout = Duration::from_secs(2);
+    let barrier = Arc::new(Barrier::new(2));
+    let in_handler = Arc::clone(&barrier);
+    let block = async move || (0..2).for_each(|_| _ = in_handler.wait());
+    let router = Router::new().route("/", get(async || ())).route("/block", get(block));
+    check(&router, Some(&ServeOptions::new().head_timeout(timeout)), |server| {
+        let started = Instant::now();
+        let open = |number| {
+            let mut stream = connect(server.address);
+            if number % 2 == 0 {
+                stream.write_all(HEAD).unwrap();
+                read_head(&mut stream);
+            }
+            stream
+        };
+        let mut streams: Vec<_> = (0..200).map(open).collect();
+        let _blocker = request(server.address, "/block");
+        barrier.wait();
+        for stream in &mut streams {
+            let _ = stream.write_all(HEAD);
+        }
+        let is_punctual = started.elapsed() < timeout;
+        std::thread::sleep(timeout * 3 / 2);
+        barrier.wait();
+        let lost = streams.iter_mut().filter_map(|stream| stream.read_exact(&mut [0]).err()).count();
+        assert!(lost == 0 || !is_punctual, "{lost} requests were lost");
+    });
+}
+
 /// The server has one slot, so an answer shows that the stalled client has lost it.
 #[test]
 fn the_idle_timeout_evicts_stalled_clients() {
@@ -78,10 +112,43 @@ fn the_idle_timeout_evicts_stalled_clients() {
 
 #[test]
 fn the_idle_timeout_closes_an_idle_http2_connection() {
-    check(&Router::new(), Some(&patient().idle_timeout(SHORT * 5)), |server| {
+    check(&echo(), Some(&patient().idle_timeout(SHORT * 5)), |server| {
         let mut client = Http2::connect(server.address);
         client.get("/");
         client.wait_for_close();
+
+        let mut client = Http2::connect(server.address);
+        let websocket = client.websocket("/echo");
+        client.pause(SHORT * 15);
+        assert_eq!(client.get("/").status(), 404);
+        drop(websocket);
+        client.wait_for_close();
+    });
+}
+
+/// The client's window takes the short reply, and the beginning of the long one.
+#[test]
+fn the_idle_timeout_resets_a_stalled_http2_stream_alone() {
+    let gate = Gate::new();
+    let router = gate.router().route("/", get(async || vec![7_u8; 1 << 20]));
+    check(&router, Some(&patient().idle_timeout(SHORT * 5)), |server| {
+        let mut stream = http2_request(server.address, 100);
+        stream.write_all(&get_frame(3, "/gate")).unwrap();
+        gate.wait_for_handler();
+        while read_frame(&mut stream) != (RST_STREAM, 1, 4) {}
+        gate.release();
+        while read_frame(&mut stream) != (DATA, 3, "done".len()) {}
+    });
+}
+
+#[test]
+fn a_long_http2_response_arrives_whole_with_an_idle_timeout() {
+    let bytes = || (0..=250).collect::<Vec<u8>>().repeat(4000);
+    let router = Router::new().route("/", get(async move || bytes()));
+    check(&router, Some(&patient().idle_timeout(Duration::MAX)), |server| {
+        let mut client = Http2::connect(server.address);
+        let reply = client.get("/");
+        assert!(client.body(reply).unwrap() == bytes());
     });
 }
 

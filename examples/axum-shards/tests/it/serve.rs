@@ -133,7 +133,7 @@ fn a_late_http2_reader_gets_its_whole_response_at_the_shutdown() {
         std::thread::sleep(BEYOND_GRACE);
         let mut received = 0;
         while received < LENGTH {
-            if let (DATA, length) = read_frame(&mut stream) {
+            if let (DATA, _, length) = read_frame(&mut stream) {
                 received += length;
                 stream.write_all(&frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes())).unwrap();
             }
