@@ -53,7 +53,8 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// [`SnapshotError::Io`] if a file exists but cannot be read. [`SnapshotError::OtherLog`] if a snapshot belongs to
-    /// another log, which means that the directory is the wrong one.
+    /// another log, which means that the directory is the wrong one. [`SnapshotError::NewerVersion`] if a newer release
+    /// wrote a snapshot.
     pub fn load(&self, number_max: u64) -> Result<Loaded, SnapshotError> {
         let samestep_lmdb_log::snapshot::Loaded { snapshot, damaged } = self.inner.load(number_max)?;
         Ok(Loaded { snapshot: snapshot.map(Snapshot::from_general), damaged })
@@ -64,8 +65,9 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the directory holds snapshots of another log. After an
-    /// error, the newest earlier snapshot is intact.
+    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the directory holds snapshots of another log.
+    /// [`SnapshotError::NewerVersion`] if it holds one of a newer release. After an error, the newest earlier snapshot
+    /// is intact.
     pub fn save(&self, snapshot: &Snapshot) -> Result<PathBuf, SnapshotError> {
         self.inner.save(&snapshot.to_general())
     }

@@ -12,6 +12,8 @@
 //!
 //! In version 1, the state hash is in the header and has 32 bits. In version 2, these bits are 0, and the state begins
 //! with `0 u8` for no hash, or with `1 u8 | hash u64`. A hash that fits into 32 bits is written as version 1.
+//!
+//! Every version begins with the magic and the version. A file of a newer version is never skipped or replaced.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -70,7 +72,8 @@ impl SnapshotStore {
     /// # Errors
     ///
     /// [`SnapshotError::Io`] if a file exists but cannot be read. [`SnapshotError::OtherLog`] if a snapshot belongs to
-    /// another log, which means that the directory is the wrong one.
+    /// another log, which means that the directory is the wrong one. [`SnapshotError::NewerVersion`] if a newer release
+    /// wrote a snapshot.
     pub fn load(&self, number_max: u64) -> Result<Loaded, SnapshotError> {
         let mut loaded = Loaded::default();
         for slot in SLOTS {
@@ -94,8 +97,9 @@ impl SnapshotStore {
     ///
     /// # Errors
     ///
-    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the directory holds snapshots of another log. After an
-    /// error, the newest earlier snapshot is intact.
+    /// [`SnapshotError::Io`], or [`SnapshotError::OtherLog`] if the directory holds snapshots of another log.
+    /// [`SnapshotError::NewerVersion`] if it holds one of a newer release. After an error, the newest earlier snapshot
+    /// is intact.
     pub fn save(&self, snapshot: &Snapshot) -> Result<PathBuf, SnapshotError> {
         self.save_through(snapshot, &mut |_| Ok(()))
     }
@@ -191,15 +195,17 @@ impl SnapshotStore {
     }
 
     fn decode(&self, path: &Path, mut bytes: Vec<u8>) -> Result<Snapshot, SnapshotError> {
+        if let Some(found) = newer_version(&bytes) {
+            return Err(SnapshotError::NewerVersion { path: path.to_owned(), found });
+        }
         let corrupt = |problem| SnapshotError::Damaged { path: path.to_owned(), problem };
         let header: [u8; HEADER_BYTES] =
             *bytes.first_chunk().ok_or(corrupt(SnapshotProblem::Length { bytes: bytes.len() as u64 }))?;
-        let sum = HEADER_BYTES - 8;
-        if xxh3_64(&header[..sum]) != word(&header, sum) {
+        let version = half_word(&header, 8);
+        if header[..8] != MAGIC || !is_header_of(version, &header) {
             return Err(corrupt(SnapshotProblem::Header));
         }
-        let version = half_word(&header, 8);
-        if header[..8] != MAGIC || !VERSIONS.contains(&version) {
+        if !VERSIONS.contains(&version) {
             return Err(corrupt(SnapshotProblem::Version { found: version }));
         }
         if header[24..40] != self.tag.0 {
@@ -219,6 +225,23 @@ impl SnapshotStore {
         };
         Ok(Snapshot { number: word(&header, 16), state_hash, state })
     }
+}
+
+/// The version of a file, if it is newer than this release supports.
+///
+/// A newer header may have another layout, so its checksum need not match. Without a match, a version is taken for
+/// corrupt if it exceeds 255, or if the checksum matches a known version.
+fn newer_version(file: &[u8]) -> Option<u32> {
+    let found = u32::from_le_bytes(*file.strip_prefix(&MAGIC)?.first_chunk()?);
+    let is_of = |version| file.first_chunk().is_some_and(|header| is_header_of(version, header));
+    let is_intact = is_of(found) || (found <= u8::MAX.into() && !VERSIONS.into_iter().any(is_of));
+    (is_intact && VERSIONS.iter().all(|known| found > *known)).then_some(found)
+}
+
+/// Whether the checksum of `header` matches, with `version` in place of its own version.
+fn is_header_of(version: u32, header: &[u8; HEADER_BYTES]) -> bool {
+    let sum = HEADER_BYTES - 8;
+    xxh3_64(&[&header[..8], &version.to_le_bytes(), &header[12..sum]].concat()) == word(header, sum)
 }
 
 /// Removes the hash from the start of a state of version 2, and returns it.
@@ -273,6 +296,18 @@ pub enum SnapshotError {
         /// The file.
         path: PathBuf,
     },
+    /// A newer release wrote a file. The file may hold the newest state, so the store loads and saves nothing.
+    #[error(
+        "{}: snapshot version {found} is newer than this release supports: \
+         use a newer release, or choose another directory",
+        path.display()
+    )]
+    NewerVersion {
+        /// The file.
+        path: PathBuf,
+        /// The format version of the file.
+        found: u32,
+    },
 }
 
 /// The problem with a snapshot.
@@ -288,8 +323,8 @@ pub enum SnapshotProblem {
     /// The checksum of the header is wrong.
     #[error("the header is corrupt, or the file is not a snapshot")]
     Header,
-    /// A newer release wrote the file.
-    #[error("the snapshot has the unknown version {found}: use a newer release")]
+    /// No release writes this version. A newer one is a [`SnapshotError::NewerVersion`].
+    #[error("the snapshot has the invalid version {found}")]
     Version {
         /// The format version of the file.
         found: u32,

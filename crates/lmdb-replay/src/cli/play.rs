@@ -407,7 +407,7 @@ pub(super) fn of_play(error: &PlayError<NockMachineError>) -> Outcome {
 fn of_snapshot(error: &SnapshotError) -> Outcome {
     match error {
         SnapshotError::Io { .. } => Outcome::Disk,
-        SnapshotError::OtherLog { .. } => Outcome::Usage,
+        SnapshotError::OtherLog { .. } | SnapshotError::NewerVersion { .. } => Outcome::Usage,
         _ => Outcome::Findings,
     }
 }

@@ -101,20 +101,40 @@ fn a_snapshot_of_another_log_is_refused() {
     assert!(matches!(other.save(&snapshot(2)), Err(SnapshotError::OtherLog { .. })));
 }
 
-/// An unknown version is reported as such.
+/// Sets the version of a file, and corrects the checksum of its header.
+fn with_version(file: &[u8], version: u32) -> Vec<u8> {
+    let header = [&file[..8], &version.to_le_bytes(), &file[12..HEADER_BYTES - 8]].concat();
+    [&header[..], &xxh3_64(&header).to_le_bytes(), &file[HEADER_BYTES..]].concat()
+}
+
+/// A newer version is neither skipped nor replaced, whatever the layout of its header is.
 #[test]
-fn newer_version_is_reported() {
+fn newer_version_is_refused_and_kept() {
     let dir = tempfile::tempdir().unwrap();
     let store = SnapshotStore::new(dir.path(), TAG);
-    let path = store.save(&snapshot(1)).unwrap();
-    let mut bytes = fs::read(&path).unwrap();
-    bytes[8] = 3;
-    let sum = xxh3_64(&bytes[..HEADER_BYTES - 8]).to_le_bytes();
-    bytes[HEADER_BYTES - 8..HEADER_BYTES].copy_from_slice(&sum);
-    fs::write(&path, bytes).unwrap();
-    let damaged = store.load(u64::MAX).unwrap().damaged;
-    let problem = SnapshotProblem::Version { found: 3 };
-    assert!(matches!(&damaged[..], [SnapshotError::Damaged { problem: found, .. }] if *found == problem));
+    store.save(&snapshot(1)).unwrap();
+    let path = store.save(&snapshot(2)).unwrap();
+    let known = fs::read(&path).unwrap();
+    let other_layout = |len| [&b"SAMESNAP\x03\0\0\0"[..], &vec![7; len]].concat();
+    for (version, bytes) in [
+        (3, with_version(&known, 3)),
+        (u32::MAX, with_version(&known, u32::MAX)),
+        (3, other_layout(0)),
+        (3, other_layout(200)),
+    ] {
+        fs::write(&path, &bytes).unwrap();
+        for error in [store.load(u64::MAX).unwrap_err(), store.save(&snapshot(3)).unwrap_err()] {
+            assert!(
+                matches!(error, SnapshotError::NewerVersion { found, .. } if found == version),
+                "{error}"
+            );
+        }
+        assert_eq!(fs::read(&path).unwrap(), bytes);
+    }
+    for corrupt in [with_version(&known, 0), [&MAGIC[..], &[0xff; 200]].concat()] {
+        fs::write(&path, corrupt).unwrap();
+        assert_eq!(store.load(u64::MAX).unwrap().damaged.len(), 1);
+    }
 }
 
 /// States without a hash and with any hash can be saved and loaded. A hash of 32 bits is written as version 1.
