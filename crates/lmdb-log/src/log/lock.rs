@@ -84,6 +84,8 @@ pub enum Evidence {
     ProcessId,
     /// The process holds a record lock on LMDB's own lock file, so it has the data file open with LMDB.
     Environment,
+    /// The process holds an `flock` on the directory of the log. Such a lock does not show the id of its holder.
+    DirectoryLock,
 }
 
 /// Whether to respect a process id in the lock file, if that process is running but holds no record lock.
@@ -325,6 +327,9 @@ fn described(holder: &Holder) -> String {
         ),
         Evidence::Environment => {
             format!("belongs to an LMDB environment that {process} has open: close it there first")
+        }
+        Evidence::DirectoryLock => {
+            format!("is locked with `flock` by {process}: wait until it ends; `lslocks` lists the holder")
         }
     }
 }

@@ -43,10 +43,11 @@ pub(super) fn run(args: &Args) -> Result<Outcome, Failed> {
         LockState::Free => writeln!(Output, "free")?,
         LockState::Stale(stale) => writeln!(Output, "free; .vere.lock is stale: {stale}")?,
         LockState::Held(holder) => {
-            let pid = holder.pid.map_or_else(
-                || "a process on another machine or in another container".to_owned(),
-                |pid| format!("process {pid}"),
-            );
+            let pid = match (holder.pid, holder.evidence) {
+                (Some(pid), _) => format!("process {pid}"),
+                (None, Evidence::DirectoryLock) => "another process".to_owned(),
+                (None, _) => "a process on another machine or in another container".to_owned(),
+            };
             writeln!(Output, "held by {pid}: {}", evidence(holder))?;
         }
         other => writeln!(Output, "{other:?}")?,
@@ -59,6 +60,7 @@ fn evidence(holder: &Holder) -> &'static str {
         Evidence::RecordLock => "it holds a record lock on .vere.lock",
         Evidence::ProcessId => "its id stands in .vere.lock and it lives",
         Evidence::Environment => "it has an LMDB environment of the log open",
+        Evidence::DirectoryLock => "it holds an flock on .urb/log",
         _ => "it has the log",
     }
 }

@@ -6,7 +6,7 @@ use std::io::Write;
 use serde_json::json;
 
 use super::play::chain;
-use super::{Failed, Outcome, Output, PierArgs, print_json, print_message};
+use super::{Failed, Outcome, Output, PierArgs, human_bytes, print_json, print_message};
 use crate::vere::maintain::{
     ChopOptions, Plan, RollOptions, SnapshotClaim, Step, plan_chop, plan_migrate, plan_next_epoch, plan_roll,
 };
@@ -54,6 +54,7 @@ pub(super) fn run_chop(args: &ChopArgs) -> Result<Outcome, Failed> {
     let pier = args.change.open()?;
     let plan = plan_chop(&pier, ChopOptions { keep: args.keep })?;
     print_removed_links(&plan);
+    print_old_chop(&pier);
     args.change.run(&pier, &plan)?;
     args.change.report(plan.steps())
 }
@@ -75,6 +76,21 @@ fn print_removed_links(plan: &Plan) {
             let (link, target) = (link.display(), target.display());
             print_message(format_args!("`chop` removes only the link {link}: its data remains in {target}"));
         }
+    }
+}
+
+/// Prints the size of the events that Vere 2.x chopped. They remain, because the log has no other copy of them.
+fn print_old_chop(pier: &Pier) {
+    let dir = pier.log_dir().join("chop");
+    let Ok(entries) = fs::read_dir(&dir) else { return };
+    let bytes: u64 = entries.filter_map(|entry| Some(fs::metadata(entry.ok()?.path()).ok()?.len())).sum();
+    if bytes > 0 {
+        print_message(format_args!(
+            "`chop` keeps {}, with {} of older events from a chop by Vere 2.x: \
+             to free that space, move its files to another disk",
+            dir.display(),
+            human_bytes(bytes)
+        ));
     }
 }
 

@@ -83,6 +83,6 @@ pub(super) fn is_out_of_space(error: &io::Error) -> bool {
 fn in_use(log_dir: &Path) -> LockError {
     LockError::InUse {
         path: log_dir.to_owned(),
-        holder: Holder { pid: None, evidence: Evidence::RecordLock },
+        holder: Holder { pid: None, evidence: Evidence::DirectoryLock },
     }
 }

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use crate::vere::event::EventError;
 use crate::vere::meta::{DISK_VERSION_MAX, MetaIssue};
 use crate::vere::survey::EPOCH_VERSION_MAX;
-use crate::vere::versions::newer_epoch_version;
+use crate::vere::versions::{newer_epoch_version, version_text};
 use samestep_lmdb_log::structure::DamagedPage;
 
 /// A problem that the check of a pier found, and its location.
@@ -316,7 +316,7 @@ pub enum Problem {
         why: String,
     },
     /// A newer release of Vere wrote the data file. The files in its directory were not checked.
-    #[error("disk version {found} is newer than {DISK_VERSION_MAX}, the newest that this release supports")]
+    #[error("disk version {} is newer than {DISK_VERSION_MAX}, the newest that this release supports", version_text(*found))]
     NewerDiskVersion {
         /// The version in the table META.
         found: u64,
@@ -342,7 +342,8 @@ pub enum Problem {
 fn unknown_epoc(text: &str) -> String {
     match newer_epoch_version(text) {
         Some(found) => format!(
-            "epoch version {found} is newer than {EPOCH_VERSION_MAX}, the newest that this release supports"
+            "epoch version {} is newer than {EPOCH_VERSION_MAX}, the newest that this release supports",
+            version_text(found)
         ),
         None => format!("epoc.txt contains {text:?}, but must contain 1 or 2"),
     }

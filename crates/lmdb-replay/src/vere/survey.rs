@@ -8,6 +8,7 @@ use crate::vere::meta::{Identity, MetaRecord};
 use crate::vere::pier::{DiskVersion, Pier};
 use crate::vere::snapshot_event;
 use crate::vere::text::TextFile;
+use crate::vere::versions::read_epoc;
 use samestep_lmdb_log::DataFile;
 use samestep_lmdb_log::Meta;
 use samestep_lmdb_log::{EpochDir, Layout};
@@ -170,7 +171,7 @@ impl EpochSurvey {
             name,
             number: epoch.number,
             path: epoch.path.clone(),
-            epoc: TextFile::read(&epoch.path.join(EPOC_FILE), EPOC_BYTES_MAX)?,
+            epoc: read_epoc(&epoch.path.join(EPOC_FILE))?,
             vere: TextFile::read(&epoch.path.join(VERE_FILE), VERE_BYTES_MAX)?,
             data: DataSurvey::of(&epoch.path.join(Layout::VERE.data_file)),
             snapshot: SnapshotFiles::in_dir(&epoch.path)?,

@@ -53,13 +53,28 @@ pub(super) fn newer_in(dir: &Path) -> io::Result<Option<Newer>> {
         return Ok(Some(Newer { path, what: "disk", found, known: DISK_VERSION_MAX }));
     }
     let path = dir.join(EPOC_FILE);
-    let found = TextFile::read(&path, EPOC_BYTES_MAX)?.text().and_then(newer_epoch_version);
+    let found = read_epoc(&path)?.text().and_then(newer_epoch_version);
     Ok(found.map(|found| Newer { path, what: "epoch", found, known: EPOCH_VERSION_MAX }))
 }
 
-/// The number at the start of a version: 3 for `3.1`.
+/// Reads an `epoc.txt`. Only a newer version may be longer than the known releases of Vere accept.
+pub(super) fn read_epoc(path: &Path) -> io::Result<TextFile> {
+    let file = TextFile::read(path, NEWER_EPOC_BYTES_MAX)?;
+    if file.text().and_then(newer_epoch_version).is_some() {
+        return Ok(file);
+    }
+    TextFile::read(path, EPOC_BYTES_MAX)
+}
+
+/// Formats a version that was found. `u64::MAX` also stands for all versions that do not fit.
+pub(super) fn version_text(found: u64) -> String {
+    format!("{found}{}", if found == u64::MAX { " or higher" } else { "" })
+}
+
+/// The number at the start of a version: 3 for `3.1`. `u64::MAX` if it does not fit.
 fn leading_number(text: &str) -> Option<u64> {
-    text.split(|char: char| !char.is_ascii_digit()).next()?.parse().ok()
+    let digits = text.split(|char: char| !char.is_ascii_digit()).next()?;
+    (!digits.is_empty()).then(|| digits.parse().unwrap_or(u64::MAX))
 }
 
 /// The disk version in META, even if it is unknown.
@@ -73,3 +88,6 @@ fn disk_version(path: &Path) -> Option<u64> {
     start.copy_from_slice(&value);
     Some(u64::from_le_bytes(bytes))
 }
+
+/// Maximum length of an `epoc.txt` with a newer version. A longer file counts as corrupt.
+const NEWER_EPOC_BYTES_MAX: u64 = 4096;

@@ -55,11 +55,21 @@ int rename(const char *from, const char *to) {
     return fails("rename") ? -1 : REAL(rename)(from, to);
 }
 
-int unlinkat(int dir, const char *path, int flags) {
+static void make_room(void) {
     if (!has_room && getenv("MEANWHILE")) {
         unsetenv("LD_PRELOAD");
         if (system(getenv("MEANWHILE"))) abort();
     }
     has_room = 1;
+}
+
+int unlinkat(int dir, const char *path, int flags) {
+    make_room();
     return REAL(unlinkat)(dir, path, flags);
+}
+
+int unlink(const char *path) {
+    /* The file that probes for space is empty when it is removed. */
+    if (!strstr(path, ".mdb.tmp")) make_room();
+    return REAL(unlink)(path);
 }

@@ -13,8 +13,8 @@ use samestep_test_support::{Mount, skip};
 use serde_json::Value;
 
 use crate::model::{
-    WRITE, command, copy_tree, events, hex, make_pier, make_three_epochs, oversized_jam, put_snapshot, run,
-    scratch, text, tree,
+    WRITE, command, copy_tree, events, hex, make_pier, make_three_epochs, outcome, oversized_jam,
+    put_snapshot, run, scratch, text, tree,
 };
 
 fn json(output: &Output) -> Value {
@@ -680,4 +680,45 @@ fn ships_have_names() {
     make_three_epochs(&root);
     assert!(stdout(&run(&["info", text(&root)])).contains("~marzod"));
     assert_eq!(json(&run(&["info", "--json", text(&root)]))["ship"], "~marzod");
+}
+
+#[test]
+fn flock_on_the_log_is_named() {
+    let dir = scratch();
+    let root = dir.path().join("pier");
+    make_three_epochs(&root);
+    let log = fs::File::open(root.join(".urb/log")).unwrap();
+    log.lock().unwrap();
+    let output = run(&["lock", text(&root)]);
+    assert_eq!(stdout(&output), "held by another process: it holds an flock on .urb/log\n");
+    assert_eq!(output.status.code(), Some(3));
+    let (code, said) = outcome(&["chop", text(&root)]);
+    assert!(code == Some(3) && said.contains("log is locked with `flock`"), "{said}");
+}
+
+/// Starting the ship cannot bring back a missing epoch.
+#[test]
+fn roll_names_the_events_that_only_the_snapshot_has() {
+    let dir = scratch();
+    let root = dir.path().join("pier");
+    make_three_epochs(&root);
+    let check = || {
+        let before = tree(&root);
+        let (code, said) = outcome(&["roll", text(&root)]);
+        assert!(code == Some(1) && said.contains("ends with event 60:"), "{said}");
+        assert!(said.contains("newest epoch") && !said.contains("start the ship, stop it"), "{said}");
+        assert_eq!(tree(&root), before);
+    };
+    fs::remove_dir_all(root.join(".urb/log/0i60")).unwrap();
+    check();
+    // An empty mount point.
+    fs::create_dir(root.join(".urb/log/0i60")).unwrap();
+    let (code, said) = outcome(&["roll", text(&root)]);
+    assert!(code == Some(2) && said.contains("is mounted"), "{said}");
+    fs::remove_dir(root.join(".urb/log/0i60")).unwrap();
+    // The newest epoch has lost all its events.
+    put_snapshot(&root.join(".urb/chk"), 60);
+    assert!(run(&["roll", text(&root)]).status.success());
+    put_snapshot(&root.join(".urb/chk"), 61);
+    check();
 }

@@ -8,7 +8,9 @@ use samestep_lmdb_replay::lock::ProcessIds;
 use samestep_lmdb_replay::vere::maintain::Appender;
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Pier};
 
-use crate::model::{WRITE, copy_tree, events, make_pier, make_three_epochs, run, scratch, text, tree};
+use crate::model::{
+    WRITE, copy_tree, events, make_pier, make_three_epochs, outcome, run, scratch, text, tree,
+};
 
 #[test]
 fn commands_name_a_dangling_link_and_change_nothing() {
@@ -74,12 +76,6 @@ fn appender_does_not_fall_back_to_an_older_epoch() {
     fs::remove_dir_all(&newest).unwrap();
     symlink("unmounted", &newest).unwrap();
     Appender::open(&pier, WRITE).unwrap_err();
-}
-
-/// The exit code and all output of the command.
-fn outcome(words: &[&str]) -> (Option<i32>, String) {
-    let output = run(words);
-    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
 }
 
 #[test]

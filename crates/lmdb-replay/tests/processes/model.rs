@@ -32,6 +32,12 @@ pub(crate) fn run(arguments: &[&str]) -> Output {
     command(arguments).output().unwrap()
 }
 
+/// The exit code and all output of the command.
+pub(crate) fn outcome(words: &[&str]) -> (Option<i32>, String) {
+    let output = run(words);
+    (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
 pub(crate) fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }

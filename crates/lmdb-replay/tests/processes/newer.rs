@@ -49,7 +49,9 @@ fn every_command_names_the_newer_version_and_no_loss() {
     let dir = scratch();
     let [known, root] = ["known", "pier"].map(|name| dir.path().join(name));
     make_three_epochs(&known);
-    let changes: [fn(&Path); 9] = [
+    let changes: [fn(&Path); 11] = [
+        |log| fs::write(log.join("0i40/epoc.txt"), "1000000").unwrap(),
+        |log| fs::write(log.join("0i60/epoc.txt"), "9".repeat(20)).unwrap(),
         set_lmdb_version,
         |log| set_lmdb_version(&log.join("0i40")),
         |log| replace_epoch(&log.join("0i0")),

@@ -7,6 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::rock::ROCK_DIR;
 use crate::vere::finding::Severity;
 use crate::vere::maintain::error::{MaintainError, Refusal};
+use crate::vere::maintain::migrate::temporaries;
+use crate::vere::maintain::mounts::mount_points;
 use crate::vere::maintain::step::{Plan, Step, at, chopped_prefix, parent};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::pier::{DiskVersion, Pier};
@@ -44,12 +46,14 @@ impl ChopOptions {
 ///
 /// All kept epochs must be sound. To check this, every page and event of them is read.
 ///
-/// The plan needs no free space.
+/// The plan needs no free space. It also removes the leftovers of an interrupted `chop`, `roll` or `migrate`. It keeps
+/// the directory `chop`, in which Vere 2.x left the only copy of older events.
 ///
 /// # Errors
 ///
 /// [`Refusal`] if the kept epochs have a problem, or could not be replayed without the older ones.
 /// [`Refusal::Damaged`] also if a link to a kept file leads through a directory that the plan would remove.
+/// On Linux, [`MaintainError::Io`] if the plan would remove a mount point.
 pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainError> {
     if pier.disk_version() != DiskVersion::Epochs {
         return Err(Refusal::NotEpochs.into());
@@ -60,11 +64,11 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
     let log_dir = pier.log_dir();
     refuse_unknown(&log_dir)?;
     let mut plan = Plan { steps: Vec::new(), write: WriteOptions::default() };
-    // Epochs that an interrupted chop has already moved aside.
     let prefix = chopped_prefix();
+    let temporaries = temporaries(&log_dir);
     for entry in at(&log_dir, fs::read_dir(&log_dir))? {
         let entry = at(&log_dir, entry)?;
-        if entry.file_name().to_string_lossy().starts_with(&prefix) {
+        if entry.file_name().to_string_lossy().starts_with(&prefix) || temporaries.contains(&entry.path()) {
             plan.steps.push(Step::Remove(entry.path()));
         }
     }
@@ -72,7 +76,7 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
     let verified = at(&log_dir, verify_by_file(pier, Depth::Events))?;
     let epochs = &verified.survey.epochs;
     let Some(surplus) = epochs.len().checked_sub(options.keep).filter(|surplus| *surplus > 0) else {
-        return refuse_links_into_removed(pier, plan);
+        return check_removals(pier, plan);
     };
     let (old, kept) = epochs.split_at(surplus);
     let start = &kept[0];
@@ -97,11 +101,11 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
         plan.steps.push(Step::Rename { from: epoch.path.clone(), to: aside.clone() });
         plan.steps.push(Step::Remove(aside));
     }
-    refuse_links_into_removed(pier, plan)
+    check_removals(pier, plan)
 }
 
-/// Returns `plan`, unless it would delete a file of the remaining pier, or break a link to one.
-fn refuse_links_into_removed(pier: &Pier, plan: Plan) -> Result<Plan, MaintainError> {
+/// Returns `plan`, unless it would remove a mount point or a file of the remaining pier, or break a link to one.
+fn check_removals(pier: &Pier, plan: Plan) -> Result<Plan, MaintainError> {
     let log_dir = pier.log_dir();
     let real_log_dir = at(&log_dir, fs::canonicalize(&log_dir))?;
     let paths = plan.steps.iter().filter_map(|step| match step {
@@ -110,6 +114,12 @@ fn refuse_links_into_removed(pier: &Pier, plan: Plan) -> Result<Plan, MaintainEr
     });
     let removed: Vec<PathBuf> =
         paths.clone().filter_map(|path| Some(real_log_dir.join(path.file_name()?))).collect();
+    let is_removed = |point: &PathBuf| removed.iter().any(|dir| point.starts_with(dir)) && point.exists();
+    if let Some(point) = mount_points().into_iter().find(is_removed) {
+        let why =
+            "it is a mount point; unmount it, and run `chop` again; its data remains on that file system";
+        return at(&point, Err(io::Error::new(io::ErrorKind::ResourceBusy, why)));
+    }
     let epochs = pier.epochs()?.into_iter().map(|epoch| epoch.path);
     let others = [log_dir, pier.snapshot_dir(), pier.root().join(ROCK_DIR)];
     let is_kept = |path: &PathBuf| path.exists() && !paths.clone().any(|removed| removed == path);

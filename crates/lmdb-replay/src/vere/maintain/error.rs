@@ -4,6 +4,7 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::vere::pier::PierError;
+use crate::vere::versions::version_text;
 use samestep_lmdb_log::WriteError;
 
 /// Why a command did not change a pier, or changed only a part of it. Completed steps are durable. To finish the
@@ -73,7 +74,8 @@ pub enum Refusal {
     SnapshotPatch,
     /// The last event of the live snapshot is not the last event of the log.
     #[error(
-        "the live snapshot includes events up to {snapshot}, but the log ends with event {last}: start the ship, stop it, and try again"
+        "the live snapshot includes events up to {snapshot}, but the log ends with event {last}: {}",
+        if snapshot > last { LOG_IS_BEHIND } else { "start the ship, stop it, and try again" }
     )]
     SnapshotStale {
         /// The last event that the snapshot includes.
@@ -121,7 +123,7 @@ pub enum Refusal {
         path: PathBuf,
     },
     /// A newer release of Vere wrote the log or an epoch.
-    #[error("{}: {what} version {found} is newer than {known}, the newest that this release supports: use a newer release", path.display())]
+    #[error("{}: {what} version {} is newer than {known}, the newest that this release supports: use a newer release", path.display(), version_text(*found))]
     UnknownVersion {
         /// The file with the version.
         path: PathBuf,
@@ -141,3 +143,6 @@ pub enum Refusal {
         what: &'static str,
     },
 }
+
+const LOG_IS_BEHIND: &str =
+    "the newest epoch or its last events are missing; restore them before the ship starts, and run `verify`";

@@ -2,7 +2,7 @@
 
 use std::io;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::durable::OWN_TEMPORARY;
 use crate::vere::maintain::error::{MaintainError, Refusal};
@@ -30,8 +30,7 @@ pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainE
     let mut plan = Plan { steps: Vec::new(), write: options.write };
     let log_dir = pier.log_dir();
     refuse_unknown(&log_dir)?;
-    let [first, top, newest] =
-        ["epoch", "top", "roll"].map(|name| log_dir.join(format!("{OWN_TEMPORARY}{name}")));
+    let [first, top, newest] = temporaries(&log_dir);
     for temporary in [&first, &top, &newest] {
         if temporary.exists() {
             plan.steps.push(Step::Remove(temporary.clone()));
@@ -88,6 +87,11 @@ pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainE
         Step::Remove(top),
     ]);
     Ok(plan)
+}
+
+/// The directories in which a migration builds epoch 0 and the file beside it, and in which a roll builds its epoch.
+pub(super) fn temporaries(log_dir: &Path) -> [PathBuf; 3] {
+    ["epoch", "top", "roll"].map(|name| log_dir.join(format!("{OWN_TEMPORARY}{name}")))
 }
 
 /// The device and inode of the file at `path`, which are the same for all its names. `None` if it does not exist.

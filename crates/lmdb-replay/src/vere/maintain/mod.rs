@@ -10,6 +10,7 @@ mod create;
 mod created;
 mod error;
 mod migrate;
+mod mounts;
 mod roll;
 mod salvage;
 mod step;

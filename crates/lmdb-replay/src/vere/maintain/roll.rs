@@ -1,5 +1,7 @@
 //! `roll`: starts a new epoch from the live snapshot.
 
+use std::fs;
+
 use crate::durable::OWN_TEMPORARY;
 use crate::vere::maintain::create::EpochFormat;
 use crate::vere::maintain::error::{MaintainError, Refusal};
@@ -62,7 +64,7 @@ pub enum SnapshotClaim {
 ///
 /// # Errors
 ///
-/// [`Refusal`] if the newest epoch is corrupt, or if the live snapshot is incomplete or does not include the log's last
+/// [`Refusal`] if the newest epoch is corrupt, or if the live snapshot is incomplete or does not end with the log's last
 /// event.
 pub fn plan_roll(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     if pier.disk_version() != DiskVersion::Epochs {
@@ -88,8 +90,18 @@ pub(crate) fn plan_next_epoch(pier: &Pier, options: RollOptions) -> Result<Plan,
         (&log_dir, &survey.top, FLAT_RUNTIME)
     };
     let corrupt = |why: String| Refusal::Damaged { path: path.clone(), why };
+    if !at(path, fs::exists(path.join(Layout::VERE.data_file)))? {
+        return Err(corrupt("there is no data file; check that its disk is mounted".to_owned()).into());
+    }
     let data = data.as_ref().map_err(|error| corrupt(error.to_string()))?;
-    let Some((_, last)) = data.bounds else { return Ok(plan) };
+    let Some((_, last)) = data.bounds else {
+        return match (survey.snapshot.event, survey.epochs.last()) {
+            (Some(snapshot), Some(newest)) if snapshot > newest.number => {
+                Err(Refusal::SnapshotStale { snapshot, last: newest.number }.into())
+            }
+            _ => Ok(plan),
+        };
+    };
     let identity = identity_of(data)?;
     let format = check_snapshot(&survey.snapshot, options.snapshot, last)?;
     let chk = pier.snapshot_dir();

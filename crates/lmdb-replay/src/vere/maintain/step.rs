@@ -160,17 +160,15 @@ impl Step {
             Self::Check { dir, identity } => check(&dir.join(Layout::VERE.data_file), *identity),
             Self::Rename { from, to } => match rename(from, to) {
                 // The new directory entry may need a block. If the removal is interrupted, the next chop finishes it.
-                Err(error) if self.frees_space() && is_out_of_space(&error) => at(from, remove(from)),
+                Err(error) if self.frees_space() && is_out_of_space(&error) => remove_and_lock(from, pier),
                 Err(error) if self.frees_space() && error.kind() == io::ErrorKind::ResourceBusy => {
-                    let why = format!(
-                        "{error}; if the epoch is a mount point, unmount it, remove the empty directory, \
-                         and run `chop` again"
-                    );
+                    let why =
+                        format!("{error}; if the epoch is a mount point, unmount it, and run `chop` again");
                     at(from, Err(io::Error::new(error.kind(), why)))
                 }
                 renamed => at(to, renamed),
             },
-            Self::Remove(path) => at(path, remove(path)),
+            Self::Remove(path) => remove_and_lock(path, pier),
         }
     }
 }
@@ -259,6 +257,19 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
         removed => removed?,
     }
     sync_dir(parent(path))
+}
+
+/// Like [`remove`]. While the pier has no lock file, removes one entry at a time, and first tries to lock that file.
+///
+/// The first free inode also lets a ship start. If the ship is faster, nothing more is removed.
+fn remove_and_lock(path: &Path, pier: &Pier) -> Result<(), MaintainError> {
+    if !pier.is_held() && path.is_dir() && !path.is_symlink() {
+        for entry in at(path, fs::read_dir(path).and_then(Iterator::collect::<io::Result<Vec<_>>>))? {
+            remove_and_lock(&entry.path(), pier)?;
+        }
+    }
+    pier.complete_lock(true)?;
+    at(path, remove(path))
 }
 
 fn check(path: &Path, identity: Identity) -> Result<(), MaintainError> {
