@@ -18,6 +18,7 @@ use rustix::fs::{FlockOperation, fcntl_lock};
 use rustix::process::{Flock, FlockType, Pid, fcntl_getlk, test_kill_process};
 
 use crate::log::lock::held::{Inode, LockedFile};
+use crate::log::space::is_full;
 
 pub(crate) mod held;
 mod process;
@@ -273,13 +274,12 @@ pub fn write(path: &Path, ids: ProcessIds) -> Result<WriteGuard, LockError> {
 
 /// Replaces the content of a locked file with the id of this process, if there is room for it.
 fn write_own_pid(file: &File) -> io::Result<()> {
-    use io::ErrorKind::{FileTooLarge, QuotaExceeded, StorageFull};
     let text = format!("{}\n", own_pid());
     // Write the text over the old one, and truncate the file afterwards. So it is not empty in between, which some
     // readers of process ids cannot handle.
     match file.write_all_at(text.as_bytes(), 0).and_then(|()| file.set_len(text.len() as u64)) {
         // The caller may be about to free space.
-        Err(error) if matches!(error.kind(), StorageFull | QuotaExceeded | FileTooLarge) => {
+        Err(error) if is_full(&error) || error.kind() == io::ErrorKind::FileTooLarge => {
             // An old or partial id would name another process.
             let _emptied = file.set_len(0);
             Ok(())

@@ -45,7 +45,8 @@ fn probe(data_file: &Path) -> io::Result<()> {
     file.write_all(&vec![0; PROBE_BYTES])
 }
 
-fn is_full(error: &io::Error) -> bool {
+/// Whether the disk or the quota has no blocks or no inodes left.
+pub(super) fn is_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 

@@ -61,13 +61,9 @@ pub(super) fn run_chop(args: &ChopArgs) -> Result<Outcome, Failed> {
 
 /// Prints the links to epochs and data files that a chop removes. Their targets remain, and still use space.
 fn print_removed_links(plan: &Plan) {
-    let removed = plan.steps().iter().filter_map(|step| match step {
-        Step::Rename { from: path, .. } | Step::Remove(path) => Some(path),
-        _ => None,
-    });
-    let dirs = removed.clone().filter(|path| !path.is_symlink());
+    let dirs = plan.removed().filter(|path| !path.is_symlink());
     let deleted: Vec<_> = dirs.filter_map(|dir| fs::canonicalize(dir).ok()).collect();
-    for epoch in removed {
+    for epoch in plan.removed() {
         let link = if epoch.is_symlink() { epoch.clone() } else { epoch.join(Layout::VERE.data_file) };
         if link.is_symlink()
             && let Ok(target) = fs::canonicalize(&link)

@@ -66,7 +66,7 @@ pub(super) fn read_epoc(path: &Path) -> io::Result<TextFile> {
     TextFile::read(path, EPOC_BYTES_MAX)
 }
 
-/// Formats a version that was found. `u64::MAX` also stands for all versions that do not fit.
+/// Formats a version that was found. A version that does not fit is read as `u64::MAX`.
 pub(super) fn version_text(found: u64) -> String {
     format!("{found}{}", if found == u64::MAX { " or higher" } else { "" })
 }

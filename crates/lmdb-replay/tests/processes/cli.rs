@@ -13,13 +13,9 @@ use samestep_test_support::{Mount, skip};
 use serde_json::Value;
 
 use crate::model::{
-    WRITE, command, copy_tree, events, hex, make_pier, make_three_epochs, outcome, oversized_jam,
-    put_snapshot, run, scratch, text, tree,
+    WRITE, command, copy_tree, events, hex, json, make_pier, make_three_epochs, outcome, oversized_jam,
+    put_snapshot, run, scratch, text, three_epochs, tree,
 };
-
-fn json(output: &Output) -> Value {
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
-}
 
 pub(crate) fn stdout(output: &Output) -> String {
     String::from_utf8(output.stdout.clone()).unwrap()
@@ -44,9 +40,7 @@ const LOOKING: [&[&str]; 12] = [
 /// system.
 #[test]
 fn inspection_changes_no_file() {
-    let dir = scratch();
-    let sound = dir.path().join("sound");
-    make_three_epochs(&sound);
+    let (dir, sound) = three_epochs();
     let corrupt = dir.path().join("corrupt");
     copy_tree(&sound, &corrupt);
     let data = corrupt.join(".urb/log/0i40/data.mdb");
@@ -80,9 +74,7 @@ fn inspect(root: &Path, at: &Path) {
 /// The exit codes match those in `--help`.
 #[test]
 fn exit_codes_match_the_outcome() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (dir, root) = three_epochs();
     let pier = text(&root);
     for (words, code) in [
         (&["--help"][..], 0),
@@ -111,9 +103,7 @@ fn exit_codes_match_the_outcome() {
 /// `show` refuses an event after the end of the log. `dump` prints none, and says why.
 #[test]
 fn events_after_the_end_are_named() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     for (words, code) in [(["show", text(&root), "62"], 1), (["dump", text(&root), "--from=62"], 0)] {
         let output = run(&words);
         assert_eq!((output.status.code(), output.stdout.len()), (Some(code), 0), "{words:?}");
@@ -125,9 +115,7 @@ fn events_after_the_end_are_named() {
 /// If a data file cannot be read, an overview names it and exits with 2.
 #[test]
 fn an_overview_names_unreadable_files() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let newest = root.join(".urb/log/0i60/data.mdb");
     fs::write(&newest, "").unwrap();
     let error = format!("{}: the file has 0 bytes", newest.display());
@@ -145,9 +133,7 @@ fn an_overview_names_unreadable_files() {
 /// If the reader of the output has gone, as with `| head`, a command still does its work and keeps its exit code.
 #[test]
 fn closed_stdout_does_not_change_the_outcome() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let pier = text(&root);
     let check = |words: &[&str], code| {
         let (reader, writer) = std::io::pipe().unwrap();
@@ -171,9 +157,7 @@ fn closed_stdout_does_not_change_the_outcome() {
 /// If the reader of the messages has gone, as after `2>&1 | head`, a command keeps its exit code.
 #[test]
 fn closed_stderr_does_not_change_the_outcome() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     fs::write(root.join(".urb/log/0i40/data.mdb"), "").unwrap();
     for name in ["info", "epochs", "dump", "stats"] {
         let (reader, writer) = std::io::pipe().unwrap();
@@ -186,9 +170,7 @@ fn closed_stderr_does_not_change_the_outcome() {
 /// Each finding has the problem, the location, the loss and the remedy.
 #[test]
 fn json_findings_have_problem_location_loss_and_remedy() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     fs::remove_file(root.join(".urb/log/0i40/epoc.txt")).unwrap();
     fs::write(root.join(".urb/log/0i60/epoc.txt"), "").unwrap();
     fs::write(root.join(".urb/log/0i99"), "").unwrap();
@@ -221,9 +203,7 @@ fn json_findings_have_problem_location_loss_and_remedy() {
 /// An epoch with events is never deleted because a text file is missing, as Vere 3.0 does.
 #[test]
 fn no_epoch_is_deleted_for_a_missing_text_file() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let expected = events(&root);
     for name in ["epoc.txt", "vere.txt"] {
         fs::remove_file(root.join(".urb/log/0i60").join(name)).unwrap();
@@ -237,9 +217,7 @@ fn no_epoch_is_deleted_for_a_missing_text_file() {
 /// `roll` works after an epoch with one event, which Vere treats as empty, and refuses a stale snapshot.
 #[test]
 fn roll_takes_an_epoch_of_one_event_and_no_stale_snapshot() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     put_snapshot(&root.join(".urb/chk"), 60);
     let refused = run(&["roll", text(&root)]);
     assert_eq!(refused.status.code(), Some(1));
@@ -291,9 +269,7 @@ fn a_map_that_is_refused_can_be_made_smaller() {
 /// `chop` removes no epoch that is still needed.
 #[test]
 fn chop_refuses_if_the_rest_cannot_be_replayed() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let before = events(&root);
     fs::remove_file(root.join(".urb/log/0i60/north.bin")).unwrap();
     let refused = run(&["chop", text(&root), "--keep", "1"]);
@@ -307,9 +283,7 @@ fn chop_refuses_if_the_rest_cannot_be_replayed() {
 /// The findings name snapshots that do not fit the log.
 #[test]
 fn snapshot_ahead_of_the_log_is_reported() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     put_snapshot(&root.join(".urb/chk"), 1000);
     let said = stdout(&run(&["verify", text(&root)]));
     assert!(said.contains("includes events up to 1000, but the log ends with event 61"), "{said}");
@@ -387,9 +361,7 @@ fn salvage_works_without_meta_pages() {
 /// The counts by wire and tag add up to the totals.
 #[test]
 fn stats_add_up() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let stats = json(&run(&["stats", "--json", text(&root)]));
     assert_eq!(stats["events"], 61);
     let groups: Vec<(&str, &str, u64)> = stats["groups"]
@@ -575,9 +547,7 @@ fn events_after_gaps_are_shown() {
 /// A dump reads no event after its last one, so corruption there changes neither its messages nor its exit code.
 #[test]
 fn dump_ignores_corruption_after_its_range() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     fs::remove_file(root.join(".urb/log/0i40/data.mdb")).unwrap();
     let dumped = run(&["dump", text(&root), "--from=31", "--to=40"]);
     let lines = stdout(&dumped).lines().count();
@@ -587,9 +557,7 @@ fn dump_ignores_corruption_after_its_range() {
 /// If the system refuses to read a file, the exit code is that of the disk, although events are missing afterwards.
 #[test]
 fn an_error_of_the_disk_is_not_hidden_by_a_gap() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let data = root.join(".urb/log/0i40/data.mdb");
     fs::remove_file(&data).unwrap();
     // A link to itself cannot be opened, not even by root.
@@ -619,9 +587,7 @@ fn large_event_is_not_reported_as_corrupt() {
 /// The text files of a pier cannot control the terminal.
 #[test]
 fn control_characters_are_not_printed() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let log = root.join(".urb/log");
     fs::write(log.join("0i40/vere.txt"), "3.0\x1b[2J\n9").unwrap();
     fs::write(log.join("0i60/epoc.txt"), "1\x1b[2J").unwrap();
@@ -650,9 +616,7 @@ fn help_fits_the_terminal() {
 /// Each `jq` filter in an example of `--help` finds a value.
 #[test]
 fn filters_in_examples_find_values() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     // Gives `verify` a finding.
     fs::remove_file(root.join(".urb/log/0i40/epoc.txt")).unwrap();
     for name in ["info", "epochs", "verify", "dump"] {
@@ -675,18 +639,14 @@ fn filters_in_examples_find_values() {
 /// Ships are shown by name.
 #[test]
 fn ships_have_names() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     assert!(stdout(&run(&["info", text(&root)])).contains("~marzod"));
     assert_eq!(json(&run(&["info", "--json", text(&root)]))["ship"], "~marzod");
 }
 
 #[test]
 fn flock_on_the_log_is_named() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let log = fs::File::open(root.join(".urb/log")).unwrap();
     log.lock().unwrap();
     let output = run(&["lock", text(&root)]);
@@ -699,9 +659,7 @@ fn flock_on_the_log_is_named() {
 /// Starting the ship cannot bring back a missing epoch.
 #[test]
 fn roll_names_the_events_that_only_the_snapshot_has() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let check = || {
         let before = tree(&root);
         let (code, said) = outcome(&["roll", text(&root)]);

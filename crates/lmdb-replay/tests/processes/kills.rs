@@ -13,7 +13,7 @@ use samestep_test_support::c;
 
 use crate::model::{
     append, command, copy_tree, epochs, events, make_pier, make_three_epochs, put_snapshot, run, scratch,
-    text, tree,
+    text, three_epochs, tree,
 };
 
 /// Runs `command` on copies of `base`, killed before call 0, 1, 2 and so on, until it ends without being killed. After
@@ -97,9 +97,7 @@ fn roll_survives_a_kill_at_any_call() {
 
 #[test]
 fn chop_survives_a_kill_at_any_call() {
-    let dir = scratch();
-    let base = dir.path().join("base");
-    make_three_epochs(&base);
+    let (dir, base) = three_epochs();
     let all = events(&base);
     let kept: BTreeMap<_, _> = all.clone().into_iter().filter(|(number, _)| *number > 60).collect();
     kill_everywhere(
@@ -168,9 +166,7 @@ fn import_survives_a_kill_at_any_call() {
 /// After a killed append, the next one continues after the last durable event.
 #[test]
 fn a_rolled_pier_takes_events() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     assert!(run(&["roll", text(&root)]).status.success());
     append(&root, 70);
     put_snapshot(&root.join(".urb/chk"), 70);

@@ -9,7 +9,7 @@ use samestep_lmdb_replay::vere::maintain::Appender;
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Pier};
 
 use crate::model::{
-    WRITE, copy_tree, events, make_pier, make_three_epochs, outcome, run, scratch, text, tree,
+    WRITE, copy_tree, events, make_pier, make_three_epochs, outcome, run, scratch, text, three_epochs, tree,
 };
 
 #[test]
@@ -52,13 +52,12 @@ fn commands_name_a_dangling_link_and_change_nothing() {
         fs::rename(&link, &aside).unwrap();
         symlink("unmounted", &link).unwrap();
         for words in commands {
-            let output = run(words);
-            let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            let (code, said) = outcome(words);
             assert!(
                 said.contains(&format!("the link {} to unmounted", text(&link))),
                 "{name} {words:?}: {said}"
             );
-            assert_eq!(output.status.code(), Some(5), "{name} {words:?}: {said}");
+            assert_eq!(code, Some(5), "{name} {words:?}: {said}");
         }
         fs::remove_file(&link).unwrap();
         fs::rename(&aside, &link).unwrap();
@@ -68,9 +67,7 @@ fn commands_name_a_dangling_link_and_change_nothing() {
 
 #[test]
 fn appender_does_not_fall_back_to_an_older_epoch() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let pier = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
     let newest = root.join(".urb/log/0i60");
     fs::remove_dir_all(&newest).unwrap();
@@ -139,9 +136,7 @@ fn chop_refuses_a_kept_link_into_a_removed_epoch() {
 
 #[test]
 fn chop_reports_the_data_behind_a_removed_link() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (dir, root) = three_epochs();
     let moves = [("0i0", "a"), ("0i40/data.mdb", "b"), ("0i60", "c")];
     let targets = moves.map(|(name, to)| {
         let (link, target) = (root.join(".urb/log").join(name), dir.path().join(to));

@@ -9,7 +9,7 @@ use samestep_lmdb_replay::{EpochWriter, Layout};
 use serde_json::Value;
 
 use crate::model::{
-    WRITE, epochs, events, jam, make_pier, make_three_epochs, put_snapshot, run, scratch, text, tree,
+    WRITE, epochs, events, jam, make_pier, put_snapshot, run, scratch, text, three_epochs, tree,
 };
 
 /// Sets the version of a snapshot's layout, in the last word of its first 16 KiB.
@@ -132,9 +132,7 @@ fn an_old_snapshot_is_refused() {
 /// If the event of an epoch's snapshot is unknown, the events before the epoch are not removed.
 #[test]
 fn chop_needs_a_start_that_is_known() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     set_layout(&root.join(".urb/log/0i60"), 77);
     let before = tree(&root);
     let output = run(&["chop", text(&root), "--keep", "1"]);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use samestep_lmdb_replay::lock::ProcessIds;
@@ -10,6 +10,7 @@ use samestep_lmdb_replay::vere::maintain::{Appender, EpochFormat, PierSpec, crea
 use samestep_lmdb_replay::vere::{Access, DiskVersion, Identity, Pier, StoredEvent};
 use samestep_lmdb_replay::{EpochDir, WriteOptions};
 use samestep_noun::{Atom, Noun};
+use serde_json::Value;
 
 pub(crate) const WRITE: WriteOptions = WriteOptions { map_bytes: 1 << 30 };
 pub(crate) const IDENTITY: Identity = Identity { who: 256, is_fake: true, life: 2 };
@@ -36,6 +37,10 @@ pub(crate) fn run(arguments: &[&str]) -> Output {
 pub(crate) fn outcome(words: &[&str]) -> (Option<i32>, String) {
     let output = run(words);
     (output.status.code(), String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned())
+}
+
+pub(crate) fn json(output: &Output) -> Value {
+    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
 }
 
 pub(crate) fn text(path: &Path) -> &str {
@@ -98,6 +103,14 @@ pub(crate) fn make_three_epochs(root: &Path) {
         append(root, last);
         put_snapshot(&root.join(".urb/chk"), last);
     }
+}
+
+/// A new [`scratch`] directory, and the path of a pier of [three epochs](make_three_epochs) in it.
+pub(crate) fn three_epochs() -> (tempfile::TempDir, PathBuf) {
+    let dir = scratch();
+    let root = dir.path().join("pier");
+    make_three_epochs(&root);
+    (dir, root)
 }
 
 /// Every event of a pier.

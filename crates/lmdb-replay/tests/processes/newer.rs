@@ -9,7 +9,7 @@ use samestep_lmdb_replay::{DataFile, EpochWriter, Layout};
 use serde_json::Value;
 
 use crate::cli::stdout;
-use crate::model::{WRITE, copy_tree, make_pier, make_three_epochs, run, scratch, text};
+use crate::model::{WRITE, copy_tree, make_pier, make_three_epochs, outcome, run, scratch, text};
 
 fn set_disk_version(dir: &Path) {
     let guard = lock::write(&dir.join("lock"), ProcessIds::Honour).unwrap();
@@ -80,8 +80,7 @@ fn every_command_names_the_newer_version_and_no_loss() {
         let commands = "info,epochs,verify,dump,stats,lock,rock list,play,roll,chop,migrate,rock save";
         let commands = commands.split(',').map(|words| words.split(' ').chain([pier]).collect());
         for words in commands.chain([vec!["show", pier, "61"]]) {
-            let output = run(&words);
-            let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+            let (_, said) = outcome(&words);
             assert!(said.contains("is newer than"), "{at} {words:?}: {said}");
             for word in ["salvage", "restore", "corrupt ", "cannot be read", "must contain"] {
                 assert!(!said.contains(word), "{at} {words:?}: {said}");

@@ -8,7 +8,7 @@ use samestep_lmdb_replay::vere::DiskVersion;
 use samestep_test_support::{Mount, c, require};
 
 use crate::model::{
-    command, copy_tree, epochs, make_pier, make_three_epochs, outcome, run, scratch, text, tree,
+    command, copy_tree, epochs, make_pier, make_three_epochs, outcome, run, scratch, text, three_epochs, tree,
 };
 
 const EBUSY: &str = "16";
@@ -97,9 +97,7 @@ fn sparse_lock_file_on_a_full_disk_is_an_error() {
 
 #[test]
 fn roll_changes_nothing_without_a_lock_file() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (dir, root) = three_epochs();
     let before = tree(&root);
     let mut roll = without_space(&["roll", text(&root)], &preload(dir.path()), "create", ENOSPC);
     let output = roll.output().unwrap();
@@ -109,9 +107,7 @@ fn roll_changes_nothing_without_a_lock_file() {
 
 #[test]
 fn roll_reports_a_full_disk_at_the_new_file() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (dir, root) = three_epochs();
     let (before, library) = (tree(&root), preload(dir.path()));
     for (calls, file) in [("lock", "-roll/lock.mdb"), ("short", "-roll "), ("create", "-roll/north.bin")] {
         for errno in [ENOSPC, EDQUOT] {
@@ -127,9 +123,7 @@ fn roll_reports_a_full_disk_at_the_new_file() {
 
 #[test]
 fn chop_names_an_epoch_that_is_busy() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (dir, root) = three_epochs();
     let output =
         without_space(&["chop", text(&root)], &preload(dir.path()), "rename", EBUSY).output().unwrap();
     let said = String::from_utf8_lossy(&output.stderr);
@@ -160,9 +154,7 @@ fn chop_and_its_dry_run_refuse_a_mount_point() {
 
 #[test]
 fn chop_removes_its_own_leftovers_and_names_those_of_vere() {
-    let dir = scratch();
-    let root = dir.path().join("pier");
-    make_three_epochs(&root);
+    let (_dir, root) = three_epochs();
     let log = root.join(".urb/log");
     let names = [".samestep-roll", ".samestep-epoch", ".samestep-top", "chop"];
     for keep in ["3", "1"] {

@@ -2,21 +2,16 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::process::Output;
 
 use samestep_test_support::{Missing, piers, require};
 use serde_json::Value;
 
-use crate::model::{run, text, tree};
+use crate::model::{json, run, text, tree};
 
 /// Unpacks the piers into `directory`, and returns their known properties.
 fn unpack(directory: &Path) -> Result<Value, Missing> {
     piers::unpack(directory)?;
     Ok(serde_json::from_str(&piers::read("piers.json")?).unwrap())
-}
-
-fn json(output: &Output) -> Value {
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
 }
 
 /// Every sound pier is reported as sound, with its known epochs, META, snapshot and events.

@@ -5,14 +5,8 @@ use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::process::Output;
 
-use serde_json::Value;
-
 use crate::kernel::{self, Logged};
-use crate::model::{command, oversized_jam, run, scratch, text, tree};
-
-fn json(output: &Output) -> Value {
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
-}
+use crate::model::{command, json, oversized_jam, run, scratch, text, tree};
 
 pub(crate) fn check(arguments: &[&str], code: i32, said: &str) -> Output {
     let output = run(arguments);

@@ -3,18 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::Path;
-use std::process::Output;
 
 use samestep_lmdb_replay::vere::DiskVersion;
 use serde_json::Value;
 
 use crate::corruptions::CORRUPTIONS;
 use crate::kernel;
-use crate::model::{append, make_pier, make_three_epochs, put_snapshot, run, scratch, text, tree};
-
-fn json(output: &Output) -> Value {
-    serde_json::from_slice(&output.stdout).unwrap_or_else(|error| panic!("{error}: {output:?}"))
-}
+use crate::model::{
+    append, json, make_pier, make_three_epochs, put_snapshot, run, scratch, text, three_epochs, tree,
+};
 
 /// The findings of a pier: severity, problem, loss and remedy.
 fn findings(root: &Path, options: &[&str]) -> Vec<[String; 4]> {
@@ -27,9 +24,7 @@ fn findings(root: &Path, options: &[&str]) -> Vec<[String; 4]> {
 #[test]
 fn each_corruption_is_reported_once() {
     for corruption in CORRUPTIONS {
-        let dir = scratch();
-        let root = dir.path().join("pier");
-        make_three_epochs(&root);
+        let (_dir, root) = three_epochs();
         (corruption.make)(&root);
         let before = tree(&root);
         let found = findings(&root, &[]);

@@ -108,12 +108,8 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
 fn check_removals(pier: &Pier, plan: Plan) -> Result<Plan, MaintainError> {
     let log_dir = pier.log_dir();
     let real_log_dir = at(&log_dir, fs::canonicalize(&log_dir))?;
-    let paths = plan.steps.iter().filter_map(|step| match step {
-        Step::Rename { from: path, .. } | Step::Remove(path) => Some(path),
-        _ => None,
-    });
     let removed: Vec<PathBuf> =
-        paths.clone().filter_map(|path| Some(real_log_dir.join(path.file_name()?))).collect();
+        plan.removed().filter_map(|path| Some(real_log_dir.join(path.file_name()?))).collect();
     let is_removed = |point: &PathBuf| removed.iter().any(|dir| point.starts_with(dir)) && point.exists();
     if let Some(point) = mount_points().into_iter().find(is_removed) {
         let why =
@@ -122,7 +118,7 @@ fn check_removals(pier: &Pier, plan: Plan) -> Result<Plan, MaintainError> {
     }
     let epochs = pier.epochs()?.into_iter().map(|epoch| epoch.path);
     let others = [log_dir, pier.snapshot_dir(), pier.root().join(ROCK_DIR)];
-    let is_kept = |path: &PathBuf| path.exists() && !paths.clone().any(|removed| removed == path);
+    let is_kept = |path: &PathBuf| path.exists() && !plan.removed().any(|removed| removed == path);
     for dir in epochs.chain(others).filter(|dir| is_kept(dir) && dir.is_dir()) {
         let entries = at(&dir, fs::read_dir(&dir))?.map(|entry| Ok(entry?.path()));
         let entries: Vec<PathBuf> = at(&dir, entries.collect())?;

@@ -93,9 +93,6 @@ pub fn export_with(
     };
     let _unfinished = at(&temporary, Temporary::create(&temporary))?;
     let copied = copy_all(from, &temporary, &mut begin)?;
-    // A running ship may have started a newer epoch meanwhile, or a disk may have been unmounted.
-    refuse_incomplete(from)?;
-    refuse_incomplete(&temporary)?;
     at(to, publish(&temporary, to))?;
     Ok(copied)
 }
@@ -260,6 +257,9 @@ fn copy_all(from: &Path, to: &Path, begin: &mut dyn FnMut(&Path)) -> Result<Copi
             retries += copy_when_stable(&source, &target)?;
         }
     }
+    // A running ship may have started an epoch meanwhile, or a disk may have been unmounted. If the list is still the
+    // same after this check, the check holds for the copy too.
+    refuse_incomplete(from)?;
     if list_others()? != others {
         let why = "files were added or removed during the copy; try again".to_owned();
         return Err(MaintainError::BadCopy { path: from.to_owned(), why });

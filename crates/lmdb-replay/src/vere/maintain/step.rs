@@ -109,14 +109,15 @@ impl Plan {
         // A plan renames or removes each directory that it creates. Those that are left are unfinished.
         let mut unfinished = Vec::new();
         let done = self.steps.iter().try_for_each(|step| {
-            pier.complete_lock(step.frees_space())?;
+            let is_removal = self.is_removal(step);
+            pier.complete_lock(is_removal)?;
             begin(step);
             if let Step::MakeDir(path) = step
                 && !path.exists()
             {
                 unfinished.push(path);
             }
-            step.run(pier, self.write)
+            step.run(pier, self.write, is_removal)
         });
         if done.is_err() {
             // The first error is reported.
@@ -124,21 +125,28 @@ impl Plan {
         }
         done
     }
-}
 
-impl Step {
-    /// Whether the step removes files, or moves an epoch aside for its removal.
-    fn frees_space(&self) -> bool {
-        match self {
-            Self::Remove(_) => true,
-            Self::Rename { to, .. } => {
-                to.file_name().is_some_and(|name| name.to_string_lossy().starts_with(&chopped_prefix()))
-            }
+    /// The paths that the plan removes. One that is moved aside first is listed by both its names.
+    pub(crate) fn removed(&self) -> impl Iterator<Item = &PathBuf> {
+        self.steps.iter().filter_map(|step| match step {
+            Step::Rename { from: path, .. } | Step::Remove(path) if self.is_removal(step) => Some(path),
+            _ => None,
+        })
+    }
+
+    /// Whether `step` removes a path, or moves it aside for its removal.
+    fn is_removal(&self, step: &Step) -> bool {
+        match step {
+            Step::Remove(_) => true,
+            Step::Rename { to, .. } => self.steps.contains(&Step::Remove(to.clone())),
             _ => false,
         }
     }
+}
 
-    fn run(&self, pier: &Pier, write: WriteOptions) -> Result<(), MaintainError> {
+impl Step {
+    /// Runs the step. `is_removal` is [`Plan::is_removal`].
+    fn run(&self, pier: &Pier, write: WriteOptions, is_removal: bool) -> Result<(), MaintainError> {
         match self {
             Self::MakeDir(path) => at(path, make_dir(path)),
             Self::Copy { from, to } => match copy(from, to) {
@@ -160,8 +168,8 @@ impl Step {
             Self::Check { dir, identity } => check(&dir.join(Layout::VERE.data_file), *identity),
             Self::Rename { from, to } => match rename(from, to) {
                 // The new directory entry may need a block. If the removal is interrupted, the next chop finishes it.
-                Err(error) if self.frees_space() && is_out_of_space(&error) => remove_and_lock(from, pier),
-                Err(error) if self.frees_space() && error.kind() == io::ErrorKind::ResourceBusy => {
+                Err(error) if is_removal && is_out_of_space(&error) => remove_and_lock(from, pier),
+                Err(error) if is_removal && error.kind() == io::ErrorKind::ResourceBusy => {
                     let why =
                         format!("{error}; if the epoch is a mount point, unmount it, and run `chop` again");
                     at(from, Err(io::Error::new(error.kind(), why)))
