@@ -13,11 +13,13 @@ use hyper::{Request, Version};
 pub(super) struct Activity {
     /// A stream's states and progress also count for its connection.
     connection: Option<Arc<Activity>>,
-    counts: [AtomicU32; 4],
+    counts: [AtomicU32; 5],
     /// The number of samples in a row that found the connection idle.
     idle_samples: AtomicU32,
     /// The number of bytes that hyper has taken from response bodies.
     response_bytes: AtomicU64,
+    /// The number of bytes that handlers have taken from request bodies.
+    request_bytes: AtomicU64,
     /// The last write has to wait. Its bytes may be the end of a response, in a buffer of TLS or HTTP/2.
     is_blocked: AtomicBool,
     has_request: AtomicBool,
@@ -27,7 +29,7 @@ pub(super) struct Activity {
 }
 
 /// A state that a request is in, for as long as its [`Guard`] exists.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum State {
     /// A part of the response is not yet written.
     InFlight,
@@ -35,6 +37,8 @@ pub(super) enum State {
     Working,
     /// The request's body waits for bytes from the client.
     Receiving,
+    /// The request's body waits for its handler. Over HTTP/2, it can fill the window of the whole connection.
+    Unread,
     /// The request has opened a tunnel with a `CONNECT` over HTTP/2, as for a WebSocket.
     Tunnel,
 }
@@ -71,20 +75,31 @@ impl Activity {
         self.is_blocked.store(is_blocked, Relaxed);
     }
 
+    pub(super) fn note_request_bytes(&self, count: usize) {
+        self.whole().request_bytes.fetch_add(count as u64, Relaxed);
+    }
+
     pub(super) fn note_response_bytes(&self, count: usize) {
-        self.connection.as_deref().unwrap_or(self).response_bytes.fetch_add(count as u64, Relaxed);
+        self.whole().response_bytes.fetch_add(count as u64, Relaxed);
         self.note_progress();
     }
 
     /// A body has advanced, or a request has changed its state. Pings and other frames of HTTP/2 do not count.
     fn note_progress(&self) {
-        for activity in self.with_connection() {
-            activity.idle_samples.store(0, Relaxed);
-        }
+        self.with_connection().for_each(Self::restart_idle);
+    }
+
+    pub(super) fn restart_idle(&self) {
+        self.idle_samples.store(0, Relaxed);
     }
 
     pub(super) fn response_bytes(&self) -> u64 {
         self.response_bytes.load(Relaxed)
+    }
+
+    /// The number of bytes in all bodies of the connection so far.
+    pub(super) fn body_bytes(&self) -> u64 {
+        self.whole().request_bytes.load(Relaxed) + self.whole().response_bytes()
     }
 
     /// Whether the client may send more bytes after the last response.
@@ -108,12 +123,18 @@ impl Activity {
     /// Returns the number of calls in a row that found the server waiting for the client, without progress between them.
     pub(super) fn sample_idle(&self) -> u32 {
         let is_working = self.count(State::Working) > self.count(State::Receiving);
-        let has_begun = self.is_stream() || self.has_request();
-        if !has_begun || is_working || self.count(State::Tunnel) > 0 {
-            self.idle_samples.store(0, Relaxed);
+        let is_held_up =
+            self.is_stream() && self.count(State::Receiving) > 0 && self.whole().count(State::Unread) > 0;
+        if !self.whole().has_request() || is_working || is_held_up || self.count(State::Tunnel) > 0 {
+            self.restart_idle();
             return 0;
         }
         self.idle_samples.fetch_add(1, Relaxed) + 1
+    }
+
+    /// The activity of the whole connection.
+    fn whole(&self) -> &Self {
+        self.connection.as_deref().unwrap_or(self)
     }
 
     fn with_connection(&self) -> impl Iterator<Item = &Self> {
@@ -128,6 +149,10 @@ impl Activity {
 impl Guard {
     pub(super) fn activity(&self) -> &Arc<Activity> {
         &self.activity
+    }
+
+    pub(super) fn state(&self) -> State {
+        self.state
     }
 }
 

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 
 use hyper::body::{Body, Buf, Bytes, Frame, Incoming, SizeHint};
 
+use super::FRAME_BYTES;
 use super::activity::{Activity, Guard, State};
 
 /// The body of a request to [`ServeOptions::serve`](crate::ServeOptions::serve). An axum `Router` accepts it.
@@ -14,7 +15,8 @@ use super::activity::{Activity, Guard, State};
 pub struct RequestBody {
     pub(super) incoming: Incoming,
     activity: Arc<Activity>,
-    receiving: Option<Guard>,
+    /// Either [`State::Receiving`] or [`State::Unread`], until the body has ended.
+    state: Option<Guard>,
 }
 
 pub(super) struct ResponseBody<B: Body> {
@@ -39,7 +41,8 @@ enum Data<D> {
 
 impl RequestBody {
     pub(super) fn new(incoming: Incoming, activity: Arc<Activity>) -> Self {
-        Self { incoming, activity, receiving: None }
+        let state = (!incoming.is_end_stream()).then(|| activity.enter(State::Unread));
+        Self { incoming, activity, state }
     }
 }
 
@@ -53,7 +56,15 @@ impl Body for RequestBody {
     ) -> Poll<Option<Result<Frame<Bytes>, Self::Error>>> {
         let this = self.get_mut();
         let polled = Pin::new(&mut this.incoming).poll_frame(cx);
-        keep_while_pending(&polled, &mut this.receiving, || this.activity.enter(State::Receiving));
+        match &polled {
+            Poll::Pending if this.state.as_ref().is_some_and(|guard| guard.state() == State::Receiving) => {}
+            Poll::Pending => this.state = Some(this.activity.enter(State::Receiving)),
+            Poll::Ready(Some(Ok(frame))) => {
+                this.activity.note_request_bytes(frame.data_ref().map_or(0, Bytes::len));
+                this.state = (!this.incoming.is_end_stream()).then(|| this.activity.enter(State::Unread));
+            }
+            Poll::Ready(_) => this.state = None,
+        }
         polled
     }
 
@@ -73,8 +84,8 @@ impl<B: Body> ResponseBody<B> {
 
     fn part(&mut self, mut data: B::Data) -> Part<B::Data> {
         let activity = self.in_flight.activity();
-        let data = if activity.is_stream() && data.remaining() > 2 * TAIL_BYTES {
-            let head = data.copy_to_bytes(data.remaining() - TAIL_BYTES);
+        let data = if activity.is_stream() && data.remaining() > 2 * FRAME_BYTES {
+            let head = data.copy_to_bytes(data.remaining() - FRAME_BYTES);
             self.tail = Some(Box::new(data));
             Data::Head(head)
         } else {
@@ -97,7 +108,11 @@ impl<B: Body> Body for ResponseBody<B> {
             Some(tail) => Poll::Ready(Some(Ok(Frame::data(*tail)))),
             None => this.body.as_mut().poll_frame(cx),
         };
-        keep_while_pending(&polled, &mut this.working, || this.in_flight.activity().enter(State::Working));
+        if polled.is_pending() {
+            this.working.get_or_insert_with(|| this.in_flight.activity().enter(State::Working));
+        } else {
+            this.working = None;
+        }
         polled.map_ok(|frame| frame.map_data(|data| this.part(data)))
     }
 
@@ -141,14 +156,3 @@ impl<D: Buf> Buf for Part<D> {
         self.in_flight.activity().note_response_bytes(count);
     }
 }
-
-fn keep_while_pending<T>(polled: &Poll<T>, guard: &mut Option<Guard>, enter: impl FnOnce() -> Guard) {
-    if polled.is_pending() {
-        guard.get_or_insert_with(enter);
-    } else {
-        *guard = None;
-    }
-}
-
-/// The default size of an HTTP/2 frame.
-const TAIL_BYTES: usize = 16 * 1024;

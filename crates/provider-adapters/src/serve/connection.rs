@@ -30,6 +30,7 @@ use super::streams::{NextRole, Role, Streams};
 use super::tcp::{limit_silence, linger};
 use super::timeouts::{HeadTimer, drained, idle_connection, silence};
 use super::tokio_context::TokioContext;
+use super::tunnel::intercept;
 use super::{BoxError, GRACE, ServeOptions, unless_interrupted};
 use crate::{HyperTimer, PollStream};
 
@@ -204,9 +205,12 @@ where
     }
 
     fn builder(&self, next_role: &NextRole) -> Builder<Streams<T, K>> {
-        let streams =
-            Streams { time: self.time.clone(), tokio: self.tokio.clone(), next: Rc::clone(next_role) };
-        let mut builder = Builder::new(streams);
+        let mut builder = Builder::new(Streams {
+            time: self.time.clone(),
+            tokio: self.tokio.clone(),
+            idle_timeout: self.options.idle_timeout,
+            next: Rc::clone(next_role),
+        });
         let head_timeout = self.options.head_timeout;
         builder
             .http1()
@@ -228,16 +232,15 @@ where
         connection.note_request(&request);
         request.extensions_mut().insert(peer);
         request.extensions_mut().insert(ConnectInfo(peer));
-        let activity = match self.options.idle_timeout.filter(|_| connection.is_http2()) {
-            Some(idle_timeout) => {
-                let stream = Activity::of_stream(connection);
-                next_role.set(Some(Role::Request { activity: Arc::clone(&stream), idle_timeout }));
-                stream
-            }
-            None => Arc::clone(connection),
+        let activity = if connection.is_http2() && self.options.idle_timeout.is_some() {
+            let stream = Activity::of_stream(connection);
+            next_role.set(Some(Role { activity: Arc::clone(&stream), tunnel: None }));
+            stream
+        } else {
+            Arc::clone(connection)
         };
-        let tunnel_role =
-            (request.method() == Method::CONNECT && connection.is_http2()).then(|| Rc::clone(next_role));
+        let is_tunnel = request.method() == Method::CONNECT && connection.is_http2();
+        let tunnel = is_tunnel.then(|| (intercept(&mut request), Rc::clone(next_role)));
         let in_flight = activity.enter(State::InFlight);
         let working = activity.enter(State::Working);
         let response =
@@ -245,8 +248,10 @@ where
         async move {
             let response = response.await?;
             drop(working);
-            if let Some(role) = tunnel_role.filter(|_| response.status().is_success()) {
-                role.set(Some(Role::Tunnel(in_flight.activity().enter(State::Tunnel))));
+            if let Some((handover, next_role)) = tunnel.filter(|_| response.status().is_success()) {
+                let activity = Arc::clone(in_flight.activity());
+                next_role
+                    .set(Some(Role { tunnel: Some((activity.enter(State::Tunnel), handover)), activity }));
             }
             Ok(response.map(|body| ResponseBody::new(body, in_flight)))
         }

@@ -11,6 +11,7 @@ mod streams;
 mod tcp;
 mod timeouts;
 mod tokio_context;
+mod tunnel;
 
 use std::error::Error;
 use std::future::{Future, poll_fn};
@@ -182,4 +183,6 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The time that a connection gets to end by itself, when nothing on it is known to be in flight.
 const GRACE: Duration = Duration::from_secs(2);
+/// The default limit of an HTTP/2 frame.
+const FRAME_BYTES: usize = 16 * 1024;
 const ACCEPT_PAUSE: Duration = Duration::from_millis(100);

@@ -111,7 +111,9 @@ impl ServeOptions {
     /// handlers set their own limits. On uring-rt, TCP ends these connections too if their client has vanished, or
     /// takes none of the waiting bytes for that time.
     ///
-    /// If an HTTP/2 stream stalls beside others that are active, the server resets that stream alone, a quarter later.
+    /// If an HTTP/2 stream stalls on a connection that is spared, the server resets that stream alone, a quarter later.
+    /// The stream stays while the others move 16 KiB per timeout, because it may be waiting for its turn. The last
+    /// 32 KiB of a response may stay until the connection ends.
     ///
     /// The kernel takes more of a response only when the client has read a part of its buffer, which may be 2 MB.
     /// So a timeout of 60 s may also end a download that is slower than 35 kB/s.

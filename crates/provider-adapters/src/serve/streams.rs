@@ -13,6 +13,7 @@ use tracing::debug;
 use super::activity::{Activity, Guard};
 use super::timeouts::idle_stream;
 use super::tokio_context::TokioContext;
+use super::tunnel::Handover;
 use super::unless_interrupted;
 
 /// hyper's executor for one connection.
@@ -23,36 +24,31 @@ use super::unless_interrupted;
 pub(super) struct Streams<T, K> {
     pub(super) time: T,
     pub(super) tokio: TokioContext<K>,
+    pub(super) idle_timeout: Option<Duration>,
     pub(super) next: NextRole,
 }
 
 pub(super) type NextRole = Rc<Cell<Option<Role>>>;
 
-pub(super) enum Role {
-    /// The task serves a request, and is cancelled if its client stalls. h2 then resets the stream.
-    Request { activity: Arc<Activity>, idle_timeout: Duration },
-    /// The task lasts as long as a tunnel.
-    Tunnel(Guard),
+/// The stream that a task serves. If its client stalls, the task is cancelled, and h2 resets the stream.
+pub(super) struct Role {
+    pub(super) activity: Arc<Activity>,
+    /// A tunnel can stall only after its handler has dropped it.
+    pub(super) tunnel: Option<(Guard, Handover)>,
 }
 
 impl<T: TimeProvider, K: TaskProvider, F: Future + 'static> Executor<F> for Streams<T, K> {
     fn execute(&self, future: F) {
         const NAME: &str = "http stream";
-        match self.next.take() {
-            None => self.tokio.spawn(NAME, future),
-            Some(Role::Request { activity, idle_timeout }) => {
-                let time = self.time.clone();
-                self.tokio.spawn(NAME, async move {
-                    if unless_interrupted(future, idle_stream(&time, idle_timeout, &activity)).await.is_none()
-                    {
-                        debug!("an HTTP/2 stream has stalled for the idle timeout");
-                    }
-                });
+        let Some(Role { activity, tunnel }) = self.next.take() else { return self.tokio.spawn(NAME, future) };
+        let (time, idle_timeout) = (self.time.clone(), self.idle_timeout);
+        let stalled = async move {
+            if let Some((_open, handover)) = tunnel {
+                handover.await;
             }
-            Some(Role::Tunnel(tunnel)) => self.tokio.spawn(NAME, async move {
-                future.await;
-                drop(tunnel);
-            }),
-        }
+            idle_stream(&time, idle_timeout, &activity).await;
+            debug!("an HTTP/2 stream has stalled for the idle timeout");
+        };
+        self.tokio.spawn(NAME, unless_interrupted(future, stalled));
     }
 }

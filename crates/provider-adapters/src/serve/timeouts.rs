@@ -7,9 +7,9 @@ use std::time::Duration;
 use hyper::rt::{Sleep, Timer};
 use samestep_provider_traits::{TcpStream, TimeProvider};
 
-use super::GRACE;
 use super::activity::Activity;
 use super::tcp::limit_silence;
+use super::{FRAME_BYTES, GRACE};
 use crate::hyper::{HyperSleep, HyperTimer};
 
 /// hyper's timer for the heads of HTTP/1. It adds [`catch_up`] to each deadline.
@@ -78,9 +78,16 @@ pub(super) async fn idle_connection(
 
 /// Completes when an HTTP/2 stream has waited for its client for `timeout`. This takes one sample more than
 /// [`idle_connection`], so that a client which has stalled as a whole loses its connection at once.
-pub(super) async fn idle_stream(time: &impl TimeProvider, timeout: Duration, activity: &Activity) {
+pub(super) async fn idle_stream(time: &impl TimeProvider, timeout: Option<Duration>, activity: &Activity) {
+    let Some(timeout) = timeout else { return pending().await };
+    let mut bytes_before = activity.body_bytes();
     loop {
         time.sleep(timeout / IDLE_SAMPLES).await;
+        // The streams share one window and one socket, so this one may only be waiting for its turn.
+        if activity.body_bytes() - bytes_before >= FRAME_BYTES as u64 {
+            bytes_before = activity.body_bytes();
+            activity.restart_idle();
+        }
         if activity.sample_idle() > IDLE_SAMPLES + 1 {
             return;
         }

@@ -81,6 +81,14 @@ impl Http2 {
         self.send(Request::get(format!("http://a{path}")))
     }
 
+    pub(crate) fn post(
+        &mut self,
+        path: &str,
+        body: Vec<u8>,
+    ) -> impl Future<Output = hyper::Result<Response<Incoming>>> + use<> {
+        self.sender.send_request(Request::post(format!("http://a{path}")).body(body.into()).unwrap())
+    }
+
     pub(crate) fn websocket(&mut self, path: &str) -> Upgraded {
         let request = Request::connect(format!("http://a{path}")).header("sec-websocket-version", "13");
         let reply = self.send(request.extension(Protocol::from_static("websocket")));
@@ -109,7 +117,7 @@ impl Http2 {
         self.run(reply).unwrap()
     }
 
-    fn run<T>(&self, future: impl Future<Output = T>) -> T {
+    pub(crate) fn run<T>(&self, future: impl Future<Output = T>) -> T {
         self.runtime.block_on(async { tokio::time::timeout(HANG_TIMEOUT, future).await.unwrap() })
     }
 }

@@ -23,16 +23,19 @@ pub(crate) fn get_frame(stream: u8, path: &str) -> Vec<u8> {
     frame(HEADERS, end_of_stream_and_headers, stream, &fields)
 }
 
+/// Lets the server send `window` bytes per stream, and 64 KiB in all.
+pub(crate) fn http2_connection(address: SocketAddr, window: u32) -> TcpStream {
+    let initial_window_size = [[0, 4].as_slice(), &window.to_be_bytes()].concat();
+    let mut stream = connect(address);
+    let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    stream.write_all(&[preface, frame(SETTINGS, 0, 0, &initial_window_size)].concat()).unwrap();
+    stream
+}
+
 /// Sends `GET /`, and lets the server send `window` bytes of the response, up to 16 MiB.
 pub(crate) fn http2_request(address: SocketAddr, window: u32) -> TcpStream {
-    let initial_window_size = [[0, 4].as_slice(), &window.to_be_bytes()].concat();
-    let frames = [
-        b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(),
-        frame(SETTINGS, 0, 0, &initial_window_size),
-        frame(WINDOW_UPDATE, 0, 0, &(16_u32 << 20).to_be_bytes()),
-        get_frame(1, "/"),
-    ];
-    let mut stream = connect(address);
+    let mut stream = http2_connection(address, window);
+    let frames = [frame(WINDOW_UPDATE, 0, 0, &(16_u32 << 20).to_be_bytes()), get_frame(1, "/")];
     stream.write_all(&frames.concat()).unwrap();
     stream
 }

@@ -12,9 +12,11 @@ use samestep_provider_adapters::ServeOptions;
 use samestep_test_support::wait_until;
 
 use crate::client::{Http2, body, connect, echo_socket, read_head, request};
-use crate::frames::{DATA, PING, RST_STREAM, frame, get_frame, http2_request, read_frame};
+use crate::frames::{
+    DATA, PING, RST_STREAM, WINDOW_UPDATE, frame, get_frame, http2_connection, http2_request, read_frame,
+};
 use crate::gate::Gate;
-use crate::server::{Server, check, echo, hosts};
+use crate::server::{Server, check, echo, evict, hosts};
 
 const SHORT: Duration = Duration::from_millis(100);
 
@@ -138,6 +140,63 @@ fn the_idle_timeout_resets_a_stalled_http2_stream_alone() {
         while read_frame(&mut stream) != (RST_STREAM, 1, 4) {}
         gate.release();
         while read_frame(&mut stream) != (DATA, 3, "done".len()) {}
+    });
+}
+
+/// For two timeouts, the client reads so slowly that most streams get no turn.
+#[test]
+fn the_idle_timeout_spares_http2_streams_that_wait_for_their_turn() {
+    const LENGTH: usize = 40_000;
+    const STEP: u32 = 32 * 1024;
+    let timeout = SHORT * 20;
+    let router = Router::new().route("/", get(async || vec![7_u8; LENGTH]));
+    check(&router, Some(&patient().idle_timeout(timeout)), |server| {
+        let mut stream = http2_connection(server.address, 1 << 20);
+        let requests: Vec<_> = (0..30).map(|number| get_frame(2 * number + 1, "/")).collect();
+        stream.write_all(&requests.concat()).unwrap();
+        let mut received = 0;
+        for step in 1.. {
+            while received < step * STEP as usize {
+                let (kind, _, length) = read_frame(&mut stream);
+                assert_ne!(kind, RST_STREAM);
+                received += if kind == DATA { length } else { 0 };
+                if received == requests.len() * LENGTH {
+                    return;
+                }
+            }
+            if step <= 8 {
+                std::thread::sleep(timeout / 4);
+            }
+            stream.write_all(&frame(WINDOW_UPDATE, 0, 0, &STEP.to_be_bytes())).unwrap();
+        }
+    });
+}
+
+/// The body that waits at the gate fills the window of the connection.
+#[test]
+fn the_idle_timeout_spares_an_upload_behind_an_unread_one() {
+    let gate = Gate::new();
+    let late = gate.clone();
+    let hold = async move |_unread: Body| late.pass().await;
+    let router = Router::new().route("/hold", post(hold)).route("/", post(async |_: Bytes| "stored"));
+    check(&router, Some(&patient().idle_timeout(SHORT * 5)), |server| {
+        let mut client = Http2::connect(server.address);
+        let _held = client.post("/hold", vec![7; 4 << 20]);
+        client.pause(SHORT * 5);
+        let waiting = client.post("/", vec![7; 1 << 20]);
+        client.pause(SHORT * 15);
+        gate.release();
+        assert_eq!(client.body(client.run(waiting).unwrap()).unwrap(), "stored");
+    });
+}
+
+/// The handler drops its socket while messages wait for a window that the client never opens.
+#[test]
+fn the_idle_timeout_evicts_the_client_of_a_dropped_websocket_over_http2() {
+    check(&evict(), Some(&patient().idle_timeout(SHORT * 5)), |server| {
+        let mut client = Http2::connect(server.address);
+        let _unread = client.websocket("/evict");
+        client.wait_for_close();
     });
 }
 

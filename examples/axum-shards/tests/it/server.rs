@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::WebSocketUpgrade;
+use axum::extract::ws::Message;
 use axum::routing::any;
 use samestep_provider_adapters::{ServeOptions, serve};
 use samestep_provider_traits::{NetworkProvider, Providers, TcpListener};
@@ -64,6 +65,17 @@ pub(crate) fn echo() -> Router {
         })
     };
     Router::new().route("/echo", any(echo))
+}
+
+/// A WebSocket that sends until the client's buffers are full, and is then dropped.
+pub(crate) fn evict() -> Router {
+    let evict = async |upgrade: WebSocketUpgrade| {
+        upgrade.on_upgrade(async |mut socket| {
+            let (limit, update) = (Duration::from_millis(200), Message::binary(vec![7; 32 * 1024]));
+            while let Ok(Ok(())) = tokio::time::timeout(limit, socket.send(update.clone())).await {}
+        })
+    };
+    Router::new().route("/evict", any(evict))
 }
 
 impl Server {

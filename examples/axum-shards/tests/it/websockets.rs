@@ -8,14 +8,16 @@ use axum::Router;
 use axum::extract::WebSocketUpgrade;
 use axum::extract::ws::Message;
 use axum::routing::{any, get};
+use hyper_util::rt::TokioIo;
 use samestep_provider_adapters::ServeOptions;
 use samestep_test_support::HANG_TIMEOUT;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tungstenite::WebSocket;
 use tungstenite::protocol::Role;
 
 use crate::client::{Http2, body, connect, echo_socket, read_head, request};
 use crate::gate::Gate;
-use crate::server::{BEYOND_GRACE, Host, Server, check, echo};
+use crate::server::{BEYOND_GRACE, Host, Server, check, echo, evict};
 
 #[test]
 fn a_websocket_is_closed_by_its_client_or_after_the_shutdown() {
@@ -70,16 +72,10 @@ fn messages_that_are_sent_before_the_upgrade_arrive_in_order() {
     });
 }
 
-/// The handler sends until the client's buffers are full. The server has one slot, so an answer shows that it is free.
+/// The server has one slot, so an answer shows that it is free.
 #[test]
 fn a_dropped_websocket_is_closed_though_its_client_does_not_read() {
-    let evict = async |upgrade: WebSocketUpgrade| {
-        upgrade.on_upgrade(async |mut socket| {
-            let (limit, update) = (Duration::from_millis(200), Message::binary(vec![7; 32 * 1024]));
-            while let Ok(Ok(())) = tokio::time::timeout(limit, socket.send(update.clone())).await {}
-        })
-    };
-    let router = Router::new().route("/evict", any(evict)).route("/", get(async || "free"));
+    let router = evict().route("/", get(async || "free"));
     check(&router, Some(&ServeOptions::new().connections_max(1)), |server| {
         let _stalled = tungstenite::client("ws://a/evict", connect(server.address)).unwrap();
         assert_eq!(body(request(server.address, "/")), "free");
@@ -106,6 +102,18 @@ fn a_late_reader_gets_each_message_that_was_sent_before_the_drop() {
         std::thread::sleep(BEYOND_GRACE);
         let received = std::iter::from_fn(|| socket.read().ok()).count();
         assert!(received >= sent, "{received} of {sent} messages arrived");
+    });
+}
+
+#[test]
+fn a_websocket_over_http2_echoes() {
+    check(&echo(), None, |server| {
+        let mut client = Http2::connect(server.address);
+        let mut tunnel = TokioIo::new(client.websocket("/echo"));
+        let mut echoed = [0; 4];
+        client.run(tunnel.write_all(b"\x81\x82\0\0\0\0hi")).unwrap();
+        client.run(tunnel.read_exact(&mut echoed)).unwrap();
+        assert_eq!(&echoed, b"\x81\x02hi");
     });
 }
 
