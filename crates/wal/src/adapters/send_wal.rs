@@ -114,10 +114,10 @@ impl<D: Disk + Send + 'static> SendWal<D> {
     pub async fn append_batch(&self, records: &[NewRecord<'_>]) -> Result<Index, Error> {
         let copy = |record: &NewRecord<'_>| (record.with_payload(&[]), record.payload.to_vec());
         let copies: Vec<_> = records.iter().map(copy).collect();
-        let ticket = self.run(move |wal| {
+        let ticket = self.enqueue(move |wal| {
             let records: Vec<_> =
                 copies.iter().map(|(header, payload)| header.with_payload(payload)).collect();
-            wal.append_batch_ticket(&records)
+            wal.append_with_ticket(&records, true)
         });
         Ok(ticket.await?.await?)
     }
@@ -126,18 +126,18 @@ impl<D: Disk + Send + 'static> SendWal<D> {
     ///
     /// # Errors
     ///
-    /// [`Error::Append`] or [`Error::Sync`].
+    /// [`Error::Append`].
     pub async fn put_state(&self, slot: u16, record: StateRecord) -> Result<(), Error> {
-        self.run_durably(move |wal| Ok(wal.put_state(slot, &record)?)).await
+        Ok(self.run(move |wal| wal.put_state_as(slot, &record, true)).await?)
     }
 
     /// Like [`Wal::truncate_suffix`].
     ///
     /// # Errors
     ///
-    /// [`Error::Truncate`] or [`Error::Sync`].
+    /// [`Error::Truncate`].
     pub async fn truncate_suffix(&self, from: Index) -> Result<(), Error> {
-        self.run_durably(move |wal| Ok(wal.truncate_suffix(from)?)).await
+        Ok(self.run(move |wal| wal.truncate_suffix_as(from, true)).await?)
     }
 
     /// Like [`Wal::prune_through`].
@@ -174,13 +174,11 @@ impl<D: Disk + Send + 'static> SendWal<D> {
     }
 
     /// Runs any other call of the blocking API, in order with the changes. The commit policy decides about its
-    /// durability.
+    /// durability. Earlier appends are written first, so that a full disk can still refuse them.
     pub async fn run<T: Send + 'static>(&self, call: impl FnOnce(&Wal<D>) -> T + Send + 'static) -> T {
-        let (wal, changes) = (Arc::clone(&self.0.wal), Arc::clone(&self.0.changes));
-        let call = self.0.writes.call(move || {
-            let output = call(&wal);
-            changes.notify();
-            output
+        let call = self.enqueue(|wal| {
+            wal.settle_revocable();
+            call(wal)
         });
         call.await
     }
@@ -194,11 +192,14 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         self.run(|wal| wal.clone().close()).await
     }
 
-    async fn run_durably(
-        &self,
-        change: impl FnOnce(&Wal<D>) -> Result<(), Error> + Send + 'static,
-    ) -> Result<(), Error> {
-        self.run(|wal| change(wal).and_then(|()| Ok(wal.sync()?))).await
+    /// Runs `call` on the thread that performs the changes.
+    fn enqueue<T: Send + 'static>(&self, call: impl FnOnce(&Wal<D>) -> T + Send + 'static) -> Call<T> {
+        let (wal, changes) = (Arc::clone(&self.0.wal), Arc::clone(&self.0.changes));
+        self.0.writes.call(move || {
+            let output = call(&wal);
+            changes.notify();
+            output
+        })
     }
 
     pub(super) fn read<T: Send + 'static>(

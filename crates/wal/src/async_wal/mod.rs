@@ -12,7 +12,7 @@ use crate::disk::provider::ProviderDisk;
 use crate::error::{
     AppendError, Failure, OpenError, PruneError, ReadError, RestartError, SyncError, TruncateError,
 };
-use crate::id::{LogId, SegmentId};
+use crate::id::{LogId, Lsn, SegmentId};
 use crate::log::{Log, StageError};
 use crate::op::{DiskError, FileName, Op};
 use crate::options::Options;
@@ -70,8 +70,6 @@ pub struct AsyncWal<S: StorageProvider> {
     disk: ProviderDisk<S>,
     /// The index of the last sealed segment from which an entry was read by index.
     cached: Option<(SegmentId, Arc<SegmentIndex>)>,
-    /// Set if a failed write rolled back acknowledged records, until a call that writes or syncs has reported it.
-    loss: Option<Failure>,
 }
 
 impl<S: StorageProvider> fmt::Debug for AsyncWal<S> {
@@ -100,7 +98,7 @@ impl<S: StorageProvider> AsyncWal<S> {
             opening.handle_completion(op, outcome)?;
         }
         let (log, report) = opening.finish()?;
-        let mut wal = Self { log, disk, cached: None, loss: None };
+        let mut wal = Self { log, disk, cached: None };
         let result = wal.drive().await;
         wal.log.finish_open(result)?;
         Ok((wal, report))
@@ -124,7 +122,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         }
         let (mut log, report) = opening.finish()?;
         log.freeze();
-        Ok((Self { log, disk, cached: None, loss: None }, report))
+        Ok((Self { log, disk, cached: None }, report))
     }
 
     /// Appends one record and returns its index.
@@ -147,15 +145,15 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`AppendError`]. After an error, none of the records is part of the open log.
     pub async fn append_batch(&mut self, records: &[NewRecord<'_>]) -> Result<Index, AppendError> {
-        self.report_loss()?;
-        let first = loop {
+        let (start, first) = loop {
+            let start = self.log.end_watermark();
             match self.log.stage(records) {
-                Ok(first) => break first,
+                Ok(first) => break (start, first),
                 Err(StageError::Full) => self.reserve().await?,
                 Err(StageError::Append(error)) => return Err(error),
             }
         };
-        self.commit().await?;
+        self.commit(start).await?;
         Ok(first)
     }
 
@@ -168,16 +166,14 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`AppendError`]. After an error, the slot keeps its old record.
     pub async fn put_state(&mut self, slot: u16, record: &StateRecord) -> Result<(), AppendError> {
-        self.report_loss()?;
         loop {
+            let start = self.log.end_watermark();
             match self.log.stage_state(slot, record) {
-                Ok(()) => break,
+                Ok(()) => return Ok(self.commit(start).await?),
                 Err(StageError::Full) => self.reserve().await?,
                 Err(StageError::Append(error)) => return Err(error),
             }
         }
-        self.commit().await?;
-        Ok(())
     }
 
     /// Removes the entries from `from` on, so that the next append gets index `from`. If there are no such entries,
@@ -189,42 +185,30 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`TruncateError`].
     pub async fn truncate_suffix(&mut self, from: Index) -> Result<(), TruncateError> {
-        self.report_loss()?;
-        while !self.log.stage_truncate(from)? {
+        loop {
+            let start = self.log.end_watermark();
+            if self.log.stage_truncate(from)? {
+                return Ok(self.commit(start).await?);
+            }
             self.reserve().await?;
         }
-        self.commit().await?;
-        Ok(())
     }
 
     /// Removes the entries up to and including `index`, or all entries if the log ends earlier. Also deletes the files
     /// of segments without remaining entries, except for the newest segment. On return, the removal and everything
     /// appended before it are durable.
     ///
-    /// This works on a full disk, too. In that case, newer records that were not yet durable may also be removed from
-    /// the log. The next call that appends, truncates, syncs, rotates or closes reports this once, as an error.
+    /// This works on [a full disk](crate::guide::durability#a-full-disk), too.
     ///
     /// # Errors
     ///
     /// See [`PruneError`].
     pub async fn prune_through(&mut self, index: Index) -> Result<(), PruneError> {
-        if self.log.must_prune_first() {
-            self.log.prune_through(index)?;
-            self.drive().await?;
-        }
-        self.log.request_sync()?;
-        let synced = self.drive().await;
-        if !matches!(synced, Err(Failure::NoSpace(_))) {
-            synced.clone()?;
-        }
-        self.log.prune_through(index)?;
-        self.drive().await?;
-        if synced.is_err() {
+        match self.try_prune(index).await {
             // The removed files make space for the rest.
-            self.log.request_sync()?;
-            self.drive().await?;
+            Err(Failure::NoSpace(_)) => Ok(self.try_prune(index).await?),
+            result => Ok(result?),
         }
-        Ok(())
     }
 
     /// Removes all entries and continues at `first`: the next append gets that index, which may lie beyond the end of
@@ -250,9 +234,8 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`SyncError`].
     pub async fn sync(&mut self) -> Result<(), SyncError> {
-        self.report_loss()?;
         self.log.request_sync()?;
-        self.drive_reporting(|_| false).await?;
+        self.drive().await?;
         Ok(())
     }
 
@@ -264,7 +247,7 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// # Errors
     ///
-    /// See [`SyncError`]. If a full disk removed records, the next call that appends or syncs reports that too.
+    /// See [`SyncError`].
     pub async fn tick(&mut self, now: Duration) -> Result<Option<Duration>, SyncError> {
         let deadline = self.log.handle_tick(now)?;
         if deadline.is_none() && self.log.wants_work() {
@@ -280,9 +263,8 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`SyncError`].
     pub async fn flush(&mut self) -> Result<(), SyncError> {
-        self.report_loss()?;
         self.log.request_flush()?;
-        self.drive_reporting(|_| false).await?;
+        self.drive().await?;
         Ok(())
     }
 
@@ -292,9 +274,8 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`SyncError`].
     pub async fn rotate(&mut self) -> Result<(), SyncError> {
-        self.report_loss()?;
         self.log.request_rotate()?;
-        self.drive_reporting(|_| false).await?;
+        self.drive().await?;
         Ok(())
     }
 
@@ -305,15 +286,13 @@ impl<S: StorageProvider> AsyncWal<S> {
     ///
     /// See [`SyncError`]. The log is closed even after an error.
     pub async fn close(mut self) -> Result<(), SyncError> {
-        let loss = self.report_loss();
         let mut result = if self.log.is_read_only() { Ok(()) } else { self.finish().await };
         for file in [FileName::Segment(self.log.active_segment()), FileName::Meta, FileName::Lock] {
             let (op, outcome) = self.disk.perform(Op::Close { file }).await;
             let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
             result = result.and(closed);
         }
-        loss.and(result)?;
-        Ok(())
+        Ok(result?)
     }
 
     /// Reads one entry and verifies it. If the entry is still in memory, it is first written to the file, but not
@@ -362,7 +341,10 @@ impl<S: StorageProvider> AsyncWal<S> {
     /// See [`ReadError`].
     pub async fn reader(&mut self, from: Index) -> Result<AsyncReader<S>, ReadError> {
         self.flush_for_read().await?;
-        Ok(AsyncReader { cursor: Cursor::new(self.log.spans(from)), disk: self.disk.reader() })
+        Ok(AsyncReader {
+            cursor: Cursor::new(self.log.spans_of(from..self.log.next_index())),
+            disk: self.disk.reader(),
+        })
     }
 
     /// Like [`Self::reader`], but the reader starts exactly at `from`. Use it to replay the log after a snapshot.
@@ -422,8 +404,19 @@ impl<S: StorageProvider> AsyncWal<S> {
         self.log.log_id()
     }
 
-    fn report_loss(&mut self) -> Result<(), Failure> {
-        self.loss.take().map_or(Ok(()), Err)
+    /// Makes everything durable, and prunes. If the disk is full, prunes the entries that are durable already.
+    async fn try_prune(&mut self, index: Index) -> Result<(), Failure> {
+        if self.log.must_prune_first() {
+            self.log.prune_through(index)?;
+            self.drive().await?;
+        }
+        self.log.request_sync()?;
+        let synced = self.drive().await;
+        if matches!(synced, Ok(()) | Err(Failure::NoSpace(_))) {
+            self.log.prune_through(index)?;
+            self.drive().await?;
+        }
+        synced
     }
 
     /// Makes everything durable, and marks the log as closed.
@@ -435,33 +428,33 @@ impl<S: StorageProvider> AsyncWal<S> {
         Ok(())
     }
 
-    async fn commit(&mut self) -> Result<(), Failure> {
-        if self.log.options().commit.is_durable_on_return() {
-            let end = self.log.end_watermark();
+    /// Completes the change that is staged from `start` on, as the policy demands. After an error, withdraws it.
+    async fn commit(&mut self, start: Lsn) -> Result<(), Failure> {
+        let end = self.log.end_watermark();
+        let watermark = if self.log.options().commit.is_durable_on_return() {
             self.log.request_sync()?;
-            self.drive_for(|log| log.durable_watermark() >= end).await
+            Log::durable_watermark
         } else if self.log.is_buffer_full() {
-            let end = self.log.end_watermark();
             self.log.request_flush()?;
-            self.drive_reporting(|log| log.written_watermark() >= end).await
+            Log::written_watermark
         } else {
-            Ok(())
+            return Ok(());
+        };
+        let result = self.drive_for(|log| watermark(log) >= end).await;
+        if result.as_ref().is_err_and(Failure::is_retryable) {
+            self.log.withdraw(&(start..end));
         }
+        result
     }
 
     /// Performs the operations that must come before something can be staged.
     async fn reserve(&mut self) -> Result<(), Failure> {
-        self.drive_reporting(|log| !log.is_blocked()).await
+        self.drive_for(|log| !log.is_blocked()).await
     }
 
     /// Performs operations until there are none, and returns the first failure. Operations after a failure clean up.
     async fn drive(&mut self) -> Result<(), Failure> {
         self.drive_for(|_| false).await
-    }
-
-    /// Like [`Self::drive_for`], for a call whose error reports a rollback to the writer.
-    async fn drive_reporting(&mut self, goal: impl Fn(&Log) -> bool) -> Result<(), Failure> {
-        self.drive_for(goal).await.inspect_err(|_| self.loss = None)
     }
 
     /// Like [`Self::drive`], but ignores failures after `goal` is reached, such as a refused removal of a pruned file.
@@ -472,23 +465,22 @@ impl<S: StorageProvider> AsyncWal<S> {
             let is_reached = goal(&self.log);
             let Some(op) = self.log.poll_op() else { return result };
             let (op, outcome) = self.disk.perform(op).await;
-            let end = self.log.end_watermark();
-            let completed = self.log.handle_completion(op, outcome);
-            if self.log.end_watermark() < end && !self.log.options().commit.is_durable_on_return() {
-                self.loss = completed.clone().err();
-            }
+            let completed = self.log.handle_completion_keeping(op, outcome);
             if !is_reached {
                 result = result.and(completed);
             }
         }
     }
 
-    /// Writes everything staged to the operating system.
+    /// Makes all entries readable: writes them, or leaves them in the buffer if the disk is full.
     async fn flush_for_read(&mut self) -> Result<(), ReadError> {
         if self.log.has_unwritten() {
             let end = self.log.end_watermark();
             self.log.request_flush()?;
-            self.drive_for(|log| log.written_watermark() >= end).await?;
+            let written = self.drive_for(|log| log.written_watermark() >= end).await;
+            if !self.log.is_buffer_readable() {
+                written?;
+            }
         }
         Ok(())
     }

@@ -28,7 +28,7 @@ impl<S: StorageProvider> AsyncWal<S> {
         if range.end > self.log.written_next() {
             self.flush_for_read().await?;
         }
-        let mut entries = Entries::new(&self.log, range, bytes_max)?;
+        let mut entries = Entries::new(&self.log, range, self.log.next_index(), bytes_max)?;
         let mut disk = self.disk.reader();
         loop {
             while let Some(op) = entries.seek()? {
@@ -58,12 +58,13 @@ impl<S: StorageProvider> AsyncWal<S> {
     /// See [`SnapshotError`].
     pub async fn mark_snapshot(&mut self, index: Index, aux: u64, bytes: &[u8]) -> Result<(), SnapshotError> {
         let mark = SnapshotMark { index, aux, payload: bytes.to_vec() };
-        self.report_loss()?;
-        while !self.log.stage_snapshot(&mark)? {
+        loop {
+            let start = self.log.end_watermark();
+            if self.log.stage_snapshot(&mark)? {
+                return Ok(self.commit(start).await?);
+            }
             self.reserve().await?;
         }
-        self.commit().await?;
-        Ok(())
     }
 
     /// The last snapshot mark. `None` if there is none, or if a truncation removed it.

@@ -141,14 +141,20 @@ impl<D: Disk> Drop for WalInner<D> {
 fn run<D: Disk>(shared: &Shared<D>) {
     let mut state = shared.lock();
     while !state.background.must_stop {
+        let has_interval = matches!(shared.policy, CommitPolicy::Interval(_));
+        // A short interval would repeat a failed write without a break.
+        let retries = has_interval && state.is_stuck();
         // A poisoned log has no deadline.
-        let deadline = state.log.handle_tick(shared.clock.now()).unwrap_or_default();
-        state = if !state.log.wants_work() {
+        let deadline =
+            if retries { None } else { state.log.handle_tick(shared.clock.now()).unwrap_or_default() };
+        state = if !state.log.wants_work() && (retries || state.paused.is_some()) {
+            shared.pause_in_background(state, retries)
+        } else if !state.log.wants_work() {
             shared.sleep_in_background(state, deadline)
         } else if state.is_claimed() || state.has_successor() {
             // The work in flight may not include records that were staged later.
             shared.wait_for_turn(state)
-        } else if matches!(shared.policy, CommitPolicy::Interval(_)) {
+        } else if has_interval {
             shared.lead_for_others(state)
         } else {
             shared.wait_for_others(state)

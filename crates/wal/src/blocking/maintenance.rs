@@ -9,7 +9,7 @@ use crate::blocking::background::ReadSide;
 use crate::blocking::group_commit::{Exclusive, WalState};
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
-use crate::error::{Error, Failure, PruneError, RestartError, SyncError, TruncateError};
+use crate::error::{Failure, PruneError, RestartError, SyncError, TruncateError};
 use crate::log::Log;
 use crate::op::{DiskError, FileName, Op};
 
@@ -24,7 +24,12 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`TruncateError`].
     pub fn truncate_suffix(&self, from: Index) -> Result<(), TruncateError> {
-        self.stage_alone(Exclusive::MovesIndices, |state| {
+        self.truncate_suffix_as(from, self.is_durable_on_return())
+    }
+
+    /// Like [`Self::truncate_suffix`], but `is_durable` replaces the policy.
+    pub(crate) fn truncate_suffix_as(&self, from: Index, is_durable: bool) -> Result<(), TruncateError> {
+        self.stage_alone(Exclusive::MovesIndices, is_durable, |state| {
             let next = state.log.next_index();
             let staged = state.log.stage_truncate(from);
             state.note_truncation(next);
@@ -38,40 +43,18 @@ impl<D: Disk> Wal<D> {
     /// On return, the removal and everything appended before it are durable. Other threads append while the files are
     /// deleted.
     ///
-    /// This works on a full disk, too. In that case, newer records that were not yet durable may also be removed from
-    /// the log. Later calls [report this](crate::guide::durability#a-full-disk).
+    /// This works on [a full disk](crate::guide::durability#a-full-disk), too.
     ///
     /// # Errors
     ///
     /// See [`PruneError`].
     pub fn prune_through(&self, index: Index) -> Result<(), PruneError> {
-        let (shared, _removals) = (&self.inner.shared, self.lock_removals());
-        let mut state = shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_open())?;
-        let prune = |log: &mut Log| log.prune_through(index);
-        let mut result = Ok(());
-        if state.log.must_prune_first() {
-            (state, result) = shared.lead_request(state, prune);
+        let _removals = self.lock_removals();
+        match self.try_prune(index) {
+            // The removed files make space for the rest.
+            Err(Failure::NoSpace(_)) => Ok(self.try_prune(index)?),
+            result => Ok(result?),
         }
-        if result.is_ok() {
-            (state, result) = shared.lead_request(state, Log::request_sync);
-            if result.is_ok() {
-                result = self.prune_and_release(state, prune, |_| ());
-                if !matches!(result, Err(Failure::NoSpace(_))) {
-                    return Ok(result?);
-                }
-                state = shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_open())?;
-            }
-            if let Err(Failure::NoSpace(_)) = result {
-                // The removed files make space for the rest.
-                (state, result) = shared.lead_request(state, prune);
-            }
-            if result.is_ok() {
-                (state, result) = shared.lead_request(state, Log::request_sync);
-            }
-        }
-        drop(shared.release(state));
-        self.inner.close_read_segment();
-        Ok(result?)
     }
 
     /// Removes all entries and continues at `first`: the next append gets that index, which may lie beyond the end of
@@ -86,8 +69,7 @@ impl<D: Disk> Wal<D> {
     /// See [`RestartError`].
     pub fn restart_at(&self, first: Index) -> Result<(), RestartError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals());
-        let state = shared.acquire_exclusive(Exclusive::MovesIndices, |state| state.check_open())?;
-        let (mut state, synced) = shared.lead_request(state, Log::request_sync);
+        let (mut state, synced) = self.acquire_and_lead(Exclusive::MovesIndices, Log::request_sync);
         let old = state.log.active_segment();
         if let Err(error) = synced.map_err(RestartError::from).and_then(|()| state.log.request_restart(first))
         {
@@ -109,13 +91,9 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`SyncError`].
     pub fn rotate(&self) -> Result<(), SyncError> {
-        self.reporting(|shared, writer| {
-            let state =
-                shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_sync(writer))?;
-            let (state, result) = shared.lead_request(state, Log::request_rotate);
-            drop(shared.release(state));
-            Ok(result?)
-        })
+        let (state, result) = self.acquire_and_lead(Exclusive::KeepsIndices, Log::request_rotate);
+        drop(self.inner.shared.release(state));
+        Ok(result?)
     }
 
     /// Makes everything durable and closes the log for all handles: their later calls fail. The files are
@@ -127,9 +105,11 @@ impl<D: Disk> Wal<D> {
     pub fn close(self) -> Result<(), SyncError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals());
         self.inner.stop_background();
-        let mut state = shared.acquire_exclusive(Exclusive::MovesIndices, |state| state.check_open())?;
-        let loss = state.losses.report(&self.writer);
-        let mut result = Ok(());
+        let (mut state, mut result) = shared.acquire_exclusive(Exclusive::MovesIndices);
+        if state.is_closed {
+            drop(shared.release(state));
+            return Err(SyncError::Closed);
+        }
         for request in [Log::request_sync, Log::stage_close, Log::request_sync, Log::finish_close] {
             if result.is_ok() && !state.log.is_read_only() {
                 (state, result) = shared.lead_request(state, request);
@@ -149,37 +129,63 @@ impl<D: Disk> Wal<D> {
             let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
             result = result.and(closed);
         }
-        loss.and(result)?;
-        Ok(())
+        Ok(result?)
     }
 
     /// Calls `add_frames` until it returns `true` (staged), and performs operations after each `false`. Nothing else is
     /// staged in the meantime.
-    pub(super) fn stage_alone<E: From<Failure> + Clone + Into<Error>>(
+    pub(super) fn stage_alone<E: From<Failure>>(
         &self,
         kind: Exclusive,
+        is_durable: bool,
         mut add_frames: impl FnMut(&mut WalState) -> Result<bool, E>,
     ) -> Result<(), E> {
-        self.reporting(|shared, writer| {
-            let mut state = shared.acquire_exclusive(kind, |state| state.check_append(writer))?;
-            let result = loop {
-                match add_frames(&mut state) {
-                    Ok(true) => break Ok(()),
-                    Ok(false) => {}
-                    Err(error) => break Err(error),
-                }
-                let led;
-                (state, led) = shared.lead_all(state);
-                if let Err(failure) = led {
-                    break Err(failure.into());
-                }
-            };
-            // The lock is held until the call waits. Otherwise, another thread could find the disk full and roll back
-            // the staged change, and this call would not notice.
-            let state = shared.release(state);
-            result?;
-            Ok(shared.commit(state, writer)?)
-        })
+        let shared = &self.inner.shared;
+        let (mut state, mut led) = shared.acquire_exclusive(kind);
+        let staged = loop {
+            let start = state.log.end_watermark();
+            match led.map_err(E::from).and_then(|()| add_frames(&mut state)) {
+                Ok(true) => break Ok(start..state.log.end_watermark()),
+                Ok(false) => (state, led) = shared.lead_all(state),
+                Err(error) => break Err(error),
+            }
+        };
+        let state = shared.release(state);
+        Ok(shared.commit(state, &staged?, is_durable)?)
+    }
+
+    /// Takes exclusive access, runs `request`, and performs its operations. The caller must release the access.
+    fn acquire_and_lead(
+        &self,
+        kind: Exclusive,
+        request: fn(&mut Log) -> Result<(), Failure>,
+    ) -> (MutexGuard<'_, WalState>, Result<(), Failure>) {
+        let (state, acquired) = self.inner.shared.acquire_exclusive(kind);
+        self.inner.shared.lead_request(state, |log| acquired.and_then(|()| request(log)))
+    }
+
+    /// Makes everything durable, and prunes. If the disk is full, prunes the entries that are durable already.
+    fn try_prune(&self, index: Index) -> Result<(), Failure> {
+        let shared = &self.inner.shared;
+        let prune = |log: &mut Log| log.prune_through(index);
+        let (mut state, mut result) = shared.acquire_exclusive(Exclusive::KeepsIndices);
+        if result.is_ok() && state.log.must_prune_first() {
+            (state, result) = shared.lead_request(state, prune);
+        }
+        if result.is_ok() {
+            (state, result) = shared.lead_request(state, Log::request_sync);
+        }
+        if result.is_ok() {
+            return self.prune_and_release(state, prune, |_| ());
+        }
+        if let Err(Failure::NoSpace(_)) = result {
+            let pruned;
+            (state, pruned) = shared.lead_request(state, prune);
+            result = pruned.and(result);
+        }
+        drop(shared.release(state));
+        self.inner.close_read_segment();
+        result
     }
 
     /// Runs `request`, which prunes segments, and ends the exclusive access. Then removes the files of these segments,
@@ -207,7 +213,8 @@ impl<D: Disk> Wal<D> {
         };
         // After a failure, the log tries again itself and reports the error.
         let remaining = files.split_off(files.iter().take_while(is_gone).count());
-        let mut state = shared.acquire_exclusive(Exclusive::KeepsIndices, |state| state.check_open())?;
+        // The backlog is newer than this call, and `lock_removals` has kept the log open.
+        let (mut state, _) = shared.acquire_exclusive(Exclusive::KeepsIndices);
         state.log.finish_removals(remaining);
         let (state, synced) = shared.lead_all(state);
         drop(shared.release(state));

@@ -8,15 +8,13 @@ use std::sync::{Arc, PoisonError};
 use samestep_replay_traits::Index;
 
 use crate::blocking::background::{ReadSide, WalInner};
-use crate::blocking::group_commit::Shared;
-use crate::blocking::losses::Writer;
 use crate::blocking::metrics::Metrics;
 use crate::blocking::sync::MutexGuard;
 use crate::blocking::ticket::Ticket;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
-use crate::error::{AppendError, Error, OpenError, SyncError};
+use crate::error::{AppendError, OpenError, SyncError};
 use crate::id::LogId;
 use crate::op::DiskError;
 use crate::options::{CommitPolicy, Options};
@@ -29,7 +27,6 @@ pub(crate) mod background;
 pub(crate) mod clock;
 pub(crate) mod group;
 pub(crate) mod group_commit;
-mod losses;
 mod maintenance;
 pub(crate) mod metrics;
 #[expect(unsafe_code, reason = "only the caller can ensure that mapped files do not change")]
@@ -53,19 +50,17 @@ pub(crate) use reads::verify_whole;
 /// Concurrent appends share `fdatasync` calls (group commit). While one thread writes and syncs a group of records, the
 /// other threads fill the next group. When a group is durable, all threads that wait for it are woken together.
 ///
-/// If a full disk removes records whose appends had returned, each handle and each thread gets the error once: see
-/// [the guide](crate::guide::durability#a-full-disk).
+/// [A full disk](crate::guide::durability#a-full-disk) never removes a change whose call has returned `Ok`.
 ///
 /// Dropping the last handle does not close the log. As in a crash, records that are not durable may be lost, and the
 /// next open recovers the log. To make everything durable and see whether that worked, call [`Self::close`].
 pub struct Wal<D: Disk = StdDisk> {
     inner: Arc<WalInner<D>>,
-    writer: Writer,
 }
 
 impl<D: Disk> Clone for Wal<D> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner), writer: self.writer.fork(&self.inner.shared.losses) }
+        Self { inner: Arc::clone(&self.inner) }
     }
 }
 
@@ -157,7 +152,7 @@ impl<D: Disk + Send + 'static> Wal<D> {
         if prepares_segments {
             inner.start_preparer().map_err(no_thread)?;
         }
-        Ok((Self { inner, writer: Writer::new() }, report))
+        Ok((Self { inner }, report))
     }
 }
 
@@ -184,17 +179,14 @@ impl<D: Disk> Wal<D> {
     pub fn append_batch(&self, records: &[NewRecord<'_>]) -> Result<Index, AppendError> {
         let mut state = self.inner.shared.lock();
         if let [record] = records
-            && state.allows_fast_path(&self.writer)
             && let Some(index) = state.append_fast(record)
         {
             return Ok(index);
         }
-        self.reporting(|shared, writer| {
-            let (mut state, first) = shared.stage(state, writer, |log| log.stage(records))?;
-            state.count_appended(records);
-            shared.commit(state, writer)?;
-            Ok(first)
-        })
+        let (mut state, frames, first) = self.inner.shared.stage(state, |log| log.stage(records))?;
+        state.count_appended(records);
+        self.inner.shared.commit(state, &frames, self.is_durable_on_return())?;
+        Ok(first)
     }
 
     /// Appends one record without waiting for a sync, under any [`CommitPolicy`]. The returned ticket reports when the
@@ -216,11 +208,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`AppendError`]. After an error, none of the records is part of the open log.
     pub fn append_batch_ticket(&self, records: &[NewRecord<'_>]) -> Result<Ticket<D>, AppendError> {
-        let (mut state, first, group) =
-            self.reporting(|shared, writer| shared.stage_ticket(writer, records))?;
-        state.count_appended(records);
-        let indices = first..state.next_index();
-        Ok(Ticket::new(Arc::clone(&self.inner), group, indices, state.truncations.clone()))
+        self.append_with_ticket(records, false)
     }
 
     /// Stores `record` under the number `slot`, and replaces the record that was there. The payload can have at most 64
@@ -232,19 +220,16 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`AppendError`]. After an error, the slot keeps its old record.
     pub fn put_state(&self, slot: u16, record: &StateRecord) -> Result<(), AppendError> {
-        self.reporting(|shared, writer| {
-            let (state, ()) = shared.stage(shared.lock(), writer, |log| log.stage_state(slot, record))?;
-            Ok(shared.commit(state, writer)?)
-        })
+        self.put_state_as(slot, record, self.is_durable_on_return())
     }
 
-    /// Makes all appended records durable.
+    /// Makes all changes durable whose calls have returned `Ok`, through any handle.
     ///
     /// # Errors
     ///
     /// See [`SyncError`].
     pub fn sync(&self) -> Result<(), SyncError> {
-        self.reporting(|shared, writer| Ok(shared.sync(writer)?))
+        Ok(self.inner.shared.sync()?)
     }
 
     /// Writes all appended records to the operating system. The records then survive the end of this process, but not a
@@ -254,7 +239,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`SyncError`].
     pub fn flush(&self) -> Result<(), SyncError> {
-        self.reporting(|shared, writer| Ok(shared.flush(writer)?))
+        Ok(self.inner.shared.flush()?)
     }
 
     /// Blocks until the entry `index` is durable, even if it is not appended yet. If the entry is already appended, the
@@ -265,7 +250,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`SyncError`].
     pub fn wait_durable(&self, index: Index) -> Result<(), SyncError> {
-        self.reporting(|shared, writer| Ok(shared.wait_durable(writer, index)?))
+        Ok(self.inner.shared.wait_durable(index)?)
     }
 
     /// The last record that [`Self::put_state`] stored in `slot`, if any.
@@ -336,22 +321,52 @@ impl<D: Disk> Wal<D> {
     pub(crate) fn durability_of(&self, index: Index) -> Result<(Index, Option<Ticket<D>>), SyncError> {
         let shared = &self.inner.shared;
         let mut state = shared.lock();
-        state.check_open()?;
-        state.log.check_poison()?;
+        state.check_usable()?;
         let durable_next = state.log.durable_next();
         let group =
             (durable_next..state.next_index()).contains(&index).then(|| state.newest_group(&shared.clock));
         Ok((durable_next, group.map(|group| Ticket::without_record(Arc::clone(&self.inner), group))))
     }
 
-    /// Runs a call whose error reports a rollback, so that the next call does not repeat it.
-    fn reporting<'a, T, E: Clone + Into<Error>>(
-        &'a self,
-        call: impl FnOnce(&'a Shared<D>, &Writer) -> Result<T, E>,
-    ) -> Result<T, E> {
+    /// Appends a batch with a ticket. If `is_revocable`, a failed write withdraws the batch at once. The caller must
+    /// then report nothing but the ticket's outcome.
+    pub(crate) fn append_with_ticket(
+        &self,
+        records: &[NewRecord<'_>],
+        is_revocable: bool,
+    ) -> Result<Ticket<D>, AppendError> {
+        let (mut state, first, group) = self.inner.shared.stage_ticket(records)?;
+        state.count_appended(records);
+        let revocation = is_revocable.then(|| state.make_revocable(first));
+        if !is_revocable {
+            state.pin_revocable();
+        }
+        let indices = first..state.next_index();
+        Ok(Ticket::new(Arc::clone(&self.inner), group, indices, state.truncations.clone(), revocation))
+    }
+
+    /// Writes or withdraws the revocable batches, so that no later change pins them.
+    pub(crate) fn settle_revocable(&self) {
+        let has_revocable = self.inner.shared.lock().has_revocable();
+        if has_revocable {
+            let _reported_by_the_tickets = self.flush();
+        }
+    }
+
+    /// Like [`Self::put_state`], but `is_durable` replaces the policy.
+    pub(crate) fn put_state_as(
+        &self,
+        slot: u16,
+        record: &StateRecord,
+        is_durable: bool,
+    ) -> Result<(), AppendError> {
         let shared = &self.inner.shared;
-        let note = |error: &E| shared.lock().losses.note_returned(&self.writer, &error.clone().into());
-        call(shared, &self.writer).inspect_err(note)
+        let (state, frames, ()) = shared.stage(shared.lock(), |log| log.stage_state(slot, record))?;
+        Ok(shared.commit(state, &frames, is_durable)?)
+    }
+
+    fn is_durable_on_return(&self) -> bool {
+        self.inner.shared.policy.is_durable_on_return()
     }
 
     fn reads(&self) -> MutexGuard<'_, ReadSide<D>> {

@@ -37,7 +37,7 @@ impl<D: Disk + Send> Wal<D> {
         threads: NonZeroUsize,
         mut visit: impl FnMut(EntryRef<'_>) -> ControlFlow<B>,
     ) -> Result<ControlFlow<B>, ReadError> {
-        let spans = self.written(|_| true)?.log.spans(from);
+        let spans = self.readable(|_| true).map(|(state, next)| state.log.spans_of(from..next))?;
         let spans: Vec<Span> = spans.collect();
         let files = self.inner.new_disk();
         let pool = Pool::new(spans.len(), threads.get().saturating_mul(BYTES_AHEAD_PER_THREAD));

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use crate::blocking::Wal;
 use crate::blocking::background::WalInner;
-use crate::blocking::losses::Writer;
 use crate::disk::Disk;
 use crate::disk::read_only::ReadOnlyDisk;
 use crate::error::OpenError;
@@ -72,7 +71,7 @@ impl<D: Disk> Wal<D> {
 
     fn of_look((mut log, report): (Log, RecoveryReport), disk: D) -> (Self, RecoveryReport) {
         log.freeze();
-        (Self { inner: Arc::new(WalInner::new(log, disk, 0)), writer: Writer::new() }, report)
+        (Self { inner: Arc::new(WalInner::new(log, disk, 0)) }, report)
     }
 }
 

@@ -1,5 +1,7 @@
 //! Reads of the blocking API: by index, and in order.
 
+use std::ops::Range;
+
 use samestep_replay_traits::{Index, Record, ReplaySource};
 
 use crate::blocking::group_commit::WalState;
@@ -23,11 +25,12 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`ReadError`].
     pub fn read(&self, index: Index) -> Result<Entry, ReadError> {
-        let state = self.written(|state| index >= state.log.written_next() && index < state.next_index())?;
+        let (state, next) =
+            self.readable(|state| index >= state.log.written_next() && index < state.next_index())?;
         if index < state.log.live_first() {
             return Err(ReadError::Pruned { first: state.log.live_first() });
         }
-        if index >= state.log.written_next() {
+        if index >= next {
             return Err(ReadError::NotWritten { next: state.next_index() });
         }
         let (span, offset) = state.log.locate(index);
@@ -76,8 +79,8 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`ReadError`].
     pub fn reader(&self, from: Index) -> Result<Reader<D>, ReadError> {
-        let state = self.written(|_| true)?;
-        Ok(self.reader_of(state, from))
+        let (state, next) = self.readable(|_| true)?;
+        Ok(self.reader_of(state, from..next))
     }
 
     /// Like [`Self::reader`], but the reader starts exactly at `from`. Use it to replay the log after a snapshot.
@@ -87,33 +90,40 @@ impl<D: Disk> Wal<D> {
     /// [`ReadError::Pruned`] if `from` is before the oldest entry, and [`ReadError::NotWritten`] if it is after
     /// [`Self::next_index`]. In both cases, the snapshot does not match the log. For other errors, see [`ReadError`].
     pub fn reader_exact(&self, from: Index) -> Result<Reader<D>, ReadError> {
-        let state = self.written(|_| true)?;
+        let (state, next) = self.readable(|_| true)?;
         state.log.check_start(from)?;
-        Ok(self.reader_of(state, from))
+        Ok(self.reader_of(state, from..next))
     }
 
-    fn reader_of(&self, state: MutexGuard<'_, WalState>, from: Index) -> Reader<D> {
-        let (cursor, pruned_through) = (Cursor::new(state.log.spans(from)), state.log.pruned_through());
+    fn reader_of(&self, state: MutexGuard<'_, WalState>, range: Range<Index>) -> Reader<D> {
+        let (cursor, pruned_through) = (Cursor::new(state.log.spans_of(range)), state.log.pruned_through());
         drop(state);
         Reader { cursor, disk: self.inner.new_disk(), pruned_through }
     }
 
-    /// Locks the core. If `is_needed`, everything appended is written first. That waits for a sync in flight.
-    pub(super) fn written(
+    /// Locks the core, and returns the index after the readable entries. If `is_needed`, everything appended is written
+    /// first. That waits for a sync in flight. If the disk is full, the buffer is read instead.
+    pub(super) fn readable(
         &self,
         is_needed: impl FnOnce(&WalState) -> bool,
-    ) -> Result<MutexGuard<'_, WalState>, ReadError> {
+    ) -> Result<(MutexGuard<'_, WalState>, Index), ReadError> {
         let shared = &self.inner.shared;
         let mut state = shared.lock();
         state.check_open()?;
+        let mut result = Ok(());
         if is_needed(&state) {
-            state = shared.await_backlog(state);
-            if state.log.has_unwritten() {
-                shared.write_staged(state)?;
+            (state, result) = shared.await_backlog(state);
+            if result.is_ok() && state.log.has_unwritten() {
+                result = shared.write_staged(state);
                 state = shared.lock();
             }
         }
-        Ok(state)
+        let next = match result {
+            Ok(()) => state.log.written_next(),
+            Err(failure) if failure.is_retryable() && state.is_buffer_readable() => state.next_index(),
+            Err(failure) => return Err(failure.into()),
+        };
+        Ok((state, next))
     }
 }
 

@@ -42,8 +42,8 @@ impl<D: Disk> Wal<D> {
     /// See [`ReadError`]. The call fails if the range is not wholly in the log, or if an entry is corrupt.
     pub fn entries(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Entry>, ReadError> {
         let mut entries = {
-            let state = self.written(|state| range.end > state.log.written_next())?;
-            Entries::new(&state.log, range, bytes_max)?
+            let (state, next) = self.readable(|state| range.end > state.log.written_next())?;
+            Entries::new(&state.log, range, next, bytes_max)?
         };
         let mut disk = self.inner.new_disk();
         loop {
@@ -81,7 +81,9 @@ impl<D: Disk> Wal<D> {
     /// See [`SnapshotError`].
     pub fn mark_snapshot(&self, index: Index, aux: u64, bytes: &[u8]) -> Result<(), SnapshotError> {
         let mark = SnapshotMark { index, aux, payload: bytes.to_vec() };
-        self.stage_alone(Exclusive::KeepsIndices, |state| state.log.stage_snapshot(&mark))
+        self.stage_alone(Exclusive::KeepsIndices, self.is_durable_on_return(), |state| {
+            state.log.stage_snapshot(&mark)
+        })
     }
 
     /// The last snapshot mark. `None` if there is none, or if a truncation removed it.

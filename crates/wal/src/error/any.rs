@@ -96,9 +96,4 @@ impl Error {
     pub fn is_poisoned(&self) -> bool {
         matches!(self, any!(Poisoned))
     }
-
-    /// Whether this error reports a rollback that `cause` caused.
-    pub(crate) fn reports(&self, cause: &Failure) -> bool {
-        self.is_no_space() || matches!((self, cause), (any!(Refused), Failure::Refused(_)))
-    }
 }

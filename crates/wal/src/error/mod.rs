@@ -101,6 +101,13 @@ pub enum Failure {
     Closed,
 }
 
+impl Failure {
+    /// Whether the log is still usable, so that the operation can be tried again.
+    pub(crate) fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoSpace(_) | Self::Refused(_))
+    }
+}
+
 /// Why a record was not added to the buffer.
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
@@ -150,11 +157,8 @@ pub enum AppendError {
     /// All indices up to 2^62 - 1 are used. The log can still be read and pruned.
     #[error("the log has used its last index, 2^62 - 1: continue in a new log")]
     Exhausted,
-    /// The disk is full. Durable records are safe. Under [`CommitPolicy::Interval`](crate::CommitPolicy::Interval) and
-    /// [`CommitPolicy::NoSync`](crate::CommitPolicy::NoSync), earlier records that were still in memory are removed
-    /// from the log, too. `next_index` shows where the log now ends.
-    ///
-    /// Free some space, for example by pruning, and repeat the call.
+    /// The disk is full. Earlier changes stay in the log: see [the guide](crate::guide::durability#a-full-disk). Free
+    /// some space, for example by pruning, and repeat the call.
     #[error("the disk is full: free some space, for example by pruning, and repeat the call")]
     NoSpace(#[source] DiskError),
     /// The system refused to create, open or remove a file, for example because too many files are open. Nothing
@@ -175,11 +179,11 @@ pub enum AppendError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// The disk is full. Durable records are safe. Records that were still in memory are removed from the log, and
-    /// `next_index` shows where it now ends. Another call may have met the full disk: see
-    /// [the guide](crate::guide::durability#a-full-disk).
+    /// The disk is full. Changes whose calls have returned `Ok` stay in the log, and every sync fails until they are
+    /// written. For tickets, see [the guide](crate::guide::durability#a-full-disk).
     ///
-    /// The log is usable: free some space and repeat the call. After `close`, open the log again instead.
+    /// The log is usable: free some space and repeat the call. After `close`, the unwritten changes are lost: open the
+    /// log again.
     #[error("the disk is full: free some space, for example by pruning, and repeat the call")]
     NoSpace(#[source] DiskError),
     /// The system refused to create, open or remove a file, for example because too many files are open. Nothing
@@ -239,8 +243,8 @@ pub enum TruncateError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PruneError {
-    /// The disk is full. Readers may no longer see the entries, or the oldest of them, but the next open may find them
-    /// again. Free some space and repeat the call.
+    /// The disk is full, so the removal or earlier changes are not durable. Readers may no longer see the entries, or
+    /// the oldest of them, but the next open may find them again. Free some space or prune more, and repeat the call.
     #[error("the disk is full: free some space, and repeat the call")]
     NoSpace(#[source] DiskError),
     /// The system refused to create, open or remove a file, for example because too many files are open. Nothing
@@ -313,8 +317,8 @@ pub enum ReadError {
     /// of the segment may be unreadable, too. Other segments are not affected, and the log accepts new records.
     #[error(transparent)]
     Corrupt(#[from] Damage),
-    /// Records that were still in memory had to be written before the read, but the disk is full. These records are now
-    /// removed from the log, and the next sync reports that too. Free some space and repeat the call.
+    /// The disk is full, and the newest records can be neither written nor read from memory: they wait for a new
+    /// segment, or another call is writing them. Nothing was changed. Free some space and repeat the call.
     #[error("the disk is full: free some space, for example by pruning, and repeat the call")]
     NoSpace(#[source] DiskError),
     /// The system refused to create, open or remove a file, for example because too many files are open. Nothing
@@ -388,8 +392,7 @@ pub enum SnapshotError {
         /// The largest allowed payload, in bytes.
         bytes_max: u64,
     },
-    /// The disk is full. Free some space and repeat the call. Records that were still in memory may be removed from the
-    /// log: see [`AppendError::NoSpace`].
+    /// The disk is full. Free some space and repeat the call.
     #[error("the disk is full: free some space, for example by pruning, and repeat the call")]
     NoSpace(#[source] DiskError),
     /// The system refused to create, open or remove a file, for example because too many files are open. Nothing

@@ -70,8 +70,20 @@ impl WriteBuffer {
         self.recycled = written;
     }
 
-    pub(super) fn clear(&mut self) {
-        self.open.clear();
+    /// Puts a group whose write failed back, before the open group.
+    pub(super) fn restore(&mut self, mut failed: Vec<u8>) {
+        failed.append(&mut self.open);
+        self.recycled = std::mem::replace(&mut self.open, failed);
+    }
+
+    /// The frames of the open group.
+    pub(super) fn bytes(&self) -> &[u8] {
+        &self.open
+    }
+
+    /// Shortens the open group to `len` bytes.
+    pub(super) fn truncate(&mut self, len: usize) {
+        self.open.truncate(len);
     }
 }
 

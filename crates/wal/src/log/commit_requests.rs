@@ -69,6 +69,17 @@ impl CommitRequests {
         self.sync_to = self.sync_to.map(|to| to.min(active.written));
     }
 
+    /// Limits the requests to the bytes before `end`.
+    pub(super) fn limit(&mut self, end: u64) {
+        self.flush_to = self.flush_to.map(|to| to.min(end));
+        self.sync_to = self.sync_to.map(|to| to.min(end));
+    }
+
+    /// The highest offset of a request, or 0.
+    pub(super) fn end(&self) -> u64 {
+        self.flush_to.max(self.sync_to).unwrap_or(0)
+    }
+
     /// Starts the sync interval at `now`, unless it is running. Returns the time at which it ends.
     pub(super) fn start_interval(&mut self, now: Duration, interval: Duration) -> Duration {
         self.unsynced_since.get_or_insert(now).saturating_add(interval)

@@ -25,6 +25,7 @@ mod carried;
 mod commit_requests;
 pub(crate) mod follow;
 mod health;
+mod invariants;
 mod next_op;
 mod pending;
 pub(crate) mod range;
@@ -67,6 +68,8 @@ pub struct Log {
     truncations: Truncations,
     buffer: WriteBuffer,
     undo: Undo,
+    /// The buffer holds frames whose write failed. Nothing is staged until they are written or withdrawn.
+    has_failed_write: bool,
     commits: CommitRequests,
     rotator: Rotator,
     spare: Spare,
@@ -93,6 +96,7 @@ impl Log {
             carried: CarriedRecords { states: start.states, snapshot: start.snapshot },
             truncations: Truncations::default(),
             undo: Undo::default(),
+            has_failed_write: false,
             commits: CommitRequests::default(),
             rotator: Rotator::new(start.requested, start.in_place),
             spare: Spare::default(),
@@ -308,13 +312,18 @@ impl Log {
     /// Whether operations must be performed before anything else can be staged.
     pub fn is_blocked(&self) -> bool {
         let rotates = self.rotator.is_busy();
-        rotates || self.pending_ops.are_pending() || self.is_buffer_full()
+        rotates || self.pending_ops.are_pending() || self.has_failed_write || self.is_buffer_full()
     }
 
     /// Whether the buffer exceeds its size limit, which [`Options::buffer_bytes`] or [`CommitPolicy::Group`] sets.
     #[inline]
     pub fn is_buffer_full(&self) -> bool {
         self.buffer.is_full()
+    }
+
+    /// Whether the buffer holds frames whose write failed.
+    pub(crate) fn has_failed_write(&self) -> bool {
+        self.has_failed_write
     }
 
     /// Whether any staged byte is not yet durable.

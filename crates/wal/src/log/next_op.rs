@@ -63,6 +63,7 @@ impl Log {
             self.next_work()?
         };
         self.in_flight = Some(in_flight);
+        self.check_invariants();
         Some(op)
     }
 
@@ -73,18 +74,35 @@ impl Log {
     ///
     /// [`Failure::NoSpace`] if the disk is full, and [`Failure::Refused`] if the system refused the operation, for
     /// example because too many files are open. In both cases, continue to perform operations: these clean up after the
-    /// failure. [`Failure::Poisoned`] if the disk failed. The log then returns no more operations.
+    /// failure. If the operation was a write of records, all unwritten changes are rolled back. The driver must pass the
+    /// error on to each caller that made one.
+    ///
+    /// [`Failure::Poisoned`] if the disk failed. The log then returns no more operations.
     ///
     /// # Panics
     ///
     /// If no operation is in flight.
     pub fn handle_completion(&mut self, op: Op, outcome: io::Result<u64>) -> Result<(), Failure> {
+        let completed = self.handle_completion_keeping(op, outcome);
+        if self.has_failed_write && self.health.is_usable() {
+            self.roll_back();
+        }
+        completed
+    }
+
+    /// Like [`Self::handle_completion`], but a failed write rolls nothing back. Its frames stay in the buffer, and the
+    /// next request writes them again. A call that returns the error must [withdraw](Self::withdraw) its own frames.
+    pub(crate) fn handle_completion_keeping(
+        &mut self,
+        op: Op,
+        outcome: io::Result<u64>,
+    ) -> Result<(), Failure> {
         let in_flight = self.in_flight.take().expect("`handle_completion` needs an operation in flight");
         if in_flight == InFlight::Spare {
             self.handle_spare_completion(&outcome);
             return Ok(());
         }
-        match outcome {
+        let completed = match outcome {
             Ok(_) => {
                 self.complete(in_flight, op);
                 Ok(())
@@ -93,8 +111,10 @@ impl Log {
                 self.complete(in_flight, op);
                 Ok(())
             }
-            Err(error) => self.fail(in_flight, &op, error),
-        }
+            Err(error) => self.fail(in_flight, op, error),
+        };
+        self.check_invariants();
+        completed
     }
 
     /// Reports that the operation in flight, if any, will never complete. Its outcome stays unknown, so this call
@@ -151,7 +171,7 @@ impl Log {
 
     /// Whether the log still has to clean up after a failed operation.
     pub(crate) fn is_cleaning_up(&self) -> bool {
-        self.pending_ops.is_stalled() || self.pending_ops.has_cleanup()
+        self.pending_ops.is_stalled() || self.pending_ops.has_cleanup() || self.has_failed_write
     }
 
     /// Poisons the log, unless it is poisoned already, because the driver failed and the state of the files is
@@ -215,6 +235,7 @@ impl Log {
     fn complete(&mut self, in_flight: InFlight, op: Op) {
         match in_flight {
             InFlight::WriteGroup { end, next, chain } => {
+                self.has_failed_write = false;
                 self.active.written = end;
                 self.active.written_next = next;
                 self.active.written_chain = chain;
@@ -238,8 +259,8 @@ impl Log {
     }
 
     /// Applies a failure to the log. Returns `Ok` if the log continues as if nothing had happened.
-    fn fail(&mut self, in_flight: InFlight, op: &Op, error: io::Error) -> Result<(), Failure> {
-        let cause = DiskError::new(op, error);
+    fn fail(&mut self, in_flight: InFlight, op: Op, error: io::Error) -> Result<(), Failure> {
+        let cause = DiskError::new(&op, error);
         let is_retryable = match in_flight {
             InFlight::SyncGroup { .. } => false,
             _ if cause.is_out_of_descriptors() => true,
@@ -263,7 +284,9 @@ impl Log {
                 };
                 let end = self.active.written + to_u64(buf.len());
                 self.pending_ops.scrub(self.active.written..end);
-                self.roll_back();
+                self.buffer.restore(buf);
+                self.undo.cancel_write();
+                self.has_failed_write = true;
                 self.rotator.cancel_request();
             }
             InFlight::Rotate => {

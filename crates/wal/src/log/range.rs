@@ -29,9 +29,14 @@ pub(crate) struct Entries {
 }
 
 impl Entries {
-    /// Starts to read the entries of `range`. All of them must be in `log`, and written.
-    pub(crate) fn new(log: &Log, range: Range<Index>, bytes_max: u64) -> Result<Self, ReadError> {
-        check(log, &range)?;
+    /// Starts to read the entries of `range`. All of them must be in `log`, before the index `readable_next`.
+    pub(crate) fn new(
+        log: &Log,
+        range: Range<Index>,
+        readable_next: Index,
+        bytes_max: u64,
+    ) -> Result<Self, ReadError> {
+        check(log, &range, readable_next)?;
         let end = range.end;
         let cursor = Cursor::new(log.spans_of(range)).with_chunk_bytes(CHUNK_BYTES_MIN);
         Ok(Self { cursor, found: Vec::new(), bytes: 0, bytes_max, bytes_read: 0, end })
@@ -76,13 +81,13 @@ impl Entries {
     }
 }
 
-fn check(log: &Log, range: &Range<Index>) -> Result<(), ReadError> {
+fn check(log: &Log, range: &Range<Index>, readable_next: Index) -> Result<(), ReadError> {
     if range.start < log.live_first() {
         return Err(ReadError::Pruned { first: log.live_first() });
     }
     // Another thread may have appended entries after all earlier ones were written for this read.
-    if range.end > log.readable_next() && range.start < range.end {
-        return Err(ReadError::NotWritten { next: log.readable_next() });
+    if range.end > readable_next && range.start < range.end {
+        return Err(ReadError::NotWritten { next: readable_next });
     }
     Ok(())
 }

@@ -3,11 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use samestep_replay_traits::Index;
 
 use crate::error::ReadError;
 use crate::id::SegmentId;
 use crate::log::Log;
+use crate::log::next_op::InFlight;
 use crate::read::cursor::Hint;
 use crate::read::span::{Sealed, Span, Spans};
 use crate::read::truncations::Truncations;
@@ -18,16 +20,23 @@ impl Log {
         self.spans_of(from..self.active.written_next)
     }
 
-    /// The segments that hold the live entries of `range`, oldest first. Includes only written entries.
+    /// The segments that hold the live entries of `range`, oldest first. Unless [`Self::is_buffer_readable`], all of
+    /// them must be written.
     pub(crate) fn spans_of(&self, range: Range<Index>) -> Spans {
         let from = range.start.max(self.live_first());
-        let end = range.end.min(self.active.written_next);
+        let end = range.end.min(self.next_index());
         let sealed = self.retention.spans(self.log_id, from..end);
         let from = from.max(self.active.view.first_index());
         Spans::new(sealed, (from < end).then(|| self.active_span(from..end)))
     }
 
-    /// Index after the newest entry that readers can see: it is written, and not truncated.
+    /// Whether the buffer holds all unwritten frames, because their write has failed.
+    pub(crate) fn is_buffer_readable(&self) -> bool {
+        let is_writing = matches!(self.in_flight, Some(InFlight::WriteGroup { .. }));
+        self.has_failed_write && !is_writing && self.health.is_usable()
+    }
+
+    /// Index after the newest entry that followers can see: it is written, and not truncated.
     pub(crate) fn readable_next(&self) -> Index {
         self.active.written_next
     }
@@ -57,26 +66,52 @@ impl Log {
 
     /// The segment that holds the live entry `index`, and the entry's offset if it is known without reading.
     pub(crate) fn locate(&self, index: Index) -> (Span, Option<u64>) {
-        let segment = if index >= self.active.view.first_index() {
-            self.active.as_sealed()
+        let (segment, unwritten) = if index >= self.active.view.first_index() {
+            self.active_part(index >= self.active.written_next)
         } else {
-            self.retention.segment_of(index).clone()
+            (self.retention.segment_of(index).clone(), None)
         };
         let is_active = segment.id == self.active.id;
         let offset = if is_active { self.active.view.offset_of(index) } else { None };
         let (log_id, pruned) = (self.log_id, self.retention.watermark());
         let views = self.retention.views();
-        (Span { log_id, segment, from: index, is_active, hint: Hint::None, pruned, views }, offset)
+        (Span { log_id, segment, from: index, is_active, unwritten, hint: Hint::None, pruned, views }, offset)
+    }
+
+    /// The written part of the newest segment. If `with_buffer`, the whole segment and a copy of the buffer.
+    fn active_part(&self, with_buffer: bool) -> (Sealed, Option<(u64, Bytes)>) {
+        let written = self.active.as_sealed();
+        if !with_buffer {
+            return (written, None);
+        }
+        assert!(self.is_buffer_readable(), "an unwritten entry must be read from the buffer");
+        let whole = Sealed {
+            live_end: self.next_index(),
+            end: self.active.end,
+            end_chain: self.active.chain,
+            ..written
+        };
+        (whole, Some((self.active.written, Bytes::copy_from_slice(self.buffer.bytes()))))
     }
 
     fn active_span(&self, range: Range<Index>) -> Span {
-        let segment = Sealed { live_end: range.end, ..self.active.as_sealed() };
+        let (segment, unwritten) = self.active_part(range.end > self.active.written_next);
+        let segment = Sealed { live_end: range.end, ..segment };
         let hint = if segment.truncates {
             Hint::View(Arc::new(self.active.view.part(&range)))
         } else {
             self.active.view.offset_of(range.start).map_or(Hint::None, Hint::Offset)
         };
         let (log_id, from, pruned) = (self.log_id, range.start, self.retention.watermark());
-        Span { log_id, segment, from, is_active: true, hint, pruned, views: self.retention.views() }
+        Span {
+            log_id,
+            segment,
+            from,
+            is_active: true,
+            unwritten,
+            hint,
+            pruned,
+            views: self.retention.views(),
+        }
     }
 }

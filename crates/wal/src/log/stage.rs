@@ -72,7 +72,7 @@ impl Log {
         let body = Body { kind: Kind::State, index: record.index.get(), aux: record.aux, slot, flags: 0 };
         self.stage_frame(body, &record.payload, crc32fast::hash(&record.payload));
         self.active.count_append();
-        self.undo.push(self.carried.put_state(slot, record.clone()));
+        self.undo.push(self.active.end, self.carried.put_state(slot, record.clone()));
         Ok(())
     }
 
@@ -103,10 +103,11 @@ impl Log {
         self.active.written_next = written_next.min(from);
         let removed = self.active.view.truncate(from);
         let len = self.active.view.len();
-        self.undo.push(UndoStep::Truncate { from, len, removed, durable_next, written_next });
+        self.undo
+            .push(self.active.end, UndoStep::Truncate { from, len, removed, durable_next, written_next });
         self.truncations.push(from);
         if let Some(step) = self.carried.truncate(from) {
-            self.undo.push(step);
+            self.undo.push(self.active.end, step);
         }
         Ok(true)
     }
@@ -133,7 +134,7 @@ impl Log {
         let body = Body { kind: Kind::Snapshot, index: index.get(), aux: mark.aux, slot: 0, flags: 0 };
         self.stage_frame(body, &mark.payload, crc32fast::hash(&mark.payload));
         self.active.count_append();
-        self.undo.push(self.carried.put_snapshot(mark.clone()));
+        self.undo.push(self.active.end, self.carried.put_snapshot(mark.clone()));
         Ok(true)
     }
 
@@ -217,7 +218,7 @@ impl Log {
         !rotates && !self.pending_ops.are_pending()
     }
 
-    /// Checks that the segment has space for `bytes` and a closing mark, and that the open group is not full. If one
+    /// Checks that the segment has space for `bytes` and a closing mark, and that the buffer accepts frames. If one
     /// of these fails, requests a new segment or a write.
     #[inline]
     fn reserve(&mut self, bytes: u64) -> Result<(), StageError> {
@@ -230,7 +231,7 @@ impl Log {
             self.rotator.request(RotationRequest { reserve_bytes: bytes, ..RotationRequest::default() });
             return Err(StageError::Full);
         }
-        if self.is_buffer_full() {
+        if self.has_failed_write || self.is_buffer_full() {
             self.commits.request_flush(self.active.end);
             return Err(StageError::Full);
         }

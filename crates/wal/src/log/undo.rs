@@ -1,8 +1,12 @@
-//! Rolls back frames that were staged and cannot be written.
+//! Rolls back frames that were staged and cannot be written: those of the newest change, or all.
+
+use std::ops::Range;
 
 use samestep_replay_traits::Index;
 
-use crate::format::frame::Kind;
+use crate::format::frame::{FrameHeader, FrameKey, Kind};
+use crate::format::to_usize;
+use crate::id::Lsn;
 use crate::log::{Active, Log};
 use crate::read::segment_index::{SnapshotMark, StateRecord};
 use crate::read::truncations::Truncations;
@@ -17,7 +21,8 @@ pub(super) struct Undo {
     open: UndoPoint,
     /// While a group is being written: the number of steps that belong to it.
     writing: Option<usize>,
-    steps: Vec<UndoStep>,
+    /// Each step with the end of its frame.
+    steps: Vec<(u64, UndoStep)>,
     /// Steps of groups that are written but not durable, with the ends of those groups. Kept only under policies by
     /// which a call waits until its records are durable, because only such a call can still refuse them.
     written: Vec<(u64, UndoStep)>,
@@ -41,8 +46,13 @@ pub(super) enum UndoStep {
 }
 
 impl Undo {
-    pub(super) fn push(&mut self, step: UndoStep) {
-        self.steps.push(step);
+    pub(super) fn push(&mut self, frame_end: u64, step: UndoStep) {
+        self.steps.push((frame_end, step));
+    }
+
+    /// The end of the newest unwritten frame that has a step, or 0.
+    pub(super) fn end(&self) -> u64 {
+        self.steps.last().map_or(0, |(end, _)| *end)
     }
 
     /// Saves the state of `active` before the first frame of a group. An entry is already in the view at this point.
@@ -66,11 +76,16 @@ impl Undo {
         self.writing = Some(self.steps.len());
     }
 
+    /// Joins the group whose write failed and the open group.
+    pub(super) fn cancel_write(&mut self) {
+        self.writing = None;
+    }
+
     /// Retires the steps of the group in flight, and reports its truncations to followers. `keep_until` is the end of
     /// the group, if its steps are needed until it is durable.
     pub(super) fn finish_write(&mut self, keep_until: Option<u64>, truncations: &mut Truncations) {
         let steps = self.writing.take().expect("a group must be in flight");
-        for step in self.steps.drain(..steps) {
+        for (_, step) in self.steps.drain(..steps) {
             // The same write may hold the removed entries. A follower that waits before them must skip them.
             if let UndoStep::Truncate { from, .. } = step {
                 truncations.push(from);
@@ -108,24 +123,86 @@ impl Log {
         }
     }
 
-    /// Undoes the group that could not be written, and the open group after it.
+    /// Undoes all frames that are not written. No write may be in flight, unless the log is poisoned.
     pub(super) fn roll_back(&mut self) {
-        for step in std::mem::take(&mut self.undo.steps).into_iter().rev() {
+        self.undo.cancel_write();
+        self.undo_steps_after(self.active.written);
+        self.return_to(self.active.written, self.undo.base);
+        self.has_failed_write = false;
+    }
+
+    /// Undoes `frames`, which hold either entries or one other record. Returns `false` and changes nothing if they are
+    /// not the end of the buffer, or while records are being written or synced.
+    pub(crate) fn withdraw(&mut self, frames: &Range<Lsn>) -> bool {
+        let is_buffered = frames.start >= self.written_watermark() && frames.end == self.end_watermark();
+        if !is_buffered || frames.is_empty() || self.is_committing() {
+            return false;
+        }
+        let start = frames.start.get() - self.active.base_lsn.get();
+        if start == self.active.written {
+            self.roll_back();
+        } else {
+            self.undo_steps_after(start);
+            self.return_to(start, self.point_before(start));
+        }
+        self.check_invariants();
+        true
+    }
+
+    /// Like [`Self::withdraw`], for the newest entries.
+    pub(crate) fn withdraw_entries(&mut self, indices: Range<Index>) -> bool {
+        let is_newest = indices.end == self.next_index() && self.may_end_with_entry();
+        let start = self.active.view.offset_of(indices.start).filter(|_| is_newest);
+        start.is_some_and(|start| self.withdraw(&(self.active.lsn_of(start)..self.end_watermark())))
+    }
+
+    /// Whether no unwritten state record, snapshot mark or truncation follows the newest entry.
+    pub(crate) fn may_end_with_entry(&self) -> bool {
+        let last = self.next_index().previous().and_then(|last| self.active.view.offset_of(last));
+        last.is_some_and(|offset| offset >= self.undo.end())
+    }
+
+    fn undo_steps_after(&mut self, offset: u64) {
+        while let Some((_, step)) = self.undo.steps.pop_if(|(end, _)| *end > offset) {
             self.undo_step(step);
         }
-        let base = self.undo.base;
-        self.undo.writing = None;
-        self.active.view.restore(base.view_len, &[]);
-        self.active.view.set_truncates(base.truncates);
-        self.active.chain = base.chain;
-        self.active.appends = base.appends;
-        self.active.ends_with_mark = base.ends_with_mark;
-        self.active.end = self.active.written;
+    }
+
+    /// Derives the state before the buffered frames from `start` on. Their steps must be undone already.
+    fn point_before(&self, start: u64) -> UndoPoint {
+        let mut rest = &self.buffer.bytes()[to_usize(start - self.active.written)..];
+        let mut headers: Vec<FrameHeader> = Vec::new();
+        while !rest.is_empty() {
+            let header = FrameKey::decode_verified(rest).header;
+            rest = &rest[to_usize(header.frame_bytes())..];
+            headers.push(header);
+        }
+        let entries = headers.iter().filter(|header| header.kind == Kind::Entry).count();
+        let appends = headers.iter().filter(|header| header.kind != Kind::Truncate);
+        let truncates = self.undo.steps.iter().any(|(_, step)| matches!(step, UndoStep::Truncate { .. }));
+        UndoPoint {
+            view_len: self.active.view.len() - entries,
+            truncates: self.undo.base.truncates || truncates,
+            chain: headers[0].prev,
+            appends: appends.fold(self.active.appends, |count, _| count.saturating_sub(1)),
+            ends_with_mark: false,
+        }
+    }
+
+    /// Drops the frames from the offset `end` on. `point` is the state before them.
+    fn return_to(&mut self, end: u64, point: UndoPoint) {
+        self.active.view.restore(point.view_len, &[]);
+        self.active.view.set_truncates(point.truncates);
+        self.active.chain = point.chain;
+        self.active.appends = point.appends;
+        self.active.ends_with_mark = point.ends_with_mark;
+        self.active.end = end;
         if self.active.durable == self.active.written {
             // A sync may have completed between a truncation and its rollback.
             self.active.durable_next = self.active.written_next;
         }
-        self.buffer.clear();
+        self.buffer.truncate(to_usize(end - self.active.written));
+        self.commits.limit(end);
     }
 
     /// Hides all records that are not durable, after a failure that poisoned the log.
@@ -137,10 +214,9 @@ impl Log {
         }
         self.active.written_next = self.active.written_next.min(next);
         self.active.end = self.active.written;
-        self.buffer.clear();
-        let written = self.undo.written.drain(..).map(|(_, step)| step);
-        let steps: Vec<UndoStep> = written.chain(self.undo.steps.drain(..)).collect();
-        for step in steps.into_iter().rev() {
+        self.buffer.truncate(0);
+        let steps: Vec<_> = self.undo.written.drain(..).chain(self.undo.steps.drain(..)).collect();
+        for (_, step) in steps.into_iter().rev() {
             // Only the next open shows whether a truncation reached the disk.
             if !matches!(step, UndoStep::Truncate { .. }) {
                 self.undo_step(step);

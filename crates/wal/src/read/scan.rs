@@ -178,10 +178,16 @@ impl Scan {
 
     /// Takes the bytes that [`Peek::Read`] required.
     pub(crate) fn handle_read(&mut self, op: Op, bytes_read: u64) -> Result<(), Damage> {
-        let Op::ReadAt { offset, buf, .. } = op else {
+        let Op::ReadAt { offset, mut buf, .. } = op else {
             panic!("`handle_completion` needs the operation that was returned last")
         };
-        let is_short = bytes_read < to_u64(buf.len());
+        let mut from_file = to_u64(buf.len());
+        if let Some((start, unwritten)) = &self.span.unwritten {
+            from_file = from_file.min(start.saturating_sub(offset));
+            let rest = &mut buf[to_usize(from_file)..];
+            rest.copy_from_slice(&unwritten[to_usize(offset.saturating_sub(*start))..][..rest.len()]);
+        }
+        let is_short = bytes_read < from_file;
         (self.chunk, self.chunk_at) = (Chunk::from(buf), offset);
         if is_short { Err(self.corruption(DamageKind::Length)) } else { Ok(()) }
     }

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use samestep_replay_traits::Index;
 
 use crate::error::ReadError;
@@ -49,6 +50,8 @@ pub struct Span {
     pub(crate) from: Index,
     /// The segment still receives appends. Frames may follow after the recorded end.
     pub(crate) is_active: bool,
+    /// The last frames of the segment, if a full disk keeps them out of its file, with their offset.
+    pub(crate) unwritten: Option<(u64, Bytes)>,
     /// Offsets that are known from the log's memory.
     pub(crate) hint: Hint,
     pub(crate) pruned: PruneWatermark,
@@ -147,6 +150,7 @@ impl Iterator for SealedSpans {
                     segment: Sealed { live_end, ..segment.clone() },
                     from,
                     is_active: false,
+                    unwritten: None,
                     hint: Hint::None,
                     pruned: self.pruned.clone(),
                     views: self.views.clone(),

@@ -5,7 +5,7 @@ use std::io;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::Providers;
 use samestep_wal::{
-    AsyncWal, CommitPolicy, FileName, FollowError, Follower, Index, Op, SegmentId, SyncError, Wal,
+    AsyncWal, CommitPolicy, FileName, FollowError, Follower, Index, Op, SegmentId, TruncateError, Wal,
 };
 
 use crate::faults::fault;
@@ -105,20 +105,18 @@ fn a_follower_skips_entries_that_are_written_after_their_truncation() {
     assert_eq!(drain(&mut follower, &wal), "3:c");
 }
 
-/// The follower has passed the truncated entries when a full disk takes their truncation back.
+/// A full disk refuses the truncation of entries that the follower has not returned yet.
 #[test]
 fn a_follower_returns_entries_whose_truncation_failed() {
     let disk = SimDisk::from_image(&Image::new());
-    let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::NoSync, None)).unwrap();
+    let (wal, _) = Wal::open_on(disk.clone(), options(CommitPolicy::StrictSync, None)).unwrap();
     for letter in ["a", "b", "c"] {
         wal.append(letter).unwrap();
     }
-    wal.flush().unwrap();
-    wal.truncate_suffix(index(2)).unwrap();
     let mut follower = wal.follow(index(1));
-    assert_eq!(drain(&mut follower, &wal), "1:a");
+    assert_eq!(follower.next_entry(&wal).unwrap().unwrap().payload, b"a");
     disk.set_fault(Some(fault(FaultOn::Write, 0, io::ErrorKind::StorageFull)));
-    assert!(matches!(wal.flush(), Err(SyncError::NoSpace(_))));
+    assert!(matches!(wal.truncate_suffix(index(2)), Err(TruncateError::NoSpace(_))));
     assert_eq!(wal.next_index(), index(4));
     assert_eq!(drain(&mut follower, &wal), "2:b 3:c");
 }

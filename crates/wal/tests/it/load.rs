@@ -4,7 +4,7 @@ use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, Mutex};
 
-use samestep_wal::{CommitPolicy, FileName, Index, Op, SegmentId, SyncError, Wal};
+use samestep_wal::{CommitPolicy, FileName, Index, Op, SegmentId, Wal};
 
 use crate::support::disk::{SimDisk, Tear, crash_images};
 use crate::support::hooked::Hooked;
@@ -60,17 +60,6 @@ fn the_ticket_that_fills_a_segment_performs_no_operation() {
     assert_eq!(disk.take_trace().len(), 0);
     assert_eq!(wal.read(tickets[1].index()).unwrap().payload, [3; 300].as_slice());
     assert_eq!((tickets[0].wait().unwrap().get(), wal.segment_count()), (2, 2));
-}
-
-#[test]
-fn tickets_after_a_failed_rotation_fail_and_free_their_indices() {
-    let (disk, full) = Switch::full_disk();
-    let wal = disk.open(small());
-    wal.append(&[1; 3900]).unwrap();
-    let tickets = [2, 3].map(|number| wal.append_ticket(&[number; 300]).unwrap());
-    assert!(matches!(full.during(|| wal.sync()), Err(SyncError::NoSpace(_))));
-    assert!(tickets.iter().all(|ticket| matches!(ticket.wait(), Err(SyncError::NoSpace(_)))));
-    assert_eq!(wal.append(b"next").unwrap(), Index::new(2));
 }
 
 #[test]

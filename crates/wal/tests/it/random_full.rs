@@ -1,10 +1,8 @@
 //! Runs random scripts of several callers on a disk that is full now and then, and compares the log with the model.
 //!
-//! The callers take turns, so the model is exact. A full disk may roll the log back to any contents since the last
-//! sync. Each caller whose change is gone must then get an error before one of its syncs succeeds.
+//! The callers take turns, so the model is exact: the log has each change whose call returned `Ok`, and no other.
 #![expect(clippy::disallowed_methods, reason = "the tests need threads")]
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::atomic::Ordering::SeqCst;
 use std::sync::{Arc, mpsc};
@@ -60,84 +58,32 @@ fn any_options() -> impl Strategy<Value = Options> {
         .prop_map(|(commit, every, buffer_bytes)| options(commit, every).buffer_bytes(buffer_bytes))
 }
 
-/// The model of the log, and of what its callers know.
-struct Oracle {
-    /// The contents after each change that may still be rolled back, and the caller that made it.
-    versions: Vec<(Model, usize)>,
-    /// Callers that lost a change and do not know it.
-    unaware: BTreeSet<usize>,
-    /// Callers that may get one error without a new fault.
-    may_fail: BTreeSet<usize>,
+/// Applies a step to `model`. If the fault has hit it, `found` has the contents of the log afterwards.
+fn check(model: &mut Model, action: Action, outcome: &Result<(), Error>, found: Option<Model>) {
+    let mut allowed = vec![model.clone()];
+    match (action, outcome) {
+        (Action::Call(call), Ok(())) => allowed = vec![after(model, call)],
+        // A prune that fails may have removed the first of its entries.
+        (Action::Call(Call::Prune { front }), Err(_)) => {
+            allowed.extend((1..=front).map(|front| after(model, Call::Prune { front })));
+        }
+        // These calls may fail after their effect.
+        (Action::Call(call @ (Call::Truncate { .. } | Call::Restart { .. })), Err(_)) => {
+            allowed.push(after(model, call));
+        }
+        (Action::Call(_) | Action::Flush, Err(_)) | (_, Ok(())) => {}
+        (_, Err(error)) => panic!("a full disk must not fail a read: {error:?}"),
+    }
+    if let Err(error) = outcome {
+        assert!(error.is_no_space() && found.is_some(), "{error:?}");
+    }
+    *model = found.unwrap_or_else(|| allowed[0].clone());
+    assert!(allowed.contains(model), "{action:?} returned {outcome:?}, and left {model:?}");
 }
 
-impl Oracle {
-    fn new() -> Self {
-        Self { versions: vec![(Model::new(), 0)], unaware: BTreeSet::new(), may_fail: BTreeSet::new() }
-    }
-
-    fn now(&self) -> &Model {
-        &self.versions.last().expect("there is one").0
-    }
-
-    /// Checks a step. If the fault has hit it, `found` has the contents of the log afterwards.
-    fn check(
-        &mut self,
-        Step { caller, action, .. }: Step,
-        outcome: &Result<(), Error>,
-        found: Option<Model>,
-    ) {
-        let is_silent = matches!(action, Action::Call(Call::Prune { .. } | Call::Restart { .. }));
-        let is_write = matches!(action, Action::Call(_) | Action::Flush) && !is_silent;
-        if let Err(error) = outcome {
-            assert!(error.is_no_space(), "{error:?}");
-            assert!(found.is_some() || self.may_fail.contains(&caller), "an error without a cause");
-        }
-        match (found, action) {
-            (Some(found), _) => self.roll_back(action, outcome.is_ok(), found),
-            (None, Action::Call(call)) if outcome.is_ok() => {
-                self.versions.push((after(self.now(), call), caller));
-            }
-            (None, _) => {}
-        }
-        if is_write && outcome.is_err() {
-            self.unaware.remove(&caller);
-            self.may_fail.remove(&caller);
-        }
-        if matches!(action, Action::Call(Call::Sync | Call::Rotate) | Action::Flush) && outcome.is_ok() {
-            assert!(
-                !self.unaware.contains(&caller),
-                "{action:?} succeeded, but a change of its caller is gone"
-            );
-        }
-        let is_written =
-            is_silent || matches!(action, Action::Call(Call::Sync | Call::Rotate) | Action::Flush);
-        if is_written && outcome.is_ok() {
-            self.versions.drain(..self.versions.len() - 1);
-        }
-    }
-
-    fn roll_back(&mut self, action: Action, is_ok: bool, found: Model) {
-        let newest = self.versions.len() - 1;
-        let is_found = |at: usize, old: &Model| match action {
-            Action::Call(call @ Call::Prune { .. }) if is_ok => after(old, call) == found,
-            // A prune that fails may have removed the first of its entries.
-            Action::Call(Call::Prune { front }) => {
-                (0..=front).any(|front| after(old, Call::Prune { front }) == found)
-            }
-            Action::Call(call) if is_ok => at == newest && after(old, call) == found,
-            // These calls may fail after their effect.
-            Action::Call(call @ (Call::Truncate { .. } | Call::Restart { .. })) => {
-                *old == found || after(old, call) == found
-            }
-            _ => *old == found,
-        };
-        let kept = (0..=newest).rfind(|&at| is_found(at, &self.versions[at].0));
-        let kept = kept.unwrap_or_else(|| panic!("{found:?} was never the log's content"));
-        let changes = self.versions[kept..].windows(2).filter(|pair| pair[0].0 != pair[1].0);
-        self.unaware.extend(changes.map(|pair| pair[1].1));
-        self.may_fail.extend(0..CALLERS);
-        self.versions = vec![(found, 0)];
-    }
+/// Whether the success of `action` means that all changes are durable.
+fn is_sync(action: Action) -> bool {
+    matches!(action, Action::Call(Call::Sync | Call::Rotate | Call::Prune { .. } | Call::Restart { .. }))
 }
 
 fn after(model: &Model, call: Call) -> Model {
@@ -256,23 +202,25 @@ proptest! {
         let handle = || if sharing == Sharing::Handle { Arc::clone(&wal) } else { Arc::new((*wal).clone()) };
         let handles = [(); CALLERS].map(|()| handle());
         let threads = handles.clone().map(caller);
-        let mut oracle = Oracle::new();
+        let mut model = Model::new();
         for step in steps {
             let hits = full.hits.load(SeqCst);
             full.is_on.store(step.is_full, SeqCst);
             let outcome = match sharing {
-                Sharing::Thread => act(&handles[step.caller], step.action, oracle.now()),
-                _ => threads[step.caller](step.action, oracle.now()),
+                Sharing::Thread => act(&handles[step.caller], step.action, &model),
+                _ => threads[step.caller](step.action, &model),
             };
-            full.is_on.store(false, SeqCst);
             let is_hit = full.hits.load(SeqCst) > hits;
-            oracle.check(step, &outcome, is_hit.then(|| contents(&mut (*wal).clone(), ByIndex::No).unwrap()));
-            prop_assert_eq!(wal.next_index().get(), oracle.now().next);
+            let found = is_hit.then(|| contents(&mut (*wal).clone(), ByIndex::No).unwrap());
+            full.is_on.store(false, SeqCst);
+            check(&mut model, step.action, &outcome, found);
+            prop_assert!(!(is_sync(step.action) && outcome.is_ok() && wal.has_unsynced()));
+            prop_assert_eq!(wal.next_index().get(), model.next);
         }
-        wal.sync().or_else(|_| wal.sync()).unwrap();
+        wal.sync().unwrap();
         for image in crash_images(&disk.disk.0.borrow(), Tear::Sectors, 2) {
             let (mut wal, _) = Wal::open_on(SimDisk::from_image(&image), options.clone()).unwrap();
-            prop_assert_eq!(&contents(&mut wal, ByIndex::No).unwrap(), oracle.now());
+            prop_assert_eq!(&contents(&mut wal, ByIndex::No).unwrap(), &model);
         }
     }
 
@@ -280,9 +228,9 @@ proptest! {
     fn no_asynchronous_sync_succeeds_for_a_lost_change(steps in steps(), options in any_options()) {
         let disk = MemoryDisk::new();
         let world = MemoryWorld::with_disk(1, disk.clone());
-        let mut oracle = Oracle::new();
+        let mut model = Model::new();
         world.block_on(|providers| {
-            let (oracle, options) = (&mut oracle, options.clone());
+            let (model, options) = (&mut model, options.clone());
             async move {
                 let (mut wal, _) = AsyncWal::open(providers.storage().clone(), "log", options).await.unwrap();
                 // The fault hits the next operation. If that were a sync, it would poison the log.
@@ -290,25 +238,23 @@ proptest! {
                 for step in steps {
                     let (changes, is_full) = (disk.change_count(), step.is_full && starts_with_write);
                     disk.fail_after(if is_full { 0 } else { u64::MAX }, io::ErrorKind::StorageFull);
-                    let outcome = act_async(&mut wal, step.action, oracle.now()).await;
+                    let outcome = act_async(&mut wal, step.action, model).await;
                     disk.fail_after(u64::MAX, io::ErrorKind::StorageFull);
                     let is_hit = is_full && disk.change_count() > changes;
                     let is_staged = outcome.is_ok() && matches!(step.action, Action::Call(Call::Append { .. }));
                     let is_idle = disk.change_count() == changes;
                     starts_with_write = !wal.has_unsynced() || (is_idle && (starts_with_write || is_staged));
                     let found = if is_hit { Some(recorder::contents(&mut wal).await) } else { None };
-                    oracle.check(Step { caller: 0, ..step }, &outcome, found);
-                    assert_eq!(wal.next_index().get(), oracle.now().next);
+                    check(model, step.action, &outcome, found);
+                    assert_eq!(wal.next_index().get(), model.next);
                 }
-                if wal.sync().await.is_err() {
-                    wal.sync().await.unwrap();
-                }
+                wal.sync().await.unwrap();
             }
         });
         let found = world.power_cut().block_on(|providers| async move {
             recorder::contents(&mut AsyncWal::open(providers.storage().clone(), "log", options).await.unwrap().0).await
         });
-        prop_assert_eq!(&found, oracle.now());
+        prop_assert_eq!(&found, &model);
     }
 }
 

@@ -8,10 +8,11 @@ use std::time::Duration;
 use samestep_memory_providers::{MemoryDisk, MemoryWorld};
 use samestep_provider_traits::Providers;
 use samestep_wal::{
-    AppendError, AsyncWal, CommitPolicy, Disk, FileName, Index, Op, OpenOutcome, Options, SegmentId,
-    SyncError, TailModel, Wal,
+    AppendError, AsyncWal, CommitPolicy, Disk, FileName, Index, Op, OpenOutcome, Options, PruneError,
+    SegmentId, SyncError, TailModel, Wal,
 };
 
+use crate::model::{ByIndex, contents};
 use crate::support::disk::{SimDisk, Tear, crash_images};
 use crate::support::hooked::Hooked;
 use crate::support::small;
@@ -178,56 +179,63 @@ fn an_asynchronous_log_that_fills_its_disk_can_be_pruned() {
     }
 }
 
-/// A prune succeeds on a full disk. If it could not make staged records durable first, they are lost, and the next call
-/// reports it.
+/// The buffer cannot be written, and the prune also covers entries in it. A crash at any point leaves a prefix of the
+/// changes, with or without the prune.
 #[test]
-fn async_prune_reports_rolled_back_records() {
+fn a_prune_frees_the_space_for_the_buffer() {
+    for uses_tickets in [false, true] {
+        let disk = SmallDisk::new(100);
+        let options = small().segment_bytes(16 << 10).commit(CommitPolicy::NoSync);
+        let (wal, _) = Wal::open_on(disk.handle(), options.clone()).unwrap();
+        for _ in 0..if uses_tickets { 48 } else { 36 } {
+            wal.append(&[7; 700]).unwrap();
+        }
+        wal.sync().unwrap();
+        let durable = wal.durable_index().unwrap();
+        disk.take(FileName::Lock, 0, 1 << 20);
+        for _ in 0..6 {
+            if uses_tickets {
+                // The segment is full, so these wait for the next one.
+                drop(wal.append_ticket(&[7; 700]).unwrap());
+            } else {
+                wal.append(&[7; 700]).unwrap();
+            }
+        }
+        let last = wal.last_index().unwrap();
+        assert!(matches!(wal.sync(), Err(SyncError::NoSpace(_))));
+        assert!(matches!(wal.prune_through(Index::new(1)), Err(PruneError::NoSpace(_))), "it frees nothing");
+        drop(disk.disk.take_trace());
+        let copy = disk.disk.fork();
+        wal.prune_through(Index::new(last.get() - 1)).unwrap();
+        assert_eq!((wal.first_index(), wal.durable_index()), (Some(last), Some(last)));
+        let mut images = BTreeSet::new();
+        for mut op in disk.disk.take_trace() {
+            let _may_be_missing = copy.apply(&mut op);
+            images.extend(crash_images(&copy.0.borrow(), Tear::Sectors, 6));
+        }
+        for image in images {
+            let (mut wal, _) = Wal::open_on(SimDisk::from_image(&image), options.clone()).unwrap();
+            let found = contents(&mut wal, ByIndex::No).unwrap();
+            assert!(
+                found.first <= last.get() && found.next > durable.get(),
+                "{}..{}",
+                found.first,
+                found.next
+            );
+        }
+    }
+}
+
+#[test]
+fn a_close_that_cannot_write_the_buffer_fails() {
     let disk = MemoryDisk::new();
     MemoryWorld::with_disk(1, disk.clone()).block_on(|providers| async move {
         let options = small().commit(CommitPolicy::NoSync);
         let (mut wal, _) = AsyncWal::open(providers.storage().clone(), "log", options).await.unwrap();
-        for _ in 0..20 {
-            wal.append(&[7; 700]).await.unwrap();
-        }
-        wal.sync().await.unwrap();
         wal.append(b"lost").await.unwrap();
         disk.fail_after(0, io::ErrorKind::StorageFull);
-        wal.prune_through(Index::new(10)).await.unwrap();
-        assert_eq!((wal.first_index(), wal.next_index()), (Some(Index::new(11)), Index::new(21)));
-        assert!(matches!(wal.append(b"refused").await, Err(AppendError::NoSpace(_))));
-        assert_eq!(wal.append(b"kept").await.unwrap(), Index::new(21));
-
-        wal.sync().await.unwrap();
-        wal.append(b"lost, too").await.unwrap();
-        disk.fail_after(0, io::ErrorKind::StorageFull);
-        wal.prune_through(Index::new(12)).await.unwrap();
-        assert!(matches!(wal.flush().await, Err(SyncError::NoSpace(_))));
-        wal.flush().await.unwrap();
-        wal.close().await.unwrap();
+        assert!(matches!(wal.close().await, Err(SyncError::NoSpace(_))));
     });
-}
-
-/// Closing reports records that an earlier prune rolled back, even if the close itself fails, too.
-#[test]
-fn an_asynchronous_close_reports_an_earlier_loss() {
-    for fails_again in [false, true] {
-        let disk = MemoryDisk::new();
-        MemoryWorld::with_disk(1, disk.clone()).block_on(|providers| async move {
-            let options = small().commit(CommitPolicy::NoSync);
-            let open = || AsyncWal::open(providers.storage().clone(), "log", options.clone());
-            let (mut wal, _) = open().await.unwrap();
-            wal.append(b"kept").await.unwrap();
-            wal.sync().await.unwrap();
-            wal.append(b"lost").await.unwrap();
-            disk.fail_after(0, io::ErrorKind::StorageFull);
-            wal.prune_through(Index::new(0)).await.unwrap();
-            if fails_again {
-                disk.fail_after(0, io::ErrorKind::Other);
-            }
-            assert!(matches!(wal.close().await, Err(SyncError::NoSpace(_))), "{fails_again}");
-            assert_eq!(open().await.unwrap().0.next_index(), Index::new(2));
-        });
-    }
 }
 
 /// Operations that follow a commit, such as removing pruned files, can fail. The append has then succeeded.

@@ -70,8 +70,3 @@ impl Switch {
         is_on
     }
 }
-
-/// Runs `act` on a new thread.
-pub(crate) fn on_another_thread<T: Send>(act: impl FnOnce() -> T + Send) -> T {
-    thread::scope(|scope| scope.spawn(act).join().unwrap())
-}

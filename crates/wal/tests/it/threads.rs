@@ -351,28 +351,6 @@ fn an_interval_syncs_an_idle_log() {
     });
 }
 
-/// Records that were acknowledged before they were durable are lost on a full disk. The next call reports this once,
-/// and the log continues.
-#[test]
-fn rollback_in_the_background_is_reported() {
-    without_hanging(|| {
-        let disk = SimDisk::from_image(&Image::new());
-        let wal = open(&disk, CommitPolicy::Interval(Duration::from_millis(1)), None);
-        let kind = io::ErrorKind::StorageFull;
-        disk.set_fault(Some(Fault { on: FaultOn::Write, at: 0, more: 0, kind, lands: 60 }));
-        wal.append(b"lost").unwrap();
-        while wal.next_index() > Index::new(1) {
-            thread::yield_now();
-        }
-        while let Ok(()) = wal.sync() {
-            thread::yield_now();
-        }
-        assert_eq!(wal.append(b"kept").unwrap(), Index::new(1));
-        wal.sync().unwrap();
-        assert_eq!(wal.durable_index(), Some(Index::new(1)));
-    });
-}
-
 #[test]
 fn slow_syncs_are_reported() {
     let disk = SimDisk::from_image(&Image::new());

@@ -25,7 +25,7 @@ impl Wake for Unpark {
 }
 
 /// A minimal executor. It sleeps until it is woken, so a lost wake-up makes the test hang.
-fn block_on<F: Future>(future: F) -> F::Output {
+pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
     let waker = Waker::from(Arc::new(Unpark(thread::current())));
     let mut future = pin!(future);
     loop {

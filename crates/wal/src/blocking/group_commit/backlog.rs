@@ -1,21 +1,23 @@
 //! The backlog: records of tickets that arrive while the log is blocked, for example by a rotation or a prune.
 //!
 //! A frame cannot be encoded before its segment exists, but its index is known. So the records wait here as copies, and
-//! their appends return. They are staged together, before any later record, or they fail together.
+//! their appends return. They are staged together, before any later record.
 //!
 //! While there is a backlog, a call has exclusive access or the log wants work. So every thread that performs that work
-//! or ends that access also stages the backlog.
+//! or ends that access also stages the backlog. If that work fails, the backlog stays, and stalls until the next request.
 
 use std::sync::Arc;
 
 use samestep_replay_traits::Index;
 
 use crate::blocking::group::Group;
+use crate::blocking::group_commit::outcomes::Outcomes;
 use crate::blocking::group_commit::{Exclusive, Fields, Shared, WalState};
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
-use crate::error::AppendError;
-use crate::format::{BLOCK_END, to_u64};
+use crate::error::{AppendError, Failure};
+use crate::format::frame::frame_bytes;
+use crate::format::{BLOCK_END, to_u64, to_usize};
 use crate::log::Log;
 use crate::record::NewRecord;
 
@@ -28,9 +30,19 @@ pub(super) struct Backlog {
     /// Total length of the records' frames.
     frame_bytes: u64,
     pub(super) group: Arc<Group>,
-    pub(super) tickets: u64,
     /// Number of futures that wait for the group.
     waiters: usize,
+    attempt: Attempt,
+}
+
+/// The progress of the operations that must come before the backlog.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Attempt {
+    #[default]
+    First,
+    /// They failed, and nobody has requested them since.
+    Stalled,
+    Repeated,
 }
 
 #[derive(Debug)]
@@ -69,7 +81,6 @@ impl Backlog {
             self.payloads.extend_from_slice(payload);
         }
         self.frame_bytes += bytes;
-        self.tickets += 1;
     }
 
     /// Stages all records. If that is impossible, the log has requested the operations that free capacity.
@@ -91,7 +102,10 @@ impl Fields {
         &mut self,
         records: &[NewRecord<'_>],
     ) -> Result<Option<(Index, Arc<Group>)>, AppendError> {
-        if self.exclusive == Some(Exclusive::MovesIndices) || self.log.is_cleaning_up() {
+        if self.exclusive == Some(Exclusive::MovesIndices)
+            || self.log.is_cleaning_up()
+            || self.has_failed_backlog()
+        {
             return Ok(None);
         }
         let first = self.next_index();
@@ -105,6 +119,43 @@ impl Fields {
         backlog.push(records, bytes);
         Ok(Some((first, Arc::clone(&backlog.group))))
     }
+
+    pub(super) fn has_failed_backlog(&self) -> bool {
+        self.backlog.as_ref().is_some_and(|backlog| backlog.attempt != Attempt::First)
+    }
+
+    /// Fails if the backlog is stalled.
+    pub(super) fn check_backlog(&self) -> Result<(), Failure> {
+        let is_stalled = self.backlog.as_ref().is_some_and(|backlog| backlog.attempt == Attempt::Stalled);
+        if is_stalled { Err(self.last_failure()) } else { Ok(()) }
+    }
+
+    /// Fails the group of the backlog. If the log is still usable, the records stay, in a new group.
+    pub(super) fn fail_backlog(&mut self, failure: &Failure, outcomes: &mut Outcomes) {
+        let Some(backlog) = &mut self.backlog else { return };
+        outcomes.push(std::mem::take(&mut backlog.group), Err(failure.clone()));
+        backlog.waiters = 0;
+        backlog.attempt = Attempt::Stalled;
+        self.backlog.take_if(|backlog| backlog.records.is_empty() || !failure.is_retryable());
+    }
+
+    /// Removes the backlog's records from index `from` on.
+    pub(super) fn truncate_backlog(&mut self, from: Index) {
+        let kept = to_usize(from.get().saturating_sub(self.log.next_index().get()));
+        let Some(backlog) = &mut self.backlog else { return };
+        for record in backlog.records.drain(kept.min(backlog.records.len())..) {
+            backlog.payloads.truncate(backlog.payloads.len() - record.payload_bytes);
+            backlog.frame_bytes -=
+                frame_bytes(u32::try_from(record.payload_bytes).expect("a payload must have at most 1 GiB"));
+        }
+    }
+
+    /// Ends a backlog whose records are all withdrawn.
+    pub(super) fn remove_empty_backlog(&mut self, failure: &Failure, outcomes: &mut Outcomes) {
+        if let Some(backlog) = self.backlog.take_if(|backlog| backlog.records.is_empty()) {
+            outcomes.push(backlog.group, Err(failure.clone()));
+        }
+    }
 }
 
 impl<D: Disk> Shared<D> {
@@ -114,10 +165,11 @@ impl<D: Disk> Shared<D> {
             return true;
         }
         let Fields { backlog, log, groups, .. } = &mut **state;
-        let Some(Backlog { group, tickets, waiters, .. }) = backlog.take_if(|all| all.stage(log)) else {
+        let staged = backlog.take_if(|all| all.attempt != Attempt::Stalled && all.stage(log));
+        let Some(Backlog { group, waiters, .. }) = staged else {
             return false;
         };
-        groups.adopt(group, log.end_watermark(), tickets, waiters);
+        groups.adopt(group, log.end_watermark(), waiters);
         if waiters > 0 {
             log.request_sync().expect("a poisoned log must have no backlog");
         }
@@ -128,18 +180,30 @@ impl<D: Disk> Shared<D> {
         true
     }
 
+    /// Makes another attempt to stage a stalled backlog. That may leave work for the log.
+    pub(super) fn resume_backlog(&self, state: &mut WalState) {
+        let Some(backlog) = state.backlog.as_mut().filter(|all| all.attempt == Attempt::Stalled) else {
+            return;
+        };
+        backlog.attempt = Attempt::Repeated;
+        if !state.is_claimed() {
+            self.stage_backlog(state);
+        }
+    }
+
     /// Returns when the present backlog, if any, is staged or has failed. There may be a newer one by then.
     pub(crate) fn await_backlog<'a>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
-    ) -> MutexGuard<'a, WalState> {
+    ) -> (MutexGuard<'a, WalState>, Result<(), Failure>) {
         let Some(group) = state.backlog.as_ref().map(|backlog| Arc::clone(&backlog.group)) else {
-            return state;
+            return (state, Ok(()));
         };
         while state.is_deferred(&group) {
-            // A failure goes to the tickets of the backlog.
+            // Another thread may meet the failure, so the backlog records it.
             (state, _) = self.reserve(state);
         }
-        state
+        let result = if state.has_failed_backlog() { Err(state.last_failure()) } else { Ok(()) };
+        (state, result)
     }
 }

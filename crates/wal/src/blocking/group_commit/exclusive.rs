@@ -16,13 +16,12 @@ pub(crate) enum Exclusive {
 }
 
 impl<D: Disk> Shared<D> {
-    /// Takes exclusive access, after the present leader, and stages the backlog. Then calls `check`, and gives the
-    /// access up if that fails. Otherwise, no other thread can stage until [`Self::release`].
+    /// Takes exclusive access, after the present leader: no other thread can stage until [`Self::release`]. Also returns
+    /// whether the log is open and its backlog could be staged.
     pub(crate) fn acquire_exclusive(
         &self,
         kind: Exclusive,
-        check: impl FnOnce(&mut WalState) -> Result<(), Failure>,
-    ) -> Result<MutexGuard<'_, WalState>, Failure> {
+    ) -> (MutexGuard<'_, WalState>, Result<(), Failure>) {
         let mut state = self.lock();
         while state.exclusive.is_some() {
             state = self.wait_for_turn(state);
@@ -34,19 +33,13 @@ impl<D: Disk> Shared<D> {
         }
         // A panic of the leader has reset it.
         state.exclusive = Some(kind);
-        // A failure goes to the tickets of the backlog.
-        let mut is_ok = true;
-        while is_ok && !self.stage_backlog(&mut state) {
-            let result;
-            (state, result) = self.lead(state, |state| !state.log.is_blocked());
-            is_ok = result.is_ok();
+        self.resume_backlog(&mut state);
+        let mut result = state.check_open();
+        while result.is_ok() && !self.stage_backlog(&mut state) {
+            (state, _) = self.lead(state, |state| !state.log.is_blocked());
+            result = state.check_backlog();
         }
-        if let Err(failure) = check(&mut state) {
-            let state = self.release(state);
-            self.pass(state);
-            return Err(failure);
-        }
-        Ok(state)
+        (state, result)
     }
 
     /// Ends the exclusive access that [`Self::acquire_exclusive`] took. Returns the lock, which was held throughout.
@@ -66,9 +59,8 @@ impl<D: Disk> Shared<D> {
         state.is_closed = true;
         state.exclusive = None;
         let mut outcomes = Outcomes::default();
-        let end = state.log.end_watermark();
-        state.handle_failure(&Failure::Closed, end, false, &mut outcomes);
-        self.index_durable.notify_all();
+        state.handle_failure(&Failure::Closed, &mut outcomes);
+        self.end_pause(&mut state, &mut outcomes);
         self.leader_free.notify_all();
         self.buffer_free.notify_all();
         drop(state);

@@ -27,7 +27,6 @@ pub(super) struct Pending {
     group: Arc<Group>,
     /// The time at which the group began to wait for its write, if it had to.
     since: Option<Duration>,
-    tickets: u64,
     /// Number of threads and futures that wait for the group, including the leader.
     waiters: usize,
     /// A waiting thread of this group is awake, or is woken soon after the leader leaves.
@@ -52,14 +51,9 @@ impl Groups {
     }
 
     /// Adds the group of a backlog that was just staged.
-    pub(super) fn adopt(&mut self, group: Arc<Group>, end: Lsn, tickets: u64, waiters: usize) {
-        self.pending.push_back(Pending { tickets, waiters, ..Pending::new(group, end) });
+    pub(super) fn adopt(&mut self, group: Arc<Group>, end: Lsn, waiters: usize) {
+        self.pending.push_back(Pending { waiters, ..Pending::new(group, end) });
         (0..waiters).for_each(|_| self.delay.arrive());
-    }
-
-    /// Counts one more ticket of the newest group.
-    pub(super) fn count_ticket(&mut self) {
-        self.pending.back_mut().expect("a ticket must have joined a group").tickets += 1;
     }
 
     /// Counts one more thread or future that waits for `group`, unless the group is settled.
@@ -100,33 +94,25 @@ impl Groups {
         }
     }
 
-    /// Fails the groups that end after `kept`, and returns the number of their tickets.
-    pub(super) fn fail_after(&mut self, kept: Lsn, failure: &Failure, outcomes: &mut Outcomes) -> u64 {
-        let mut tickets = 0;
+    /// Fails the groups that end after `kept`.
+    pub(super) fn fail_after(&mut self, kept: Lsn, failure: &Failure, outcomes: &mut Outcomes) {
         while self.pending.back().is_some_and(|pending| pending.end > kept) {
-            tickets += self.settle(self.pending.len() - 1, Err(failure.clone()), outcomes);
+            self.settle(self.pending.len() - 1, Err(failure.clone()), outcomes);
         }
-        tickets
     }
 
-    /// Fails `group` unless it is settled, and returns the number of its tickets.
-    pub(super) fn fail(
-        &mut self,
-        group: &Arc<Group>,
-        failure: &Failure,
-        outcomes: &mut Outcomes,
-    ) -> Option<u64> {
-        self.position(group).map(|at| self.settle(at, Err(failure.clone()), outcomes))
+    /// Fails `group`. Returns `false` if it is settled already.
+    pub(super) fn fail(&mut self, group: &Arc<Group>, failure: &Failure, outcomes: &mut Outcomes) -> bool {
+        self.position(group).map(|at| self.settle(at, Err(failure.clone()), outcomes)).is_some()
     }
 
-    fn settle(&mut self, at: usize, outcome: Result<(), Failure>, outcomes: &mut Outcomes) -> u64 {
+    fn settle(&mut self, at: usize, outcome: Result<(), Failure>, outcomes: &mut Outcomes) {
         let pending = self.pending.remove(at).expect("the position must be that of a pending group");
         if self.settled.len() < SETTLED_KEPT {
             self.settled.push_back(Arc::clone(&pending.group));
         }
         self.delay.leave(pending.waiters);
         outcomes.push(pending.group, outcome);
-        pending.tickets
     }
 
     fn position(&self, group: &Arc<Group>) -> Option<usize> {
@@ -149,7 +135,7 @@ impl Groups {
 
 impl Pending {
     fn new(group: Arc<Group>, end: Lsn) -> Self {
-        Self { end, group, since: None, tickets: 0, waiters: 0, has_standby: false }
+        Self { end, group, since: None, waiters: 0, has_standby: false }
     }
 }
 

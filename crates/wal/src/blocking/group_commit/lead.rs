@@ -87,7 +87,8 @@ impl<D: Disk> Shared<D> {
         state.has_leader = true;
         let mut result = Ok(());
         let mut outcomes = Outcomes::default();
-        loop {
+        let mut failures = 0;
+        while failures < FAILURES_MAX {
             if state.exclusive.is_none() {
                 self.stage_backlog(&mut state);
             }
@@ -113,12 +114,11 @@ impl<D: Disk> Shared<D> {
             }
             let completed;
             (state, completed) = self.perform(state, &mut *disk, op, &mut outcomes);
+            failures += u32::from(completed.is_err());
             if !is_reached {
                 result = result.and(completed);
             }
-            if state.watchers > 0 {
-                self.index_durable.notify_all();
-            }
+            self.end_pause(&mut state, &mut outcomes);
             if state.blocked > 0 && !state.log.is_blocked() {
                 self.buffer_free.notify_all();
             }
@@ -150,14 +150,18 @@ impl<D: Disk> Shared<D> {
         };
         state = self.lock();
         let is_ok = outcome.is_ok();
-        let (end, is_removal) = (state.log.end_watermark(), state.log.is_removing());
+        let is_removal = state.log.is_removing();
         let next = state.log.next_index();
-        let completed = state.log.handle_completion(op, outcome);
-        // Record the effects before the lock is released, so that no call succeeds as if nothing were lost.
+        let completed = state.log.handle_completion_keeping(op, outcome);
+        // Record the effects before the lock is released, so that no call sees the log without them.
         match &completed {
             // A new segment may begin below the end of the old one.
             Ok(()) => state.note_truncation(next),
-            Err(failure) => state.handle_failure(failure, end, is_removal, outcomes),
+            Err(failure) if is_removal && failure.is_retryable() => {}
+            Err(failure) => state.handle_failure(failure, outcomes),
+        }
+        if !state.is_stuck() {
+            state.grace_until = None;
         }
         if let (Some(took), Some(started), true) = (took, started, is_ok) {
             state.count_commit(started, took, bytes, durable);
@@ -197,6 +201,9 @@ impl<D: Disk> Shared<D> {
     /// Wakes one thread that wants to lead, and all that want to stage.
     pub(super) fn hand_off(&self, state: &WalState) {
         self.wake_preparer(state);
+        if state.is_stuck() {
+            self.start_interval(state);
+        }
         if !self.wake_successor(state) && state.log.wants_work() {
             // Only futures wait for it.
             self.wake_background(state);
@@ -242,7 +249,6 @@ impl<D: Disk> Shared<D> {
     /// Poisons the log after a panic, because the state of its files is unknown. Wakes all waiting threads with that
     /// error.
     pub(super) fn poison_by_driver(&self, state: &mut WalState) {
-        let end = state.log.end_watermark();
         state.log.poison_by_driver("a thread panicked while it used the log");
         state.has_leader = false;
         state.is_led_in_background = false;
@@ -250,15 +256,19 @@ impl<D: Disk> Shared<D> {
         // A callback may have panicked after its sync. The records of that sync are durable.
         let (failure, mut outcomes) = (state.last_failure(), Outcomes::default());
         state.settle_durable(&mut outcomes);
-        state.handle_failure(&failure, end, false, &mut outcomes);
+        state.handle_failure(&failure, &mut outcomes);
+        self.end_pause(state, &mut outcomes);
         outcomes.announce();
         self.leader_free.notify_all();
         self.buffer_free.notify_all();
-        self.index_durable.notify_all();
         self.background.notify_all();
         self.segment_ready.notify_all();
     }
 }
+
+/// Number of failures after which a leader leaves. On a full disk, other threads can request the same write for ever,
+/// and the leader may be the one that frees space.
+const FAILURES_MAX: u32 = 4;
 
 /// Marks a thread as the leader. If the leader panics, this poisons the log and wakes the threads that wait for it.
 struct LeaderGuard<'a, D: Disk> {

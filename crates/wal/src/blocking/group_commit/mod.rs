@@ -12,6 +12,7 @@
 //! Threads that a sync has woken soon append again. So the standby of the next group waits for them, and the last
 //! of them leads: see [`delay::CommitDelay`].
 
+use std::ops::Range;
 use std::sync::{Arc, PoisonError};
 
 use samestep_replay_traits::Index;
@@ -20,10 +21,11 @@ use crate::blocking::clock::Clock;
 use crate::blocking::group::Group;
 pub(crate) use crate::blocking::group_commit::exclusive::Exclusive;
 pub(crate) use crate::blocking::group_commit::state::{Fields, WalState};
-use crate::blocking::losses::{LossCounters, Writer};
+pub(crate) use crate::blocking::group_commit::withdrawal::Revocation;
 use crate::blocking::sync::{Condvar, Mutex, MutexGuard};
 use crate::disk::Disk;
 use crate::error::{AppendError, Failure};
+use crate::id::Lsn;
 use crate::log::{Log, StageError};
 use crate::options::{CommitPolicy, SlowSync};
 use crate::record::NewRecord;
@@ -36,6 +38,7 @@ mod lead;
 mod outcomes;
 mod state;
 mod wait;
+mod withdrawal;
 mod workers;
 
 /// The state that all handles to one log share.
@@ -49,7 +52,7 @@ pub(crate) struct Shared<D> {
     leader_free: Condvar,
     /// Threads that want to stage something while the log is blocked.
     buffer_free: Condvar,
-    /// Threads that wait for an index, which may not be appended yet.
+    /// Threads that wait for an index, which may not be appended yet, and those whose changes are pinned.
     index_durable: Condvar,
     /// The background thread, while it is idle.
     background: Condvar,
@@ -57,7 +60,6 @@ pub(crate) struct Shared<D> {
     preparer: Condvar,
     /// The leader, while a rotation waits for a segment that is being preallocated.
     segment_ready: Condvar,
-    pub(crate) losses: Arc<LossCounters>,
     pub(crate) clock: Clock,
     pub(crate) policy: CommitPolicy,
     slow_sync: Option<SlowSync>,
@@ -66,8 +68,7 @@ pub(crate) struct Shared<D> {
 impl<D: Disk> Shared<D> {
     pub(crate) fn new(log: Log, disk: D, recoveries: u64) -> Self {
         let (policy, slow_sync) = (log.options().commit, log.options().slow_sync.clone());
-        let losses = Arc::default();
-        let fields = Fields::new(log, Arc::clone(&losses), recoveries);
+        let fields = Fields::new(log, recoveries);
         Self {
             state: Mutex::new(WalState::new(fields)),
             disk: Mutex::new(disk),
@@ -77,7 +78,6 @@ impl<D: Disk> Shared<D> {
             background: Condvar::new(),
             preparer: Condvar::new(),
             segment_ready: Condvar::new(),
-            losses,
             clock: Clock::start(),
             policy,
             slow_sync,
@@ -100,18 +100,19 @@ impl<D: Disk> Shared<D> {
         self.disk.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Calls `add_frames` until it has staged something, and in between waits for capacity or frees it. Returns with
-    /// the lock held.
+    /// Calls `add_frames` until it has staged something, and in between waits for capacity or frees it. Returns the
+    /// lock, the position of the frames, and the result of `add_frames`.
     pub(crate) fn stage<'a, T>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
-        writer: &Writer,
         mut add_frames: impl FnMut(&mut Log) -> Result<T, StageError>,
-    ) -> Result<(MutexGuard<'a, WalState>, T), AppendError> {
+    ) -> Result<(MutexGuard<'a, WalState>, Range<Lsn>, T), AppendError> {
         loop {
-            state.check_append(writer)?;
+            state.check_open()?;
+            let start = state.log.end_watermark();
             if let Some(staged) = self.try_stage(&mut state, &mut add_frames)? {
-                return Ok((state, staged));
+                let frames = start..state.log.end_watermark();
+                return Ok((state, frames, staged));
             }
             let result;
             (state, result) = self.reserve(state);
@@ -123,15 +124,13 @@ impl<D: Disk> Shared<D> {
     /// the first index and the ticket's group.
     pub(crate) fn stage_ticket<'a>(
         &'a self,
-        writer: &Writer,
         records: &[NewRecord<'_>],
     ) -> Result<(MutexGuard<'a, WalState>, Index, Arc<Group>), AppendError> {
         let mut state = self.lock();
         loop {
-            state.check_append(writer)?;
+            state.check_open()?;
             if let Some(first) = self.try_stage(&mut state, |log| log.stage(records))? {
                 let group = state.join(&self.clock);
-                state.groups.count_ticket();
                 return Ok((state, first, group));
             }
             if let Some((first, group)) = state.defer(records)? {
@@ -180,6 +179,7 @@ impl<D: Disk> Shared<D> {
         &'a self,
         mut state: MutexGuard<'a, WalState>,
     ) -> (MutexGuard<'a, WalState>, Result<(), Failure>) {
+        self.resume_backlog(&mut state);
         if !state.is_claimed() {
             return self.lead(state, |state| !state.log.is_blocked() && state.backlog.is_none());
         }
@@ -189,21 +189,38 @@ impl<D: Disk> Shared<D> {
         (state, Ok(()))
     }
 
-    /// Completes an append after staging, as the policy demands.
+    /// Completes a change after its `frames` were staged. Unless `is_durable`, they may stay in the buffer. After an
+    /// error, they are not part of the open log.
     #[inline]
     pub(crate) fn commit<'a>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
-        writer: &Writer,
+        frames: &Range<Lsn>,
+        is_durable: bool,
     ) -> Result<(), Failure> {
-        if !self.policy.is_durable_on_return() {
-            if state.log.is_buffer_full() {
-                return self.write_staged(state);
-            }
-            let buffer = state.log.group_start();
-            state.losses.acknowledge(writer, buffer);
+        state.pin_revocable();
+        if !is_durable && !state.log.is_buffer_full() {
             state.renew_fast_path();
             return Ok(());
+        }
+        let _committing = Arc::clone(&state.committing);
+        match self.await_staged(state, is_durable) {
+            Err(failure) if failure.is_retryable() && !frames.is_empty() => {
+                self.retry_or_withdraw(frames, is_durable, failure)
+            }
+            result => result,
+        }
+    }
+
+    /// Waits until everything staged is written, and also synced if `is_durable`.
+    #[inline]
+    fn await_staged<'a>(
+        &'a self,
+        mut state: MutexGuard<'a, WalState>,
+        is_durable: bool,
+    ) -> Result<(), Failure> {
+        if !is_durable {
+            return self.write_staged(state);
         }
         state.log.request_sync()?;
         if !state.log.has_unsynced() {
@@ -214,9 +231,9 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Makes everything appended durable.
-    pub(crate) fn sync(&self, writer: &Writer) -> Result<(), Failure> {
-        let mut state = self.await_backlog(self.lock());
-        state.check_sync(writer)?;
+    pub(crate) fn sync(&self) -> Result<(), Failure> {
+        let (mut state, staged) = self.await_backlog(self.lock());
+        state.check_open().and(staged)?;
         state.log.request_sync()?;
         if state.log.has_unsynced() {
             let group = state.join(&self.clock);
@@ -226,21 +243,20 @@ impl<D: Disk> Shared<D> {
     }
 
     /// Waits until `index` is durable, even if it is not appended yet.
-    pub(crate) fn wait_durable(&self, writer: &Writer, index: Index) -> Result<(), Failure> {
+    pub(crate) fn wait_durable(&self, index: Index) -> Result<(), Failure> {
         let mut state = self.lock();
         loop {
-            if index >= state.log.next_index() {
-                state = self.await_backlog(state);
+            if (state.log.next_index()..state.next_index()).contains(&index) {
+                let staged;
+                (state, staged) = self.await_backlog(state);
+                staged?;
             }
-            // After a loss, the index may belong to another record.
-            state.losses.report(writer)?;
             if state.log.durable_next() > index {
                 return Ok(());
             }
-            state.check_open()?;
-            state.log.check_poison()?;
+            state.check_usable()?;
             let is_appended = index < state.next_index();
-            if is_appended && !matches!(self.policy, CommitPolicy::Interval(_)) {
+            if is_appended && (state.is_stuck() || !matches!(self.policy, CommitPolicy::Interval(_))) {
                 state.log.request_sync()?;
                 if state.log.has_unsynced() {
                     let group = state.join(&self.clock);

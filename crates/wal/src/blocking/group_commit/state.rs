@@ -13,13 +13,12 @@ use crate::blocking::group_commit::Exclusive;
 use crate::blocking::group_commit::backlog::Backlog;
 use crate::blocking::group_commit::groups::Groups;
 use crate::blocking::group_commit::outcomes::Outcomes;
+use crate::blocking::group_commit::withdrawal::Revocable;
 use crate::blocking::group_commit::workers::Background;
-use crate::blocking::losses::{LossCounters, Losses, Writer};
 use crate::blocking::metrics::Metrics;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::error::Failure;
 use crate::format::to_u64;
-use crate::id::Lsn;
 use crate::log::Log;
 use crate::record::NewRecord;
 
@@ -50,13 +49,16 @@ pub(crate) struct Fields {
     pub(super) watchers: usize,
     pub(crate) background: Background,
     pub(crate) is_closed: bool,
-    pub(crate) losses: Losses,
     pub(crate) truncations: TruncationChain,
-    /// Ends of the staged records that threads wait for others to write. A rollback removes them from this list. The
-    /// positions alone would not show it later, because new records get them again.
-    pub(super) awaited_writes: Vec<Arc<Lsn>>,
-    /// The reason for the last rollback.
-    no_space: Option<Failure>,
+    pub(super) revocable: Option<Revocable>,
+    /// The futures of pinned tickets, as a group that only wakes them.
+    pub(crate) paused: Option<Arc<Group>>,
+    /// Each call that may still withdraw its change holds a clone.
+    pub(super) committing: Arc<()>,
+    /// See [`Self::is_in_grace`].
+    pub(super) grace_until: Option<Duration>,
+    /// The last failure after which the log was still usable.
+    retryable: Option<Failure>,
     pub(crate) metrics: Metrics,
 }
 
@@ -70,17 +72,14 @@ impl WalState {
         self.fast_until = self.fields.fast_until();
     }
 
-    /// Whether `writer` may call [`Self::append_fast`].
-    #[inline]
-    pub(crate) fn allows_fast_path(&self, writer: &Writer) -> bool {
-        self.fast_until > 0 && self.losses.is_current(writer)
-    }
-
     /// Appends `record` if that needs only a copy into the buffer. Otherwise changes nothing and returns `None`.
     #[inline]
     pub(crate) fn append_fast(&mut self, record: &NewRecord<'_>) -> Option<Index> {
         let Self { fields, fast_until } = self;
-        debug_assert!(*fast_until == 0 || *fast_until == fields.fast_until(), "the limit must be current");
+        if *fast_until == 0 {
+            return None;
+        }
+        debug_assert!(*fast_until == fields.fast_until(), "the limit must be current");
         let index = fields.log.stage_fast(record, *fast_until)?;
         fields.count_appended(slice::from_ref(record));
         Some(index)
@@ -105,7 +104,7 @@ impl DerefMut for WalState {
 }
 
 impl Fields {
-    pub(super) fn new(log: Log, losses: Arc<LossCounters>, recoveries: u64) -> Self {
+    pub(super) fn new(log: Log, recoveries: u64) -> Self {
         Self {
             log,
             backlog: None,
@@ -118,10 +117,12 @@ impl Fields {
             watchers: 0,
             background: Background::default(),
             is_closed: false,
-            losses: Losses::new(losses),
             truncations: TruncationChain::default(),
-            awaited_writes: Vec::new(),
-            no_space: None,
+            revocable: None,
+            paused: None,
+            committing: Arc::default(),
+            grace_until: None,
+            retryable: None,
             metrics: Metrics { recoveries, ..Metrics::default() },
         }
     }
@@ -160,16 +161,10 @@ impl Fields {
         if self.is_closed { Err(Failure::Closed) } else { Ok(()) }
     }
 
-    /// Fails if the log is closed, or if records of `writer` may be lost.
-    pub(crate) fn check_append(&self, writer: &Writer) -> Result<(), Failure> {
+    /// Fails if the log is closed or poisoned.
+    pub(crate) fn check_usable(&self) -> Result<(), Failure> {
         self.check_open()?;
-        self.losses.report_own(writer)
-    }
-
-    /// Fails if the log is closed, or if `writer` has not learned of a loss yet.
-    pub(crate) fn check_sync(&self, writer: &Writer) -> Result<(), Failure> {
-        self.check_open()?;
-        self.losses.report(writer)
+        self.log.check_poison()
     }
 
     /// Returns the group that contains everything staged so far, or creates it.
@@ -186,10 +181,15 @@ impl Fields {
         }
     }
 
+    /// A group that succeeds only if the entries before `end` are durable. Some of them must not be durable yet.
+    pub(crate) fn group_until(&mut self, end: Index, clock: &Clock) -> Arc<Group> {
+        if end <= self.log.next_index() { self.join(clock) } else { self.newest_group(clock) }
+    }
+
     /// The reason for which the last operations failed.
     pub(super) fn last_failure(&self) -> Failure {
         let poison = self.log.poison().cloned().map(Failure::Poisoned);
-        poison.or(self.no_space.clone()).unwrap_or(Failure::Closed)
+        poison.or(self.retryable.clone()).unwrap_or(Failure::Closed)
     }
 
     /// If the next index has moved back from `before`, fails the tickets of the removed entries.
@@ -204,31 +204,17 @@ impl Fields {
         self.groups.succeed_until(self.log.durable_watermark(), outcomes);
     }
 
-    /// Fails the groups that `failure` concerns, and records a loss. `end` was the end of the log before the failure.
-    pub(super) fn handle_failure(
-        &mut self,
-        failure: &Failure,
-        end: Lsn,
-        is_removal: bool,
-        outcomes: &mut Outcomes,
-    ) {
-        let is_usable = matches!(failure, Failure::NoSpace(_) | Failure::Refused(_));
-        if is_usable && is_removal {
-            return;
-        }
-        let new_end = self.log.end_watermark();
-        self.awaited_writes.retain(|write| **write <= new_end);
-        let kept = if is_usable { new_end } else { self.log.durable_watermark() };
-        let mut tickets = self.groups.fail_after(kept, failure, outcomes);
-        if let Some(backlog) = self.backlog.take() {
-            tickets += backlog.tickets;
-            outcomes.push(backlog.group, Err(failure.clone()));
-        }
-        // Otherwise, every later call fails anyway.
-        if is_usable {
-            self.no_space = Some(failure.clone());
-            self.losses.record(failure, (new_end < end).then_some(new_end), tickets);
-        }
+    /// Fails the groups that `failure` concerns.
+    pub(super) fn handle_failure(&mut self, failure: &Failure, outcomes: &mut Outcomes) {
+        let kept = if failure.is_retryable() {
+            self.retryable = Some(failure.clone());
+            self.revoke(failure);
+            self.log.written_watermark()
+        } else {
+            self.log.durable_watermark()
+        };
+        self.groups.fail_after(kept, failure, outcomes);
+        self.fail_backlog(failure, outcomes);
     }
 
     /// Offset up to which an append only has to copy its record into the buffer. 0 if an append has more to do.

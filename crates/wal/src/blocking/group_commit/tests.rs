@@ -266,8 +266,6 @@ fn full_disk_is_reported_to_all_waiters() {
                     }
                 }));
                 disk.set_faults(Faults::default());
-                // If a sync of the interval lost records, the next call reports it once.
-                let _told = wal.sync();
                 wal.sync().unwrap();
                 let index = wal.append(b"there is space again").unwrap();
                 wal.sync().unwrap();
@@ -281,7 +279,7 @@ fn full_disk_is_reported_to_all_waiters() {
 }
 
 #[test]
-fn rollback_without_a_waiter_is_reported_to_the_next_caller() {
+fn a_full_disk_loses_no_acknowledged_record() {
     for commit in [CommitPolicy::Interval(Duration::from_millis(1)), CommitPolicy::NoSync] {
         for seed in schedules() {
             scheduled::run(seed, move || {
@@ -293,32 +291,21 @@ fn rollback_without_a_waiter_is_reported_to_the_next_caller() {
                     ..Faults::default()
                 });
                 let appended = Arc::new(AtomicUsize::new(0));
-                let reported = Arc::new(AtomicUsize::new(0));
-                let (appends, refusals) = (Arc::clone(&appended), Arc::clone(&reported));
+                let appends = Arc::clone(&appended);
                 join(threads(&wal, 2, move |wal, writer| {
                     for record in 0..3 {
-                        match wal.append(&[writer, record]) {
-                            Ok(_) => appends.fetch_add(1, Ordering::Relaxed),
-                            Err(_) => refusals.fetch_add(1, Ordering::Relaxed),
-                        };
-                        if writer == 0 && wal.flush().is_err() {
-                            refusals.fetch_add(1, Ordering::Relaxed);
+                        appends
+                            .fetch_add(usize::from(wal.append(&[writer, record]).is_ok()), Ordering::Relaxed);
+                        if writer == 0 {
+                            let _may_be_full = wal.flush();
                         }
                     }
                 }));
                 disk.set_faults(Faults::default());
-                let other = wal.clone();
-                if wal.close().is_err() {
-                    reported.fetch_add(1, Ordering::Relaxed);
-                }
-                assert!(matches!(other.sync(), Err(SyncError::Closed)), "closed in any case");
+                wal.close().unwrap();
                 disk.unlock();
                 let records = open(&disk, commit, 50, seed).last_index().map_or(0, Index::get);
-                let is_lost = (appended.load(Ordering::Relaxed) as u64) > records;
-                assert!(
-                    !is_lost || reported.load(Ordering::Relaxed) > 0,
-                    "{records} are left, and no call reported the loss"
-                );
+                assert_eq!(records, appended.load(Ordering::Relaxed) as u64);
             });
         }
     }

@@ -4,16 +4,15 @@ use std::sync::Arc;
 
 use crate::blocking::group::Group;
 use crate::blocking::group_commit::{Shared, WalState};
-use crate::blocking::losses::Writer;
 use crate::blocking::sync::MutexGuard;
 use crate::disk::Disk;
 use crate::error::Failure;
 
 impl<D: Disk> Shared<D> {
     /// Writes everything staged to the operating system.
-    pub(crate) fn flush(&self, writer: &Writer) -> Result<(), Failure> {
-        let mut state = self.await_backlog(self.lock());
-        state.check_sync(writer)?;
+    pub(crate) fn flush(&self) -> Result<(), Failure> {
+        let (mut state, staged) = self.await_backlog(self.lock());
+        state.check_open().and(staged)?;
         state.log.request_flush()?;
         let state = self.wait_until_written(state)?;
         self.lead_if_leaderless(state)
@@ -32,27 +31,21 @@ impl<D: Disk> Shared<D> {
         &'a self,
         mut state: MutexGuard<'a, WalState>,
     ) -> Result<MutexGuard<'a, WalState>, Failure> {
-        let end = state.log.end_watermark();
+        let mut end = state.log.end_watermark();
         loop {
             if state.log.written_watermark() >= end {
                 return Ok(state);
             }
-            // Fails if the log was poisoned while this thread waited.
-            if let Err(failure) = state.log.request_flush() {
+            // Fails if the log was closed or poisoned while this thread waited.
+            if let Err(failure) = state.check_open().and_then(|()| state.log.request_flush()) {
                 self.pass(state);
                 return Err(failure);
             }
-            if state.is_claimed() {
-                let write = Arc::new(end);
-                state.awaited_writes.push(Arc::clone(&write));
+            if end > state.log.end_watermark() {
+                // A call has withdrawn its change.
+                end = state.log.end_watermark();
+            } else if state.is_claimed() {
                 state = self.wait_for_turn(state);
-                let at = state.awaited_writes.iter().position(|other| Arc::ptr_eq(other, &write));
-                let Some(at) = at else {
-                    let failure = state.last_failure();
-                    self.pass(state);
-                    return Err(failure);
-                };
-                state.awaited_writes.swap_remove(at);
             } else {
                 let (next, result) = self.lead(state, |state| state.log.written_watermark() >= end);
                 state = next;
@@ -68,7 +61,8 @@ impl<D: Disk> Shared<D> {
         group: &Arc<Group>,
     ) -> Result<(), Failure> {
         if state.is_deferred(group) {
-            state = self.await_backlog(state);
+            // The group gets the failure.
+            (state, _) = self.await_backlog(state);
         }
         state.groups.count_waiter(group);
         self.settle(state, group)
@@ -155,9 +149,8 @@ impl<D: Disk> Shared<D> {
         let (mut state, result, mut outcomes) =
             self.perform_all(state, |state| !state.groups.contains(group));
         if let Err(failure) = result
-            && let Some(tickets) = state.groups.fail(group, &failure, &mut outcomes)
+            && state.groups.fail(group, &failure, &mut outcomes)
         {
-            state.losses.record(&failure, None, tickets);
             // The thread that was woken to lead next may have belonged to this group.
             self.hand_off(&state);
         }

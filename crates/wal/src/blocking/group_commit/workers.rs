@@ -55,6 +55,9 @@ impl<D: Disk> Shared<D> {
                 backlog.count_waiter(group);
             }
         }
+        if state.is_deferred(group) {
+            self.resume_backlog(&mut state);
+        }
         if state.has_leader {
             return;
         }

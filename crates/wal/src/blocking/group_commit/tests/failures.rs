@@ -1,9 +1,6 @@
 //! Failures that other threads cause: each call reports what became of its own records.
 
-use std::future::Future;
-use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Waker};
 
 use samestep_replay_traits::Index;
 
@@ -145,29 +142,46 @@ fn a_refused_removal_fails_no_read() {
     }
 }
 
-/// A future requests a sync and is dropped. If the leader of another group then loses its record, the next call reports
-/// it.
+/// All callers wait for their records, in one of three ways, and repeat the append after an error.
 #[test]
-fn rollback_after_the_leaders_goal_is_reported_to_the_next_caller() {
-    for seed in 0..4 * schedules().end {
+fn repeated_appends_leave_no_duplicates() {
+    for commit in POLICIES {
+        for seed in schedules() {
+            scheduled::run(seed, move || {
+                let disk = ScheduledDisk::default();
+                let wal = open(&disk, commit, 3, seed);
+                let full_for = 1 + seed % 11;
+                disk.set_faults(Faults { writes_before_full: Some(seed % 5), full_for, ..Faults::default() });
+                join(threads(&wal, 4, move |wal, thread| {
+                    let append = || match thread {
+                        0 if commit.is_durable_on_return() => wal.append(&[thread]).is_ok(),
+                        1 => wal.append_ticket(&[thread]).is_ok_and(|ticket| block_on(ticket).is_ok()),
+                        _ => wal.append_ticket(&[thread]).is_ok_and(|ticket| ticket.wait().is_ok()),
+                    };
+                    for _ in 0..2 {
+                        while !append() {}
+                    }
+                }));
+                assert_eq!(wal.last_index(), Some(Index::new(8)), "{commit:?}");
+            });
+        }
+    }
+}
+
+/// Other threads request the failing write again and again. A prune must still return.
+#[test]
+fn syncs_on_a_full_disk_do_not_starve_a_prune() {
+    for seed in schedules() {
         scheduled::run(seed, move || {
             let disk = ScheduledDisk::default();
             let wal = open(&disk, CommitPolicy::NoSync, 50, seed);
-            block_on(wal.append_ticket(b"starts the background thread").unwrap()).unwrap();
-            let faults = Faults { writes_before_full: Some(1), full_for: 1, ..Faults::default() };
-            disk.set_faults(faults);
-            let reported = Arc::new(Mutex::new(false));
-            let is_reported = Arc::clone(&reported);
-            join(threads(&wal, 2, move |wal, thread| {
-                let mut ticket = wal.append_ticket(&[thread]).unwrap();
-                if thread == 0 {
-                    *is_reported.lock().unwrap() |= ticket.wait().is_err();
-                } else {
-                    let _dropped = Pin::new(&mut ticket).poll(&mut Context::from_waker(Waker::noop()));
-                }
-            }));
-            let is_reported = *reported.lock().unwrap() | wal.sync().is_err();
-            assert!(is_reported || wal.last_index() == Some(Index::new(3)), "a record is lost");
+            wal.append(b"kept").unwrap();
+            disk.set_faults(Faults { writes_before_full: Some(0), full_for: u64::MAX, ..Faults::default() });
+            let others = threads(&wal, 3, |wal, _| while wal.sync().is_err() {});
+            assert!(matches!(wal.prune_through(Index::new(0)), Err(PruneError::NoSpace(_))));
+            disk.set_faults(Faults::default());
+            join(others);
+            assert_eq!(wal.durable_index(), Some(Index::new(1)));
         });
     }
 }

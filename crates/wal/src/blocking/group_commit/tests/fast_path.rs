@@ -29,7 +29,7 @@ fn perform_but_remove_nothing(log: &mut crate::log::Log) {
 #[test]
 fn each_rare_condition_alone_ends_the_fast_path() {
     type Case = (&'static str, fn(&mut Fields));
-    let cases: [Case; 11] = [
+    let cases: [Case; 12] = [
         ("the log is closed", |state| state.is_closed = true),
         ("tickets wait in the backlog", |state| drop(state.defer(&[NewRecord::new(b"deferred")]).unwrap())),
         ("a call has exclusive access", |state| state.exclusive = Some(Exclusive::KeepsIndices)),
@@ -44,6 +44,12 @@ fn each_rare_condition_alone_ends_the_fast_path() {
             state.log.request_flush().unwrap();
             perform_but_remove_nothing(&mut state.log);
             state.log.poison_by_driver("a test");
+        }),
+        ("a write has failed", |state| {
+            state.log.request_flush().unwrap();
+            let write = state.log.poll_op().unwrap();
+            state.log.handle_completion_keeping(write, Err(io::ErrorKind::StorageFull.into())).unwrap_err();
+            perform_but_remove_nothing(&mut state.log);
         }),
         ("a rotation is requested", |state| state.log.request_rotate().unwrap()),
         ("a rotation is running", |state| {

@@ -1,10 +1,14 @@
 //! Threads run random scripts at the same time, under a seeded schedule, while the disk fills and gets space again.
 //!
-//! Every record has a payload of its own. In the end, each confirmed record must be at its index, and no refused one
-//! may be in the log.
+//! Each thread interleaves two tasks, which share its handle. Threads may share one handle, too. A task's `sync`
+//! confirms all its changes that returned `Ok`, whatever errors any task has seen since.
+//!
+//! Every change has a payload of its own. In the end, each confirmed change must be in the log, and no refused one.
 
 use std::collections::BTreeMap;
+use std::pin::Pin;
 use std::sync::{Arc, Mutex};
+use std::task::{Context, Waker};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -14,7 +18,7 @@ use samestep_replay_traits::Index;
 use super::disk::{Faults, ScheduledDisk};
 use super::{Log, POLICIES, block_on, join, open, threads};
 use crate::blocking::sync::scheduled;
-use crate::{CommitPolicy, Error, ReadError};
+use crate::{CommitPolicy, Error, ReadError, StateRecord};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -23,6 +27,9 @@ enum Step {
     Wait(usize),
     Await(usize),
     DropTicket(usize),
+    /// Polls the ticket once, and drops it.
+    Cancel(usize),
+    PutState,
     Sync,
     Flush,
     Rotate,
@@ -39,45 +46,80 @@ fn step() -> impl Strategy<Value = Step> {
         2 => len().prop_map(Step::Wait),
         2 => len().prop_map(Step::Await),
         3 => len().prop_map(Step::DropTicket),
+        1 => len().prop_map(Step::Cancel),
+        2 => Just(Step::PutState),
         4 => Just(Step::Sync),
         1 => Just(Step::Flush),
         1 => Just(Step::Rotate),
         1 => Just(Step::Prune),
         2 => Just(Step::Replay),
-        2 => (0..3_u64, 1..3_u64).prop_map(|(after, count)| Step::Fill(after, count)),
+        2 => (0..3_u64, 1..8_u64).prop_map(|(after, count)| Step::Fill(after, count)),
     ]
+}
+
+/// Where a change is stored. Each state record has a slot of its own.
+#[derive(Clone, Copy, Debug)]
+enum Target {
+    Entry(Index),
+    Slot(u16),
 }
 
 /// The answers that the threads got.
 #[derive(Default)]
 struct Answers {
-    confirmed: Vec<(Index, Vec<u8>)>,
+    confirmed: Vec<(Target, Vec<u8>)>,
     refused: Vec<Vec<u8>>,
 }
 
-fn run_script(wal: &Log, disk: &ScheduledDisk, thread: u8, script: &[Step], answers: &Mutex<Answers>) {
-    let mut unsynced = Vec::new();
-    for (number, &step) in (0..).zip(script) {
+fn run_script(
+    wal: &Log,
+    disk: &ScheduledDisk,
+    thread: u8,
+    script: &[(usize, Step)],
+    answers: &Mutex<Answers>,
+) {
+    let mut tasks = [Vec::new(), Vec::new()];
+    for (number, &(task, step)) in (0..).zip(script) {
+        let unsynced = &mut tasks[task];
         let payload = |len| [vec![thread, number], vec![7; len]].concat();
+        let mut note = |outcome: Result<Target, Error>, payload| {
+            match outcome {
+                Ok(target) => unsynced.push((target, payload)),
+                Err(_) => answers.lock().unwrap().refused.push(payload),
+            }
+            outcome.map(drop)
+        };
         let outcome = match step {
-            Step::Append(len) | Step::DropTicket(len) | Step::Wait(len) | Step::Await(len) => {
-                let outcome = append(wal, step, &payload(len));
-                match (&outcome, step) {
-                    (Ok(index), Step::Append(_) | Step::DropTicket(_)) => {
-                        unsynced.push((*index, payload(len)));
+            Step::Append(len) | Step::DropTicket(len) | Step::Cancel(len) => {
+                note(append(wal, step, &payload(len)).map(Target::Entry), payload(len))
+            }
+            Step::Wait(len) | Step::Await(len) => match wal.append_ticket(&payload(len)) {
+                Ok(mut ticket) => {
+                    let waited =
+                        if matches!(step, Step::Wait(_)) { ticket.wait() } else { block_on(&mut ticket) };
+                    let change = (Target::Entry(ticket.index()), payload(len));
+                    match ticket.try_outcome() {
+                        Some(Ok(_)) => answers.lock().unwrap().confirmed.push(change),
+                        Some(Err(_)) => answers.lock().unwrap().refused.push(change.1),
+                        None => unsynced.push(change),
                     }
-                    (Ok(index), _) => answers.lock().unwrap().confirmed.push((*index, payload(len))),
-                    (Err(_), _) => answers.lock().unwrap().refused.push(payload(len)),
+                    assert!(waited.is_err() || matches!(ticket.try_outcome(), Some(Ok(_))));
+                    waited.map(drop).map_err(Error::from)
                 }
-                outcome.map(drop)
+                Err(error) => note(Err(error.into()), payload(len)),
+            },
+            Step::PutState => {
+                let slot = u16::from_le_bytes([thread, number]);
+                let stored =
+                    wal.put_state(slot, &StateRecord { index: Index::new(0), aux: 0, payload: payload(0) });
+                note(stored.map(|()| Target::Slot(slot)).map_err(Error::from), payload(0))
             }
             Step::Sync => {
-                let synced = wal.sync().map(|()| answers.lock().unwrap().confirmed.append(&mut unsynced));
+                let synced = wal.sync().map(|()| answers.lock().unwrap().confirmed.append(unsynced));
                 synced.map_err(Error::from)
             }
             Step::Flush => wal.flush().map_err(Error::from),
             Step::Rotate => wal.rotate().map_err(Error::from),
-            // The errors of the following calls do not count as the report of a loss.
             Step::Prune => {
                 let pruned = wal.prune_through(Index::new(wal.next_index().get() / 3));
                 assert!(pruned.map_err(Error::from).err().is_none_or(|error| error.is_no_space()));
@@ -95,18 +137,19 @@ fn run_script(wal: &Log, disk: &ScheduledDisk, thread: u8, script: &[Step], answ
         };
         if let Err(error) = outcome {
             assert!(error.is_no_space(), "{step:?}: {error:?}");
-            unsynced.clear();
         }
     }
 }
 
 fn append(wal: &Log, step: Step, payload: &[u8]) -> Result<Index, Error> {
-    Ok(match step {
-        Step::Wait(_) => wal.append_ticket(payload)?.wait()?,
-        Step::Await(_) => block_on(wal.append_ticket(payload)?)?,
-        Step::DropTicket(_) => wal.append_ticket(payload)?.index(),
-        _ => wal.append(payload)?,
-    })
+    if matches!(step, Step::Append(_)) {
+        return Ok(wal.append(payload)?);
+    }
+    let mut ticket = wal.append_ticket(payload)?;
+    if matches!(step, Step::Cancel(_)) {
+        let _pending_or_durable = Pin::new(&mut ticket).poll(&mut Context::from_waker(Waker::noop()))?;
+    }
+    Ok(ticket.index())
 }
 
 /// Returns the entries from `from` on, and checks that none is omitted.
@@ -119,7 +162,7 @@ fn replay(wal: &Log, from: Index) -> Result<BTreeMap<Index, Vec<u8>>, ReadError>
     Ok(entries)
 }
 
-fn run(scripts: Vec<Vec<Step>>, commit: CommitPolicy, shares_handle: bool, seed: u64) {
+fn run(scripts: Vec<Vec<(usize, Step)>>, commit: CommitPolicy, shares_handle: bool, seed: u64) {
     let disk = ScheduledDisk::default();
     let wal = Arc::new(open(&disk, commit, 6, seed));
     let answers = Arc::new(Mutex::new(Answers::default()));
@@ -137,11 +180,17 @@ fn run(scripts: Vec<Vec<Step>>, commit: CommitPolicy, shares_handle: bool, seed:
     let first = wal.first_index().unwrap_or(wal.next_index());
     let entries = replay(&wal, first).unwrap();
     let answers = answers.lock().unwrap();
-    for (index, payload) in answers.confirmed.iter().filter(|(index, _)| *index >= first) {
-        assert!(entries.get(index) == Some(payload), "the confirmed entry {index} is lost");
-        assert!(Some(*index) <= durable, "the confirmed entry {index} is not durable");
+    for (target, payload) in &answers.confirmed {
+        let is_kept = match *target {
+            Target::Entry(index) => {
+                index < first || (entries.get(&index) == Some(payload) && Some(index) <= durable)
+            }
+            Target::Slot(slot) => wal.state(slot).is_some_and(|state| state.payload == *payload),
+        };
+        assert!(is_kept, "the confirmed {target:?} is lost");
     }
-    assert!(!entries.values().any(|entry| answers.refused.contains(entry)), "a refused record is in the log");
+    let mut found = entries.into_values().chain(wal.states().map(|(_, state)| state.payload));
+    assert!(!found.any(|payload| answers.refused.contains(&payload)), "a refused change is in the log");
 }
 
 proptest! {
@@ -154,7 +203,7 @@ proptest! {
 
     #[test]
     fn confirmed_records_are_kept_and_refused_ones_are_not(
-        scripts in vec(vec(step(), 0..12), 3),
+        scripts in vec(vec((0..2_usize, step()), 0..14), 3),
         commit in prop::sample::select(&POLICIES[..]),
         shares_handle: bool,
         seed: u32,
