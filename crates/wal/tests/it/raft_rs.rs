@@ -15,6 +15,7 @@ use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, Op, RaftRsStore, Wal}
 
 use crate::support::hooked::Hooked;
 use crate::support::small;
+use crate::switch::Switch;
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -139,6 +140,40 @@ fn hard_state_never_lags_the_log() {
         assert_eq!(((term, vote), commit), (expected, 7));
         assert!(try_open(&disk, &snapshot(6, 1)).is_err(), "entry 7 is missing");
     }
+}
+
+/// raft-rs discards a snapshot whose membership lacks the receiver.
+#[test]
+fn a_new_member_gets_only_a_snapshot_that_includes_it() {
+    let with_members = |index, learners: &[u64]| {
+        let mut snapshot = snapshot(index, 1);
+        let members = snapshot.mut_metadata().mut_conf_state();
+        members.voters = vec![1];
+        members.voters_outgoing = vec![2];
+        members.learners = learners.to_vec();
+        snapshot
+    };
+    let mut store = open(&Hooked::new(|_| Ok(())), &with_members(4, &[]));
+    store.append(&[entry(5, 1, 0)]).unwrap();
+    assert!(store.snapshot(0, 1).is_ok() && store.snapshot(0, 2).is_ok() && !store.wants_snapshot());
+    assert_eq!(store.snapshot(0, 3), Err(StorageError::SnapshotTemporarilyUnavailable.into()));
+    assert!(store.wants_snapshot());
+    store.compact(with_members(5, &[3])).unwrap();
+    assert_eq!((store.snapshot(0, 3), store.wants_snapshot()), (Ok(with_members(5, &[3])), false));
+    assert!(store.snapshot(6, 3).is_err() && store.wants_snapshot());
+}
+
+#[test]
+fn a_vote_and_entries_survive_a_sync_on_a_full_disk() {
+    let (disk, full) = Switch::full_disk();
+    let (mut store, vote) =
+        (open(&disk, &snapshot(0, 0)), HardState { term: 1, vote: 2, ..HardState::default() });
+    store.append(&[entry(1, 1, 9)]).and_then(|()| store.set_hard_state(vote.clone())).unwrap();
+    assert!(full.during(|| store.sync()).is_err());
+    store.sync().unwrap();
+    drop(store);
+    let store = open(&disk, &snapshot(0, 0));
+    assert_eq!((store.initial_state().unwrap().hard_state, store.last_index()), (vote, Ok(1)));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! The part of a Raft log that the store keeps in memory.
 
+use std::cell::Cell;
 use std::collections::VecDeque;
 
 use raft::eraftpb::{Entry, HardState, Snapshot};
@@ -11,6 +12,8 @@ use crate::format::{to_u64, to_usize};
 pub(super) struct Memory {
     pub(super) hard_state: HardState,
     snapshot: Snapshot,
+    /// Raft has asked for a snapshot, and `snapshot` was too old.
+    pub(super) wants_snapshot: Cell<bool>,
     /// The first index and the term of each run of entries with equal terms. The first run includes the snapshot.
     terms: Vec<(u64, u64)>,
     pub(super) last_index: u64,
@@ -27,7 +30,17 @@ impl Memory {
         let (index, term) = position(&snapshot);
         let released = if holds_entries { index } else { u64::MAX };
         let (terms, cache) = (vec![(index, term)], VecDeque::new());
-        Self { hard_state, snapshot, terms, last_index: index, cache, cache_bytes: 0, released }
+        let wants_snapshot = Cell::new(false);
+        Self {
+            hard_state,
+            snapshot,
+            wants_snapshot,
+            terms,
+            last_index: index,
+            cache,
+            cache_bytes: 0,
+            released,
+        }
     }
 
     pub(super) fn install(&mut self, snapshot: Snapshot) {
@@ -36,6 +49,7 @@ impl Memory {
 
     pub(super) fn compact(&mut self, snapshot: Snapshot) {
         self.snapshot = snapshot;
+        self.wants_snapshot.set(false);
         let first = self.first_index();
         self.terms.drain(..self.terms.partition_point(|(start, _)| *start < first) - 1);
         self.evict();
@@ -91,8 +105,14 @@ impl Memory {
         Ok(self.terms[self.terms.partition_point(|(start, _)| *start <= index) - 1].1)
     }
 
-    pub(super) fn snapshot(&self, index_min: u64) -> raft::Result<Snapshot> {
-        if position(&self.snapshot).0 < index_min.max(1) {
+    /// The snapshot, if it reaches `index_min` and node `to` can use it. raft-rs discards one whose membership lacks the
+    /// receiver. No node has the id 0.
+    pub(super) fn snapshot(&self, index_min: u64, to: u64) -> raft::Result<Snapshot> {
+        let members = self.snapshot.get_metadata().get_conf_state();
+        let lists = [&members.voters, &members.learners, &members.voters_outgoing];
+        let is_member = to == 0 || lists.iter().any(|ids| ids.contains(&to));
+        if !is_member || position(&self.snapshot).0 < index_min.max(1) {
+            self.wants_snapshot.set(true);
             return Err(StorageError::SnapshotTemporarilyUnavailable.into());
         }
         Ok(self.snapshot.clone())

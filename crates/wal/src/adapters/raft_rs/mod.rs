@@ -24,7 +24,8 @@ use self::durable::Core;
 /// entries and its hard state, in this order, and then call `sync` once. After an error, open the log again.
 ///
 /// The application stores its snapshots, and passes the newest to `open`. Its metadata has the membership. Before the
-/// first one, pass a snapshot at index 0 with the initial voters.
+/// first one, pass a snapshot at index 0 with the initial voters. A member that was added after the newest snapshot
+/// needs a newer one: check [`Self::wants_snapshot`] after each `Ready`.
 ///
 /// The store keeps that snapshot, the first index of each term and the newest entries in memory: 1 MiB of them, and on
 /// an `AsyncWal` all that are not applied. A record is an entry's data, with its term in `aux`. State slot 1 has the
@@ -164,6 +165,14 @@ impl<S: StorageProvider> RaftRsStore<AsyncWal<S>> {
 }
 
 impl<L> RaftRsStore<L> {
+    /// Whether a follower needs a newer snapshot than the store has, for example one whose membership includes it.
+    ///
+    /// If so, make a snapshot at the applied index, with the membership at that index, and pass it to `compact`. Until
+    /// then, the store offers that follower no snapshot, and Raft asks again.
+    pub fn wants_snapshot(&self) -> bool {
+        self.core.memory.wants_snapshot.get()
+    }
+
     fn new(core: Core<L>) -> Self {
         Self { core, wanted: RefCell::default(), fetched: Vec::new() }
     }
@@ -188,8 +197,8 @@ macro_rules! from_memory {
             Ok(self.core.memory.last_index)
         }
 
-        fn snapshot(&self, index_min: u64, _to: u64) -> raft::Result<Snapshot> {
-            self.core.memory.snapshot(index_min)
+        fn snapshot(&self, index_min: u64, to: u64) -> raft::Result<Snapshot> {
+            self.core.memory.snapshot(index_min, to)
         }
     };
 }
