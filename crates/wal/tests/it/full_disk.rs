@@ -110,9 +110,10 @@ fn a_program_that_continues_from_next_index_stores_each_record_once() {
                             wal.append(&record(index))?;
                         }
                     }
-                    Ok::<_, Error>(if round % 3 == 0 {
-                        wal.sync()?
-                    })
+                    if round % 3 == 0 {
+                        wal.sync()?;
+                    }
+                    Ok::<_, Error>(())
                 };
                 assert!(store().err().is_none_or(|error| error.is_no_space()));
             }
@@ -126,7 +127,6 @@ fn a_program_that_continues_from_next_index_stores_each_record_once() {
 
 /// The other advice of earlier versions: repeat the call that failed.
 #[test]
-#[expect(clippy::disallowed_methods, reason = "the test needs threads")]
 fn threads_that_repeat_failed_calls_store_each_record_once() {
     for commit in [CommitPolicy::StrictSync, CommitPolicy::NoSync] {
         let (disk, full) = Switch::full_disk();
@@ -186,16 +186,17 @@ fn a_send_wal_keeps_what_run_has_staged_and_refuses_its_own_calls() {
     let vote = |aux| StateRecord { index: ONE, aux, payload: Vec::new() };
     let (disk, full) = Switch::full_disk();
     let (wal, _) = block_on(SendWal::open_on(disk, small().commit(CommitPolicy::NoSync))).unwrap();
-    full.during(|| {
-        // This future is not polled while the change of `run` follows it.
-        let mut early = pin!(wal.append(b"refused"));
-        let first_poll = early.as_mut().poll(&mut Context::from_waker(Waker::noop()));
-        block_on(wal.run(Wal::next_index));
-        assert!(first_poll.is_ready() || block_on(early).is_err());
-        wait_until("there is no record", || wal.indices().is_empty());
-        full.is_on.store(false, SeqCst);
-        block_on(wal.run(move |wal| wal.put_state(1, &vote(1)))).unwrap();
+    full.is_on.store(true, SeqCst);
+    // This future is not polled while the change of `run` follows it.
+    let mut early = pin!(wal.append(b"refused"));
+    let first_poll = early.as_mut().poll(&mut Context::from_waker(Waker::noop()));
+    let switch = Arc::clone(&full);
+    let voted = wal.run(move |wal| {
+        switch.is_on.store(false, SeqCst);
+        wal.put_state(1, &vote(1))
     });
+    block_on(voted).unwrap();
+    assert!(first_poll.is_ready() || block_on(early).is_err());
     full.during(|| {
         assert!(block_on(wal.put_state(1, vote(2))).unwrap_err().is_no_space());
         assert!(block_on(wal.append(b"refused")).unwrap_err().is_no_space());

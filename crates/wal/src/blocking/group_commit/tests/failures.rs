@@ -168,6 +168,31 @@ fn repeated_appends_leave_no_duplicates() {
     }
 }
 
+/// A ticket that is never waited for follows the record of a blocking append, which then cannot be withdrawn.
+#[test]
+fn a_pinned_append_waits_for_space() {
+    let pinned = Arc::new(Mutex::new(0));
+    for seed in schedules() {
+        let pinned = Arc::clone(&pinned);
+        scheduled::run(seed, move || {
+            let disk = ScheduledDisk::default();
+            let wal = open(&disk, CommitPolicy::StrictSync, 50, seed);
+            disk.set_faults(Faults { writes_before_full: Some(0), full_for: 9, ..Faults::default() });
+            join(threads(&wal, 2, move |wal, thread| {
+                if thread == 1 {
+                    return drop(wal.append_ticket(b"dropped"));
+                }
+                let outcome = wal.append(b"blocking");
+                disk.set_faults(Faults::default());
+                let entries = wal.entries(wal.indices(), u64::MAX).unwrap();
+                assert_eq!(outcome.is_ok(), entries.iter().any(|entry| entry.payload == b"blocking"[..]));
+                *pinned.lock().unwrap() += usize::from(outcome.is_ok());
+            }));
+        });
+    }
+    assert!(*pinned.lock().unwrap() > 0, "no schedule has pinned the append");
+}
+
 /// Other threads request the failing write again and again. A prune must still return.
 #[test]
 fn syncs_on_a_full_disk_do_not_starve_a_prune() {
