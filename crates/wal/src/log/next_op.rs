@@ -74,8 +74,8 @@ impl Log {
     ///
     /// [`Failure::NoSpace`] if the disk is full, and [`Failure::Refused`] if the system refused the operation, for
     /// example because too many files are open. In both cases, continue to perform operations: these clean up after the
-    /// failure. If the operation was a write of records, all unwritten changes are rolled back. The driver must pass the
-    /// error on to each caller that made one.
+    /// failure. If the operation was a write of records, all unwritten changes are rolled back. The driver must pass
+    /// the error on to each caller that made one.
     ///
     /// [`Failure::Poisoned`] if the disk failed. The log then returns no more operations.
     ///

@@ -105,8 +105,8 @@ impl Memory {
         Ok(self.terms[self.terms.partition_point(|(start, _)| *start <= index) - 1].1)
     }
 
-    /// The snapshot, if it reaches `index_min` and node `to` can use it. raft-rs discards one whose membership lacks the
-    /// receiver. No node has the id 0.
+    /// The snapshot, if it reaches `index_min` and node `to` can use it. raft-rs discards one whose membership lacks
+    /// the receiver. No node has the id 0.
     pub(super) fn snapshot(&self, index_min: u64, to: u64) -> raft::Result<Snapshot> {
         let members = self.snapshot.get_metadata().get_conf_state();
         let lists = [&members.voters, &members.learners, &members.voters_outgoing];

@@ -4,7 +4,7 @@
 //! their appends return. They are staged together, before any later record.
 //!
 //! While there is a backlog, a call has exclusive access or the log wants work. So every thread that performs that work
-//! or ends that access also stages the backlog. If that work fails, the backlog stays, and stalls until the next request.
+//! or ends that access also stages the backlog. If that work fails, the backlog stalls until the next request.
 
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub(super) struct Backlog {
 enum Attempt {
     #[default]
     First,
-    /// They failed, and nobody has requested them since.
+    /// They failed, and no call has requested them since.
     Stalled,
     Repeated,
 }

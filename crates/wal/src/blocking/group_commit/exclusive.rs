@@ -16,8 +16,8 @@ pub(crate) enum Exclusive {
 }
 
 impl<D: Disk> Shared<D> {
-    /// Takes exclusive access, after the present leader: no other thread can stage until [`Self::release`]. Also returns
-    /// whether the log is open and its backlog could be staged.
+    /// Takes exclusive access, after the present leader: no other thread can stage until [`Self::release`]. Also
+    /// returns whether the log is open and its backlog could be staged.
     pub(crate) fn acquire_exclusive(
         &self,
         kind: Exclusive,
@@ -36,8 +36,8 @@ impl<D: Disk> Shared<D> {
         self.resume_backlog(&mut state);
         let mut result = state.check_open();
         while result.is_ok() && !self.stage_backlog(&mut state) {
-            (state, _) = self.lead(state, |state| !state.log.is_blocked());
-            result = state.check_backlog();
+            (state, result) = self.lead(state, |state| !state.log.is_blocked());
+            result = result.and(state.check_backlog());
         }
         (state, result)
     }

@@ -266,7 +266,7 @@ impl<D: Disk> Shared<D> {
     }
 }
 
-/// Number of failures after which a leader leaves. On a full disk, other threads can request the same write for ever,
+/// Number of failures after which a leader leaves. On a full disk, other threads can keep requesting the write,
 /// and the leader may be the one that frees space.
 const FAILURES_MAX: u32 = 4;
 
