@@ -8,8 +8,8 @@ use serde_json::json;
 
 use super::{Failed, Outcome, Output, at, counted, human_bytes, print_json, text_of};
 use crate::vere::maintain::{
-    Copied, Live, MaintainError, Refusal, SalvageOptions, export_with, files_to_copy, import_with, is_copy,
-    refuse_incomplete, refuse_unknown, salvage_with,
+    Copied, Live, MaintainError, Refusal, SalvageOptions, check_export, check_import, check_salvage,
+    export_with, files_to_copy, import_with, is_copy, refuse_gaps, refuse_unknown, salvage_with,
 };
 use crate::vere::{Access, Identity, LOG_DIR, Pier, PierError};
 use samestep_lmdb_log::WriteOptions;
@@ -71,8 +71,10 @@ pub(super) fn run_export(args: &ExportArgs) -> Result<Outcome, Failed> {
     let CopyArgs { from, to, .. } = &args.copy;
     let live = if args.live { Live::Allow } else { Live::Refuse };
     if args.copy.dry_run {
-        if from.join(LOG_DIR).is_dir() {
-            refuse_incomplete(from)?;
+        check_export(from, to)?;
+        // As in the export itself, the files of a running ship are not checked.
+        if let Ok(_locked) = Pier::open(from, Access::Read, args.copy.ids()) {
+            refuse_gaps(from, from)?;
         }
         return args.copy.show(to, live, is_copy);
     }
@@ -83,6 +85,7 @@ pub(super) fn run_export(args: &ExportArgs) -> Result<Outcome, Failed> {
 pub(super) fn run_import(args: &ImportArgs) -> Result<Outcome, Failed> {
     let CopyArgs { from, to, .. } = &args.copy;
     if args.copy.dry_run {
+        check_import(from, to)?;
         return args.copy.show(&to.join(".urb"), Live::Refuse, is_copy);
     }
     let copied = import_with(from, to, args.copy.ids(), |file| args.copy.print_file(file))?;
@@ -92,6 +95,7 @@ pub(super) fn run_import(args: &ImportArgs) -> Result<Outcome, Failed> {
 pub(super) fn run_salvage(args: &SalvageArgs) -> Result<Outcome, Failed> {
     let CopyArgs { from, to, json, dry_run, .. } = &args.copy;
     if *dry_run {
+        check_salvage(from, to)?;
         return args.copy.show(&to.join(".urb"), Live::Refuse, |_, _| Ok(false));
     }
     let identity = args.who.zip(args.life).map(|(who, life)| Identity { who, is_fake: args.fake, life });

@@ -6,6 +6,7 @@ use std::io::Write;
 use serde_json::json;
 
 use super::play::chain;
+use super::preflight::{check_space, check_writable};
 use super::{Failed, Outcome, Output, PierArgs, human_bytes, print_json, print_message};
 use crate::vere::maintain::{
     ChopOptions, Plan, RollOptions, SnapshotClaim, Step, plan_chop, plan_migrate, plan_next_epoch, plan_roll,
@@ -127,10 +128,11 @@ impl ChangeArgs {
         self.pier.open(if self.dry_run { Access::Read } else { Access::Write })
     }
 
-    /// Prints and runs the steps of `plan`. With --dry-run, does nothing.
+    /// Prints and runs the steps of `plan`. With --dry-run, only checks that the disk allows them.
     fn run(&self, pier: &Pier, plan: &Plan) -> Result<(), Failed> {
+        check_writable(pier, plan)?;
         if self.dry_run {
-            return Ok(());
+            return check_space(pier, plan);
         }
         plan.run(pier, |step| {
             if !self.pier.json {

@@ -24,6 +24,7 @@ mod info;
 mod lock;
 mod maintain;
 mod play;
+mod preflight;
 mod rock;
 mod stats;
 mod verify;

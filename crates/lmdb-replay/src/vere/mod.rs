@@ -26,7 +26,7 @@ pub use finding::{Finding, Problem, Severity};
 pub use job::{Job, JobError};
 pub use meta::{Identity, MetaIssue, MetaIssueKind, MetaRecord};
 #[cfg(feature = "cli")]
-pub(crate) use pier::LOG_DIR;
+pub(crate) use pier::{LOCK_FILE, LOG_DIR};
 pub use pier::{Access, DiskVersion, Pier, PierError};
 pub use ship_name::ship_name;
 pub use survey::{DataError, DataSurvey, EpochSurvey, SnapshotFiles, Survey};

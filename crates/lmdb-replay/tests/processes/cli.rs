@@ -63,7 +63,9 @@ fn inspect(root: &Path, at: &Path) {
     let before = tree(root);
     for words in LOOKING {
         let output = run(&[words, &[text(at)]].concat());
-        assert!(matches!(output.status.code(), Some(0 | 2)), "{words:?}: {output:?}");
+        let is_refused = at != root && words.contains(&"--dry-run");
+        let codes = if is_refused { [5, 2] } else { [0, 2] };
+        assert!(codes.map(Some).contains(&output.status.code()), "{words:?}: {output:?}");
         assert_eq!(tree(root), before, "{words:?}");
     }
     let shown = run(&["show", text(at), "3"]);

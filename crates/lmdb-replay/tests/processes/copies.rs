@@ -267,6 +267,29 @@ fn failed_command_removes_only_its_own_files() {
     }
 }
 
+#[test]
+fn export_refuses_a_missing_epoch_unless_it_was_chopped_or_salvaged() {
+    for (epoch, missing) in
+        [("0i0", None), ("0i40", Some("events 41 to 60")), ("0i60", Some("events 61 to 61"))]
+    {
+        let dir = scratch();
+        let [mut root, copy, saved] = ["pier", "copy", "saved"].map(|name| dir.path().join(name));
+        make_three_epochs(&root);
+        fs::remove_dir_all(root.join(".urb/log").join(epoch)).unwrap();
+        if let Some(missing) = missing {
+            crate::overlap::assert_refused(dir.path(), &["export", text(&root), text(&copy)], 2, missing);
+            let ship = Pier::open(&root, Access::Write, ProcessIds::Honour).unwrap();
+            let live = run(&["export", "--live", text(&root), text(&copy)]);
+            assert!(live.status.code() == Some(2) && !copy.exists(), "{live:?}");
+            drop(ship);
+            assert_eq!(run(&["salvage", text(&root), text(&saved)]).status.code(), Some(2));
+            root = saved;
+        }
+        let output = run(&["export", text(&root), text(&copy)]);
+        assert!(output.status.success(), "{epoch}: {output:?}");
+    }
+}
+
 /// An old epoch was moved to a disk that is not mounted.
 #[test]
 fn an_export_does_not_omit_a_dangling_link() {

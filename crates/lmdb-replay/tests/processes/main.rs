@@ -15,6 +15,7 @@ mod model;
 mod newer;
 #[cfg(target_os = "linux")]
 mod no_space;
+mod overlap;
 mod piers;
 mod play;
 mod salvage;

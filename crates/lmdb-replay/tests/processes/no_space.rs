@@ -96,6 +96,35 @@ fn sparse_lock_file_on_a_full_disk_is_an_error() {
 }
 
 #[test]
+fn dry_runs_report_a_full_disk() {
+    let (_dir, original) = three_epochs();
+    for (fill, reason) in [("cat /dev/zero >filler", "iB, but"), ("touch $(seq 64)", "0 inodes free")] {
+        let disk = scratch();
+        let _mount =
+            require!(Mount::new(&["-t", "tmpfs", "-o", "size=8m,nr_inodes=64", "none"], disk.path()));
+        // As above, this process opens no file on the disk.
+        let script = format!("cp -R \"$0\" \"$1/pier\" && cd \"$1\" && ! {fill}");
+        let filled = Command::new("sh").args(["-c", &script, text(&original), text(disk.path())]).output();
+        assert!(filled.unwrap().status.success());
+        let root = disk.path().join("pier");
+        let (code, said) = outcome(&["roll", "--dry-run", text(&root)]);
+        assert!(code == Some(5) && said.contains(reason), "{said}");
+        assert!(run(&["chop", "--dry-run", text(&root)]).status.success());
+    }
+}
+
+#[test]
+fn a_read_only_log_is_reported_before_the_first_step() {
+    let (_dir, root) = three_epochs();
+    let log = root.join(".urb/log");
+    let _mount = require!(Mount::new(&["--bind", "-o", "ro", text(&log)], &log));
+    for words in [&["chop"][..], &["chop", "--dry-run"], &["roll"], &["roll", "--dry-run"]] {
+        let (code, said) = outcome(&[words, &[text(&root)]].concat());
+        assert!(code == Some(5) && said.contains("Read-only") && !said.contains(".samestep-"), "{said}");
+    }
+}
+
+#[test]
 fn roll_changes_nothing_without_a_lock_file() {
     let (dir, root) = three_epochs();
     let before = tree(&root);

@@ -1,15 +1,12 @@
 //! `chop`: removes the oldest epochs.
 
 use std::fs;
-use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use crate::rock::ROCK_DIR;
 use crate::vere::finding::Severity;
 use crate::vere::maintain::error::{MaintainError, Refusal};
 use crate::vere::maintain::migrate::temporaries;
-use crate::vere::maintain::mounts::mount_points;
-use crate::vere::maintain::step::{Plan, Step, at, chopped_prefix, parent};
+use crate::vere::maintain::step::{Plan, Step, at, chopped_prefix};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::pier::{DiskVersion, Pier};
 use crate::vere::start_points::is_rock;
@@ -76,7 +73,7 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
     let verified = at(&log_dir, verify_by_file(pier, Depth::Events))?;
     let epochs = &verified.survey.epochs;
     let Some(surplus) = epochs.len().checked_sub(options.keep).filter(|surplus| *surplus > 0) else {
-        return check_removals(pier, plan);
+        return plan.checked(pier);
     };
     let (old, kept) = epochs.split_at(surplus);
     let start = &kept[0];
@@ -101,57 +98,5 @@ pub fn plan_chop(pier: &Pier, options: ChopOptions) -> Result<Plan, MaintainErro
         plan.steps.push(Step::Rename { from: epoch.path.clone(), to: aside.clone() });
         plan.steps.push(Step::Remove(aside));
     }
-    check_removals(pier, plan)
-}
-
-/// Returns `plan`, unless it would remove a mount point or a file of the remaining pier, or break a link to one.
-fn check_removals(pier: &Pier, plan: Plan) -> Result<Plan, MaintainError> {
-    let log_dir = pier.log_dir();
-    let real_log_dir = at(&log_dir, fs::canonicalize(&log_dir))?;
-    let removed: Vec<PathBuf> =
-        plan.removed().filter_map(|path| Some(real_log_dir.join(path.file_name()?))).collect();
-    let is_removed = |point: &PathBuf| removed.iter().any(|dir| point.starts_with(dir)) && point.exists();
-    if let Some(point) = mount_points().into_iter().find(is_removed) {
-        let why =
-            "it is a mount point; unmount it, and run `chop` again; its data remains on that file system";
-        return at(&point, Err(io::Error::new(io::ErrorKind::ResourceBusy, why)));
-    }
-    let epochs = pier.epochs()?.into_iter().map(|epoch| epoch.path);
-    let others = [log_dir, pier.snapshot_dir(), pier.root().join(ROCK_DIR)];
-    let is_kept = |path: &PathBuf| path.exists() && !plan.removed().any(|removed| removed == path);
-    for dir in epochs.chain(others).filter(|dir| is_kept(dir) && dir.is_dir()) {
-        let entries = at(&dir, fs::read_dir(&dir))?.map(|entry| Ok(entry?.path()));
-        let entries: Vec<PathBuf> = at(&dir, entries.collect())?;
-        for path in [dir].into_iter().chain(entries).filter(is_kept) {
-            if let Some(target) = at(&path, leads_through(&path, &removed))? {
-                let why = format!(
-                    "it is a link into {}, which `chop` would remove; move its data out of there first",
-                    target.display()
-                );
-                return Err(Refusal::Damaged { path, why }.into());
-            }
-        }
-    }
-    Ok(plan)
-}
-
-/// The first of `removed` that the resolution of `path` visits. Their parents must be canonical.
-///
-/// `path` must exist, so its links have no cycle.
-fn leads_through<'r>(path: &Path, removed: &'r [PathBuf]) -> io::Result<Option<&'r PathBuf>> {
-    for part in path.ancestors() {
-        let Some(name) = part.file_name() else { continue };
-        let dir = fs::canonicalize(parent(part))?;
-        let entry = dir.join(name);
-        let mut found = removed.iter().find(|removed| entry.starts_with(removed));
-        if found.is_none()
-            && let Ok(target) = fs::read_link(&entry)
-        {
-            found = leads_through(&dir.join(target), removed)?;
-        }
-        if found.is_some() {
-            return Ok(found);
-        }
-    }
-    Ok(None)
+    plan.checked(pier)
 }

@@ -14,6 +14,8 @@ use crate::vere::Pier;
 use crate::vere::finding::Severity;
 use crate::vere::maintain::created::{NewDirs, Temporary, publish};
 use crate::vere::maintain::error::{MaintainError, Refusal};
+use crate::vere::maintain::gaps::refuse_gaps;
+use crate::vere::maintain::overlap::{check_removals, check_target};
 use crate::vere::maintain::step::{at, copy, make_dir, remove};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::pier::{Access, DiskVersion, ENVIRONMENT_LOCK_FILE, LOG_DIR, PierError, SNAPSHOT_DIR};
@@ -58,7 +60,8 @@ pub struct Copied {
 /// [`Refusal::Exists`] if `to` exists and is not a copy of `from`. [`MaintainError::Pier`] if another process has the
 /// pier open and `live` is [`Live::Refuse`], or if another export to `to` is running. [`MaintainError::BadCopy`] if a
 /// data file is corrupt or changes too often. [`Refusal::UnknownVersion`] if a newer release of Vere wrote the log,
-/// because it may have files that this crate does not know. [`Refusal::Damaged`] if an epoch has no data file. After an
+/// because it may have files that this crate does not know. [`Refusal::Damaged`] if an epoch has no data file, or if
+/// an epoch is missing after the oldest one. [`Refusal::InsideSource`] if `to` is among the copied directories. After an
 /// error, nothing is left of the copy.
 pub fn export(from: &Path, to: &Path, live: Live, begin: impl FnMut(&Path)) -> Result<Copied, MaintainError> {
     export_with(from, to, live, ProcessIds::Honour, begin)
@@ -77,24 +80,48 @@ pub fn export_with(
     ids: ProcessIds,
     mut begin: impl FnMut(&Path),
 ) -> Result<Copied, MaintainError> {
+    let temporary = check_export(from, to)?;
+    let _alone = lock_beside(&temporary, ids)?;
+    if at(to, fs::exists(to))? {
+        return if is_copy(from, to)? {
+            refuse_gaps(to, from).map(|()| Copied::default())
+        } else {
+            Err(exists(to))
+        };
+    }
+    let opened = Pier::open(from, Access::Read, ids);
+    // The lock is held during the copy, or not at all.
+    let pier = match opened {
+        Err(PierError::Lock(_) | PierError::EnvironmentInUse { .. }) if live == Live::Allow => None,
+        opened => Some(opened?),
+    };
+    // The files of a running ship are not one state, so only their copy can be checked.
+    if pier.is_some() {
+        refuse_gaps(from, from)?;
+    }
+    let _unfinished = at(&temporary, Temporary::create(&temporary))?;
+    let copied = copy_all(from, &temporary, &mut begin)?;
+    refuse_gaps(&temporary, from)?;
+    at(to, publish(&temporary, to))?;
+    Ok(copied)
+}
+
+/// Checks the paths of an export, and changes nothing. Returns the directory in which the copy is built.
+pub(crate) fn check_export(from: &Path, to: &Path) -> Result<PathBuf, MaintainError> {
     if from.join(LOG_DIR).is_dir() {
         refuse_incomplete(from)?;
     }
     let temporary = temporary_path(to);
-    let _alone = lock_beside(&temporary, ids)?;
-    if at(to, fs::exists(to))? {
-        return if is_copy(from, to)? { Ok(Copied::default()) } else { Err(exists(to)) };
-    }
-    let opened = Pier::open(from, Access::Read, ids);
-    // The lock is held during the copy, or not at all.
-    let _pier = match opened {
-        Err(PierError::Lock(_) | PierError::EnvironmentInUse { .. }) if live == Live::Allow => None,
-        opened => Some(opened?),
-    };
-    let _unfinished = at(&temporary, Temporary::create(&temporary))?;
-    let copied = copy_all(from, &temporary, &mut begin)?;
-    at(to, publish(&temporary, to))?;
-    Ok(copied)
+    check_target(from, to, &temporary)?;
+    Ok(temporary)
+}
+
+/// Like [`check_export`], for an import.
+pub(crate) fn check_import(from: &Path, to: &Path) -> Result<PathBuf, MaintainError> {
+    let temporary = to.join(format!("{OWN_TEMPORARY}import"));
+    check_target(from, &to.join(".urb"), &temporary)?;
+    check_removals(to, &[&temporary])?;
+    Ok(temporary)
 }
 
 /// Copies a pier that no process has open, usually an exported one, into the directory `to`. The directory may exist,
@@ -124,7 +151,7 @@ pub fn import_with(
     mut begin: impl FnMut(&Path),
 ) -> Result<Copied, MaintainError> {
     let urb = to.join(".urb");
-    let temporary = to.join(format!("{OWN_TEMPORARY}import"));
+    let temporary = check_import(from, to)?;
     if at(&urb, fs::exists(&urb))? {
         let _lock = Pier::lock_new(to, ProcessIds::Honour)?;
         // If a call was interrupted after its rename, only this is left to do.
@@ -153,7 +180,7 @@ pub fn import_with(
 /// Fails if a copy of the pier at `root` could lack events: the log is newer, or an epoch has no data file.
 ///
 /// An epoch that Vere did not finish looks like one on an unmounted disk, so the newest epoch is no exception.
-pub(crate) fn refuse_incomplete(root: &Path) -> Result<(), MaintainError> {
+fn refuse_incomplete(root: &Path) -> Result<(), MaintainError> {
     let log_dir = root.join(LOG_DIR);
     refuse_unknown(&log_dir)?;
     for epoch in at(&log_dir, Layout::VERE.epochs_in(&log_dir))? {

@@ -107,7 +107,7 @@ pub fn create_pier(root: &Path, spec: &PierSpec) -> Result<Pier, MaintainError> 
     }
     steps.push(Step::Rename { from: building, to: log_dir });
     let pier = Pier::lock_new(root, ProcessIds::Honour)?;
-    Plan { steps, write: spec.write }.run(&pier, |_| {})?;
+    Plan { steps, write: spec.write }.checked(&pier)?.run(&pier, |_| {})?;
     new_dirs.keep();
     drop(pier);
     Ok(Pier::open(root, Access::Write, ProcessIds::Honour)?)

@@ -63,6 +63,7 @@ pub(super) struct Temporary(PathBuf);
 
 impl Temporary {
     /// Creates the directory `path`. An existing one is left from an interrupted command, and is removed first.
+    /// The caller must have passed it to `check_target`.
     pub(super) fn create(path: &Path) -> io::Result<Self> {
         if fs::exists(path)? {
             remove(path)?;

@@ -26,6 +26,7 @@ use samestep_lmdb_log::Layout;
 /// # Errors
 ///
 /// [`Refusal`] if the log is corrupt, or if the live snapshot is incomplete or does not include the log's last event.
+/// A leftover is refused as in [`plan_chop`](super::plan_chop), if it has a mount point or the target of a link.
 pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     let mut plan = Plan { steps: Vec::new(), write: options.write };
     let log_dir = pier.log_dir();
@@ -37,7 +38,7 @@ pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainE
         }
     }
     if pier.disk_version() == DiskVersion::Epochs {
-        return Ok(plan);
+        return plan.checked(pier);
     }
     let survey = at(&log_dir, Survey::of(pier))?;
     let flat = log_dir.join(Layout::VERE.data_file);
@@ -86,7 +87,7 @@ pub fn plan_migrate(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainE
         Step::Rename { from: top.join(Layout::VERE.data_file), to: flat },
         Step::Remove(top),
     ]);
-    Ok(plan)
+    plan.checked(pier)
 }
 
 /// The directories in which a migration builds epoch 0 and the file beside it, and in which a roll builds its epoch.

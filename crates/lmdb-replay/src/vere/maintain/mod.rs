@@ -9,8 +9,10 @@ mod copy;
 mod create;
 mod created;
 mod error;
+mod gaps;
 mod migrate;
 mod mounts;
+mod overlap;
 mod roll;
 mod salvage;
 mod step;
@@ -20,13 +22,17 @@ pub use append::Appender;
 pub use chop::{ChopOptions, plan_chop};
 pub use copy::{Copied, Live, export, export_with, files_to_copy, import, import_with};
 #[cfg(feature = "cli")]
-pub(crate) use copy::{is_copy, refuse_incomplete};
+pub(crate) use copy::{check_export, check_import, is_copy};
 pub use create::{EpochFormat, PierSpec, create_pier};
 pub use error::{MaintainError, Refusal};
+#[cfg(feature = "cli")]
+pub(crate) use gaps::refuse_gaps;
 pub use migrate::plan_migrate;
 #[cfg(feature = "cli")]
 pub(crate) use roll::plan_next_epoch;
 pub use roll::{RollOptions, SnapshotClaim, plan_roll};
+#[cfg(feature = "cli")]
+pub(crate) use salvage::check_salvage;
 pub use salvage::{SalvageOptions, Salvaged, SalvagedEpoch, salvage, salvage_with};
 pub use step::{Plan, Step};
 pub(crate) use versions::refuse_unknown;

@@ -66,6 +66,7 @@ pub enum SnapshotClaim {
 ///
 /// [`Refusal`] if the newest epoch is corrupt, or if the live snapshot is incomplete or does not end with the log's last
 /// event.
+/// A leftover is refused as in [`plan_chop`](super::plan_chop), if it has a mount point or the target of a link.
 pub fn plan_roll(pier: &Pier, options: RollOptions) -> Result<Plan, MaintainError> {
     if pier.disk_version() != DiskVersion::Epochs {
         return Err(Refusal::NotEpochs.into());
@@ -99,7 +100,7 @@ pub(crate) fn plan_next_epoch(pier: &Pier, options: RollOptions) -> Result<Plan,
             (Some(snapshot), Some(newest)) if snapshot > newest.number => {
                 Err(Refusal::SnapshotStale { snapshot, last: newest.number }.into())
             }
-            _ => Ok(plan),
+            _ => plan.checked(pier),
         };
     };
     let identity = identity_of(data)?;
@@ -116,7 +117,7 @@ pub(crate) fn plan_next_epoch(pier: &Pier, options: RollOptions) -> Result<Plan,
         Step::Check { dir: temporary.clone(), identity },
         Step::Rename { from: temporary, to: log_dir.join(Layout::VERE.epoch_name(last)) },
     ]);
-    Ok(plan)
+    plan.checked(pier)
 }
 
 /// The identity of the ship in a data file.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use crate::durable::{OWN_TEMPORARY, replace, sync_dir};
 use crate::vere::directory_lock::is_out_of_space;
 use crate::vere::maintain::error::MaintainError;
+use crate::vere::maintain::overlap::check_removals;
 use crate::vere::meta::{Identity, MetaRecord, TABLE};
 use crate::vere::pier::Pier;
 use samestep_lmdb_log::DataFile;
@@ -126,6 +127,12 @@ impl Plan {
         done
     }
 
+    /// Returns the plan, if its removals pass [`check_removals`].
+    pub(super) fn checked(self, pier: &Pier) -> Result<Self, MaintainError> {
+        check_removals(pier.root(), &self.removed().map(PathBuf::as_path).collect::<Vec<_>>())?;
+        Ok(self)
+    }
+
     /// The paths that the plan removes. One that is moved aside first is listed by both its names.
     pub(crate) fn removed(&self) -> impl Iterator<Item = &PathBuf> {
         self.steps.iter().filter_map(|step| match step {
@@ -174,6 +181,7 @@ impl Step {
                         format!("{error}; if the epoch is a mount point, unmount it, and run `chop` again");
                     at(from, Err(io::Error::new(error.kind(), why)))
                 }
+                Err(error) if !to.exists() && !is_out_of_space(&error) => at(from, Err(error)),
                 renamed => at(to, renamed),
             },
             Self::Remove(path) => remove_and_lock(path, pier),

@@ -22,6 +22,7 @@ use crate::vere::loss_record::LossRecord;
 use crate::vere::maintain::create::EpochFormat;
 use crate::vere::maintain::created::{NewDirs, Temporary, publish};
 use crate::vere::maintain::error::{MaintainError, Refusal};
+use crate::vere::maintain::overlap::check_target;
 use crate::vere::maintain::step::{at, chopped_prefix, copy, make_dir};
 use crate::vere::maintain::versions::refuse_unknown;
 use crate::vere::meta::{Identity, TABLE};
@@ -100,10 +101,10 @@ pub fn salvage_with(
     let _reading = lock::read(&from.join(LOCK_FILE), ids).map_err(PierError::from)?;
     check_unused(&log_dir)?;
     refuse_unknown(&log_dir)?;
+    let building = check_salvage(from, to)?;
     let mut new_dirs = NewDirs::default();
     at(to, new_dirs.create_all(to))?;
     let guard = lock::write(&to.join(LOCK_FILE), ProcessIds::Honour).map_err(PierError::from)?;
-    let building = to.join(format!("{OWN_TEMPORARY}salvage"));
     let temporary = at(&building, Temporary::create(&building))?;
     for dir in ["put", "get", "log", "chk"] {
         let path = building.join(dir);
@@ -118,6 +119,13 @@ pub fn salvage_with(
     let pier = Pier::open(to, Access::Read, ProcessIds::Honour)?;
     salvaged.has_no_start = !has_start(to, &at(to, Survey::of(&pier))?);
     Ok(salvaged)
+}
+
+/// Checks the paths of a salvage, and changes nothing. Returns the directory in which the new `.urb` is built.
+pub(crate) fn check_salvage(from: &Path, to: &Path) -> Result<PathBuf, MaintainError> {
+    let building = to.join(format!("{OWN_TEMPORARY}salvage"));
+    check_target(from, &to.join(".urb"), &building)?;
+    Ok(building)
 }
 
 struct Work<'a> {
