@@ -166,7 +166,7 @@ impl Runtime {
     ///
     /// # Errors
     ///
-    /// If `root` is not a directory or cannot be opened.
+    /// If `root` is not a directory or cannot be opened. The error names `root`, and has the kind of its cause.
     pub fn providers(&self, root: impl AsRef<Path>, seed: u64) -> io::Result<UringProviders> {
         UringProviders::new(&self.core, root.as_ref(), seed)
     }

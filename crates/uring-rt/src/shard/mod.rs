@@ -83,6 +83,8 @@ pub(crate) struct ShardCore {
     preempt_flags: Rc<PreemptFlags>,
     /// The periods of the preempt timers in flight. Each is shorter than the one before.
     preempt_timers: RefCell<Vec<Duration>>,
+    /// When `yield_if_needed` yields next, in nanoseconds since the start. The event loop does not use it.
+    yield_due_ns: Cell<u64>,
     is_eventfd_read: Cell<bool>,
     is_closed: Cell<bool>,
     is_turning: Cell<bool>,
@@ -175,6 +177,7 @@ impl ShardCore {
             heartbeat: OnceCell::new(),
             start: monotonic(),
             preempt_timers: RefCell::default(),
+            yield_due_ns: Cell::new(0),
             is_eventfd_read: Cell::new(false),
             is_closed: Cell::new(false),
             is_turning: Cell::new(false),

@@ -10,18 +10,58 @@ use std::time::Duration;
 
 use samestep_provider_traits::{JoinError, JoinHandle, TaskProvider};
 
+use crate::base::preempt_flags::PreemptReason;
 use crate::io_scheduler::ROOT_GROUP;
 use crate::shard::ShardCore;
 use crate::shard::run_queues::DEFAULT_SHARES;
 use crate::shard::shares_controller::SharesController;
 use crate::sys::JoinRef;
 
+/// Time between two yields of [`UringTasks::yield_if_needed`] if nothing is urgent.
+const TIME_SLICE_NS: u64 = 500_000;
+
 /// The task provider of one shard. It spawns tasks, and creates the queues that they run in.
 ///
 /// [`spawn`](TaskProvider::spawn) puts a new task into the queue of the task that spawns it.
 /// [`spawn_into`](Self::spawn_into) puts it into another queue.
 ///
-/// # Example
+/// Tasks are cooperative: [`Shares`] divide CPU time only among tasks that wait or yield. A long computation must call
+/// [`yield_if_needed`](Self::yield_if_needed).
+///
+/// # Examples
+///
+/// Two computations that divide the CPU about 10:1 until a timer fires:
+///
+/// ```
+/// use std::{cell::Cell, rc::Rc, time::Duration};
+///
+/// use samestep_provider_traits::{Providers, TimeProvider};
+/// use samestep_uring_rt::{DriverChoice, Latency, Runtime, Shares, TaskGroup};
+///
+/// let runtime = Runtime::builder().driver(DriverChoice::RingOrThreads).build()?;
+/// let world = runtime.providers(".", 7)?;
+/// let is_over = Rc::new(Cell::new(false));
+/// runtime.block_on(async {
+///     let loops = [("serve", 1000), ("compact", 100)].map(|(name, shares)| {
+///         let (tasks, is_over) = (world.task().clone(), Rc::clone(&is_over));
+///         let queue = tasks.create_queue(name, TaskGroup::ROOT, Shares::new(shares), Latency::NotImportant);
+///         world.task().spawn_into(queue, name, async move {
+///             let mut rounds = 0_u64;
+///             while !is_over.get() {
+///                 rounds += 1;
+///                 tasks.yield_if_needed().await;
+///             }
+///             println!("{name}: {rounds} rounds");
+///         })
+///     });
+///     world.time().sleep(Duration::from_millis(100)).await;
+///     is_over.set(true);
+///     for task in loops {
+///         task.await.unwrap();
+///     }
+/// });
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 ///
 /// Random reads by two task queues, of which one is latency-sensitive:
 ///
@@ -48,7 +88,7 @@ use crate::sys::JoinRef;
 ///     let dir = tempfile::tempdir()?;
 ///     let world = runtime.providers(dir.path(), 7)?;
 ///     let tasks = world.task().clone();
-///     // If a query is ready, a running task is asked to yield within half a millisecond.
+///     // On io_uring, a ready query makes `needs_preempt` true for other queues within half a millisecond.
 ///     let matters = Latency::Matters(Duration::from_micros(500));
 ///     let queries = tasks.create_queue("queries", TaskGroup::ROOT, Shares::new(1000), matters);
 ///     let scans = tasks.create_queue("scans", TaskGroup::ROOT, Shares::new(100), Latency::NotImportant);
@@ -93,7 +133,7 @@ pub enum Latency {
     /// - after at most this time, if this queue has ready tasks, for example because the running task woke one.
     ///
     /// Completed file operations, expired timers and wake-ups by other threads are noticed only after the running task
-    /// yields.
+    /// yields. On the threads driver, no task is asked to yield.
     Matters(Duration),
     /// The queue's tasks can wait. Only the [`Shares`] decide when they run.
     NotImportant,
@@ -207,15 +247,25 @@ impl UringTasks {
     }
 
     /// Whether the running task should yield, because tasks of a [latency-sensitive](Latency::Matters) queue must run
-    /// soon. Call this regularly during a long computation. Most calls only read memory, and a few make a system call.
-    /// Always returns `false` on the threads driver, and if [`latency_ring`](crate::RuntimeBuilder::latency_ring) is
-    /// off.
+    /// soon. Most calls only read memory, and a few make a system call. Always returns `false` on the threads driver,
+    /// and if [`latency_ring`](crate::RuntimeBuilder::latency_ring) is off.
+    ///
+    /// It ignores [`Shares`] and timers, so a loop that checks only this can starve other queues. To divide CPU time,
+    /// call [`Self::yield_if_needed`].
     pub fn needs_preempt(&self) -> bool {
         self.0.needs_preempt()
     }
 
-    /// Yields if [`Self::needs_preempt`] returns `true`.
+    /// Yields if [`Self::needs_preempt`] returns `true`, and otherwise once per time slice of 500 µs. The shard then
+    /// handles timers and I/O, and chooses the next queue by its [`Shares`].
+    ///
+    /// Call this regularly during a long computation. It works on both drivers. Each call reads the clock.
     pub async fn yield_if_needed(&self) {
+        let now_ns = self.0.now_ns();
+        if now_ns >= self.0.yield_due_ns.get() {
+            self.0.yield_due_ns.set(now_ns.saturating_add(TIME_SLICE_NS));
+            self.0.preempt_flags.set(PreemptReason::Preempted);
+        }
         if self.needs_preempt() {
             self.yield_now().await;
         }

@@ -234,7 +234,7 @@ impl Shard {
     ///
     /// # Errors
     ///
-    /// If `root` is not a directory or cannot be opened.
+    /// If `root` is not a directory or cannot be opened. The error names `root`, and has the kind of its cause.
     pub fn providers(
         &self,
         root: impl AsRef<std::path::Path>,

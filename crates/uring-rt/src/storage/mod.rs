@@ -91,7 +91,10 @@ pub struct UringLock {
 impl UringStorage {
     pub(crate) fn open_root(core: Rc<ShardCore>, root: &Path) -> io::Result<Self> {
         let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-        let fd = rustix::fs::open(root, flags, Mode::empty())?;
+        let fd = rustix::fs::open(root, flags, Mode::empty()).map_err(|error| {
+            let root = root.to_string_lossy();
+            io::Error::new(error.kind(), format!("cannot open the storage root {root:?}: {error}"))
+        })?;
         Ok(Self { core, root: Rc::new(Root(Arc::new(fd))) })
     }
 

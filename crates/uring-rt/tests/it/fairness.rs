@@ -13,7 +13,9 @@ use samestep_provider_traits::{
     TimeProvider, UdpSocket,
 };
 use samestep_test_support::{HANG_TIMEOUT, wait_until};
-use samestep_uring_rt::{Signal, UringProviders, UringUnixStream, run_shards, shard_channel};
+use samestep_uring_rt::{
+    Latency, Shares, Signal, TaskGroup, UringProviders, UringUnixStream, run_shards, shard_channel,
+};
 
 use crate::machine::{ANY_PORT, builders, drivers, is_readable};
 
@@ -341,5 +343,39 @@ fn timer_slack_coalesces_wake_ups() {
                 assert!(runtime.stats().parks == parks || time.now().as_nanos() >= multiple, "{machine:?}");
             }
         });
+    }
+}
+
+/// The loops end when the timer has fired and the measured times follow the shares.
+#[test]
+fn yield_if_needed_honours_shares_and_timers() {
+    for machine in drivers() {
+        for latency in [Latency::NotImportant, Latency::Matters(Duration::from_micros(500))] {
+            machine.with_runtime(async |world, runtime| {
+                let is_over = Rc::new(Cell::new(false));
+                let give_up = world.time().now() + HANG_TIMEOUT;
+                let queues = [("large", 1000, Latency::NotImportant), ("small", 100, latency)];
+                let loops = queues.map(|(name, shares, latency)| {
+                    let queue =
+                        world.task().create_queue(name, TaskGroup::ROOT, Shares::new(shares), latency);
+                    let (inner, is_over) = (world.clone(), Rc::clone(&is_over));
+                    world.task().spawn_into(queue, name, async move {
+                        while !is_over.get() && inner.time().now() < give_up {
+                            inner.task().yield_if_needed().await;
+                        }
+                    })
+                });
+                let run_ns =
+                    |name| runtime.stats().queues.iter().find(|queue| queue.name == name).unwrap().run_ns;
+                while run_ns("small") < 2_000_000 || run_ns("large") < 5 * run_ns("small") {
+                    world.time().sleep(Duration::from_millis(1)).await;
+                    assert!(world.time().now() < give_up, "{machine:?} {latency:?}");
+                }
+                is_over.set(true);
+                for task in loops {
+                    task.await.unwrap();
+                }
+            });
+        }
     }
 }

@@ -5,9 +5,18 @@ use std::path::Path;
 
 use rustix::fs::{MemfdFlags, memfd_create};
 use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
-use samestep_uring_rt::{Merging, StartError};
+use samestep_uring_rt::{DriverChoice, Merging, Runtime, StartError};
 
 use crate::machine::{builders, machines};
+
+#[test]
+fn the_error_of_a_storage_root_names_its_path() {
+    let runtime = Runtime::builder().driver(DriverChoice::Threads).build().unwrap();
+    for (root, kind) in [("missing", ErrorKind::NotFound), ("/dev/null", ErrorKind::NotADirectory)] {
+        let error = runtime.providers(root, 7).unwrap_err();
+        assert!(error.kind() == kind && error.to_string().contains(root), "{error}");
+    }
+}
 
 /// Offsets and lengths beyond the largest possible file. The kernel gives some of them a special meaning.
 #[test]
