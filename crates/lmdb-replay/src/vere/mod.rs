@@ -25,9 +25,9 @@ pub use event::{EventError, StoredEvent};
 pub use finding::{Finding, Problem, Severity};
 pub use job::{Job, JobError};
 pub use meta::{Identity, MetaIssue, MetaIssueKind, MetaRecord};
+pub use pier::{Access, DiskVersion, Pier, PierError};
 #[cfg(feature = "cli")]
 pub(crate) use pier::{LOCK_FILE, LOG_DIR};
-pub use pier::{Access, DiskVersion, Pier, PierError};
 pub use ship_name::ship_name;
 pub use survey::{DataError, DataSurvey, EpochSurvey, SnapshotFiles, Survey};
 pub use text::TextFile;

@@ -61,8 +61,8 @@ pub struct Copied {
 /// pier open and `live` is [`Live::Refuse`], or if another export to `to` is running. [`MaintainError::BadCopy`] if a
 /// data file is corrupt or changes too often. [`Refusal::UnknownVersion`] if a newer release of Vere wrote the log,
 /// because it may have files that this crate does not know. [`Refusal::Damaged`] if an epoch has no data file, or if
-/// an epoch is missing after the oldest one. [`Refusal::InsideSource`] if `to` is among the copied directories. After an
-/// error, nothing is left of the copy.
+/// an epoch is missing after the oldest one. [`Refusal::InsideSource`] if `to` is among the copied directories.
+/// After an error, nothing is left of the copy.
 pub fn export(from: &Path, to: &Path, live: Live, begin: impl FnMut(&Path)) -> Result<Copied, MaintainError> {
     export_with(from, to, live, ProcessIds::Honour, begin)
 }
