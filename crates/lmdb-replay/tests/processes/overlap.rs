@@ -59,14 +59,13 @@ fn no_command_removes_a_leftover_with_a_mount() {
 #[test]
 fn no_command_removes_a_leftover_with_the_target_of_a_link() {
     for_each_leftover(|dir, words, source, leftover| {
-        for name in ["log/data.mdb", "log/0i60/data.mdb", "chk/north.bin"] {
+        let events = if source.ends_with("flat") { "log/data.mdb" } else { "log/0i60/data.mdb" };
+        for name in [events, "chk/north.bin"] {
             let (link, moved) = (source.join(".urb").join(name), leftover.join("moved"));
-            if link.exists() {
-                fs::rename(&link, &moved).unwrap();
-                symlink(&moved, &link).unwrap();
-                assert_refused(dir, words, 2, "is a link into");
-                fs::rename(moved, link).unwrap();
-            }
+            fs::rename(&link, &moved).unwrap();
+            symlink(&moved, &link).unwrap();
+            assert_refused(dir, words, 2, "is a link into");
+            fs::rename(moved, link).unwrap();
         }
     });
 }
