@@ -9,7 +9,7 @@ use axum::extract::rejection::BytesRejection;
 use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
+use axum::routing::{delete, get, post};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{StreamExt, stream};
 use samestep_emission::backlog::{Published, Refusal, Token};
@@ -30,14 +30,16 @@ impl Outbox {
     /// | `GET /topics/{topic}/subscribers/{name}` | Subscribes, and sends server-sent events. Resumes after the token in `Last-Event-ID`, or else in `?after=`. |
     /// | `POST /topics/{topic}/subscribers/{name}/ack` | Acknowledges up to the token in the body: 204. |
     /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
+    /// | `GET /producers` | Lists the producers and their highest numbers: `[{"number":1,"producer":7}]`. |
+    /// | `DELETE /producers/{producer}` | Retires the producer: 204. |
     /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
     ///
     /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload
     /// is not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
     ///
     /// Other errors are one line of text, and a 4xx changes nothing: 400 malformed, 404 not subscribed, 409 unknown
-    /// token or forgotten number, 410 expired token, 413 too large, 429 a limit is reached. After a 5xx, repeat the
-    /// request.
+    /// token or forgotten number, 410 expired token, 413 too large, 422 key used for other content, 429 a limit is
+    /// reached. After a 5xx, repeat the request.
     ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {
@@ -48,6 +50,8 @@ impl Outbox {
                 "/topics/{topic}/subscribers/{name}/ack",
                 post(ack).layer(DefaultBodyLimit::max(ACK_BYTES_MAX)),
             )
+            .route("/producers", get(producers))
+            .route("/producers/{producer}", delete(retire_producer))
             .route("/metrics", get(metrics))
             .with_state(self.clone())
     }
@@ -113,6 +117,22 @@ async fn unsubscribe(
     Path((topic, name)): Path<(String, String)>,
 ) -> Result<StatusCode, Failure> {
     outbox.unsubscribe(&name, &topic).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+async fn producers(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Failure> {
+    let describe = |it: &Origin| json!({ "number": it.number, "producer": it.producer.get() });
+    let list: serde_json::Value = outbox.producers().await?.iter().map(describe).collect();
+    Ok(([(header::CONTENT_TYPE, "application/json")], format!("{list}\n")))
+}
+
+async fn retire_producer(
+    State(outbox): State<Outbox>,
+    Path(id): Path<String>,
+) -> Result<StatusCode, Failure> {
+    let malformed =
+        |_| Failure(StatusCode::BAD_REQUEST, "the producer id must be a number, such as 7".into());
+    outbox.retire_producer(ProducerId::new(id.parse().map_err(malformed)?)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -184,6 +204,7 @@ fn status_of(error: &Error) -> StatusCode {
         Error::Refused(Refusal::NotSubscribed { .. }) => StatusCode::NOT_FOUND,
         Error::Refused(Refusal::Expired { .. }) => StatusCode::GONE,
         Error::Refused(Refusal::Full { .. } | Refusal::TooMany { .. }) => StatusCode::TOO_MANY_REQUESTS,
+        Error::Refused(Refusal::Reused { .. }) => StatusCode::UNPROCESSABLE_ENTITY,
         Error::Refused(_) => StatusCode::CONFLICT,
         Error::OutOfRange { .. } => StatusCode::PAYLOAD_TOO_LARGE,
         Error::NoSpace(_) => StatusCode::INSUFFICIENT_STORAGE,

@@ -134,7 +134,7 @@ impl Backlog {
             let head = self.topics.get(topic).map(|topic| topic.head).unwrap_or_default();
             let token = head.then(self.end, record::event_bytes(topic, payload), nonce, payload);
             let origin = origin.filter(|_| events.peek().is_none());
-            self.commit(&Record::Event(Event { topic, payload, token }, origin), out);
+            self.commit(&Record::Event(Event { topic, payload, token, origin }), out);
         }
         Ok(Published::New)
     }
@@ -280,6 +280,11 @@ impl Backlog {
         })
     }
 
+    /// Each remembered producer with its highest number, in the order of the ids.
+    pub fn producers(&self) -> impl ExactSizeIterator<Item = Origin> {
+        self.producers.iter().map(|(&producer, window)| Origin { producer, number: window.last })
+    }
+
     fn find(&self, topic: &str, name: &str) -> Result<Option<Cursor>, Refusal> {
         check_name(topic)?;
         check_name(name)?;
@@ -317,7 +322,7 @@ impl Backlog {
     /// Whether `record` can be the next one.
     fn fits(&self, record: &Record<'_>) -> bool {
         match *record {
-            Record::Event(Event { topic, token, .. }, _) => {
+            Record::Event(Event { topic, token, .. }) => {
                 token.seq() == self.published(topic) + 1 && token.end() == self.end.after(record.bytes())
             }
             Record::Subscribe { topic, name } => self.cursor(topic, name).is_none(),
@@ -333,7 +338,7 @@ impl Backlog {
         let start = self.end;
         self.end = start.after(record.bytes());
         match *record {
-            Record::Event(Event { topic, token, .. }, origin) => {
+            Record::Event(Event { topic, token, origin, .. }) => {
                 self.update(topic, |topic| topic.push(token, start));
                 if let Some(Origin { producer, number }) = origin {
                     self.producers.entry(producer).or_default().handle_emitted(number, token.index());

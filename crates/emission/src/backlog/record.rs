@@ -18,25 +18,16 @@ pub struct Event<'a> {
     pub payload: &'a [u8],
     /// The token that acknowledges it, or resumes after it.
     pub token: Token,
+    /// The origin of the call that published it, if it is that call's last event.
+    pub origin: Option<Origin>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Record<'a> {
-    /// Only the last event of a call has the call's origin.
-    Event(Event<'a>, Option<Origin>),
-    Subscribe {
-        topic: &'a str,
-        name: &'a str,
-    },
-    Acknowledge {
-        topic: &'a str,
-        name: &'a str,
-        token: Token,
-    },
-    Unsubscribe {
-        topic: &'a str,
-        name: &'a str,
-    },
+    Event(Event<'a>),
+    Subscribe { topic: &'a str, name: &'a str },
+    Acknowledge { topic: &'a str, name: &'a str, token: Token },
+    Unsubscribe { topic: &'a str, name: &'a str },
     Retire(ProducerId),
 }
 
@@ -48,7 +39,7 @@ impl<'a> Event<'a> {
     /// [`DecodeError`] if the entry is corrupt, or from a later version.
     pub fn decode(index: Index, entry: &'a [u8]) -> Result<Option<Self>, DecodeError> {
         Ok(match Record::decode(index, entry)? {
-            Record::Event(event, _) => Some(event),
+            Record::Event(event) => Some(event),
             _ => None,
         })
     }
@@ -58,7 +49,7 @@ impl<'a> Record<'a> {
     /// The size with which the record counts in the backlog.
     pub(super) fn bytes(&self) -> u64 {
         match *self {
-            Self::Event(event, _) => event_bytes(event.topic, event.payload),
+            Self::Event(event) => event_bytes(event.topic, event.payload),
             Self::Subscribe { topic, name }
             | Self::Acknowledge { topic, name, .. }
             | Self::Unsubscribe { topic, name } => OVERHEAD_BYTES + (topic.len() + name.len()) as u64,
@@ -76,7 +67,7 @@ impl<'a> Record<'a> {
             }
         };
         match *self {
-            Self::Event(Event { topic, payload, token }, origin) => {
+            Self::Event(Event { topic, payload, token, origin }) => {
                 begin(EVENT, &[topic]);
                 token.encode(&mut out);
                 put_number(&mut out, origin.map_or(0, |origin| origin.number));
@@ -107,7 +98,7 @@ impl<'a> Record<'a> {
                     0 => None,
                     number => Some(Origin { producer: ProducerId::new(reader.number()?), number }),
                 };
-                Self::Event(Event { topic, payload: reader.take(reader.remaining())?, token }, origin)
+                Self::Event(Event { topic, payload: reader.take(reader.remaining())?, token, origin })
             }
             (VERSION, SUBSCRIBE) => Self::Subscribe { topic: read_name(reader)?, name: read_name(reader)? },
             (VERSION, ACKNOWLEDGE) => Self::Acknowledge {

@@ -41,6 +41,9 @@ pub(super) struct Progress {
     membership: StoredMembership<u64, BasicNode>,
     /// The newest applied proposal of each node.
     serials: BTreeMap<u64, Serial>,
+    /// The store's digests at the last snapshot. The first release neither writes nor reads them.
+    #[serde(default)]
+    pub(super) digests: Bytes,
 }
 
 /// A snapshot without its events.
@@ -92,11 +95,14 @@ impl RaftStateMachine<Types> for Machine {
 
     /// Writes the snapshot now, between two entries. It is small, because the events stay in their log.
     async fn get_snapshot_builder(&mut self) -> Built {
-        let metadata = encode(&self.progress);
-        let written = self.call(move |store| store.checkpoint(&metadata)).await;
-        Built(written.map(|backlog| {
-            self.set_image(Image { progress: self.progress.clone(), backlog: backlog.into() })
-        }))
+        let mut progress = self.progress.clone();
+        let write = move |store: &mut Store| {
+            progress.digests = store.digests().into();
+            let backlog = store.checkpoint(&encode(&progress))?.into();
+            Ok(Image { progress, backlog })
+        };
+        let written = self.call(write).await;
+        Built(written.map(|image| self.set_image(image)))
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Stored<Box<Cursor<Vec<u8>>>> {
@@ -110,7 +116,9 @@ impl RaftStateMachine<Types> for Machine {
     ) -> Stored<()> {
         let (image, backlog) = Image::decode(bytes.get_ref()).map_err(|error| failed(&error))?;
         let metadata = encode(&image.progress);
-        self.call(move |store| store.install(&metadata, backlog)).await?;
+        let digests = image.progress.digests.clone();
+        self.call(move |store| store.set_digests(&digests).and_then(|()| store.install(&metadata, backlog)))
+            .await?;
         self.progress = image.progress.clone();
         self.set_image(image);
         Ok(())

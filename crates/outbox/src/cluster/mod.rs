@@ -79,7 +79,9 @@ impl Node {
                 problem: format!("the snapshot is missing or too old; {REPLACE}"),
             });
         }
-        let backlog = store.call(|store| Ok(store.state())).await?.into();
+        let digests = progress.digests.clone();
+        let backlog =
+            store.call(move |store| store.set_digests(&digests).map(|()| store.state())).await?.into();
         let image = progress.applied.map(|_| Image { progress: progress.clone(), backlog });
         let (durable, covered) = watch::channel(progress.applied.map(|id| id.index));
         let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));

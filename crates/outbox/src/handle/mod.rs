@@ -122,9 +122,12 @@ impl Outbox {
     /// `origin` makes the call idempotent: each producer numbers its calls from 1, and repeats a call under its number
     /// until it succeeds. Numbers may be skipped, and 65,536 calls of a producer may be in flight.
     ///
+    /// To detect a reused number, the outbox keeps the digests of 262,144 calls. Beyond that, the busiest producer loses
+    /// its older ones, except for the first 16. A used number without a digest counts as a duplicate.
+    ///
     /// # Errors
     ///
-    /// [`Refusal::Full`] while the backlog is full, and [`Error::OutOfRange`] above
+    /// [`Refusal::Reused`] if the number was used for other events, [`Refusal::Full`] while the backlog is full, and [`Error::OutOfRange`] above
     /// [`Options::publish_bytes_max`]. See [`Error`] for the others.
     pub async fn publish_batch<T: AsRef<str>, P: Into<Bytes>>(
         &self,
@@ -201,6 +204,17 @@ impl Outbox {
     pub async fn unsubscribe(&self, name: &str, topic: &str) -> Result<(), Error> {
         let (name, topic) = own_names(name, topic)?;
         self.submit(Command::Unsubscribe { topic, name }).await.map(drop)
+    }
+
+    /// Each remembered producer with its highest number, in the order of the ids. A producer that has lost its counter
+    /// continues above that number.
+    ///
+    /// # Errors
+    ///
+    /// See [`Error`].
+    pub async fn producers(&self) -> Result<Vec<Origin>, Error> {
+        self.submit(Command::Barrier).await?;
+        self.store().call(Store::producers).await
     }
 
     /// Forgets the numbers of a producer that will repeat no call. The outbox remembers at most 4,096 producers.

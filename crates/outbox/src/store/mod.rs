@@ -4,28 +4,33 @@
 //! has the truth: a restart goes back to the snapshot, and Raft applies the later commands again. All replicas derive
 //! the same records, so those that the log already has are skipped.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use samestep_emission::backlog::{Backlog, Refusal, Token};
+use samestep_emission::backlog::{Backlog, Published, Refusal, Token};
+use samestep_emission::{Origin, ProducerId};
 use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, ReadError, Wal};
 
 use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;
 use crate::metrics::SubscriberMetrics;
 
+pub(crate) mod digests;
 pub(crate) mod feed;
 #[cfg(feature = "openraft")]
 mod replica;
 mod snapshot_file;
 pub(crate) mod thread;
 
+use digests::Digests;
 use feed::{Feed, Mailbox};
 
 pub(crate) struct Store {
     directory: PathBuf,
     wal: Wal,
     backlog: Backlog,
+    digests: Digests,
     feed: Feed,
     is_replica: bool,
     /// A write has failed, so `backlog` is ahead of the log.
@@ -61,6 +66,7 @@ impl Store {
             directory,
             wal,
             backlog: Backlog::new(),
+            digests: Digests::default(),
             feed: Feed::default(),
             is_replica,
             is_stale: false,
@@ -88,9 +94,10 @@ impl Store {
     ) -> Result<Vec<Outcome>, Error> {
         self.check_usable()?;
         let (first, mut records) = (self.backlog.next_index(), Vec::new());
-        let apply = |command: &Command| command.apply(&mut self.backlog, issuer, &mut records);
+        let mut digests = BTreeMap::new();
+        let apply = |command: &Command| self.apply(command, issuer, &mut records, &mut digests);
         let outcomes: Vec<_> = commands.clone().map(apply).collect();
-        if let Err(error) = self.append(first, &records) {
+        if let Err(error) = self.append(first, &records, &digests) {
             self.is_stale = true;
             tracing::warn!(error = error.chain(), "outbox cannot write");
             if matches!(&error, Error::Log(cause) if cause.is_poisoned()) {
@@ -150,6 +157,11 @@ impl Store {
         Ok((self.backlog.bytes(), subscribers.collect()))
     }
 
+    pub(crate) fn producers(&mut self) -> Result<Vec<Origin>, Error> {
+        self.check_usable()?;
+        Ok(self.backlog.producers().collect())
+    }
+
     /// Whether enough log was written or acknowledged to repay a snapshot.
     pub(crate) fn wants_checkpoint(&self, segment_bytes: u64) -> bool {
         let (old, new) = (self.checkpoint, Checkpoint::of(&self.backlog, 0));
@@ -162,7 +174,7 @@ impl Store {
     pub(crate) fn checkpoint(&mut self, metadata: &[u8]) -> Result<Vec<u8>, Error> {
         self.check_usable()?;
         let state = self.backlog.snapshot();
-        let new = Checkpoint::of(&self.backlog, state.len());
+        let new = Checkpoint::of(&self.backlog, metadata.len() + state.len());
         // If the snapshot fails, the next attempt waits for more progress.
         self.checkpoint = Checkpoint { next_index: self.checkpoint.next_index, ..new };
         if !self.is_replica {
@@ -185,6 +197,12 @@ impl Store {
         Ok(state)
     }
 
+    /// [`Self::checkpoint`] of an embedded outbox, whose metadata are its digests.
+    fn checkpoint_embedded(&mut self) -> Result<(), Error> {
+        self.check_usable()?;
+        self.checkpoint(&self.digests.encode()).map(drop)
+    }
+
     /// A handle for readers.
     pub(crate) fn wal(&self) -> Wal {
         self.wal.clone()
@@ -203,13 +221,47 @@ impl Store {
         failure.map_or(closed, Err)
     }
 
+    /// Adds the records of `command` to `records`, and the digest of a new call to `digests`, under its last record.
+    fn apply(
+        &mut self,
+        command: &Command,
+        issuer: Issuer,
+        records: &mut Vec<Vec<u8>>,
+        digests: &mut BTreeMap<Index, u32>,
+    ) -> Outcome {
+        let published = command.apply(&mut self.backlog, issuer, records)?;
+        match *command {
+            Command::Publish { ref events, origin: Some((id, number)) } => {
+                let digest = digests::digest(events);
+                if published == Published::New {
+                    digests.extend(self.backlog.next_index().previous().map(|last| (last, digest)));
+                }
+                return self.digests.check(
+                    Origin { producer: ProducerId::new(id), number },
+                    digest,
+                    published,
+                );
+            }
+            Command::RetireProducer(id) => self.digests.retire(ProducerId::new(id)),
+            _ => {}
+        }
+        Ok(published)
+    }
+
     /// Appends the records from `first` on, except those that the log has or had.
-    fn append(&self, first: Index, records: &[impl AsRef<[u8]>]) -> Result<(), Error> {
+    fn append(
+        &self,
+        first: Index,
+        records: &[impl AsRef<[u8]>],
+        digests: &BTreeMap<Index, u32>,
+    ) -> Result<(), Error> {
+        let aux = |index| digests.get(&index).map_or(0, |digest| digests::AUX_BASE + u64::from(*digest));
         let next = self.wal.next_index();
         let indexed = (first.get()..).map(Index::new).zip(records);
         let missing = indexed.filter(|(index, _)| !self.is_replica || *index >= next);
-        let batch: Vec<_> =
-            missing.map(|(index, record)| NewRecord::new(record.as_ref()).with_index(index)).collect();
+        let batch: Vec<_> = missing
+            .map(|(index, record)| NewRecord::new(record.as_ref()).with_index(index).with_aux(aux(index)))
+            .collect();
         if !batch.is_empty() {
             self.wal.append_batch(&batch).map_err(Error::log)?;
         }
@@ -243,15 +295,16 @@ impl Store {
             return Err(mismatch("the snapshot is newer than the log".into()));
         }
         if !self.is_replica {
+            self.digests = Digests::decode(&metadata).map_err(|error| mismatch(error.to_string()))?;
             let too_old = || mismatch("the snapshot is missing, or older than the log".into());
             let mut reader = self.wal.reader_exact(backlog.next_index()).map_err(|error| match error {
                 ReadError::Pruned { .. } => too_old(),
                 error => Error::log(error),
             })?;
             while let Some(entry) = reader.next_entry().map_err(Error::log)? {
-                let replayed = backlog.replay(entry.payload);
-                replayed
-                    .map_err(|error| mismatch(format!("entry {} does not replay: {error}", entry.index)))?;
+                let index = entry.index;
+                let replayed = self.digests.replay(&mut backlog, entry);
+                replayed.map_err(|error| mismatch(format!("entry {index} does not replay: {error}")))?;
             }
             if backlog.needed_from() < self.wal.first_index().unwrap_or(backlog.next_index()) {
                 return Err(mismatch("the log lacks pending events".into()));

@@ -1,11 +1,13 @@
 //! The calls that only a node of a cluster makes on its store.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use samestep_emission::backlog::Backlog;
 use samestep_wal::{Index, LogId, StateRecord};
 
+use super::digests::Digests;
 use super::{NODE_SLOT, Store};
 use crate::error::Error;
 
@@ -36,6 +38,16 @@ impl Store {
         self.backlog.snapshot()
     }
 
+    pub(crate) fn digests(&self) -> Vec<u8> {
+        self.digests.encode()
+    }
+
+    /// Takes the digests from the metadata of a snapshot.
+    pub(crate) fn set_digests(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.digests = Digests::decode(bytes).map_err(|error| Error::corrupt(&self.directory, error))?;
+        Ok(())
+    }
+
     /// Keeps the entries from `first` on, until the result is dropped.
     pub(crate) fn hold(&mut self, first: Index) -> Arc<Index> {
         let hold = Arc::new(first);
@@ -55,7 +67,7 @@ impl Store {
             self.wal.restart_at(needed_from).map_err(Error::log)?;
         }
         if first <= self.wal.next_index() {
-            self.append(first, records)?;
+            self.append(first, records, &BTreeMap::new())?;
         }
         Ok(self.wal.next_index())
     }

@@ -99,7 +99,7 @@ fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, segment_bytes: u64, issue
             let outcomes = store.execute(group.iter().map(|request| &request.command), issuer);
             Request::reply_to_all(group.drain(..), outcomes);
             if store.wants_checkpoint(segment_bytes)
-                && let Err(error) = store.checkpoint(&[])
+                && let Err(error) = store.checkpoint_embedded()
             {
                 tracing::warn!(error = error.chain(), "outbox cannot write a snapshot, so its log grows");
             }

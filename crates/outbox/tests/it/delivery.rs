@@ -129,3 +129,28 @@ async fn a_stream_ends_when_it_is_replaced_removed_overtaken_or_closed() {
     assert!(end.is_none() && closed.is_ok());
     assert!(matches!(outbox.publish("orders", "late").await, Err(Error::Closed)));
 }
+
+#[tokio::test]
+async fn a_number_that_is_reused_for_other_events_is_refused_until_its_producer_is_retired() {
+    let directory = tempdir().unwrap();
+    let origin = Origin { producer: ProducerId::new(7), number: 1 };
+    let first = [("a", "bc"), ("d", "e")];
+    let others = [[("a", "bx"), ("d", "e")], [("ab", "c"), ("d", "e")], [("d", "e"), ("a", "bc")]];
+    let mut outbox = open(directory.path()).await;
+    outbox.publish_batch(first, Some(origin)).await.unwrap();
+    // The digest comes from memory, then from the log, and then from a snapshot.
+    for filler in [1, 100, 1] {
+        for events in others {
+            let outcome = outbox.publish_batch(events, Some(origin)).await;
+            assert!(matches!(outcome, Err(Error::Refused(Refusal::Reused { number: 1, .. }))), "{outcome:?}");
+        }
+        assert_eq!(outbox.publish_batch(first, Some(origin)).await.unwrap(), Published::Duplicate);
+        publish(&outbox, "filler", 1..=filler).await;
+        drop(outbox);
+        outbox = open(directory.path()).await;
+    }
+    assert_eq!(outbox.producers().await.unwrap(), [origin]);
+    outbox.retire_producer(origin.producer).await.unwrap();
+    assert_eq!(outbox.producers().await.unwrap(), []);
+    assert_eq!(outbox.publish_batch(others[0], Some(origin)).await.unwrap(), Published::New);
+}

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::ops::RangeInclusive;
 use std::process::Command;
 
-use samestep_outbox::{Cluster, Error, Options, Origin, Outbox, ProducerId, Token};
+use samestep_outbox::{Cluster, Error, Options, Origin, Outbox, ProducerId, Refusal, Token};
 use tempfile::TempDir;
 
 use crate::server::own_ip;
@@ -91,7 +91,15 @@ async fn new_nodes_copy_the_backlog_and_take_over() {
     publish(&nodes[0], 62..=63).await;
     expect(&nodes[1], Some(stored), 21..=63).await;
     nodes.remove(2).close().await.unwrap();
-    expect(&site.open(7, SECRET, &[]).await.unwrap(), None, 11..=63).await;
+    let restarted = site.open(7, SECRET, &[]).await.unwrap();
+    expect(&restarted, None, 11..=63).await;
+    // The digest has come with a snapshot.
+    let origin = Some(Origin { producer: ProducerId::new(1), number: 1 });
+    let reuse = async || match restarted.publish_batch([("orders", "other")], origin).await {
+        Err(Error::Refused(refusal)) => Ok(Some(refusal)),
+        outcome => outcome.map(|_| None),
+    };
+    assert!(matches!(insist(reuse).await, Some(Refusal::Reused { .. })));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -68,9 +68,12 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
             .to_owned()
     };
     let (before, large) = (state(), vec![0; (1 << 20) + 1]);
+    let repeat = format!("{:1500}", "1 2");
     let stranger = |token| format!("GET /topics/orders/subscribers/new?after={token}");
-    let cases: [(&str, &str, &[u8], u16, &str); 15] = [
-        (PUBLISH, "Idempotency-Key: 1:2\r\n", b"again", 200, ""),
+    let cases: [(&str, &str, &[u8], u16, &str); 17] = [
+        (PUBLISH, "Idempotency-Key: 1:2\r\n", b"other", 422, "used number 2 for other events"),
+        (PUBLISH, "Idempotency-Key: 1:2\r\n", repeat.as_bytes(), 200, ""),
+        ("DELETE /producers/x", "", b"", 400, "must be a number"),
         (PUBLISH, "", &large, 413, "limit of 1048576 bytes"),
         (PUBLISH, "Idempotency-Key: seven\r\n", b"", 400, "such as 7:1"),
         (PUBLISH, "Idempotency-Key: 1:0\r\n", b"", 400, "number from 1"),
@@ -92,6 +95,10 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
         assert!(status == expected && text.contains(message), "{request} {headers}: {status} {text}");
         assert_eq!(state(), before, "{request} {headers}");
     }
+    let producers = || client.send("GET /producers", "", b"").unwrap().1.text();
+    assert_eq!(producers(), "[{\"number\":3,\"producer\":1}]\n");
+    assert_eq!(status("DELETE /producers/1", "", b""), 204);
+    assert_eq!(producers(), "[]\n");
     assert_eq!(status(PUBLISH, "", &large[1..]), 201);
     assert_eq!(status("DELETE /topics/orders/subscribers/billing", "", b""), 204);
     assert!(state().contains("\noutbox_backlog_bytes 0\n"));
