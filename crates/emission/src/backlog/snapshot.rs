@@ -76,7 +76,9 @@ fn read_topic(reader: &mut WireReader<'_>, end: Point) -> Result<Topic, DecodeEr
     DecodeError::check("head", head.end().index <= end.index && head.end().offset <= end.offset)?;
     let mut topic = Topic { head, floor: read_position(reader, head)?, ..Topic::default() };
     for _ in 0..reader.number()? {
-        topic.subscribers.insert(read_name(reader)?.into(), (reader.number()?, read_position(reader, head)?));
+        let name = read_name(reader)?;
+        DecodeError::check("subscriber", !topic.subscribers.contains_key(name))?;
+        topic.insert(name.into(), reader.number()?, read_position(reader, head)?);
     }
     Ok(topic)
 }

@@ -1,6 +1,7 @@
 //! The positions of one topic's subscribers.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use samestep_replay_traits::Index;
 
@@ -22,7 +23,9 @@ pub(super) struct Topic {
     /// The position of the slowest subscriber. New subscribers start here.
     pub(super) floor: Position,
     /// The index of the record that created each subscription, and its position.
-    pub(super) subscribers: BTreeMap<Box<str>, (u64, Position)>,
+    pub(super) subscribers: BTreeMap<Arc<str>, (u64, Position)>,
+    /// The subscribers by acknowledged sequence number and [`Position::from`], slowest first.
+    pub(super) order: BTreeSet<(u64, Point, Arc<str>)>,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,36 +74,52 @@ impl Topic {
     }
 
     pub(super) fn slowest(&self) -> Option<(&str, Position)> {
-        let positions = self.subscribers.iter().map(|(name, (_, position))| (&**name, *position));
-        positions.min_by_key(|(_, position)| (position.acknowledged.seq(), position.from))
+        self.order.first().map(|(_, _, name)| (&**name, self.position_of(name)))
     }
 
-    /// Adds the event whose record begins at `start`.
+    /// Adds the event whose record begins at `start`. Only subscribers without lag are visited.
     pub(super) fn push(&mut self, token: Token, start: Point) {
-        let positions = self.subscribers.values_mut().map(|(_, position)| position);
-        for position in positions.chain([&mut self.floor]) {
-            if position.acknowledged == self.head {
-                position.from = start;
-            }
+        let mut current = Vec::new();
+        while self.order.last().is_some_and(|(seq, ..)| *seq == self.head.seq()) {
+            current.extend(self.order.pop_last());
+        }
+        for (seq, _, name) in current {
+            self.subscribers.get_mut(&name).expect("the subscription must exist").1.from = start;
+            self.order.insert((seq, start, name));
+        }
+        if self.floor.acknowledged == self.head {
+            self.floor.from = start;
         }
         self.head = token;
     }
 
     pub(super) fn subscribe(&mut self, name: &str, created: u64) {
-        self.subscribers.insert(name.into(), (created, self.floor));
+        self.insert(name.into(), created, self.floor);
     }
 
     pub(super) fn acknowledge(&mut self, name: &str, token: Token) {
-        let (_, position) = self.subscribers.get_mut(name).expect("the subscription must exist");
-        let old = std::mem::replace(position, Position { acknowledged: token, from: token.end() });
+        let (name, created, old) = self.remove(name);
+        self.insert(name, created, Position { acknowledged: token, from: token.end() });
         if old == self.floor {
             self.raise_floor();
         }
     }
 
     pub(super) fn unsubscribe(&mut self, name: &str) {
-        self.subscribers.remove(name);
+        self.remove(name);
         self.raise_floor();
+    }
+
+    pub(super) fn insert(&mut self, name: Arc<str>, created: u64, position: Position) {
+        self.order.insert((position.acknowledged.seq(), position.from, Arc::clone(&name)));
+        self.subscribers.insert(name, (created, position));
+    }
+
+    fn remove(&mut self, name: &str) -> (Arc<str>, u64, Position) {
+        let (name, (created, position)) =
+            self.subscribers.remove_entry(name).expect("the subscription must exist");
+        self.order.remove(&(position.acknowledged.seq(), position.from, Arc::clone(&name)));
+        (name, created, position)
     }
 
     fn raise_floor(&mut self) {

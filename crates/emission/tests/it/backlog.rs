@@ -247,3 +247,22 @@ fn every_flipped_bit_of_a_snapshot_or_a_token_is_detected() {
         flips(token.to_string().into()).all(|text| String::from_utf8_lossy(&text).parse::<Token>().is_err())
     );
 }
+
+/// A call that visits all subscribers would make this test take 10 billion steps.
+#[test]
+fn the_most_subscribers_of_one_topic_acknowledge_and_leave_slowest_first() {
+    let (mut backlog, log) = (Backlog::new(), &mut Vec::new());
+    let names: Vec<_> = (0..65_536).map(|number| format!("{number:05}")).collect();
+    for name in &names {
+        backlog.subscribe("a", name, log).unwrap();
+    }
+    let first = backlog.next_index();
+    backlog.publish(names.iter().map(|_| ("a", [].as_slice())), None, 1, u64::MAX, log).unwrap();
+    let token = Event::decode(first, &log[names.len()]).unwrap().unwrap().token;
+    for pair in names.chunks(2) {
+        assert_eq!(backlog.needed_from(), first);
+        backlog.acknowledge("a", &pair[0], token, log).unwrap();
+        backlog.unsubscribe("a", &pair[1], log).unwrap();
+    }
+    assert_eq!(backlog.needed_from().get(), first.get() + 1);
+}

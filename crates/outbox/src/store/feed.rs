@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::task::Waker;
 
 use bytes::Bytes;
-use samestep_emission::backlog::{self, Backlog, Cursor, Refusal};
+use samestep_emission::backlog::{self, Cursor, Refusal};
 use samestep_wal::Index;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
@@ -25,6 +25,7 @@ pub(super) struct Feed {
 pub(crate) struct Mailbox {
     pub(crate) topic: Arc<str>,
     /// [`Cursor::created`].
+    #[cfg(feature = "openraft")]
     created: Index,
     inbox: Mutex<Inbox>,
 }
@@ -62,9 +63,14 @@ impl Default for Feed {
 
 impl Feed {
     pub(super) fn connect(&mut self, topic: &str, name: &str, cursor: Cursor, end: Index) -> Arc<Mailbox> {
-        let Cursor { created, published, .. } = cursor;
+        let published = cursor.published;
         let inbox = Inbox { published, end, events: VecDeque::new(), bytes: 0, error: None, waker: None };
-        let mailbox = Arc::new(Mailbox { topic: topic.into(), created, inbox: Mutex::new(inbox) });
+        let mailbox = Arc::new(Mailbox {
+            topic: topic.into(),
+            #[cfg(feature = "openraft")]
+            created: cursor.created,
+            inbox: Mutex::new(inbox),
+        });
         let old =
             self.mailboxes.entry(topic.into()).or_default().insert(name.into(), Arc::downgrade(&mailbox));
         old.and_then(|old| old.upgrade()).inspect(|old| old.end(Error::Replaced));
@@ -79,15 +85,16 @@ impl Feed {
     }
 
     /// Offers the events among `records`, which are in the log from `first` on.
-    pub(super) fn deliver(&self, first: Index, records: Vec<Vec<u8>>) {
+    pub(super) fn deliver(&mut self, first: Index, records: Vec<Vec<u8>>) {
         if self.mailboxes.is_empty() {
             return;
         }
         for (index, record) in (first.get()..).zip(records) {
             let record = Bytes::from(record);
             let Ok(Some(event)) = backlog::Event::decode(Index::new(index), &record) else { continue };
-            let mailboxes = self.mailboxes.get(event.topic).into_iter().flat_map(BTreeMap::values);
-            for mailbox in mailboxes.filter_map(Weak::upgrade) {
+            let Some(mailboxes) = self.mailboxes.get_mut(event.topic) else { continue };
+            mailboxes.retain(|_, mailbox| mailbox.strong_count() > 0);
+            for mailbox in mailboxes.values().filter_map(Weak::upgrade) {
                 let (payload, topic) = (record.slice_ref(event.payload), Arc::clone(&mailbox.topic));
                 mailbox.update(|inbox| {
                     (inbox.published, inbox.end) = (event.token.seq(), Index::new(index + 1));
@@ -104,29 +111,34 @@ impl Feed {
         }
     }
 
-    /// Ends the consumers of `topic` whose subscriptions are gone, and shows the others its newest event.
-    pub(super) fn refresh(&mut self, topic: &str, backlog: &Backlog) {
+    /// Ends the consumer of a subscription that is gone.
+    pub(super) fn unsubscribe(&mut self, topic: &str, name: &str) {
         let Some(mailboxes) = self.mailboxes.get_mut(topic) else { return };
-        mailboxes.retain(|name, mailbox| {
-            let Some(mailbox) = mailbox.upgrade() else { return false };
-            let cursor = backlog.cursor(topic, name).filter(|cursor| cursor.created == mailbox.created);
-            match cursor {
-                Some(cursor) => mailbox
-                    .update(|inbox| (inbox.published, inbox.end) = (cursor.published, backlog.next_index())),
-                None => mailbox.end(not_subscribed(topic, name)),
-            }
-            cursor.is_some()
-        });
+        if let Some(mailbox) = mailboxes.remove(name).and_then(|mailbox| mailbox.upgrade()) {
+            mailbox.end(not_subscribed(topic, name));
+        }
         if mailboxes.is_empty() {
             self.mailboxes.remove(topic);
         }
     }
 
+    /// Ends the consumers whose subscriptions are not in `backlog`, and shows the others their newest event.
     #[cfg(feature = "openraft")]
-    pub(super) fn refresh_all(&mut self, backlog: &Backlog) {
-        for topic in self.mailboxes.keys().cloned().collect::<Vec<_>>() {
-            self.refresh(&topic, backlog);
-        }
+    pub(super) fn refresh(&mut self, backlog: &backlog::Backlog) {
+        self.mailboxes.retain(|topic, mailboxes| {
+            mailboxes.retain(|name, mailbox| {
+                let Some(mailbox) = mailbox.upgrade() else { return false };
+                let cursor = backlog.cursor(topic, name).filter(|cursor| cursor.created == mailbox.created);
+                match cursor {
+                    Some(cursor) => mailbox.update(|inbox| {
+                        (inbox.published, inbox.end) = (cursor.published, backlog.next_index());
+                    }),
+                    None => mailbox.end(not_subscribed(topic, name)),
+                }
+                cursor.is_some()
+            });
+            !mailboxes.is_empty()
+        });
     }
 
     pub(super) fn end_all(&mut self, error: &Error) {

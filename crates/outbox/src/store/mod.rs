@@ -107,7 +107,7 @@ impl Store {
         }
         for (command, outcome) in commands.zip(&outcomes) {
             match (command, outcome) {
-                (Command::Unsubscribe { topic, .. }, _) => self.feed.refresh(topic, &self.backlog),
+                (Command::Unsubscribe { topic, name }, _) => self.feed.unsubscribe(topic, name),
                 (Command::Publish { .. }, _) => self.warn_if_full(outcome),
                 _ => {}
             }

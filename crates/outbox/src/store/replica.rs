@@ -77,7 +77,7 @@ impl Store {
         assert!(backlog.next_index() <= self.wal.next_index(), "the records must precede their snapshot");
         self.backlog = backlog;
         self.checkpoint(metadata)?;
-        self.feed.refresh_all(&self.backlog);
+        self.feed.refresh(&self.backlog);
         Ok(())
     }
 
