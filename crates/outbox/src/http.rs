@@ -93,8 +93,10 @@ async fn subscribe(
         }
         Err(error) => return Err(error.into()),
     };
-    Ok(([(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")], body)
-        .into_response())
+    // Without the last one, nginx holds events back until its buffer is full.
+    let headers =
+        [("content-type", "text/event-stream"), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
+    Ok((headers, body).into_response())
 }
 
 /// axum would answer it with `subscribe`, which replaces the consumer.

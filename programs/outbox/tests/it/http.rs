@@ -1,5 +1,6 @@
 //! The HTTP interface, for a plain client and for a browser.
 
+use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;
 
 use samestep_test_support::browser::Browser;
@@ -102,4 +103,14 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
     assert_eq!(status(PUBLISH, "", &large[1..]), 201);
     assert_eq!(status("DELETE /topics/orders/subscribers/billing", "", b""), 204);
     assert!(state().contains("\noutbox_backlog_bytes 0\n"));
+}
+
+#[test]
+fn an_event_stream_forbids_proxies_to_buffer_it() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, client) = start_alone(directory.path());
+    let mut stream = TcpStream::connect(&client.servers[0]).unwrap();
+    write!(stream, "{SUBSCRIBE} HTTP/1.0\r\n\r\n").unwrap();
+    let mut head = BufReader::new(stream).lines().map(Result::unwrap).take_while(|line| !line.is_empty());
+    assert!(head.any(|line| line == "x-accel-buffering: no"));
 }
