@@ -7,3 +7,5 @@ mod kills;
 mod log_store;
 mod server;
 mod simulation;
+mod site;
+mod uploads;

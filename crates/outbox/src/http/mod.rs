@@ -3,13 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use axum::Router;
-use axum::body::{Body, Bytes};
-use axum::extract::rejection::BytesRejection;
-use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
+use axum::body::Body;
+use axum::extract::{Path, RawQuery, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
+use axum::{Extension, Router};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{StreamExt, stream};
 use samestep_emission::backlog::{Published, Refusal, Token};
@@ -20,6 +19,10 @@ use crate::error::Error;
 use crate::event::Event;
 use crate::handle::Outbox;
 use crate::handle::subscription::Subscription;
+
+mod upload;
+
+use upload::Uploads;
 
 impl Outbox {
     /// Returns the HTTP interface, with the feature `http`. It has no authentication: add your own as a layer.
@@ -41,18 +44,19 @@ impl Outbox {
     /// token or forgotten number, 410 expired token, 413 too large, 422 key used for other content, 429 a limit is
     /// reached. After a 5xx, repeat the request.
     ///
+    /// Bodies above 16 KiB share 64 MiB of memory, and further ones wait. A body gets 408 if it grows by less than 16 KiB
+    /// in a minute, or in 2 seconds while others wait.
+    ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {
         Router::new()
-            .route("/topics/{topic}", post(publish).layer(DefaultBodyLimit::max(self.publish_bytes_max())))
+            .route("/topics/{topic}", post(publish))
             .route("/topics/{topic}/subscribers/{name}", get(subscribe).head(refuse_head).delete(unsubscribe))
-            .route(
-                "/topics/{topic}/subscribers/{name}/ack",
-                post(ack).layer(DefaultBodyLimit::max(ACK_BYTES_MAX)),
-            )
+            .route("/topics/{topic}/subscribers/{name}/ack", post(ack))
             .route("/producers", get(producers))
             .route("/producers/{producer}", delete(retire_producer))
             .route("/metrics", get(metrics))
+            .layer(Extension(Uploads::new()))
             .with_state(self.clone())
     }
 }
@@ -62,12 +66,13 @@ struct Failure(StatusCode, String);
 async fn publish(
     State(outbox): State<Outbox>,
     Path(topic): Path<String>,
+    Extension(uploads): Extension<Uploads>,
     headers: HeaderMap,
-    body: Result<Bytes, BytesRejection>,
+    body: Body,
 ) -> Result<StatusCode, Failure> {
     let origin = single_header(&headers, "idempotency-key")?.map(parse_origin).transpose()?;
-    let payload = whole_body(body, outbox.publish_bytes_max())?;
-    Ok(match outbox.publish_batch([(topic, payload)], origin).await? {
+    let upload = uploads.read(body, outbox.publish_bytes_max()).await?;
+    Ok(match outbox.publish_batch([(topic, upload.bytes.clone())], origin).await? {
         Published::New => StatusCode::CREATED,
         Published::Duplicate => StatusCode::OK,
     })
@@ -107,9 +112,10 @@ async fn refuse_head() -> impl IntoResponse {
 async fn ack(
     State(outbox): State<Outbox>,
     Path((topic, name)): Path<(String, String)>,
-    body: Result<Bytes, BytesRejection>,
+    Extension(uploads): Extension<Uploads>,
+    body: Body,
 ) -> Result<StatusCode, Failure> {
-    let token = parse_token(String::from_utf8_lossy(&whole_body(body, ACK_BYTES_MAX)?).trim())?;
+    let token = parse_token(String::from_utf8_lossy(&uploads.read(body, ACK_BYTES_MAX).await?.bytes).trim())?;
     outbox.ack(&name, &topic, token).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -171,15 +177,6 @@ fn single_header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a st
             Err(Failure(StatusCode::BAD_REQUEST, format!("the header {name} must be ASCII, and appear once")))
         }
     }
-}
-
-fn whole_body(body: Result<Bytes, BytesRejection>, bytes_max: usize) -> Result<Bytes, Failure> {
-    body.map_err(|rejection| match rejection.status() {
-        status @ StatusCode::PAYLOAD_TOO_LARGE => {
-            Failure(status, format!("the body exceeds the limit of {bytes_max} bytes"))
-        }
-        status => Failure(status, "the body is incomplete: repeat the request".into()),
-    })
 }
 
 fn parse_origin(text: &str) -> Result<Origin, Failure> {
