@@ -81,7 +81,10 @@ impl Subscription {
             }
             let (published, end) = match self.mailbox.next_after(self.seq, context.waker()) {
                 Next::Event(event) => return Poll::Ready(Ok(event)),
-                Next::Read { published, end } => (published, end),
+                Next::Read { published, start, end } => {
+                    self.read_from = self.read_from.max(start.unwrap_or(self.read_from));
+                    (published, end)
+                }
                 Next::Wait => return Poll::Pending,
                 Next::End(error) => return Poll::Ready(Err(error)),
             };

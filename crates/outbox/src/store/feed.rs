@@ -1,7 +1,7 @@
 //! Passes new events to connected consumers through memory.
 //!
 //! This is only a cache. If a mailbox or all of them together are full, the event is left out, and the consumer reads
-//! it from the log.
+//! it from the log. The mailbox notes its index, so that a consumer without lag need not search for it.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -39,6 +39,8 @@ struct Inbox {
     /// In order, but with gaps.
     events: VecDeque<(Event, OwnedSemaphorePermit)>,
     bytes: usize,
+    /// The sequence numbers and indices of the oldest events that were left out.
+    missed: VecDeque<(u64, Index)>,
     error: Option<Error>,
     waker: Option<Waker>,
 }
@@ -46,9 +48,10 @@ struct Inbox {
 /// The way to a consumer's next event.
 pub(crate) enum Next {
     Event(Event),
-    /// The log has the events up to `published` before `end`.
+    /// The log has the events up to `published` before `end`. If the index of the next one is known, it is `start`.
     Read {
         published: u64,
+        start: Option<Index>,
         end: Index,
     },
     Wait,
@@ -64,7 +67,15 @@ impl Default for Feed {
 impl Feed {
     pub(super) fn connect(&mut self, topic: &str, name: &str, cursor: Cursor, end: Index) -> Arc<Mailbox> {
         let published = cursor.published;
-        let inbox = Inbox { published, end, events: VecDeque::new(), bytes: 0, error: None, waker: None };
+        let inbox = Inbox {
+            published,
+            end,
+            events: VecDeque::new(),
+            bytes: 0,
+            missed: VecDeque::new(),
+            error: None,
+            waker: None,
+        };
         let mailbox = Arc::new(Mailbox {
             topic: topic.into(),
             #[cfg(feature = "openraft")]
@@ -105,6 +116,8 @@ impl Feed {
                     {
                         inbox.bytes += permits.num_permits();
                         inbox.events.push_back((Event { payload, token: event.token, topic }, permits));
+                    } else if inbox.missed.len() < MISSED_MAX {
+                        inbox.missed.push_back((event.token.seq(), Index::new(index)));
                     }
                 });
             }
@@ -168,8 +181,13 @@ impl Mailbox {
                 return Next::Event(event);
             }
         }
+        while inbox.missed.front().is_some_and(|(missed, _)| *missed <= seq) {
+            inbox.missed.pop_front();
+        }
         if inbox.published > seq {
-            return Next::Read { published: inbox.published, end: inbox.end };
+            let start =
+                inbox.missed.front().filter(|(missed, _)| *missed == seq + 1).map(|(_, index)| *index);
+            return Next::Read { published: inbox.published, start, end: inbox.end };
         }
         inbox.events.shrink_to(16);
         inbox.waker = Some(waker.clone());
@@ -199,5 +217,6 @@ pub(super) fn not_subscribed(topic: &str, name: &str) -> Error {
 
 const TOTAL_BYTES_MAX: usize = 32 << 20;
 const MAILBOX_BYTES_MAX: usize = 1 << 20;
+const MISSED_MAX: usize = 64;
 /// About the memory that a queued event takes beside its record.
 const EVENT_BYTES: usize = 192;

@@ -154,3 +154,19 @@ async fn a_number_that_is_reused_for_other_events_is_refused_until_its_producer_
     assert_eq!(outbox.producers().await.unwrap(), []);
     assert_eq!(outbox.publish_batch(others[0], Some(origin)).await.unwrap(), Published::New);
 }
+
+#[tokio::test]
+async fn stalled_consumers_do_not_make_a_quiet_topic_scan_the_log() {
+    let directory = tempdir().unwrap();
+    let outbox =
+        Outbox::open_with(directory.path(), Options::default().segment_bytes(256 << 10)).await.unwrap();
+    let (mut quiet, mut stalled) = (outbox.subscribe("waiting", "quiet").await.unwrap(), Vec::new());
+    for number in 0..40 {
+        stalled.push(outbox.subscribe(&number.to_string(), "busy").await.unwrap());
+    }
+    publish(&outbox, "busy", 1..=1500).await;
+    outbox.publish("quiet", vec![1; 2000]).await.unwrap();
+    // A scan would fail without this file.
+    std::fs::remove_file(directory.path().join("events/seg-00000000000000000002.wal")).unwrap();
+    assert_eq!(quiet.next().await.unwrap().unwrap().payload, vec![1; 2000]);
+}
