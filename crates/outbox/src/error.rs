@@ -84,8 +84,19 @@ impl Error {
     pub(crate) fn corrupt(path: &Path, problem: impl std::fmt::Display) -> Self {
         Self::Unusable {
             path: path.into(),
-            problem: format!("{problem}; restore the whole directory from a backup"),
+            problem: format!(
+                "{problem}; restore an embedded outbox from a backup, or in a cluster {REPLACE}"
+            ),
         }
+    }
+
+    /// `evidence` shows that this node has applied other commands than its cluster.
+    pub(crate) fn diverged(evidence: impl std::fmt::Display) -> Self {
+        let cause = format!(
+            "it has another history than the leader ({evidence}), because some node was rolled back; keep its directory, \
+             which may have events that the cluster has lost, and {REPLACE}"
+        );
+        Self::Stopped { cause }
     }
 
     pub(crate) fn check_range(what: &'static str, value: u64, min: u64, max: u64) -> Result<(), Self> {
@@ -98,3 +109,6 @@ impl Error {
         errors.map(ToString::to_string).collect::<Vec<_>>().join(": ")
     }
 }
+
+/// The only safe repair of a node.
+pub(crate) const REPLACE: &str = "replace this node under a new id";

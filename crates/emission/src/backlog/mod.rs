@@ -30,6 +30,7 @@ use samestep_replay_traits::Index;
 
 use crate::change::{DecodeError, Origin};
 use crate::ids::number::ProducerId;
+use crate::outbox::history::History;
 use crate::window::{NumberStatus, Window};
 
 mod record;
@@ -56,6 +57,8 @@ pub struct Backlog {
     /// The [`Topic::pin`] of each topic that has pending events.
     pins: BTreeSet<(Point, Arc<str>)>,
     subscription_count: usize,
+    /// The exclusive or of the histories of all topics.
+    histories: u64,
     producers: BTreeMap<ProducerId, Window>,
 }
 
@@ -96,6 +99,7 @@ impl Backlog {
             topics: BTreeMap::new(),
             pins: BTreeSet::new(),
             subscription_count: 0,
+            histories: 0,
             producers: BTreeMap::new(),
         }
     }
@@ -260,6 +264,12 @@ impl Backlog {
         self.end.offset
     }
 
+    /// A hash of the log's size and of all events that the present topics ever had. Replicas that have made the same
+    /// calls have the same one, also in later versions.
+    pub fn fingerprint(&self) -> u64 {
+        History(self.histories).then([self.end.index, self.end.offset], &[]).0
+    }
+
     /// Sequence number of the newest event of `topic`. Events count from 1.
     pub fn published(&self, topic: &str) -> u64 {
         self.topics.get(topic).map_or(0, |topic| topic.head.seq())
@@ -355,7 +365,7 @@ impl Backlog {
                 self.subscription_count -= 1;
                 self.update(topic, |topic| topic.unsubscribe(name));
                 if self.topics[topic].subscribers.is_empty() {
-                    self.topics.remove(topic);
+                    self.histories ^= self.topics.remove(topic).map_or(0, |topic| topic.head.history());
                 }
             }
             Record::Retire(producer) => drop(self.producers.remove(&producer)),
@@ -367,7 +377,9 @@ impl Backlog {
         let name = self.topics.get_key_value(name).map_or_else(|| name.into(), |(name, _)| Arc::clone(name));
         let topic = self.topics.entry(Arc::clone(&name)).or_default();
         let old = topic.pin();
+        self.histories ^= topic.head.history();
         change(topic);
+        self.histories ^= topic.head.history();
         if topic.pin() != old {
             if let Some(old) = old {
                 self.pins.remove(&(old, Arc::clone(&name)));

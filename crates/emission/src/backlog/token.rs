@@ -35,6 +35,10 @@ impl Token {
         Index::new(self.end.index.saturating_sub(1))
     }
 
+    pub(super) fn history(self) -> u64 {
+        self.history.0
+    }
+
     pub(super) fn end(self) -> Point {
         self.end
     }

@@ -195,6 +195,7 @@ fn a_restored_log_refuses_the_tokens_of_lost_events_although_it_repeats_their_pa
             outcomes,
             [Ok(()), Err(Refusal::UnknownToken), Err(Refusal::UnknownToken), Err(Refusal::UnknownToken)]
         );
+        assert_ne!(restored.backlog.fingerprint(), world.backlog.fingerprint());
         restored.run(&one_event(), 2);
     }
 }

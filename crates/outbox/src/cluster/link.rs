@@ -4,13 +4,15 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use openraft::Vote;
+use openraft::raft::{VoteRequest, VoteResponse};
 use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::channel::{Channel, Hello, invalid};
 use super::types::{Call, Reply};
-use crate::error::Error;
+use crate::error::{Error, REPLACE};
 use crate::store::thread::StoreHandle;
 
 /// The credentials of this node, and its memory of the others.
@@ -38,10 +40,7 @@ impl Authenticator {
         let is_known = recognized.await.map_err(io::Error::other)?;
         channel.send(&is_known).await?;
         if !channel.receive::<bool>().await? {
-            let cause = format!(
-                "node {} knows this id with another directory; replace this node under a new id",
-                peer.id
-            );
+            let cause = format!("node {} knows this id with another directory; {REPLACE}", peer.id);
             let _may_be_stopped = self.stop.try_send(Error::Stopped { cause });
             return Err(invalid("the peer has refused this node"));
         }
@@ -90,6 +89,14 @@ impl Link {
         Self(sender)
     }
 
+    /// Asks for the peer's vote and the end of its log. Term 0 is below every election, so the call changes nothing.
+    pub(super) async fn probe(&self) -> Option<VoteResponse<u64>> {
+        match self.call(Call::Vote(VoteRequest::new(Vote::default(), None))).await {
+            Ok(Reply::Vote(response)) => Some(response),
+            _ => None,
+        }
+    }
+
     pub(super) async fn call(&self, call: Call) -> io::Result<Reply> {
         let (reply, outcome) = oneshot::channel();
         let _reported_by_the_outcome = self.0.send((call, reply)).await;
@@ -99,7 +106,7 @@ impl Link {
 
 fn timeout_of(call: &Call) -> Duration {
     match call {
-        Call::Append(_) | Call::Vote(_) | Call::Propose(_) => Duration::from_secs(2),
+        Call::Append(_) | Call::Vote(_) | Call::Propose(_) | Call::Dismiss => Duration::from_secs(2),
         Call::Records { .. } | Call::Snapshot { .. } | Call::SetMembers(_) => Duration::from_secs(10),
     }
 }

@@ -13,6 +13,7 @@ use samestep_emission::backlog::Backlog;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
+use super::history::History;
 use super::types::{Proposal, Serial, Types, decode, encode};
 use crate::command::{Issuer, Outcome};
 use crate::error::Error;
@@ -25,6 +26,9 @@ pub(super) struct Machine {
     /// The issuer of this process.
     pub(super) issuer: Issuer,
     pub(super) progress: Progress,
+    /// The backlog's present fingerprint.
+    pub(super) fingerprint: u64,
+    pub(super) history: History,
     /// The durable snapshot.
     pub(super) image: Option<Image>,
     /// The index of its last entry, for the gate of the log's purges.
@@ -88,6 +92,7 @@ impl RaftStateMachine<Types> for Machine {
                 }
             }
             self.progress.applied = Some(log_id);
+            self.note_history();
             replies.push(());
         }
         Ok(replies)
@@ -116,10 +121,12 @@ impl RaftStateMachine<Types> for Machine {
     ) -> Stored<()> {
         let (image, backlog) = Image::decode(bytes.get_ref()).map_err(|error| failed(&error))?;
         let metadata = encode(&image.progress);
+        self.fingerprint = backlog.fingerprint();
         let digests = image.progress.digests.clone();
         self.call(move |store| store.set_digests(&digests).and_then(|()| store.install(&metadata, backlog)))
             .await?;
         self.progress = image.progress.clone();
+        self.note_history();
         self.set_image(image);
         Ok(())
     }
@@ -130,17 +137,29 @@ impl RaftStateMachine<Types> for Machine {
 }
 
 impl Machine {
+    pub(super) fn note_history(&self) {
+        self.progress.applied.inspect(|applied| self.history.push((applied.index, self.fingerprint)));
+    }
+
     async fn apply_proposal(&mut self, index: u64, proposal: Proposal) -> Stored<()> {
-        let Proposal { node, serial, issuer, commands } = proposal;
+        let Proposal { node, serial, issuer, commands, witness } = proposal;
+        if let Some(Err(error)) = witness.map(|witness| self.history.check(witness)) {
+            return self.call(|_| Err(error)).await;
+        }
         let newest = self.progress.serials.entry(node).or_default();
         let mut outcomes = None;
         if serial > *newest {
             *newest = serial;
             let segment_bytes = self.segment_bytes;
             let execute = move |store: &mut Store| {
-                Ok((store.execute(commands.iter(), issuer)?, store.wants_checkpoint(segment_bytes)))
+                Ok((
+                    store.execute(commands.iter(), issuer)?,
+                    store.fingerprint(),
+                    store.wants_checkpoint(segment_bytes),
+                ))
             };
-            let (executed, wants_snapshot) = self.call(execute).await?;
+            let (executed, fingerprint, wants_snapshot) = self.call(execute).await?;
+            self.fingerprint = fingerprint;
             outcomes = Some(executed);
             if wants_snapshot {
                 self.snapshot_wanted.send_replace(());
@@ -163,7 +182,10 @@ impl Machine {
         call: impl FnOnce(&mut Store) -> Result<T, Error> + Send + 'static,
     ) -> Stored<T> {
         let outcome = self.store.call(|store| {
-            call(store).inspect_err(|error| store.fail(Error::Stopped { cause: error.chain() }))
+            call(store).inspect_err(|error| match error {
+                Error::Stopped { .. } => store.fail(error.clone()),
+                error => store.fail(Error::Stopped { cause: error.chain() }),
+            })
         });
         outcome.await.map_err(|error| failed(&error))
     }

@@ -7,10 +7,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use openraft::error::RaftError;
 use openraft::storage::RaftLogStorage;
-use openraft::{BasicNode, Config, SnapshotPolicy};
-use samestep_wal::{OpenraftStore, SendWal, Wal};
+use openraft::{BasicNode, Config, SnapshotPolicy, Vote};
+use samestep_wal::{OpenError, OpenraftStore, SendWal, Wal};
 use tokio::net::TcpListener;
 use tokio::runtime;
 use tokio::sync::{mpsc, watch};
@@ -18,26 +17,32 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::command::{Issuer, Request};
-use crate::error::Error;
+use crate::error::{Error, REPLACE};
 use crate::store::thread::{StoreHandle, StoreThread};
 use crate::store::{self, Store};
 
 mod channel;
+mod followers;
+mod history;
 mod link;
 mod machine;
 mod network;
 pub(crate) mod options;
 mod proposer;
 mod server;
+mod standing;
 mod types;
 
 use channel::Hello;
+use followers::Followers;
+use history::History;
 use link::Authenticator;
 use machine::{Image, Machine, Progress};
 use network::Network;
 use options::Cluster;
 use proposer::Proposer;
 use server::{Forwarder, Server};
+use standing::{Guard, PROBE_INTERVAL};
 use types::{Call, Raft, Serial, Types};
 
 /// The id and address of each node.
@@ -61,7 +66,9 @@ impl Node {
     ) -> Result<(StoreThread, Self), Error> {
         Error::check_range("the length of the cluster's secret", secret.len() as u64, 16, 4096)?;
         Error::check_range("the number of founders", founders.len() as u64, 0, MEMBERS_MAX)?;
-        let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer).await?;
+        let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer)
+            .await
+            .map_err(|error| advise(&directory.join("events"), error))?;
         let store = thread.handle.clone();
         let listener = TcpListener::bind(address)
             .await
@@ -73,11 +80,19 @@ impl Node {
         } else {
             types::decode(&metadata).map_err(|error| Error::corrupt(&directory, error))?
         };
-        if log.get_log_state().await.map_err(stopped)?.last_purged_log_id > progress.applied {
+        let log_state = log.get_log_state().await.map_err(stopped)?;
+        if log_state.last_purged_log_id > progress.applied {
             return Err(Error::Unusable {
                 path: directory,
                 problem: format!("the snapshot is missing or too old; {REPLACE}"),
             });
+        }
+        let guard = Guard::open(store.clone(), log_state.last_log_id).await?;
+        // openraft would resume this node's term as leader. With an older log, that gives new entries the ids of lost ones.
+        if let Some(vote) =
+            log.read_vote().await.map_err(stopped)?.filter(|vote| vote.leader_id.node_id == id)
+        {
+            log.save_vote(&Vote { committed: false, ..vote }).await.map_err(stopped)?;
         }
         let digests = progress.digests.clone();
         let backlog =
@@ -87,18 +102,25 @@ impl Node {
         let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));
         let (snapshot_wanted, snapshot_requests) = watch::channel(());
         let authenticator = Authenticator { hello, secret, store: store.clone(), stop };
-        let network =
-            Network { authenticator: authenticator.clone(), snapshot_wanted: snapshot_wanted.clone() };
+        let network = Network {
+            followers: Followers::default(),
+            authenticator: authenticator.clone(),
+            snapshot_wanted: snapshot_wanted.clone(),
+        };
         let machine = Machine {
             store: store.clone(),
             segment_bytes,
             issuer,
             progress,
+            fingerprint: store.call(|store| Ok(store.fingerprint())).await?,
+            history: History::default(),
             image,
             durable,
             snapshot_wanted,
             applied,
         };
+        machine.note_history();
+        let history = machine.history.clone();
         let raft_log = log.wal().clone();
         let log = log.purge_after(move |index| {
             let mut covered = covered.clone();
@@ -108,32 +130,41 @@ impl Node {
         });
         let raft =
             Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
-        if founders.contains_key(&id) && !raft.is_initialized().await.map_err(stopped)? {
-            let founders: BTreeMap<_, _> =
-                founders.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
-            if let Err(RaftError::Fatal(error)) = raft.initialize(founders).await {
-                return Err(stopped(error));
-            }
-        }
-
-        let server = Server { raft, authenticator, leader_heard: watch::Sender::new(Instant::now()) };
+        let leader_heard = watch::Sender::new(Instant::now());
+        let server = Server { raft, authenticator, guard, history, leader_heard };
         let forwarder = Forwarder::new(server.clone());
         let proposer =
             Proposer { node: id, issuer, serial: Serial::default(), store, forwarder, applied: outcomes };
         let ((requests, queue), mut tasks) = (mpsc::unbounded_channel(), JoinSet::new());
         tasks.spawn(server.clone().listen(listener));
+        tasks.spawn(server.guard.clone().watch(server.raft.clone(), server.authenticator.clone()));
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
-        Ok((
-            thread,
-            Self {
-                server,
-                raft_log,
-                requests,
-                tasks: Mutex::new(tasks),
-                runtime: runtime::Handle::current(),
-            },
-        ))
+        let node = Self {
+            server,
+            raft_log,
+            requests,
+            tasks: Mutex::new(tasks),
+            runtime: runtime::Handle::current(),
+        };
+        if founders.contains_key(&id) {
+            node.found(founders).await;
+        }
+        Ok((thread, node))
+    }
+
+    /// Writes the first entry of a new cluster, unless the node has a log. A failure stops the node.
+    async fn found(&self, founders: Members) {
+        let raft = &self.server.raft;
+        if raft.is_initialized().await == Ok(false) {
+            if founders.len() == 1 {
+                // It needs no vote. If it was emptied after its cluster grew, the others must get the time to stop it.
+                sleep(3 * PROBE_INTERVAL).await;
+            }
+            let founders: BTreeMap<_, _> =
+                founders.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+            let _may_have_a_log_by_now = raft.initialize(founders).await;
+        }
     }
 
     /// If the node has stopped, drops the request, which its caller notices.
@@ -194,8 +225,9 @@ async fn open_raft_log(
     let mut options = samestep_wal::Options::default().segment_bytes(segment_bytes).prepares_segments(true);
     match &identity {
         Some((old, _)) if *old != id => {
-            let problem =
-                format!("it belongs to node {old}, not to node {id}; use that id, or another directory");
+            let problem = format!(
+                "it belongs to node {old}, not to node {id}; use that id, or this node's own directory"
+            );
             return Err(Error::Unusable { path: directory.into(), problem });
         }
         Some(_) => {}
@@ -206,8 +238,8 @@ async fn open_raft_log(
         problem: format!("the log is missing, or that of another node; {REPLACE}"),
     };
     let log = OpenraftStore::open(&path, options).await.map_err(|error| match error {
-        samestep_wal::Error::Open(samestep_wal::OpenError::NotFound) => lost(),
-        error => Error::log(error),
+        samestep_wal::Error::Open(OpenError::NotFound) => lost(),
+        error => advise(&path, Error::log(error)),
     })?;
     let log_id = log.wal().run(Wal::log_id).await;
     match identity {
@@ -257,6 +289,8 @@ fn config(segment_bytes: u64) -> Config {
         heartbeat_interval: 250,
         election_timeout_min: 750,
         election_timeout_max: 1250,
+        // The guard decides.
+        enable_elect: false,
         // The store asks for snapshots by bytes. This bounds the entries that write nothing.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(segment_bytes / 256),
         // A follower that is further behind gets the events that it lacks, which costs about the same.
@@ -265,10 +299,21 @@ fn config(segment_bytes: u64) -> Config {
     }
 }
 
+/// Replaces the log's advice for corrupt files. A restored or truncated log would have lost acknowledged entries.
+fn advise(path: &Path, error: Error) -> Error {
+    let problem = match error {
+        Error::Log(samestep_wal::Error::Open(OpenError::Corrupt(_) | OpenError::AmbiguousTail { .. })) => {
+            "is corrupt"
+        }
+        Error::Log(samestep_wal::Error::Open(OpenError::WrongLog { .. })) => "has a file of another log",
+        error => return error,
+    };
+    Error::Unusable { path: path.into(), problem: format!("the log {problem}; {REPLACE}") }
+}
+
 fn stopped(cause: impl fmt::Display) -> Error {
     Error::Stopped { cause: cause.to_string() }
 }
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 const MEMBERS_MAX: u64 = 9;
-const REPLACE: &str = "replace this node under a new id";

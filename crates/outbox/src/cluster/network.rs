@@ -17,17 +17,21 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::channel::invalid;
+use super::followers::Followers;
 use super::link::{Authenticator, Link};
 use super::machine::Image;
 use super::types::{Call, Reply, Types};
 
+#[derive(Clone)]
 pub(super) struct Network {
+    pub(super) followers: Followers,
     pub(super) authenticator: Authenticator,
     /// Asks for a new snapshot.
     pub(super) snapshot_wanted: watch::Sender<()>,
 }
 
 pub(super) struct Peer {
+    id: u64,
     link: Link,
     network: Network,
 }
@@ -38,9 +42,7 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
-        let network =
-            Self { authenticator: self.authenticator.clone(), snapshot_wanted: self.snapshot_wanted.clone() };
-        Peer { link: Link::new(self.authenticator.clone(), id, node.addr.clone()), network }
+        Peer { id, link: Link::new(self.authenticator.clone(), id, node.addr.clone()), network: self.clone() }
     }
 }
 
@@ -50,8 +52,21 @@ impl RaftNetwork<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Rpc<AppendEntriesResponse<u64>> {
+        let (vote, previous) = (request.vote, request.prev_log_id);
+        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
+        let matched = self.network.followers.matched(self.id, vote);
         match self.link.call(Call::Append(request)).await {
-            Ok(Reply::Append(response)) => Ok(response),
+            // openraft would panic, or count entries that the follower has lost.
+            Ok(Reply::Append(AppendEntriesResponse::Conflict)) if previous <= matched => {
+                tracing::error!(peer = self.id, "a follower has lost entries: replace it under a new id");
+                Err(unreachable(self.link.call(Call::Dismiss).await).into())
+            }
+            Ok(Reply::Append(response)) => {
+                if response.is_success() {
+                    self.network.followers.acknowledge(self.id, vote, last);
+                }
+                Ok(response)
+            }
             other => Err(unreachable(other).into()),
         }
     }
@@ -79,10 +94,16 @@ impl RaftNetwork<Types> for Peer {
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<Types, Fatal<u64>>> {
+        let last = snapshot.meta.last_log_id;
         tokio::select! {
             closed = cancel => Err(closed.into()),
             reply = self.transfer(vote, snapshot) => match reply {
-                Ok(Reply::Snapshot(response)) => Ok(response),
+                Ok(Reply::Snapshot(response)) => {
+                    if response.vote == vote {
+                        self.network.followers.acknowledge(self.id, vote, last);
+                    }
+                    Ok(response)
+                }
                 other => {
                     // openraft would start the next transfer at once.
                     tokio::time::sleep(BACKOFF).await;
@@ -112,11 +133,18 @@ impl Peer {
         let (_hold, wal) = held.await.map_err(io::Error::other)?;
         let (needed_from, mut first, mut records) = (needed_from.get(), needed_from.get(), Vec::new());
         loop {
+            let (is_opening, sent_end) = (records.is_empty(), first + records.len() as u64);
             first = match self.link.call(Call::Records { needed_from, first, records }).await? {
-                Reply::Records(next) if next >= end.get() => break,
-                Reply::Records(next) => next,
+                // The peer compares the records that it has already.
+                Reply::Records(next) if is_opening => {
+                    next.min(end.get()).saturating_sub(OVERLAP).max(needed_from)
+                }
+                Reply::Records(next) => next.min(sent_end),
                 other => return Ok(other),
             };
+            if first >= end.get() {
+                break;
+            }
             let wal = wal.clone();
             let entries = spawn_blocking(move || wal.entries(Index::new(first)..end, CHUNK_BYTES)).await?;
             if matches!(entries, Err(ReadError::Pruned { .. })) {
@@ -133,4 +161,6 @@ fn unreachable(outcome: io::Result<Reply>) -> Unreachable {
 }
 
 const CHUNK_BYTES: u64 = 1 << 20;
+/// Number of records that a transfer repeats.
+const OVERLAP: u64 = 4;
 const BACKOFF: Duration = Duration::from_millis(200);

@@ -15,8 +15,9 @@ use super::Members;
 ///
 /// Peers authenticate each message with the secret (HMAC-SHA-256). They do not encrypt it.
 ///
-/// Never start a node from an empty or older directory under its old id: it has lost its votes and log entries. Peers
-/// detect the first case. Replace the node with [`Outbox::set_members`](crate::Outbox::set_members).
+/// If a node's directory is lost or corrupt, replace the node under a new id with
+/// [`Outbox::set_members`](crate::Outbox::set_members). Its peers stop a node that was emptied. A node whose directory
+/// was copied waits until all other voters have answered it. `docs/outbox-operations.md` in the repository has the rules.
 ///
 /// ```no_run
 /// use samestep_outbox::{Cluster, Options, Outbox};

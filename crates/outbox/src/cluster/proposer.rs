@@ -54,7 +54,7 @@ impl Proposer {
     /// Repeats a proposal until it is applied, or until all callers in `group` have given up.
     async fn propose(&mut self, commands: Vec<Command>, group: &[Request]) -> Result<Applied, Error> {
         let Self { node, issuer, serial, forwarder, applied, .. } = self;
-        let proposal = Proposal { node: *node, serial: *serial, issuer: *issuer, commands };
+        let proposal = Proposal { node: *node, serial: *serial, issuer: *issuer, commands, witness: None };
         let repeat = async {
             while !group.iter().all(|request| request.reply.is_closed()) {
                 let is_accepted = forwarder.call(Call::Propose(proposal.clone())).await;

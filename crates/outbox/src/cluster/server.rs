@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
-use openraft::{BasicNode, ChangeMembers, ServerState, Snapshot};
+use openraft::{BasicNode, ChangeMembers, LogId, ServerState, Snapshot, Vote};
 use samestep_wal::Index;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
@@ -14,14 +14,19 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Members;
+use super::history::{self, History};
 use super::link::{Authenticator, IDLE_TIMEOUT, Link};
 use super::machine::Image;
+use super::standing::{Guard, Standing};
 use super::types::{Call, Raft, Reply};
+use crate::error::{Error, REPLACE};
 
 #[derive(Clone)]
 pub(super) struct Server {
     pub(super) raft: Raft,
     pub(super) authenticator: Authenticator,
+    pub(super) guard: Guard,
+    pub(super) history: History,
     /// The time at which a leader was last heard, or at which the node started.
     pub(super) leader_heard: watch::Sender<Instant>,
 }
@@ -66,33 +71,69 @@ impl Server {
     async fn answer(&self, call: Call) -> Option<Reply> {
         let (raft, store) = (&self.raft, &self.authenticator.store);
         Some(match call {
+            Call::Vote(request) => {
+                let is_probe = request.vote.leader_id.term == 0;
+                (is_probe || self.guard.supports(request.last_log_id)).then_some(())?;
+                Reply::Vote(raft.vote(request).await.ok()?)
+            }
+            _ if self.guard.standing() == Standing::Unchecked => return None,
             Call::Append(request) => {
+                let ids = request.entries.iter().map(|entry| entry.log_id).chain(request.prev_log_id);
+                self.check_order(request.vote, ids)?;
+                if self.guard.standing() == Standing::New {
+                    self.guard
+                        .change(Standing::New, Standing::Checked { floor: request.leader_commit })
+                        .await
+                        .ok()?;
+                }
                 let response = raft.append_entries(request).await.ok()?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
                     self.leader_heard.send_replace(Instant::now());
                 }
                 Reply::Append(response)
             }
-            Call::Vote(request) => Reply::Vote(raft.vote(request).await.ok()?),
             Call::Records { needed_from, first, records } => {
                 let received = store
                     .call(move |store| store.receive(Index::new(needed_from), Index::new(first), &records));
-                Reply::Records(received.await.ok()?.get())
+                Reply::Records(received.await.map_err(|error| self.stop(error)).ok()?.get())
             }
             Call::Snapshot { vote, meta, image } => {
+                self.check_order(vote, meta.last_log_id.into_iter())?;
                 // A restart may have lost records that were received but not synced.
                 let end = Image::decode(&image).ok()?.1.next_index();
                 store.call(|store| Ok(store.wal().next_index())).await.ok().filter(|next| *next >= end)?;
                 let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(image.into())) };
                 Reply::Snapshot(raft.install_full_snapshot(vote, snapshot).await.ok()?)
             }
-            Call::Propose(proposal) => {
+            Call::Propose(mut proposal) => {
                 // Without a majority, retries would only fill the log.
                 (raft.metrics().borrow().state == ServerState::Leader && self.has_contact()).then_some(())?;
+                proposal.witness = self.history.newest();
                 raft.client_write_ff(proposal).await.ok().map(|_outcome| Reply::Done)?
             }
             Call::SetMembers(members) => self.set_members(members).await?,
+            Call::Dismiss => {
+                let _stops_anyway = self.guard.change(self.guard.standing(), Standing::Unchecked).await;
+                let cause = format!("its directory is older than what it has acknowledged; {REPLACE}");
+                self.stop(Error::Stopped { cause });
+                Reply::Done
+            }
         })
+    }
+
+    /// Stops the node unless the entries `ids` of the leader with `vote` fit those that it has applied.
+    fn check_order(&self, vote: Vote<u64>, mut ids: impl Iterator<Item = LogId<u64>>) -> Option<()> {
+        let metrics = self.raft.metrics();
+        // A deposed leader may have other entries, and Raft refuses them.
+        let applied = Some(metrics.borrow()).filter(|own| vote >= own.vote).and_then(|own| own.last_applied);
+        let checked =
+            applied.map_or(Ok(()), |applied| ids.try_for_each(|id| history::check_order(applied, id)));
+        checked.map_err(|error| self.stop(error)).ok()
+    }
+
+    fn stop(&self, error: Error) {
+        let cause = if let Error::Stopped { cause } = error { cause } else { error.chain() };
+        let _may_be_stopped = self.authenticator.stop.try_send(Error::Stopped { cause });
     }
 
     /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets

@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::Members;
+use super::history::Witness;
 use crate::command::{Command, Issuer};
 
 openraft::declare_raft_types!(pub(super) Types: D = Proposal, R = ());
@@ -24,6 +25,9 @@ pub(super) struct Proposal {
     pub(super) serial: Serial,
     pub(super) issuer: Issuer,
     pub(super) commands: Vec<Command>,
+    /// The leader's state when it accepted the proposal. The first release neither writes nor reads it.
+    #[serde(default)]
+    pub(super) witness: Option<Witness>,
 }
 
 /// Orders the proposals of one node, across its restarts.
@@ -51,6 +55,8 @@ pub(super) enum Call {
     },
     Propose(Proposal),
     SetMembers(Members),
+    /// The node lacks entries that it has acknowledged, and must stop. The first release closes the connection instead.
+    Dismiss,
 }
 
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 //!
 //! An embedded outbox syncs each group of records, and replays them after a crash. On a node of a cluster, the Raft log
 //! has the truth: a restart goes back to the snapshot, and Raft applies the later commands again. All replicas derive
-//! the same records, so those that the log already has are skipped.
+//! the same records, so those that the log already has are only compared.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -16,6 +16,8 @@ use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;
 use crate::metrics::SubscriberMetrics;
 
+#[cfg(feature = "openraft")]
+mod anchor;
 pub(crate) mod digests;
 pub(crate) mod feed;
 #[cfg(feature = "openraft")]
@@ -248,7 +250,7 @@ impl Store {
         Ok(published)
     }
 
-    /// Appends the records from `first` on, except those that the log has or had.
+    /// Appends the records from `first` on, except those that the log has or had. Those must be equal.
     fn append(
         &self,
         first: Index,
@@ -258,6 +260,15 @@ impl Store {
         let aux = |index| digests.get(&index).map_or(0, |digest| digests::AUX_BASE + u64::from(*digest));
         let next = self.wal.next_index();
         let indexed = (first.get()..).map(Index::new).zip(records);
+        for (index, record) in indexed.clone().take_while(|(index, _)| self.is_replica && *index < next) {
+            match self.wal.read(index) {
+                Ok(entry) if entry.payload != record.as_ref() => {
+                    return Err(Error::diverged(format_args!("its record {index} differs")));
+                }
+                Ok(_) | Err(ReadError::Pruned { .. } | ReadError::Corrupt(_)) => {}
+                Err(error) => return Err(Error::log(error)),
+            }
+        }
         let missing = indexed.filter(|(index, _)| !self.is_replica || *index >= next);
         let batch: Vec<_> = missing
             .map(|(index, record)| NewRecord::new(record.as_ref()).with_index(index).with_aux(aux(index)))

@@ -21,21 +21,33 @@ impl Store {
         self.put_state(NODE_SLOT, id, raft_log.as_bytes().to_vec())
     }
 
+    pub(crate) fn node_state(&self, slot: u16) -> Option<Vec<u8>> {
+        self.wal.state(slot).map(|state| state.payload)
+    }
+
+    pub(crate) fn set_node_state(&self, slot: u16, payload: Vec<u8>) -> Result<(), Error> {
+        self.put_state(slot, 0, payload)
+    }
+
     /// Whether peer `id` has the Raft log that it had at the first contact. A node that lost its log has forgotten its
     /// votes and acknowledgements, so it must not take part under its old id.
     pub(crate) fn recognize(&self, id: u64, raft_log: [u8; 16]) -> Result<bool, Error> {
-        let mut known = self.wal.state(PEERS_SLOT).map(|state| state.payload).unwrap_or_default();
+        let mut known = self.node_state(PEERS_SLOT).unwrap_or_default();
         if let Some(peer) = known.chunks(PEER_BYTES).find(|peer| peer.starts_with(&id.to_le_bytes())) {
             return Ok(peer.ends_with(&raft_log));
         }
         known.extend(id.to_le_bytes().into_iter().chain(raft_log));
         known.drain(..known.len().saturating_sub(PEERS_MAX * PEER_BYTES));
-        self.put_state(PEERS_SLOT, 0, known).map(|()| true)
+        self.set_node_state(PEERS_SLOT, known).map(|()| true)
     }
 
     /// The snapshot of the backlog.
     pub(crate) fn state(&self) -> Vec<u8> {
         self.backlog.snapshot()
+    }
+
+    pub(crate) fn fingerprint(&self) -> u64 {
+        self.backlog.fingerprint()
     }
 
     pub(crate) fn digests(&self) -> Vec<u8> {

@@ -5,6 +5,7 @@ mod cluster;
 mod http;
 mod kills;
 mod log_store;
+mod rollback;
 mod server;
 mod simulation;
 mod site;

@@ -1,0 +1,151 @@
+//! Keeps a node that may have forgotten votes or entries out of elections.
+//!
+//! Raft relies on each voter's memory. An empty or copied directory may lack an entry that this node has acknowledged,
+//! and its vote could elect a leader without that entry. But the leader that got the acknowledgement has the entry. So
+//! such a node learns a *floor* from the others, and supports no candidate whose log ends below it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use openraft::raft::{VoteRequest, VoteResponse};
+use openraft::{LogId, Vote};
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, sleep_until, timeout_at};
+
+use super::link::{Authenticator, Link};
+use super::types::{Raft, decode, encode};
+use crate::error::Error;
+use crate::store::Store;
+use crate::store::thread::StoreHandle;
+
+/// The stored knowledge of a node about its own past.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Standing {
+    /// The directory was empty. The node follows a leader, but votes only in the first election of a cluster.
+    New,
+    /// The directory may be an older state. The node takes no part until all other voters have answered.
+    Unchecked,
+    /// The node has acknowledged no committed entry above `floor`, or above the end of its own log.
+    Checked { floor: Option<LogId<u64>> },
+}
+
+/// The standing of this node.
+#[derive(Clone)]
+pub(super) struct Guard {
+    standing: watch::Sender<Standing>,
+    store: StoreHandle,
+}
+
+impl Guard {
+    /// `last` is the end of the Raft log.
+    pub(super) async fn open(store: StoreHandle, last: Option<LogId<u64>>) -> Result<Self, Error> {
+        let load = move |store: &mut Store| {
+            let stored =
+                store.node_state(STANDING_SLOT).map(|bytes| decode(&bytes).unwrap_or(Standing::Unchecked));
+            let standing = match (store.is_copy()?, stored) {
+                (Some(true), _) if last.is_some() => Standing::Unchecked,
+                (Some(true), _) => Standing::New,
+                (Some(false), Some(standing)) if standing != Standing::New => standing,
+                (_, None | Some(Standing::New)) if is_founding(last) => Standing::New,
+                // The first release wrote the directory, or an operator has vouched for it.
+                _ => Standing::Checked { floor: None },
+            };
+            store.set_node_state(STANDING_SLOT, encode(&standing))?;
+            store.renew_anchor().map(|()| standing)
+        };
+        Ok(Self { standing: watch::Sender::new(store.call(load).await?), store })
+    }
+
+    pub(super) fn standing(&self) -> Standing {
+        *self.standing.borrow()
+    }
+
+    /// Changes the standing durably, if it is still `old`.
+    pub(super) async fn change(&self, old: Standing, new: Standing) -> Result<(), Error> {
+        let standing = self.standing.clone();
+        let change = move |store: &mut Store| {
+            if *standing.borrow() == old {
+                store.set_node_state(STANDING_SLOT, encode(&new))?;
+                standing.send_replace(new);
+            }
+            Ok(())
+        };
+        self.store.call(change).await
+    }
+
+    /// Whether this node may support a candidate whose log ends at `last`. That includes itself.
+    pub(super) fn supports(&self, last: Option<LogId<u64>>) -> bool {
+        match self.standing() {
+            Standing::New => is_founding(last),
+            Standing::Unchecked => false,
+            Standing::Checked { floor } => last >= floor,
+        }
+    }
+
+    /// Probes all other voters for ever, so that each knows the others' directories and stops an emptied node at once.
+    /// Their answers give the floor.
+    pub(super) async fn watch(self, raft: Raft, authenticator: Authenticator) {
+        let (mut links, mut answers) = (BTreeMap::new(), BTreeMap::new());
+        for round in 1_u64.. {
+            let deadline = Instant::now() + PROBE_INTERVAL;
+            let stored = raft.metrics().borrow().membership_config.clone();
+            let voters = stored.voter_ids().filter(|id| *id != authenticator.hello.id);
+            let peers: Vec<_> =
+                voters.filter_map(|id| Some((id, stored.membership().get_node(&id)?.addr.clone()))).collect();
+            links.retain(|peer, _| peers.contains(peer));
+            let mut probes = JoinSet::new();
+            for (id, address) in peers.iter().cloned() {
+                let connect = || Link::new(authenticator.clone(), id, address.clone());
+                let link = links.entry((id, address.clone())).or_insert_with(connect).clone();
+                probes.spawn(async move { Some((id, timeout_at(deadline, link.probe()).await.ok()??)) });
+            }
+            answers.extend(probes.join_all().await.into_iter().flatten());
+            answers.retain(|id, _| peers.iter().any(|(peer, _)| peer == id));
+
+            let (standing, last) = (self.standing(), raft.data_metrics().borrow().last_log);
+            let silent: Vec<_> =
+                peers.iter().map(|(id, _)| id).filter(|id| !answers.contains_key(id)).collect();
+            match standing {
+                Standing::Checked { .. } => {}
+                // This node was elected as a founder. A failed write is repeated in the next round.
+                Standing::New if !is_founding(last) => {
+                    drop(self.change(standing, Standing::Checked { floor: None }).await);
+                }
+                Standing::New if peers.is_empty() => {}
+                _ if silent.is_empty() && stored.log_id().is_some() => {
+                    self.check(standing, &raft, &answers).await;
+                }
+                Standing::Unchecked if round % 20 == 2 => {
+                    tracing::warn!(
+                        ?silent,
+                        "the directory may be an older copy, so the node waits for all other voters"
+                    );
+                }
+                _ => {}
+            }
+            raft.runtime_config().elect(self.supports(last));
+            sleep_until(deadline).await;
+        }
+    }
+
+    /// Adopts the highest vote among `answers`, which this node may have granted, and then their floor.
+    async fn check(&self, standing: Standing, raft: &Raft, answers: &BTreeMap<u64, VoteResponse<u64>>) {
+        let floor = answers.values().filter_map(|answer| answer.last_log_id).max();
+        let leader_id = answers.values().map(|answer| answer.vote.leader_id).max().unwrap_or_default();
+        let last_log_id = raft.data_metrics().borrow().last_log;
+        let request = VoteRequest { vote: Vote { leader_id, committed: false }, last_log_id };
+        if raft.vote(request).await.is_ok_and(|own| own.vote.leader_id >= leader_id) {
+            let _repeated_in_the_next_round = self.change(standing, Standing::Checked { floor }).await;
+        }
+    }
+}
+
+/// Whether a log that ends at `last` has at most the list of founders.
+fn is_founding(last: Option<LogId<u64>>) -> bool {
+    last.is_none_or(|last| last.index == 0)
+}
+
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const STANDING_SLOT: u16 = 4;
