@@ -1,6 +1,7 @@
 //! An authenticated connection between two nodes. docs/outbox-format.md has the protocol.
 
 use std::io;
+use std::time::Duration;
 
 use hmac::{Hmac, KeyInit, Mac};
 use serde::de::DeserializeOwned;
@@ -8,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use super::types::{decode, encode};
 use crate::store;
@@ -58,11 +60,14 @@ impl Channel {
     }
 
     pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
-        let body = encode(message);
+        self.send_encoded(&encode(message)).await
+    }
+
+    pub(super) async fn send_encoded(&mut self, body: &[u8]) -> io::Result<()> {
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
-        let tag = self.mac(self.is_client, self.sent, &body).finalize().into_bytes();
+        let tag = self.mac(self.is_client, self.sent, body).finalize().into_bytes();
         self.sent += 1;
-        self.stream.write_all(&[&length.to_le_bytes()[..], &body, &tag].concat()).await
+        self.stream.write_all(&[&length.to_le_bytes()[..], body, &tag].concat()).await
     }
 
     pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
@@ -70,14 +75,17 @@ impl Channel {
     }
 
     async fn receive_up_to<T: DeserializeOwned>(&mut self, bytes_max: u32) -> io::Result<T> {
-        let length = self.stream.read_u32_le().await?;
+        let length = timeout(IDLE_TIMEOUT, self.stream.read_u32_le()).await??;
         if length > bytes_max {
             return Err(invalid("the peer's greeting is too long"));
         }
         // The length is not authenticated yet, so the buffer grows only with the bytes that arrive.
         let (mut body, mut tag) = (Vec::with_capacity(length.min(1 << 20) as usize), [0; 32]);
-        (&mut self.stream).take(length.into()).read_to_end(&mut body).await?;
-        self.stream.read_exact(&mut tag).await?;
+        let read = async {
+            (&mut self.stream).take(length.into()).read_to_end(&mut body).await?;
+            self.stream.read_exact(&mut tag).await
+        };
+        timeout(IDLE_TIMEOUT + transfer_time(length as usize), read).await??;
         let is_authentic = self.mac(!self.is_client, self.received, &body).verify_slice(&tag).is_ok();
         self.received += 1;
         if is_authentic {
@@ -100,5 +108,12 @@ pub(super) fn invalid(problem: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
+/// The time that `bytes` take on the slowest supported link, of 64 KiB per second.
+pub(super) fn transfer_time(bytes: usize) -> Duration {
+    Duration::from_secs(bytes as u64) / (64 << 10)
+}
+
+/// A server closes a silent connection after this time, and a client after half of it.
+pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAGIC: &[u8] = b"samestep peer 1\n";
 const HELLO_BYTES_MAX: u32 = 1024;

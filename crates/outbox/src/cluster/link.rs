@@ -10,8 +10,8 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::channel::{Channel, Hello, invalid};
-use super::types::{Call, Reply};
+use super::channel::{Channel, Hello, IDLE_TIMEOUT, invalid, transfer_time};
+use super::types::{Call, Reply, encode};
 use crate::error::{Error, REPLACE};
 use crate::store::thread::StoreHandle;
 
@@ -64,17 +64,18 @@ impl Link {
                         continue;
                     }
                 };
+                let body = encode(&call);
                 let exchange = async {
                     let mut channel = match connection.take() {
                         Some(channel) => channel,
                         None => authenticator.admit(TcpStream::connect(&address).await?, Some(id)).await?,
                     };
-                    channel.send(&call).await?;
+                    channel.send_encoded(&body).await?;
                     let reply = channel.receive().await?;
                     connection = Some(channel);
                     Ok(reply)
                 };
-                let outcome = timeout(timeout_of(&call), exchange)
+                let outcome = timeout(timeout_of(&call) + transfer_time(body.len()), exchange)
                     .await
                     .unwrap_or_else(|late| Err(io::Error::from(late)));
                 let refusal =
@@ -104,12 +105,10 @@ impl Link {
     }
 }
 
+/// The time for a call, without that for its bytes.
 fn timeout_of(call: &Call) -> Duration {
     match call {
         Call::Append(_) | Call::Vote(_) | Call::Propose(_) | Call::Dismiss => Duration::from_secs(2),
         Call::Records { .. } | Call::Snapshot { .. } | Call::SetMembers(_) => Duration::from_secs(10),
     }
 }
-
-/// A server closes a silent connection after this time, and a client after half of it.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);

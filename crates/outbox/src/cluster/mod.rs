@@ -21,8 +21,10 @@ use crate::error::{Error, REPLACE};
 use crate::store::thread::{StoreHandle, StoreThread};
 use crate::store::{self, Store};
 
+mod append;
 mod channel;
 mod followers;
+mod forwarder;
 mod history;
 mod link;
 mod machine;
@@ -35,15 +37,16 @@ mod types;
 
 use channel::Hello;
 use followers::Followers;
+use forwarder::Forwarder;
 use history::History;
 use link::Authenticator;
 use machine::{Image, Machine, Progress};
 use network::Network;
 use options::Cluster;
 use proposer::Proposer;
-use server::{Forwarder, Server};
+use server::Server;
 use standing::{Guard, PROBE_INTERVAL};
-use types::{Call, Raft, Serial, Types};
+use types::{Call, Raft, Reply, Serial, Types};
 
 /// The id and address of each node.
 pub(crate) type Members = BTreeMap<u64, String>;
@@ -180,7 +183,7 @@ impl Node {
         Error::check_range("the number of members", members.len() as u64, 1, MEMBERS_MAX)?;
         let mut forwarder = Forwarder::new(self.server.clone());
         for attempt in 1_u64.. {
-            if forwarder.call(Call::SetMembers(members.clone())).await {
+            if let Some(Reply::Done) = forwarder.call(Call::SetMembers(members.clone())).await {
                 break;
             }
             self.server.authenticator.store.call(Store::check_usable).await?;
@@ -285,7 +288,7 @@ async fn supervise(
 
 fn config(segment_bytes: u64) -> Config {
     Config {
-        // openraft also gives up on an append after this time.
+        // openraft also stops waiting for an append after this time.
         heartbeat_interval: 250,
         election_timeout_min: 750,
         election_timeout_max: 1250,

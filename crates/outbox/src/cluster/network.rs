@@ -16,6 +16,7 @@ use samestep_wal::{Index, ReadError};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
+use super::append::Appender;
 use super::channel::invalid;
 use super::followers::Followers;
 use super::link::{Authenticator, Link};
@@ -33,6 +34,7 @@ pub(super) struct Network {
 pub(super) struct Peer {
     id: u64,
     link: Link,
+    appender: Appender,
     network: Network,
 }
 
@@ -42,7 +44,9 @@ impl RaftNetworkFactory<Types> for Network {
     type Network = Peer;
 
     async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
-        Peer { id, link: Link::new(self.authenticator.clone(), id, node.addr.clone()), network: self.clone() }
+        let [link, bulk] = [(); 2].map(|()| Link::new(self.authenticator.clone(), id, node.addr.clone()));
+        let appender = Appender::new(id, link.clone(), bulk, self.followers.clone());
+        Peer { id, link, appender, network: self.clone() }
     }
 }
 
@@ -52,23 +56,7 @@ impl RaftNetwork<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Rpc<AppendEntriesResponse<u64>> {
-        let (vote, previous) = (request.vote, request.prev_log_id);
-        let last = request.entries.last().map(|entry| entry.log_id).or(previous);
-        let matched = self.network.followers.matched(self.id, vote);
-        match self.link.call(Call::Append(request)).await {
-            // openraft would panic, or count entries that the follower has lost.
-            Ok(Reply::Append(AppendEntriesResponse::Conflict)) if previous <= matched => {
-                tracing::error!(peer = self.id, "a follower has lost entries: replace it under a new id");
-                Err(unreachable(self.link.call(Call::Dismiss).await).into())
-            }
-            Ok(Reply::Append(response)) => {
-                if response.is_success() {
-                    self.network.followers.acknowledge(self.id, vote, last);
-                }
-                Ok(response)
-            }
-            other => Err(unreachable(other).into()),
-        }
+        self.appender.append(request).await.map_err(|error| Unreachable::new(&error).into())
     }
 
     async fn vote(&mut self, request: VoteRequest<u64>, _: RPCOption) -> Rpc<VoteResponse<u64>> {

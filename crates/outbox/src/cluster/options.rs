@@ -10,8 +10,8 @@ use super::Members;
 ///
 /// Every node serves all calls, and passes changes to the leader. A change is confirmed once a majority has synced it.
 /// Without a majority, calls fail with [`Error::Unavailable`](crate::Error::Unavailable) after 10 seconds, and
-/// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes and a sync must
-/// together stay below 250 ms.
+/// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes must stay below
+/// 250 ms, and a link must carry at least 64 KiB per second.
 ///
 /// Peers authenticate each message with the secret (HMAC-SHA-256). They do not encrypt it.
 ///

@@ -6,11 +6,12 @@
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
+use super::channel::transfer_time;
+use super::forwarder::Forwarder;
 use super::machine::Applied;
-use super::server::Forwarder;
-use super::types::{Call, Proposal, Serial};
+use super::types::{Call, Proposal, Reply, Serial};
 use crate::command::{Command, Issuer, Outcome, Request};
 use crate::error::Error;
 use crate::store::Store;
@@ -54,11 +55,16 @@ impl Proposer {
     /// Repeats a proposal until it is applied, or until all callers in `group` have given up.
     async fn propose(&mut self, commands: Vec<Command>, group: &[Request]) -> Result<Applied, Error> {
         let Self { node, issuer, serial, forwarder, applied, .. } = self;
+        let commit_wait = COMMIT_WAIT + transfer_time(commands.iter().map(Command::bytes).sum());
         let proposal = Proposal { node: *node, serial: *serial, issuer: *issuer, commands, witness: None };
         let repeat = async {
             while !group.iter().all(|request| request.reply.is_closed()) {
-                let is_accepted = forwarder.call(Call::Propose(proposal.clone())).await;
-                sleep(if is_accepted { COMMIT_WAIT } else { LEADER_WAIT }).await;
+                let vote = forwarder.vote();
+                if let Some(Reply::Done) = forwarder.call(Call::Propose(proposal.clone())).await {
+                    // Each copy enters the log, and delays the first one on a slow link.
+                    let _repeated_either_way = timeout(commit_wait, forwarder.wait_for_election(vote)).await;
+                }
+                sleep(LEADER_WAIT).await;
             }
         };
         let outcome = async {

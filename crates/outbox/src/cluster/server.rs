@@ -14,8 +14,9 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Members;
+use super::channel::IDLE_TIMEOUT;
 use super::history::{self, History};
-use super::link::{Authenticator, IDLE_TIMEOUT, Link};
+use super::link::{Authenticator, Link};
 use super::machine::Image;
 use super::standing::{Guard, Standing};
 use super::types::{Call, Raft, Reply};
@@ -29,12 +30,6 @@ pub(super) struct Server {
     pub(super) history: History,
     /// The time at which a leader was last heard, or at which the node started.
     pub(super) leader_heard: watch::Sender<Instant>,
-}
-
-/// Makes calls on whichever node leads.
-pub(super) struct Forwarder {
-    server: Server,
-    link: Option<(u64, String, Link)>,
 }
 
 impl Server {
@@ -61,14 +56,14 @@ impl Server {
         let mut channel = timeout(HANDSHAKE_TIMEOUT, self.authenticator.admit(stream, None)).await??;
         drop(stranger);
         loop {
-            let call = timeout(IDLE_TIMEOUT, channel.receive()).await??;
+            let call = channel.receive().await?;
             let reply = self.answer(call).await.unwrap_or(Reply::NotYet);
             timeout(IDLE_TIMEOUT, channel.send(&reply)).await??;
         }
     }
 
     /// Returns `None` if the call failed. A failure of Raft or of the store also stops the node.
-    async fn answer(&self, call: Call) -> Option<Reply> {
+    pub(super) async fn answer(&self, call: Call) -> Option<Reply> {
         let (raft, store) = (&self.raft, &self.authenticator.store);
         Some(match call {
             Call::Vote(request) => {
@@ -160,33 +155,6 @@ impl Server {
             self.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.ok()?;
         }
         self.raft.change_membership(voters, false).await.ok().map(|_| Reply::Done)
-    }
-}
-
-impl Forwarder {
-    pub(super) fn new(server: Server) -> Self {
-        Self { server, link: None }
-    }
-
-    /// Whether the leader has answered with [`Reply::Done`].
-    pub(super) async fn call(&mut self, call: Call) -> bool {
-        let leader = {
-            let metrics = self.server.raft.metrics();
-            let metrics = metrics.borrow();
-            let node = |id| Some((id, metrics.membership_config.membership().get_node(&id)?.addr.clone()));
-            metrics.current_leader.and_then(node)
-        };
-        let reply = match leader {
-            None => None,
-            Some((id, _)) if id == self.server.authenticator.hello.id => self.server.answer(call).await,
-            Some((id, address)) => {
-                self.link.take_if(|(old_id, old_address, _)| (*old_id, &*old_address) != (id, &address));
-                let connect =
-                    || (id, address.clone(), Link::new(self.server.authenticator.clone(), id, address));
-                self.link.get_or_insert_with(connect).2.call(call).await.ok()
-            }
-        };
-        matches!(reply, Some(Reply::Done))
     }
 }
 

@@ -1,5 +1,6 @@
 //! The outbox with all its features: as real processes, in a browser, and on simulated nodes.
 
+mod availability;
 mod client;
 mod cluster;
 mod http;

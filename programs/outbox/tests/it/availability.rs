@@ -1,0 +1,55 @@
+//! Slow links and mistakes of an operator, in simulated time.
+
+use std::time::Duration;
+
+use samestep_outbox::Options;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::sleep;
+
+use crate::site::{Site, block_on, simulate};
+
+/// Each connection between the nodes carries 80 kB per second.
+async fn site_with_slow_links() -> Site {
+    async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+            sleep(Duration::from_secs(count as u64) / 80_000).await;
+            let _peer_may_be_gone = to.write_all(&buffer[..count]).await;
+        }
+    }
+    for id in 1..=3 {
+        let listener = TcpListener::bind(("127.0.0.1", 8000 + id)).await.unwrap();
+        tokio::spawn(async move {
+            while let Ok((client, _)) = listener.accept().await {
+                let Ok(server) = TcpStream::connect(("127.0.0.1", 7000 + id)).await else { continue };
+                let (client, server) = (client.into_split(), server.into_split());
+                tokio::spawn(throttle(client.0, server.1));
+                tokio::spawn(throttle(server.0, client.1));
+            }
+        });
+    }
+    let mut site = Site::new();
+    site.public_port = 8000;
+    site.options = Options::default().segment_bytes(2 << 20);
+    site
+}
+
+#[test]
+fn an_event_that_outlasts_an_election_timeout_is_confirmed_without_an_election() {
+    simulate(|| {
+        block_on(async {
+            let mut site = site_with_slow_links().await;
+            let [leader, follower, behind] = site.found().await;
+            site.stop(&[behind]).await;
+            let mut orders = site.node(leader).subscribe("audit", "orders").await.unwrap();
+            site.publish(follower, &format!("a{}", " ".repeat(280_000))).await;
+            site.publish(leader, "b").await;
+            orders.next().await.unwrap().unwrap();
+            assert_eq!(site.node(follower).metrics().await.unwrap().leader, Some(leader.into()));
+            site.start(&[behind], &[]).await;
+            assert_eq!(site.delivered(behind).await.unwrap(), "a b");
+        });
+    });
+}
