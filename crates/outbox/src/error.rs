@@ -59,6 +59,14 @@ pub enum Error {
         "the node cannot reach a majority of its cluster, so the call may or may not take effect: repeat it"
     )]
     Unavailable,
+    /// A change of the members was refused, because it needs nodes that do not answer. The voters are unchanged.
+    #[error(
+        "the new members need the nodes {nodes:?}, which do not answer: start them, or correct the ids and addresses"
+    )]
+    Unreachable {
+        /// The ids of those nodes.
+        nodes: Vec<u64>,
+    },
     /// This node of a cluster has stopped. The outcome of the call is unknown.
     #[error("the node has stopped, and must be opened again: {}", cause.escape_debug())]
     Stopped {

@@ -28,6 +28,7 @@ mod forwarder;
 mod history;
 mod link;
 mod machine;
+mod members;
 mod network;
 pub(crate) mod options;
 mod proposer;
@@ -105,8 +106,9 @@ impl Node {
         let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));
         let (snapshot_wanted, snapshot_requests) = watch::channel(());
         let authenticator = Authenticator { hello, secret, store: store.clone(), stop };
+        let followers = Followers::default();
         let network = Network {
-            followers: Followers::default(),
+            followers: followers.clone(),
             authenticator: authenticator.clone(),
             snapshot_wanted: snapshot_wanted.clone(),
         };
@@ -134,7 +136,7 @@ impl Node {
         let raft =
             Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
         let leader_heard = watch::Sender::new(Instant::now());
-        let server = Server { raft, authenticator, guard, history, leader_heard };
+        let server = Server { raft, authenticator, followers, guard, history, leader_heard };
         let forwarder = Forwarder::new(server.clone());
         let proposer =
             Proposer { node: id, issuer, serial: Serial::default(), store, forwarder, applied: outcomes };
@@ -182,9 +184,16 @@ impl Node {
     pub(crate) async fn set_members(&self, members: Members) -> Result<(), Error> {
         Error::check_range("the number of members", members.len() as u64, 1, MEMBERS_MAX)?;
         let mut forwarder = Forwarder::new(self.server.clone());
+        let mut silent_since = None;
         for attempt in 1_u64.. {
-            if let Some(Reply::Done) = forwarder.call(Call::SetMembers(members.clone())).await {
-                break;
+            match forwarder.call(Call::SetMembers(members.clone())).await {
+                Some(Reply::Done) => break,
+                Some(Reply::Silent(nodes)) => {
+                    if silent_since.get_or_insert_with(Instant::now).elapsed() > CALL_TIMEOUT {
+                        return Err(Error::Unreachable { nodes });
+                    }
+                }
+                _ => silent_since = None,
             }
             self.server.authenticator.store.call(Store::check_usable).await?;
             if attempt.is_multiple_of(50) {

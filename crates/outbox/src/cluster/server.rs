@@ -1,22 +1,21 @@
 //! Answers the calls of peers, and those that this node makes on itself.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Cursor};
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
-use openraft::{BasicNode, ChangeMembers, LogId, ServerState, Snapshot, Vote};
+use openraft::{LogId, ServerState, Snapshot, Vote};
 use samestep_wal::Index;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::Members;
 use super::channel::IDLE_TIMEOUT;
+use super::followers::Followers;
 use super::history::{self, History};
-use super::link::{Authenticator, Link};
+use super::link::Authenticator;
 use super::machine::Image;
 use super::standing::{Guard, Standing};
 use super::types::{Call, Raft, Reply};
@@ -26,6 +25,7 @@ use crate::error::{Error, REPLACE};
 pub(super) struct Server {
     pub(super) raft: Raft,
     pub(super) authenticator: Authenticator,
+    pub(super) followers: Followers,
     pub(super) guard: Guard,
     pub(super) history: History,
     /// The time at which a leader was last heard, or at which the node started.
@@ -129,32 +129,6 @@ impl Server {
     fn stop(&self, error: Error) {
         let cause = if let Error::Stopped { cause } = error { cause } else { error.chain() };
         let _may_be_stopped = self.authenticator.stop.try_send(Error::Stopped { cause });
-    }
-
-    /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets
-    /// them vote.
-    async fn set_members(&self, members: Members) -> Option<Reply> {
-        let metrics = self.raft.metrics().borrow().clone();
-        let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);
-        let nodes: BTreeMap<_, _> =
-            members.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
-        if nodes.iter().any(|(id, node)| current.get_node(id) != Some(node)) {
-            self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await.ok()?;
-            return None;
-        }
-        // A learner that matches a later entry than its own addition has the backlog.
-        let added = *metrics.membership_config.log_id();
-        let is_ready = |id: &u64| {
-            current.voter_ids().any(|voter| voter == *id)
-                || replication.get(id).is_some_and(|matched| *matched >= added)
-        };
-        nodes.keys().all(is_ready).then_some(())?;
-        let voters: BTreeSet<_> = nodes.into_keys().collect();
-        let learners: BTreeSet<_> = current.learner_ids().filter(|id| !voters.contains(id)).collect();
-        if !learners.is_empty() {
-            self.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.ok()?;
-        }
-        self.raft.change_membership(voters, false).await.ok().map(|_| Reply::Done)
     }
 }
 

@@ -69,6 +69,8 @@ pub(super) enum Reply {
     Done,
     /// Repeat the call later, perhaps on another node.
     NotYet,
+    /// The new members need these nodes, which do not answer. The first release takes this for a failed call.
+    Silent(Vec<u64>),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {

@@ -247,7 +247,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::OutOfRange`] without 1 to 9 members, or if the outbox is embedded.
+    /// [`Error::OutOfRange`] without 1 to 9 members, or if the outbox is embedded. [`Error::Unreachable`] if, for 10
+    /// seconds, no majority of `members` answers, or a voter does not answer at its new address.
     #[cfg(feature = "openraft")]
     pub async fn set_members(
         &self,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use samestep_outbox::Options;
+use samestep_outbox::{Error, Options};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
@@ -50,6 +50,33 @@ fn an_event_that_outlasts_an_election_timeout_is_confirmed_without_an_election()
             assert_eq!(site.node(follower).metrics().await.unwrap().leader, Some(leader.into()));
             site.start(&[behind], &[]).await;
             assert_eq!(site.delivered(behind).await.unwrap(), "a b");
+        });
+    });
+}
+
+#[test]
+fn members_without_a_majority_are_refused() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            let [leader, healthy, lost] = site.found().await;
+            site.stop(&[lost]).await;
+            let mut mistyped = site.members(&[leader, healthy]);
+            mistyped[1].1 = "127.0.0.1:7009".into();
+            let mistakes =
+                [(site.members(&[leader, lost]), lost), (site.members(&[lost]), lost), (mistyped, healthy)];
+            for (members, silent) in mistakes {
+                let outcome = site.node(healthy).set_members(members).await;
+                assert!(
+                    matches!(&outcome, Err(Error::Unreachable { nodes }) if *nodes == [u64::from(silent)]),
+                    "{outcome:?}"
+                );
+                site.publish(healthy, "a").await;
+            }
+            site.start(&[4], &[]).await;
+            site.node(healthy).set_members(site.members(&[leader, healthy, 4])).await.unwrap();
+            site.stop(&[leader]).await;
+            assert_eq!(site.delivered(4).await.unwrap(), "a a a");
         });
     });
 }

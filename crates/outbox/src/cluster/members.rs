@@ -1,0 +1,72 @@
+//! Changes of the membership.
+//!
+//! A membership takes effect when it is appended, and only its own majority can replace it. So the leader appends none
+//! whose majority does not answer.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use openraft::{BasicNode, ChangeMembers};
+use tokio::time::{Instant, sleep};
+
+use super::Members;
+use super::link::Link;
+use super::server::Server;
+use super::types::Reply;
+
+impl Server {
+    /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets
+    /// them vote.
+    pub(super) async fn set_members(&self, members: Members) -> Option<Reply> {
+        let metrics = self.raft.metrics().borrow().clone();
+        let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);
+        let is_voter = |id: &u64| current.voter_ids().any(|voter| voter == *id);
+        let nodes: BTreeMap<_, _> =
+            members.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
+        let changed: Vec<_> = nodes.iter().filter(|(id, node)| current.get_node(id) != Some(node)).collect();
+        if !changed.is_empty() {
+            for (&id, node) in changed.into_iter().filter(|(id, _)| is_voter(id)) {
+                if Link::new(self.authenticator.clone(), id, node.addr.clone()).probe().await.is_none() {
+                    return Some(Reply::Silent(vec![id]));
+                }
+            }
+            self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await.ok()?;
+            return None;
+        }
+        // A learner that matches a later entry than its own addition has the backlog.
+        let added = *metrics.membership_config.log_id();
+        let is_ready =
+            |id: &u64| is_voter(id) || replication.get(id).is_some_and(|matched| *matched >= added);
+        nodes.keys().all(is_ready).then_some(())?;
+        let voters: BTreeSet<_> = nodes.into_keys().collect();
+        if let Some(silent) = self.missing_majority(&voters).await {
+            // If the present members have no majority either, the list is not at fault.
+            return self.has_contact().then_some(Reply::Silent(silent));
+        }
+        let learners: BTreeSet<_> = current.learner_ids().filter(|id| !voters.contains(id)).collect();
+        if !learners.is_empty() {
+            self.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.ok()?;
+        }
+        self.raft.change_membership(voters, false).await.ok().map(|_| Reply::Done)
+    }
+
+    /// Waits until a majority of `voters` has acknowledged a heartbeat. Otherwise returns those that have not.
+    async fn missing_majority(&self, voters: &BTreeSet<u64>) -> Option<Vec<u64>> {
+        // A reply that is in flight may come from a node that has stopped since.
+        let start = Instant::now() + Duration::from_millis(100);
+        loop {
+            sleep(Duration::from_millis(50)).await;
+            let is_silent =
+                |id: &u64| *id != self.authenticator.hello.id && self.followers.heard(*id) < Some(start);
+            let silent: Vec<_> = voters.iter().copied().filter(is_silent).collect();
+            if 2 * silent.len() < voters.len() {
+                return None;
+            }
+            if start.elapsed() > HEARTBEAT_WAIT {
+                return Some(silent);
+            }
+        }
+    }
+}
+
+const HEARTBEAT_WAIT: Duration = Duration::from_secs(1);
