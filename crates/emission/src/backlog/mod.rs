@@ -201,6 +201,20 @@ impl Backlog {
         }
     }
 
+    /// Makes the calls in `change` without moving the end of the log. Discard their records, and write a
+    /// [snapshot](Self::snapshot) instead. So subscribers can acknowledge while the log has no space.
+    ///
+    /// # Panics
+    ///
+    /// If `change` publishes an event.
+    pub fn without_records<T>(&mut self, change: impl FnOnce(&mut Self) -> T) -> T {
+        let end = self.end;
+        let outcome = change(self);
+        assert!(self.topics.values().all(|topic| topic.head.end() <= end), "an event must have a record");
+        self.end = end;
+        outcome
+    }
+
     /// Checks that subscriber `name` gets every event of `topic` after `token`, and no other. The subscription need not
     /// exist yet. `entry` is the log entry at [`Token::index`], if the log has it.
     ///

@@ -7,20 +7,53 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::{Buf, BufMut, Bytes};
 use samestep_emission::backlog::{Backlog, Event, Published, Refusal};
 use samestep_emission::{DecodeError, Origin, ProducerId};
-use samestep_wal::EntryRef;
+use samestep_wal::{EntryRef, Index};
 
-use crate::command::Outcome;
+use crate::command::{Command, Issuer, Outcome};
 
 /// The digest of each call, by producer and number.
 #[derive(Default)]
-pub(crate) struct Digests {
+pub(super) struct Digests {
     producers: BTreeMap<ProducerId, BTreeMap<u64, u32>>,
     count: usize,
 }
 
+/// The records of a group of commands.
+#[derive(Default)]
+pub(super) struct Batch {
+    pub(super) records: Vec<Vec<u8>>,
+    /// The log's `aux` of each record that has one.
+    pub(super) aux: BTreeMap<Index, u64>,
+}
+
 impl Digests {
+    /// Applies `command` to `backlog` and to the digests.
+    pub(super) fn apply(
+        &mut self,
+        command: &Command,
+        backlog: &mut Backlog,
+        issuer: Issuer,
+        batch: &mut Batch,
+    ) -> Outcome {
+        let published = command.apply(backlog, issuer, &mut batch.records)?;
+        match *command {
+            Command::Publish { ref events, origin: Some((id, number)) } => {
+                let digest = digest(events);
+                if published == Published::New {
+                    batch.aux.extend(
+                        backlog.next_index().previous().map(|last| (last, AUX_BASE + u64::from(digest))),
+                    );
+                }
+                return self.check(Origin { producer: ProducerId::new(id), number }, digest, published);
+            }
+            Command::RetireProducer(id) => self.retire(ProducerId::new(id)),
+            _ => {}
+        }
+        Ok(published)
+    }
+
     /// Remembers the digest of a new call, or compares that of a duplicate. A number without a digest is a duplicate.
-    pub(super) fn check(&mut self, origin: Origin, digest: u32, published: Published) -> Outcome {
+    fn check(&mut self, origin: Origin, digest: u32, published: Published) -> Outcome {
         let Origin { producer, number } = origin;
         match published {
             Published::New => self.insert(origin, digest),
@@ -34,7 +67,7 @@ impl Digests {
         Ok(published)
     }
 
-    pub(super) fn retire(&mut self, producer: ProducerId) {
+    fn retire(&mut self, producer: ProducerId) {
         self.count -= self.producers.remove(&producer).map_or(0, |calls| calls.len());
     }
 
@@ -57,7 +90,7 @@ impl Digests {
         Ok(())
     }
 
-    pub(crate) fn encode(&self) -> Vec<u8> {
+    pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.bytes());
         for (producer, calls) in &self.producers {
             out.put_u64_le(producer.get());
@@ -75,7 +108,7 @@ impl Digests {
         16 * self.producers.len() + 12 * self.count
     }
 
-    pub(crate) fn decode(mut bytes: &[u8]) -> Result<Self, bytes::TryGetError> {
+    pub(super) fn decode(mut bytes: &[u8]) -> Result<Self, bytes::TryGetError> {
         let mut digests = Self::default();
         while !bytes.is_empty() {
             let producer = ProducerId::new(bytes.try_get_u64_le()?);
@@ -108,7 +141,7 @@ impl Digests {
 }
 
 /// The CRC-32 of a call's topics and payloads, each after its length.
-pub(super) fn digest(events: &[(String, Bytes)]) -> u32 {
+fn digest(events: &[(String, Bytes)]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     for field in events.iter().flat_map(|(topic, payload)| [topic.as_bytes(), payload]) {
         hasher.update(&(field.len() as u64).to_le_bytes());
@@ -118,7 +151,7 @@ pub(super) fn digest(events: &[(String, Bytes)]) -> u32 {
 }
 
 /// The log stores a digest as the `aux` of its call's last record, plus this number. 0 means that there is none.
-pub(super) const AUX_BASE: u64 = 1 << 32;
+const AUX_BASE: u64 = 1 << 32;
 /// 64 for each possible producer.
 const COUNT_MAX: usize = 1 << 18;
 /// A producer that has lost its counter begins with these numbers again.

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use samestep_emission::backlog::{Backlog, Published, Refusal, Token};
-use samestep_emission::{Origin, ProducerId};
+use samestep_emission::Origin;
+use samestep_emission::backlog::{Backlog, Refusal, Token};
 use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, ReadError, Wal};
 
 use crate::command::{Command, Issuer, Outcome};
@@ -18,14 +18,15 @@ use crate::metrics::SubscriberMetrics;
 
 #[cfg(feature = "openraft")]
 mod anchor;
-pub(crate) mod digests;
+mod digests;
 pub(crate) mod feed;
+mod full_disk;
 #[cfg(feature = "openraft")]
 mod replica;
 mod snapshot_file;
 pub(crate) mod thread;
 
-use digests::Digests;
+use digests::{Batch, Digests};
 use feed::{Feed, Mailbox};
 
 pub(crate) struct Store {
@@ -42,6 +43,8 @@ pub(crate) struct Store {
     /// Whether the last publish found the backlog full.
     is_full: bool,
     checkpoint: Checkpoint,
+    /// The reserve suffices until the log reaches this index.
+    reserve_until: Index,
     /// Entries from which on the log must not be pruned, for as long as their owners live.
     holds: Vec<Weak<Index>>,
 }
@@ -75,6 +78,7 @@ impl Store {
             failure: None,
             is_full: false,
             checkpoint: Checkpoint::default(),
+            reserve_until: Index::default(),
             holds: Vec::new(),
         };
         let is_of_cluster = store.wal.state(NODE_SLOT).is_some();
@@ -95,11 +99,10 @@ impl Store {
         issuer: Issuer,
     ) -> Result<Vec<Outcome>, Error> {
         self.check_usable()?;
-        let (first, mut records) = (self.backlog.next_index(), Vec::new());
-        let mut digests = BTreeMap::new();
-        let apply = |command: &Command| self.apply(command, issuer, &mut records, &mut digests);
+        let (first, mut batch) = (self.backlog.next_index(), Batch::default());
+        let apply = |command| self.digests.apply(command, &mut self.backlog, issuer, &mut batch);
         let outcomes: Vec<_> = commands.clone().map(apply).collect();
-        if let Err(error) = self.append(first, &records, &digests) {
+        if let Err(error) = self.append(first, &batch.records, &batch.aux) {
             self.is_stale = true;
             tracing::warn!(error = error.chain(), "outbox cannot write");
             if matches!(&error, Error::Log(cause) if cause.is_poisoned()) {
@@ -107,14 +110,8 @@ impl Store {
             }
             return Err(error);
         }
-        for (command, outcome) in commands.zip(&outcomes) {
-            match (command, outcome) {
-                (Command::Unsubscribe { topic, name }, _) => self.feed.unsubscribe(topic, name),
-                (Command::Publish { .. }, _) => self.warn_if_full(outcome),
-                _ => {}
-            }
-        }
-        self.feed.deliver(first, records);
+        self.announce(commands, &outcomes);
+        self.feed.deliver(first, batch.records);
         Ok(outcomes)
     }
 
@@ -179,10 +176,6 @@ impl Store {
         let new = Checkpoint::of(&self.backlog, metadata.len() + state.len());
         // If the snapshot fails, the next attempt waits for more progress.
         self.checkpoint = Checkpoint { next_index: self.checkpoint.next_index, ..new };
-        if !self.is_replica {
-            // The log has the acknowledgements since the old snapshot. This frees space on a full disk.
-            self.prune()?;
-        }
         self.wal.sync().map_err(Error::log)?;
         snapshot_file::write(&self.directory, self.wal.log_id(), metadata, &state)?;
         self.checkpoint = new;
@@ -197,12 +190,6 @@ impl Store {
             );
         }
         Ok(state)
-    }
-
-    /// [`Self::checkpoint`] of an embedded outbox, whose metadata are its digests.
-    fn checkpoint_embedded(&mut self) -> Result<(), Error> {
-        self.check_usable()?;
-        self.checkpoint(&self.digests.encode()).map(drop)
     }
 
     /// A handle for readers.
@@ -223,31 +210,15 @@ impl Store {
         failure.map_or(closed, Err)
     }
 
-    /// Adds the records of `command` to `records`, and the digest of a new call to `digests`, under its last record.
-    fn apply(
-        &mut self,
-        command: &Command,
-        issuer: Issuer,
-        records: &mut Vec<Vec<u8>>,
-        digests: &mut BTreeMap<Index, u32>,
-    ) -> Outcome {
-        let published = command.apply(&mut self.backlog, issuer, records)?;
-        match *command {
-            Command::Publish { ref events, origin: Some((id, number)) } => {
-                let digest = digests::digest(events);
-                if published == Published::New {
-                    digests.extend(self.backlog.next_index().previous().map(|last| (last, digest)));
-                }
-                return self.digests.check(
-                    Origin { producer: ProducerId::new(id), number },
-                    digest,
-                    published,
-                );
+    /// Passes the effects of stored commands to consumers and operators.
+    fn announce<'a>(&mut self, commands: impl Iterator<Item = &'a Command>, outcomes: &[Outcome]) {
+        for (command, outcome) in commands.zip(outcomes) {
+            match command {
+                Command::Unsubscribe { topic, name } => self.feed.unsubscribe(topic, name),
+                Command::Publish { .. } => self.warn_if_full(outcome),
+                _ => {}
             }
-            Command::RetireProducer(id) => self.digests.retire(ProducerId::new(id)),
-            _ => {}
         }
-        Ok(published)
     }
 
     /// Appends the records from `first` on, except those that the log has or had. Those must be equal.
@@ -255,9 +226,9 @@ impl Store {
         &self,
         first: Index,
         records: &[impl AsRef<[u8]>],
-        digests: &BTreeMap<Index, u32>,
+        aux: &BTreeMap<Index, u64>,
     ) -> Result<(), Error> {
-        let aux = |index| digests.get(&index).map_or(0, |digest| digests::AUX_BASE + u64::from(*digest));
+        let aux = |index| aux.get(&index).copied().unwrap_or(0);
         let next = self.wal.next_index();
         let indexed = (first.get()..).map(Index::new).zip(records);
         for (index, record) in indexed.clone().take_while(|(index, _)| self.is_replica && *index < next) {

@@ -87,8 +87,8 @@ impl StoreHandle {
 }
 
 fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, segment_bytes: u64, issuer: Issuer) {
-    let mut group = Vec::new();
     loop {
+        let mut group = Vec::new();
         let mut next = jobs.recv().ok().or(Some(Job::Stop));
         // The requests hold permits, so the group is bounded.
         while let Some(Job::Request(request)) = next {
@@ -96,8 +96,7 @@ fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, segment_bytes: u64, issue
             next = jobs.try_recv().ok();
         }
         if !group.is_empty() {
-            let outcomes = store.execute(group.iter().map(|request| &request.command), issuer);
-            Request::reply_to_all(group.drain(..), outcomes);
+            store.serve(group, issuer);
             if store.wants_checkpoint(segment_bytes)
                 && let Err(error) = store.checkpoint_embedded()
             {

@@ -131,3 +131,37 @@ async fn a_full_disk_refuses_an_event_and_leaves_no_gap() {
     let outbox = open(&root.path().join("outbox")).await;
     expect(&mut outbox.subscribe("billing", "orders").await.unwrap(), 1..=number).await;
 }
+
+#[tokio::test]
+async fn a_full_disk_is_drained_by_many_acknowledgements_across_a_restart() {
+    let root = tempdir().unwrap();
+    let _mount = require!(Mount::new(&["-t", "tmpfs", "-o", "size=200k", "none"], root.path()));
+    let directory = root.path().join("outbox");
+    let (mut outbox, mut count) = (open(&directory).await, 0);
+    while outbox.publish("orders", (count + 1).to_string()).await.is_ok() {
+        count += 1;
+    }
+    assert!(fs::write(root.path().join("ballast"), vec![1; 200 << 10]).is_err());
+    // These calls have more records than the disk has space for.
+    let names = ["a", "b", "c"];
+    for name in names {
+        outbox.subscribe(name, "orders").await.unwrap();
+    }
+    for name in &names[..2] {
+        let mut orders = outbox.subscribe(name, "orders").await.unwrap();
+        for number in 1..=count {
+            let event = expect(&mut orders, number..=number).await;
+            orders.ack(&event).await.unwrap();
+        }
+        drop((orders, outbox));
+        outbox = open(&directory).await;
+    }
+    let lags: Vec<_> = outbox.metrics().await.unwrap().subscribers.iter().map(|it| it.lag).collect();
+    assert_eq!(lags, [0, 0, count]);
+    assert!(matches!(outbox.publish("orders", "late").await, Err(Error::NoSpace(_))));
+    outbox.unsubscribe("c", "orders").await.unwrap();
+    publish(&outbox, "orders", count + 1..=count + 20).await;
+    drop(outbox);
+    let mut orders = open(&directory).await.subscribe("a", "orders").await.unwrap();
+    expect(&mut orders, count + 1..=count + 20).await;
+}
