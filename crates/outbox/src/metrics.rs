@@ -12,6 +12,8 @@ pub struct Metrics {
     pub backlog_bytes_max: u64,
     /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
     pub leader: Option<u64>,
+    /// Whether a record of the backlog was found corrupt.
+    pub is_corrupt: bool,
     /// All subscriptions, ordered by topic and name.
     pub subscribers: Vec<SubscriberMetrics>,
 }
@@ -58,6 +60,11 @@ impl Metrics {
             "backlog_bytes_max",
             "Size at which publishing is refused.",
             &mut single(Some(self.backlog_bytes_max)),
+        );
+        gauge(
+            "corrupt",
+            "Whether a record of the backlog is corrupt.",
+            &mut single(Some(self.is_corrupt.into())),
         );
         gauge("leader", "Id of the leader.", &mut single(self.leader));
         gauge(

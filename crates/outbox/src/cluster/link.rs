@@ -109,6 +109,8 @@ impl Link {
 fn timeout_of(call: &Call) -> Duration {
     match call {
         Call::Append(_) | Call::Vote(_) | Call::Propose(_) | Call::Dismiss => Duration::from_secs(2),
-        Call::Records { .. } | Call::Snapshot { .. } | Call::SetMembers(_) => Duration::from_secs(10),
+        Call::Records { .. } | Call::Snapshot { .. } | Call::SetMembers(_) | Call::Read { .. } => {
+            Duration::from_secs(10)
+        }
     }
 }

@@ -18,11 +18,13 @@ use tokio::time::{Instant, sleep};
 
 use crate::command::{Issuer, Request};
 use crate::error::{Error, REPLACE};
+use crate::metrics::Metrics;
 use crate::store::thread::{StoreHandle, StoreThread};
 use crate::store::{self, Store};
 
 mod append;
 mod channel;
+mod corruption;
 mod followers;
 mod forwarder;
 mod history;
@@ -37,6 +39,7 @@ mod standing;
 mod types;
 
 use channel::Hello;
+pub(crate) use corruption::Replicas;
 use followers::Followers;
 use forwarder::Forwarder;
 use history::History;
@@ -53,6 +56,7 @@ use types::{Call, Raft, Reply, Serial, Types};
 pub(crate) type Members = BTreeMap<u64, String>;
 
 pub(crate) struct Node {
+    pub(crate) replicas: Replicas,
     server: Server,
     raft_log: SendWal,
     /// The requests hold permits, so the queue is bounded.
@@ -107,8 +111,11 @@ impl Node {
         let (snapshot_wanted, snapshot_requests) = watch::channel(());
         let authenticator = Authenticator { hello, secret, store: store.clone(), stop };
         let followers = Followers::default();
+        let (voters_seen, peers) = watch::channel(Members::new());
+        let replicas = Replicas { authenticator: authenticator.clone(), peers };
         let network = Network {
             followers: followers.clone(),
+            replicas: replicas.clone(),
             authenticator: authenticator.clone(),
             snapshot_wanted: snapshot_wanted.clone(),
         };
@@ -142,10 +149,16 @@ impl Node {
             Proposer { node: id, issuer, serial: Serial::default(), store, forwarder, applied: outcomes };
         let ((requests, queue), mut tasks) = (mpsc::unbounded_channel(), JoinSet::new());
         tasks.spawn(server.clone().listen(listener));
-        tasks.spawn(server.guard.clone().watch(server.raft.clone(), server.authenticator.clone()));
+        tasks.spawn(server.guard.clone().watch(
+            server.raft.clone(),
+            server.authenticator.clone(),
+            voters_seen,
+        ));
+        tasks.spawn(corruption::scrub(server.authenticator.store.clone()));
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
         let node = Self {
+            replicas,
             server,
             raft_log,
             requests,
@@ -177,8 +190,9 @@ impl Node {
         let _proposer_may_be_gone = self.requests.send(request);
     }
 
-    pub(crate) fn leader(&self) -> Option<u64> {
-        self.server.raft.metrics().borrow().current_leader
+    /// Adds the state of the cluster to the `metrics` of the store.
+    pub(crate) fn complete(&self, metrics: Metrics) -> Metrics {
+        Metrics { leader: self.server.raft.metrics().borrow().current_leader, ..metrics }
     }
 
     pub(crate) async fn set_members(&self, members: Members) -> Result<(), Error> {

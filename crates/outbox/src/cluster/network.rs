@@ -14,10 +14,10 @@ use openraft::raft::{
 use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 use samestep_wal::{Index, ReadError};
 use tokio::sync::watch;
-use tokio::task::spawn_blocking;
 
 use super::append::Appender;
 use super::channel::invalid;
+use super::corruption::{self, Replicas};
 use super::followers::Followers;
 use super::link::{Authenticator, Link};
 use super::machine::Image;
@@ -26,6 +26,7 @@ use super::types::{Call, Reply, Types};
 #[derive(Clone)]
 pub(super) struct Network {
     pub(super) followers: Followers,
+    pub(super) replicas: Replicas,
     pub(super) authenticator: Authenticator,
     /// Asks for a new snapshot.
     pub(super) snapshot_wanted: watch::Sender<()>,
@@ -117,8 +118,8 @@ impl Peer {
         let backlog = Image::decode(&image)?.1;
         let (needed_from, end) = (backlog.needed_from(), backlog.next_index());
         let held =
-            self.network.authenticator.store.call(move |store| Ok((store.hold(needed_from), store.wal())));
-        let (_hold, wal) = held.await.map_err(io::Error::other)?;
+            self.network.authenticator.store.call(move |store| Ok((store.hold(needed_from), store.reader())));
+        let (_hold, reader) = held.await.map_err(io::Error::other)?;
         let (needed_from, mut first, mut records) = (needed_from.get(), needed_from.get(), Vec::new());
         loop {
             let (is_opening, sent_end) = (records.is_empty(), first + records.len() as u64);
@@ -133,12 +134,19 @@ impl Peer {
             if first >= end.get() {
                 break;
             }
-            let wal = wal.clone();
-            let entries = spawn_blocking(move || wal.entries(Index::new(first)..end, CHUNK_BYTES)).await?;
-            if matches!(entries, Err(ReadError::Pruned { .. })) {
-                self.network.snapshot_wanted.send_replace(());
-            }
-            records = entries.map_err(io::Error::other)?.into_iter().map(|entry| entry.payload).collect();
+            let range = Index::new(first)..end;
+            records = match corruption::read(&reader, range.clone(), CHUNK_BYTES).await? {
+                Ok(records) => records,
+                Err(error @ ReadError::Corrupt(_)) => {
+                    self.network.replicas.read(range).await.ok_or_else(|| io::Error::other(error))?
+                }
+                Err(error) => {
+                    if matches!(error, ReadError::Pruned { .. }) {
+                        self.network.snapshot_wanted.send_replace(());
+                    }
+                    return Err(io::Error::other(error));
+                }
+            };
         }
         self.link.call(Call::Snapshot { vote, meta, image: image.into() }).await
     }

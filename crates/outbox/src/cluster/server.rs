@@ -13,6 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::channel::IDLE_TIMEOUT;
+use super::corruption;
 use super::followers::Followers;
 use super::history::{self, History};
 use super::link::Authenticator;
@@ -96,7 +97,7 @@ impl Server {
                 self.check_order(vote, meta.last_log_id.into_iter())?;
                 // A restart may have lost records that were received but not synced.
                 let end = Image::decode(&image).ok()?.1.next_index();
-                store.call(|store| Ok(store.wal().next_index())).await.ok().filter(|next| *next >= end)?;
+                store.call(|store| Ok(store.indices().end)).await.ok().filter(|next| *next >= end)?;
                 let snapshot = Snapshot { meta, snapshot: Box::new(Cursor::new(image.into())) };
                 Reply::Snapshot(raft.install_full_snapshot(vote, snapshot).await.ok()?)
             }
@@ -107,6 +108,13 @@ impl Server {
                 raft.client_write_ff(proposal).await.ok().map(|_outcome| Reply::Done)?
             }
             Call::SetMembers(members) => self.set_members(members).await?,
+            Call::Read { first, end } => {
+                let (reader, applied) =
+                    store.call(|store| Ok((store.reader(), store.applied_end()))).await.ok()?;
+                let range = Some(Index::new(first)..Index::new(end).min(applied))
+                    .filter(|range| !range.is_empty())?;
+                Reply::Read(corruption::read(&reader, range, READ_BYTES).await.ok()?.ok()?)
+            }
             Call::Dismiss => {
                 let _stops_anyway = self.guard.change(self.guard.standing(), Standing::Unchecked).await;
                 let cause = format!("its directory is older than what it has acknowledged; {REPLACE}");
@@ -134,5 +142,6 @@ impl Server {
 
 /// Maximum number of connections that are not authenticated yet.
 const STRANGERS_MAX: usize = 128;
+const READ_BYTES: u64 = 256 << 10;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
 const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
+use super::Members;
 use super::link::{Authenticator, Link};
 use super::types::{Raft, decode, encode};
 use crate::error::Error;
@@ -85,8 +86,13 @@ impl Guard {
     }
 
     /// Probes all other voters for ever, so that each knows the others' directories and stops an emptied node at once.
-    /// Their answers give the floor.
-    pub(super) async fn watch(self, raft: Raft, authenticator: Authenticator) {
+    /// Their answers give the floor. `voters_seen` gets their addresses.
+    pub(super) async fn watch(
+        self,
+        raft: Raft,
+        authenticator: Authenticator,
+        voters_seen: watch::Sender<Members>,
+    ) {
         let (mut links, mut answers) = (BTreeMap::new(), BTreeMap::new());
         for round in 1_u64.. {
             let deadline = Instant::now() + PROBE_INTERVAL;
@@ -94,6 +100,7 @@ impl Guard {
             let voters = stored.voter_ids().filter(|id| *id != authenticator.hello.id);
             let peers: Vec<_> =
                 voters.filter_map(|id| Some((id, stored.membership().get_node(&id)?.addr.clone()))).collect();
+            voters_seen.send_replace(peers.iter().cloned().collect());
             links.retain(|peer, _| peers.contains(peer));
             let mut probes = JoinSet::new();
             for (id, address) in peers.iter().cloned() {

@@ -57,6 +57,11 @@ pub(super) enum Call {
     SetMembers(Members),
     /// The node lacks entries that it has acknowledged, and must stop. The first release closes the connection instead.
     Dismiss,
+    /// Asks for applied records from `first` on, below `end`. The first release closes the connection instead.
+    Read {
+        first: u64,
+        end: u64,
+    },
 }
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -71,6 +76,7 @@ pub(super) enum Reply {
     NotYet,
     /// The new members need these nodes, which do not answer. The first release takes this for a failed call.
     Silent(Vec<u64>),
+    Read(Vec<Bytes>),
 }
 
 pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use samestep_emission::backlog::{Published, Refusal, Token, check_name};
 use samestep_emission::{Origin, ProducerId};
-use samestep_wal::Wal;
 use tokio::runtime;
 use tokio::sync::{Semaphore, oneshot};
 
@@ -16,6 +15,7 @@ use crate::command::{Command, Issuer, Request};
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::store::reader::Reader;
 use crate::store::thread::{StoreHandle, StoreThread};
 use crate::store::{self, Store};
 
@@ -55,7 +55,7 @@ struct Inner {
     #[cfg(feature = "openraft")]
     node: Option<Node>,
     /// For subscriptions, which read on threads of `runtime`.
-    wal: Wal,
+    reader: Reader,
     runtime: runtime::Handle,
     thread: StoreThread,
     /// The memory for requests, in bytes.
@@ -99,7 +99,7 @@ impl Outbox {
         Ok(Self(Arc::new(Inner {
             #[cfg(feature = "openraft")]
             node,
-            wal: thread.handle.call(|store| Ok(store.wal())).await?,
+            reader: thread.handle.call(|store| Ok(store.reader())).await?,
             runtime: runtime::Handle::current(),
             thread,
             permits: Arc::new(Semaphore::new(IN_FLIGHT_BYTES_MAX as usize)),
@@ -232,12 +232,13 @@ impl Outbox {
     ///
     /// If the outbox has failed or is closed.
     pub async fn metrics(&self) -> Result<Metrics, Error> {
-        let (backlog_bytes, subscribers) = self.store().call(Store::metrics).await?;
+        let bytes_max = self.0.backlog_bytes_max;
+        let metrics = self.store().call(move |store| store.metrics(bytes_max)).await?;
         #[cfg(feature = "openraft")]
-        let leader = self.0.node.as_ref().and_then(Node::leader);
-        #[cfg(not(feature = "openraft"))]
-        let leader = None;
-        Ok(Metrics { backlog_bytes, backlog_bytes_max: self.0.backlog_bytes_max, leader, subscribers })
+        if let Some(node) = &self.0.node {
+            return Ok(node.complete(metrics));
+        }
+        Ok(metrics)
     }
 
     /// Makes `members` the nodes of the cluster: pairs of id and `host:port`. Call it on a node that stays.

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_core::Stream;
 use samestep_emission::backlog::{self, Refusal};
-use samestep_wal::{Index, ReadError, Wal};
+use samestep_wal::{Index, ReadError};
 use tokio::task::JoinHandle;
 
 use super::Outbox;
@@ -21,6 +21,8 @@ use crate::event::Event;
 use crate::store::feed::{Mailbox, Next};
 
 /// The events of one topic for one subscriber, in order and without gaps. Created by [`Outbox::subscribe`].
+///
+/// A corrupt record ends only the streams of its own topic. A node of a cluster reads it from a peer instead.
 ///
 /// The stream waits for new events. It ends when the outbox is closed, or after one error: then subscribe again.
 /// Dropping it keeps the subscription, so unacknowledged events are delivered again.
@@ -35,11 +37,22 @@ pub struct Subscription {
     read_from: Index,
     buffer: VecDeque<Event>,
     read: Option<JoinHandle<Read>>,
+    /// A corrupt record was skipped since the last event. A gap in the sequence numbers shows that it was of this topic.
+    corruption: Option<Error>,
     has_ended: bool,
 }
 
-/// Events from the log, and the first entry that was not read.
-type Read = Result<(VecDeque<Event>, Index), Error>;
+type Read = Result<Chunk, Error>;
+
+/// Events from the log.
+#[derive(Debug)]
+struct Chunk {
+    events: VecDeque<Event>,
+    /// The first entry that was not read.
+    end: Index,
+    /// The error of a skipped record.
+    corruption: Option<Error>,
+}
 
 impl Subscription {
     pub(super) fn new(
@@ -49,7 +62,17 @@ impl Subscription {
         seq: u64,
         read_from: Index,
     ) -> Self {
-        Self { outbox, name, mailbox, seq, read_from, buffer: VecDeque::new(), read: None, has_ended: false }
+        Self {
+            outbox,
+            name,
+            mailbox,
+            seq,
+            read_from,
+            buffer: VecDeque::new(),
+            read: None,
+            corruption: None,
+            has_ended: false,
+        }
     }
 
     /// Waits for the next event. If the future is dropped, no event is skipped.
@@ -77,7 +100,10 @@ impl Subscription {
             if let Some(read) = &mut self.read {
                 let outcome = ready!(Pin::new(read).poll(context)).unwrap_or(Err(Error::Closed));
                 self.read = None;
-                (self.buffer, self.read_from) = outcome?;
+                let chunk = outcome?;
+                self.buffer = chunk.events;
+                self.read_from = chunk.end;
+                self.corruption = self.corruption.take().or(chunk.corruption);
             }
             let (published, end) = match self.mailbox.next_after(self.seq, context.waker()) {
                 Next::Event(event) => return Poll::Ready(Ok(event)),
@@ -92,18 +118,37 @@ impl Subscription {
             let buffered =
                 std::iter::from_fn(|| self.buffer.pop_front()).find(|event| event.token.seq() > seq);
             // Another consumer may have acknowledged events, so that they were pruned.
-            let expired = |acknowledged| Poll::Ready(Err(Refusal::Expired { seq, acknowledged }.into()));
+            let gap = |acknowledged| {
+                Poll::Ready(Err(self
+                    .corruption
+                    .clone()
+                    .unwrap_or(Refusal::Expired { seq, acknowledged }.into())))
+            };
             match buffered {
                 Some(event) if event.token.seq() == seq + 1 => return Poll::Ready(Ok(event)),
-                Some(event) => return expired(event.token.seq() - 1),
-                None if self.read_from >= end => return expired(published),
+                Some(event) => return gap(event.token.seq() - 1),
+                None if self.read_from >= end => return gap(published),
                 None => {}
             }
-            let (inner, topic, range) =
-                (&self.outbox.0, Arc::clone(&self.mailbox.topic), self.read_from..end);
-            let wal = inner.wal.clone();
-            self.read = Some(inner.runtime.spawn_blocking(move || read(&wal, &topic, range)));
+            self.read = Some(self.start_read(self.read_from..end));
         }
+    }
+
+    fn start_read(&self, range: Range<Index>) -> JoinHandle<Read> {
+        let (inner, topic) = (&self.outbox.0, Arc::clone(&self.mailbox.topic));
+        let (reader, local) = (inner.reader.clone(), range.clone());
+        let read = move || reader.read(local, READ_BYTES);
+        #[cfg(feature = "openraft")]
+        if let Some(replicas) = inner.node.as_ref().map(|node| node.replicas.clone()) {
+            return inner.runtime.spawn(async move {
+                let mut records = tokio::task::spawn_blocking(read).await.map_err(|_| Error::Closed)?;
+                if let Err(ReadError::Corrupt(_)) = records {
+                    records = replicas.read(range.clone()).await.map_or(records, Ok);
+                }
+                decode(&topic, range.start, records)
+            });
+        }
+        inner.runtime.spawn_blocking(move || decode(&topic, range.start, read()))
     }
 }
 
@@ -117,6 +162,7 @@ impl Stream for Subscription {
         let item = ready!(self.poll_event(context));
         match &item {
             Ok(event) => {
+                self.corruption = None;
                 (self.seq, self.read_from) = (event.token.seq(), self.read_from.max(event.token.index()));
             }
             Err(_) => self.has_ended = true,
@@ -125,17 +171,21 @@ impl Stream for Subscription {
     }
 }
 
-/// Reads the events of `topic` at the start of `range`.
-fn read(wal: &Wal, topic: &Arc<str>, range: Range<Index>) -> Read {
-    let entries = match wal.entries(range.clone(), READ_BYTES) {
-        Ok(entries) => entries,
-        Err(ReadError::Pruned { first }) => return Ok((VecDeque::new(), first)),
+/// Finds the events of `topic` among the `records` from `first` on.
+fn decode(topic: &Arc<str>, first: Index, records: Result<Vec<Bytes>, ReadError>) -> Read {
+    let mut events = VecDeque::new();
+    let after = |count: usize| Index::new(first.get() + count as u64);
+    let records = match records {
+        Ok(records) => records,
+        Err(ReadError::Pruned { first }) => return Ok(Chunk { events, end: first, corruption: None }),
+        Err(error @ ReadError::Corrupt(_)) => {
+            return Ok(Chunk { events, end: after(1), corruption: Some(Error::log(error)) });
+        }
         Err(ReadError::Closed) => return Err(Error::Closed),
         Err(error) => return Err(Error::log(error)),
     };
-    let mut events = VecDeque::new();
-    for entry in &entries {
-        let decoded = backlog::Event::decode(entry.index, &entry.payload);
+    for (count, record) in records.iter().enumerate() {
+        let decoded = backlog::Event::decode(after(count), record);
         let event = decoded.map_err(|error| Error::corrupt(Path::new("events"), error))?;
         // A copy does not keep the entries of other topics in memory.
         events.extend(event.filter(|event| event.topic == &**topic).map(|event| Event {
@@ -144,7 +194,7 @@ fn read(wal: &Wal, topic: &Arc<str>, range: Range<Index>) -> Read {
             topic: Arc::clone(topic),
         }));
     }
-    Ok((events, Index::new(range.start.get() + entries.len() as u64)))
+    Ok(Chunk { events, end: after(records.len()), corruption: None })
 }
 
 const READ_BYTES: u64 = 256 << 10;

@@ -14,13 +14,14 @@ use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, ReadError, Wal};
 
 use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;
-use crate::metrics::SubscriberMetrics;
+use crate::metrics::{Metrics, SubscriberMetrics};
 
 #[cfg(feature = "openraft")]
 mod anchor;
 mod digests;
 pub(crate) mod feed;
 mod full_disk;
+pub(crate) mod reader;
 #[cfg(feature = "openraft")]
 mod replica;
 mod snapshot_file;
@@ -28,10 +29,12 @@ pub(crate) mod thread;
 
 use digests::{Batch, Digests};
 use feed::{Feed, Mailbox};
+use reader::Reader;
 
 pub(crate) struct Store {
     directory: PathBuf,
     wal: Wal,
+    reader: Reader,
     backlog: Backlog,
     digests: Digests,
     feed: Feed,
@@ -69,6 +72,7 @@ impl Store {
         let wal = open_log(&directory, segment_bytes, is_replica)?;
         let mut store = Self {
             directory,
+            reader: Reader::new(wal.clone()),
             wal,
             backlog: Backlog::new(),
             digests: Digests::default(),
@@ -117,8 +121,9 @@ impl Store {
 
     pub(crate) fn check_token(&mut self, topic: &str, name: &str, token: Token) -> Result<(), Error> {
         self.check_usable()?;
-        let entry = match self.wal.read(token.index()) {
-            Ok(entry) => Some(entry.payload),
+        let entry = match self.reader.read_one(token.index()) {
+            Ok(entry) => Some(entry),
+            Err(ReadError::Corrupt(_)) if self.backlog.check_token(topic, name, token, None).is_ok() => None,
             Err(ReadError::Pruned { .. } | ReadError::NotWritten { .. }) => None,
             Err(error) => return Err(Error::log(error)),
         };
@@ -143,8 +148,8 @@ impl Store {
         Ok((mailbox, seq, from.max(cursor.read_from)))
     }
 
-    /// The size of the backlog, and the state of each subscription.
-    pub(crate) fn metrics(&mut self) -> Result<(u64, Vec<SubscriberMetrics>), Error> {
+    /// The metrics of an embedded outbox. A node adds those of its cluster.
+    pub(crate) fn metrics(&mut self, backlog_bytes_max: u64) -> Result<Metrics, Error> {
         self.check_usable()?;
         let subscribers = self.backlog.cursors().map(|(topic, name, cursor)| SubscriberMetrics {
             topic: topic.into(),
@@ -153,7 +158,13 @@ impl Store {
             lag: cursor.published - cursor.acknowledged,
             is_connected: self.feed.is_connected(topic, name),
         });
-        Ok((self.backlog.bytes(), subscribers.collect()))
+        Ok(Metrics {
+            backlog_bytes: self.backlog.bytes(),
+            backlog_bytes_max,
+            leader: None,
+            is_corrupt: self.reader.is_corrupt_from(self.backlog.needed_from()),
+            subscribers: subscribers.collect(),
+        })
     }
 
     pub(crate) fn producers(&mut self) -> Result<Vec<Origin>, Error> {
@@ -192,9 +203,8 @@ impl Store {
         Ok(state)
     }
 
-    /// A handle for readers.
-    pub(crate) fn wal(&self) -> Wal {
-        self.wal.clone()
+    pub(crate) fn reader(&self) -> Reader {
+        self.reader.clone()
     }
 
     /// Ends all subscriptions with `error`, and makes it the result of all further calls.
@@ -232,8 +242,8 @@ impl Store {
         let next = self.wal.next_index();
         let indexed = (first.get()..).map(Index::new).zip(records);
         for (index, record) in indexed.clone().take_while(|(index, _)| self.is_replica && *index < next) {
-            match self.wal.read(index) {
-                Ok(entry) if entry.payload != record.as_ref() => {
+            match self.reader.read_one(index) {
+                Ok(entry) if entry != record.as_ref() => {
                     return Err(Error::diverged(format_args!("its record {index} differs")));
                 }
                 Ok(_) | Err(ReadError::Pruned { .. } | ReadError::Corrupt(_)) => {}

@@ -1,6 +1,7 @@
 //! The calls that only a node of a cluster makes on its store.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -44,6 +45,17 @@ impl Store {
     /// The snapshot of the backlog.
     pub(crate) fn state(&self) -> Vec<u8> {
         self.backlog.snapshot()
+    }
+
+    /// The indices of the log. It may have records that this process has not applied.
+    pub(crate) fn indices(&self) -> Range<Index> {
+        let end = self.wal.next_index();
+        self.wal.first_index().unwrap_or(end)..end
+    }
+
+    /// The index after the last applied record.
+    pub(crate) fn applied_end(&self) -> Index {
+        self.backlog.next_index()
     }
 
     pub(crate) fn fingerprint(&self) -> u64 {

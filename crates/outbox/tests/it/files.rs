@@ -165,3 +165,35 @@ async fn a_full_disk_is_drained_by_many_acknowledgements_across_a_restart() {
     let mut orders = open(&directory).await.subscribe("a", "orders").await.unwrap();
     expect(&mut orders, count + 1..=count + 20).await;
 }
+
+fn flip_bit(directory: &Path, payload: &[u8]) {
+    for path in fs::read_dir(directory.join("events")).unwrap().map(|entry| entry.unwrap().path()) {
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(payload.len()).position(|window| window == payload) {
+            bytes[at] ^= 1;
+            return fs::write(path, bytes).unwrap();
+        }
+    }
+    panic!("no file has the payload");
+}
+
+#[tokio::test]
+async fn a_corrupt_event_ends_only_its_own_topic_and_only_at_that_event() {
+    let directory = tempdir().unwrap();
+    let outbox = open(directory.path()).await;
+    for (topic, numbers) in [("orders", 1..=3), ("audit", 101..=105), ("last", 201..=201), ("orders", 4..=99)]
+    {
+        publish(&outbox, topic, numbers).await;
+    }
+    outbox.close().await.unwrap();
+    flip_bit(directory.path(), b"   103");
+    flip_bit(directory.path(), b"   201");
+    let outbox = open(directory.path()).await;
+    expect(&mut outbox.subscribe("billing", "orders").await.unwrap(), 1..=99).await;
+    assert!(outbox.metrics().await.unwrap().is_corrupt);
+    let mut audit = outbox.subscribe("billing", "audit").await.unwrap();
+    expect(&mut audit, 101..=102).await;
+    for mut subscription in [audit, outbox.subscribe("billing", "last").await.unwrap()] {
+        assert!(matches!(subscription.next().await, Some(Err(Error::Log(_)))));
+    }
+}

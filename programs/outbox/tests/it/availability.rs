@@ -1,5 +1,7 @@
-//! Slow links and mistakes of an operator, in simulated time.
+//! Slow links, corrupt records and mistakes of an operator, in simulated time.
 
+use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use samestep_outbox::{Error, Options};
@@ -77,6 +79,44 @@ fn members_without_a_majority_are_refused() {
             site.node(healthy).set_members(site.members(&[leader, healthy, 4])).await.unwrap();
             site.stop(&[leader]).await;
             assert_eq!(site.delivered(4).await.unwrap(), "a a a");
+        });
+    });
+}
+
+fn flip_bit(directory: &Path, payload: &[u8]) {
+    for path in fs::read_dir(directory.join("events")).unwrap().map(|entry| entry.unwrap().path()) {
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(payload.len()).position(|window| window == payload) {
+            bytes[at] ^= 1;
+            return fs::write(path, bytes).unwrap();
+        }
+    }
+    panic!("no file has the payload");
+}
+
+#[test]
+fn a_corrupt_node_reports_it_and_reads_from_its_peers() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            site.found().await;
+            for payload in ["first", "second", "third", "fourth"] {
+                site.publish(1, &format!("{payload:10000}")).await;
+            }
+            sleep(Duration::from_secs(1)).await;
+            site.stop(&[1, 2, 3]).await;
+            // Whichever node leads lacks a record.
+            for (id, payload) in [("1", "first"), ("2", "second"), ("3", "first")] {
+                flip_bit(Path::new(id), payload.as_bytes());
+            }
+            site.start(&[1, 2, 3, 4], &[]).await;
+            sleep(Duration::from_secs(1)).await;
+            assert!(site.node(2).metrics().await.unwrap().to_prometheus().contains("\noutbox_corrupt 1\n"));
+            site.node(1).set_members(site.members(&[1, 2, 3, 4])).await.unwrap();
+            for id in 1..=4 {
+                assert_eq!(site.delivered(id).await.unwrap(), "first second third fourth");
+                assert_eq!(site.node(id).metrics().await.unwrap().is_corrupt, id != 4);
+            }
         });
     });
 }

@@ -1,0 +1,73 @@
+//! Finds corrupt records of this node, and reads them from its peers instead.
+
+use std::io;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use samestep_wal::{Index, ReadError};
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use super::Members;
+use super::link::{Authenticator, Link};
+use super::types::{Call, Reply};
+use crate::store::reader::Reader;
+use crate::store::thread::StoreHandle;
+
+/// The other copies of the log.
+#[derive(Clone)]
+pub(crate) struct Replicas {
+    pub(super) authenticator: Authenticator,
+    /// The other voters.
+    pub(super) peers: watch::Receiver<Members>,
+}
+
+impl Replicas {
+    /// Reads records at the start of `range` from the first peer that has them intact.
+    pub(crate) async fn read(&self, range: Range<Index>) -> Option<Vec<Bytes>> {
+        let peers = self.peers.borrow().clone();
+        for (id, address) in peers {
+            let call = Call::Read { first: range.start.get(), end: range.end.get() };
+            match Link::new(self.authenticator.clone(), id, address).call(call).await {
+                Ok(Reply::Read(records)) if !records.is_empty() => return Some(records),
+                _ => {}
+            }
+        }
+        None
+    }
+}
+
+/// Reads records at the start of `range`, on a thread that may block.
+pub(super) async fn read(
+    reader: &Reader,
+    range: Range<Index>,
+    bytes_max: u64,
+) -> io::Result<Result<Vec<Bytes>, ReadError>> {
+    let reader = reader.clone();
+    Ok(spawn_blocking(move || reader.read(range, bytes_max)).await?)
+}
+
+/// Reads the log again and again. Otherwise a node without consumers would not notice its corruption.
+pub(super) async fn scrub(store: StoreHandle) {
+    while let Ok((reader, mut rest)) = store.call(|store| Ok((store.reader(), store.indices()))).await {
+        while !rest.is_empty() {
+            let next = match read(&reader, rest.clone(), SCRUB_BYTES).await {
+                Ok(Ok(records)) => rest.start.get() + records.len() as u64,
+                Ok(Err(ReadError::Corrupt(_))) => rest.start.get() + 1,
+                Ok(Err(ReadError::Pruned { first })) => first.get(),
+                _ => break,
+            };
+            rest.start = Index::new(next);
+            sleep(SCRUB_STEP).await;
+        }
+        sleep(SCRUB_PAUSE).await;
+    }
+}
+
+/// Each step reads this much, so a pass reads 4 MiB per second.
+const SCRUB_BYTES: u64 = 256 << 10;
+const SCRUB_STEP: Duration = Duration::from_millis(60);
+/// The time between two passes.
+const SCRUB_PAUSE: Duration = Duration::from_secs(60);
