@@ -35,7 +35,7 @@ pub use error::Error;
 pub use event::Event;
 pub use handle::Outbox;
 pub use handle::subscription::Subscription;
-pub use metrics::{Metrics, SubscriberMetrics};
+pub use metrics::{FollowerMetrics, Metrics, SubscriberMetrics};
 pub use options::Options;
 pub use samestep_emission::backlog::{Published, Refusal, Token};
 pub use samestep_emission::{Origin, ProducerId};

@@ -12,6 +12,13 @@ pub struct Metrics {
     pub backlog_bytes_max: u64,
     /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
     pub leader: Option<u64>,
+    /// Whether a node has caught up with the present leader's election, and has heard from it within 3 seconds. The leader
+    /// must have heard from a majority. True for an embedded outbox.
+    pub has_quorum: bool,
+    /// On the leader, the other nodes in the order of their ids. Otherwise empty.
+    pub followers: Vec<FollowerMetrics>,
+    /// Each topic without a subscriber, with the number of its events. They stay in the backlog until one arrives.
+    pub unclaimed: Vec<(String, u64)>,
     /// Whether a record of the backlog was found corrupt.
     pub is_corrupt: bool,
     /// All subscriptions, ordered by topic and name.
@@ -31,6 +38,18 @@ pub struct SubscriberMetrics {
     /// Number of events that are published but not acknowledged.
     pub lag: u64,
     /// Whether a consumer reads the subscription from this node.
+    pub is_connected: bool,
+}
+
+/// The state of another node, as the leader knows it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct FollowerMetrics {
+    /// The node's id.
+    pub id: u64,
+    /// Number of the leader's Raft entries that it has not acknowledged.
+    pub lag: u64,
+    /// Whether it has acknowledged a message within 3 seconds.
     pub is_connected: bool,
 }
 
@@ -67,6 +86,25 @@ impl Metrics {
             &mut single(Some(self.is_corrupt.into())),
         );
         gauge("leader", "Id of the leader.", &mut single(self.leader));
+        gauge(
+            "quorum",
+            "Whether this node is in contact with a majority.",
+            &mut single(Some(self.has_quorum.into())),
+        );
+        let followers = |value: fn(&FollowerMetrics) -> u64| {
+            self.followers.iter().map(move |it| (format!(r#"{{node="{}"}}"#, it.id), value(it)))
+        };
+        gauge("follower_lag", "Raft entries that the follower lacks.", &mut followers(|it| it.lag));
+        gauge(
+            "follower_connected",
+            "Whether the follower answers.",
+            &mut followers(|it| it.is_connected.into()),
+        );
+        gauge(
+            "unclaimed",
+            "Events of a topic without a subscriber.",
+            &mut self.unclaimed.iter().map(|(topic, count)| (format!(r#"{{topic="{topic}"}}"#), *count)),
+        );
         gauge(
             "acknowledged",
             "Sequence number of the newest acknowledged event.",

@@ -304,6 +304,12 @@ impl Backlog {
         })
     }
 
+    /// Each topic without a subscriber, with the number of events that it keeps, in the order of the names.
+    pub fn unclaimed(&self) -> impl Iterator<Item = (&str, u64)> {
+        let unclaimed = self.topics.iter().filter(|(_, topic)| topic.subscribers.is_empty());
+        unclaimed.map(|(name, topic)| (&**name, topic.head.seq()))
+    }
+
     /// Each remembered producer with its highest number, in the order of the ids.
     pub fn producers(&self) -> impl ExactSizeIterator<Item = Origin> {
         self.producers.iter().map(|(&producer, window)| Origin { producer, number: window.last })

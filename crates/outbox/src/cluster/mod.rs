@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 use openraft::storage::RaftLogStorage;
-use openraft::{BasicNode, Config, SnapshotPolicy, Vote};
+use openraft::{BasicNode, Config, LogIdOptionExt, LogIndexOptionExt, SnapshotPolicy, Vote};
 use samestep_wal::{OpenError, OpenraftStore, SendWal, Wal};
 use tokio::net::TcpListener;
 use tokio::runtime;
@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 
 use crate::command::{Issuer, Request};
 use crate::error::{Error, REPLACE};
-use crate::metrics::Metrics;
+use crate::metrics::{FollowerMetrics, Metrics};
 use crate::store::thread::{StoreHandle, StoreThread};
 use crate::store::{self, Store};
 
@@ -48,7 +48,7 @@ use machine::{Image, Machine, Progress};
 use network::Network;
 use options::Cluster;
 use proposer::Proposer;
-use server::Server;
+use server::{CONTACT_TIMEOUT, Server};
 use standing::{Guard, PROBE_INTERVAL};
 use types::{Call, Raft, Reply, Serial, Types};
 
@@ -192,7 +192,24 @@ impl Node {
 
     /// Adds the state of the cluster to the `metrics` of the store.
     pub(crate) fn complete(&self, metrics: Metrics) -> Metrics {
-        Metrics { leader: self.server.raft.metrics().borrow().current_leader, ..metrics }
+        let raft = self.server.raft.metrics().borrow().clone();
+        let is_current = raft.last_applied.is_some_and(|applied| applied.leader_id == raft.vote.leader_id);
+        let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
+        let followers = others.map(|(&id, matched)| FollowerMetrics {
+            id,
+            lag: raft.last_log_index.next_index().saturating_sub(matched.next_index()),
+            is_connected: self
+                .server
+                .followers
+                .heard(id)
+                .is_some_and(|heard| heard.elapsed() < CONTACT_TIMEOUT),
+        });
+        Metrics {
+            leader: raft.current_leader,
+            has_quorum: is_current && self.server.has_contact(),
+            followers: followers.collect(),
+            ..metrics
+        }
     }
 
     pub(crate) async fn set_members(&self, members: Members) -> Result<(), Error> {

@@ -144,4 +144,4 @@ impl Server {
 const STRANGERS_MAX: usize = 128;
 const READ_BYTES: u64 = 256 << 10;
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
+pub(super) const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -8,13 +8,11 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
 
-use samestep_emission::Origin;
 use samestep_emission::backlog::{Backlog, Refusal, Token};
 use samestep_wal::{CommitPolicy, Index, LogId, NewRecord, ReadError, Wal};
 
 use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;
-use crate::metrics::{Metrics, SubscriberMetrics};
 
 #[cfg(feature = "openraft")]
 mod anchor;
@@ -24,6 +22,7 @@ mod full_disk;
 pub(crate) mod reader;
 #[cfg(feature = "openraft")]
 mod replica;
+mod report;
 mod snapshot_file;
 pub(crate) mod thread;
 
@@ -36,6 +35,8 @@ pub(crate) struct Store {
     wal: Wal,
     reader: Reader,
     backlog: Backlog,
+    /// The state of a node before its restart, for the metrics, until Raft has applied as much again.
+    preview: Option<Backlog>,
     digests: Digests,
     feed: Feed,
     is_replica: bool,
@@ -75,6 +76,7 @@ impl Store {
             reader: Reader::new(wal.clone()),
             wal,
             backlog: Backlog::new(),
+            preview: None,
             digests: Digests::default(),
             feed: Feed::default(),
             is_replica,
@@ -92,6 +94,9 @@ impl Store {
             return Err(Error::Unusable { path: store.directory, problem });
         }
         let metadata = store.load()?;
+        if is_replica {
+            store.load_preview();
+        }
         tracing::info!(directory = ?store.directory, backlog_bytes = store.backlog.bytes(), "outbox opened");
         Ok((store, metadata))
     }
@@ -115,6 +120,7 @@ impl Store {
             return Err(error);
         }
         self.announce(commands, &outcomes);
+        self.drop_old_preview();
         self.feed.deliver(first, batch.records);
         Ok(outcomes)
     }
@@ -146,30 +152,6 @@ impl Store {
         tracing::info!(topic, subscriber = name, lag = cursor.published - seq, "subscriber connected");
         let mailbox = self.feed.connect(topic, name, cursor, self.backlog.next_index());
         Ok((mailbox, seq, from.max(cursor.read_from)))
-    }
-
-    /// The metrics of an embedded outbox. A node adds those of its cluster.
-    pub(crate) fn metrics(&mut self, backlog_bytes_max: u64) -> Result<Metrics, Error> {
-        self.check_usable()?;
-        let subscribers = self.backlog.cursors().map(|(topic, name, cursor)| SubscriberMetrics {
-            topic: topic.into(),
-            name: name.into(),
-            acknowledged: cursor.acknowledged,
-            lag: cursor.published - cursor.acknowledged,
-            is_connected: self.feed.is_connected(topic, name),
-        });
-        Ok(Metrics {
-            backlog_bytes: self.backlog.bytes(),
-            backlog_bytes_max,
-            leader: None,
-            is_corrupt: self.reader.is_corrupt_from(self.backlog.needed_from()),
-            subscribers: subscribers.collect(),
-        })
-    }
-
-    pub(crate) fn producers(&mut self) -> Result<Vec<Origin>, Error> {
-        self.check_usable()?;
-        Ok(self.backlog.producers().collect())
     }
 
     /// Whether enough log was written or acknowledged to repay a snapshot.

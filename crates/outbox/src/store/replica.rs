@@ -100,6 +100,7 @@ impl Store {
     pub(crate) fn install(&mut self, metadata: &[u8], backlog: Backlog) -> Result<(), Error> {
         assert!(backlog.next_index() <= self.wal.next_index(), "the records must precede their snapshot");
         self.backlog = backlog;
+        self.drop_old_preview();
         self.checkpoint(metadata)?;
         self.feed.refresh(&self.backlog);
         Ok(())

@@ -120,3 +120,31 @@ fn a_corrupt_node_reports_it_and_reads_from_its_peers() {
         });
     });
 }
+
+#[test]
+fn metrics_show_each_lost_follower_and_the_backlog_after_a_restart() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            let [leader, second, third] = site.found().await;
+            let health = async |site: &Site| {
+                sleep(Duration::from_secs(4)).await;
+                let metrics = site.node(leader).metrics().await.unwrap();
+                let connected = metrics.followers.iter().filter(|it| it.is_connected).count();
+                (metrics.has_quorum, connected, metrics.followers.iter().map(|it| it.lag).sum::<u64>())
+            };
+            assert_eq!(health(&site).await, (true, 2, 0));
+            site.stop(&[third]).await;
+            site.node(leader).publish("typo", "a").await.unwrap();
+            assert_eq!(health(&site).await, (true, 1, 1));
+            site.stop(&[second]).await;
+            assert_eq!(health(&site).await, (false, 0, 1));
+            site.stop(&[leader]).await;
+            site.start(&[leader], &[]).await;
+            let text = site.node(leader).metrics().await.unwrap().to_prometheus();
+            for line in ["quorum 0", "backlog_bytes 101", "unclaimed{topic=\"typo\"} 1"] {
+                assert!(text.contains(&format!("\noutbox_{line}\n")), "{text}");
+            }
+        });
+    });
+}
