@@ -9,10 +9,38 @@ use std::time::Duration;
 use openraft::{BasicNode, ChangeMembers};
 use tokio::time::{Instant, sleep};
 
-use super::Members;
+use super::forwarder::Forwarder;
 use super::link::Link;
 use super::server::Server;
-use super::types::Reply;
+use super::types::{Call, Reply};
+use super::{CALL_TIMEOUT, MEMBERS_MAX, Members, Node};
+use crate::error::Error;
+use crate::store::Store;
+
+impl Node {
+    pub(crate) async fn set_members(&self, members: Members) -> Result<(), Error> {
+        Error::check_range("the number of members", members.len() as u64, 1, MEMBERS_MAX)?;
+        let mut forwarder = Forwarder::new(self.server.clone());
+        let mut silent_since = None;
+        for attempt in 1_u64.. {
+            match forwarder.call(Call::SetMembers(members.clone())).await {
+                Some(Reply::Done) => break,
+                Some(Reply::Silent(nodes)) => {
+                    if silent_since.get_or_insert_with(Instant::now).elapsed() > CALL_TIMEOUT {
+                        return Err(Error::Unreachable { nodes });
+                    }
+                }
+                _ => silent_since = None,
+            }
+            self.server.authenticator.store.call(Store::check_usable).await?;
+            if attempt.is_multiple_of(50) {
+                tracing::info!(?members, "waiting for a leader, or for new members to copy the backlog");
+            }
+            sleep(Duration::from_millis(200)).await;
+        }
+        Ok(())
+    }
+}
 
 impl Server {
     /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets

@@ -1,15 +1,14 @@
 //! A node of a replicated outbox. openraft orders the commands, and each node applies them to its own store.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use openraft::storage::RaftLogStorage;
-use openraft::{BasicNode, Config, LogIdOptionExt, LogIndexOptionExt, SnapshotPolicy, Vote};
-use samestep_wal::{OpenError, OpenraftStore, SendWal, Wal};
+use openraft::{BasicNode, Config, LogIdOptionExt, LogIndexOptionExt, SnapshotPolicy};
+use samestep_wal::SendWal;
 use tokio::net::TcpListener;
 use tokio::runtime;
 use tokio::sync::{mpsc, watch};
@@ -17,10 +16,10 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::command::{Issuer, Request};
-use crate::error::{Error, REPLACE};
+use crate::error::Error;
 use crate::metrics::{FollowerMetrics, Metrics};
-use crate::store::thread::{StoreHandle, StoreThread};
-use crate::store::{self, Store};
+use crate::store::Store;
+use crate::store::thread::StoreThread;
 
 mod append;
 mod channel;
@@ -34,11 +33,11 @@ mod members;
 mod network;
 pub(crate) mod options;
 mod proposer;
+mod raft_log;
 mod server;
 mod standing;
 mod types;
 
-use channel::Hello;
 pub(crate) use corruption::Replicas;
 use followers::Followers;
 use forwarder::Forwarder;
@@ -50,7 +49,7 @@ use options::Cluster;
 use proposer::Proposer;
 use server::{CONTACT_TIMEOUT, Server};
 use standing::{Guard, PROBE_INTERVAL};
-use types::{Call, Raft, Reply, Serial, Types};
+use types::{Raft, Serial};
 
 /// The id and address of each node.
 pub(crate) type Members = BTreeMap<u64, String>;
@@ -76,32 +75,19 @@ impl Node {
         Error::check_range("the number of founders", founders.len() as u64, 0, MEMBERS_MAX)?;
         let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer)
             .await
-            .map_err(|error| advise(&directory.join("events"), error))?;
+            .map_err(|error| raft_log::advise(&directory.join("events"), error))?;
         let store = thread.handle.clone();
         let listener = TcpListener::bind(address)
             .await
             .map_err(|error| Error::io(format!("listen on {address}"), error))?;
-        let (mut log, hello) = open_raft_log(&directory, segment_bytes, id, &store).await?;
-
         let progress: Progress = if metadata.is_empty() {
             Progress::default()
         } else {
             types::decode(&metadata).map_err(|error| Error::corrupt(&directory, error))?
         };
-        let log_state = log.get_log_state().await.map_err(stopped)?;
-        if log_state.last_purged_log_id > progress.applied {
-            return Err(Error::Unusable {
-                path: directory,
-                problem: format!("the snapshot is missing or too old; {REPLACE}"),
-            });
-        }
-        let guard = Guard::open(store.clone(), log_state.last_log_id).await?;
-        // openraft would resume this node's term as leader. With an older log, that gives new entries the ids of lost ones.
-        if let Some(vote) =
-            log.read_vote().await.map_err(stopped)?.filter(|vote| vote.leader_id.node_id == id)
-        {
-            log.save_vote(&Vote { committed: false, ..vote }).await.map_err(stopped)?;
-        }
+        let (mut log, hello) = raft_log::open(&directory, segment_bytes, id, &store).await?;
+        let last = raft_log::prepare(&mut log, &directory, id, progress.applied).await?;
+        let guard = Guard::open(store.clone(), last).await?;
         let digests = progress.digests.clone();
         let backlog =
             store.call(move |store| store.set_digests(&digests).map(|()| store.state())).await?.into();
@@ -143,28 +129,31 @@ impl Node {
         let raft =
             Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
         let leader_heard = watch::Sender::new(Instant::now());
-        let server = Server { raft, authenticator, followers, guard, history, leader_heard };
-        let forwarder = Forwarder::new(server.clone());
-        let proposer =
-            Proposer { node: id, issuer, serial: Serial::default(), store, forwarder, applied: outcomes };
-        let ((requests, queue), mut tasks) = (mpsc::unbounded_channel(), JoinSet::new());
+        let server = Server {
+            raft: raft.clone(),
+            authenticator: authenticator.clone(),
+            followers,
+            guard: guard.clone(),
+            history,
+            leader_heard,
+        };
+        let proposer = Proposer {
+            node: id,
+            issuer,
+            serial: Serial::default(),
+            store: store.clone(),
+            forwarder: Forwarder::new(server.clone()),
+            applied: outcomes,
+        };
+        let (requests, queue) = mpsc::unbounded_channel();
+        let mut tasks = JoinSet::new();
         tasks.spawn(server.clone().listen(listener));
-        tasks.spawn(server.guard.clone().watch(
-            server.raft.clone(),
-            server.authenticator.clone(),
-            voters_seen,
-        ));
-        tasks.spawn(corruption::scrub(server.authenticator.store.clone()));
+        tasks.spawn(guard.watch(raft, authenticator, voters_seen));
+        tasks.spawn(corruption::scrub(store));
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
-        let node = Self {
-            replicas,
-            server,
-            raft_log,
-            requests,
-            tasks: Mutex::new(tasks),
-            runtime: runtime::Handle::current(),
-        };
+        let (tasks, runtime) = (Mutex::new(tasks), runtime::Handle::current());
+        let node = Self { replicas, server, raft_log, requests, tasks, runtime };
         if founders.contains_key(&id) {
             node.found(founders).await;
         }
@@ -195,14 +184,11 @@ impl Node {
         let raft = self.server.raft.metrics().borrow().clone();
         let is_current = raft.last_applied.is_some_and(|applied| applied.leader_id == raft.vote.leader_id);
         let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
+        let heard = |id| self.server.followers.heard(id);
         let followers = others.map(|(&id, matched)| FollowerMetrics {
             id,
             lag: raft.last_log_index.next_index().saturating_sub(matched.next_index()),
-            is_connected: self
-                .server
-                .followers
-                .heard(id)
-                .is_some_and(|heard| heard.elapsed() < CONTACT_TIMEOUT),
+            is_connected: heard(id).is_some_and(|heard| heard.elapsed() < CONTACT_TIMEOUT),
         });
         Metrics {
             leader: raft.current_leader,
@@ -210,29 +196,6 @@ impl Node {
             followers: followers.collect(),
             ..metrics
         }
-    }
-
-    pub(crate) async fn set_members(&self, members: Members) -> Result<(), Error> {
-        Error::check_range("the number of members", members.len() as u64, 1, MEMBERS_MAX)?;
-        let mut forwarder = Forwarder::new(self.server.clone());
-        let mut silent_since = None;
-        for attempt in 1_u64.. {
-            match forwarder.call(Call::SetMembers(members.clone())).await {
-                Some(Reply::Done) => break,
-                Some(Reply::Silent(nodes)) => {
-                    if silent_since.get_or_insert_with(Instant::now).elapsed() > CALL_TIMEOUT {
-                        return Err(Error::Unreachable { nodes });
-                    }
-                }
-                _ => silent_since = None,
-            }
-            self.server.authenticator.store.call(Store::check_usable).await?;
-            if attempt.is_multiple_of(50) {
-                tracing::info!(?members, "waiting for a leader, or for new members to copy the backlog");
-            }
-            sleep(Duration::from_millis(200)).await;
-        }
-        Ok(())
     }
 
     pub(crate) async fn stop(&self) {
@@ -255,42 +218,6 @@ impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Node").field("id", &self.server.authenticator.hello.id).finish_non_exhaustive()
     }
-}
-
-/// Opens the Raft log, which must be the one that this store was first opened with.
-async fn open_raft_log(
-    directory: &Path,
-    segment_bytes: u64,
-    id: u64,
-    store: &StoreHandle,
-) -> Result<(OpenraftStore<Types>, Hello), Error> {
-    let (path, identity) = (directory.join("raft"), store.call(|store| Ok(store.identity())).await?);
-    let mut options = samestep_wal::Options::default().segment_bytes(segment_bytes).prepares_segments(true);
-    match &identity {
-        Some((old, _)) if *old != id => {
-            let problem = format!(
-                "it belongs to node {old}, not to node {id}; use that id, or this node's own directory"
-            );
-            return Err(Error::Unusable { path: directory.into(), problem });
-        }
-        Some(_) => {}
-        None => options = options.new_log_id(store::random()?),
-    }
-    let lost = || Error::Unusable {
-        path: path.clone(),
-        problem: format!("the log is missing, or that of another node; {REPLACE}"),
-    };
-    let log = OpenraftStore::open(&path, options).await.map_err(|error| match error {
-        samestep_wal::Error::Open(OpenError::NotFound) => lost(),
-        error => advise(&path, Error::log(error)),
-    })?;
-    let log_id = log.wal().run(Wal::log_id).await;
-    match identity {
-        Some((_, old)) if old != log_id.as_bytes() => return Err(lost()),
-        Some(_) => {}
-        None => store.call(move |store| store.set_identity(id, log_id)).await?,
-    }
-    Ok((log, Hello { id, log: *log_id.as_bytes() }))
 }
 
 /// Triggers snapshots, ends the subscriptions of an isolated node, and stops the node after a failure.
@@ -340,18 +267,6 @@ fn config(segment_bytes: u64) -> Config {
         max_in_snapshot_log_to_keep: (segment_bytes >> 16).min(256),
         ..Config::default()
     }
-}
-
-/// Replaces the log's advice for corrupt files. A restored or truncated log would have lost acknowledged entries.
-fn advise(path: &Path, error: Error) -> Error {
-    let problem = match error {
-        Error::Log(samestep_wal::Error::Open(OpenError::Corrupt(_) | OpenError::AmbiguousTail { .. })) => {
-            "is corrupt"
-        }
-        Error::Log(samestep_wal::Error::Open(OpenError::WrongLog { .. })) => "has a file of another log",
-        error => return error,
-    };
-    Error::Unusable { path: path.into(), problem: format!("the log {problem}; {REPLACE}") }
 }
 
 fn stopped(cause: impl fmt::Display) -> Error {

@@ -1,0 +1,81 @@
+//! Opens a node's Raft log, and checks it against the store.
+
+use std::path::Path;
+
+use openraft::storage::RaftLogStorage;
+use openraft::{LogId, Vote};
+use samestep_wal::{OpenError, OpenraftStore, Wal};
+
+use super::channel::Hello;
+use super::stopped;
+use super::types::Types;
+use crate::error::{Error, REPLACE};
+use crate::store;
+use crate::store::thread::StoreHandle;
+
+/// Opens the Raft log, which must be the one that this store was first opened with.
+pub(super) async fn open(
+    directory: &Path,
+    segment_bytes: u64,
+    id: u64,
+    store: &StoreHandle,
+) -> Result<(OpenraftStore<Types>, Hello), Error> {
+    let (path, identity) = (directory.join("raft"), store.call(|store| Ok(store.identity())).await?);
+    let mut options = samestep_wal::Options::default().segment_bytes(segment_bytes).prepares_segments(true);
+    match &identity {
+        Some((old, _)) if *old != id => {
+            let problem = format!(
+                "it belongs to node {old}, not to node {id}; use that id, or this node's own directory"
+            );
+            return Err(Error::Unusable { path: directory.into(), problem });
+        }
+        Some(_) => {}
+        None => options = options.new_log_id(store::random()?),
+    }
+    let lost = || Error::Unusable {
+        path: path.clone(),
+        problem: format!("the log is missing, or that of another node; {REPLACE}"),
+    };
+    let log = OpenraftStore::open(&path, options).await.map_err(|error| match error {
+        samestep_wal::Error::Open(OpenError::NotFound) => lost(),
+        error => advise(&path, Error::log(error)),
+    })?;
+    let log_id = log.wal().run(Wal::log_id).await;
+    match identity {
+        Some((_, old)) if old != log_id.as_bytes() => return Err(lost()),
+        Some(_) => {}
+        None => store.call(move |store| store.set_identity(id, log_id)).await?,
+    }
+    Ok((log, Hello { id, log: *log_id.as_bytes() }))
+}
+
+/// Checks that `log` continues a snapshot at `applied`, ends the leadership of node `id`, and returns the last entry's id.
+pub(super) async fn prepare(
+    log: &mut OpenraftStore<Types>,
+    directory: &Path,
+    id: u64,
+    applied: Option<LogId<u64>>,
+) -> Result<Option<LogId<u64>>, Error> {
+    let state = log.get_log_state().await.map_err(stopped)?;
+    if state.last_purged_log_id > applied {
+        let problem = format!("the snapshot is missing or too old; {REPLACE}");
+        return Err(Error::Unusable { path: directory.into(), problem });
+    }
+    // openraft would resume this node's term as leader. With an older log, that gives new entries the ids of lost ones.
+    if let Some(vote) = log.read_vote().await.map_err(stopped)?.filter(|vote| vote.leader_id.node_id == id) {
+        log.save_vote(&Vote { committed: false, ..vote }).await.map_err(stopped)?;
+    }
+    Ok(state.last_log_id)
+}
+
+/// Replaces the log's advice for corrupt files. A restored or truncated log would have lost acknowledged entries.
+pub(super) fn advise(path: &Path, error: Error) -> Error {
+    let problem = match error {
+        Error::Log(samestep_wal::Error::Open(OpenError::Corrupt(_) | OpenError::AmbiguousTail { .. })) => {
+            "is corrupt"
+        }
+        Error::Log(samestep_wal::Error::Open(OpenError::WrongLog { .. })) => "has a file of another log",
+        error => return error,
+    };
+    Error::Unusable { path: path.into(), problem: format!("the log {problem}; {REPLACE}") }
+}
