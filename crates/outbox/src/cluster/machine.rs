@@ -9,13 +9,13 @@ use openraft::{
     AnyError, BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageError, StorageIOError, StoredMembership,
 };
-use samestep_emission::backlog::Backlog;
+use samestep_emission::backlog::{Backlog, Published};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::history::History;
 use super::types::{Proposal, Serial, Types, decode, encode};
-use crate::command::{Issuer, Outcome};
+use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;
 use crate::store::Store;
 use crate::store::thread::StoreHandle;
@@ -29,6 +29,8 @@ pub(super) struct Machine {
     /// The backlog's present fingerprint.
     pub(super) fingerprint: u64,
     pub(super) history: History,
+    /// The size of the refused and duplicate events since the last snapshot. Only the Raft log has them.
+    pub(super) refused_bytes: u64,
     /// The durable snapshot.
     pub(super) image: Option<Image>,
     /// The index of its last entry, for the gate of the log's purges.
@@ -100,6 +102,7 @@ impl RaftStateMachine<Types> for Machine {
 
     /// Writes the snapshot now, between two entries. It is small, because the events stay in their log.
     async fn get_snapshot_builder(&mut self) -> Built {
+        self.refused_bytes = 0;
         let mut progress = self.progress.clone();
         let write = move |store: &mut Store| {
             progress.digests = store.digests().into();
@@ -151,6 +154,7 @@ impl Machine {
         if serial > *newest {
             *newest = serial;
             let segment_bytes = self.segment_bytes;
+            let sizes: Vec<_> = commands.iter().map(Command::bytes).collect();
             let execute = move |store: &mut Store| {
                 Ok((
                     store.execute(commands.iter(), issuer)?,
@@ -160,8 +164,11 @@ impl Machine {
             };
             let (executed, fingerprint, wants_snapshot) = self.call(execute).await?;
             self.fingerprint = fingerprint;
+            let refused =
+                sizes.into_iter().zip(&executed).filter(|(_, outcome)| **outcome != Ok(Published::New));
+            self.refused_bytes += refused.map(|(bytes, _)| bytes as u64).sum::<u64>();
             outcomes = Some(executed);
-            if wants_snapshot {
+            if wants_snapshot || self.refused_bytes >= segment_bytes {
                 self.snapshot_wanted.send_replace(());
             }
         }

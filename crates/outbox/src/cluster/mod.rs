@@ -112,6 +112,7 @@ impl Node {
             progress,
             fingerprint: store.call(|store| Ok(store.fingerprint())).await?,
             history: History::default(),
+            refused_bytes: 0,
             image,
             durable,
             snapshot_wanted,
@@ -140,6 +141,7 @@ impl Node {
         let proposer = Proposer {
             node: id,
             issuer,
+            segment_bytes,
             serial: Serial::default(),
             store: store.clone(),
             forwarder: Forwarder::new(server.clone()),

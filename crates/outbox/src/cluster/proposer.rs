@@ -20,6 +20,7 @@ use crate::store::thread::StoreHandle;
 pub(super) struct Proposer {
     pub(super) node: u64,
     pub(super) issuer: Issuer,
+    pub(super) segment_bytes: u64,
     pub(super) serial: Serial,
     pub(super) store: StoreHandle,
     pub(super) forwarder: Forwarder,
@@ -54,9 +55,14 @@ impl Proposer {
 
     /// Repeats a proposal until it is applied, or until all callers in `group` have given up.
     async fn propose(&mut self, commands: Vec<Command>, group: &[Request]) -> Result<Applied, Error> {
-        let Self { node, issuer, serial, forwarder, applied, .. } = self;
+        let (mut issuer, segment_bytes) = (self.issuer, self.segment_bytes);
+        if commands.iter().any(|command| matches!(command, Command::Publish { .. })) {
+            let ceiling = self.store.call(move |store| Ok(store.backlog_ceiling(segment_bytes))).await?;
+            issuer.backlog_bytes_max = issuer.backlog_bytes_max.min(ceiling.unwrap_or(u64::MAX));
+        }
+        let Self { node, serial, forwarder, applied, .. } = self;
         let commit_wait = COMMIT_WAIT + transfer_time(commands.iter().map(Command::bytes).sum());
-        let proposal = Proposal { node: *node, serial: *serial, issuer: *issuer, commands, witness: None };
+        let proposal = Proposal { node: *node, serial: *serial, issuer, commands, witness: None };
         let repeat = async {
             while !group.iter().all(|request| request.reply.is_closed()) {
                 let vote = forwarder.vote();

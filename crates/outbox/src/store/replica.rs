@@ -58,6 +58,15 @@ impl Store {
         self.backlog.next_index()
     }
 
+    /// The size of the backlog, if it must not grow because the disk is almost full. A full disk stops a node, and both
+    /// logs need new segments for the acknowledgements that free space.
+    pub(crate) fn backlog_ceiling(&self, segment_bytes: u64) -> Option<u64> {
+        let disk = rustix::fs::statvfs(&self.directory).ok().filter(|disk| disk.f_blocks > 0)?;
+        let needed = 6 * segment_bytes + 2 * self.checkpoint.snapshot_bytes;
+        Some(self.backlog.bytes())
+            .filter(|bytes| *bytes > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < needed)
+    }
+
     pub(crate) fn fingerprint(&self) -> u64 {
         self.backlog.fingerprint()
     }

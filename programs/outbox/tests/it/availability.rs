@@ -1,16 +1,16 @@
-//! Slow links, corrupt records and mistakes of an operator, in simulated time.
+//! Slow links, full disks, corrupt records and mistakes of an operator, in simulated time.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use samestep_outbox::{Error, Options};
+use samestep_outbox::{Error, Options, Refusal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::site::{Site, block_on, simulate};
+use crate::site::{Site, block_on, simulate, simulate_on_disk};
 
 /// Each connection between the nodes carries 80 kB per second.
 async fn site_with_slow_links() -> Site {
@@ -145,6 +145,29 @@ fn metrics_show_each_lost_follower_and_the_backlog_after_a_restart() {
             for line in ["quorum 0", "backlog_bytes 101", "unclaimed{topic=\"typo\"} 1"] {
                 assert!(text.contains(&format!("\noutbox_{line}\n")), "{text}");
             }
+        });
+    });
+}
+
+#[test]
+fn a_node_refuses_events_before_its_disk_is_full() {
+    simulate_on_disk(300 << 10, || {
+        block_on(async {
+            let mut site = Site::new();
+            site.start(&[1], &[1]).await;
+            let mut orders = site.node(1).subscribe("billing", "orders").await.unwrap();
+            let mut last = None;
+            // The refused events must not fill the Raft log either.
+            for _ in 0..100 {
+                match site.node(1).publish("orders", vec![0; 5000]).await {
+                    Ok(()) => last = orders.next().await,
+                    Err(error) => assert!(matches!(error, Error::Refused(Refusal::Full { .. })), "{error}"),
+                }
+            }
+            let last = last.unwrap().unwrap();
+            assert!(last.token.seq() > 10);
+            orders.ack(&last).await.unwrap();
+            site.publish(1, "a").await;
         });
     });
 }

@@ -7,14 +7,21 @@ use std::time::Duration;
 
 use samestep_guest::Program;
 use samestep_outbox::{Cluster, Error, Options, Outbox};
-use samestep_sim::Check;
+use samestep_sim::{Chaos, Check, StorageConfiguration};
 use tokio::time::sleep;
 
 pub(crate) fn simulate(main: fn()) {
+    simulate_on_disk(1 << 40, main);
+}
+
+pub(crate) fn simulate_on_disk(capacity_bytes: u64, main: fn()) {
     programs_support::require_guests!();
     let check = Check::new().seeds(1).check_every(0).shrink_runs_max(0).without_regressions();
     let report = check.report(move |test| {
         test.client("site", move |node| programs_support::run(Program::new(main), node.providers()));
+        test.chaos(
+            Chaos::none().storage(StorageConfiguration { capacity_bytes, ..StorageConfiguration::default() }),
+        );
         test.liveness_limit(Duration::from_secs(300));
     });
     assert!(report.is_ok(), "{}", report.text());
