@@ -101,8 +101,8 @@ impl Error {
     /// `evidence` shows that this node has applied other commands than its cluster.
     pub(crate) fn diverged(evidence: impl std::fmt::Display) -> Self {
         let cause = format!(
-            "it has another history than the leader ({evidence}), because some node was rolled back; keep its directory, \
-             which may have events that the cluster has lost, and {REPLACE}"
+            "it has another history than the leader ({evidence}), because some node was rolled back; keep its \
+             directory, which may have events that the cluster has lost, and {REPLACE}"
         );
         Self::Stopped { cause }
     }

@@ -12,8 +12,8 @@ pub struct Metrics {
     pub backlog_bytes_max: u64,
     /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
     pub leader: Option<u64>,
-    /// Whether a node has caught up with the present leader's election, and has heard from it within 3 seconds. The leader
-    /// must have heard from a majority. True for an embedded outbox.
+    /// Whether a node has caught up with the present leader's election, and has heard from it within 3 seconds. The
+    /// leader must have heard from a majority. True for an embedded outbox.
     pub has_quorum: bool,
     /// On the leader, the other nodes in the order of their ids. Otherwise empty.
     pub followers: Vec<FollowerMetrics>,

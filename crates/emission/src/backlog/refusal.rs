@@ -45,8 +45,8 @@ pub enum Refusal {
         /// Their number.
         number: u64,
     },
-    /// The number was used for other events. `samestep-outbox` detects this; a [`Backlog`](super::Backlog) compares only
-    /// the numbers.
+    /// The number was used for other events. `samestep-outbox` detects this; a [`Backlog`](super::Backlog) compares
+    /// only the numbers.
     #[error(
         "producer {producer} has used number {number} for other events: give new events a number above its highest \
          one, or retire the producer"

@@ -24,6 +24,7 @@ use crate::store::thread::StoreThread;
 mod append;
 mod channel;
 mod corruption;
+mod eligibility;
 mod followers;
 mod forwarder;
 mod history;
@@ -35,10 +36,10 @@ pub(crate) mod options;
 mod proposer;
 mod raft_log;
 mod server;
-mod standing;
 mod types;
 
 pub(crate) use corruption::Replicas;
+use eligibility::{Guard, PROBE_INTERVAL};
 use followers::Followers;
 use forwarder::Forwarder;
 use history::History;
@@ -48,7 +49,6 @@ use network::Network;
 use options::Cluster;
 use proposer::Proposer;
 use server::{CONTACT_TIMEOUT, Server};
-use standing::{Guard, PROBE_INTERVAL};
 use types::{Raft, Serial};
 
 /// The id and address of each node.

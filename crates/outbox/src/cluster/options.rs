@@ -17,7 +17,8 @@ use super::Members;
 ///
 /// If a node's directory is lost or corrupt, replace the node under a new id with
 /// [`Outbox::set_members`](crate::Outbox::set_members). Its peers stop a node that was emptied. A node whose directory
-/// was copied waits until all other voters have answered it. `docs/outbox-operations.md` in the repository has the rules.
+/// was copied waits until all other voters have answered it. `docs/outbox-operations.md` in the repository has the
+/// rules.
 ///
 /// ```no_run
 /// use samestep_outbox::{Cluster, Options, Outbox};

@@ -49,7 +49,8 @@ pub(super) async fn open(
     Ok((log, Hello { id, log: *log_id.as_bytes() }))
 }
 
-/// Checks that `log` continues a snapshot at `applied`, ends the leadership of node `id`, and returns the last entry's id.
+/// Checks that `log` continues a snapshot at `applied`, ends the leadership of node `id`, and returns the last entry's
+/// id.
 pub(super) async fn prepare(
     log: &mut OpenraftStore<Types>,
     directory: &Path,

@@ -14,11 +14,11 @@ use tokio::time::{Instant, sleep, timeout};
 
 use super::channel::IDLE_TIMEOUT;
 use super::corruption;
+use super::eligibility::{Eligibility, Guard};
 use super::followers::Followers;
 use super::history::{self, History};
 use super::link::Authenticator;
 use super::machine::Image;
-use super::standing::{Guard, Standing};
 use super::types::{Call, Raft, Reply};
 use crate::error::{Error, REPLACE};
 
@@ -72,13 +72,13 @@ impl Server {
                 (is_probe || self.guard.supports(request.last_log_id)).then_some(())?;
                 Reply::Vote(raft.vote(request).await.ok()?)
             }
-            _ if self.guard.standing() == Standing::Unchecked => return None,
+            _ if self.guard.eligibility() == Eligibility::Unchecked => return None,
             Call::Append(request) => {
                 let ids = request.entries.iter().map(|entry| entry.log_id).chain(request.prev_log_id);
                 self.check_order(request.vote, ids)?;
-                if self.guard.standing() == Standing::New {
+                if self.guard.eligibility() == Eligibility::New {
                     self.guard
-                        .change(Standing::New, Standing::Checked { floor: request.leader_commit })
+                        .change(Eligibility::New, Eligibility::Checked { floor: request.leader_commit })
                         .await
                         .ok()?;
                 }
@@ -116,7 +116,7 @@ impl Server {
                 Reply::Read(corruption::read(&reader, range, READ_BYTES).await.ok()?.ok()?)
             }
             Call::Dismiss => {
-                let _stops_anyway = self.guard.change(self.guard.standing(), Standing::Unchecked).await;
+                let _stops_anyway = self.guard.change(self.guard.eligibility(), Eligibility::Unchecked).await;
                 let cause = format!("its directory is older than what it has acknowledged; {REPLACE}");
                 self.stop(Error::Stopped { cause });
                 Reply::Done

@@ -122,13 +122,13 @@ impl Outbox {
     /// `origin` makes the call idempotent: each producer numbers its calls from 1, and repeats a call under its number
     /// until it succeeds. Numbers may be skipped, and 65,536 calls of a producer may be in flight.
     ///
-    /// To detect a reused number, the outbox keeps the digests of 262,144 calls. Beyond that, the busiest producer loses
-    /// its older ones, except for the first 16. A used number without a digest counts as a duplicate.
+    /// To detect a reused number, the outbox keeps the digests of 262,144 calls. Beyond that, the busiest producer
+    /// loses its older ones, except for the first 16. A used number without a digest counts as a duplicate.
     ///
     /// # Errors
     ///
-    /// [`Refusal::Reused`] if the number was used for other events, [`Refusal::Full`] while the backlog is full, and [`Error::OutOfRange`] above
-    /// [`Options::publish_bytes_max`]. See [`Error`] for the others.
+    /// [`Refusal::Reused`] if the number was used for other events, [`Refusal::Full`] while the backlog is full, and
+    /// [`Error::OutOfRange`] above [`Options::publish_bytes_max`]. See [`Error`] for the others.
     pub async fn publish_batch<T: AsRef<str>, P: Into<Bytes>>(
         &self,
         events: impl IntoIterator<Item = (T, P)>,

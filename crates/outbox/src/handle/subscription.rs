@@ -37,7 +37,8 @@ pub struct Subscription {
     read_from: Index,
     buffer: VecDeque<Event>,
     read: Option<JoinHandle<Read>>,
-    /// A corrupt record was skipped since the last event. A gap in the sequence numbers shows that it was of this topic.
+    /// A corrupt record was skipped since the last event. A gap in the sequence numbers shows that it was of this
+    /// topic.
     corruption: Option<Error>,
     has_ended: bool,
 }

@@ -44,8 +44,8 @@ impl Outbox {
     /// token or forgotten number, 410 expired token, 413 too large, 422 key used for other content, 429 a limit is
     /// reached. After a 5xx, repeat the request.
     ///
-    /// Bodies above 16 KiB share 64 MiB of memory, and further ones wait. A body gets 408 if it grows by less than 16 KiB
-    /// in a minute, or in 2 seconds while others wait.
+    /// Bodies above 16 KiB share 64 MiB of memory, and further ones wait. A body gets 408 if it grows by less than 16
+    /// KiB in a minute, or in 2 seconds while others wait.
     ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {

@@ -1,7 +1,8 @@
 //! Detects that a node's directory is a copy, and so perhaps an older state of that node.
 //!
-//! No copy preserves the time at which a file was created. So a node stores the creation times of its empty file `anchor`
-//! and of its directory `raft`. Each start creates the file anew, which also reveals a copy over the existing files.
+//! No copy preserves the time at which a file was created. So a node stores the creation times of its empty file
+//! `anchor` and of its directory `raft`. Each start replaces the file, which also reveals a copy over the existing
+//! files.
 
 use std::fs::{self, File};
 use std::io;

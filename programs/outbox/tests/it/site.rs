@@ -16,7 +16,8 @@ pub(crate) fn simulate(main: fn()) {
 
 pub(crate) fn simulate_on_disk(capacity_bytes: u64, main: fn()) {
     programs_support::require_guests!();
-    let check = Check::new().seeds(1).check_every(0).shrink_runs_max(0).without_regressions();
+    let check = Check::new().seeds(1).ignore_environment().without_regressions();
+    let check = check.check_every(0).without_process().shrink_runs_max(0);
     let report = check.report(move |test| {
         test.client("site", move |node| programs_support::run(Program::new(main), node.providers()));
         test.chaos(

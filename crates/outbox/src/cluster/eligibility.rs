@@ -21,9 +21,9 @@ use crate::error::Error;
 use crate::store::Store;
 use crate::store::thread::StoreHandle;
 
-/// The stored knowledge of a node about its own past.
+/// The right of a node to vote, which depends on its knowledge of its own past.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Standing {
+pub(super) enum Eligibility {
     /// The directory was empty. The node follows a leader, but votes only in the first election of a cluster.
     New,
     /// The directory may be an older state. The node takes no part until all other voters have answered.
@@ -32,10 +32,10 @@ pub(super) enum Standing {
     Checked { floor: Option<LogId<u64>> },
 }
 
-/// The standing of this node.
+/// The eligibility of this node.
 #[derive(Clone)]
 pub(super) struct Guard {
-    standing: watch::Sender<Standing>,
+    eligibility: watch::Sender<Eligibility>,
     store: StoreHandle,
 }
 
@@ -43,33 +43,34 @@ impl Guard {
     /// `last` is the end of the Raft log.
     pub(super) async fn open(store: StoreHandle, last: Option<LogId<u64>>) -> Result<Self, Error> {
         let load = move |store: &mut Store| {
-            let stored =
-                store.node_state(STANDING_SLOT).map(|bytes| decode(&bytes).unwrap_or(Standing::Unchecked));
-            let standing = match (store.is_copy()?, stored) {
-                (Some(true), _) if last.is_some() => Standing::Unchecked,
-                (Some(true), _) => Standing::New,
-                (Some(false), Some(standing)) if standing != Standing::New => standing,
-                (_, None | Some(Standing::New)) if is_founding(last) => Standing::New,
+            let stored = store
+                .node_state(ELIGIBILITY_SLOT)
+                .map(|bytes| decode(&bytes).unwrap_or(Eligibility::Unchecked));
+            let eligibility = match (store.is_copy()?, stored) {
+                (Some(true), _) if last.is_some() => Eligibility::Unchecked,
+                (Some(true), _) => Eligibility::New,
+                (Some(false), Some(eligibility)) if eligibility != Eligibility::New => eligibility,
+                (_, None | Some(Eligibility::New)) if is_founding(last) => Eligibility::New,
                 // The first release wrote the directory, or an operator has vouched for it.
-                _ => Standing::Checked { floor: None },
+                _ => Eligibility::Checked { floor: None },
             };
-            store.set_node_state(STANDING_SLOT, encode(&standing))?;
-            store.renew_anchor().map(|()| standing)
+            store.set_node_state(ELIGIBILITY_SLOT, encode(&eligibility))?;
+            store.renew_anchor().map(|()| eligibility)
         };
-        Ok(Self { standing: watch::Sender::new(store.call(load).await?), store })
+        Ok(Self { eligibility: watch::Sender::new(store.call(load).await?), store })
     }
 
-    pub(super) fn standing(&self) -> Standing {
-        *self.standing.borrow()
+    pub(super) fn eligibility(&self) -> Eligibility {
+        *self.eligibility.borrow()
     }
 
-    /// Changes the standing durably, if it is still `old`.
-    pub(super) async fn change(&self, old: Standing, new: Standing) -> Result<(), Error> {
-        let standing = self.standing.clone();
+    /// Changes the eligibility durably, if it is still `old`.
+    pub(super) async fn change(&self, old: Eligibility, new: Eligibility) -> Result<(), Error> {
+        let eligibility = self.eligibility.clone();
         let change = move |store: &mut Store| {
-            if *standing.borrow() == old {
-                store.set_node_state(STANDING_SLOT, encode(&new))?;
-                standing.send_replace(new);
+            if *eligibility.borrow() == old {
+                store.set_node_state(ELIGIBILITY_SLOT, encode(&new))?;
+                eligibility.send_replace(new);
             }
             Ok(())
         };
@@ -78,14 +79,14 @@ impl Guard {
 
     /// Whether this node may support a candidate whose log ends at `last`. That includes itself.
     pub(super) fn supports(&self, last: Option<LogId<u64>>) -> bool {
-        match self.standing() {
-            Standing::New => is_founding(last),
-            Standing::Unchecked => false,
-            Standing::Checked { floor } => last >= floor,
+        match self.eligibility() {
+            Eligibility::New => is_founding(last),
+            Eligibility::Unchecked => false,
+            Eligibility::Checked { floor } => last >= floor,
         }
     }
 
-    /// Probes all other voters for ever, so that each knows the others' directories and stops an emptied node at once.
+    /// Keeps probing all other voters, so that each knows the others' directories and stops an emptied node at once.
     /// Their answers give the floor. `voters_seen` gets their addresses.
     pub(super) async fn watch(
         self,
@@ -111,20 +112,20 @@ impl Guard {
             answers.extend(probes.join_all().await.into_iter().flatten());
             answers.retain(|id, _| peers.iter().any(|(peer, _)| peer == id));
 
-            let (standing, last) = (self.standing(), raft.data_metrics().borrow().last_log);
+            let (eligibility, last) = (self.eligibility(), raft.data_metrics().borrow().last_log);
             let silent: Vec<_> =
                 peers.iter().map(|(id, _)| id).filter(|id| !answers.contains_key(id)).collect();
-            match standing {
-                Standing::Checked { .. } => {}
+            match eligibility {
+                Eligibility::Checked { .. } => {}
                 // This node was elected as a founder. A failed write is repeated in the next round.
-                Standing::New if !is_founding(last) => {
-                    drop(self.change(standing, Standing::Checked { floor: None }).await);
+                Eligibility::New if !is_founding(last) => {
+                    drop(self.change(eligibility, Eligibility::Checked { floor: None }).await);
                 }
-                Standing::New if peers.is_empty() => {}
+                Eligibility::New if peers.is_empty() => {}
                 _ if silent.is_empty() && stored.log_id().is_some() => {
-                    self.check(standing, &raft, &answers).await;
+                    self.check(eligibility, &raft, &answers).await;
                 }
-                Standing::Unchecked if round % 20 == 2 => {
+                Eligibility::Unchecked if round % 20 == 2 => {
                     tracing::warn!(
                         ?silent,
                         "the directory may be an older copy, so the node waits for all other voters"
@@ -138,13 +139,13 @@ impl Guard {
     }
 
     /// Adopts the highest vote among `answers`, which this node may have granted, and then their floor.
-    async fn check(&self, standing: Standing, raft: &Raft, answers: &BTreeMap<u64, VoteResponse<u64>>) {
+    async fn check(&self, eligibility: Eligibility, raft: &Raft, answers: &BTreeMap<u64, VoteResponse<u64>>) {
         let floor = answers.values().filter_map(|answer| answer.last_log_id).max();
         let leader_id = answers.values().map(|answer| answer.vote.leader_id).max().unwrap_or_default();
         let last_log_id = raft.data_metrics().borrow().last_log;
         let request = VoteRequest { vote: Vote { leader_id, committed: false }, last_log_id };
         if raft.vote(request).await.is_ok_and(|own| own.vote.leader_id >= leader_id) {
-            let _repeated_in_the_next_round = self.change(standing, Standing::Checked { floor }).await;
+            let _repeated_in_the_next_round = self.change(eligibility, Eligibility::Checked { floor }).await;
         }
     }
 }
@@ -155,4 +156,4 @@ fn is_founding(last: Option<LogId<u64>>) -> bool {
 }
 
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
-const STANDING_SLOT: u16 = 4;
+const ELIGIBILITY_SLOT: u16 = 4;
