@@ -6,6 +6,7 @@ mod cluster;
 mod http;
 mod kills;
 mod log_store;
+mod operator;
 mod rollback;
 mod server;
 mod simulation;

@@ -1,4 +1,4 @@
-//! One node and three, under all faults.
+//! One node and three, under all faults and with a careless operator.
 
 use std::error::Error;
 use std::time::Duration;
@@ -9,10 +9,14 @@ use samestep_guest::Program;
 use samestep_sim::{Chaos, Check, SimProviders};
 
 use crate::client::{Client, Order};
+use crate::operator::careless_server;
 
 /// Per producer. Together they fill several segments.
 const EVENTS: u64 = 12;
 
+const CHAOS_SECONDS: u64 = 15;
+
+/// The arguments are the servers. The one in `OPERATED` may be lost.
 fn clients() {
     let mut client = Client { servers: env::args().skip(1).collect(), timeout: 2 * TIMEOUT };
     let mut order = Order::default();
@@ -23,7 +27,7 @@ fn clients() {
             scope.spawn(move || {
                 for number in 1..=EVENTS {
                     client.publish(producer, number);
-                    thread::sleep(PAUSE);
+                    thread::sleep(Duration::from_millis(1000 * CHAOS_SECONDS / EVENTS));
                 }
             });
         }
@@ -34,7 +38,7 @@ fn clients() {
         });
     });
     // Every node must catch up, and know of the acknowledgement and of no further event.
-    for server in client.servers {
+    for server in client.servers.into_iter().filter(|server| env::var("OPERATED").as_ref() != Ok(server)) {
         let mut client = Client { servers: vec![server], timeout: client.timeout };
         let is_current = |metrics: String| {
             let has = |name, value| {
@@ -53,7 +57,8 @@ async fn run(program: Program, providers: SimProviders) -> Result<(), Box<dyn Er
     Ok(program.fail_on_panic().linux_keep_alive().run(providers).await?)
 }
 
-fn check(nodes: usize) {
+/// The operator works on the node with the number `operated`.
+fn check(nodes: usize, operated: Option<usize>) {
     programs_support::require_guests!();
     let directory = tempfile::tempdir().unwrap();
     let secret = directory.path().join("secret");
@@ -61,8 +66,8 @@ fn check(nodes: usize) {
     let report = Check::new().seeds(4).without_regressions().report(|test| {
         let secret = secret.clone();
         let servers = test.node("outbox", nodes, move |node| {
-            let mut server =
-                Program::new(outbox_program::main).arg("--listen=0.0.0.0:80").arg("--segment-bytes=8192");
+            let main = if operated == Some(node.number()) { careless_server } else { outbox_program::main };
+            let mut server = Program::new(main).arg("--listen=0.0.0.0:80").arg("--segment-bytes=8192");
             if nodes > 1 {
                 let founders: Vec<_> = (0..nodes).map(|id| format!("{id}=outbox-{id}:7000")).collect();
                 server = server
@@ -76,11 +81,12 @@ fn check(nodes: usize) {
             run(server, node.providers())
         });
         servers.restarts(Duration::from_secs(1));
-        test.client("clients", |node| {
+        test.client("clients", move |node| {
             let servers = node.servers().map(|server| format!("{}:80", server.name));
-            run(servers.fold(Program::new(clients), Program::arg), node.providers())
+            let operated = operated.map(|number| format!("outbox-{number}:80")).unwrap_or_default();
+            run(servers.fold(Program::new(clients).env("OPERATED", operated), Program::arg), node.providers())
         });
-        test.chaos(Chaos::swarm().for_secs(10));
+        test.chaos(Chaos::datacenter().for_secs(CHAOS_SECONDS));
     });
     assert!(report.is_ok(), "{}", report.text());
     eprintln!("{}", report.text());
@@ -88,10 +94,15 @@ fn check(nodes: usize) {
 
 #[test]
 fn one_node_delivers_each_event_once() {
-    check(1);
+    check(1, None);
 }
 
 #[test]
 fn three_nodes_deliver_each_event_once() {
-    check(3);
+    check(3, None);
+}
+
+#[test]
+fn a_node_that_is_emptied_and_restored_loses_no_event() {
+    check(3, Some(0));
 }
