@@ -109,7 +109,10 @@ impl Guard {
                 let link = links.entry((id, address.clone())).or_insert_with(connect).clone();
                 probes.spawn(async move { Some((id, timeout_at(deadline, link.probe()).await.ok()??)) });
             }
-            answers.extend(probes.join_all().await.into_iter().flatten());
+            // `join_all` would panic when the runtime shuts down.
+            while let Some(answer) = probes.join_next().await {
+                answers.extend(answer.ok().flatten());
+            }
             answers.retain(|id, _| peers.iter().any(|(peer, _)| peer == id));
 
             let (eligibility, last) = (self.eligibility(), raft.data_metrics().borrow().last_log);
