@@ -73,7 +73,7 @@ pub(super) async fn prepare(
 pub(super) fn advise(path: &Path, error: Error) -> Error {
     let problem = match error {
         Error::Log(samestep_wal::Error::Open(OpenError::Corrupt(_) | OpenError::AmbiguousTail { .. })) => {
-            "is corrupt"
+            "is corrupt, or has files from different times"
         }
         Error::Log(samestep_wal::Error::Open(OpenError::WrongLog { .. })) => "has a file of another log",
         error => return error,
