@@ -93,7 +93,7 @@ impl<D: Disk> Wal<D> {
     pub fn rotate(&self) -> Result<(), SyncError> {
         let (state, result) = self.acquire_and_lead(Exclusive::KeepsIndices, Log::request_rotate);
         drop(self.inner.shared.release(state));
-        Ok(result?)
+        self.with_losses(result)
     }
 
     /// Makes everything durable and closes the log for all handles: their later calls fail. The files are
@@ -129,7 +129,7 @@ impl<D: Disk> Wal<D> {
             let closed = outcome.map(drop).map_err(|error| Failure::Poisoned(DiskError::new(&op, error)));
             result = result.and(closed);
         }
-        Ok(result?)
+        self.with_losses(result)
     }
 
     /// Calls `add_frames` until it returns `true` (staged), and performs operations after each `false`. Nothing else is
@@ -150,8 +150,10 @@ impl<D: Disk> Wal<D> {
                 Err(error) => break Err(error),
             }
         };
+        // The release may stage the backlog after the frames.
+        let claim = staged.as_ref().ok().and_then(|frames| state.claim_frames(frames.clone(), is_durable));
         let state = shared.release(state);
-        Ok(shared.commit(state, &staged?, is_durable)?)
+        Ok(shared.commit(state, claim, &staged?, is_durable)?)
     }
 
     /// Takes exclusive access, runs `request`, and performs its operations. The caller must release the access.

@@ -8,13 +8,14 @@ use std::sync::{Arc, PoisonError};
 use samestep_replay_traits::Index;
 
 use crate::blocking::background::{ReadSide, WalInner};
+use crate::blocking::group_commit::LossCursor;
 use crate::blocking::metrics::Metrics;
 use crate::blocking::sync::MutexGuard;
 use crate::blocking::ticket::Ticket;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
 use crate::disk::std_fs::StdDisk;
-use crate::error::{AppendError, OpenError, SyncError};
+use crate::error::{AppendError, Failure, OpenError, SyncError};
 use crate::id::LogId;
 use crate::op::DiskError;
 use crate::options::{CommitPolicy, Options};
@@ -50,17 +51,18 @@ pub(crate) use reads::verify_whole;
 /// Concurrent appends share `fdatasync` calls (group commit). While one thread writes and syncs a group of records, the
 /// other threads fill the next group. When a group is durable, all threads that wait for it are woken together.
 ///
-/// [A full disk](crate::guide::durability#a-full-disk) never removes a change whose call has returned `Ok`.
+/// [A full disk](crate::guide::durability#a-full-disk) never removes an acknowledged change from a usable log.
 ///
 /// Dropping the last handle does not close the log. As in a crash, records that are not durable may be lost, and the
 /// next open recovers the log. To make everything durable and see whether that worked, call [`Self::close`].
 pub struct Wal<D: Disk = StdDisk> {
     inner: Arc<WalInner<D>>,
+    losses: LossCursor,
 }
 
 impl<D: Disk> Clone for Wal<D> {
     fn clone(&self) -> Self {
-        Self { inner: Arc::clone(&self.inner) }
+        Self { inner: Arc::clone(&self.inner), losses: self.losses.fork(&self.inner.shared.last_loss) }
     }
 }
 
@@ -152,7 +154,7 @@ impl<D: Disk + Send + 'static> Wal<D> {
         if prepares_segments {
             inner.start_preparer().map_err(no_thread)?;
         }
-        Ok((Self { inner }, report))
+        Ok((Self::from_inner(inner), report))
     }
 }
 
@@ -185,7 +187,9 @@ impl<D: Disk> Wal<D> {
         }
         let (mut state, frames, first) = self.inner.shared.stage(state, |log| log.stage(records))?;
         state.count_appended(records);
-        self.inner.shared.commit(state, &frames, self.is_durable_on_return())?;
+        let is_durable = self.is_durable_on_return();
+        let claim = state.claim_frames(frames.clone(), is_durable);
+        self.inner.shared.commit(state, claim, &frames, is_durable)?;
         Ok(first)
     }
 
@@ -223,13 +227,15 @@ impl<D: Disk> Wal<D> {
         self.put_state_as(slot, record, self.is_durable_on_return())
     }
 
-    /// Makes all changes durable whose calls have returned `Ok`, through any handle.
+    /// Makes all changes durable whose calls have returned `Ok`, through any handle. If
+    /// [a full disk](crate::guide::durability#tickets) has removed the record of a ticket that has not returned that
+    /// error, the call fails once.
     ///
     /// # Errors
     ///
     /// See [`SyncError`].
     pub fn sync(&self) -> Result<(), SyncError> {
-        Ok(self.inner.shared.sync()?)
+        self.with_losses(self.inner.shared.sync())
     }
 
     /// Writes all appended records to the operating system. The records then survive the end of this process, but not a
@@ -239,7 +245,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`SyncError`].
     pub fn flush(&self) -> Result<(), SyncError> {
-        Ok(self.inner.shared.flush()?)
+        self.with_losses(self.inner.shared.flush())
     }
 
     /// Blocks until the entry `index` is durable, even if it is not appended yet. If the entry is already appended, the
@@ -250,7 +256,7 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`SyncError`].
     pub fn wait_durable(&self, index: Index) -> Result<(), SyncError> {
-        Ok(self.inner.shared.wait_durable(index)?)
+        self.with_losses(self.inner.shared.wait_durable(index, &self.losses))
     }
 
     /// The last record that [`Self::put_state`] stored in `slot`, if any.
@@ -337,19 +343,17 @@ impl<D: Disk> Wal<D> {
     ) -> Result<Ticket<D>, AppendError> {
         let (mut state, first, group) = self.inner.shared.stage_ticket(records)?;
         state.count_appended(records);
-        let revocation = is_revocable.then(|| state.make_revocable(first));
-        if !is_revocable {
-            state.pin_revocable();
-        }
+        self.inner.shared.last_loss.register_thread();
+        let claim = state.claim_batch(first, is_revocable);
         let indices = first..state.next_index();
-        Ok(Ticket::new(Arc::clone(&self.inner), group, indices, state.truncations.clone(), revocation))
+        Ok(Ticket::new(Arc::clone(&self.inner), group, indices, state.truncations.clone(), Some(claim)))
     }
 
     /// Writes or withdraws the revocable batches, so that no later change pins them.
     pub(crate) fn settle_revocable(&self) {
         let has_revocable = self.inner.shared.lock().has_revocable();
         if has_revocable {
-            let _reported_by_the_tickets = self.flush();
+            let _reported_by_the_tickets = self.inner.shared.flush();
         }
     }
 
@@ -361,8 +365,20 @@ impl<D: Disk> Wal<D> {
         is_durable: bool,
     ) -> Result<(), AppendError> {
         let shared = &self.inner.shared;
-        let (state, frames, ()) = shared.stage(shared.lock(), |log| log.stage_state(slot, record))?;
-        Ok(shared.commit(state, &frames, is_durable)?)
+        let (mut state, frames, ()) = shared.stage(shared.lock(), |log| log.stage_state(slot, record))?;
+        let claim = state.claim_frames(frames.clone(), is_durable);
+        Ok(shared.commit(state, claim, &frames, is_durable)?)
+    }
+
+    fn from_inner(inner: Arc<WalInner<D>>) -> Self {
+        Self { inner, losses: LossCursor::default() }
+    }
+
+    /// Completes a call that syncs or writes: it also reports withdrawn tickets that have not returned their error.
+    fn with_losses(&self, result: Result<(), Failure>) -> Result<(), SyncError> {
+        let shared = &self.inner.shared;
+        let reported = shared.lock().losses.report(&shared.last_loss, &self.losses);
+        Ok(result.and(reported)?)
     }
 
     fn is_durable_on_return(&self) -> bool {

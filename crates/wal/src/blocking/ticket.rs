@@ -4,14 +4,14 @@ use std::fmt;
 use std::future::Future;
 use std::ops::Range;
 use std::pin::Pin;
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use samestep_replay_traits::Index;
 
 use crate::blocking::background::WalInner;
 use crate::blocking::group::Group;
-use crate::blocking::group_commit::{Revocation, Shared, WalState};
+use crate::blocking::group_commit::{Claim, Obstacle, WalState};
 use crate::blocking::sync::MutexGuard;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::disk::Disk;
@@ -23,7 +23,8 @@ use crate::options::CommitPolicy;
 ///
 /// Block a thread with [`Self::wait`], or await the ticket on any executor. Both request a sync, except under
 /// [`CommitPolicy::Interval`]: there, the ticket waits for the next scheduled sync. If the ticket is dropped, the
-/// record stays in the log and becomes durable with the next sync.
+/// record stays in the log and becomes durable with the next sync. While the ticket exists,
+/// [a full disk](crate::guide::durability#tickets) can remove the record.
 ///
 /// A ticket keeps the log open, like a `Wal` handle.
 ///
@@ -52,9 +53,8 @@ pub struct Ticket<D: Disk = StdDisk> {
     indices: Range<Index>,
     /// The truncations since the append.
     truncations: TruncationChain,
-    /// The error with which this ticket has withdrawn its batch. It is set under the main lock.
-    withdrawal: OnceLock<Failure>,
-    revocation: Option<Revocation>,
+    /// `None` if the ticket has no record.
+    claim: Option<Arc<Claim>>,
     waker_slot: Option<usize>,
     /// The future is waiting, so a failure of `group` is recent.
     is_pending: bool,
@@ -65,8 +65,10 @@ enum Step<'a> {
     Return(Result<Index, SyncError>),
     /// Wait for another sync.
     Retry(MutexGuard<'a, WalState>),
-    /// The batch cannot be withdrawn now.
+    /// Wait for the operation in flight.
     Pause(MutexGuard<'a, WalState>),
+    /// An acknowledged change keeps the batch in the log.
+    Pinned,
 }
 
 impl<D: Disk> Ticket<D> {
@@ -75,19 +77,9 @@ impl<D: Disk> Ticket<D> {
         group: Arc<Group>,
         indices: Range<Index>,
         truncations: TruncationChain,
-        revocation: Option<Revocation>,
+        claim: Option<Arc<Claim>>,
     ) -> Self {
-        let withdrawal = OnceLock::new();
-        Self {
-            inner,
-            group,
-            indices,
-            truncations,
-            withdrawal,
-            revocation,
-            waker_slot: None,
-            is_pending: false,
-        }
+        Self { inner, group, indices, truncations, claim, waker_slot: None, is_pending: false }
     }
 
     /// A ticket that only waits for `group`. It has no record to withdraw.
@@ -110,11 +102,11 @@ impl<D: Disk> Ticket<D> {
             Some(Err(failure)) if self.may_retry(failure) => {
                 match self.step(self.inner.shared.lock(), failure, false) {
                     Step::Return(output) => Some(output),
-                    Step::Retry(_) | Step::Pause(_) => None,
+                    Step::Retry(_) | Step::Pause(_) | Step::Pinned => None,
                 }
             }
             Some(outcome) => Some(self.to_output(outcome)),
-            None => self.check_truncations().err().map(Err),
+            None => self.check_removal().err().map(Err),
         }
     }
 
@@ -125,16 +117,16 @@ impl<D: Disk> Ticket<D> {
     /// See [`SyncError`]. After an error, the record is not known to be durable. Once a truncation has removed the
     /// record, the result is [`SyncError::Truncated`], even if the record was durable before.
     ///
-    /// After [`SyncError::NoSpace`] or [`SyncError::Refused`], the record is not part of the log, unless
-    /// [later changes keep it there](crate::guide::durability#a-full-disk). [`Self::try_outcome`] then returns no
-    /// error, and another wait repeats the write.
+    /// After [`SyncError::NoSpace`] or [`SyncError::Refused`], neither the record nor a later one is part of the log,
+    /// unless [an acknowledged change keeps them there](crate::guide::durability#tickets). [`Self::try_outcome`] then
+    /// returns no error, and another wait repeats the write.
     pub fn wait(&self) -> Result<Index, SyncError> {
         let shared = &self.inner.shared;
         let mut is_stale = self.group.outcome().is_some();
         let mut outcome = if is_stale {
             self.group.wait().clone()
         } else {
-            self.check_truncations()?;
+            self.check_removal()?;
             match shared.policy {
                 CommitPolicy::Interval(_) => self.group.wait().clone(),
                 _ => shared.wait(shared.lock(), &self.group),
@@ -147,43 +139,36 @@ impl<D: Disk> Ticket<D> {
                     let group = state.group_until(self.indices.end, &shared.clock);
                     outcome = shared.wait(state, &group);
                 }
-                Step::Pause(mut state) => {
-                    self.check_grace(&mut state, failure)?;
-                    drop(shared.pause(state));
-                }
+                Step::Pause(state) => drop(shared.pause(state)),
+                Step::Pinned => break,
             }
         }
         self.to_output(&outcome)
     }
 
     fn may_retry(&self, failure: &Failure) -> bool {
-        failure.is_retryable() && !self.indices.is_empty()
+        failure.is_retryable() && self.claim.is_some()
     }
 
     /// Decides what follows `failure`. If it `is_stale`, the disk may have space again.
-    fn step<'a>(
-        &'a self,
-        mut state: MutexGuard<'a, WalState>,
-        failure: &Failure,
-        is_stale: bool,
-    ) -> Step<'a> {
+    fn step<'a>(&'a self, state: MutexGuard<'a, WalState>, failure: &Failure, is_stale: bool) -> Step<'a> {
         if let Some(output) = self.final_output(&state) {
             return Step::Return(output);
         }
         if is_stale || state.log.written_next() >= self.indices.end {
             return Step::Retry(state);
         }
-        if !Shared::<D>::withdraw_batch(&mut state, self.indices.clone()) {
-            return Step::Pause(state);
+        let claim = self.claim.as_ref().expect("only a ticket with a record may retry");
+        match self.inner.shared.withdraw(state, claim, failure) {
+            Ok(()) => Step::Return(Err(failure.clone().into())),
+            Err((state, Obstacle::Busy)) => Step::Pause(state),
+            Err((_, Obstacle::Pinned)) => Step::Pinned,
         }
-        let failure = self.withdrawal.get_or_init(|| failure.clone());
-        self.inner.shared.finish_withdrawal(state, failure);
-        Step::Return(Err(failure.clone().into()))
     }
 
     /// The result, if no further write can change it.
     fn final_output(&self, state: &WalState) -> Option<Result<Index, SyncError>> {
-        if let Err(error) = self.check_withdrawal().map_err(SyncError::from).and(self.check_truncations()) {
+        if let Err(error) = self.check_removal() {
             return Some(Err(error));
         }
         if state.log.durable_next() >= self.indices.end {
@@ -192,16 +177,15 @@ impl<D: Disk> Ticket<D> {
         state.check_usable().err().map(|failure| Err(failure.into()))
     }
 
-    fn check_withdrawal(&self) -> Result<(), Failure> {
-        let revoked = self.revocation.as_ref().and_then(|revocation| revocation.get());
-        let revoked = revoked.filter(|(from, _)| *from <= self.index()).map(|(_, failure)| failure);
-        self.withdrawal.get().or(revoked).cloned().map_or(Ok(()), Err)
+    /// Fails if the batch is withdrawn. Takes no lock.
+    pub(super) fn check_withdrawal(&self) -> Result<(), Failure> {
+        self.claim.as_ref().map_or(Ok(()), |claim| claim.report())
     }
 
-    /// Returns `failure` if the batch has been pinned for too long. It then stays in the log.
-    fn check_grace(&self, state: &mut WalState, failure: &Failure) -> Result<(), Failure> {
-        let waits = state.is_newest(&self.indices) || state.is_in_grace(self.inner.shared.clock.now());
-        if waits { Ok(()) } else { Err(failure.clone()) }
+    /// Fails if the batch is withdrawn or truncated.
+    fn check_removal(&self) -> Result<(), SyncError> {
+        self.check_withdrawal()?;
+        self.check_truncations()
     }
 
     fn to_output(&self, outcome: &Result<(), Failure>) -> Result<Index, SyncError> {
@@ -234,7 +218,7 @@ impl<D: Disk + Send + 'static> Ticket<D> {
                 Some(Err(failure)) if self.may_retry(failure) => failure,
                 Some(outcome) => return Poll::Ready(self.to_output(outcome)),
                 None => {
-                    self.check_truncations()?;
+                    self.check_removal()?;
                     return Poll::Pending;
                 }
             };
@@ -245,8 +229,8 @@ impl<D: Disk + Send + 'static> Ticket<D> {
             let group = match self.step(shared.lock(), failure, std::mem::take(&mut is_stale)) {
                 Step::Return(output) => return Poll::Ready(output),
                 Step::Retry(mut state) => state.group_until(self.indices.end, &shared.clock),
+                Step::Pinned => return Poll::Ready(Err(failure.clone().into())),
                 Step::Pause(mut state) => {
-                    self.check_grace(&mut state, failure)?;
                     shared.pause_future(&mut state, waker);
                     return Poll::Pending;
                 }

@@ -167,7 +167,8 @@ pub enum AppendError {
         "the call was refused, but the log is still usable: fix the cause, such as file permissions, and repeat the call"
     )]
     Refused(#[source] DiskError),
-    /// The disk failed, now or earlier. Durable records are safe. Open the log again to continue.
+    /// The disk failed, now or earlier, or [stayed full](crate::guide::durability#blocking-calls) while a change could
+    /// not be removed. Durable records are safe. Open the log again to continue.
     #[error("the disk failed, and the log must be opened again")]
     Poisoned(#[source] DiskError),
     /// The log was closed through another handle. Nothing was changed. Open the log again to continue.
@@ -179,8 +180,8 @@ pub enum AppendError {
 #[derive(Clone, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SyncError {
-    /// The disk is full. Changes whose calls have returned `Ok` stay in the log, and every sync fails until they are
-    /// written. For tickets, see [the guide](crate::guide::durability#a-full-disk).
+    /// The disk is full. Acknowledged changes stay in the log, and every sync fails until they are written. The records
+    /// of tickets may be removed: see [the guide](crate::guide::durability#tickets).
     ///
     /// The log is usable: free some space and repeat the call. After `close`, the unwritten changes are lost: open the
     /// log again.

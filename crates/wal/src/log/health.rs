@@ -64,7 +64,7 @@ impl Log {
 
     /// Poisons the log, unless it is poisoned already. Records that were not written are lost, and are removed. If
     /// calls wait for durability, all unsynced records fail with the log and become invisible.
-    pub(super) fn poison_with(&mut self, cause: DiskError) {
+    pub(crate) fn poison_with(&mut self, cause: DiskError) {
         if !self.health.is_usable() {
             return;
         }

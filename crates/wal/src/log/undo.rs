@@ -157,7 +157,7 @@ impl Log {
     }
 
     /// Whether no unwritten state record, snapshot mark or truncation follows the newest entry.
-    pub(crate) fn may_end_with_entry(&self) -> bool {
+    fn may_end_with_entry(&self) -> bool {
         let last = self.next_index().previous().and_then(|last| self.active.view.offset_of(last));
         last.is_some_and(|offset| offset >= self.undo.end())
     }

@@ -1,4 +1,4 @@
-//! A full disk removes no change whose call returned `Ok`, and keeps no change whose call failed.
+//! A full disk removes no acknowledged change, and keeps no change whose call failed.
 
 use std::io;
 use std::pin::pin;
@@ -157,7 +157,50 @@ fn threads_that_repeat_failed_calls_store_each_record_once() {
 }
 
 #[test]
-fn a_ticket_withdraws_its_record_only_if_it_is_the_newest() {
+fn tickets_that_are_waited_for_in_order_and_repeated_store_each_record_once() {
+    // With a long first record, some or all of the others wait for a new segment.
+    for (first_bytes, is_awaited) in [9, 3000, 3900].into_iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (disk, full) = Switch::full_disk();
+        let wal = disk.open(small());
+        wal.append(&vec![0; first_bytes]).unwrap();
+        let records = [1, 2, 3, 4].map(|number| vec![number; 300]);
+        let tickets = records.each_ref().map(|record| wal.append_ticket(record).unwrap());
+        full.during(|| {
+            for ticket in tickets {
+                let outcome = if is_awaited { block_on(ticket) } else { ticket.wait() };
+                assert!(matches!(outcome, Err(SyncError::NoSpace(_))));
+            }
+        });
+        for record in &records {
+            wal.append(record).unwrap();
+        }
+        wal.sync().unwrap();
+        assert_eq!(payloads(&wal)[1..], records);
+    }
+}
+
+#[test]
+fn a_withdrawn_ticket_that_is_not_asked_fails_one_sync_of_each_handle() {
+    let wait_durable: Write = ("wait_durable", |wal| Ok(wal.wait_durable(ONE)?));
+    for (name, call) in WRITES[..3].iter().chain([&wait_durable]) {
+        for is_dropped in [false, true] {
+            let (disk, full) = Switch::full_disk();
+            let wal = disk.open(small());
+            let (other, last) = (wal.clone(), wal.clone());
+            let [first, second] = [1, 2].map(|number| wal.append_ticket(&[number]).unwrap());
+            full.during(|| assert!(first.wait().is_err()));
+            let _held = (!is_dropped).then_some(second);
+            assert!(call(&other).is_err_and(|error| error.is_no_space()), "{name}");
+            assert_eq!(wal.append(b"next").unwrap(), ONE);
+            assert!(call(&wal).is_err_and(|error| error.is_no_space()), "{name}");
+            assert!(call(&wal).is_ok() && call(&other).is_ok(), "{name}");
+            assert!(matches!(last.close(), Err(SyncError::NoSpace(_))), "{name}");
+        }
+    }
+}
+
+#[test]
+fn a_ticket_keeps_its_record_if_an_acknowledged_change_follows() {
     // With a long first record, the others wait for a new segment.
     for (first_bytes, is_awaited) in [(9, false), (9, true), (3900, false), (3900, true)] {
         let (disk, full) = Switch::full_disk();

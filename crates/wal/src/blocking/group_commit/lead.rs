@@ -154,14 +154,12 @@ impl<D: Disk> Shared<D> {
         let next = state.log.next_index();
         let completed = state.log.handle_completion_keeping(op, outcome);
         // Record the effects before the lock is released, so that no call sees the log without them.
+        state.retire_claims();
         match &completed {
             // A new segment may begin below the end of the old one.
             Ok(()) => state.note_truncation(next),
             Err(failure) if is_removal && failure.is_retryable() => {}
             Err(failure) => state.handle_failure(failure, outcomes),
-        }
-        if !state.is_stuck() {
-            state.grace_until = None;
         }
         if let (Some(took), Some(started), true) = (took, started, is_ok) {
             state.count_commit(started, took, bytes, durable);

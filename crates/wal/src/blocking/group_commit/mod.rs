@@ -19,9 +19,11 @@ use samestep_replay_traits::Index;
 
 use crate::blocking::clock::Clock;
 use crate::blocking::group::Group;
+pub(crate) use crate::blocking::group_commit::claims::{Claim, Obstacle};
 pub(crate) use crate::blocking::group_commit::exclusive::Exclusive;
+use crate::blocking::group_commit::losses::LossCounter;
+pub(crate) use crate::blocking::group_commit::losses::LossCursor;
 pub(crate) use crate::blocking::group_commit::state::{Fields, WalState};
-pub(crate) use crate::blocking::group_commit::withdrawal::Revocation;
 use crate::blocking::sync::{Condvar, Mutex, MutexGuard};
 use crate::disk::Disk;
 use crate::error::{AppendError, Failure};
@@ -31,10 +33,12 @@ use crate::options::{CommitPolicy, SlowSync};
 use crate::record::NewRecord;
 
 mod backlog;
+mod claims;
 mod delay;
 mod exclusive;
 mod groups;
 mod lead;
+mod losses;
 mod outcomes;
 mod state;
 mod wait;
@@ -60,6 +64,7 @@ pub(crate) struct Shared<D> {
     preparer: Condvar,
     /// The leader, while a rotation waits for a segment that is being preallocated.
     segment_ready: Condvar,
+    pub(crate) last_loss: LossCounter,
     pub(crate) clock: Clock,
     pub(crate) policy: CommitPolicy,
     slow_sync: Option<SlowSync>,
@@ -69,6 +74,9 @@ impl<D: Disk> Shared<D> {
     pub(crate) fn new(log: Log, disk: D, recoveries: u64) -> Self {
         let (policy, slow_sync) = (log.options().commit, log.options().slow_sync.clone());
         let fields = Fields::new(log, recoveries);
+        let last_loss = LossCounter::default();
+        // The opening thread often syncs or closes for the others.
+        last_loss.register_thread();
         Self {
             state: Mutex::new(WalState::new(fields)),
             disk: Mutex::new(disk),
@@ -78,6 +86,7 @@ impl<D: Disk> Shared<D> {
             background: Condvar::new(),
             preparer: Condvar::new(),
             segment_ready: Condvar::new(),
+            last_loss,
             clock: Clock::start(),
             policy,
             slow_sync,
@@ -189,26 +198,27 @@ impl<D: Disk> Shared<D> {
         (state, Ok(()))
     }
 
-    /// Completes a change after its `frames` were staged. Unless `is_durable`, they may stay in the buffer. After an
-    /// error, they are not part of the open log.
+    /// Completes a change after its `frames` were staged and [claimed](Fields::claim_frames). Unless `is_durable`, they
+    /// may stay in the buffer. After an error, they are not part of the open log.
     #[inline]
     pub(crate) fn commit<'a>(
         &'a self,
         mut state: MutexGuard<'a, WalState>,
+        claim: Option<Arc<Claim>>,
         frames: &Range<Lsn>,
         is_durable: bool,
     ) -> Result<(), Failure> {
-        state.pin_revocable();
-        if !is_durable && !state.log.is_buffer_full() {
+        if !is_durable && claim.is_none() {
             state.renew_fast_path();
             return Ok(());
         }
-        let _committing = Arc::clone(&state.committing);
-        match self.await_staged(state, is_durable) {
-            Err(failure) if failure.is_retryable() && !frames.is_empty() => {
-                self.retry_or_withdraw(frames, is_durable, failure)
+        let result = self.await_staged(state, is_durable);
+        let Some(claim) = claim else { return result };
+        match result {
+            Err(failure) if failure.is_retryable() => {
+                self.retry_or_withdraw(&claim, frames, is_durable, failure)
             }
-            result => result,
+            result => claim.report().and(result),
         }
     }
 
@@ -242,8 +252,8 @@ impl<D: Disk> Shared<D> {
         self.lead_if_leaderless(state)
     }
 
-    /// Waits until `index` is durable, even if it is not appended yet.
-    pub(crate) fn wait_durable(&self, index: Index) -> Result<(), Failure> {
+    /// Waits until `index` is durable, even if it is not appended yet. An unreported withdrawal ends the wait.
+    pub(crate) fn wait_durable(&self, index: Index, handle: &LossCursor) -> Result<(), Failure> {
         let mut state = self.lock();
         loop {
             if (state.log.next_index()..state.next_index()).contains(&index) {
@@ -255,6 +265,7 @@ impl<D: Disk> Shared<D> {
                 return Ok(());
             }
             state.check_usable()?;
+            state.losses.report(&self.last_loss, handle)?;
             let is_appended = index < state.next_index();
             if is_appended && (state.is_stuck() || !matches!(self.policy, CommitPolicy::Interval(_))) {
                 state.log.request_sync()?;

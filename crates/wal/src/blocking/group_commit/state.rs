@@ -1,5 +1,6 @@
 //! The state under the main lock, and the fast path of an append.
 
+use std::collections::VecDeque;
 use std::ops::{Deref, DerefMut};
 use std::slice;
 use std::sync::Arc;
@@ -9,12 +10,12 @@ use samestep_replay_traits::Index;
 
 use crate::blocking::clock::Clock;
 use crate::blocking::group::Group;
-use crate::blocking::group_commit::Exclusive;
 use crate::blocking::group_commit::backlog::Backlog;
 use crate::blocking::group_commit::groups::Groups;
+use crate::blocking::group_commit::losses::Losses;
 use crate::blocking::group_commit::outcomes::Outcomes;
-use crate::blocking::group_commit::withdrawal::Revocable;
 use crate::blocking::group_commit::workers::Background;
+use crate::blocking::group_commit::{Claim, Exclusive};
 use crate::blocking::metrics::Metrics;
 use crate::blocking::truncation_chain::TruncationChain;
 use crate::error::Failure;
@@ -50,13 +51,11 @@ pub(crate) struct Fields {
     pub(crate) background: Background,
     pub(crate) is_closed: bool,
     pub(crate) truncations: TruncationChain,
-    pub(super) revocable: Option<Revocable>,
-    /// The futures of pinned tickets, as a group that only wakes them.
+    /// The claims of the newest unwritten changes, oldest first. No change lies between or after them.
+    pub(super) claims: VecDeque<Arc<Claim>>,
+    pub(crate) losses: Losses,
+    /// The futures of tickets that wait to withdraw their batches, as a group that only wakes them.
     pub(crate) paused: Option<Arc<Group>>,
-    /// Each call that may still withdraw its change holds a clone.
-    pub(super) committing: Arc<()>,
-    /// See [`Self::is_in_grace`].
-    pub(super) grace_until: Option<Duration>,
     /// The last failure after which the log was still usable.
     retryable: Option<Failure>,
     pub(crate) metrics: Metrics,
@@ -118,10 +117,9 @@ impl Fields {
             background: Background::default(),
             is_closed: false,
             truncations: TruncationChain::default(),
-            revocable: None,
+            claims: VecDeque::new(),
+            losses: Losses::default(),
             paused: None,
-            committing: Arc::default(),
-            grace_until: None,
             retryable: None,
             metrics: Metrics { recoveries, ..Metrics::default() },
         }
@@ -222,7 +220,7 @@ impl Fields {
         let is_open = !self.is_closed && self.exclusive.is_none() && self.backlog.is_none();
         // The first unsynced record wakes the background thread. Any record may wake a watcher or the preparer.
         let wakes_none = self.log.has_unsynced() && self.watchers == 0 && !self.background.preparer_sleeps;
-        if is_open && wakes_none { self.log.fast_until() } else { 0 }
+        if is_open && wakes_none && self.claims.is_empty() { self.log.fast_until() } else { 0 }
     }
 
     /// `durable` is what [`Log::durable_next`] returned before the operation.

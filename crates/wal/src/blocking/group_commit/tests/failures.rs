@@ -7,7 +7,7 @@ use samestep_replay_traits::Index;
 use super::disk::{Faults, ScheduledDisk};
 use super::{POLICIES, block_on, join, open, schedules, threads};
 use crate::blocking::sync::scheduled;
-use crate::{CommitPolicy, LogId, Options, PruneError, SyncError, Wal};
+use crate::{AppendError, CommitPolicy, LogId, Options, PruneError, SyncError, Wal};
 
 /// The log fails while threads wait until their records are written.
 #[test]
@@ -191,6 +191,63 @@ fn a_pinned_append_waits_for_space() {
         });
     }
     assert!(*pinned.lock().unwrap() > 0, "no schedule has pinned the append");
+}
+
+/// The disk stays full, and another thread's ticket may follow the record of a blocking append. Returns the number of
+/// schedules in which the ticket was withdrawn with the append, and in which the log was poisoned.
+fn append_before_a_ticket(holds_ticket: bool) -> (usize, usize) {
+    let counts = Arc::new(Mutex::new((0, 0)));
+    for commit in [CommitPolicy::StrictSync, CommitPolicy::NoSync] {
+        for seed in schedules() {
+            let counts = Arc::clone(&counts);
+            scheduled::run(seed, move || {
+                let disk = ScheduledDisk::default();
+                let options = Options::create(LogId::new([7; 16])).commit(commit).segment_bytes(8192);
+                let buffer_bytes = if commit.is_durable_on_return() { 4096 } else { 0 };
+                let (wal, _) = Wal::open_on(disk.handle(), options.buffer_bytes(buffer_bytes)).unwrap();
+                disk.set_faults(Faults { writes_before_full: Some(0), full_for: 999, ..Faults::default() });
+                let outcome = Arc::new(Mutex::new(None));
+                let result = Arc::clone(&outcome);
+                let appender = threads(&wal, 1, move |wal, _| {
+                    let appended = wal.append(b"blocking");
+                    *result.lock().unwrap() = Some(appended);
+                });
+                (0..seed % 8).for_each(|_| scheduled::step());
+                let ticket = wal.append_ticket(b"ticket").ok().filter(|_| holds_ticket);
+                join(appender);
+                disk.set_faults(Faults::default());
+                let error = outcome.lock().unwrap().take().unwrap().unwrap_err();
+                if let AppendError::Poisoned(cause) = error {
+                    assert!(cause.is_no_space());
+                    assert!(matches!(wal.sync(), Err(SyncError::Poisoned(_))));
+                    assert!(matches!(wal.close(), Err(SyncError::Poisoned(_))));
+                    counts.lock().unwrap().1 += 1;
+                    return;
+                }
+                assert!(matches!(error, AppendError::NoSpace(_)));
+                let entries = wal.entries(wal.indices(), u64::MAX).unwrap();
+                assert!(entries.iter().all(|entry| entry.payload == b"ticket"[..]));
+                if let Some(ticket) = ticket {
+                    assert_eq!(ticket.wait().is_err(), entries.is_empty());
+                    counts.lock().unwrap().0 += usize::from(entries.is_empty());
+                }
+            });
+        }
+    }
+    *counts.lock().unwrap()
+}
+
+#[test]
+fn an_append_withdraws_the_held_tickets_that_follow_it() {
+    let (withdrawn, poisoned) = append_before_a_ticket(true);
+    assert!(withdrawn > 0, "no schedule has put the ticket after the append");
+    assert_eq!(poisoned, 0);
+}
+
+#[test]
+fn an_append_that_stays_pinned_poisons_the_log() {
+    let (_, poisoned) = append_before_a_ticket(false);
+    assert!(poisoned > 0, "no schedule has pinned the append");
 }
 
 /// Other threads request the failing write again and again. A prune must still return.

@@ -1,7 +1,8 @@
 //! Threads run random scripts at the same time, under a seeded schedule, while the disk fills and gets space again.
 //!
 //! Each thread interleaves two tasks, which share its handle. Threads may share one handle, too. A task's `sync`
-//! confirms all its changes that returned `Ok`, whatever errors any task has seen since.
+//! confirms all its acknowledged changes, whatever errors any task has seen since. A change is acknowledged if its call
+//! returned `Ok`, or if its ticket was dropped before a withdrawal.
 //!
 //! Every change has a payload of its own. In the end, each confirmed change must be in the log, and no refused one.
 
@@ -18,7 +19,7 @@ use samestep_replay_traits::Index;
 use super::disk::{Faults, ScheduledDisk};
 use super::{Log, POLICIES, block_on, join, open, threads};
 use crate::blocking::sync::scheduled;
-use crate::{CommitPolicy, Error, ReadError, StateRecord};
+use crate::{CommitPolicy, Error, ReadError, StateRecord, SyncError};
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -29,7 +30,10 @@ enum Step {
     DropTicket(usize),
     /// Polls the ticket once, and drops it.
     Cancel(usize),
+    /// Keeps the ticket, and waits for it at the end of the script.
+    Hold(usize),
     PutState,
+    Mark,
     Sync,
     Flush,
     Rotate,
@@ -47,7 +51,9 @@ fn step() -> impl Strategy<Value = Step> {
         2 => len().prop_map(Step::Await),
         3 => len().prop_map(Step::DropTicket),
         1 => len().prop_map(Step::Cancel),
+        3 => len().prop_map(Step::Hold),
         2 => Just(Step::PutState),
+        1 => Just(Step::Mark),
         4 => Just(Step::Sync),
         1 => Just(Step::Flush),
         1 => Just(Step::Rotate),
@@ -79,6 +85,7 @@ fn run_script(
     answers: &Mutex<Answers>,
 ) {
     let mut tasks = [Vec::new(), Vec::new()];
+    let mut held = Vec::new();
     for (number, &(task, step)) in (0..).zip(script) {
         let unsynced = &mut tasks[task];
         let payload = |len| [vec![thread, number], vec![7; len]].concat();
@@ -108,6 +115,19 @@ fn run_script(
                 }
                 Err(error) => note(Err(error.into()), payload(len)),
             },
+            Step::Hold(len) => match wal.append_ticket(&payload(len)) {
+                Ok(ticket) => {
+                    held.push((ticket, payload(len)));
+                    Ok(())
+                }
+                Err(error) => note(Err(error.into()), payload(len)),
+            },
+            Step::Mark => {
+                // The entry may be pruned or withdrawn in the meantime.
+                let marked = wal.mark_snapshot(wal.last_index().unwrap_or(Index::new(0)), 0, &payload(0));
+                assert!(!marked.is_err_and(|error| Error::from(error).is_poisoned()));
+                Ok(())
+            }
             Step::PutState => {
                 let slot = u16::from_le_bytes([thread, number]);
                 let stored =
@@ -139,6 +159,14 @@ fn run_script(
             assert!(error.is_no_space(), "{step:?}: {error:?}");
         }
     }
+    for (ticket, payload) in held {
+        let _repeated_by_try_outcome = ticket.wait();
+        match ticket.try_outcome() {
+            Some(Ok(index)) => answers.lock().unwrap().confirmed.push((Target::Entry(index), payload)),
+            Some(Err(_)) => answers.lock().unwrap().refused.push(payload),
+            None => {}
+        }
+    }
 }
 
 fn append(wal: &Log, step: Step, payload: &[u8]) -> Result<Index, Error> {
@@ -147,8 +175,11 @@ fn append(wal: &Log, step: Step, payload: &[u8]) -> Result<Index, Error> {
     }
     let mut ticket = wal.append_ticket(payload)?;
     if matches!(step, Step::Cancel(_)) {
-        let _pending_or_durable = Pin::new(&mut ticket).poll(&mut Context::from_waker(Waker::noop()))?;
+        // After an error, a pinned record stays.
+        let _outcome = Pin::new(&mut ticket).poll(&mut Context::from_waker(Waker::noop()));
     }
+    // No other thread runs between this check and the drop.
+    ticket.check_withdrawal().map_err(SyncError::from)?;
     Ok(ticket.index())
 }
 
