@@ -59,10 +59,8 @@ pub enum Error {
         "the node cannot reach a majority of its cluster, so the call may or may not take effect: repeat it"
     )]
     Unavailable,
-    /// A change of the members was refused, because it needs nodes that do not answer. The voters are unchanged.
-    #[error(
-        "the new members need the nodes {nodes:?}, which do not answer: start them, or correct the ids and addresses"
-    )]
+    /// A change of the members or a skip was refused, because it needs nodes that do not answer. Nothing changed.
+    #[error("the call needs the nodes {nodes:?}, which do not answer: start them, or correct the members")]
     Unreachable {
         /// The ids of those nodes.
         nodes: Vec<u64>,
@@ -86,6 +84,11 @@ impl Error {
 
     pub(crate) fn io(action: impl Into<String>, source: io::Error) -> Self {
         Self::Io { action: action.into(), source: Arc::new(source) }
+    }
+
+    /// `action` is a verb.
+    pub(crate) fn file(action: &str, path: &Path, source: io::Error) -> Self {
+        Self::io(format!("{action} \"{}\"", path.to_string_lossy().escape_debug()), source)
     }
 
     /// `problem` is a corrupt, missing or mismatched file.

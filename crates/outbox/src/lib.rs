@@ -1,6 +1,6 @@
 //! Durable publish and subscribe, embedded in a tokio program or replicated by Raft.
 //!
-//! Start with [`Outbox::open`], [`Outbox::publish`] and [`Outbox::subscribe`], which returns a [`Subscription`].
+//! Start with [`Outbox::open`], [`Outbox::publish`] and [`Topic::subscribe`], which returns a [`Subscription`].
 //! [`Outbox::open_with`] takes [`Options`].
 //!
 //! # Overview
@@ -23,7 +23,7 @@ mod cluster;
 
 mod options;
 
-/// `Outbox` and `Subscription`.
+/// `Outbox`, `Topic` and `Subscription`.
 mod handle;
 
 #[cfg(feature = "http")]
@@ -34,8 +34,10 @@ pub use cluster::options::Cluster;
 pub use error::Error;
 pub use event::Event;
 pub use handle::Outbox;
+pub use handle::restore::Restored;
 pub use handle::subscription::Subscription;
-pub use metrics::{FollowerMetrics, Metrics, SubscriberMetrics};
+pub use handle::topic::Topic;
+pub use metrics::{FollowerMetrics, MemberMetrics, Metrics, SubscriberMetrics, TopicMetrics};
 pub use options::Options;
 pub use samestep_emission::backlog::{Published, Refusal, Token};
 pub use samestep_emission::{Origin, ProducerId};

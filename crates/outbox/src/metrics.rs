@@ -2,6 +2,8 @@
 
 use std::fmt::Write;
 
+use samestep_emission::backlog::Backlog;
+
 /// The state of an outbox, as this node knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -17,12 +19,28 @@ pub struct Metrics {
     pub has_quorum: bool,
     /// On the leader, the other nodes in the order of their ids. Otherwise empty.
     pub followers: Vec<FollowerMetrics>,
-    /// Each topic without a subscriber, with the number of its events. They stay in the backlog until one arrives.
-    pub unclaimed: Vec<(String, u64)>,
-    /// Whether a record of the backlog was found corrupt.
+    /// The nodes of the cluster in the order of their ids. Empty for an embedded outbox.
+    pub members: Vec<MemberMetrics>,
+    /// All topics, ordered by name.
+    pub topics: Vec<TopicMetrics>,
+    /// Whether a record of the backlog was found corrupt, and is not repaired.
     pub is_corrupt: bool,
     /// All subscriptions, ordered by topic and name.
     pub subscribers: Vec<SubscriberMetrics>,
+}
+
+/// The state of one topic.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TopicMetrics {
+    /// The topic's name.
+    pub name: String,
+    /// Sequence number of the newest event.
+    pub published: u64,
+    /// Number of events that a subscriber has not acknowledged. A topic without subscribers keeps all.
+    pub kept: u64,
+    /// Number of subscriptions.
+    pub subscriber_count: usize,
 }
 
 /// The state of one subscription.
@@ -41,6 +59,18 @@ pub struct SubscriberMetrics {
     pub is_connected: bool,
 }
 
+/// A node of the cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MemberMetrics {
+    /// The node's id.
+    pub id: u64,
+    /// The `host:port` at which its peers reach it.
+    pub address: String,
+    /// False while a new node copies the backlog.
+    pub is_voter: bool,
+}
+
 /// The state of another node, as the leader knows it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -51,6 +81,18 @@ pub struct FollowerMetrics {
     pub lag: u64,
     /// Whether it has acknowledged a message within 3 seconds.
     pub is_connected: bool,
+}
+
+impl TopicMetrics {
+    pub(crate) fn all(backlog: &Backlog) -> Vec<Self> {
+        let topics = backlog.topics().map(|(name, floor, subscriber_count)| Self {
+            name: name.into(),
+            published: floor.published,
+            kept: floor.published - floor.acknowledged,
+            subscriber_count,
+        });
+        topics.collect()
+    }
 }
 
 impl Metrics {
@@ -100,10 +142,11 @@ impl Metrics {
             "Whether the follower answers.",
             &mut followers(|it| it.is_connected.into()),
         );
+        let unclaimed = self.topics.iter().filter(|it| it.subscriber_count == 0);
         gauge(
             "unclaimed",
             "Events of a topic without a subscriber.",
-            &mut self.unclaimed.iter().map(|(topic, count)| (format!(r#"{{topic="{topic}"}}"#), *count)),
+            &mut unclaimed.map(|it| (format!(r#"{{topic="{}"}}"#, it.name), it.kept)),
         );
         gauge(
             "acknowledged",

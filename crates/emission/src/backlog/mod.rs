@@ -304,10 +304,20 @@ impl Backlog {
         })
     }
 
-    /// Each topic without a subscriber, with the number of events that it keeps, in the order of the names.
-    pub fn unclaimed(&self) -> impl Iterator<Item = (&str, u64)> {
-        let unclaimed = self.topics.iter().filter(|(_, topic)| topic.subscribers.is_empty());
-        unclaimed.map(|(name, topic)| (&**name, topic.head.seq()))
+    /// The token of the newest event of `topic`, if the topic exists.
+    pub fn newest(&self, topic: &str) -> Option<Token> {
+        self.topics.get(topic).map(|topic| topic.head)
+    }
+
+    /// The cursor that a new subscription to `topic` would get, if the topic exists.
+    pub fn floor(&self, topic: &str) -> Option<Cursor> {
+        self.topics.get(topic).map(|topic| topic.floor_cursor(self.end))
+    }
+
+    /// Name, [floor](Self::floor) and number of subscribers of every topic, in the order of the names.
+    pub fn topics(&self) -> impl Iterator<Item = (&str, Cursor, usize)> {
+        let topics = self.topics.iter();
+        topics.map(|(name, topic)| (&**name, topic.floor_cursor(self.end), topic.subscribers.len()))
     }
 
     /// Each remembered producer with its highest number, in the order of the ids.
@@ -390,6 +400,11 @@ impl Backlog {
             }
             Record::Retire(producer) => drop(self.producers.remove(&producer)),
         }
+        assert!(self.pins.len() <= self.topics.len(), "a topic must have at most one pin");
+        assert!(
+            self.pins.last().is_none_or(|(pin, _)| *pin <= self.end),
+            "pending events must be in the log"
+        );
     }
 
     /// Changes a topic, which is created if necessary, and moves its pin.
@@ -399,6 +414,7 @@ impl Backlog {
         let old = topic.pin();
         self.histories ^= topic.head.history();
         change(topic);
+        assert!(topic.is_consistent(), "a topic must keep exactly the events of its slowest subscriber");
         self.histories ^= topic.head.history();
         if topic.pin() != old {
             if let Some(old) = old {

@@ -43,6 +43,12 @@ impl<'a> Event<'a> {
             _ => None,
         })
     }
+
+    /// A token that [acknowledges](super::Backlog::acknowledge) all earlier events of the topic, but not this one. It
+    /// lets a subscriber pass events whose records are unreadable.
+    pub fn token_before(&self) -> Token {
+        self.token.before(event_bytes(self.topic, self.payload))
+    }
 }
 
 impl<'a> Record<'a> {

@@ -80,7 +80,7 @@ fn read_topic(reader: &mut WireReader<'_>, end: Point) -> Result<Topic, DecodeEr
         DecodeError::check("subscriber", !topic.subscribers.contains_key(name))?;
         topic.insert(name.into(), reader.number()?, read_position(reader, head)?);
     }
-    Ok(topic)
+    DecodeError::check("floor", topic.is_consistent()).map(|()| topic)
 }
 
 fn put_position(out: &mut Vec<u8>, position: Position) {

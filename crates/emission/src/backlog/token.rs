@@ -52,6 +52,12 @@ impl Token {
         }
     }
 
+    /// A token with the previous sequence number and no history, at the start of this event's record of `bytes`.
+    pub(super) fn before(self, bytes: u64) -> Self {
+        let end = Point { index: self.index().get(), offset: self.end.offset.saturating_sub(bytes) };
+        Self { seq: self.seq.saturating_sub(1), end, history: History::default() }
+    }
+
     pub(super) fn encode(self, out: &mut Vec<u8>) {
         for number in [self.seq, self.end.index, self.end.offset] {
             put_number(out, number);

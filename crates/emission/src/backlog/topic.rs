@@ -48,14 +48,29 @@ impl Topic {
         (self.floor.acknowledged != self.head).then_some(self.floor.from)
     }
 
+    /// The invariant of a topic. Takes logarithmic time.
+    pub(super) fn is_consistent(&self) -> bool {
+        let floor = self.floor.acknowledged.seq();
+        self.order.len() == self.subscribers.len()
+            && self.order.first().is_none_or(|(slowest, ..)| *slowest == floor)
+            && self.order.last().map_or(floor, |(fastest, ..)| *fastest) <= self.head.seq()
+    }
+
     pub(super) fn cursor(&self, name: &str, end: Point) -> Option<Cursor> {
-        let &(created, Position { acknowledged, from }) = self.subscribers.get(name)?;
-        Some(Cursor {
+        self.subscribers.get(name).map(|&(created, position)| self.cursor_at(created, position, end))
+    }
+
+    pub(super) fn floor_cursor(&self, end: Point) -> Cursor {
+        self.cursor_at(end.index, self.floor, end)
+    }
+
+    fn cursor_at(&self, created: u64, Position { acknowledged, from }: Position, end: Point) -> Cursor {
+        Cursor {
             created: Index::new(created),
             acknowledged: acknowledged.seq(),
             published: self.head.seq(),
             read_from: Index::new(if acknowledged == self.head { end.index } else { from.index }),
-        })
+        }
     }
 
     /// The position of `name`, or the one that it would start at.
@@ -100,7 +115,7 @@ impl Topic {
     pub(super) fn acknowledge(&mut self, name: &str, token: Token) {
         let (name, created, old) = self.remove(name);
         self.insert(name, created, Position { acknowledged: token, from: token.end() });
-        if old == self.floor {
+        if old.acknowledged.seq() == self.floor.acknowledged.seq() {
             self.raise_floor();
         }
     }

@@ -12,8 +12,8 @@ use tokio::task::JoinHandle;
 use tokio::time::sleep;
 
 use super::followers::Followers;
-use super::link::Link;
-use super::types::{Call, Reply, Types};
+use super::protocol::link::Link;
+use super::protocol::types::{Call, Reply, Types};
 
 pub(super) struct Appender {
     target: Target,

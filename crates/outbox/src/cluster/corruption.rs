@@ -1,4 +1,4 @@
-//! Finds corrupt records of this node, and reads them from its peers instead.
+//! Finds corrupt records of this node, and fetches them from its peers.
 
 use std::io;
 use std::ops::Range;
@@ -11,8 +11,8 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::Members;
-use super::link::{Authenticator, Link};
-use super::types::{Call, Reply};
+use super::protocol::link::{Authenticator, Link};
+use super::protocol::types::{Call, Reply};
 use crate::store::reader::Reader;
 use crate::store::thread::StoreHandle;
 
@@ -25,17 +25,57 @@ pub(crate) struct Replicas {
 }
 
 impl Replicas {
-    /// Reads records at the start of `range` from the first peer that has them intact.
+    /// Reads records at the start of `range` from the first peer that has them intact, and keeps the corrupt ones.
     pub(crate) async fn read(&self, range: Range<Index>) -> Option<Vec<Bytes>> {
         let peers = self.peers.borrow().clone();
         for (id, address) in peers {
             let call = Call::Read { first: range.start.get(), end: range.end.get() };
             match Link::new(self.authenticator.clone(), id, address).call(call).await {
-                Ok(Reply::Read(records)) if !records.is_empty() => return Some(records),
+                Ok(Reply::Read(records)) if !records.is_empty() => {
+                    let (first, copies) = (range.start, records.clone());
+                    let kept =
+                        self.authenticator.store.call(move |store| store.reader().repair(first, &copies));
+                    if let Err(error) = kept.await {
+                        tracing::warn!(
+                            error = error.chain(),
+                            "node cannot store the copy of a corrupt record"
+                        );
+                    }
+                    return Some(records);
+                }
                 _ => {}
             }
         }
         None
+    }
+
+    /// The other voters that do not answer.
+    pub(crate) async fn silent(&self) -> Vec<u64> {
+        let (peers, mut silent) = (self.peers.borrow().clone(), Vec::new());
+        for (id, address) in peers {
+            if Link::new(self.authenticator.clone(), id, address).probe().await.is_none() {
+                silent.push(id);
+            }
+        }
+        silent
+    }
+
+    /// Fetches each record that was found corrupt, until the store is gone.
+    pub(super) async fn repair(self) {
+        let Ok(reader) = self.authenticator.store.call(|store| Ok(store.reader())).await else { return };
+        let mut from = Index::default();
+        loop {
+            match reader.first_corrupt_from(from) {
+                Some(index) => {
+                    from = Index::new(index.get() + 1);
+                    if self.read(index..Index::new(u64::MAX)).await.is_some() {
+                        continue;
+                    }
+                }
+                None => from = Index::default(),
+            }
+            sleep(REPAIR_PAUSE).await;
+        }
     }
 }
 
@@ -69,5 +109,6 @@ pub(super) async fn scrub(store: StoreHandle) {
 /// Each step reads this much, so a pass reads 4 MiB per second.
 const SCRUB_BYTES: u64 = 256 << 10;
 const SCRUB_STEP: Duration = Duration::from_millis(60);
+const REPAIR_PAUSE: Duration = Duration::from_secs(1);
 /// The time between two passes.
 const SCRUB_PAUSE: Duration = Duration::from_secs(60);

@@ -15,8 +15,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::Members;
-use super::link::{Authenticator, Link};
-use super::types::{Raft, decode, encode};
+use super::protocol::link::{Authenticator, Link};
+use super::protocol::types::{Raft, decode, encode};
 use crate::error::Error;
 use crate::store::Store;
 use crate::store::thread::StoreHandle;
@@ -98,7 +98,7 @@ impl Guard {
         for round in 1_u64.. {
             let deadline = Instant::now() + PROBE_INTERVAL;
             let stored = raft.metrics().borrow().membership_config.clone();
-            let voters = stored.voter_ids().filter(|id| *id != authenticator.hello.id);
+            let voters = stored.voter_ids().filter(|id| *id != authenticator.id);
             let peers: Vec<_> =
                 voters.filter_map(|id| Some((id, stored.membership().get_node(&id)?.addr.clone()))).collect();
             voters_seen.send_replace(peers.iter().cloned().collect());
@@ -154,7 +154,7 @@ impl Guard {
 }
 
 /// Whether a log that ends at `last` has at most the list of founders.
-fn is_founding(last: Option<LogId<u64>>) -> bool {
+pub(super) fn is_founding(last: Option<LogId<u64>>) -> bool {
     last.is_none_or(|last| last.index == 0)
 }
 

@@ -2,9 +2,9 @@
 
 use openraft::Vote;
 
-use super::link::Link;
+use super::protocol::link::Link;
+use super::protocol::types::{Call, Reply};
 use super::server::Server;
-use super::types::{Call, Reply};
 
 pub(super) struct Forwarder {
     server: Server,
@@ -24,7 +24,7 @@ impl Forwarder {
             let id = metrics.current_leader?;
             (id, metrics.membership_config.membership().get_node(&id)?.addr.clone())
         };
-        if id == self.server.authenticator.hello.id {
+        if id == self.server.authenticator.id {
             return self.server.answer(call).await;
         }
         self.link.take_if(|(old_id, old_address, _)| (*old_id, &*old_address) != (id, &address));

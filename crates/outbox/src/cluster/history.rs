@@ -7,10 +7,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::LogId;
 
+use super::protocol::types::Witness;
 use crate::error::Error;
-
-/// The index of a Raft entry, and the backlog's fingerprint after it.
-pub(super) type Witness = (u64, u64);
 
 /// The witnesses of the newest applied entries.
 #[derive(Clone, Default)]

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{self, Cursor};
+use std::path::Path;
 
 use bytes::Bytes;
 use openraft::storage::RaftStateMachine;
@@ -14,7 +15,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::history::History;
-use super::types::{Proposal, Serial, Types, decode, encode};
+use super::protocol::types::{Proposal, Serial, Types, decode, encode};
 use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;
 use crate::store::Store;
@@ -44,9 +45,9 @@ pub(super) struct Machine {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(super) struct Progress {
     pub(super) applied: Option<LogId<u64>>,
-    membership: StoredMembership<u64, BasicNode>,
+    pub(super) membership: StoredMembership<u64, BasicNode>,
     /// The newest applied proposal of each node.
-    serials: BTreeMap<u64, Serial>,
+    pub(super) serials: BTreeMap<u64, Serial>,
     /// The store's digests at the last snapshot. The first release neither writes nor reads them.
     #[serde(default)]
     pub(super) digests: Bytes,
@@ -149,10 +150,8 @@ impl Machine {
         if let Some(Err(error)) = witness.map(|witness| self.history.check(witness)) {
             return self.call(|_| Err(error)).await;
         }
-        let newest = self.progress.serials.entry(node).or_default();
         let mut outcomes = None;
-        if serial > *newest {
-            *newest = serial;
+        if self.progress.advance(node, serial) {
             let segment_bytes = self.segment_bytes;
             let sizes: Vec<_> = commands.iter().map(Command::bytes).collect();
             let execute = move |store: &mut Store| {
@@ -195,6 +194,24 @@ impl Machine {
             })
         });
         outcome.await.map_err(|error| failed(&error))
+    }
+}
+
+impl Progress {
+    /// Decodes the `metadata` of the snapshot in `directory`. They are empty without one.
+    pub(super) fn decode(directory: &Path, metadata: &[u8]) -> Result<Self, Error> {
+        if metadata.is_empty() {
+            return Ok(Self::default());
+        }
+        decode(metadata).map_err(|error| Error::corrupt(directory, error))
+    }
+
+    /// Notes a proposal of `node`. Returns false if it is a repeat, which must not be applied.
+    pub(super) fn advance(&mut self, node: u64, serial: Serial) -> bool {
+        let newest = self.serials.entry(node).or_default();
+        let is_new = serial > *newest;
+        *newest = serial.max(*newest);
+        is_new
     }
 }
 

@@ -10,9 +10,9 @@ use openraft::{BasicNode, ChangeMembers};
 use tokio::time::{Instant, sleep};
 
 use super::forwarder::Forwarder;
-use super::link::Link;
+use super::protocol::link::Link;
+use super::protocol::types::{Call, Reply};
 use super::server::Server;
-use super::types::{Call, Reply};
 use super::{CALL_TIMEOUT, MEMBERS_MAX, Members, Node};
 use crate::error::Error;
 use crate::store::Store;
@@ -85,7 +85,7 @@ impl Server {
         loop {
             sleep(Duration::from_millis(50)).await;
             let is_silent =
-                |id: &u64| *id != self.authenticator.hello.id && self.followers.heard(*id) < Some(start);
+                |id: &u64| *id != self.authenticator.id && self.followers.heard(*id) < Some(start);
             let silent: Vec<_> = voters.iter().copied().filter(is_silent).collect();
             if 2 * silent.len() < voters.len() {
                 return None;

@@ -1,58 +1,56 @@
 //! A node of a replicated outbox. openraft orders the commands, and each node applies them to its own store.
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use std::{fmt, io};
 
-use openraft::{BasicNode, Config, LogIdOptionExt, LogIndexOptionExt, SnapshotPolicy};
+use openraft::{Config, LogIdOptionExt, LogIndexOptionExt, SnapshotPolicy};
 use samestep_wal::SendWal;
 use tokio::net::TcpListener;
 use tokio::runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::command::{Issuer, Request};
 use crate::error::Error;
-use crate::metrics::{FollowerMetrics, Metrics};
+use crate::metrics::{FollowerMetrics, MemberMetrics, Metrics};
 use crate::store::Store;
 use crate::store::thread::StoreThread;
 
 mod append;
-mod channel;
 mod corruption;
 mod eligibility;
 mod followers;
 mod forwarder;
+mod founding;
+mod handover;
 mod history;
-mod link;
 mod machine;
 mod members;
 mod network;
 pub(crate) mod options;
 mod proposer;
+mod protocol;
 mod raft_log;
+pub(crate) mod restore;
 mod server;
-mod types;
 
 pub(crate) use corruption::Replicas;
-use eligibility::{Guard, PROBE_INTERVAL};
+use eligibility::{Eligibility, Guard};
 use followers::Followers;
 use forwarder::Forwarder;
 use history::History;
-use link::Authenticator;
 use machine::{Image, Machine, Progress};
 use network::Network;
 use options::Cluster;
 use proposer::Proposer;
+use protocol::link::Authenticator;
+pub(crate) use protocol::types::Members;
+use protocol::types::{Raft, Serial};
 use server::{CONTACT_TIMEOUT, Server};
-use types::{Raft, Serial};
-
-/// The id and address of each node.
-pub(crate) type Members = BTreeMap<u64, String>;
 
 pub(crate) struct Node {
     pub(crate) replicas: Replicas,
@@ -69,7 +67,7 @@ impl Node {
         directory: PathBuf,
         segment_bytes: u64,
         issuer: Issuer,
-        Cluster { id, address, secret, founders }: Cluster,
+        Cluster { id, address, secret, founders, waits_for_all_founders, transport }: Cluster,
     ) -> Result<(StoreThread, Self), Error> {
         Error::check_range("the length of the cluster's secret", secret.len() as u64, 16, 4096)?;
         Error::check_range("the number of founders", founders.len() as u64, 0, MEMBERS_MAX)?;
@@ -80,13 +78,10 @@ impl Node {
         let listener = TcpListener::bind(address)
             .await
             .map_err(|error| Error::io(format!("listen on {address}"), error))?;
-        let progress: Progress = if metadata.is_empty() {
-            Progress::default()
-        } else {
-            types::decode(&metadata).map_err(|error| Error::corrupt(&directory, error))?
-        };
-        let (mut log, hello) = raft_log::open(&directory, segment_bytes, id, &store).await?;
-        let last = raft_log::prepare(&mut log, &directory, id, progress.applied).await?;
+        let progress = Progress::decode(&directory, &metadata)?;
+        let (mut log, log_id) = raft_log::open(&directory, segment_bytes, id, &store).await?;
+        let last = raft_log::check(&mut log, &directory, progress.applied).await?;
+        raft_log::end_leadership(&mut log, id).await?;
         let guard = Guard::open(store.clone(), last).await?;
         let digests = progress.digests.clone();
         let backlog =
@@ -95,7 +90,10 @@ impl Node {
         let (durable, covered) = watch::channel(progress.applied.map(|id| id.index));
         let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));
         let (snapshot_wanted, snapshot_requests) = watch::channel(());
-        let authenticator = Authenticator { hello, secret, store: store.clone(), stop };
+        let is_empty = guard.clone();
+        let is_empty = Arc::new(move || is_empty.eligibility() == Eligibility::New);
+        let authenticator =
+            Authenticator { id, log: log_id, is_empty, transport, secret, store: store.clone(), stop };
         let followers = Followers::default();
         let (voters_seen, peers) = watch::channel(Members::new());
         let replicas = Replicas { authenticator: authenticator.clone(), peers };
@@ -137,6 +135,7 @@ impl Node {
             guard: guard.clone(),
             history,
             leader_heard,
+            handover: Arc::default(),
         };
         let proposer = Proposer {
             node: id,
@@ -152,28 +151,16 @@ impl Node {
         tasks.spawn(server.clone().listen(listener));
         tasks.spawn(guard.watch(raft, authenticator, voters_seen));
         tasks.spawn(corruption::scrub(store));
+        tasks.spawn(replicas.clone().repair());
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
+        if founders.contains_key(&id) && waits_for_all_founders {
+            tasks.spawn(server.clone().found_together(founders));
+        } else if founders.contains_key(&id) {
+            server.found(founders).await;
+        }
         let (tasks, runtime) = (Mutex::new(tasks), runtime::Handle::current());
-        let node = Self { replicas, server, raft_log, requests, tasks, runtime };
-        if founders.contains_key(&id) {
-            node.found(founders).await;
-        }
-        Ok((thread, node))
-    }
-
-    /// Writes the first entry of a new cluster, unless the node has a log. A failure stops the node.
-    async fn found(&self, founders: Members) {
-        let raft = &self.server.raft;
-        if raft.is_initialized().await == Ok(false) {
-            if founders.len() == 1 {
-                // It needs no vote. If it was emptied after its cluster grew, the others must get the time to stop it.
-                sleep(3 * PROBE_INTERVAL).await;
-            }
-            let founders: BTreeMap<_, _> =
-                founders.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
-            let _may_have_a_log_by_now = raft.initialize(founders).await;
-        }
+        Ok((thread, Self { replicas, server, raft_log, requests, tasks, runtime }))
     }
 
     /// If the node has stopped, drops the request, which its caller notices.
@@ -184,7 +171,12 @@ impl Node {
     /// Adds the state of the cluster to the `metrics` of the store.
     pub(crate) fn complete(&self, metrics: Metrics) -> Metrics {
         let raft = self.server.raft.metrics().borrow().clone();
-        let is_current = raft.last_applied.is_some_and(|applied| applied.leader_id == raft.vote.leader_id);
+        let membership = raft.membership_config.membership();
+        let members = membership.nodes().map(|(&id, node)| MemberMetrics {
+            id,
+            address: node.addr.clone(),
+            is_voter: membership.voter_ids().any(|voter| voter == id),
+        });
         let others = raft.replication.iter().flatten().filter(|(id, _)| **id != raft.id);
         let heard = |id| self.server.followers.heard(id);
         let followers = others.map(|(&id, matched)| FollowerMetrics {
@@ -194,10 +186,18 @@ impl Node {
         });
         Metrics {
             leader: raft.current_leader,
-            has_quorum: is_current && self.server.has_contact(),
+            has_quorum: self.has_quorum(),
+            members: members.collect(),
             followers: followers.collect(),
             ..metrics
         }
+    }
+
+    /// See [`Metrics::has_quorum`].
+    pub(crate) fn has_quorum(&self) -> bool {
+        let applied = self.server.raft.data_metrics().borrow().last_applied;
+        let vote = self.server.raft.server_metrics().borrow().vote;
+        applied.is_some_and(|applied| applied.leader_id == vote.leader_id) && self.server.has_contact()
     }
 
     pub(crate) async fn stop(&self) {
@@ -206,6 +206,7 @@ impl Node {
         let _may_have_failed = self.server.raft.shutdown().await;
         // Every entry is synced already.
         let _may_have_failed = self.raft_log.clone().close().await;
+        let _may_have_failed = self.server.authenticator.store.call(Store::renew_anchor).await;
     }
 }
 
@@ -218,11 +219,11 @@ impl Drop for Node {
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("id", &self.server.authenticator.hello.id).finish_non_exhaustive()
+        f.debug_struct("Node").field("id", &self.server.authenticator.id).finish_non_exhaustive()
     }
 }
 
-/// Triggers snapshots, ends the subscriptions of an isolated node, and stops the node after a failure.
+/// Triggers snapshots, renews the anchor, ends the subscriptions of an isolated node, and stops it after a failure.
 async fn supervise(
     server: Server,
     mut snapshot_requests: watch::Receiver<()>,
@@ -231,6 +232,8 @@ async fn supervise(
     let (raft, store, mut metrics) = (&server.raft, &server.authenticator.store, server.raft.metrics());
     let mut ticks = tokio::time::interval(Duration::from_millis(500));
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut renewals = tokio::time::interval(ANCHOR_INTERVAL);
+    renewals.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut failure = pin!(async {
         let failed = metrics.wait_for(|metrics| metrics.running_state.is_err()).await;
         let fatal = failed.ok().and_then(|metrics| metrics.running_state.clone().err());
@@ -241,6 +244,10 @@ async fn supervise(
             Some(error) = stops.recv() => break error,
             error = &mut failure => break error,
             Ok(()) = snapshot_requests.changed() => {}
+            _ = renewals.tick() => {
+                store.run(Store::follow_log_with_anchor).await;
+                continue;
+            }
             _ = ticks.tick() => {
                 if !server.has_contact() {
                     store.run(Store::disconnect_all).await;
@@ -276,4 +283,5 @@ fn stopped(cause: impl fmt::Display) -> Error {
 }
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const ANCHOR_INTERVAL: Duration = Duration::from_secs(2);
 const MEMBERS_MAX: u64 = 9;

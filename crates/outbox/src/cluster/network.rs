@@ -16,12 +16,12 @@ use samestep_wal::{Index, ReadError};
 use tokio::sync::watch;
 
 use super::append::Appender;
-use super::channel::invalid;
 use super::corruption::{self, Replicas};
 use super::followers::Followers;
-use super::link::{Authenticator, Link};
 use super::machine::Image;
-use super::types::{Call, Reply, Types};
+use super::protocol::channel::invalid;
+use super::protocol::link::{Authenticator, Link};
+use super::protocol::types::{Call, Reply, Types};
 
 #[derive(Clone)]
 pub(super) struct Network {

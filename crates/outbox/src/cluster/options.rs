@@ -4,7 +4,11 @@ use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
+#[cfg(feature = "rustls")]
+use tokio_rustls::rustls::{ClientConfig, ServerConfig};
+
 use super::Members;
+use super::protocol::transport::Transport;
 
 /// The settings of one node of a replicated outbox, with the feature `openraft`.
 ///
@@ -13,7 +17,8 @@ use super::Members;
 /// subscriptions after 3. A new leader takes over in about 2 seconds. The round trip between nodes must stay below
 /// 250 ms, and a link must carry at least 64 KiB per second.
 ///
-/// Peers authenticate each message with the secret (HMAC-SHA-256). They do not encrypt it.
+/// Peers authenticate each message with the secret (HMAC-SHA-256). The feature `rustls` adds `Cluster::tls`, which
+/// also encrypts it.
 ///
 /// If a node's directory is lost or corrupt, replace the node under a new id with
 /// [`Outbox::set_members`](crate::Outbox::set_members). Its peers stop a node that was emptied. A node whose directory
@@ -26,7 +31,8 @@ use super::Members;
 /// # async fn run() -> Result<(), Box<dyn std::error::Error>> {
 /// let cluster = Cluster::new(1, 7000, std::fs::read("/etc/shop/secret")?)
 ///     .listen_on([10, 0, 0, 1])
-///     .founders([(1, "10.0.0.1:7000"), (2, "10.0.0.2:7000"), (3, "10.0.0.3:7000")]);
+///     .founders([(1, "10.0.0.1:7000"), (2, "10.0.0.2:7000"), (3, "10.0.0.3:7000")])
+///     .wait_for_all_founders();
 /// let outbox = Outbox::open_with("outbox", Options::default().cluster(cluster)).await?;
 /// outbox.publish("orders", "order 1").await?;
 /// # Ok(())
@@ -38,6 +44,8 @@ pub struct Cluster {
     pub(super) address: SocketAddr,
     pub(super) secret: Arc<[u8]>,
     pub(super) founders: Members,
+    pub(super) waits_for_all_founders: bool,
+    pub(super) transport: Transport,
 }
 
 impl Cluster {
@@ -45,7 +53,14 @@ impl Cluster {
     /// random bytes, which no other cluster has.
     pub fn new(id: u64, port: u16, secret: impl AsRef<[u8]>) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port).into();
-        Self { id, address, secret: secret.as_ref().into(), founders: Members::new() }
+        Self {
+            id,
+            address,
+            secret: secret.as_ref().into(),
+            founders: Members::new(),
+            waits_for_all_founders: false,
+            transport: Transport::default(),
+        }
     }
 
     /// Listens on `ip` instead of the loopback address.
@@ -58,6 +73,24 @@ impl Cluster {
     /// node that has been started before, or that is not in the list, ignores it.
     pub fn founders(self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         Self { founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
+    }
+
+    /// Starts a new cluster only after all founders have answered. Default: a majority of them suffices.
+    ///
+    /// Set it in production. Otherwise, founders that are emptied or start late can form a second cluster, while the
+    /// node with the events is down.
+    pub fn wait_for_all_founders(self) -> Self {
+        Self { waits_for_all_founders: true, ..self }
+    }
+
+    /// Encrypts the connections between nodes, with the feature `rustls`. Default: plain TCP. Set it on all nodes or on
+    /// none: others cannot connect.
+    ///
+    /// `client` is for connections to peers, and `server` for those from them. A node's certificate must name the host
+    /// of its address. Peers still need the secret.
+    #[cfg(feature = "rustls")]
+    pub fn tls(self, client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Self {
+        Self { transport: Transport { tls: Some((client.into(), server.into())) }, ..self }
     }
 }
 

@@ -8,10 +8,10 @@ use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
-use super::channel::transfer_time;
 use super::forwarder::Forwarder;
 use super::machine::Applied;
-use super::types::{Call, Proposal, Reply, Serial};
+use super::protocol::channel::transfer_time;
+use super::protocol::types::{Call, Proposal, Reply, Serial};
 use crate::command::{Command, Issuer, Outcome, Request};
 use crate::error::Error;
 use crate::store::Store;

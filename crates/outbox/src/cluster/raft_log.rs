@@ -6,20 +6,19 @@ use openraft::storage::RaftLogStorage;
 use openraft::{LogId, Vote};
 use samestep_wal::{OpenError, OpenraftStore, Wal};
 
-use super::channel::Hello;
+use super::protocol::types::Types;
 use super::stopped;
-use super::types::Types;
 use crate::error::{Error, REPLACE};
 use crate::store;
 use crate::store::thread::StoreHandle;
 
-/// Opens the Raft log, which must be the one that this store was first opened with.
+/// Opens the Raft log, which must be the one that this store was first opened with. Also returns its identity.
 pub(super) async fn open(
     directory: &Path,
     segment_bytes: u64,
     id: u64,
     store: &StoreHandle,
-) -> Result<(OpenraftStore<Types>, Hello), Error> {
+) -> Result<(OpenraftStore<Types>, [u8; 16]), Error> {
     let (path, identity) = (directory.join("raft"), store.call(|store| Ok(store.identity())).await?);
     let mut options = samestep_wal::Options::default().segment_bytes(segment_bytes).prepares_segments(true);
     match &identity {
@@ -46,15 +45,13 @@ pub(super) async fn open(
         Some(_) => {}
         None => store.call(move |store| store.set_identity(id, log_id)).await?,
     }
-    Ok((log, Hello { id, log: *log_id.as_bytes() }))
+    Ok((log, *log_id.as_bytes()))
 }
 
-/// Checks that `log` continues a snapshot at `applied`, ends the leadership of node `id`, and returns the last entry's
-/// id.
-pub(super) async fn prepare(
+/// Checks that `log` continues a snapshot at `applied`, and returns the last entry's id.
+pub(super) async fn check(
     log: &mut OpenraftStore<Types>,
     directory: &Path,
-    id: u64,
     applied: Option<LogId<u64>>,
 ) -> Result<Option<LogId<u64>>, Error> {
     let state = log.get_log_state().await.map_err(stopped)?;
@@ -62,11 +59,15 @@ pub(super) async fn prepare(
         let problem = format!("the snapshot is missing or too old; {REPLACE}");
         return Err(Error::Unusable { path: directory.into(), problem });
     }
-    // openraft would resume this node's term as leader. With an older log, that gives new entries the ids of lost ones.
+    Ok(state.last_log_id)
+}
+
+/// Ends the term of node `id` as leader. If it resumed with an older log, new entries would get the ids of lost ones.
+pub(super) async fn end_leadership(log: &mut OpenraftStore<Types>, id: u64) -> Result<(), Error> {
     if let Some(vote) = log.read_vote().await.map_err(stopped)?.filter(|vote| vote.leader_id.node_id == id) {
         log.save_vote(&Vote { committed: false, ..vote }).await.map_err(stopped)?;
     }
-    Ok(state.last_log_id)
+    Ok(())
 }
 
 /// Replaces the log's advice for corrupt files. A restored or truncated log would have lost acknowledged entries.

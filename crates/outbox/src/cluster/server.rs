@@ -8,18 +8,18 @@ use openraft::raft::AppendEntriesResponse;
 use openraft::{LogId, ServerState, Snapshot, Vote};
 use samestep_wal::Index;
 use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::channel::IDLE_TIMEOUT;
 use super::corruption;
 use super::eligibility::{Eligibility, Guard};
 use super::followers::Followers;
 use super::history::{self, History};
-use super::link::Authenticator;
 use super::machine::Image;
-use super::types::{Call, Raft, Reply};
+use super::protocol::channel::IDLE_TIMEOUT;
+use super::protocol::link::Authenticator;
+use super::protocol::types::{Call, Raft, Reply};
 use crate::error::{Error, REPLACE};
 
 #[derive(Clone)]
@@ -31,6 +31,8 @@ pub(super) struct Server {
     pub(super) history: History,
     /// The time at which a leader was last heard, or at which the node started.
     pub(super) leader_heard: watch::Sender<Instant>,
+    /// A proposal holds it for reading, and a handover for writing.
+    pub(super) handover: Arc<RwLock<()>>,
 }
 
 impl Server {
@@ -54,7 +56,7 @@ impl Server {
     }
 
     async fn serve(self, stream: TcpStream, stranger: OwnedSemaphorePermit) -> io::Result<()> {
-        let mut channel = timeout(HANDSHAKE_TIMEOUT, self.authenticator.admit(stream, None)).await??;
+        let mut channel = timeout(HANDSHAKE_TIMEOUT, self.authenticator.accept(stream)).await??;
         drop(stranger);
         loop {
             let call = channel.receive().await?;
@@ -104,6 +106,7 @@ impl Server {
             Call::Propose(mut proposal) => {
                 // Without a majority, retries would only fill the log.
                 (raft.metrics().borrow().state == ServerState::Leader && self.has_contact()).then_some(())?;
+                let _precedes_a_handover = self.handover.try_read().ok()?;
                 proposal.witness = self.history.newest();
                 raft.client_write_ff(proposal).await.ok().map(|_outcome| Reply::Done)?
             }
@@ -114,6 +117,11 @@ impl Server {
                 let range = Some(Index::new(first)..Index::new(end).min(applied))
                     .filter(|range| !range.is_empty())?;
                 Reply::Read(corruption::read(&reader, range, READ_BYTES).await.ok()?.ok()?)
+            }
+            Call::Elect => {
+                let last = raft.data_metrics().borrow().last_log;
+                self.guard.supports(last).then_some(())?;
+                raft.trigger().elect().await.ok().map(|()| Reply::Done)?
             }
             Call::Dismiss => {
                 let _stops_anyway = self.guard.change(self.guard.eligibility(), Eligibility::Unchecked).await;

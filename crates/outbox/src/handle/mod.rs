@@ -1,10 +1,10 @@
 //! The handle through which programs use an outbox.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use samestep_emission::backlog::{Published, Refusal, Token, check_name};
+use samestep_emission::backlog::{Published, Token, check_name};
 use samestep_emission::{Origin, ProducerId};
 use tokio::runtime;
 use tokio::sync::{Semaphore, oneshot};
@@ -15,13 +15,19 @@ use crate::command::{Command, Issuer, Request};
 use crate::error::Error;
 use crate::metrics::Metrics;
 use crate::options::Options;
+use crate::store::import::Marker;
 use crate::store::reader::Reader;
 use crate::store::thread::{StoreHandle, StoreThread};
 use crate::store::{self, Store};
 
+pub(crate) mod backup;
+pub(crate) mod restore;
+mod scan;
 pub(crate) mod subscription;
+pub(crate) mod topic;
 
 use subscription::Subscription;
+use topic::Topic;
 
 /// A handle to an open outbox. Clones are handles to the same one, and any task may use them.
 ///
@@ -36,7 +42,7 @@ use subscription::Subscription;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let directory = tempfile::tempdir()?;
 /// let outbox = samestep_outbox::Outbox::open(directory.path()).await?;
-/// let mut orders = outbox.subscribe("billing", "orders").await?;
+/// let mut orders = outbox.topic("orders").subscribe("billing").await?;
 /// outbox.publish("orders", "order 1").await?;
 ///
 /// let event = orders.next().await.ok_or("the outbox is closed")??;
@@ -82,8 +88,8 @@ impl Outbox {
     pub async fn open_with(directory: impl Into<PathBuf>, options: Options) -> Result<Self, Error> {
         options.check()?;
         let Options { backlog_bytes_max, publish_bytes_max, segment_bytes, .. } = options;
-        let directory =
-            std::path::absolute(directory.into()).map_err(|error| Error::io("find its directory", error))?;
+        let directory = absolute(&directory.into())?;
+        Marker::check_absent(&directory)?;
         let nonce =
             u64::from_le_bytes(*store::random()?.as_bytes().first_chunk().expect("an id must have 16 bytes"));
         let issuer = Issuer { nonce, backlog_bytes_max };
@@ -127,7 +133,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Refusal::Reused`] if the number was used for other events, [`Refusal::Full`] while the backlog is full, and
+    /// [`Refusal::Reused`](crate::Refusal::Reused) if the number was used for other events,
+    /// [`Refusal::Full`](crate::Refusal::Full) while the backlog is full, and
     /// [`Error::OutOfRange`] above [`Options::publish_bytes_max`]. See [`Error`] for the others.
     pub async fn publish_batch<T: AsRef<str>, P: Into<Bytes>>(
         &self,
@@ -151,59 +158,29 @@ impl Outbox {
         self.submit(Command::Publish { events, origin }).await
     }
 
-    /// Returns the events of `topic` that `name` has not acknowledged, and all later ones.
-    ///
-    /// The first call creates the subscription, at the oldest event that the topic keeps. From then on the topic keeps
-    /// each event until `name` acknowledges it. An earlier stream of this subscription on this node ends with
-    /// [`Error::Replaced`].
-    ///
-    /// # Errors
-    ///
-    /// See [`Error`]. Names follow the rule for topics.
+    /// The topic `name`, to subscribe to it or to inspect it. This call changes nothing.
+    pub fn topic<'a>(&'a self, name: &'a str) -> Topic<'a> {
+        Topic { outbox: self, name }
+    }
+
+    /// [`Topic::subscribe`] with both names as arguments. Prefer that form: with swapped names, this one waits for ever.
     pub async fn subscribe(&self, name: &str, topic: &str) -> Result<Subscription, Error> {
-        self.resume(name, topic, None).await
+        self.topic(topic).subscribe(name).await
     }
 
-    /// Like [`Self::subscribe`], but continues after the event of `token`, if there is one. This acknowledges nothing.
-    ///
-    /// # Errors
-    ///
-    /// [`Refusal::UnknownToken`] if the outbox has lost that event, and [`Refusal::Expired`] if later ones are
-    /// acknowledged.
+    /// [`Topic::resume`] with both names as arguments.
     pub async fn resume(&self, name: &str, topic: &str, token: Option<Token>) -> Result<Subscription, Error> {
-        let (name, topic) = own_names(name, topic)?;
-        if let Some(token) = token {
-            self.check_token(&name, &topic, token).await?;
-        }
-        self.submit(Command::Subscribe { topic: topic.clone(), name: name.clone() }).await?;
-        let subscriber = name.clone();
-        let (mailbox, seq, from) =
-            self.store().call(move |store| store.connect(&topic, &name, token)).await?;
-        Ok(Subscription::new(self.clone(), subscriber, mailbox, seq, from))
+        self.topic(topic).resume(name, token).await
     }
 
-    /// Acknowledges the event of `token` and all earlier ones, like [`Subscription::ack`].
-    ///
-    /// # Errors
-    ///
-    /// [`Refusal::UnknownToken`] if `topic` has no such event. See [`Error`] for the others.
+    /// [`Topic::ack`] with both names as arguments.
     pub async fn ack(&self, name: &str, topic: &str, token: Token) -> Result<(), Error> {
-        let (name, topic) = own_names(name, topic)?;
-        match self.check_token(&name, &topic, token).await {
-            Ok(()) | Err(Error::Refused(Refusal::Expired { .. })) => {}
-            Err(error) => return Err(error),
-        }
-        self.submit(Command::Acknowledge { topic, name, token }).await.map(drop)
+        self.topic(topic).ack(name, token).await
     }
 
-    /// Removes a subscription, if it exists. If it was the topic's last one, also drops the topic's pending events.
-    ///
-    /// # Errors
-    ///
-    /// See [`Error`].
+    /// [`Topic::unsubscribe`] with both names as arguments.
     pub async fn unsubscribe(&self, name: &str, topic: &str) -> Result<(), Error> {
-        let (name, topic) = own_names(name, topic)?;
-        self.submit(Command::Unsubscribe { topic, name }).await.map(drop)
+        self.topic(topic).unsubscribe(name).await
     }
 
     /// Each remembered producer with its highest number, in the order of the ids. A producer that has lost its counter
@@ -214,7 +191,7 @@ impl Outbox {
     /// See [`Error`].
     pub async fn producers(&self) -> Result<Vec<Origin>, Error> {
         self.submit(Command::Barrier).await?;
-        self.store().call(Store::producers).await
+        self.store().call(|store| Ok(store.backlog()?.producers().collect())).await
     }
 
     /// Forgets the numbers of a producer that will repeat no call. The outbox remembers at most 4,096 producers.
@@ -226,7 +203,7 @@ impl Outbox {
         self.submit(Command::RetireProducer(producer.get())).await.map(drop)
     }
 
-    /// The backlog, and the lag of each subscriber.
+    /// The backlog, the topics, the lag of each subscriber, and the state of a cluster.
     ///
     /// # Errors
     ///
@@ -268,6 +245,22 @@ impl Outbox {
         }
     }
 
+    /// If this node leads its cluster, makes another voter the leader. Call it before a planned stop. Calls wait in the
+    /// meantime: some milliseconds with three voters, and 1.4 seconds with five.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::OutOfRange`] if the leader is the only voter. [`Error::Unavailable`] if no other one has taken over after
+    /// 5 seconds.
+    #[cfg(feature = "openraft")]
+    pub async fn hand_over(&self) -> Result<(), Error> {
+        self.store().call(Store::check_usable).await?;
+        match &self.0.node {
+            Some(node) => node.hand_over().await,
+            None => Ok(()),
+        }
+    }
+
     /// Completes the calls in flight, ends all subscriptions, and closes the files for all handles.
     ///
     /// # Errors
@@ -288,17 +281,15 @@ impl Outbox {
         self.0.publish_bytes_max
     }
 
-    async fn check_token(&self, name: &str, topic: &str, token: Token) -> Result<(), Error> {
-        let check = || {
-            let (name, topic) = (name.to_owned(), topic.to_owned());
-            self.store().call(move |store| store.check_token(&topic, &name, token))
-        };
-        if check().await.is_ok() {
-            return Ok(());
+    /// [`Metrics::has_quorum`], without the cost of the other metrics.
+    #[cfg(feature = "http")]
+    pub(crate) async fn is_ready(&self) -> Result<bool, Error> {
+        self.store().call(Store::check_usable).await?;
+        #[cfg(feature = "openraft")]
+        if let Some(node) = &self.0.node {
+            return Ok(node.has_quorum());
         }
-        // The token may come from a node that is ahead of this one.
-        self.submit(Command::Barrier).await?;
-        check().await
+        Ok(true)
     }
 
     async fn submit(&self, command: Command) -> Result<Published, Error> {
@@ -332,8 +323,16 @@ impl Outbox {
     }
 }
 
-fn own_names(name: &str, topic: &str) -> Result<(String, String), Refusal> {
-    check_name(name).and(check_name(topic)).map(|()| (name.into(), topic.into()))
+fn absolute(path: &Path) -> Result<PathBuf, Error> {
+    std::path::absolute(path).map_err(|error| Error::file("find", path, error))
+}
+
+/// Runs `work` on a thread that may block.
+async fn blocking<T: Send + 'static>(
+    runtime: &runtime::Handle,
+    work: impl FnOnce() -> Result<T, Error> + Send + 'static,
+) -> Result<T, Error> {
+    runtime.spawn_blocking(work).await.unwrap_or(Err(Error::Closed))
 }
 
 const IN_FLIGHT_BYTES_MAX: u32 = 16 << 20;

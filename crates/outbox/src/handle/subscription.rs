@@ -2,27 +2,27 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::ops::Range;
-use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
 use futures_core::Stream;
-use samestep_emission::backlog::{self, Refusal};
-use samestep_wal::{Index, ReadError};
+use samestep_emission::backlog::Refusal;
+use samestep_wal::Index;
 use tokio::task::JoinHandle;
 
 use super::Outbox;
+use super::scan::Chunk;
 use crate::command::Command;
 use crate::error::Error;
 use crate::event::Event;
 use crate::store::feed::{Mailbox, Next};
 
-/// The events of one topic for one subscriber, in order and without gaps. Created by [`Outbox::subscribe`].
+/// The events of one topic for one subscriber, in order and without gaps. Created by
+/// [`Topic::subscribe`](crate::Topic::subscribe).
 ///
-/// A corrupt record ends only the streams of its own topic. A node of a cluster reads it from a peer instead.
+/// A corrupt record ends only the streams of its own topic. A node of a cluster fetches it from a peer instead.
+/// If no copy is left, [skip](crate::Topic::skip_corrupt) it.
 ///
 /// The stream waits for new events. It ends when the outbox is closed, or after one error: then subscribe again.
 /// Dropping it keeps the subscription, so unacknowledged events are delivered again.
@@ -36,23 +36,11 @@ pub struct Subscription {
     /// The events after that one and after `buffer` are not before this entry.
     read_from: Index,
     buffer: VecDeque<Event>,
-    read: Option<JoinHandle<Read>>,
+    read: Option<JoinHandle<Result<Chunk, Error>>>,
     /// A corrupt record was skipped since the last event. A gap in the sequence numbers shows that it was of this
     /// topic.
     corruption: Option<Error>,
     has_ended: bool,
-}
-
-type Read = Result<Chunk, Error>;
-
-/// Events from the log.
-#[derive(Debug)]
-struct Chunk {
-    events: VecDeque<Event>,
-    /// The first entry that was not read.
-    end: Index,
-    /// The error of a skipped record.
-    corruption: Option<Error>,
 }
 
 impl Subscription {
@@ -86,7 +74,7 @@ impl Subscription {
     ///
     /// # Errors
     ///
-    /// See [`Outbox::ack`].
+    /// See [`Topic::ack`](crate::Topic::ack).
     pub async fn ack(&self, event: &Event) -> Result<(), Error> {
         let (topic, token) = (&self.mailbox.topic, event.token);
         if !Arc::ptr_eq(&event.topic, topic) || token.seq() > self.seq {
@@ -131,25 +119,8 @@ impl Subscription {
                 None if self.read_from >= end => return gap(published),
                 None => {}
             }
-            self.read = Some(self.start_read(self.read_from..end));
+            self.read = Some(self.outbox.start_scan(&self.mailbox.topic, self.read_from..end));
         }
-    }
-
-    fn start_read(&self, range: Range<Index>) -> JoinHandle<Read> {
-        let (inner, topic) = (&self.outbox.0, Arc::clone(&self.mailbox.topic));
-        let (reader, local) = (inner.reader.clone(), range.clone());
-        let read = move || reader.read(local, READ_BYTES);
-        #[cfg(feature = "openraft")]
-        if let Some(replicas) = inner.node.as_ref().map(|node| node.replicas.clone()) {
-            return inner.runtime.spawn(async move {
-                let mut records = tokio::task::spawn_blocking(read).await.map_err(|_| Error::Closed)?;
-                if let Err(ReadError::Corrupt(_)) = records {
-                    records = replicas.read(range.clone()).await.map_or(records, Ok);
-                }
-                decode(&topic, range.start, records)
-            });
-        }
-        inner.runtime.spawn_blocking(move || decode(&topic, range.start, read()))
     }
 }
 
@@ -171,31 +142,3 @@ impl Stream for Subscription {
         Poll::Ready(Some(item).filter(|item| !matches!(item, Err(Error::Closed))))
     }
 }
-
-/// Finds the events of `topic` among the `records` from `first` on.
-fn decode(topic: &Arc<str>, first: Index, records: Result<Vec<Bytes>, ReadError>) -> Read {
-    let mut events = VecDeque::new();
-    let after = |count: usize| Index::new(first.get() + count as u64);
-    let records = match records {
-        Ok(records) => records,
-        Err(ReadError::Pruned { first }) => return Ok(Chunk { events, end: first, corruption: None }),
-        Err(error @ ReadError::Corrupt(_)) => {
-            return Ok(Chunk { events, end: after(1), corruption: Some(Error::log(error)) });
-        }
-        Err(ReadError::Closed) => return Err(Error::Closed),
-        Err(error) => return Err(Error::log(error)),
-    };
-    for (count, record) in records.iter().enumerate() {
-        let decoded = backlog::Event::decode(after(count), record);
-        let event = decoded.map_err(|error| Error::corrupt(Path::new("events"), error))?;
-        // A copy does not keep the entries of other topics in memory.
-        events.extend(event.filter(|event| event.topic == &**topic).map(|event| Event {
-            payload: Bytes::copy_from_slice(event.payload),
-            token: event.token,
-            topic: Arc::clone(topic),
-        }));
-    }
-    Ok(Chunk { events, end: after(records.len()), corruption: None })
-}
-
-const READ_BYTES: u64 = 256 << 10;

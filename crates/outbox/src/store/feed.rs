@@ -211,7 +211,7 @@ impl Mailbox {
     }
 }
 
-pub(super) fn not_subscribed(topic: &str, name: &str) -> Error {
+pub(crate) fn not_subscribed(topic: &str, name: &str) -> Error {
     Refusal::NotSubscribed { topic: topic.into(), name: name.into() }.into()
 }
 

@@ -16,10 +16,14 @@ use crate::error::Error;
 
 #[cfg(feature = "openraft")]
 mod anchor;
+pub(crate) mod backup;
+pub(crate) mod census;
 mod digests;
 pub(crate) mod feed;
 mod full_disk;
+pub(crate) mod import;
 pub(crate) mod reader;
+mod repairs;
 #[cfg(feature = "openraft")]
 mod replica;
 mod report;
@@ -51,6 +55,11 @@ pub(crate) struct Store {
     reserve_until: Index,
     /// Entries from which on the log must not be pruned, for as long as their owners live.
     holds: Vec<Weak<Index>>,
+    /// Recovery does not stop at a corrupt record below this index.
+    contained_until: Index,
+    /// The end of the log at the last renewal of the anchor.
+    #[cfg(feature = "openraft")]
+    anchored_at: Index,
 }
 
 /// The state at the last snapshot.
@@ -72,8 +81,8 @@ impl Store {
     ) -> Result<(Self, Vec<u8>), Error> {
         let wal = open_log(&directory, segment_bytes, is_replica)?;
         let mut store = Self {
+            reader: Reader::open(&directory, wal.clone())?,
             directory,
-            reader: Reader::new(wal.clone()),
             wal,
             backlog: Backlog::new(),
             preview: None,
@@ -86,6 +95,9 @@ impl Store {
             checkpoint: Checkpoint::default(),
             reserve_until: Index::default(),
             holds: Vec::new(),
+            contained_until: Index::default(),
+            #[cfg(feature = "openraft")]
+            anchored_at: Index::default(),
         };
         let is_of_cluster = store.wal.state(NODE_SLOT).is_some();
         if is_of_cluster != is_replica && (is_of_cluster || store.wal.next_index() > Index::new(1)) {
@@ -134,6 +146,14 @@ impl Store {
             Err(error) => return Err(Error::log(error)),
         };
         Ok(self.backlog.check_token(topic, name, token, entry.as_deref())?)
+    }
+
+    /// Checks that `topic` keeps every event after `token`.
+    pub(crate) fn check_kept(&mut self, topic: &str, token: Token) -> Result<(), Error> {
+        // A name without a subscription starts at the oldest event.
+        let mut names = (0..u32::MAX).map(|number| number.to_string());
+        let name = names.find(|name| self.backlog.cursor(topic, name).is_none()).unwrap_or_default();
+        self.check_token(topic, &name, token)
     }
 
     /// Replaces the consumer of a subscription. Returns its mailbox, the sequence number after which it starts, and the
@@ -189,6 +209,41 @@ impl Store {
         self.reader.clone()
     }
 
+    /// The backlog, for calls that only read.
+    pub(crate) fn backlog(&mut self) -> Result<&Backlog, Error> {
+        self.check_usable().map(|()| &self.backlog)
+    }
+
+    /// Keeps the entries from `first` on, until the result is dropped.
+    pub(crate) fn hold(&mut self, first: Index) -> Arc<Index> {
+        let hold = Arc::new(first);
+        self.holds.retain(|hold| hold.strong_count() > 0);
+        self.holds.push(Arc::downgrade(&hold));
+        hold
+    }
+
+    pub(crate) fn digests(&self) -> Vec<u8> {
+        self.digests.encode()
+    }
+
+    /// Takes the digests from the metadata of a snapshot.
+    pub(crate) fn set_digests(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.digests = Digests::decode(bytes).map_err(|error| Error::corrupt(&self.directory, error))?;
+        Ok(())
+    }
+
+    /// Moves newly found corruption out of the part of the log that recovery reads. Otherwise the next `open` fails.
+    fn contain_corruption(&mut self) -> Result<(), Error> {
+        if self.failure.is_some() || self.reader.first_corrupt_from(self.contained_until).is_none() {
+            return Ok(());
+        }
+        self.contained_until = self.wal.next_index();
+        if !self.is_replica {
+            self.checkpoint_embedded()?;
+        }
+        self.wal.rotate().map_err(Error::log)
+    }
+
     /// Ends all subscriptions with `error`, and makes it the result of all further calls.
     pub(crate) fn fail(&mut self, error: Error) {
         let error = self.failure.get_or_insert(error);
@@ -198,6 +253,7 @@ impl Store {
     pub(crate) fn close(&mut self) -> Result<(), Error> {
         let failure = self.failure.clone();
         self.fail(Error::Closed);
+        self.reader.close();
         let closed = self.wal.clone().close().map_err(Error::log);
         failure.map_or(closed, Err)
     }
@@ -239,14 +295,19 @@ impl Store {
         if !batch.is_empty() {
             self.wal.append_batch(&batch).map_err(Error::log)?;
         }
+        if self.is_replica {
+            // After a kill, these records are the evidence against a leader that has lost them.
+            self.wal.flush().map_err(Error::log)?;
+        }
         Ok(())
     }
 
     fn prune(&mut self) -> Result<(), Error> {
-        self.holds.retain(|hold| hold.strong_count() > 0);
         let holds = self.holds.iter().filter_map(|hold| Some(*hold.upgrade()?));
         let first = holds.fold(self.backlog.needed_from().min(self.checkpoint.next_index), Index::min);
-        first.previous().map_or(Ok(()), |last| self.wal.prune_through(last).map_err(Error::log))
+        first.previous().map_or(Ok(()), |last| self.wal.prune_through(last).map_err(Error::log))?;
+        self.reader.forget_below(first);
+        Ok(())
     }
 
     /// Fails if the store has failed. After a failed write, first takes the backlog back to the state of the log.
@@ -321,6 +382,10 @@ fn open_log(directory: &Path, segment_bytes: u64, is_replica: bool) -> Result<Wa
         opened => opened,
     };
     Ok(opened.map_err(Error::log)?.0)
+}
+
+fn sync_directory(path: &Path) -> std::io::Result<()> {
+    std::fs::File::open(path)?.sync_all()
 }
 
 /// 16 random bytes.

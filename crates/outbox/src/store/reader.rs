@@ -1,22 +1,28 @@
 //! Reads records for consumers and peers, and notes corruption.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use samestep_wal::{Index, ReadError, Wal};
 
+use super::repairs::Repairs;
+use crate::error::Error;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Reader {
     wal: Wal,
-    /// The highest index that was found corrupt, or 0.
-    corrupt: Arc<AtomicU64>,
+    /// The records that were found corrupt, and have no copy in `repairs`.
+    corrupt: Arc<Mutex<BTreeSet<Index>>>,
+    repairs: Arc<Mutex<Repairs>>,
 }
 
 impl Reader {
-    pub(super) fn new(wal: Wal) -> Self {
-        Self { wal, corrupt: Arc::default() }
+    pub(super) fn open(directory: &Path, wal: Wal) -> Result<Self, Error> {
+        let repairs = Arc::new(Mutex::new(Repairs::open(directory, wal.log_id())?));
+        Ok(Self { wal, corrupt: Arc::default(), repairs })
     }
 
     /// Reads the records at the start of `range`, and blocks. Reports corruption only if the first one is corrupt.
@@ -26,26 +32,69 @@ impl Reader {
             entries => return Ok(entries?.into_iter().map(|entry| entry.payload).collect()),
         }
         let mut records = vec![self.read_one(range.start)?];
-        // The corrupt record ends this within `bytes_max`.
-        let rest = (range.start.get() + 1..range.end.get()).take(SINGLE_READS_MAX);
-        records.extend(rest.map_while(|index| self.read_one(Index::new(index)).ok()));
+        let mut bytes = records[0].len() as u64;
+        for index in (range.start.get() + 1..range.end.get()).take(SINGLE_READS_MAX) {
+            let Some(Ok(record)) = (bytes < bytes_max).then(|| self.read_one(Index::new(index))) else {
+                break;
+            };
+            bytes += record.len() as u64;
+            records.push(record);
+        }
         Ok(records)
     }
 
     pub(super) fn read_one(&self, index: Index) -> Result<Bytes, ReadError> {
         let read = self.wal.read(index).map(|entry| entry.payload);
-        if let Err(ReadError::Corrupt(error)) = &read
-            && self.corrupt.fetch_max(index.get(), Ordering::Relaxed) < index.get()
-        {
-            tracing::error!(%index, %error, "outbox has a corrupt record");
+        if let Err(ReadError::Corrupt(error)) = &read {
+            let repairs = lock(&self.repairs);
+            if let Some(copy) = repairs.read(index) {
+                return Ok(copy);
+            }
+            if lock(&self.corrupt).insert(index) {
+                tracing::error!(%index, %error, "outbox has a corrupt record");
+            }
         }
         read
     }
 
-    /// Whether a record from `first` on was found corrupt.
-    pub(super) fn is_corrupt_from(&self, first: Index) -> bool {
-        self.corrupt.load(Ordering::Relaxed) >= first.get()
+    /// Keeps those of a peer's `records`, from `first` on, that are corrupt here.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn repair(&self, first: Index, records: &[Bytes]) -> Result<(), Error> {
+        let mut repairs = lock(&self.repairs);
+        let is_corrupt = |index| {
+            matches!(self.wal.read(index), Err(ReadError::Corrupt(_))) && repairs.read(index).is_none()
+        };
+        let indexed = (first.get()..).map(Index::new).zip(records);
+        let copies: Vec<_> = indexed.filter(|(index, _)| is_corrupt(*index)).collect();
+        if !copies.is_empty() {
+            // See `Store::contain_corruption`, which would come too late.
+            self.wal.rotate().map_err(Error::log)?;
+            repairs.add(&copies)?;
+            tracing::warn!(%first, count = copies.len(), "node has fetched corrupt records from a peer");
+        }
+        let end = first.get() + records.len() as u64;
+        lock(&self.corrupt).retain(|index| !(first.get()..end).contains(&index.get()));
+        Ok(())
     }
+
+    /// The first record from `first` on that was found corrupt, and is not repaired.
+    pub(crate) fn first_corrupt_from(&self, first: Index) -> Option<Index> {
+        lock(&self.corrupt).range(first..).next().copied()
+    }
+
+    /// Notes that the log is pruned below `first`.
+    pub(super) fn forget_below(&self, first: Index) {
+        lock(&self.repairs).forget_below(first);
+        lock(&self.corrupt).retain(|index| *index >= first);
+    }
+
+    pub(super) fn close(&self) {
+        lock(&self.repairs).close();
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 const SINGLE_READS_MAX: usize = 256;

@@ -2,13 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use samestep_emission::backlog::Backlog;
 use samestep_wal::{Index, LogId, StateRecord};
 
-use super::digests::Digests;
 use super::{NODE_SLOT, Store};
 use crate::error::Error;
 
@@ -69,23 +67,6 @@ impl Store {
 
     pub(crate) fn fingerprint(&self) -> u64 {
         self.backlog.fingerprint()
-    }
-
-    pub(crate) fn digests(&self) -> Vec<u8> {
-        self.digests.encode()
-    }
-
-    /// Takes the digests from the metadata of a snapshot.
-    pub(crate) fn set_digests(&mut self, bytes: &[u8]) -> Result<(), Error> {
-        self.digests = Digests::decode(bytes).map_err(|error| Error::corrupt(&self.directory, error))?;
-        Ok(())
-    }
-
-    /// Keeps the entries from `first` on, until the result is dropped.
-    pub(crate) fn hold(&mut self, first: Index) -> Arc<Index> {
-        let hold = Arc::new(first);
-        self.holds.push(Arc::downgrade(&hold));
-        hold
     }
 
     /// Adds `records` from `first` on, of a snapshot that needs the entries from `needed_from` on. Returns the index of

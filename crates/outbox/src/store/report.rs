@@ -1,10 +1,8 @@
 //! The state of a store, for operators.
 
-use samestep_emission::Origin;
-
 use super::Store;
 use crate::error::Error;
-use crate::metrics::{Metrics, SubscriberMetrics};
+use crate::metrics::{Metrics, SubscriberMetrics, TopicMetrics};
 
 impl Store {
     /// The metrics of an embedded outbox. A node adds those of its cluster.
@@ -24,15 +22,11 @@ impl Store {
             leader: None,
             has_quorum: true,
             followers: Vec::new(),
-            unclaimed: backlog.unclaimed().map(|(topic, count)| (topic.into(), count)).collect(),
-            is_corrupt: self.reader.is_corrupt_from(backlog.needed_from()),
+            members: Vec::new(),
+            topics: TopicMetrics::all(backlog),
+            is_corrupt: self.reader.first_corrupt_from(backlog.needed_from()).is_some(),
             subscribers: subscribers.collect(),
         })
-    }
-
-    pub(crate) fn producers(&mut self) -> Result<Vec<Origin>, Error> {
-        self.check_usable()?;
-        Ok(self.backlog.producers().collect())
     }
 
     /// Replays the records that a node had derived before its restart, as far as they are readable.

@@ -7,6 +7,7 @@ use std::path::Path;
 use samestep_emission::backlog::Backlog;
 use samestep_wal::LogId;
 
+use super::sync_directory;
 use crate::error::Error;
 
 /// Replaces the file atomically and durably.
@@ -20,22 +21,19 @@ pub(super) fn write(directory: &Path, log: LogId, metadata: &[u8], state: &[u8])
         file.write_all(&bytes)?;
         file.sync_all()?;
         fs::rename(&partial, &path)?;
-        File::open(directory)?.sync_all()
+        sync_directory(directory)
     };
-    replace()
-        .map_err(|error| Error::io(format!("write \"{}\"", path.to_string_lossy().escape_debug()), error))
+    replace().map_err(|error| Error::file("write", &path, error))
 }
 
 /// Returns the metadata, the backlog and the file's size. The file is durable on return.
 pub(super) fn read(directory: &Path, log: LogId) -> Result<Option<(Vec<u8>, Backlog, usize)>, Error> {
     let path = directory.join(NAME);
     // A killed process may have left a rename that is not durable. A prune must not rely on it.
-    let bytes = match fs::read(&path).and_then(|bytes| File::open(directory)?.sync_all().map(|()| bytes)) {
+    let bytes = match fs::read(&path).and_then(|bytes| sync_directory(directory).map(|()| bytes)) {
         Ok(bytes) => bytes,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        Err(error) => {
-            return Err(Error::io(format!("read \"{}\"", path.to_string_lossy().escape_debug()), error));
-        }
+        Err(error) => return Err(Error::file("read", &path, error)),
     };
     let corrupt = || Error::corrupt(&path, "the file is corrupt");
     let (content, checksum) = bytes.split_last_chunk().ok_or_else(corrupt)?;

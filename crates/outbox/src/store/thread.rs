@@ -103,6 +103,12 @@ fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, segment_bytes: u64, issue
                 tracing::warn!(error = error.chain(), "outbox cannot write a snapshot, so its log grows");
             }
         }
+        if let Err(error) = store.contain_corruption() {
+            tracing::warn!(
+                error = error.chain(),
+                "outbox cannot seal a corrupt segment, so it may not open again"
+            );
+        }
         match next {
             Some(Job::Call(call)) => call(&mut store),
             Some(_) => return store.fail(Error::Closed),

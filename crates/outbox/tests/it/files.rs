@@ -7,7 +7,7 @@ use samestep_outbox::{Error, Origin, Outbox, ProducerId, Published, Refusal};
 use samestep_test_support::{Mount, require};
 use tempfile::tempdir;
 
-use crate::{expect, open, publish, small};
+use crate::{expect, flip_bit, open, publish, small};
 
 fn copy(from: &Path, to: &Path) {
     let _may_be_missing = fs::remove_dir_all(to);
@@ -164,17 +164,6 @@ async fn a_full_disk_is_drained_by_many_acknowledgements_across_a_restart() {
     drop(outbox);
     let mut orders = open(&directory).await.subscribe("a", "orders").await.unwrap();
     expect(&mut orders, count + 1..=count + 20).await;
-}
-
-fn flip_bit(directory: &Path, payload: &[u8]) {
-    for path in fs::read_dir(directory.join("events")).unwrap().map(|entry| entry.unwrap().path()) {
-        let mut bytes = fs::read(&path).unwrap();
-        if let Some(at) = bytes.windows(payload.len()).position(|window| window == payload) {
-            bytes[at] ^= 1;
-            return fs::write(path, bytes).unwrap();
-        }
-    }
-    panic!("no file has the payload");
 }
 
 #[tokio::test]

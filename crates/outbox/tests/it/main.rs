@@ -1,9 +1,12 @@
 //! The embedded outbox, in real directories. `programs/outbox` tests HTTP, clusters, kills and simulated faults.
 #![expect(clippy::unwrap_used, reason = "a test that cannot continue has failed")]
 
+mod backup;
 mod delivery;
 mod files;
+mod inspection;
 
+use std::fs;
 use std::path::Path;
 
 use samestep_outbox::{Event, Options, Outbox, Subscription};
@@ -36,4 +39,15 @@ async fn expect(subscription: &mut Subscription, numbers: std::ops::RangeInclusi
         last = Some(event);
     }
     last.unwrap()
+}
+
+fn flip_bit(directory: &Path, payload: &[u8]) {
+    for path in fs::read_dir(directory.join("events")).unwrap().map(|entry| entry.unwrap().path()) {
+        let mut bytes = fs::read(&path).unwrap();
+        if let Some(at) = bytes.windows(payload.len()).position(|window| window == payload) {
+            bytes[at] ^= 1;
+            return fs::write(path, bytes).unwrap();
+        }
+    }
+    panic!("no file has the payload");
 }

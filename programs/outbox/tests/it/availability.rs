@@ -95,7 +95,7 @@ fn flip_bit(directory: &Path, payload: &[u8]) {
 }
 
 #[test]
-fn a_corrupt_node_reports_it_and_reads_from_its_peers() {
+fn a_corrupt_node_reports_it_and_repairs_itself_from_its_peers() {
     simulate(|| {
         block_on(async {
             let mut site = Site::new();
@@ -105,18 +105,27 @@ fn a_corrupt_node_reports_it_and_reads_from_its_peers() {
             }
             sleep(Duration::from_secs(1)).await;
             site.stop(&[1, 2, 3]).await;
-            // Whichever node leads lacks a record.
             for (id, payload) in [("1", "first"), ("2", "second"), ("3", "first")] {
                 flip_bit(Path::new(id), payload.as_bytes());
             }
-            site.start(&[1, 2, 3, 4], &[]).await;
-            sleep(Duration::from_secs(1)).await;
-            assert!(site.node(2).metrics().await.unwrap().to_prometheus().contains("\noutbox_corrupt 1\n"));
-            site.node(1).set_members(site.members(&[1, 2, 3, 4])).await.unwrap();
-            for id in 1..=4 {
+            site.start(&[1, 3], &[]).await;
+            sleep(Duration::from_secs(5)).await;
+            assert!(site.node(1).metrics().await.unwrap().to_prometheus().contains("\noutbox_corrupt 1\n"));
+            let skipped = site.node(1).topic("orders").skip_corrupt("billing").await;
+            assert!(matches!(&skipped, Err(Error::Unreachable { nodes }) if *nodes == [2]), "{skipped:?}");
+            site.start(&[2], &[]).await;
+            sleep(Duration::from_secs(5)).await;
+            // Only node 2 had the first event.
+            site.stop(&[1, 2, 3]).await;
+            site.start(&[1, 3, 4], &[]).await;
+            site.node(1).set_members(site.members(&[1, 3, 4])).await.unwrap();
+            for id in [1, 3, 4] {
                 assert_eq!(site.delivered(id).await.unwrap(), "first second third fourth");
-                assert_eq!(site.node(id).metrics().await.unwrap().is_corrupt, id != 4);
+                assert!(!site.node(id).metrics().await.unwrap().is_corrupt);
             }
+            site.node(1).unsubscribe("billing", "orders").await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+            assert!(!Path::new("1/repairs").exists());
         });
     });
 }

@@ -3,10 +3,12 @@
 mod availability;
 mod client;
 mod cluster;
+mod handover;
 mod http;
 mod kills;
 mod log_store;
 mod operator;
+mod restore;
 mod rollback;
 mod server;
 mod simulation;

@@ -244,3 +244,53 @@ fn a_leader_that_was_rolled_back_does_not_resume_its_term() {
         });
     });
 }
+
+#[test]
+fn emptied_founders_wait_for_the_node_with_the_events() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            site.waits_for_all_founders = true;
+            site.found().await;
+            site.publish(3, "a").await;
+            site.stop(&[1, 2, 3]).await;
+            fs::remove_dir_all("1").and(fs::remove_dir_all("2")).unwrap();
+            site.start(&[1, 2], &[1, 2, 3]).await;
+            assert!(matches!(site.delivered(1).await, Err(Error::Unavailable)));
+            site.start(&[3], &[1, 2, 3]).await;
+            site.expect_stop(1, "another directory").await;
+        });
+    });
+}
+
+#[test]
+fn a_copy_of_a_running_node_is_recognized_over_its_own_files() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            let [leader, behind, restored] = site.found().await;
+            site.stop(&[behind]).await;
+            sleep(Duration::from_secs(3)).await;
+            back_up(restored);
+            site.publish(restored, "a").await;
+            sleep(Duration::from_secs(3)).await;
+            // As after a kill, the anchor is that of the running node.
+            fs::hard_link(format!("{restored}/anchor"), "anchor").unwrap();
+            site.stop(&[leader, restored]).await;
+            fs::rename("anchor", format!("{restored}/anchor")).unwrap();
+            for log in ["events", "raft"] {
+                for entry in fs::read_dir(format!("{restored}/{log}")).unwrap() {
+                    fs::remove_file(entry.unwrap().path()).unwrap();
+                }
+                for entry in fs::read_dir(format!("backup-{restored}/{log}")).unwrap().map(Result::unwrap) {
+                    fs::rename(entry.path(), format!("{restored}/{log}/{}", entry.file_name().display()))
+                        .unwrap();
+                }
+            }
+            site.start(&[behind, restored], &[]).await;
+            assert!(matches!(site.delivered(behind).await, Err(Error::Unavailable)));
+            site.start(&[leader], &[]).await;
+            assert_eq!(site.delivered(restored).await.unwrap(), "a");
+        });
+    });
+}

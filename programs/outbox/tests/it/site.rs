@@ -37,6 +37,7 @@ pub(crate) struct Site {
     pub(crate) options: Options,
     /// Node `id` listens on port 7000 + `id`, and the others connect to this port + `id`.
     pub(crate) public_port: u16,
+    pub(crate) waits_for_all_founders: bool,
     nodes: BTreeMap<u16, Outbox>,
 }
 
@@ -45,6 +46,7 @@ impl Site {
         Self {
             options: Options::default().segment_bytes(16 << 10),
             public_port: 7000,
+            waits_for_all_founders: false,
             nodes: BTreeMap::new(),
         }
     }
@@ -57,10 +59,18 @@ impl Site {
         ids.iter().map(|id| (u64::from(*id), format!("127.0.0.1:{}", self.public_port + id))).collect()
     }
 
-    pub(crate) async fn open(&self, id: u16, founders: &[u16]) -> Result<Outbox, Error> {
+    pub(crate) fn options_of(&self, id: u16, founders: &[u16]) -> Options {
         let cluster =
             Cluster::new(id.into(), 7000 + id, "sixteen or more bytes").founders(self.members(founders));
-        Outbox::open_with(id.to_string(), self.options.clone().cluster(cluster)).await
+        self.options.clone().cluster(if self.waits_for_all_founders {
+            cluster.wait_for_all_founders()
+        } else {
+            cluster
+        })
+    }
+
+    pub(crate) async fn open(&self, id: u16, founders: &[u16]) -> Result<Outbox, Error> {
+        Outbox::open_with(id.to_string(), self.options_of(id, founders)).await
     }
 
     pub(crate) async fn start(&mut self, ids: &[u16], founders: &[u16]) {

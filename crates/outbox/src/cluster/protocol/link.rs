@@ -11,33 +11,59 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
 use super::channel::{Channel, Hello, IDLE_TIMEOUT, invalid, transfer_time};
+use super::lineage::Lineage;
+use super::transport::{Stream, Transport};
 use super::types::{Call, Reply, encode};
 use crate::error::{Error, REPLACE};
 use crate::store::thread::StoreHandle;
 
 /// The credentials of this node, and its memory of the others.
 #[derive(Clone)]
-pub(super) struct Authenticator {
-    pub(super) hello: Hello,
-    pub(super) secret: Arc<[u8]>,
-    pub(super) store: StoreHandle,
+pub(crate) struct Authenticator {
+    pub(crate) id: u64,
+    /// The identity of the node's Raft log.
+    pub(crate) log: [u8; 16],
+    /// Whether the node has no entry yet. It changes only on the store's thread.
+    pub(crate) is_empty: Arc<dyn Fn() -> bool + Send + Sync>,
+    pub(crate) transport: Transport,
+    pub(crate) secret: Arc<[u8]>,
+    pub(crate) store: StoreHandle,
     /// Stops this node.
-    pub(super) stop: mpsc::Sender<Error>,
+    pub(crate) stop: mpsc::Sender<Error>,
 }
 
 /// Makes one call at a time on one peer. A task owns the connection, so a caller that gives up does not break it.
 #[derive(Clone, Debug)]
-pub(super) struct Link(mpsc::Sender<(Call, oneshot::Sender<io::Result<Reply>>)>);
+pub(crate) struct Link(mpsc::Sender<(Call, oneshot::Sender<io::Result<Reply>>)>);
 
 impl Authenticator {
-    /// Authenticates a connection. `expected` is the id of the peer, if this node has connected to it.
-    pub(super) async fn admit(&self, stream: TcpStream, expected: Option<u64>) -> io::Result<Channel> {
-        let (mut channel, peer) = Channel::open(stream, &self.secret, expected.is_some(), self.hello).await?;
+    /// Authenticates a connection from a peer.
+    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<Channel> {
+        self.admit(self.transport.accept(stream).await?, None).await
+    }
+
+    async fn connect(&self, id: u64, address: &str) -> io::Result<Channel> {
+        self.admit(self.transport.connect(address).await?, Some(id)).await
+    }
+
+    /// `expected` is the id of the peer, if this node has connected to it.
+    async fn admit(&self, stream: Box<dyn Stream>, expected: Option<u64>) -> io::Result<Channel> {
+        let is_empty = Arc::clone(&self.is_empty);
+        let lineage = self.store.call(move |store| Ok(Lineage::of(store, is_empty())));
+        let hello = Hello { id: self.id, log: self.log, lineage: lineage.await.map_err(io::Error::other)? };
+        let (mut channel, peer) = Channel::open(stream, &self.secret, expected.is_some(), hello).await?;
         if expected.is_some_and(|id| id != peer.id) {
             return Err(invalid(&format!("the address belongs to node {}", peer.id)));
         }
-        let recognized = self.store.call(move |store| store.recognize(peer.id, peer.log));
-        let is_known = recognized.await.map_err(io::Error::other)?;
+        let is_empty = Arc::clone(&self.is_empty);
+        let recognized = self.store.call(move |store| {
+            let is_related = Lineage::of(store, is_empty()).meet(peer.lineage, store)?;
+            is_related.then(|| store.recognize(peer.id, peer.log)).transpose()
+        });
+        let Some(is_known) = recognized.await.map_err(io::Error::other)? else {
+            let problem = "belongs to another cluster, from before or after a restore; stop the old nodes";
+            return Err(invalid(&format!("node {} {problem}", peer.id)));
+        };
         channel.send(&is_known).await?;
         if !channel.receive::<bool>().await? {
             let cause = format!("node {} knows this id with another directory; {REPLACE}", peer.id);
@@ -50,7 +76,7 @@ impl Authenticator {
 
 impl Link {
     /// Connects at the first call, and again after a failure.
-    pub(super) fn new(authenticator: Authenticator, id: u64, address: String) -> Self {
+    pub(crate) fn new(authenticator: Authenticator, id: u64, address: String) -> Self {
         let (sender, mut calls) = mpsc::channel::<(Call, oneshot::Sender<_>)>(1);
         tokio::spawn(async move {
             let (mut connection, mut was_refused) = (None, false);
@@ -68,7 +94,7 @@ impl Link {
                 let exchange = async {
                     let mut channel = match connection.take() {
                         Some(channel) => channel,
-                        None => authenticator.admit(TcpStream::connect(&address).await?, Some(id)).await?,
+                        None => authenticator.connect(id, &address).await?,
                     };
                     channel.send_encoded(&body).await?;
                     let reply = channel.receive().await?;
@@ -91,14 +117,14 @@ impl Link {
     }
 
     /// Asks for the peer's vote and the end of its log. Term 0 is below every election, so the call changes nothing.
-    pub(super) async fn probe(&self) -> Option<VoteResponse<u64>> {
+    pub(crate) async fn probe(&self) -> Option<VoteResponse<u64>> {
         match self.call(Call::Vote(VoteRequest::new(Vote::default(), None))).await {
             Ok(Reply::Vote(response)) => Some(response),
             _ => None,
         }
     }
 
-    pub(super) async fn call(&self, call: Call) -> io::Result<Reply> {
+    pub(crate) async fn call(&self, call: Call) -> io::Result<Reply> {
         let (reply, outcome) = oneshot::channel();
         let _reported_by_the_outcome = self.0.send((call, reply)).await;
         outcome.await.map_err(io::Error::other)?
@@ -108,7 +134,9 @@ impl Link {
 /// The time for a call, without that for its bytes.
 fn timeout_of(call: &Call) -> Duration {
     match call {
-        Call::Append(_) | Call::Vote(_) | Call::Propose(_) | Call::Dismiss => Duration::from_secs(2),
+        Call::Append(_) | Call::Vote(_) | Call::Propose(_) | Call::Dismiss | Call::Elect => {
+            Duration::from_secs(2)
+        }
         Call::Records { .. } | Call::Snapshot { .. } | Call::SetMembers(_) | Call::Read { .. } => {
             Duration::from_secs(10)
         }

@@ -1,5 +1,6 @@
 //! The entries of the Raft log, and the messages between nodes. All are encoded as MessagePack with field names.
 
+use std::collections::BTreeMap;
 use std::io::{self, Cursor};
 
 use bytes::Bytes;
@@ -10,36 +11,40 @@ use openraft::{BasicNode, SnapshotMeta, Vote};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::Members;
-use super::history::Witness;
 use crate::command::{Command, Issuer};
 
-openraft::declare_raft_types!(pub(super) Types: D = Proposal, R = ());
+openraft::declare_raft_types!(pub(crate) Types: D = Proposal, R = ());
 
-pub(super) type Raft = openraft::Raft<Types>;
+/// The id and address of each node.
+pub(crate) type Members = BTreeMap<u64, String>;
+
+/// The index of a Raft entry, and the backlog's fingerprint after it.
+pub(crate) type Witness = (u64, u64);
+
+pub(crate) type Raft = openraft::Raft<Types>;
 
 /// A group of commands. Its node repeats it until it is applied, and replicas apply it once.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Proposal {
-    pub(super) node: u64,
-    pub(super) serial: Serial,
-    pub(super) issuer: Issuer,
-    pub(super) commands: Vec<Command>,
+pub(crate) struct Proposal {
+    pub(crate) node: u64,
+    pub(crate) serial: Serial,
+    pub(crate) issuer: Issuer,
+    pub(crate) commands: Vec<Command>,
     /// The leader's state when it accepted the proposal. The first release neither writes nor reads it.
     #[serde(default)]
-    pub(super) witness: Option<Witness>,
+    pub(crate) witness: Option<Witness>,
 }
 
 /// Orders the proposals of one node, across its restarts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct Serial {
+pub(crate) struct Serial {
     /// The index of the empty proposal with which the process began. That one has 0.
-    pub(super) session: u64,
-    pub(super) number: u64,
+    pub(crate) session: u64,
+    pub(crate) number: u64,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Call {
+pub(crate) enum Call {
     Append(AppendEntriesRequest<Types>),
     Vote(VoteRequest<u64>),
     /// Records of the event log, which precede a snapshot.
@@ -62,10 +67,12 @@ pub(super) enum Call {
         first: u64,
         end: u64,
     },
+    /// The leader asks the node to start an election. The first release closes the connection instead.
+    Elect,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Reply {
+pub(crate) enum Reply {
     Append(AppendEntriesResponse<u64>),
     Vote(VoteResponse<u64>),
     /// The index of the next record that the node lacks.
@@ -79,10 +86,10 @@ pub(super) enum Reply {
     Read(Vec<Bytes>),
 }
 
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
     rmp_serde::to_vec_named(value).expect("our types must be encodable")
 }
 
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
+pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     rmp_serde::from_slice(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }

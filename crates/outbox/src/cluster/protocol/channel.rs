@@ -8,14 +8,15 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use super::lineage::Lineage;
+use super::transport::Stream;
 use super::types::{decode, encode};
 use crate::store;
 
-pub(super) struct Channel {
-    stream: BufReader<TcpStream>,
+pub(crate) struct Channel {
+    stream: BufReader<Box<dyn Stream>>,
     /// Keyed with the secret, and fed with both nonces. So no frame is valid on another connection.
     session: Hmac<Sha256>,
     is_client: bool,
@@ -25,26 +26,32 @@ pub(super) struct Channel {
 
 /// The first frame in each direction.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct Hello {
-    pub(super) id: u64,
+pub(crate) struct Hello {
+    pub(crate) id: u64,
     /// The identity of the node's Raft log.
-    pub(super) log: [u8; 16],
+    pub(crate) log: [u8; 16],
+    #[serde(default)]
+    pub(crate) lineage: Lineage,
 }
 
 impl Channel {
     /// Exchanges nonces and greetings. On return, the peer has proved that it knows `secret`.
-    pub(super) async fn open(
-        stream: TcpStream,
+    pub(crate) async fn open(
+        stream: Box<dyn Stream>,
         secret: &[u8],
         is_client: bool,
         hello: Hello,
     ) -> io::Result<(Self, Hello)> {
-        stream.set_nodelay(true)?;
         let mut stream = BufReader::new(stream);
         let own = [MAGIC, store::random().map_err(io::Error::other)?.as_bytes()].concat();
         stream.write_all(&own).await?;
+        stream.flush().await?;
         let mut other = vec![0; own.len()];
-        stream.read_exact(&mut other).await?;
+        other[0] = stream.read_u8().await?;
+        if TLS_RECORD_TYPES.contains(&other[0]) {
+            return Err(invalid("the peer uses TLS, but this node does not"));
+        }
+        stream.read_exact(&mut other[1..]).await?;
         if !other.starts_with(MAGIC) {
             return Err(invalid("the peer is no node of an outbox, or has another protocol version"));
         }
@@ -59,18 +66,19 @@ impl Channel {
         Ok((channel, other))
     }
 
-    pub(super) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
+    pub(crate) async fn send(&mut self, message: &impl Serialize) -> io::Result<()> {
         self.send_encoded(&encode(message)).await
     }
 
-    pub(super) async fn send_encoded(&mut self, body: &[u8]) -> io::Result<()> {
+    pub(crate) async fn send_encoded(&mut self, body: &[u8]) -> io::Result<()> {
         let length = u32::try_from(body.len()).map_err(io::Error::other)?;
         let tag = self.mac(self.is_client, self.sent, body).finalize().into_bytes();
         self.sent += 1;
-        self.stream.write_all(&[&length.to_le_bytes()[..], body, &tag].concat()).await
+        self.stream.write_all(&[&length.to_le_bytes()[..], body, &tag].concat()).await?;
+        self.stream.flush().await
     }
 
-    pub(super) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
+    pub(crate) async fn receive<T: DeserializeOwned>(&mut self) -> io::Result<T> {
         self.receive_up_to(u32::MAX).await
     }
 
@@ -104,16 +112,18 @@ impl Channel {
     }
 }
 
-pub(super) fn invalid(problem: &str) -> io::Error {
+pub(crate) fn invalid(problem: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, problem)
 }
 
 /// The time that `bytes` take on the slowest supported link, of 64 KiB per second.
-pub(super) fn transfer_time(bytes: usize) -> Duration {
+pub(crate) fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs(bytes as u64) / (64 << 10)
 }
 
 /// A server closes a silent connection after this time, and a client after half of it.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const MAGIC: &[u8] = b"samestep peer 1\n";
+/// An alert and a handshake.
+const TLS_RECORD_TYPES: [u8; 2] = [21, 22];
 const HELLO_BYTES_MAX: u32 = 1024;

@@ -1,0 +1,188 @@
+//! The file of a backup. docs/outbox-format.md has its layout.
+
+use std::fs::{self, File};
+use std::io::{self, BufReader, Read, Write};
+use std::ops::Range;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use crc32fast::Hasher;
+use samestep_emission::backlog::Backlog;
+use samestep_wal::Index;
+
+use super::sync_directory;
+use crate::error::Error;
+
+/// The state that precedes the records.
+pub(crate) struct Head {
+    pub(crate) backlog: Backlog,
+    pub(crate) digests: Vec<u8>,
+}
+
+/// Each frame's checksum covers all earlier ones, so frames cannot be reordered.
+#[derive(Debug, Default)]
+pub(crate) struct Encoder(Hasher);
+
+pub(crate) struct Decoder {
+    path: PathBuf,
+    file: BufReader<File>,
+    hasher: Hasher,
+}
+
+/// A backup that is being written. Dropping it removes the file.
+pub(crate) struct PartialFile {
+    file: File,
+    partial: PathBuf,
+    path: PathBuf,
+}
+
+impl Head {
+    /// The indices of the records.
+    pub(crate) fn indices(&self) -> Range<Index> {
+        self.backlog.needed_from()..self.backlog.next_index()
+    }
+}
+
+impl Encoder {
+    pub(crate) fn head(&mut self, head: &Head) -> Vec<u8> {
+        [MAGIC, &[VERSION], &self.frames(&[&head.backlog.snapshot(), &head.digests])].concat()
+    }
+
+    pub(crate) fn frames(&mut self, bodies: &[impl AsRef<[u8]>]) -> Vec<u8> {
+        let mut out = Vec::with_capacity(bodies.iter().map(|body| body.as_ref().len() + 8).sum());
+        for body in bodies.iter().map(AsRef::as_ref) {
+            let start = out.len();
+            out.extend(u32::try_from(body.len()).expect("a frame must be below 4 GiB").to_le_bytes());
+            out.extend_from_slice(body);
+            self.0.update(&out[start..]);
+            out.extend(self.0.clone().finalize().to_le_bytes());
+        }
+        out
+    }
+}
+
+impl Decoder {
+    pub(crate) fn open(path: &Path) -> Result<(Self, Head), Error> {
+        let file = BufReader::new(File::open(path).map_err(|error| Error::file("read", path, error))?);
+        let mut decoder = Self { path: path.into(), file, hasher: Hasher::new() };
+        let start = decoder.read_up_to(MAGIC.len() as u64 + 1)?;
+        match start.strip_prefix(MAGIC) {
+            Some([VERSION]) => {}
+            Some([version]) => {
+                return Err(decoder.unusable(format!("it has format version {version}; use a newer release")));
+            }
+            _ => return Err(decoder.unusable("it is no backup; pass a backup, or an outbox's directory")),
+        }
+        let backlog = Backlog::restore(&decoder.frame()?).map_err(|error| decoder.unusable(error))?;
+        let head = Head { backlog, digests: decoder.frame()? };
+        if head.indices().is_empty() {
+            decoder.check_end()?;
+        }
+        Ok((decoder, head))
+    }
+
+    /// Reads about 1 MiB of the records that are left, which have the indices `rest`.
+    pub(crate) fn read(&mut self, rest: Range<Index>) -> Result<Vec<Bytes>, Error> {
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        for _ in rest.start.get()..rest.end.get() {
+            if bytes >= CHUNK_BYTES {
+                return Ok(records);
+            }
+            let record = self.frame()?;
+            bytes += record.len() + size_of::<Bytes>();
+            records.push(record.into());
+        }
+        self.check_end().map(|()| records)
+    }
+
+    fn frame(&mut self) -> Result<Vec<u8>, Error> {
+        let length = self.read_number()?;
+        let body = self.read_up_to(length.into())?;
+        self.hasher.update(&length.to_le_bytes());
+        self.hasher.update(&body);
+        if self.read_number()? == self.hasher.clone().finalize() {
+            Ok(body)
+        } else {
+            Err(self.unusable("the backup is corrupt; use another one"))
+        }
+    }
+
+    fn read_number(&mut self) -> Result<u32, Error> {
+        let bytes = self.read_up_to(4)?.try_into();
+        bytes
+            .map(u32::from_le_bytes)
+            .map_err(|_| self.unusable("the backup is incomplete or corrupt; use another one"))
+    }
+
+    fn check_end(&mut self) -> Result<(), Error> {
+        if self.read_up_to(1)?.is_empty() {
+            Ok(())
+        } else {
+            Err(self.unusable("the backup has bytes after its end"))
+        }
+    }
+
+    /// The buffer grows only with the bytes that the file has.
+    fn read_up_to(&mut self, count: u64) -> Result<Vec<u8>, Error> {
+        let mut bytes = Vec::new();
+        let read = self.file.by_ref().take(count).read_to_end(&mut bytes);
+        read.map(|_| bytes).map_err(|error| Error::file("read", &self.path, error))
+    }
+
+    fn unusable(&self, problem: impl std::fmt::Display) -> Error {
+        Error::Unusable { path: self.path.clone(), problem: problem.to_string() }
+    }
+}
+
+impl PartialFile {
+    /// Starts a backup that will replace `path`.
+    pub(crate) fn create(path: &Path) -> Result<Self, Error> {
+        let path = std::path::absolute(path).map_err(|error| Error::file("write", path, error))?;
+        // A rename would replace a device or a link, and another file may be part of an outbox.
+        let is_backup =
+            || File::open(&path).and_then(|file| io::read_to_string(file.take(MAGIC.len() as u64)));
+        if let Ok(old) = fs::symlink_metadata(&path)
+            && !(old.is_file() && is_backup().is_ok_and(|start| start.as_bytes() == MAGIC))
+        {
+            let problem = "it exists, and is no earlier backup; choose another file".into();
+            return Err(Error::Unusable { path, problem });
+        }
+        let mut partial = path.clone().into_os_string();
+        partial.push(format!(".{}.partial", super::random()?));
+        let mut options = File::options();
+        #[cfg(unix)]
+        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+        let file = options.write(true).create_new(true).open(&partial);
+        let file = file.map_err(|error| Error::file("write", &path, error))?;
+        Ok(Self { file, partial: partial.into(), path })
+    }
+
+    pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
+        self.file.write_all(bytes).map_err(|error| Error::file("write", &self.path, error))
+    }
+
+    /// Verifies the whole file, and gives it its name durably.
+    pub(crate) fn finish(self) -> Result<(), Error> {
+        let (mut decoder, head) = Decoder::open(&self.partial)?;
+        let mut rest = head.indices();
+        while !rest.is_empty() {
+            rest.start = Index::new(rest.start.get() + decoder.read(rest.clone())?.len() as u64);
+        }
+        let replace = || {
+            self.file.sync_all()?;
+            fs::rename(&self.partial, &self.path)?;
+            self.path.parent().map_or(Ok(()), sync_directory)
+        };
+        replace().map_err(|error| Error::file("write", &self.path, error))
+    }
+}
+
+impl Drop for PartialFile {
+    fn drop(&mut self) {
+        let _may_be_renamed = fs::remove_file(&self.partial);
+    }
+}
+
+const MAGIC: &[u8] = b"samestep backup";
+const VERSION: u8 = 1;
+const CHUNK_BYTES: usize = 1 << 20;

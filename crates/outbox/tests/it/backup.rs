@@ -1,0 +1,153 @@
+//! Backups of a running outbox, and restores.
+
+use std::fs;
+
+use samestep_outbox::{Error, Origin, Outbox, ProducerId, Published, Refusal};
+use tempfile::tempdir;
+
+use crate::{expect, flip_bit, open, publish, small};
+
+#[tokio::test]
+async fn a_restore_has_the_events_positions_and_producers_of_the_backup() {
+    let root = tempdir().unwrap();
+    let [old, file, new] = ["old", "file", "new"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    let origin = Some(Origin { producer: ProducerId::new(7), number: 3 });
+    publish(&outbox, "orders", 1..=200).await;
+    let mut orders = outbox.topic("orders").subscribe("billing").await.unwrap();
+    let acknowledged = expect(&mut orders, 1..=150).await;
+    orders.ack(&acknowledged).await.unwrap();
+    outbox.publish_batch([("audit", "a")], origin).await.unwrap();
+    outbox.backup(&file).await.unwrap();
+    publish(&outbox, "orders", 201..=201).await;
+    let (kept, lost) = (expect(&mut orders, 151..=160).await, expect(&mut orders, 161..=201).await);
+
+    let report = Outbox::restore(&file, &new, small()).await.unwrap().to_string();
+    for line in ["topic orders: restored up to event 200, 50 pending", "producer 7: restored up to number 3"]
+    {
+        assert!(report.contains(line), "{report}");
+    }
+    let copy = open(&new).await;
+    assert_eq!(copy.publish_batch([("audit", "a")], origin).await.unwrap(), Published::Duplicate);
+    let reused = copy.publish_batch([("audit", "b")], origin).await;
+    assert!(matches!(reused, Err(Error::Refused(Refusal::Reused { .. }))), "{reused:?}");
+    publish(&copy, "orders", 201..=210).await;
+    let orders = copy.topic("orders");
+    expect(&mut orders.subscribe("billing").await.unwrap(), 151..=210).await;
+    expect(&mut orders.resume("billing", Some(kept.token)).await.unwrap(), 161..=210).await;
+    let resumed = orders.resume("billing", Some(lost.token)).await;
+    assert!(matches!(resumed, Err(Error::Refused(Refusal::UnknownToken))), "{resumed:?}");
+}
+
+#[tokio::test]
+async fn a_backup_is_whole_although_its_events_are_acknowledged_meanwhile() {
+    let root = tempdir().unwrap();
+    let [old, file, new] = ["old", "file", "new"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    let mut orders = outbox.topic("orders").subscribe("billing").await.unwrap();
+    publish(&outbox, "orders", 1..=4000).await;
+    let last = expect(&mut orders, 1..=4000).await;
+    let backup = outbox.backup(&file);
+    let has_started = || {
+        fs::read_dir(root.path())
+            .unwrap()
+            .flatten()
+            .any(|it| it.metadata().is_ok_and(|it| it.is_file() && it.len() > 0))
+    };
+    let mut backup = std::pin::pin!(backup);
+    // The backup advances only while it is polled.
+    while !has_started() {
+        tokio::select! {
+            biased;
+            outcome = &mut backup => panic!("{outcome:?}"),
+            () = tokio::task::yield_now() => {}
+        }
+    }
+    orders.ack(&last).await.unwrap();
+    publish(&outbox, "orders", 4001..=4001).await;
+    backup.await.unwrap();
+    assert_eq!(Outbox::restore(&file, &new, small()).await.unwrap().topics[0].published, 4000);
+    expect(&mut open(&new).await.topic("orders").subscribe("billing").await.unwrap(), 1..=4000).await;
+}
+
+#[tokio::test]
+async fn a_cut_or_changed_backup_never_becomes_an_outbox() {
+    let root = tempdir().unwrap();
+    let [old, file, broken, new] = ["old", "file", "broken", "new"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    outbox.publish_batch([("t", "a"), ("t", "b")], None).await.unwrap();
+    outbox.backup(&file).await.unwrap();
+    let bytes = fs::read(&file).unwrap();
+    let flipped = |at: usize| [&bytes[..at], &[bytes[at] ^ 0x40], &bytes[at + 1..]].concat();
+    let variants = (0..bytes.len()).step_by(5).flat_map(|at| [bytes[..at].to_vec(), flipped(at)]);
+    for variant in variants.chain([[&bytes[..], b"\n"].concat()]) {
+        fs::write(&broken, variant).unwrap();
+        let outcome = Outbox::restore(&broken, &new, small()).await;
+        assert!(matches!(outcome, Err(Error::Unusable { .. })), "{outcome:?}");
+    }
+    let error = Outbox::open(&new).await.unwrap_err().to_string();
+    assert!(error.contains("repeat the restore"), "{error}");
+    Outbox::restore(&file, &new, small()).await.unwrap();
+    assert_eq!(open(&new).await.topic("t").peek(None, 9).await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn neither_call_overwrites_other_data() {
+    let root = tempdir().unwrap();
+    let [old, file, new] = ["old", "file", "new"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    publish(&outbox, "orders", 1..=100).await;
+    for _ in 0..2 {
+        outbox.backup(&file).await.unwrap();
+    }
+    for path in [old.clone(), old.join("snapshot"), old.join("events/LOCK")] {
+        assert!(matches!(outbox.backup(&path).await, Err(Error::Unusable { .. })), "{path:?}");
+    }
+    assert!(matches!(Outbox::restore(&file, &old, small()).await, Err(Error::Unusable { .. })));
+    assert!(matches!(Outbox::restore(root.path(), &new, small()).await, Err(Error::Unusable { .. })));
+    assert!(matches!(Outbox::restore(&old, &new, small()).await, Err(Error::Log(_))), "it is in use");
+    assert_eq!(fs::read_dir(root.path()).unwrap().count(), 2);
+    outbox.close().await.unwrap();
+    Outbox::restore(&old, &new, small()).await.unwrap();
+    for directory in [old, new] {
+        expect(&mut open(&directory).await.topic("orders").subscribe("billing").await.unwrap(), 1..=100)
+            .await;
+    }
+}
+
+#[tokio::test]
+async fn a_corrupt_pending_event_fails_a_backup_and_is_reported_by_a_restore() {
+    let root = tempdir().unwrap();
+    let [old, file, new, newer] = ["old", "file", "new", "newer"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    for (topic, numbers) in [("orders", 1..=3), ("audit", 101..=103), ("orders", 4..=99)] {
+        publish(&outbox, topic, numbers).await;
+    }
+    outbox.close().await.unwrap();
+    flip_bit(&old, b"   101");
+    assert_eq!(Outbox::restore(&old, &new, small()).await.unwrap().corrupt, [("audit".into(), 1)]);
+    for directory in [old, new] {
+        let outbox = open(&directory).await;
+        let error = outbox.backup(&file).await.unwrap_err().to_string();
+        assert!(error.contains("audit has corrupt events") && !file.exists(), "{error}");
+        let audit = outbox.topic("audit");
+        audit.subscribe("billing").await.unwrap().next().await.unwrap().unwrap_err();
+        assert_eq!(audit.skip_corrupt("billing").await.unwrap(), 1..2);
+        outbox.backup(&file).await.unwrap();
+        assert_eq!(Outbox::restore(&file, &newer, small()).await.unwrap().corrupt, []);
+        let copy = open(&newer).await;
+        expect(&mut copy.topic("audit").subscribe("billing").await.unwrap(), 102..=103).await;
+        expect(&mut copy.topic("orders").subscribe("billing").await.unwrap(), 1..=99).await;
+        copy.close().await.unwrap();
+        fs::remove_dir_all(&newer).and(fs::remove_file(&file)).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_backup_of_format_1_is_restored_whole() {
+    let root = tempdir().unwrap();
+    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-v1");
+    let restored = Outbox::restore(golden, root.path(), small()).await.unwrap();
+    assert_eq!(restored.producers, [Origin { producer: ProducerId::new(1), number: 4 }]);
+    expect(&mut open(root.path()).await.topic("orders").subscribe("billing").await.unwrap(), 11..=20).await;
+}
