@@ -26,6 +26,9 @@ impl Repairs {
     pub(super) fn open(directory: &Path, log_id: LogId) -> Result<Self, Error> {
         let mut repairs =
             Self { path: directory.join("repairs"), log_id, wal: None, entries: BTreeMap::new() };
+        if !repairs.path.exists() {
+            return Ok(repairs);
+        }
         match Wal::open(&repairs.path, repairs.options()) {
             Ok((wal, _)) => {
                 let indices = wal.first_index().unwrap_or_default().get()..wal.next_index().get();
@@ -33,7 +36,6 @@ impl Repairs {
                 repairs.entries = entries.map(|entry| (Index::new(entry.aux), entry.index)).collect();
                 repairs.wal = Some(wal);
             }
-            Err(OpenError::NotFound) => {}
             // The node fetches the records again.
             Err(OpenError::Corrupt(_) | OpenError::AmbiguousTail { .. } | OpenError::WrongLog { .. }) => {
                 repairs.remove();
@@ -52,7 +54,7 @@ impl Repairs {
     pub(super) fn add(&mut self, copies: &[(Index, &Bytes)]) -> Result<(), Error> {
         let wal = match self.wal.take() {
             Some(wal) => wal,
-            None => Wal::open(&self.path, self.options().new_log_id(self.log_id)).map_err(Error::log)?.0,
+            None => Wal::open(&self.path, self.options()).map_err(Error::log)?.0,
         };
         let wal = self.wal.insert(wal);
         let records =

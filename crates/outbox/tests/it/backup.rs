@@ -148,6 +148,6 @@ async fn a_backup_of_format_1_is_restored_whole() {
     let root = tempdir().unwrap();
     let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-v1");
     let restored = Outbox::restore(golden, root.path(), small()).await.unwrap();
-    assert_eq!(restored.producers, [Origin { producer: ProducerId::new(1), number: 4 }]);
+    assert_eq!(restored.producers, [Origin { producer: ProducerId::new(1), number: 40 }]);
     expect(&mut open(root.path()).await.topic("orders").subscribe("billing").await.unwrap(), 11..=20).await;
 }

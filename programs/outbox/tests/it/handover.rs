@@ -12,6 +12,8 @@ async fn hand_over(ids: &[u16], pause_max: Duration) {
     let mut site = Site::new();
     site.start(ids, ids).await;
     site.delivered(1).await.unwrap();
+    // All founders start an election at once, so the first leader may not last.
+    sleep(Duration::from_secs(3)).await;
     let leader = async || u16::try_from(site.node(1).metrics().await.unwrap().leader.unwrap()).unwrap();
     let publish = async {
         for _ in 0..60 {
