@@ -14,7 +14,7 @@ use samestep_emission::backlog::{Backlog, Published};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
-use super::history::History;
+use super::protocol::history::History;
 use super::protocol::types::{Proposal, Serial, Types, decode, encode};
 use crate::command::{Command, Issuer, Outcome};
 use crate::error::Error;

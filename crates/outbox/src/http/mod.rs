@@ -35,6 +35,7 @@ impl Outbox {
     /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
     /// | `GET /producers` | Lists the producers and their highest numbers: `[{"number":1,"producer":7}]`. |
     /// | `DELETE /producers/{producer}` | Retires the producer: 204. |
+    /// | `GET /ready` | 200 if the outbox can serve calls, and 503 if it has failed or [lacks a quorum](crate::Metrics::has_quorum). |
     /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
     ///
     /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload
@@ -55,6 +56,7 @@ impl Outbox {
             .route("/topics/{topic}/subscribers/{name}/ack", post(ack))
             .route("/producers", get(producers))
             .route("/producers/{producer}", delete(retire_producer))
+            .route("/ready", get(ready))
             .route("/metrics", get(metrics))
             .layer(Extension(Uploads::new()))
             .with_state(self.clone())
@@ -142,6 +144,13 @@ async fn retire_producer(
         |_| Failure(StatusCode::BAD_REQUEST, "the producer id must be a number, such as 7".into());
     outbox.retire_producer(ProducerId::new(id.parse().map_err(malformed)?)).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+async fn ready(State(outbox): State<Outbox>) -> Result<&'static str, Failure> {
+    let problem = "the node has no contact with a majority of its cluster, or is catching up";
+    let is_ready =
+        outbox.is_ready().await.map_err(|error| Failure(StatusCode::SERVICE_UNAVAILABLE, error.chain()))?;
+    if is_ready { Ok("ready\n") } else { Err(Failure(StatusCode::SERVICE_UNAVAILABLE, problem.into())) }
 }
 
 async fn metrics(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Failure> {

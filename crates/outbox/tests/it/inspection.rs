@@ -14,7 +14,7 @@ async fn peek_pages_through_the_kept_events_and_changes_nothing() {
     let directory = tempdir().unwrap();
     let outbox = open(directory.path()).await;
     let orders = outbox.topic("orders");
-    assert_eq!(numbers(&orders.peek(None, 5).await.unwrap()), []);
+    assert!(orders.peek(None, 5).await.unwrap().is_empty());
     publish(&outbox, "audit", 1..=600).await;
     publish(&outbox, "orders", 1..=3000).await;
     let before = outbox.metrics().await.unwrap();

@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use openraft::LogId;
 
-use super::protocol::types::Witness;
+use super::types::Witness;
 use crate::error::Error;
 
 /// The witnesses of the newest applied entries.
 #[derive(Clone, Default)]
-pub(super) struct History(Arc<Mutex<VecDeque<Witness>>>);
+pub(crate) struct History(Arc<Mutex<VecDeque<Witness>>>);
 
 impl History {
-    pub(super) fn push(&self, witness: Witness) {
+    pub(crate) fn push(&self, witness: Witness) {
         let mut witnesses = self.lock();
         if witnesses.len() == WITNESSES_MAX {
             witnesses.pop_front();
@@ -23,12 +23,12 @@ impl History {
         witnesses.push_back(witness);
     }
 
-    pub(super) fn newest(&self) -> Option<Witness> {
+    pub(crate) fn newest(&self) -> Option<Witness> {
         self.lock().back().copied()
     }
 
     /// Fails if this node had another state than the leader's `witness` shows.
-    pub(super) fn check(&self, (index, fingerprint): Witness) -> Result<(), Error> {
+    pub(crate) fn check(&self, (index, fingerprint): Witness) -> Result<(), Error> {
         let witnesses = self.lock();
         match witnesses.binary_search_by_key(&index, |(index, _)| *index) {
             Ok(at) if witnesses[at].1 != fingerprint => {
@@ -44,7 +44,7 @@ impl History {
 }
 
 /// Fails unless one log can have both `applied` and the leader's entry `id`. In a log, the ids grow with the indices.
-pub(super) fn check_order(applied: LogId<u64>, id: LogId<u64>) -> Result<(), Error> {
+pub(crate) fn check_order(applied: LogId<u64>, id: LogId<u64>) -> Result<(), Error> {
     if id.cmp(&applied) == id.index.cmp(&applied.index) {
         Ok(())
     } else {
