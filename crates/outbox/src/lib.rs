@@ -29,6 +29,10 @@ mod handle;
 #[cfg(feature = "http")]
 mod http;
 
+#[cfg(feature = "cli")]
+#[doc(hidden)]
+pub mod cli;
+
 #[cfg(feature = "openraft")]
 pub use cluster::options::Cluster;
 pub use error::Error;

@@ -5,12 +5,13 @@
 //! such a node learns a *floor* from the others, and supports no candidate whose log ends below it.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{LogId, Vote};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::{RwLock, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
@@ -87,11 +88,12 @@ impl Guard {
     }
 
     /// Keeps probing all other voters, so that each knows the others' directories and stops an emptied node at once.
-    /// Their answers give the floor. `voters_seen` gets their addresses.
+    /// Their answers give the floor. `voters_seen` gets their addresses. The node starts no election during a `handover`.
     pub(super) async fn watch(
         self,
         raft: Raft,
         authenticator: Authenticator,
+        handover: Arc<RwLock<()>>,
         voters_seen: watch::Sender<Members>,
     ) {
         let (mut links, mut answers) = (BTreeMap::new(), BTreeMap::new());
@@ -136,7 +138,7 @@ impl Guard {
                 }
                 _ => {}
             }
-            raft.runtime_config().elect(self.supports(last));
+            raft.runtime_config().elect(self.supports(last) && handover.try_read().is_ok());
             sleep_until(deadline).await;
         }
     }

@@ -23,6 +23,8 @@ impl Server {
     async fn hand_over(&self) -> Result<(), Error> {
         let own = self.authenticator.id;
         let Some(successor) = self.await_successor().await? else { return Ok(()) };
+        // Otherwise this node would compete with a successor that needs a second attempt. The guard undoes it.
+        self.raft.runtime_config().elect(false);
         let mut metrics = self.raft.server_metrics();
         loop {
             let _repeated_below = successor.call(Call::Elect).await;

@@ -126,14 +126,14 @@ impl Node {
         });
         let raft =
             Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
-        let leader_heard = watch::Sender::new(Instant::now());
         let server = Server {
             raft: raft.clone(),
             authenticator: authenticator.clone(),
             followers,
             guard: guard.clone(),
             history,
-            leader_heard,
+            started: Instant::now(),
+            leader_heard: watch::Sender::new(None),
             handover: Arc::default(),
         };
         let proposer = Proposer {
@@ -148,7 +148,7 @@ impl Node {
         let (requests, queue) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(server.clone().listen(listener));
-        tasks.spawn(guard.watch(raft, authenticator, voters_seen));
+        tasks.spawn(guard.watch(raft, authenticator, Arc::clone(&server.handover), voters_seen));
         tasks.spawn(corruption::scrub(store));
         tasks.spawn(replicas.clone().repair());
         tasks.spawn(proposer.run(queue));
@@ -160,6 +160,17 @@ impl Node {
         }
         let (tasks, runtime) = (Mutex::new(tasks), runtime::Handle::current());
         Ok((thread, Self { replicas, server, raft_log, requests, tasks, runtime }))
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        self.server.authenticator.id
+    }
+
+    /// During a change of the members, the smaller of the old and the new number.
+    #[cfg(feature = "cli")]
+    pub(crate) fn voter_count(&self) -> usize {
+        let stored = self.server.raft.metrics().borrow().membership_config.clone();
+        stored.membership().get_joint_config().iter().map(std::collections::BTreeSet::len).min().unwrap_or(0)
     }
 
     /// If the node has stopped, drops the request, which its caller notices.
@@ -196,7 +207,7 @@ impl Node {
     pub(crate) fn has_quorum(&self) -> bool {
         let applied = self.server.raft.data_metrics().borrow().last_applied;
         let vote = self.server.raft.server_metrics().borrow().vote;
-        applied.is_some_and(|applied| applied.leader_id == vote.leader_id) && self.server.has_contact()
+        applied.is_some_and(|applied| applied.leader_id == vote.leader_id) && self.server.has_heard()
     }
 
     pub(crate) async fn stop(&self) {
@@ -218,7 +229,7 @@ impl Drop for Node {
 
 impl fmt::Debug for Node {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Node").field("id", &self.server.authenticator.id).finish_non_exhaustive()
+        f.debug_struct("Node").field("id", &self.id()).finish_non_exhaustive()
     }
 }
 

@@ -29,8 +29,9 @@ pub(super) struct Server {
     pub(super) followers: Followers,
     pub(super) guard: Guard,
     pub(super) history: History,
-    /// The time at which a leader was last heard, or at which the node started.
-    pub(super) leader_heard: watch::Sender<Instant>,
+    pub(super) started: Instant,
+    /// The time at which a leader was last heard.
+    pub(super) leader_heard: watch::Sender<Option<Instant>>,
     /// A proposal holds it for reading, and a handover for writing.
     pub(super) handover: Arc<RwLock<()>>,
 }
@@ -49,10 +50,16 @@ impl Server {
     }
 
     /// Whether this node has recently heard from a majority, or from the leader.
-    pub(super) fn has_contact(&self) -> bool {
+    pub(super) fn has_heard(&self) -> bool {
         let metrics = self.raft.metrics();
         let since_quorum = metrics.borrow().millis_since_quorum_ack.map(Duration::from_millis);
-        since_quorum.unwrap_or(Duration::MAX).min(self.leader_heard.borrow().elapsed()) < CONTACT_TIMEOUT
+        let since_leader = self.leader_heard.borrow().map(|heard| heard.elapsed());
+        since_quorum.into_iter().chain(since_leader).any(|since| since < CONTACT_TIMEOUT)
+    }
+
+    /// Like [`Self::has_heard`], but a node that has just started gets the time to hear from the others.
+    pub(super) fn has_contact(&self) -> bool {
+        self.has_heard() || self.started.elapsed() < CONTACT_TIMEOUT
     }
 
     async fn serve(self, stream: TcpStream, stranger: OwnedSemaphorePermit) -> io::Result<()> {
@@ -86,7 +93,7 @@ impl Server {
                 }
                 let response = raft.append_entries(request).await.ok()?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
-                    self.leader_heard.send_replace(Instant::now());
+                    self.leader_heard.send_replace(Some(Instant::now()));
                 }
                 Reply::Append(response)
             }

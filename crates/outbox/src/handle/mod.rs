@@ -281,6 +281,12 @@ impl Outbox {
         self.0.publish_bytes_max
     }
 
+    /// Returns `None` for an embedded outbox.
+    #[cfg(feature = "cli")]
+    pub(crate) fn node(&self) -> Option<&Node> {
+        self.0.node.as_ref()
+    }
+
     /// [`Metrics::has_quorum`], without the cost of the other metrics.
     #[cfg(feature = "http")]
     pub(crate) async fn is_ready(&self) -> Result<bool, Error> {

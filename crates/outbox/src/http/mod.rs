@@ -63,7 +63,7 @@ impl Outbox {
     }
 }
 
-struct Failure(StatusCode, String);
+pub(crate) struct Failure(pub(crate) StatusCode, pub(crate) String);
 
 async fn publish(
     State(outbox): State<Outbox>,
@@ -86,10 +86,10 @@ async fn subscribe(
     RawQuery(query): RawQuery,
     headers: HeaderMap,
 ) -> Result<Response, Failure> {
-    let after = query.iter().flat_map(|query| query.split('&')).find_map(|pair| pair.strip_prefix("after="));
+    let after = parameter(query.as_deref(), "after");
     let last_id = single_header(&headers, "last-event-id")?.filter(|id| !id.is_empty());
     let token = last_id.or(after).filter(|text| !text.is_empty()).map(parse_token).transpose()?;
-    let body = match outbox.resume(&name, &topic, token).await {
+    let body = match outbox.topic(&topic).resume(&name, token).await {
         Ok(subscription) => {
             let events = stream::unfold(subscription, next_text);
             Body::from_stream(stream::iter([RETRY.to_owned()]).chain(events).map(Ok::<_, Infallible>))
@@ -118,7 +118,7 @@ async fn ack(
     body: Body,
 ) -> Result<StatusCode, Failure> {
     let token = parse_token(String::from_utf8_lossy(&uploads.read(body, ACK_BYTES_MAX).await?.bytes).trim())?;
-    outbox.ack(&name, &topic, token).await?;
+    outbox.topic(&topic).ack(&name, token).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -126,14 +126,13 @@ async fn unsubscribe(
     State(outbox): State<Outbox>,
     Path((topic, name)): Path<(String, String)>,
 ) -> Result<StatusCode, Failure> {
-    outbox.unsubscribe(&name, &topic).await?;
+    outbox.topic(&topic).unsubscribe(&name).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 async fn producers(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Failure> {
     let describe = |it: &Origin| json!({ "number": it.number, "producer": it.producer.get() });
-    let list: serde_json::Value = outbox.producers().await?.iter().map(describe).collect();
-    Ok(([(header::CONTENT_TYPE, "application/json")], format!("{list}\n")))
+    Ok(json_response(&outbox.producers().await?.iter().map(describe).collect()))
 }
 
 async fn retire_producer(
@@ -178,6 +177,15 @@ fn failure_text(error: &Error) -> String {
     format!("event: failure\ndata: {}\n\n", json!({ "error": error.chain() }))
 }
 
+pub(crate) fn json_response(value: &serde_json::Value) -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], format!("{value}\n")).into_response()
+}
+
+/// The value of the parameter `name` in `query`.
+pub(crate) fn parameter<'a>(query: Option<&'a str>, name: &str) -> Option<&'a str> {
+    query?.split('&').find_map(|pair| pair.strip_prefix(name)?.strip_prefix('='))
+}
+
 fn single_header<'a>(headers: &'a HeaderMap, name: &str) -> Result<Option<&'a str>, Failure> {
     let mut values = headers.get_all(name).iter().map(|value| value.to_str());
     match (values.next().transpose(), values.next()) {
@@ -200,7 +208,7 @@ fn parse_origin(text: &str) -> Result<Origin, Failure> {
         .ok_or_else(|| Failure(StatusCode::BAD_REQUEST, advice.into()))
 }
 
-fn parse_token(text: &str) -> Result<Token, Failure> {
+pub(crate) fn parse_token(text: &str) -> Result<Token, Failure> {
     text.parse().map_err(|_| {
         Failure(StatusCode::BAD_REQUEST, "the token is malformed: pass the id of an event".into())
     })
@@ -216,7 +224,9 @@ fn status_of(error: &Error) -> StatusCode {
         Error::Refused(_) => StatusCode::CONFLICT,
         Error::OutOfRange { .. } => StatusCode::PAYLOAD_TOO_LARGE,
         Error::NoSpace(_) => StatusCode::INSUFFICIENT_STORAGE,
-        Error::Unavailable | Error::Stopped { .. } | Error::Closed => StatusCode::SERVICE_UNAVAILABLE,
+        Error::Unavailable | Error::Unreachable { .. } | Error::Stopped { .. } | Error::Closed => {
+            StatusCode::SERVICE_UNAVAILABLE
+        }
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     }
 }

@@ -8,7 +8,7 @@ use samestep_test_support::{require, wait_until};
 use serde_json::json;
 
 use crate::client::{ACK, PUBLISH, SUBSCRIBE};
-use crate::server::start_alone;
+use crate::server::{ADMIN, start_alone};
 
 #[test]
 fn a_browser_gets_whole_payloads_and_resumes_across_a_restart() {
@@ -74,7 +74,7 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
     let cases: [(&str, &str, &[u8], u16, &str); 17] = [
         (PUBLISH, "Idempotency-Key: 1:2\r\n", b"other", 422, "used number 2 for other events"),
         (PUBLISH, "Idempotency-Key: 1:2\r\n", repeat.as_bytes(), 200, ""),
-        ("DELETE /producers/x", "", b"", 400, "must be a number"),
+        ("DELETE /producers/x", ADMIN, b"", 400, "must be a number"),
         (PUBLISH, "", &large, 413, "limit of 1048576 bytes"),
         (PUBLISH, "Idempotency-Key: seven\r\n", b"", 400, "such as 7:1"),
         (PUBLISH, "Idempotency-Key: 1:0\r\n", b"", 400, "number from 1"),
@@ -96,12 +96,12 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
         assert!(status == expected && text.contains(message), "{request} {headers}: {status} {text}");
         assert_eq!(state(), before, "{request} {headers}");
     }
-    let producers = || client.send("GET /producers", "", b"").unwrap().1.text();
+    let producers = || client.send("GET /producers", ADMIN, b"").unwrap().1.text();
     assert_eq!(producers(), "[{\"number\":3,\"producer\":1}]\n");
-    assert_eq!(status("DELETE /producers/1", "", b""), 204);
+    assert_eq!(status("DELETE /producers/1", ADMIN, b""), 204);
     assert_eq!(producers(), "[]\n");
     assert_eq!(status(PUBLISH, "", &large[1..]), 201);
-    assert_eq!(status("DELETE /topics/orders/subscribers/billing", "", b""), 204);
+    assert_eq!(status("DELETE /topics/orders/subscribers/billing", ADMIN, b""), 204);
     assert!(state().contains("\noutbox_backlog_bytes 0\n"));
 }
 

@@ -23,7 +23,7 @@ pub(crate) fn careless_server() -> ExitCode {
         thread::sleep(lifetime);
         process::exit(1);
     });
-    outbox_program::main()
+    samestep_outbox::cli::main()
 }
 
 /// Replaces `target` by a copy of `source`, if that exists. A crash leaves no partial copy.

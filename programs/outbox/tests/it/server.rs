@@ -9,6 +9,9 @@ use samestep_test_support::{HANG_TIMEOUT, wait_until};
 
 use crate::client::Client;
 
+pub(crate) const TOKEN: &str = "the-token-of-the-tests";
+pub(crate) const ADMIN: &str = "Authorization: Bearer the-token-of-the-tests\r\n";
+
 /// A child that is killed with SIGKILL when it is dropped.
 pub(crate) struct Process {
     pub(crate) child: Child,
@@ -44,15 +47,21 @@ pub(crate) fn own_ip() -> Ipv4Addr {
 }
 
 pub(crate) fn command(directory: &Path, address: &str) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_outbox-program"));
-    command.args(["--segment-bytes=16384", "--listen", address, "--directory"]).arg(directory);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_samestep-outbox"));
+    command
+        .args(["serve", "--log=warn", "--segment-bytes=16384", "--listen", address, "--directory"])
+        .arg(directory);
     command
 }
 
-/// Starts a server without peers, and waits until it listens.
+/// Starts a server without peers, and waits until it listens. Its files are `outbox` and `token` in `directory`.
 pub(crate) fn start_alone(directory: &Path) -> (Process, Client) {
     let address = format!("{}:3000", own_ip());
-    let server = Process::start(command(directory, &address));
+    let token_file = directory.join("token");
+    std::fs::write(&token_file, TOKEN).unwrap();
+    let mut command = command(&directory.join("outbox"), &address);
+    command.arg("--admin-token-file").arg(token_file);
+    let server = Process::start(command);
     wait_until("the server listens", || TcpStream::connect(&address).is_ok());
     (server, Client { servers: vec![address], timeout: HANG_TIMEOUT })
 }

@@ -66,8 +66,14 @@ fn check(nodes: usize, operated: Option<usize>) {
     let report = Check::new().seeds(4).without_regressions().report(|test| {
         let secret = secret.clone();
         let servers = test.node("outbox", nodes, move |node| {
-            let main = if operated == Some(node.number()) { careless_server } else { outbox_program::main };
-            let mut server = Program::new(main).arg("--listen=0.0.0.0:80").arg("--segment-bytes=8192");
+            let main =
+                if operated == Some(node.number()) { careless_server } else { samestep_outbox::cli::main };
+            let mut server = Program::new(main).args([
+                "serve",
+                "--directory=outbox",
+                "--listen=0.0.0.0:80",
+                "--segment-bytes=8192",
+            ]);
             if nodes > 1 {
                 let founders: Vec<_> = (0..nodes).map(|id| format!("{id}=outbox-{id}:7000")).collect();
                 server = server

@@ -1,7 +1,7 @@
 //! The fate of changes after a failed write.
 //!
 //! The log keeps them all, and every sync fails until they are written. A change leaves the log only if its own call or
-//! ticket returns the error: it is *withdrawn*. So no caller can miss a loss, whichever thread or handle it uses.
+//! ticket returns the error: it is *withdrawn*.
 //!
 //! Indices are consecutive, so a withdrawal includes all later changes, and their calls and tickets fail too. If one of
 //! them is acknowledged, nothing is withdrawn: the earlier change is *pinned*.

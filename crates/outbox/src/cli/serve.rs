@@ -1,0 +1,213 @@
+//! The subcommand `serve`.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use axum::Router;
+use hyper::server::conn::http1;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::server::graceful::GracefulShutdown;
+use hyper_util::service::TowerToHyperService;
+use tokio::net::TcpListener;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{sleep, timeout};
+use tracing::Level;
+use tracing_subscriber::filter::{LevelFilter, Targets};
+use tracing_subscriber::prelude::*;
+
+use super::address::parse_members;
+use super::failure::{Context, Failure};
+use super::{admin, secrets};
+use crate::cluster::Members;
+use crate::{Cluster, Error, Options, Outbox};
+
+/// Serve an outbox over HTTP, alone or as a node of a cluster
+///
+/// Anyone who reaches --listen can publish, subscribe and acknowledge. To serve other machines, put a proxy with TLS and
+/// authentication before it.
+///
+/// SIGTERM and SIGINT hand over the leadership and complete the calls in flight. If the outbox fails, the server exits
+/// with 1, so run it under a supervisor that restarts it.
+#[derive(clap::Args)]
+pub(super) struct Arguments {
+    /// The directory of the outbox. It is created if necessary
+    #[arg(long)]
+    directory: PathBuf,
+    /// The address for HTTP clients
+    #[arg(long, value_name = "IP:PORT", default_value = "127.0.0.1:3000")]
+    listen: SocketAddr,
+    /// A file with the token for administrative requests. Without it, they are refused
+    #[arg(long, value_name = "FILE", env = "SAMESTEP_OUTBOX_ADMIN_TOKEN_FILE")]
+    admin_token_file: Option<PathBuf>,
+    /// The size of the pending events at which publishing is refused. The disk needs this and ten segments
+    #[arg(long, value_name = "BYTES", default_value_t = Options::default().backlog_bytes_max)]
+    backlog_bytes_max: u64,
+    /// The largest size of the payloads of one request, up to 8 MiB
+    #[arg(long, value_name = "BYTES", default_value_t = Options::default().publish_bytes_max)]
+    publish_bytes_max: usize,
+    #[command(flatten)]
+    segment: SegmentSize,
+    /// The least severe messages in the log on standard error: error, warn, info or debug
+    #[arg(long, value_name = "LEVEL", default_value = "info")]
+    log: Level,
+    #[command(flatten)]
+    node: Node,
+}
+
+#[derive(clap::Args)]
+pub(super) struct SegmentSize {
+    /// The size of a log file: a multiple of 8 from 8192 on
+    #[arg(long, value_name = "BYTES", default_value_t = Options::default().segment_bytes)]
+    pub(super) segment_bytes: u64,
+}
+
+#[derive(clap::Args)]
+#[command(next_help_heading = "Cluster")]
+struct Node {
+    /// Make this server the node ID of a cluster. Never use an id again with another directory
+    #[arg(long = "node", value_name = "ID", requires = "secret_file")]
+    id: Option<u64>,
+    /// A file with 16 to 4096 random bytes, the same on all nodes of this cluster
+    #[arg(long, value_name = "FILE", requires = "id")]
+    secret_file: Option<PathBuf>,
+    /// The IP address on which to listen for other nodes
+    #[arg(long, value_name = "IP", default_value = "127.0.0.1", requires = "id")]
+    peer_ip: IpAddr,
+    /// The port on which to listen for other nodes
+    #[arg(long, value_name = "PORT", default_value_t = 7000, requires = "id")]
+    peer_port: u16,
+    /// The first members of a new cluster, the same list on each. It starts once all of them run
+    #[arg(long, value_name = "ID=HOST:PORT,...", value_parser = parse_members, requires = "id")]
+    founders: Option<Members>,
+    /// Encrypt the connections between nodes. The PEM certificate must name the host of this node's address
+    #[arg(long, value_name = "FILE", requires_all = ["id", "tls_key", "tls_ca"])]
+    tls_certificate: Option<PathBuf>,
+    /// The private key of the certificate
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    tls_key: Option<PathBuf>,
+    /// The certificates of the authorities that sign those of the nodes
+    #[arg(long, value_name = "FILE", requires = "tls_certificate")]
+    tls_ca: Option<PathBuf>,
+}
+
+impl Arguments {
+    pub(super) async fn run(self) -> Result<(), Failure> {
+        start_log(self.log);
+        let token = self.admin_token_file.as_deref().map(secrets::read_token).transpose()?;
+        let mut options = Options::default()
+            .backlog_bytes_max(self.backlog_bytes_max)
+            .publish_bytes_max(self.publish_bytes_max)
+            .segment_bytes(self.segment.segment_bytes);
+        if let Some(cluster) = self.node.into_cluster()? {
+            options = options.cluster(cluster);
+        }
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
+        let mut stop_signal = async || {
+            tokio::select! {
+                _ = terminate.recv() => {}
+                _ = interrupt.recv() => {}
+            }
+        };
+        let listener = TcpListener::bind(self.listen)
+            .await
+            .context(format_args!("cannot listen on {} (--listen)", self.listen))?;
+        let outbox = tokio::select! {
+            opened = Outbox::open_with(&self.directory, options) => opened?,
+            () = stop_signal() => return Ok(()),
+        };
+        tracing::info!(address = %listener.local_addr()?, directory = ?self.directory, "listening");
+
+        let connections = GracefulShutdown::new();
+        let stop = async {
+            stop_signal().await;
+            tracing::info!("stopping");
+            match outbox.hand_over().await {
+                // The only voter has no successor.
+                Ok(()) | Err(Error::OutOfRange { .. }) => {}
+                Err(_) => tracing::warn!("no other node has taken over the leadership"),
+            }
+        };
+        let outcome = tokio::select! {
+            never = accept(listener, admin::router(&outbox, token.as_deref()), &connections) => never,
+            error = watch(&outbox) => Err(error),
+            () = stop => Ok(()),
+        };
+        let closed = outbox.close().await;
+        let _clients_may_stall = timeout(DRAIN_TIMEOUT, connections.shutdown()).await;
+        Ok(outcome.and(closed)?)
+    }
+}
+
+impl Node {
+    fn into_cluster(self) -> Result<Option<Cluster>, Failure> {
+        let Some((id, secret_file)) = self.id.zip(self.secret_file) else { return Ok(None) };
+        let mut cluster = Cluster::new(id, self.peer_port, secrets::read("the secret", &secret_file)?)
+            .listen_on(self.peer_ip)
+            .founders(self.founders.unwrap_or_default())
+            .wait_for_all_founders();
+        if let (Some(certificate), Some(key), Some(ca)) = (self.tls_certificate, self.tls_key, self.tls_ca) {
+            let (client, server) = secrets::read_tls(&certificate, &key, &ca)?;
+            cluster = cluster.tls(client, server);
+        }
+        Ok(Some(cluster))
+    }
+}
+
+/// openraft logs each failed call of a peer as an error, so its messages appear only at the level `debug`.
+fn start_log(level: Level) {
+    let others = if level >= Level::DEBUG { LevelFilter::INFO } else { LevelFilter::OFF };
+    let filter = Targets::new().with_target("samestep", level).with_default(others);
+    let output = tracing_subscriber::fmt::layer().with_target(false).with_writer(io::stderr);
+    // A log on a full disk must not stop the server.
+    tracing_subscriber::registry().with(output.log_internal_errors(false)).with(filter).init();
+}
+
+async fn accept(listener: TcpListener, router: Router, connections: &GracefulShutdown) -> ! {
+    let mut http = http1::Builder::new();
+    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER_BYTES_MAX);
+    loop {
+        match listener.accept().await {
+            Ok((stream, _)) => {
+                let _only_slower_without = stream.set_nodelay(true);
+                let service = TowerToHyperService::new(router.clone());
+                tokio::spawn(connections.watch(http.serve_connection(TokioIo::new(stream), service)));
+            }
+            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept a connection");
+                sleep(Duration::from_secs(1)).await;
+            }
+        }
+    }
+}
+
+/// Logs each change of the readiness, and returns the error that stops the outbox.
+async fn watch(outbox: &Outbox) -> Error {
+    let mut was_ready = false;
+    loop {
+        match outbox.is_ready().await {
+            Err(error) => return error,
+            Ok(is_ready) if is_ready == was_ready => {}
+            Ok(is_ready) => {
+                was_ready = is_ready;
+                if is_ready {
+                    tracing::info!("ready");
+                } else {
+                    tracing::warn!("not ready: no leader with a majority is in contact");
+                }
+            }
+        }
+        sleep(WATCH_INTERVAL).await;
+    }
+}
+
+/// A connection is closed if the head of its next request takes longer.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
+/// The largest head of a request, and the most that a stalled connection buffers.
+const BUFFER_BYTES_MAX: usize = 64 << 10;
+/// The time for the last responses to reach their clients.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,5 +1,0 @@
-//! An outbox server. `--help` lists its options.
-
-fn main() -> std::process::ExitCode {
-    outbox_program::main()
-}
