@@ -342,4 +342,4 @@ async fn blocking<T: Send + 'static>(
 }
 
 const IN_FLIGHT_BYTES_MAX: u32 = 16 << 20;
-const EVENTS_MAX: usize = 4096;
+pub(crate) const EVENTS_MAX: usize = 4096;

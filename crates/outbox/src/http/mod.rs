@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::Body;
-use axum::extract::{Path, RawQuery, State};
+use axum::extract::{FromRef, Path, RawQuery, Request, State};
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{delete, get, post};
-use axum::{Extension, Router};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use futures_util::{StreamExt, stream};
 use samestep_emission::backlog::{Published, Refusal, Token};
@@ -20,6 +20,7 @@ use crate::event::Event;
 use crate::handle::Outbox;
 use crate::handle::subscription::Subscription;
 
+mod batch;
 mod upload;
 
 use upload::Uploads;
@@ -30,6 +31,7 @@ impl Outbox {
     /// | Request | Effect |
     /// |---|---|
     /// | `POST /topics/{topic}` | Publishes the body: 201. With `Idempotency-Key: {producer}:{number}`, a repeat gets 200. |
+    /// | `POST /topics/{topic}/batch` | The same for 1 to 4,096 events, atomically. The body is JSON: `[{"text":"…"},{"base64":"…"}]`. |
     /// | `GET /topics/{topic}/subscribers/{name}` | Subscribes, and sends server-sent events. Resumes after the token in `Last-Event-ID`, or else in `?after=`. |
     /// | `POST /topics/{topic}/subscribers/{name}/ack` | Acknowledges up to the token in the body: 204. |
     /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
@@ -37,6 +39,10 @@ impl Outbox {
     /// | `DELETE /producers/{producer}` | Retires the producer: 204. |
     /// | `GET /ready` | 200 if the outbox can serve calls, and 503 if it has failed or [lacks a quorum](crate::Metrics::has_quorum). |
     /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
+    ///
+    /// Each event of a batch has one field: `text` for a payload in UTF-8, or `base64` for any, in the standard alphabet
+    /// with padding. One key covers the batch. [`publish_bytes_max`](crate::Options::publish_bytes_max) limits the
+    /// decoded payloads together, and the body may have twice that size plus 256 KiB.
     ///
     /// The id of an event is its token. Its data is `{"seq":1,"text":"…"}`, or `{"seq":1,"base64":"…"}` if the payload
     /// is not UTF-8. An event of type `failure`, with `{"error":"…"}`, ends the stream, and a browser then reconnects.
@@ -52,28 +58,33 @@ impl Outbox {
     pub fn router<S>(&self) -> Router<S> {
         Router::new()
             .route("/topics/{topic}", post(publish))
+            .route("/topics/{topic}/batch", post(batch::publish))
             .route("/topics/{topic}/subscribers/{name}", get(subscribe).head(refuse_head).delete(unsubscribe))
             .route("/topics/{topic}/subscribers/{name}/ack", post(ack))
             .route("/producers", get(producers))
             .route("/producers/{producer}", delete(retire_producer))
             .route("/ready", get(ready))
             .route("/metrics", get(metrics))
-            .layer(Extension(Uploads::new()))
-            .with_state(self.clone())
+            .with_state(Shared { outbox: self.clone(), uploads: Uploads::new() })
     }
+}
+
+/// The state of the routes. A layer for the uploads would cost several allocations per request.
+#[derive(Clone)]
+struct Shared {
+    outbox: Outbox,
+    uploads: Uploads,
 }
 
 pub(crate) struct Failure(pub(crate) StatusCode, pub(crate) String);
 
 async fn publish(
-    State(outbox): State<Outbox>,
+    State(Shared { outbox, uploads }): State<Shared>,
     Path(topic): Path<String>,
-    Extension(uploads): Extension<Uploads>,
-    headers: HeaderMap,
-    body: Body,
+    request: Request,
 ) -> Result<StatusCode, Failure> {
-    let origin = single_header(&headers, "idempotency-key")?.map(parse_origin).transpose()?;
-    let upload = uploads.read(body, outbox.publish_bytes_max()).await?;
+    let origin = single_header(request.headers(), "idempotency-key")?.map(parse_origin).transpose()?;
+    let upload = uploads.read(request.into_body(), outbox.publish_bytes_max()).await?;
     Ok(match outbox.publish_batch([(topic, upload.bytes.clone())], origin).await? {
         Published::New => StatusCode::CREATED,
         Published::Duplicate => StatusCode::OK,
@@ -112,9 +123,8 @@ async fn refuse_head() -> impl IntoResponse {
 }
 
 async fn ack(
-    State(outbox): State<Outbox>,
+    State(Shared { outbox, uploads }): State<Shared>,
     Path((topic, name)): Path<(String, String)>,
-    Extension(uploads): Extension<Uploads>,
     body: Body,
 ) -> Result<StatusCode, Failure> {
     let token = parse_token(String::from_utf8_lossy(&uploads.read(body, ACK_BYTES_MAX).await?.bytes).trim())?;
@@ -228,6 +238,12 @@ fn status_of(error: &Error) -> StatusCode {
             StatusCode::SERVICE_UNAVAILABLE
         }
         _ => StatusCode::INTERNAL_SERVER_ERROR,
+    }
+}
+
+impl FromRef<Shared> for Outbox {
+    fn from_ref(shared: &Shared) -> Self {
+        shared.outbox.clone()
     }
 }
 

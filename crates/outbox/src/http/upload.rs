@@ -51,7 +51,7 @@ impl Uploads {
             }
             if bytes.len() - progress.1 > STEP_BYTES {
                 if permit.is_none() {
-                    let count = u32::try_from(expected).expect("the limit must be at most 8 MiB");
+                    let count = u32::try_from(expected).expect("the limit must be below 4 GiB");
                     permit = Arc::clone(&self.0).acquire_many_owned(count).await.ok();
                     bytes.reserve_exact(expected.saturating_sub(bytes.len()));
                 }

@@ -105,6 +105,10 @@ impl Feed {
             let Ok(Some(event)) = backlog::Event::decode(Index::new(index), &record) else { continue };
             let Some(mailboxes) = self.mailboxes.get_mut(event.topic) else { continue };
             mailboxes.retain(|_, mailbox| mailbox.strong_count() > 0);
+            if mailboxes.is_empty() {
+                self.mailboxes.remove(event.topic);
+                continue;
+            }
             for mailbox in mailboxes.values().filter_map(Weak::upgrade) {
                 let (payload, topic) = (record.slice_ref(event.payload), Arc::clone(&mailbox.topic));
                 mailbox.update(|inbox| {

@@ -1,6 +1,7 @@
 //! The outbox with all its features: as real processes, in a browser, and on simulated nodes.
 
 mod availability;
+mod batches;
 mod client;
 mod cluster;
 mod handover;
