@@ -24,9 +24,10 @@ pub(crate) enum Running {
     Server(Engine, u16, Child),
 }
 
+/// A publisher, which sends `batch` events at a time.
 pub(crate) enum Connection {
-    Embedded(Outbox),
-    Socket { engine: Engine, stream: BufReader<TcpStream>, request: Vec<u8>, line: String },
+    Embedded { outbox: Outbox, batch: usize },
+    Socket { engine: Engine, batch: usize, stream: BufReader<TcpStream>, request: Vec<u8>, line: String },
 }
 
 impl Engine {
@@ -46,6 +47,22 @@ impl Engine {
             println!("skipped {}: it is not in PATH", self.name());
         }
         is_installed
+    }
+
+    /// The bytes that publish `batch` events. Redis gets a pipeline of commands.
+    fn request(self, batch: usize) -> Vec<u8> {
+        if self == Self::Redis {
+            let head = b"*5\r\n$4\r\nXADD\r\n$6\r\nevents\r\n$1\r\n*\r\n$1\r\np\r\n$256\r\n";
+            return [head, PAYLOAD, b"\r\n"].concat().repeat(batch);
+        }
+        let text = String::from_utf8_lossy(PAYLOAD);
+        let (path, body) = match batch {
+            1 => ("", text.into_owned()),
+            _ => ("/batch", format!("[{}]", vec![format!(r#"{{"text":"{text}"}}"#); batch].join(","))),
+        };
+        let length = body.len();
+        format!("POST /topics/events{path} HTTP/1.1\r\nHost: x\r\nContent-Length: {length}\r\n\r\n{body}")
+            .into()
     }
 
     fn command(self, directory: &Path, port: u16) -> Result<Command> {
@@ -82,23 +99,15 @@ impl Running {
         Ok(running)
     }
 
-    pub(crate) async fn connect(&self) -> Result<Connection> {
+    pub(crate) async fn connect(&self, batch: usize) -> Result<Connection> {
         let (engine, port) = match self {
-            Self::Embedded(outbox) => return Ok(Connection::Embedded(outbox.clone())),
+            Self::Embedded(outbox) => return Ok(Connection::Embedded { outbox: outbox.clone(), batch }),
             Self::Server(engine, port, _) => (*engine, *port),
         };
         let stream = TcpStream::connect(("127.0.0.1", port)).await?;
         stream.set_nodelay(true)?;
-        let request = match engine {
-            Engine::Redis => {
-                [b"*5\r\n$4\r\nXADD\r\n$6\r\nevents\r\n$1\r\n*\r\n$1\r\np\r\n$256\r\n", PAYLOAD, b"\r\n"]
-                    .concat()
-            }
-            _ => {
-                [b"POST /topics/events HTTP/1.1\r\nHost: x\r\nContent-Length: 256\r\n\r\n", PAYLOAD].concat()
-            }
-        };
-        Ok(Connection::Socket { engine, stream: BufReader::new(stream), request, line: String::new() })
+        let (stream, request) = (BufReader::new(stream), engine.request(batch));
+        Ok(Connection::Socket { engine, batch, stream, request, line: String::new() })
     }
 
     /// The number of events that the engine has.
@@ -108,7 +117,7 @@ impl Running {
             Self::Server(Engine::Redis, ..) => (b"XLEN events\r\n".to_vec(), ":", ":"),
             Self::Server(..) => (b"GET /metrics HTTP/1.0\r\n\r\n".to_vec(), "outbox_lag", "} "),
         };
-        let line = self.connect().await?.query(&request, start).await?;
+        let line = self.connect(1).await?.query(&request, start).await?;
         let (_, rest) = line.split_once(before).ok_or_else(|| line.clone())?;
         Ok(rest.split(|letter: char| !letter.is_ascii_digit()).next().unwrap_or_default().parse()?)
     }
@@ -123,16 +132,23 @@ impl Drop for Running {
 }
 
 impl Connection {
-    /// Publishes one event, and waits for the reply. [`Running::stored`] reveals a reply that was an error.
+    /// Publishes one batch, and waits for the reply. [`Running::stored`] reveals a reply that was an error.
     pub(crate) async fn publish(&mut self) -> Result<()> {
         match self {
-            Self::Embedded(outbox) => Ok(outbox.publish("events", Bytes::from_static(PAYLOAD)).await?),
-            Self::Socket { engine, stream, request, line } => {
-                let is_last: fn(&str) -> bool = match engine {
-                    Engine::Redis => |line| !line.starts_with('$'),
-                    _ => |line| line == "\r\n",
+            Self::Embedded { outbox, batch } => {
+                let events = std::iter::repeat_n(("events", Bytes::from_static(PAYLOAD)), *batch);
+                Ok(outbox.publish_batch(events, None).await.map(drop)?)
+            }
+            Self::Socket { engine: Engine::Redis, batch, stream, request, line } => {
+                let mut missing = *batch;
+                let is_last = |line: &str| {
+                    missing -= usize::from(!line.starts_with('$'));
+                    missing == 0
                 };
                 exchange(stream, request, line, is_last).await
+            }
+            Self::Socket { stream, request, line, .. } => {
+                exchange(stream, request, line, |line| line == "\r\n").await
             }
         }
     }
@@ -151,7 +167,7 @@ async fn exchange(
     stream: &mut BufReader<TcpStream>,
     request: &[u8],
     line: &mut String,
-    is_last: impl Fn(&str) -> bool,
+    mut is_last: impl FnMut(&str) -> bool,
 ) -> Result<()> {
     stream.write_all(request).await?;
     loop {
