@@ -8,7 +8,6 @@ mod handover;
 mod http;
 mod kills;
 mod log_store;
-mod operator;
 mod restore;
 mod rollback;
 mod server;
