@@ -53,6 +53,8 @@ capabilities! {
     Piers = "piers",
     /// A server or an interpreter that `programs/servers/install` installs.
     Server = "server",
+    /// The programs `bash` and `curl`, and `openssl` 3.
+    ShellTools = "shell-tools",
     /// A file system that accepts `O_TMPFILE`.
     UnnamedFiles = "unnamed-files",
     /// The program `valgrind`.

@@ -61,3 +61,23 @@ fn a_leader_without_a_successor_keeps_serving() {
         });
     });
 }
+
+#[test]
+fn a_restarted_node_has_no_quorum_before_it_hears_from_a_leader() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            let [leader, second, third] = site.found().await;
+            // These fill segments, so each node has a snapshot of the present term.
+            for _ in 0..40 {
+                site.publish(second, &"a".repeat(2000)).await;
+            }
+            site.stop(&[second, third, leader]).await;
+            site.start(&[second], &[]).await;
+            for _ in 0..10 {
+                assert!(!site.node(second).metrics().await.unwrap().has_quorum);
+                sleep(Duration::from_millis(50)).await;
+            }
+        });
+    });
+}

@@ -1,5 +1,6 @@
 //! The outbox with all its features: as real processes, in a browser, and on simulated nodes.
 
+mod admin;
 mod availability;
 mod batches;
 mod client;
@@ -8,6 +9,7 @@ mod handover;
 mod http;
 mod kills;
 mod log_store;
+mod procedures;
 mod restore;
 mod rollback;
 mod server;
