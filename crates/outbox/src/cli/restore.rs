@@ -11,7 +11,7 @@ use crate::{Cluster, Options, Outbox};
 /// Make a new outbox or cluster from a backup, or from the directory of a stopped server
 ///
 /// Changes after the state of SOURCE are lost, and the tokens of lost events are refused. If a cluster has lost its
-/// majority for good, stop all its nodes and restore from the directory of a survivor. SOURCE stays usable.
+/// majority permanently, stop all its nodes and restore from the directory of a survivor. SOURCE stays usable.
 #[derive(clap::Args)]
 pub(super) struct Arguments {
     /// A file that `backup` wrote, or the directory of a stopped server

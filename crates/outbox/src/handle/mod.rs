@@ -163,7 +163,7 @@ impl Outbox {
         Topic { outbox: self, name }
     }
 
-    /// [`Topic::subscribe`] with both names as arguments. Prefer that form: with swapped names, this one waits for ever.
+    /// [`Topic::subscribe`] with both names as arguments. Prefer that form: with swapped names, this one gets no events.
     pub async fn subscribe(&self, name: &str, topic: &str) -> Result<Subscription, Error> {
         self.topic(topic).subscribe(name).await
     }

@@ -52,7 +52,7 @@ impl Outbox {
     /// Without a cluster in `options`, the result is an embedded outbox. With one, the node must be the only founder. It
     /// starts a new cluster, to which `set_members` adds empty nodes. The nodes of the old cluster cannot take part.
     ///
-    /// If a cluster has lost its majority for good, restore from a survivor's directory. That keeps its whole Raft log,
+    /// If a cluster has permanently lost its majority, restore from a survivor's directory. That keeps its whole Raft log,
     /// including calls whose outcome was unknown. It may lack confirmed events that only the lost nodes had.
     ///
     /// ```
