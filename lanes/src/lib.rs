@@ -10,7 +10,10 @@
 #![forbid(unsafe_code)]
 
 mod emission;
+#[cfg_attr(sanitized, path = "guest/sanitized.rs")]
+mod guest;
 mod lmdb;
+mod outbox;
 mod replay;
 mod scenario;
 mod sim;
@@ -47,6 +50,7 @@ pub const LANES: &[&dyn Lane] = &[
     &emission::V1_RECONNECT_OK,
     &emission::V1_RECONNECT_STALE,
     &emission::V1_SINGLE_NODE,
+    &guest::SHOP,
     &lmdb::CORRUPTION_SAMPLED,
     &lmdb::FROM_SOME_STATES,
     &lmdb::INTERRUPTED,
@@ -54,6 +58,7 @@ pub const LANES: &[&dyn Lane] = &[
     &lmdb::MAINTENANCE,
     &lmdb::REPLAY,
     &lmdb::SOURCE,
+    &outbox::EMBEDDED,
     &replay::TranscriptVectors,
     &sim::REGISTER,
     &sim::TRACE_HASH,
@@ -94,6 +99,7 @@ pub const LONG_LANES: &[&dyn Lane] = &[
     &emission::SIMULATED,
     &emission::SNAPSHOT_FAILOVER_FULL,
     &emission::TORN_TAIL_FULL,
+    &guest::SHOP_FULL,
     &lmdb::CORRUPTION,
     &lmdb::FROM_EVERY_STATE,
     &lmdb::INTERRUPTED_FULL,

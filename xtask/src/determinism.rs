@@ -154,6 +154,7 @@ const THREADED: &[&str] = &[
     "wal/faces",
     "wal/process-death-full",
     "lmdb/ipc",
+    "outbox/embedded",
     "sim/register-on-three-full",
     "uring/echo",
     "uring/wal-face",
