@@ -56,7 +56,7 @@ pub enum Error {
     /// This node has no contact with a majority of its cluster. A change may or may not have happened. Repeat the call,
     /// here or on another node; an [`Origin`](crate::Origin) makes that safe for a publish.
     #[error(
-        "the node cannot reach a majority of its cluster, so the call may or may not take effect: repeat it"
+        "the node cannot reach a majority of its cluster: repeat the call; a change may have taken effect"
     )]
     Unavailable,
     /// A change of the members or a skip was refused, because it needs nodes that do not answer. Nothing changed.
@@ -66,7 +66,11 @@ pub enum Error {
         nodes: Vec<u64>,
     },
     /// This node of a cluster has stopped. The outcome of the call is unknown.
-    #[error("the node has stopped, and must be opened again: {}", cause.escape_debug())]
+    #[error(
+        "the node has stopped{}: {}",
+        if cause.contains(REPLACE) { "" } else { ", and must be opened again" },
+        cause.escape_debug()
+    )]
     Stopped {
         /// The failure that stopped it.
         cause: String,

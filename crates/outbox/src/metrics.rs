@@ -15,7 +15,7 @@ pub struct Metrics {
     /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
     pub leader: Option<u64>,
     /// Whether a node has caught up with the present leader's election, and has heard from it within 3 seconds. The
-    /// leader must have heard from a majority. True for an embedded outbox.
+    /// leader must have heard from a majority, and must answer this node's calls. True for an embedded outbox.
     pub has_quorum: bool,
     /// On the leader, the other nodes in the order of their ids. Otherwise empty.
     pub followers: Vec<FollowerMetrics>,

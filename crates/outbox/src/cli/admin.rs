@@ -69,10 +69,12 @@ async fn authorize(State(expected): State<Option<[u8; 32]>>, request: Request, n
 
 async fn status(State(outbox): State<Outbox>) -> Result<Response, Failure> {
     let metrics = outbox.metrics().await?;
+    let obstacle = outbox.obstacle().await?;
     Ok(json_response(&json!({
         "node": outbox.node().map(Node::id),
         "voters": outbox.node().map(Node::voter_count),
-        "ready": metrics.has_quorum,
+        "ready": obstacle.is_none(),
+        "problem": obstacle,
         "leader": metrics.leader,
         "corrupt": metrics.is_corrupt,
         "backlog_bytes": metrics.backlog_bytes,
@@ -112,6 +114,7 @@ async fn members(State(outbox): State<Outbox>) -> Result<Response, Failure> {
             "role": if metrics.leader == Some(it.id) { "leader" } else { role },
             "lag": follower.map(|follower| follower.lag),
             "connected": follower.map(|follower| follower.is_connected),
+            "problem": outbox.node().and_then(|node| node.failure(it.id)),
         })
     });
     Ok(json_response(&members.collect()))

@@ -16,6 +16,7 @@ use tokio::time::timeout;
 use super::address::parse_address;
 use super::failure::{Context, Failure};
 use super::secrets;
+use super::text::with_progress;
 
 #[derive(clap::Args)]
 #[command(next_help_heading = "Connection")]
@@ -38,7 +39,8 @@ impl Server {
     /// Returns the JSON body of a successful response, or `null` if it is empty.
     pub(super) async fn call(&self, method: Method, path: &str) -> Result<Value, Failure> {
         let call = async { self.read(self.send(method, path, String::new()).await?).await };
-        let bytes = self.in_time(call).await?;
+        let progress = || format!("{} has not answered yet", self.address);
+        let bytes = with_progress(self.in_time(call), progress).await?;
         if bytes.is_empty() {
             return Ok(Value::Null);
         }
@@ -74,7 +76,7 @@ impl Server {
     ) -> Result<T, Failure> {
         timeout(ANSWER_TIMEOUT, step).await.unwrap_or_else(|_| {
             Err(Failure(format!(
-                "{} has not answered in {ANSWER_TIMEOUT:?}, so a change may or may not take effect: repeat the command",
+                "{} has not answered in {ANSWER_TIMEOUT:?}: repeat the command; a change may have taken effect",
                 self.address
             )))
         })
@@ -127,7 +129,7 @@ fn parse_server(text: &str) -> Result<String, String> {
     parse_address(text.strip_prefix("http://").map_or(text, |rest| rest.trim_end_matches('/')))
 }
 
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(60);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 /// More than the longest list: that of all subscribers.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 const MESSAGE_CHARS_MAX: usize = 1000;

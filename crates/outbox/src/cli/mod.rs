@@ -9,11 +9,14 @@ mod address;
 mod admin;
 mod client;
 mod failure;
+mod members;
 mod operations;
 mod restore;
 mod secrets;
 mod serve;
+mod signals;
 mod text;
+mod tls;
 
 use failure::{Context, Failure};
 

@@ -10,11 +10,12 @@ use samestep_emission::backlog::{Token, check_name};
 use serde_json::{Value, json};
 use tokio::time::{sleep, timeout};
 
-use super::address::parse_members;
 use super::client::Server;
 use super::failure::{Context, Failure};
+use super::members::SetMembers;
+use super::signals;
 use super::text::{cell, print, table, with_progress};
-use crate::cluster::Members;
+use crate::metrics::TopicMetrics;
 use crate::store::backup::PartialFile;
 
 #[derive(clap::Subcommand)]
@@ -35,7 +36,7 @@ pub(super) enum Operation {
     Subscribers(Query),
     /// List the producers, with the highest number of each
     Producers(Query),
-    /// List the nodes of the cluster. The leader also knows the lag of each, in Raft entries
+    /// List the nodes of the cluster, and why this one cannot reach some. The leader also knows the lag of each, in Raft entries
     Members(Query),
     /// Print the oldest pending events of a topic, without subscribing
     Peek {
@@ -62,20 +63,7 @@ pub(super) enum Operation {
         #[command(flatten)]
         server: Server,
     },
-    /// Add, replace or remove nodes
-    ///
-    /// First start each new node with an unused id, an empty directory and no --founders. Send the command to a node
-    /// that stays. It returns when the new nodes have copied the backlog and vote. It can be interrupted and repeated.
-    SetMembers {
-        /// All nodes that the cluster shall have, with their addresses for peers
-        #[arg(value_name = "ID=HOST:PORT,...", value_parser = parse_members)]
-        members: Members,
-        /// Allow fewer voters than the cluster has now
-        #[arg(long)]
-        shrink: bool,
-        #[command(flatten)]
-        server: Server,
-    },
+    SetMembers(SetMembers),
     /// If the server leads its cluster, make another node the leader
     HandOver(Server),
     /// Write a backup while the server runs, and verify it
@@ -123,13 +111,13 @@ impl Operation {
             }
             Self::Producers(query) => query.list("/producers", &["producer", "number"]).await,
             Self::Members(query) => {
-                query.list("/admin/members", &["id", "address", "role", "lag", "connected"]).await
+                query.list("/admin/members", &["id", "address", "role", "lag", "connected", "problem"]).await
             }
             Self::Peek { topic, count, after, query } => query.peek(&topic, count, after).await,
             Self::Skip(subscriber) => subscriber.skip().await,
             Self::Unsubscribe(subscriber) => subscriber.remove().await,
             Self::RetireProducer { producer, server } => retire(&server, producer).await,
-            Self::SetMembers { members, shrink, server } => set_members(&server, &members, shrink).await,
+            Self::SetMembers(change) => change.run().await,
             Self::HandOver(server) => {
                 server.call(Method::POST, "/admin/hand-over").await?;
                 match &server.call(Method::GET, "/admin/status").await?["leader"] {
@@ -145,7 +133,7 @@ impl Operation {
 impl Query {
     async fn status(&self) -> Result<(), Failure> {
         let status = self.server.call(Method::GET, "/admin/status").await?;
-        let columns = ["node", "ready", "leader", "corrupt", "backlog_bytes", "backlog_bytes_max"];
+        let columns = ["node", "ready", "leader", "corrupt", "backlog_bytes", "backlog_bytes_max", "problem"];
         if self.json { print(status) } else { print(table(&columns, &[status])) }
     }
 
@@ -223,44 +211,8 @@ async fn retire(server: &Server, producer: u64) -> Result<(), Failure> {
     print(format_args!("producer {producer} is retired"))
 }
 
-async fn set_members(server: &Server, members: &Members, may_shrink: bool) -> Result<(), Failure> {
-    let present = server.list("/admin/members").await?;
-    if present.is_empty() {
-        return Err(Failure(format!(
-            "{} is no member yet: send the command to a node that is",
-            server.address
-        )));
-    }
-    let status = server.call(Method::GET, "/admin/status").await?;
-    let (node, voter_count) = (&status["node"], status["voters"].as_u64().unwrap_or(0));
-    let is_listed = |id: &&Value| id.as_u64().is_some_and(|id| members.contains_key(&id));
-    if (members.len() as u64) < voter_count && !may_shrink {
-        let removed: Vec<_> =
-            present.iter().map(|it| &it["id"]).filter(|id| !is_listed(id)).map(cell).collect();
-        return Err(Failure(format!(
-            "the list would remove the nodes {}, and leave {} of {voter_count} voters: name all nodes that stay, or pass \
-             --shrink",
-            removed.join(", "),
-            members.len(),
-        )));
-    }
-    if !is_listed(&node) {
-        return Err(Failure(format!(
-            "the list removes node {}: send the command to a node that stays",
-            cell(node)
-        )));
-    }
-    let list: Vec<_> = members.iter().map(|(id, address)| format!("{id}={address}")).collect();
-    let progress = || {
-        "the change needs a leader, and each new node must run at its address and copy the backlog; `members` on the \
-         leader shows them"
-            .into()
-    };
-    with_progress(server.send(Method::PUT, "/admin/members", list.join(",")), progress).await.map(drop)?;
-    print(format_args!("the members are {}", list.join(",")))
-}
-
 async fn backup(server: &Server, path: &Path) -> Result<(), Failure> {
+    let stop_signal = signals::stop()?;
     let mut file = PartialFile::create(path)?;
     let size = Cell::new(0);
     let copy = async {
@@ -275,9 +227,17 @@ async fn backup(server: &Server, path: &Path) -> Result<(), Failure> {
         }
         Ok::<_, Failure>(())
     };
-    with_progress(copy, || format!("the backup has {} MiB so far", size.get() >> 20)).await?;
-    file.finish()?;
-    print(format_args!("the backup has {} bytes, and is verified", size.get()))
+    tokio::select! {
+        copied = with_progress(copy, || format!("the backup has {} MiB so far", size.get() >> 20)) => copied?,
+        () = stop_signal => return Err(Failure("the backup was interrupted, and is removed".into())),
+    }
+    let topics = TopicMetrics::all(&file.finish()?.backlog);
+    let pending: u64 = topics.iter().map(|topic| topic.kept).sum();
+    print(format_args!(
+        "the backup is verified; bytes: {}, topics: {}, pending events: {pending}",
+        size.get(),
+        topics.len()
+    ))
 }
 
 fn parse_name(text: &str) -> Result<String, crate::Refusal> {

@@ -29,11 +29,14 @@ pub(super) struct Arguments {
 impl Arguments {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let mut options = Options::default().segment_bytes(self.segment.segment_bytes);
-        if let Some((id, address)) = self.founder {
+        if let Some((id, address)) = self.founder.clone() {
             // A restore neither listens nor connects, so it needs no port and no secret.
             options = options.cluster(Cluster::new(id, 0, []).founders([(id, address)]));
         }
         let restore = Outbox::restore(self.source, self.directory, options);
-        print(with_progress(restore, || "the restore copies the pending events".into()).await?)
+        print(with_progress(restore, || "the restore copies the pending events".into()).await?)?;
+        self.founder.map_or(Ok(()), |_| {
+            print("This node is a whole cluster. Restore no other node: add empty ones with `set-members`.")
+        })
     }
 }

@@ -1,13 +1,8 @@
-//! The files with the administrative token, the cluster's secret, and the certificates.
+//! The files with secrets, such as the administrative token.
 
 use std::fs::File;
 use std::io::Read;
 use std::path::Path;
-use std::sync::Arc;
-
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig, crypto};
 
 use super::failure::{Context, Failure};
 
@@ -36,42 +31,6 @@ pub(super) fn read_token(path: &Path) -> Result<String, Failure> {
         )));
     }
     Ok(String::from_utf8_lossy(token).into())
-}
-
-/// Reads the settings for connections to peers and from them.
-pub(super) fn read_tls(
-    certificate: &Path,
-    key: &Path,
-    authority: &Path,
-) -> Result<(Arc<ClientConfig>, Arc<ServerConfig>), Failure> {
-    let mut roots = RootCertStore::empty();
-    for root in read_certificates(authority)? {
-        roots.add(root).context(format_args!("cannot trust {}", authority.display()))?;
-    }
-    let private_key = PrivateKeyDer::from_pem_slice(&read("the key", key)?)
-        .context(format_args!("{} has no unencrypted private key in PEM format", key.display()))?;
-    #[allow(
-        deprecated,
-        reason = "ring has no post-quantum key exchange, but builds quickly with any C compiler"
-    )]
-    let provider = Arc::new(crypto::ring::default_provider());
-    let client = ClientConfig::builder_with_provider(Arc::clone(&provider))
-        .with_safe_default_protocol_versions()?
-        .with_root_certificates(roots)
-        .with_no_client_auth();
-    // The secret authenticates the side that connects.
-    let server = ServerConfig::builder_with_provider(provider)
-        .with_safe_default_protocol_versions()?
-        .with_no_client_auth()
-        .with_single_cert(read_certificates(certificate)?, private_key)
-        .context(format_args!("cannot use {} with {}", certificate.display(), key.display()))?;
-    Ok((client.into(), server.into()))
-}
-
-fn read_certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, Failure> {
-    let parsed: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&read("the certificate", path)?).collect();
-    let certificates = parsed.ok().filter(|certificates| !certificates.is_empty());
-    certificates.ok_or_else(|| Failure(format!("{} has no certificate in PEM format", path.display())))
 }
 
 const FILE_BYTES_MAX: u64 = 1 << 20;

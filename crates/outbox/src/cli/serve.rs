@@ -3,6 +3,8 @@
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -11,7 +13,6 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
 use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 use tracing::Level;
 use tracing_subscriber::filter::{LevelFilter, Targets};
@@ -19,7 +20,8 @@ use tracing_subscriber::prelude::*;
 
 use super::address::parse_members;
 use super::failure::{Context, Failure};
-use super::{admin, secrets};
+use super::tls::Tls;
+use super::{admin, secrets, signals};
 use crate::cluster::Members;
 use crate::{Cluster, Error, Options, Outbox};
 
@@ -103,26 +105,22 @@ impl Arguments {
         if let Some(cluster) = self.node.into_cluster()? {
             options = options.cluster(cluster);
         }
-        let mut terminate = signal(SignalKind::terminate())?;
-        let mut interrupt = signal(SignalKind::interrupt())?;
-        let mut stop_signal = async || {
-            tokio::select! {
-                _ = terminate.recv() => {}
-                _ = interrupt.recv() => {}
-            }
-        };
+        let mut stop_signal = pin!(signals::stop()?);
+        signals::ignore_hangup()?;
         let listener = TcpListener::bind(self.listen)
             .await
             .context(format_args!("cannot listen on {} (--listen)", self.listen))?;
         let outbox = tokio::select! {
-            opened = Outbox::open_with(&self.directory, options) => opened?,
-            () = stop_signal() => return Ok(()),
+            opened = Outbox::open_with(&self.directory, options) => {
+                opened.context(format_args!("cannot open {}", self.directory.display()))?
+            }
+            () = &mut stop_signal => return Ok(()),
         };
         tracing::info!(address = %listener.local_addr()?, directory = ?self.directory, "listening");
 
         let connections = GracefulShutdown::new();
         let stop = async {
-            stop_signal().await;
+            stop_signal.await;
             tracing::info!("stopping");
             match outbox.hand_over().await {
                 // The only voter has no successor.
@@ -149,8 +147,9 @@ impl Node {
             .founders(self.founders.unwrap_or_default())
             .wait_for_all_founders();
         if let (Some(certificate), Some(key), Some(ca)) = (self.tls_certificate, self.tls_key, self.tls_ca) {
-            let (client, server) = secrets::read_tls(&certificate, &key, &ca)?;
-            cluster = cluster.tls(client, server);
+            let tls = Tls::read(&certificate, &key, &ca)?;
+            cluster = cluster.tls(Arc::clone(&tls.client), Arc::clone(&tls.server));
+            tokio::spawn(tls.warn_of_expiry());
         }
         Ok(Some(cluster))
     }
@@ -186,20 +185,26 @@ async fn accept(listener: TcpListener, router: Router, connections: &GracefulShu
 
 /// Logs each change of the readiness, and returns the error that stops the outbox.
 async fn watch(outbox: &Outbox) -> Error {
-    let mut was_ready = false;
+    let (mut logged, mut previous) = (Some(String::new()), None);
     loop {
-        match outbox.is_ready().await {
+        let obstacle = match outbox.obstacle().await {
+            Ok(obstacle) => obstacle,
             Err(error) => return error,
-            Ok(is_ready) if is_ready == was_ready => {}
-            Ok(is_ready) => {
-                was_ready = is_ready;
-                if is_ready {
-                    tracing::info!("ready");
-                } else {
-                    tracing::warn!("not ready: no leader with a majority is in contact");
-                }
+        };
+        match &obstacle {
+            _ if obstacle == logged => {}
+            // It may pass at once, as during an election.
+            Some(_) if obstacle != previous => {}
+            Some(text) => {
+                tracing::warn!("not ready: {text}");
+                logged.clone_from(&obstacle);
+            }
+            None => {
+                tracing::info!("ready");
+                logged = None;
             }
         }
+        previous = obstacle;
         sleep(WATCH_INTERVAL).await;
     }
 }

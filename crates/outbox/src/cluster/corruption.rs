@@ -53,7 +53,7 @@ impl Replicas {
     pub(crate) async fn silent(&self) -> Vec<u64> {
         let (peers, mut silent) = (self.peers.borrow().clone(), Vec::new());
         for (id, address) in peers {
-            if Link::new(self.authenticator.clone(), id, address).probe().await.is_none() {
+            if Link::new(self.authenticator.clone(), id, address).probe().await.is_err() {
                 silent.push(id);
             }
         }

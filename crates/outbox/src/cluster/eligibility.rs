@@ -5,6 +5,7 @@
 //! such a node learns a *floor* from the others, and supports no candidate whose log ends below it.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use tokio::time::{Instant, sleep_until, timeout_at};
 use super::Members;
 use super::protocol::link::{Authenticator, Link};
 use super::protocol::types::{Raft, decode, encode};
+use super::reach::Reach;
 use crate::error::Error;
 use crate::store::Store;
 use crate::store::thread::StoreHandle;
@@ -87,12 +89,14 @@ impl Guard {
         }
     }
 
-    /// Keeps probing all other voters, so that each knows the others' directories and stops an emptied node at once.
-    /// Their answers give the floor. `voters_seen` gets their addresses. The node starts no election during a `handover`.
+    /// Keeps probing all other members, so that each knows the others' directories and stops an emptied node at once.
+    /// The voters' answers give the floor. `voters_seen` gets their addresses. The node starts no election during a
+    /// `handover`.
     pub(super) async fn watch(
         self,
         raft: Raft,
         authenticator: Authenticator,
+        reach: Reach,
         handover: Arc<RwLock<()>>,
         voters_seen: watch::Sender<Members>,
     ) {
@@ -100,26 +104,33 @@ impl Guard {
         for round in 1_u64.. {
             let deadline = Instant::now() + PROBE_INTERVAL;
             let stored = raft.metrics().borrow().membership_config.clone();
-            let voters = stored.voter_ids().filter(|id| *id != authenticator.id);
-            let peers: Vec<_> =
-                voters.filter_map(|id| Some((id, stored.membership().get_node(&id)?.addr.clone()))).collect();
-            voters_seen.send_replace(peers.iter().cloned().collect());
-            links.retain(|peer, _| peers.contains(peer));
+            let others = stored.nodes().filter(|(id, _)| **id != authenticator.id);
+            let others: Members = others.map(|(id, node)| (*id, node.addr.clone())).collect();
+            let mut peers = others.clone();
+            peers.retain(|id, _| stored.voter_ids().any(|voter| voter == *id));
+            voters_seen.send_replace(peers.clone());
+            links.retain(|(id, address), _| others.get(id) == Some(address));
+            reach.retain(&others);
             let mut probes = JoinSet::new();
-            for (id, address) in peers.iter().cloned() {
+            for (id, address) in others {
                 let connect = || Link::new(authenticator.clone(), id, address.clone());
                 let link = links.entry((id, address.clone())).or_insert_with(connect).clone();
-                probes.spawn(async move { Some((id, timeout_at(deadline, link.probe()).await.ok()??)) });
+                let reach = reach.clone();
+                probes.spawn(async move {
+                    let late = |_| Err(io::Error::other(format!("no answer in {PROBE_INTERVAL:?}")));
+                    let outcome = timeout_at(deadline, link.probe()).await.unwrap_or_else(late);
+                    reach.note_probe(id, &address, &outcome);
+                    Some((id, outcome.ok()?))
+                });
             }
             // `join_all` would panic when the runtime shuts down.
             while let Some(answer) = probes.join_next().await {
                 answers.extend(answer.ok().flatten());
             }
-            answers.retain(|id, _| peers.iter().any(|(peer, _)| peer == id));
+            answers.retain(|id, _| peers.contains_key(id));
 
             let (eligibility, last) = (self.eligibility(), raft.data_metrics().borrow().last_log);
-            let silent: Vec<_> =
-                peers.iter().map(|(id, _)| id).filter(|id| !answers.contains_key(id)).collect();
+            let silent: Vec<_> = peers.keys().filter(|id| !answers.contains_key(id)).collect();
             match eligibility {
                 Eligibility::Checked { .. } => {}
                 // This node was elected as a founder. A failed write is repeated in the next round.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use openraft::BasicNode;
+use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::Members;
@@ -12,8 +13,26 @@ use super::protocol::link::Link;
 use super::server::Server;
 
 impl Server {
+    /// Starts a new cluster, if this node is one of its `founders`. A wait for all of them continues in `tasks`.
+    pub(super) async fn start_founding(
+        &self,
+        founders: Members,
+        waits_for_all: bool,
+        tasks: &mut JoinSet<()>,
+    ) {
+        if !founders.contains_key(&self.authenticator.id) {
+            return;
+        }
+        self.warn_of_other(&founders).await;
+        if waits_for_all {
+            tasks.spawn(self.clone().found_together(founders));
+        } else {
+            self.found(founders).await;
+        }
+    }
+
     /// Makes `founders` the members, unless the node has a log. A failure stops the node.
-    pub(super) async fn found(&self, founders: Members) {
+    async fn found(&self, founders: Members) {
         if self.raft.is_initialized().await == Ok(false) {
             if founders.len() == 1 {
                 // It needs no vote. If it was emptied after its cluster grew, the others must get the time to stop it.
@@ -25,8 +44,24 @@ impl Server {
         }
     }
 
+    /// Warns if the node belongs to a cluster that lacks some of `founders`. That happens if each of them is restored.
+    async fn warn_of_other(&self, founders: &Members) {
+        let members =
+            self.raft.with_raft_state(|state| state.membership_state.effective().membership().clone());
+        if let Ok(members) = members.await
+            && members.nodes().next().is_some()
+            && founders.keys().any(|id| members.get_node(id).is_none())
+        {
+            let members: Vec<_> = members.nodes().map(|(id, _)| id).collect();
+            tracing::warn!(
+                ?members,
+                "the founders are ignored, because this node belongs to a cluster of others"
+            );
+        }
+    }
+
     /// Like [`Self::found`], once each other founder has answered that it knows no cluster.
-    pub(super) async fn found_together(self, founders: Members) {
+    async fn found_together(self, founders: Members) {
         for (&id, address) in founders.iter().filter(|(id, _)| **id != self.authenticator.id) {
             let link = Link::new(self.authenticator.clone(), id, address.clone());
             for attempt in 1_u64.. {
@@ -34,13 +69,13 @@ impl Server {
                     return;
                 }
                 match link.probe().await {
-                    Some(answer) if is_founding(answer.last_log_id) => break,
+                    Ok(answer) if is_founding(answer.last_log_id) => break,
                     // If this node is a member of that cluster, its leader will call.
-                    Some(_) => return,
-                    None if attempt % 50 == 10 => {
-                        tracing::info!(peer = id, ?address, "a new cluster waits for all its founders");
+                    Ok(_) => return,
+                    Err(error) if attempt % 50 == 10 => {
+                        tracing::info!(peer = id, ?address, %error, "a new cluster waits for all its founders");
                     }
-                    None => {}
+                    Err(_) => {}
                 }
                 sleep(RETRY_INTERVAL).await;
             }

@@ -15,7 +15,11 @@ use crate::error::Error;
 impl Node {
     pub(crate) async fn hand_over(&self) -> Result<(), Error> {
         let _pauses_proposals = self.server.handover.write().await;
-        timeout(HANDOVER_TIMEOUT, self.server.hand_over()).await.unwrap_or(Err(Error::Unavailable))
+        timeout(HANDOVER_TIMEOUT, self.server.hand_over()).await.unwrap_or_else(|_| {
+            // A successor that cannot reach this node has still deposed it.
+            let is_deposed = !self.server.raft.server_metrics().borrow().state.is_leader();
+            (is_deposed && self.server.reach.leader().is_some()).then_some(()).ok_or(Error::Unavailable)
+        })
     }
 }
 
@@ -57,7 +61,9 @@ impl Server {
                 && let Some(node) = membership.get_node(&id)
             {
                 let link = Link::new(self.authenticator.clone(), id, node.addr.clone());
-                if timeout(LEASE, link.probe()).await.is_ok_and(|answer| answer.is_some()) {
+                if let Ok(answer @ Ok(_)) = timeout(LEASE, link.probe()).await {
+                    // After a restart of the successor, the latest periodic probe may have failed.
+                    self.reach.note_probe(id, &node.addr, &answer);
                     return Ok(Some(link));
                 }
             }

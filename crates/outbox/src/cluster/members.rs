@@ -54,7 +54,7 @@ impl Server {
         let changed: Vec<_> = nodes.iter().filter(|(id, node)| current.get_node(id) != Some(node)).collect();
         if !changed.is_empty() {
             for (&id, node) in changed.into_iter().filter(|(id, _)| is_voter(id)) {
-                if Link::new(self.authenticator.clone(), id, node.addr.clone()).probe().await.is_none() {
+                if Link::new(self.authenticator.clone(), id, node.addr.clone()).probe().await.is_err() {
                     return Some(Reply::Silent(vec![id]));
                 }
             }

@@ -34,6 +34,8 @@ pub(crate) mod options;
 mod proposer;
 mod protocol;
 mod raft_log;
+mod reach;
+mod readiness;
 pub(crate) mod restore;
 mod server;
 
@@ -49,6 +51,7 @@ use protocol::history::History;
 use protocol::link::Authenticator;
 pub(crate) use protocol::types::Members;
 use protocol::types::{Raft, Serial};
+use reach::Reach;
 use server::{CONTACT_TIMEOUT, Server};
 
 pub(crate) struct Node {
@@ -131,6 +134,7 @@ impl Node {
             authenticator: authenticator.clone(),
             followers,
             guard: guard.clone(),
+            reach: Reach::new(),
             history,
             started: Instant::now(),
             leader_heard: watch::Sender::new(None),
@@ -148,16 +152,18 @@ impl Node {
         let (requests, queue) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(server.clone().listen(listener));
-        tasks.spawn(guard.watch(raft, authenticator, Arc::clone(&server.handover), voters_seen));
+        tasks.spawn(guard.watch(
+            raft,
+            authenticator,
+            server.reach.clone(),
+            Arc::clone(&server.handover),
+            voters_seen,
+        ));
         tasks.spawn(corruption::scrub(store));
         tasks.spawn(replicas.clone().repair());
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
-        if founders.contains_key(&id) && waits_for_all_founders {
-            tasks.spawn(server.clone().found_together(founders));
-        } else if founders.contains_key(&id) {
-            server.found(founders).await;
-        }
+        server.start_founding(founders, waits_for_all_founders, &mut tasks).await;
         let (tasks, runtime) = (Mutex::new(tasks), runtime::Handle::current());
         Ok((thread, Self { replicas, server, raft_log, requests, tasks, runtime }))
     }
@@ -196,18 +202,11 @@ impl Node {
         });
         Metrics {
             leader: raft.current_leader,
-            has_quorum: self.has_quorum(),
+            has_quorum: self.check_ready().is_ok(),
             members: members.collect(),
             followers: followers.collect(),
             ..metrics
         }
-    }
-
-    /// See [`Metrics::has_quorum`].
-    pub(crate) fn has_quorum(&self) -> bool {
-        let applied = self.server.raft.data_metrics().borrow().last_applied;
-        let vote = self.server.raft.server_metrics().borrow().vote;
-        applied.is_some_and(|applied| applied.leader_id == vote.leader_id) && self.server.has_heard()
     }
 
     pub(crate) async fn stop(&self) {
@@ -259,7 +258,9 @@ async fn supervise(
                 continue;
             }
             _ = ticks.tick() => {
-                if !server.has_contact() {
+                if server.has_heard() {
+                    server.reach.note_leader();
+                } else if !server.has_contact() {
                     store.run(Store::disconnect_all).await;
                 }
                 continue;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
-use openraft::{LogId, ServerState, Snapshot, Vote};
+use openraft::{LeaderId, LogId, ServerState, Snapshot, Vote};
 use samestep_wal::Index;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, watch};
@@ -20,6 +20,7 @@ use super::protocol::channel::IDLE_TIMEOUT;
 use super::protocol::history::{self, History};
 use super::protocol::link::Authenticator;
 use super::protocol::types::{Call, Raft, Reply};
+use super::reach::Reach;
 use crate::error::{Error, REPLACE};
 
 #[derive(Clone)]
@@ -28,6 +29,7 @@ pub(super) struct Server {
     pub(super) authenticator: Authenticator,
     pub(super) followers: Followers,
     pub(super) guard: Guard,
+    pub(super) reach: Reach,
     pub(super) history: History,
     pub(super) started: Instant,
     /// The time at which a leader was last heard.
@@ -77,8 +79,10 @@ impl Server {
         let (raft, store) = (&self.raft, &self.authenticator.store);
         Some(match call {
             Call::Vote(request) => {
-                let is_probe = request.vote.leader_id.term == 0;
-                (is_probe || self.guard.supports(request.last_log_id)).then_some(())?;
+                let LeaderId { term, node_id } = request.vote.leader_id;
+                let is_supported = self.guard.supports(request.last_log_id) && self.reach.admits(node_id);
+                // A probe has term 0.
+                (term == 0 || is_supported).then_some(())?;
                 Reply::Vote(raft.vote(request).await.ok()?)
             }
             _ if self.guard.eligibility() == Eligibility::Unchecked => return None,

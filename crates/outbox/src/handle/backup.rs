@@ -31,7 +31,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::Unusable`] if `file` exists and is no backup, or if a pending event is corrupt.
+    /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup or has changes that this outbox
+    /// lacks. The backup of another outbox with a shorter log may be replaced.
     /// [`Error::Unavailable`] without a majority: then restore from the directory of a stopped node.
     pub async fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         let (path, runtime) = (file.into(), &self.0.runtime);
@@ -40,7 +41,7 @@ impl Outbox {
         while let Some(bytes) = stream.next().await? {
             file = blocking(runtime, move || file.write(&bytes).map(|()| file)).await?;
         }
-        blocking(runtime, || file.finish()).await
+        blocking(runtime, || file.finish().map(drop)).await
     }
 
     pub(crate) async fn start_backup(&self) -> Result<BackupStream, Error> {

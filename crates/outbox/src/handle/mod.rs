@@ -287,15 +287,15 @@ impl Outbox {
         self.0.node.as_ref()
     }
 
-    /// [`Metrics::has_quorum`], without the cost of the other metrics.
+    /// The reason for which [`Metrics::has_quorum`] is false.
     #[cfg(feature = "http")]
-    pub(crate) async fn is_ready(&self) -> Result<bool, Error> {
+    pub(crate) async fn obstacle(&self) -> Result<Option<String>, Error> {
         self.store().call(Store::check_usable).await?;
         #[cfg(feature = "openraft")]
         if let Some(node) = &self.0.node {
-            return Ok(node.has_quorum());
+            return Ok(node.check_ready().err());
         }
-        Ok(true)
+        Ok(None)
     }
 
     async fn submit(&self, command: Command) -> Result<Published, Error> {

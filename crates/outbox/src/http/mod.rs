@@ -37,7 +37,7 @@ impl Outbox {
     /// | `DELETE /topics/{topic}/subscribers/{name}` | Unsubscribes: 204. |
     /// | `GET /producers` | Lists the producers and their highest numbers: `[{"number":1,"producer":7}]`. |
     /// | `DELETE /producers/{producer}` | Retires the producer: 204. |
-    /// | `GET /ready` | 200 if the outbox can serve calls, and 503 if it has failed or [lacks a quorum](crate::Metrics::has_quorum). |
+    /// | `GET /ready` | 200 if the outbox can serve calls, and 503 with the reason if it has failed or [lacks a quorum](crate::Metrics::has_quorum). |
     /// | `GET /metrics` | [`Metrics::to_prometheus`](crate::Metrics::to_prometheus). |
     ///
     /// Each event of a batch has one field: `text` for a payload in UTF-8, or `base64` for any, in the standard alphabet
@@ -156,10 +156,10 @@ async fn retire_producer(
 }
 
 async fn ready(State(outbox): State<Outbox>) -> Result<&'static str, Failure> {
-    let problem = "the node has no contact with a majority of its cluster, or is catching up";
-    let is_ready =
-        outbox.is_ready().await.map_err(|error| Failure(StatusCode::SERVICE_UNAVAILABLE, error.chain()))?;
-    if is_ready { Ok("ready\n") } else { Err(Failure(StatusCode::SERVICE_UNAVAILABLE, problem.into())) }
+    match outbox.obstacle().await.unwrap_or_else(|error| Some(error.chain())) {
+        Some(obstacle) => Err(Failure(StatusCode::SERVICE_UNAVAILABLE, obstacle)),
+        None => Ok("ready\n"),
+    }
 }
 
 async fn metrics(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Failure> {

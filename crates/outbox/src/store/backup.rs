@@ -41,6 +41,19 @@ impl Head {
     pub(crate) fn indices(&self) -> Range<Index> {
         self.backlog.needed_from()..self.backlog.next_index()
     }
+
+    /// Whether one outbox can reach this state from `old`. An outbox has no identity, so a longer other log passes.
+    fn may_follow(&self, old: &Self) -> bool {
+        let (new, old) = (&self.backlog, &old.backlog);
+        let is_known = |topic: &str| {
+            let newest =
+                new.newest(topic).filter(|token| token.seq() > 0 && token.index() < old.next_index());
+            newest.is_none() || newest == old.newest(topic)
+        };
+        new.next_index() >= old.next_index()
+            && new.total_bytes() >= old.total_bytes()
+            && new.topics().all(|(topic, ..)| is_known(topic))
+    }
 }
 
 impl Encoder {
@@ -162,18 +175,22 @@ impl PartialFile {
     }
 
     /// Verifies the whole file, and gives it its name durably.
-    pub(crate) fn finish(self) -> Result<(), Error> {
+    pub(crate) fn finish(self) -> Result<Head, Error> {
         let (mut decoder, head) = Decoder::open(&self.partial)?;
         let mut rest = head.indices();
         while !rest.is_empty() {
             rest.start = Index::new(rest.start.get() + decoder.read(rest.clone())?.len() as u64);
+        }
+        if Decoder::open(&self.path).is_ok_and(|(_, old)| !head.may_follow(&old)) {
+            let problem = "it is a backup of another outbox, or of a later state; choose another file".into();
+            return Err(Error::Unusable { path: self.path.clone(), problem });
         }
         let replace = || {
             self.file.sync_all()?;
             fs::rename(&self.partial, &self.path)?;
             self.path.parent().map_or(Ok(()), sync_directory)
         };
-        replace().map_err(|error| Error::file("write", &self.path, error))
+        replace().map(|()| head).map_err(|error| Error::file("write", &self.path, error))
     }
 }
 

@@ -92,6 +92,28 @@ async fn a_cut_or_changed_backup_never_becomes_an_outbox() {
 }
 
 #[tokio::test]
+async fn a_backup_does_not_replace_that_of_another_outbox() {
+    let root = tempdir().unwrap();
+    let file = root.path().join("file");
+    let first = open(&root.path().join("first")).await;
+    publish(&first, "orders", 1..=3).await;
+    first.backup(&file).await.unwrap();
+    let before = fs::read(&file).unwrap();
+    let other = open(&root.path().join("other")).await;
+    // It is empty, then shorter, and then as long as the first one.
+    for number in 1..=4 {
+        let error = other.backup(&file).await.unwrap_err().to_string();
+        assert!(error.contains("of another outbox"), "{error}");
+        publish(&other, "orders", number..=number).await;
+    }
+    assert_eq!(fs::read(&file).unwrap(), before);
+    first.topic("orders").subscribe("billing").await.unwrap();
+    first.topic("orders").unsubscribe("billing").await.unwrap();
+    publish(&first, "orders", 1..=1).await;
+    first.backup(&file).await.unwrap();
+}
+
+#[tokio::test]
 async fn neither_call_overwrites_other_data() {
     let root = tempdir().unwrap();
     let [old, file, new] = ["old", "file", "new"].map(|name| root.path().join(name));

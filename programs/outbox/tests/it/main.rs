@@ -10,6 +10,7 @@ mod http;
 mod kills;
 mod log_store;
 mod procedures;
+mod reach;
 mod restore;
 mod rollback;
 mod server;

@@ -10,6 +10,8 @@ use samestep_outbox::{Cluster, Error, Options, Outbox};
 use samestep_sim::{Chaos, Check, StorageConfiguration};
 use tokio::time::sleep;
 
+pub(crate) const SECRET: &str = "sixteen or more bytes";
+
 pub(crate) fn simulate(main: fn()) {
     simulate_on_disk(1 << 40, main);
 }
@@ -60,8 +62,7 @@ impl Site {
     }
 
     pub(crate) fn options_of(&self, id: u16, founders: &[u16]) -> Options {
-        let cluster =
-            Cluster::new(id.into(), 7000 + id, "sixteen or more bytes").founders(self.members(founders));
+        let cluster = Cluster::new(id.into(), 7000 + id, SECRET).founders(self.members(founders));
         self.options.clone().cluster(if self.waits_for_all_founders {
             cluster.wait_for_all_founders()
         } else {

@@ -117,10 +117,10 @@ impl Link {
     }
 
     /// Asks for the peer's vote and the end of its log. Term 0 is below every election, so the call changes nothing.
-    pub(crate) async fn probe(&self) -> Option<VoteResponse<u64>> {
-        match self.call(Call::Vote(VoteRequest::new(Vote::default(), None))).await {
-            Ok(Reply::Vote(response)) => Some(response),
-            _ => None,
+    pub(crate) async fn probe(&self) -> io::Result<VoteResponse<u64>> {
+        match self.call(Call::Vote(VoteRequest::new(Vote::default(), None))).await? {
+            Reply::Vote(response) => Ok(response),
+            _ => Err(io::Error::other("the peer has stopped")),
         }
     }
 

@@ -1,0 +1,94 @@
+//! The outcome of this node's latest probe of each other member.
+//!
+//! Each node makes its own connections. So a node with a wrong port or certificate reaches its peers, although they
+//! cannot reach it. Raft alone would let it lead, and then the others could not pass their calls to it.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use openraft::raft::VoteResponse;
+use tokio::time::Instant;
+
+use super::{CONTACT_TIMEOUT, Members};
+
+#[derive(Clone)]
+pub(super) struct Reach(Arc<Mutex<State>>);
+
+struct State {
+    peers: BTreeMap<u64, Probe>,
+    /// The last time at which the cluster was known to have a leader, or else the start of this node.
+    led: Instant,
+}
+
+enum Probe {
+    Answered { is_leader: bool },
+    Failed { since: Instant, cause: String, is_logged: bool },
+}
+
+impl Reach {
+    pub(super) fn new() -> Self {
+        Self(Arc::new(Mutex::new(State { peers: BTreeMap::new(), led: Instant::now() })))
+    }
+
+    pub(super) fn note_probe(&self, id: u64, address: &str, outcome: &io::Result<VoteResponse<u64>>) {
+        let peers = &mut self.lock().peers;
+        let (since, was_logged) = match peers.get(&id) {
+            Some(Probe::Failed { since, is_logged, .. }) => (*since, *is_logged),
+            _ => (Instant::now(), false),
+        };
+        let probe = match outcome {
+            Ok(VoteResponse { vote, .. }) => {
+                if was_logged {
+                    tracing::info!(peer = id, "a peer answers again");
+                }
+                Probe::Answered { is_leader: vote.committed && vote.leader_id.node_id == id }
+            }
+            Err(error) => {
+                let is_logged = since.elapsed() >= CONTACT_TIMEOUT;
+                if is_logged && !was_logged {
+                    tracing::warn!(peer = id, ?address, %error, "cannot reach a peer");
+                }
+                Probe::Failed { since, cause: error.to_string(), is_logged }
+            }
+        };
+        peers.insert(id, probe);
+    }
+
+    pub(super) fn note_leader(&self) {
+        self.lock().led = Instant::now();
+    }
+
+    pub(super) fn retain(&self, members: &Members) {
+        self.lock().peers.retain(|id, _| members.contains_key(id));
+    }
+
+    /// Whether to consider a vote for `candidate`. If this node cannot reach it, the others get a head start. Later it
+    /// may win, because it may be the only node with the whole log.
+    pub(super) fn admits(&self, candidate: u64) -> bool {
+        let state = self.lock();
+        !matches!(state.peers.get(&candidate), Some(Probe::Failed { .. })) || state.led.elapsed() > HEAD_START
+    }
+
+    /// The reason for which peer `id` has answered no probe for at least `time`.
+    pub(super) fn failure(&self, id: u64, time: Duration) -> Option<String> {
+        match self.lock().peers.get(&id)? {
+            Probe::Failed { since, cause, .. } if since.elapsed() >= time => Some(cause.clone()),
+            _ => None,
+        }
+    }
+
+    /// A peer that has answered as the leader. It may have lost its majority.
+    pub(super) fn leader(&self) -> Option<u64> {
+        let is_leader = |probe: &Probe| matches!(probe, Probe::Answered { is_leader: true });
+        self.lock().peers.iter().find_map(|(id, probe)| is_leader(probe).then_some(*id))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Enough for several elections.
+const HEAD_START: Duration = Duration::from_secs(5);

@@ -1,0 +1,55 @@
+//! Whether a node can serve calls, and otherwise why not.
+
+use std::time::Duration;
+
+use super::eligibility::Eligibility;
+use super::{CONTACT_TIMEOUT, Node};
+
+impl Node {
+    /// The test behind [`Metrics::has_quorum`](crate::Metrics::has_quorum). The error is a text for an operator.
+    pub(crate) fn check_ready(&self) -> Result<(), String> {
+        let (server, own) = (&self.server, self.id());
+        let metrics = server.raft.metrics().borrow().clone();
+        let members = metrics.membership_config.membership();
+        let address = |id: u64| members.get_node(&id).map_or("", |node| &node.addr).escape_debug();
+        let failure = |id: u64, time: Duration| {
+            let cause = server.reach.failure(id, time)?;
+            Some(format!("node {id} at {}: {}", address(id), cause.escape_debug()))
+        };
+        if server.has_heard() {
+            if let Some(failure) = metrics.current_leader.and_then(|id| failure(id, CONTACT_TIMEOUT)) {
+                return Err(format!(
+                    "this node cannot reach the leader, {failure}; check that node's port and certificate, or stop it"
+                ));
+            }
+            let is_current = metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id);
+            return is_current.then_some(()).ok_or_else(|| "this node is catching up".into());
+        }
+        let failures: Vec<_> = members.voter_ids().filter_map(|id| failure(id, Duration::ZERO)).collect();
+        let failures =
+            if failures.is_empty() { String::new() } else { format!(" ({})", failures.join("; ")) };
+        let is_leaving = members.get_joint_config().last().is_some_and(|new| !new.contains(&own))
+            && !members.learner_ids().any(|id| id == own);
+        Err(if members.nodes().next().is_none() {
+            "this node is no member yet: start all founders, or add it to the members".into()
+        } else if is_leaving {
+            "this node is removed from its cluster: stop it".into()
+        } else if server.guard.eligibility() == Eligibility::Unchecked {
+            format!("the directory may be an older copy, so this node waits for all other voters{failures}")
+        } else if let Some(leader) = server.reach.leader() {
+            format!(
+                "node {leader} leads, but does not call this node at {}: check the port and the certificate, and \
+                 whether this node was removed",
+                address(own)
+            )
+        } else {
+            format!("no leader with a majority is in contact{failures}")
+        })
+    }
+
+    /// The reason for which member `id` has not answered this node's latest probe.
+    #[cfg(feature = "cli")]
+    pub(crate) fn failure(&self, id: u64) -> Option<String> {
+        self.server.reach.failure(id, Duration::ZERO)
+    }
+}
