@@ -1,10 +1,9 @@
 //! The servers, and a minimal client for each, so that no client library decides the result.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use axum::serve::ListenerExt;
 use bytes::Bytes;
 use samestep_outbox::Outbox;
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader};
@@ -69,12 +68,12 @@ impl Engine {
         let mut command;
         if self.is_peer() {
             command = Command::new(self.name());
-            command.args(REDIS_OPTIONS.split(' ')).args(["--save", "", "--port"]);
+            command.args(REDIS_OPTIONS.split(' ')).args(["--save", "", "--port", &port.to_string()]);
         } else {
             command = Command::new(std::env::current_exe()?);
-            command.args(["serve", "."]);
+            command.args(["serve", "--log=warn", "--directory=.", &format!("--listen=127.0.0.1:{port}")]);
         }
-        command.arg(port.to_string()).current_dir(directory).stdout(Stdio::null());
+        command.current_dir(directory).stdout(Stdio::null());
         Ok(command)
     }
 }
@@ -95,6 +94,10 @@ impl Running {
                     .map_or(Ok(()), |status| Err(format!("{} has ended: {status}", engine.name())))?;
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        if engine == Engine::Http {
+            let subscribe = b"GET /topics/events/subscribers/reader HTTP/1.0\r\n\r\n";
+            running.connect(1).await?.query(subscribe, "retry").await?;
         }
         Ok(running)
     }
@@ -179,15 +182,6 @@ async fn exchange(
             return Ok(());
         }
     }
-}
-
-/// The server of [`Engine::Http`].
-pub(crate) async fn serve(directory: PathBuf, port: u16) -> Result<()> {
-    let outbox = Outbox::open(directory).await?;
-    outbox.subscribe("reader", "events").await?;
-    let listener =
-        TcpListener::bind(("127.0.0.1", port)).await?.tap_io(|stream| drop(stream.set_nodelay(true)));
-    Ok(axum::serve(listener, outbox.router()).await?)
 }
 
 /// Each write is synced before its reply, and no rewrite of the file competes with it.

@@ -4,7 +4,7 @@ mod backlog;
 mod engine;
 mod publish;
 
-use std::path::PathBuf;
+use std::process::ExitCode;
 
 use clap::Parser;
 
@@ -27,18 +27,23 @@ enum Bench {
         #[arg(long, default_value_t = 10_000_000)]
         events: u64,
     },
-    #[command(hide = true)]
-    Serve { directory: PathBuf, port: u16 },
+}
+
+fn main() -> Result<ExitCode> {
+    // This executable also acts as the shipped server.
+    if std::env::args().nth(1).is_some_and(|command| command == "serve") {
+        return Ok(samestep_outbox::cli::main());
+    }
+    run().map(|()| ExitCode::SUCCESS)
 }
 
 #[tokio::main]
-async fn main() -> Result<()> {
+async fn run() -> Result<()> {
     match Bench::parse() {
         Bench::Publish { rounds, millis } => {
             publish::run(rounds, std::time::Duration::from_millis(millis)).await
         }
         Bench::Backlog { events } => backlog::run(events).await,
-        Bench::Serve { directory, port } => engine::serve(directory, port).await,
     }
 }
 

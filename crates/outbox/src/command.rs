@@ -1,5 +1,7 @@
 //! The changes that callers ask for.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use samestep_emission::backlog::{Backlog, Published, Refusal, Token};
 use samestep_emission::{Origin, ProducerId};
@@ -13,7 +15,7 @@ use crate::error::Error;
 pub(crate) enum Command {
     /// `origin` is a producer and its number.
     Publish {
-        events: Vec<(String, Bytes)>,
+        events: Vec<(Arc<str>, Bytes)>,
         origin: Option<(u64, u64)>,
     },
     Subscribe {
@@ -48,7 +50,8 @@ pub(crate) struct Issuer {
 #[derive(Debug)]
 pub(crate) struct Request {
     pub(crate) command: Command,
-    pub(crate) reply: oneshot::Sender<Result<Published, Error>>,
+    /// The caller also gets its command back, because freeing the memory of another thread is slow.
+    pub(crate) reply: oneshot::Sender<(Result<Published, Error>, Command)>,
     /// Its share of the memory for requests.
     pub(crate) _permit: OwnedSemaphorePermit,
 }
@@ -60,7 +63,7 @@ impl Command {
     pub(crate) fn apply(&self, backlog: &mut Backlog, issuer: Issuer, records: &mut Vec<Vec<u8>>) -> Outcome {
         match self {
             Self::Publish { events, origin } => {
-                let events = events.iter().map(|(topic, payload)| (topic.as_str(), &payload[..]));
+                let events = events.iter().map(|(topic, payload)| (&**topic, &payload[..]));
                 let origin = origin.map(|(id, number)| Origin { producer: ProducerId::new(id), number });
                 return backlog.publish(events, origin, issuer.nonce, issuer.backlog_bytes_max, records);
             }
@@ -94,7 +97,7 @@ impl Request {
                 Ok(rest) => rest.next().expect("each command must have an outcome").map_err(Error::from),
                 Err(error) => Err(error.clone()),
             };
-            let _caller_may_be_gone = request.reply.send(outcome);
+            let _caller_may_be_gone = request.reply.send((outcome, request.command));
         }
     }
 }

@@ -21,8 +21,8 @@ use crate::cluster::Node;
 use crate::http::{Failure, json_response, parameter, parse_token};
 use crate::{Error, Event, Outbox};
 
-/// All routes of the server. Without a token, the administrative ones are refused.
-pub(super) fn router(outbox: &Outbox, token: Option<&str>) -> Router {
+/// Adds the administrative routes to the `public` ones. Without a token, they are refused.
+pub(super) fn router(outbox: &Outbox, public: Router, token: Option<&str>) -> Router {
     Router::new()
         .route("/admin/status", get(status))
         .route("/admin/topics", get(topics))
@@ -36,7 +36,7 @@ pub(super) fn router(outbox: &Outbox, token: Option<&str>) -> Router {
         .route("/admin/hand-over", post(hand_over))
         .route("/admin/backup", get(backup))
         .with_state(outbox.clone())
-        .merge(outbox.router())
+        .merge(public)
         .layer(middleware::from_fn_with_state(token.map(|token| digest(token.as_bytes())), authorize))
 }
 

@@ -12,6 +12,7 @@ mod failure;
 mod members;
 mod operations;
 mod restore;
+mod routes;
 mod secrets;
 mod serve;
 mod signals;

@@ -7,11 +7,9 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Router;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
-use hyper_util::service::TowerToHyperService;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tracing::Level;
@@ -20,8 +18,9 @@ use tracing_subscriber::prelude::*;
 
 use super::address::parse_members;
 use super::failure::{Context, Failure};
+use super::routes::Routes;
 use super::tls::Tls;
-use super::{admin, secrets, signals};
+use super::{secrets, signals};
 use crate::cluster::Members;
 use crate::{Cluster, Error, Options, Outbox};
 
@@ -129,7 +128,7 @@ impl Arguments {
             }
         };
         let outcome = tokio::select! {
-            never = accept(listener, admin::router(&outbox, token.as_deref()), &connections) => never,
+            never = accept(listener, Routes::new(&outbox, token.as_deref()), &connections) => never,
             error = watch(&outbox) => Err(error),
             () = stop => Ok(()),
         };
@@ -164,14 +163,14 @@ fn start_log(level: Level) {
     tracing_subscriber::registry().with(output.log_internal_errors(false)).with(filter).init();
 }
 
-async fn accept(listener: TcpListener, router: Router, connections: &GracefulShutdown) -> ! {
+async fn accept(listener: TcpListener, routes: Routes, connections: &GracefulShutdown) -> ! {
     let mut http = http1::Builder::new();
     http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER_BYTES_MAX);
     loop {
         match listener.accept().await {
             Ok((stream, _)) => {
                 let _only_slower_without = stream.set_nodelay(true);
-                let service = TowerToHyperService::new(router.clone());
+                let service = routes.service();
                 tokio::spawn(connections.watch(http.serve_connection(TokioIo::new(stream), service)));
             }
             Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}

@@ -141,11 +141,7 @@ impl Outbox {
         events: impl IntoIterator<Item = (T, P)>,
         origin: Option<Origin>,
     ) -> Result<Published, Error> {
-        let own = |(topic, payload): (T, P)| {
-            check_name(topic.as_ref()).map(|()| (topic.as_ref().into(), payload.into()))
-        };
-        let events: Vec<(String, Bytes)> =
-            events.into_iter().take(EVENTS_MAX + 1).map(own).collect::<Result<_, _>>()?;
+        let events = own_events(events.into_iter().take(EVENTS_MAX + 1))?;
         Error::check_range("the number of events", events.len() as u64, 1, EVENTS_MAX as u64)?;
         let bytes = events.iter().map(|(_, payload)| payload.len() as u64).sum();
         Error::check_range(
@@ -305,7 +301,7 @@ impl Outbox {
                 Arc::clone(&self.0.permits).acquire_many_owned(bytes).await.map_err(|_| Error::Closed)?;
             let (reply, outcome) = oneshot::channel();
             self.send(Request { command, reply, _permit: permits });
-            outcome.await.unwrap_or(Err(Error::Closed))
+            outcome.await.map_or(Err(Error::Closed), |(outcome, _command)| outcome)
         };
         #[cfg(feature = "openraft")]
         if self.0.node.is_some() {
@@ -327,6 +323,21 @@ impl Outbox {
     fn store(&self) -> &StoreHandle {
         &self.0.thread.handle
     }
+}
+
+/// Checks the topics. Neighbours with the same topic share its name, which saves an allocation per event.
+fn own_events(
+    events: impl Iterator<Item = (impl AsRef<str>, impl Into<Bytes>)>,
+) -> Result<Vec<(Arc<str>, Bytes)>, Error> {
+    let mut owned: Vec<(Arc<str>, Bytes)> = Vec::with_capacity(events.size_hint().0);
+    for (topic, payload) in events {
+        let topic = match (topic.as_ref(), owned.last()) {
+            (topic, Some((previous, _))) if topic == &**previous => Arc::clone(previous),
+            (topic, _) => check_name(topic).map(|()| topic.into())?,
+        };
+        owned.push((topic, payload.into()));
+    }
+    Ok(owned)
 }
 
 fn absolute(path: &Path) -> Result<PathBuf, Error> {

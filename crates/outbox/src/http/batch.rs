@@ -1,34 +1,23 @@
-//! Publishes several events with one request.
+//! The body of a request that publishes several events.
 //!
 //! `serde_json` decodes only the strings. Its `Value` would take up to 100 times the memory of a hostile body.
 
+use std::borrow::Cow;
+
 use axum::body::Bytes;
-use axum::extract::{Path, Request, State};
 use axum::http::StatusCode;
 use base64::prelude::{BASE64_STANDARD, Engine};
-use samestep_emission::backlog::Published;
 
-use super::{Failure, Shared, parse_origin, single_header};
+use super::Failure;
 use crate::handle::EVENTS_MAX;
 
-pub(super) async fn publish(
-    State(Shared { outbox, uploads }): State<Shared>,
-    Path(topic): Path<String>,
-    request: Request,
-) -> Result<StatusCode, Failure> {
-    let origin = single_header(request.headers(), "idempotency-key")?.map(parse_origin).transpose()?;
-    let bytes_max = 2 * outbox.publish_bytes_max() + SYNTAX_BYTES_MAX;
-    let mut upload = uploads.read(request.into_body(), bytes_max).await?;
-    // The payloads replace the body, and are no larger. The upload keeps its share of the memory for them.
-    let payloads = parse(&std::mem::take(&mut upload.bytes))?;
-    Ok(match outbox.publish_batch(payloads.map(|payload| (&topic, payload)), origin).await? {
-        Published::New => StatusCode::CREATED,
-        Published::Duplicate => StatusCode::OK,
-    })
+/// The largest body, if the payloads may have `payload_bytes_max` together.
+pub(super) fn body_bytes_max(payload_bytes_max: usize) -> usize {
+    2 * payload_bytes_max + SYNTAX_BYTES_MAX
 }
 
 /// Returns the payloads of a JSON array such as `[{"text":"a"},{"base64":"/w=="}]`.
-fn parse(body: &[u8]) -> Result<impl Iterator<Item = Bytes> + use<>, Failure> {
+pub(super) fn parse(body: &[u8]) -> Result<impl Iterator<Item = Bytes> + use<>, Failure> {
     let mut parser = Parser { body, offset: 0 };
     // The payloads share one allocation, because another thread frees them, which is slow.
     let (mut payloads, mut ranges) = (Vec::with_capacity(body.len()), Vec::new());
@@ -73,16 +62,24 @@ impl<'a> Parser<'a> {
             out.extend_from_slice(value.as_bytes());
             return Ok(());
         }
-        BASE64_STANDARD.decode_vec(value, out).map_err(|_| malformed(start, "standard base64 with padding"))
+        BASE64_STANDARD
+            .decode_vec(value.as_bytes(), out)
+            .map_err(|_| malformed(start, "standard base64 with padding"))
     }
 
     /// Takes a string, and returns it after its offset.
-    fn string(&mut self) -> Result<(usize, String), Failure> {
-        let mut strings = serde_json::Deserializer::from_slice(self.rest()).into_iter();
-        let start = self.offset;
-        let string = strings.next().and_then(Result::ok).ok_or_else(|| malformed(start, "a valid string"))?;
-        self.offset += strings.byte_offset();
-        Ok((start, string))
+    fn string(&mut self) -> Result<(usize, Cow<'a, str>), Failure> {
+        let (rest, start) = (self.rest(), self.offset);
+        // Only a string with escapes needs a copy.
+        let mut plain = serde_json::Deserializer::from_slice(rest).into_iter::<&str>();
+        if let Some(Ok(string)) = plain.next() {
+            self.offset += plain.byte_offset();
+            return Ok((start, string.into()));
+        }
+        let mut escaped = serde_json::Deserializer::from_slice(rest).into_iter::<String>();
+        let string = escaped.next().and_then(Result::ok).ok_or_else(|| malformed(start, "a valid string"))?;
+        self.offset += escaped.byte_offset();
+        Ok((start, string.into()))
     }
 
     fn expect(&mut self, byte: u8, expected: &str) -> Result<(), Failure> {

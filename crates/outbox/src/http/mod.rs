@@ -56,39 +56,77 @@ impl Outbox {
     ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {
-        Router::new()
-            .route("/topics/{topic}", post(publish))
-            .route("/topics/{topic}/batch", post(batch::publish))
-            .route("/topics/{topic}/subscribers/{name}", get(subscribe).head(refuse_head).delete(unsubscribe))
-            .route("/topics/{topic}/subscribers/{name}/ack", post(ack))
-            .route("/producers", get(producers))
-            .route("/producers/{producer}", delete(retire_producer))
-            .route("/ready", get(ready))
-            .route("/metrics", get(metrics))
-            .with_state(Shared { outbox: self.clone(), uploads: Uploads::new() })
+        Shared::new(self).router()
     }
 }
 
 /// The state of the routes. A layer for the uploads would cost several allocations per request.
 #[derive(Clone)]
-struct Shared {
+pub(crate) struct Shared {
     outbox: Outbox,
     uploads: Uploads,
 }
 
 pub(crate) struct Failure(pub(crate) StatusCode, pub(crate) String);
 
-async fn publish(
-    State(Shared { outbox, uploads }): State<Shared>,
-    Path(topic): Path<String>,
-    request: Request,
-) -> Result<StatusCode, Failure> {
-    let origin = single_header(request.headers(), "idempotency-key")?.map(parse_origin).transpose()?;
-    let upload = uploads.read(request.into_body(), outbox.publish_bytes_max()).await?;
-    Ok(match outbox.publish_batch([(topic, upload.bytes.clone())], origin).await? {
-        Published::New => StatusCode::CREATED,
-        Published::Duplicate => StatusCode::OK,
-    })
+/// The content of a request that publishes.
+#[derive(Clone, Copy)]
+pub(crate) enum Content {
+    Event,
+    Batch,
+}
+
+impl Shared {
+    pub(crate) fn new(outbox: &Outbox) -> Self {
+        Self { outbox: outbox.clone(), uploads: Uploads::new() }
+    }
+
+    pub(crate) fn router<S>(self) -> Router<S> {
+        let publish = |content| {
+            post(move |State(shared): State<Self>, Path(topic): Path<String>, request: Request| async move {
+                let (head, body) = request.into_parts();
+                shared.publish(&topic, content, &head.headers, body).await
+            })
+        };
+        Router::new()
+            .route("/topics/{topic}", publish(Content::Event))
+            .route("/topics/{topic}/batch", publish(Content::Batch))
+            .route("/topics/{topic}/subscribers/{name}", get(subscribe).head(refuse_head).delete(unsubscribe))
+            .route("/topics/{topic}/subscribers/{name}/ack", post(ack))
+            .route("/producers", get(producers))
+            .route("/producers/{producer}", delete(retire_producer))
+            .route("/ready", get(ready))
+            .route("/metrics", get(metrics))
+            .with_state(self)
+    }
+
+    pub(crate) async fn publish(
+        &self,
+        topic: &str,
+        content: Content,
+        headers: &HeaderMap,
+        body: Body,
+    ) -> Result<StatusCode, Failure> {
+        let Self { outbox, uploads } = self;
+        let origin = single_header(headers, "idempotency-key")?.map(parse_origin).transpose()?;
+        let bytes_max = outbox.publish_bytes_max();
+        let published = match content {
+            Content::Event => {
+                let upload = uploads.read(body, bytes_max).await?;
+                outbox.publish_batch([(topic, upload.bytes.clone())], origin).await?
+            }
+            Content::Batch => {
+                let mut upload = uploads.read(body, batch::body_bytes_max(bytes_max)).await?;
+                // The payloads replace the body, and are no larger. The upload keeps its share of the memory for them.
+                let payloads = batch::parse(&std::mem::take(&mut upload.bytes))?;
+                outbox.publish_batch(payloads.map(|payload| (topic, payload)), origin).await?
+            }
+        };
+        Ok(match published {
+            Published::New => StatusCode::CREATED,
+            Published::Duplicate => StatusCode::OK,
+        })
+    }
 }
 
 async fn subscribe(

@@ -3,6 +3,7 @@
 //! A digest decides only between two outcomes that change nothing. So replicas need not have the same digests.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use bytes::{Buf, BufMut, Bytes};
 use samestep_emission::backlog::{Backlog, Event, Published, Refusal};
@@ -141,7 +142,7 @@ impl Digests {
 }
 
 /// The CRC-32 of a call's topics and payloads, each after its length.
-fn digest(events: &[(String, Bytes)]) -> u32 {
+fn digest(events: &[(Arc<str>, Bytes)]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     for field in events.iter().flat_map(|(topic, payload)| [topic.as_bytes(), payload]) {
         hasher.update(&(field.len() as u64).to_le_bytes());
