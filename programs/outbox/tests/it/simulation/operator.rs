@@ -86,7 +86,7 @@ impl Operator {
             match action {
                 Action::RestoreBackup => self.restore_backup(machine).await?,
                 Action::RestoreSurvivor => self.restore_survivor(machine).await?,
-                Action::RestoreAllCopies => self.restore_all_copies().await,
+                Action::RestoreAllCopies => self.restore_all_copies().await?,
                 Action::RestoreOneCopy => self.restore_one_copy(machine).await?,
                 Action::Empty => {
                     self.lose_data(machine, Chore::Remove(DIRECTORY)).await?;
@@ -144,7 +144,7 @@ impl Operator {
         Ok(())
     }
 
-    async fn restore_all_copies(&self) {
+    async fn restore_all_copies(&self) -> Outcome {
         let mark = self.shared.ledger.borrow_mut().begin_backup();
         // The events of the mark are on a majority, and so in the newest copy.
         for machine in self.all() {
@@ -154,12 +154,28 @@ impl Operator {
         self.roll_back(mark).await;
         let first = self.draw(self.shared.plan.size);
         for machine in self.all().map(|machine| (first + machine) % self.shared.plan.size) {
+            self.shared.machines[machine].borrow_mut().has_lost_data = self.shared.plan.size > 1;
             self.order(machine, &[Chore::Copy { from: COPY, to: DIRECTORY }]);
             self.start(machine);
             pause(&self.node, 5000).await;
         }
-        self.await_all().await;
+        // A copy from the middle of a snapshot's transfer has events that no Raft log has. Its node stops at the first
+        // new record.
+        let name = format!("epoch-{}", self.shared.ledger.borrow().epoch);
+        let line = format!("GET /topics/probe/subscribers/{name}");
+        loop {
+            let machine = self.draw(self.shared.plan.size);
+            drop(Request::new(&line).send(&self.node, &self.shared, machine).await);
+            if self.get("/metrics", machine).await.contains(&format!("\"{name}\"")) {
+                break;
+            }
+            pause(&self.node, 500).await;
+        }
+        for machine in self.all() {
+            self.await_recovery(machine).await?;
+        }
         assert_reachable!("the operator restores the copies of all nodes");
+        Ok(())
     }
 
     async fn restore_one_copy(&self, machine: usize) -> Outcome {
@@ -189,6 +205,11 @@ impl Operator {
             pause(&self.node, 8000).await;
             self.start(witness);
         }
+        self.await_recovery(victim).await
+    }
+
+    /// Waits until a node that has lost data serves again, or replaces it if it asks for that.
+    async fn await_recovery(&self, victim: usize) -> Outcome {
         while !self.shared.machines[victim].borrow().asks_for_replacement {
             if self.serves(victim).await {
                 assert_reachable!("a node that has lost data catches up");
