@@ -40,11 +40,16 @@ pub(super) enum Eligibility {
 pub(super) struct Guard {
     eligibility: watch::Sender<Eligibility>,
     store: StoreHandle,
+    founders: Arc<Members>,
 }
 
 impl Guard {
     /// `last` is the end of the Raft log.
-    pub(super) async fn open(store: StoreHandle, last: Option<LogId<u64>>) -> Result<Self, Error> {
+    pub(super) async fn open(
+        store: StoreHandle,
+        last: Option<LogId<u64>>,
+        founders: Members,
+    ) -> Result<Self, Error> {
         let load = move |store: &mut Store| {
             let stored = store
                 .node_state(ELIGIBILITY_SLOT)
@@ -60,7 +65,11 @@ impl Guard {
             store.set_node_state(ELIGIBILITY_SLOT, encode(&eligibility))?;
             store.renew_anchor().map(|()| eligibility)
         };
-        Ok(Self { eligibility: watch::Sender::new(store.call(load).await?), store })
+        Ok(Self {
+            eligibility: watch::Sender::new(store.call(load).await?),
+            store,
+            founders: founders.into(),
+        })
     }
 
     pub(super) fn eligibility(&self) -> Eligibility {
@@ -103,11 +112,8 @@ impl Guard {
         let (mut links, mut answers) = (BTreeMap::new(), BTreeMap::new());
         for round in 1_u64.. {
             let deadline = Instant::now() + PROBE_INTERVAL;
-            let stored = raft.metrics().borrow().membership_config.clone();
-            let others = stored.nodes().filter(|(id, _)| **id != authenticator.id);
-            let others: Members = others.map(|(id, node)| (*id, node.addr.clone())).collect();
-            let mut peers = others.clone();
-            peers.retain(|id, _| stored.voter_ids().any(|voter| voter == *id));
+            let has_members = raft.metrics().borrow().membership_config.log_id().is_some();
+            let (others, peers) = self.others(&raft, authenticator.id);
             voters_seen.send_replace(peers.clone());
             links.retain(|(id, address), _| others.get(id) == Some(address));
             reach.retain(&others);
@@ -138,7 +144,7 @@ impl Guard {
                     drop(self.change(eligibility, Eligibility::Checked { floor: None }).await);
                 }
                 Eligibility::New if peers.is_empty() => {}
-                _ if silent.is_empty() && stored.log_id().is_some() => {
+                _ if silent.is_empty() && (has_members || eligibility == Eligibility::New) => {
                     self.check(eligibility, &raft, &answers).await;
                 }
                 Eligibility::Unchecked if round % 20 == 2 => {
@@ -152,6 +158,24 @@ impl Guard {
             raft.runtime_config().elect(self.supports(last) && handover.try_read().is_ok());
             sleep_until(deadline).await;
         }
+    }
+
+    /// The members other than node `own`, and the voters among them.
+    fn others(&self, raft: &Raft, own: u64) -> (Members, Members) {
+        let metrics = raft.metrics().borrow().clone();
+        let stored = metrics.membership_config;
+        let mut others: Members = stored.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
+        let mut voters = others.clone();
+        voters.retain(|id, _| stored.voter_ids().any(|voter| voter == *id));
+        // A founder that has voted can no longer write the first entry. If the first leader crashes before it sends
+        // that entry, the next election needs this node.
+        if others.is_empty() && metrics.vote != Vote::default() && self.founders.contains_key(&own) {
+            others.clone_from(&self.founders);
+            voters.clone_from(&self.founders);
+        }
+        others.remove(&own);
+        voters.remove(&own);
+        (others, voters)
     }
 
     /// Adopts the highest vote among `answers`, which this node may have granted, and then their floor.

@@ -84,7 +84,7 @@ impl Node {
         let (mut log, log_id) = raft_log::open(&directory, segment_bytes, id, &store).await?;
         let last = raft_log::check(&mut log, &directory, progress.applied).await?;
         raft_log::end_leadership(&mut log, id).await?;
-        let guard = Guard::open(store.clone(), last).await?;
+        let guard = Guard::open(store.clone(), last, founders.clone()).await?;
         let digests = progress.digests.clone();
         let backlog =
             store.call(move |store| store.set_digests(&digests).map(|()| store.state())).await?.into();

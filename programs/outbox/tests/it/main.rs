@@ -5,6 +5,7 @@ mod availability;
 mod batches;
 mod client;
 mod cluster;
+mod founding;
 mod handover;
 mod http;
 mod kills;
