@@ -102,7 +102,7 @@ impl SetMembers {
 
     async fn find_obstacle(&self) -> Result<Option<String>, Failure> {
         if let Some(problem) = self.server.call(Method::GET, "/admin/status").await?["problem"].as_str() {
-            return Ok(Some(format!("{problem}. If a majority is lost for ever, see `restore --help`")));
+            return Ok(Some(format!("{problem}. If a majority is permanently lost, see `restore --help`")));
         }
         let present = self.server.list("/admin/members").await?;
         let mut new = present.iter().filter(|it| it["role"] == "learner" && self.lists(&it["id"]));

@@ -6,7 +6,7 @@ use super::eligibility::Eligibility;
 use super::{CONTACT_TIMEOUT, Node};
 
 impl Node {
-    /// The test behind [`Metrics::has_quorum`](crate::Metrics::has_quorum). The error is a text for an operator.
+    /// Decides [`Metrics::has_quorum`](crate::Metrics::has_quorum). The error is a text for an operator.
     pub(crate) fn check_ready(&self) -> Result<(), String> {
         let (server, own) = (&self.server, self.id());
         let metrics = server.raft.metrics().borrow().clone();
