@@ -180,16 +180,26 @@ fn no_append_fills_a_whole_segment_with_zeros() {
         let wal = disk.open(options);
         assert_eq!(wal.last_index(), Some(Index::new(130)));
 
-        // Records of 4 KiB meet a slice too often for it to be large.
+        // Records of 16 KiB meet a slice too often for it to be large.
         while wal.segment_count() < 3 {
             written.store(0, SeqCst);
-            wal.append(&[7; 4096]).unwrap();
+            wal.append(&vec![7; 16 << 10]).unwrap();
             assert!(
-                written.load(SeqCst) < 150_000 || wal.next_index() < Index::new(133),
+                written.load(SeqCst) < 160_000 || wal.next_index() < Index::new(133),
                 "{}",
                 wal.next_index()
             );
         }
+
+        // Records of 4 KiB meet so few slices that these do not set the 99th percentile.
+        let (mut count, mut delayed) = (0, 0);
+        while wal.segment_count() < 4 {
+            written.store(0, SeqCst);
+            wal.append(&[7; 4096]).unwrap();
+            count += 1;
+            delayed += usize::from(written.load(SeqCst) > 100_000);
+        }
+        assert!(100 * delayed < count, "{delayed} of {count}");
     });
 }
 

@@ -150,10 +150,10 @@ impl Log {
 
     /// Number of zeros in the next slice, which delays the open group.
     ///
-    /// With small groups, fewer than one in 2,000 meets a full slice. Large groups take about as long as a slice. In
-    /// between, full slices would set the 99.9th percentile of the latency.
+    /// Below 8 KiB, fewer than one group in 100 meets a full slice, so it does not set the 99th percentile of the
+    /// latency. Large groups take about as long as a slice. In between, small slices delay a group less.
     fn slice_bytes(&self) -> u64 {
-        let is_noticed = !self.options.prepares_segments && (512..32 << 10).contains(&self.buffer.len());
+        let is_noticed = !self.options.prepares_segments && (8 << 10..32 << 10).contains(&self.buffer.len());
         if is_noticed { SMALL_SLICE_BYTES } else { SLICE_BYTES }
     }
 }
