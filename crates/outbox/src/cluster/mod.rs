@@ -25,17 +25,14 @@ mod corruption;
 mod eligibility;
 mod followers;
 mod forwarder;
-mod founding;
-mod handover;
 mod machine;
-mod members;
 mod network;
+mod operations;
 pub(crate) mod options;
 mod proposer;
 mod protocol;
 mod raft_log;
 mod reach;
-mod readiness;
 pub(crate) mod restore;
 mod server;
 

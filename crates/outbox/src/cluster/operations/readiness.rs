@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use super::eligibility::Eligibility;
-use super::{CONTACT_TIMEOUT, Node};
+use crate::cluster::eligibility::Eligibility;
+use crate::cluster::{CONTACT_TIMEOUT, Node};
 
 impl Node {
     /// Decides [`Metrics::has_quorum`](crate::Metrics::has_quorum). The error is a text for an operator.

@@ -7,14 +7,14 @@ use openraft::BasicNode;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::Members;
-use super::eligibility::{PROBE_INTERVAL, is_founding};
-use super::protocol::link::Link;
-use super::server::Server;
+use crate::cluster::Members;
+use crate::cluster::eligibility::{PROBE_INTERVAL, is_founding};
+use crate::cluster::protocol::link::Link;
+use crate::cluster::server::Server;
 
 impl Server {
     /// Starts a new cluster, if this node is one of its `founders`. A wait for all of them continues in `tasks`.
-    pub(super) async fn start_founding(
+    pub(in crate::cluster) async fn start_founding(
         &self,
         founders: Members,
         waits_for_all: bool,

@@ -9,11 +9,11 @@ use std::time::Duration;
 use openraft::{BasicNode, ChangeMembers};
 use tokio::time::{Instant, sleep};
 
-use super::forwarder::Forwarder;
-use super::protocol::link::Link;
-use super::protocol::types::{Call, Reply};
-use super::server::Server;
-use super::{CALL_TIMEOUT, MEMBERS_MAX, Members, Node};
+use crate::cluster::forwarder::Forwarder;
+use crate::cluster::protocol::link::Link;
+use crate::cluster::protocol::types::{Call, Reply};
+use crate::cluster::server::Server;
+use crate::cluster::{CALL_TIMEOUT, MEMBERS_MAX, Members, Node};
 use crate::error::Error;
 use crate::store::Store;
 
@@ -45,7 +45,7 @@ impl Node {
 impl Server {
     /// Takes the next step towards `members`: adds new nodes as learners, waits until they have caught up, and lets
     /// them vote.
-    pub(super) async fn set_members(&self, members: Members) -> Option<Reply> {
+    pub(in crate::cluster) async fn set_members(&self, members: Members) -> Option<Reply> {
         let metrics = self.raft.metrics().borrow().clone();
         let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);
         let is_voter = |id: &u64| current.voter_ids().any(|voter| voter == *id);

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
 
-use super::protocol::link::Link;
-use super::protocol::types::Call;
-use super::server::Server;
-use super::{MEMBERS_MAX, Node};
+use crate::cluster::protocol::link::Link;
+use crate::cluster::protocol::types::Call;
+use crate::cluster::server::Server;
+use crate::cluster::{MEMBERS_MAX, Node};
 use crate::error::Error;
 
 impl Node {

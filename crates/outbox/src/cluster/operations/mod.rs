@@ -1,0 +1,6 @@
+//! The operations on a cluster as a whole, and the readiness of a node.
+
+mod founding;
+mod handover;
+mod members;
+mod readiness;
