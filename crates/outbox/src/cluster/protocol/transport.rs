@@ -1,6 +1,7 @@
 //! The byte stream under a channel: TCP, or TLS with the feature `rustls`.
 
 use std::io;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -16,6 +17,10 @@ pub(crate) struct Transport {
     #[cfg(feature = "rustls")]
     pub(crate) tls: Option<(TlsConnector, TlsAcceptor)>,
 }
+
+// `Cluster` and `Options` have these traits with all features. The settings of TLS are immutable.
+impl UnwindSafe for Transport {}
+impl RefUnwindSafe for Transport {}
 
 impl Transport {
     /// `address` is `host:port`.
