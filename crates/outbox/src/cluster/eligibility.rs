@@ -5,21 +5,17 @@
 //! such a node learns a *floor* from the others, and supports no candidate whose log ends below it.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use openraft::raft::{VoteRequest, VoteResponse};
 use openraft::{LogId, Vote};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{RwLock, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep_until};
 
 use super::Members;
-use super::protocol::link::{Authenticator, Link};
 use super::protocol::types::{Raft, decode, encode};
-use super::reach::Reach;
+use super::reach::{PROBE_INTERVAL, Prober};
 use crate::error::Error;
 use crate::store::Store;
 use crate::store::thread::StoreHandle;
@@ -104,35 +100,18 @@ impl Guard {
     pub(super) async fn watch(
         self,
         raft: Raft,
-        authenticator: Authenticator,
-        reach: Reach,
+        mut prober: Prober,
         handover: Arc<RwLock<()>>,
         voters_seen: watch::Sender<Members>,
     ) {
-        let (mut links, mut answers) = (BTreeMap::new(), BTreeMap::new());
+        let mut answers = BTreeMap::new();
         for round in 1_u64.. {
             let deadline = Instant::now() + PROBE_INTERVAL;
+            // Until Raft has loaded the members, `peers` is empty although other voters exist.
             let has_members = raft.metrics().borrow().membership_config.log_id().is_some();
-            let (others, peers) = self.others(&raft, authenticator.id);
+            let (others, peers) = self.others(&raft);
             voters_seen.send_replace(peers.clone());
-            links.retain(|(id, address), _| others.get(id) == Some(address));
-            reach.retain(&others);
-            let mut probes = JoinSet::new();
-            for (id, address) in others {
-                let connect = || Link::new(authenticator.clone(), id, address.clone());
-                let link = links.entry((id, address.clone())).or_insert_with(connect).clone();
-                let reach = reach.clone();
-                probes.spawn(async move {
-                    let late = |_| Err(io::Error::other(format!("no answer in {PROBE_INTERVAL:?}")));
-                    let outcome = timeout_at(deadline, link.probe()).await.unwrap_or_else(late);
-                    reach.note_probe(id, &address, &outcome);
-                    Some((id, outcome.ok()?))
-                });
-            }
-            // `join_all` would panic when the runtime shuts down.
-            while let Some(answer) = probes.join_next().await {
-                answers.extend(answer.ok().flatten());
-            }
+            answers.extend(prober.probe(others).await);
             answers.retain(|id, _| peers.contains_key(id));
 
             let (eligibility, last) = (self.eligibility(), raft.data_metrics().borrow().last_log);
@@ -160,9 +139,10 @@ impl Guard {
         }
     }
 
-    /// The members other than node `own`, and the voters among them.
-    fn others(&self, raft: &Raft, own: u64) -> (Members, Members) {
+    /// The other members, and the voters among them.
+    fn others(&self, raft: &Raft) -> (Members, Members) {
         let metrics = raft.metrics().borrow().clone();
+        let own = metrics.id;
         let stored = metrics.membership_config;
         let mut others: Members = stored.nodes().map(|(id, node)| (*id, node.addr.clone())).collect();
         let mut voters = others.clone();
@@ -195,5 +175,4 @@ pub(super) fn is_founding(last: Option<LogId<u64>>) -> bool {
     last.is_none_or(|last| last.index == 0)
 }
 
-pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 const ELIGIBILITY_SLOT: u16 = 4;

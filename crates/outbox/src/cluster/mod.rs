@@ -48,7 +48,7 @@ use protocol::history::History;
 use protocol::link::Authenticator;
 pub(crate) use protocol::types::Members;
 use protocol::types::{Raft, Serial};
-use reach::Reach;
+use reach::{Prober, Reach};
 use server::{CONTACT_TIMEOUT, Server};
 
 pub(crate) struct Node {
@@ -149,13 +149,8 @@ impl Node {
         let (requests, queue) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(server.clone().listen(listener));
-        tasks.spawn(guard.watch(
-            raft,
-            authenticator,
-            server.reach.clone(),
-            Arc::clone(&server.handover),
-            voters_seen,
-        ));
+        let prober = Prober::new(authenticator, server.reach.clone());
+        tasks.spawn(guard.watch(raft, prober, Arc::clone(&server.handover), voters_seen));
         tasks.spawn(corruption::scrub(store));
         tasks.spawn(replicas.clone().repair());
         tasks.spawn(proposer.run(queue));

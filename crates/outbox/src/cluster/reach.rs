@@ -1,4 +1,4 @@
-//! The outcome of this node's latest probe of each other member.
+//! Probes of the other members, and the outcome of the latest one of each.
 //!
 //! Each node makes its own connections. So a node with a wrong port or certificate reaches its peers, although they
 //! cannot reach it. Raft alone would let it lead, and then the others could not pass their calls to it.
@@ -9,9 +9,18 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::raft::VoteResponse;
-use tokio::time::Instant;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
 
+use super::protocol::link::{Authenticator, Link};
 use super::{CONTACT_TIMEOUT, Members};
+
+/// Keeps a connection to each other member, and records the outcomes in a [`Reach`].
+pub(super) struct Prober {
+    authenticator: Authenticator,
+    reach: Reach,
+    links: BTreeMap<(u64, String), Link>,
+}
 
 #[derive(Clone)]
 pub(super) struct Reach(Arc<Mutex<State>>);
@@ -25,6 +34,36 @@ struct State {
 enum Probe {
     Answered { is_leader: bool },
     Failed { since: Instant, cause: String, is_logged: bool },
+}
+
+impl Prober {
+    pub(super) fn new(authenticator: Authenticator, reach: Reach) -> Self {
+        Self { authenticator, reach, links: BTreeMap::new() }
+    }
+
+    /// Probes `members` at once, and forgets all others. Returns the answers that arrive within [`PROBE_INTERVAL`].
+    pub(super) async fn probe(&mut self, members: Members) -> BTreeMap<u64, VoteResponse<u64>> {
+        self.links.retain(|(id, address), _| members.get(id) == Some(address));
+        self.reach.lock().peers.retain(|id, _| members.contains_key(id));
+        let mut probes = JoinSet::new();
+        for (id, address) in members {
+            let connect = || Link::new(self.authenticator.clone(), id, address.clone());
+            let link = self.links.entry((id, address.clone())).or_insert_with(connect).clone();
+            let reach = self.reach.clone();
+            probes.spawn(async move {
+                let late = |_| Err(io::Error::other(format!("no answer in {PROBE_INTERVAL:?}")));
+                let outcome = timeout(PROBE_INTERVAL, link.probe()).await.unwrap_or_else(late);
+                reach.note_probe(id, &address, &outcome);
+                Some((id, outcome.ok()?))
+            });
+        }
+        let mut answers = BTreeMap::new();
+        // `join_all` would panic when the runtime shuts down.
+        while let Some(answer) = probes.join_next().await {
+            answers.extend(answer.ok().flatten());
+        }
+        answers
+    }
 }
 
 impl Reach {
@@ -60,10 +99,6 @@ impl Reach {
         self.lock().led = Instant::now();
     }
 
-    pub(super) fn retain(&self, members: &Members) {
-        self.lock().peers.retain(|id, _| members.contains_key(id));
-    }
-
     /// Whether to consider a vote for `candidate`. If this node cannot reach it, the others get a head start. Later it
     /// may win, because it may be the only node with the whole log.
     pub(super) fn admits(&self, candidate: u64) -> bool {
@@ -90,5 +125,6 @@ impl Reach {
     }
 }
 
+pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// Enough for several elections.
 const HEAD_START: Duration = Duration::from_secs(5);

@@ -8,8 +8,9 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use crate::cluster::Members;
-use crate::cluster::eligibility::{PROBE_INTERVAL, is_founding};
+use crate::cluster::eligibility::is_founding;
 use crate::cluster::protocol::link::Link;
+use crate::cluster::reach::PROBE_INTERVAL;
 use crate::cluster::server::Server;
 
 impl Server {
