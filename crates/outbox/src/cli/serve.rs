@@ -184,24 +184,21 @@ async fn accept(listener: TcpListener, routes: Routes, connections: &GracefulShu
 
 /// Logs each change of the readiness, and returns the error that stops the outbox.
 async fn watch(outbox: &Outbox) -> Error {
-    let (mut logged, mut previous) = (Some(String::new()), None);
+    let (mut logged, mut previous) = (None, None);
     loop {
         let obstacle = match outbox.obstacle().await {
             Ok(obstacle) => obstacle,
             Err(error) => return error,
         };
-        match &obstacle {
-            _ if obstacle == logged => {}
-            // It may pass at once, as during an election.
-            Some(_) if obstacle != previous => {}
-            Some(text) => {
+        // A new obstacle may pass at once, as during an election.
+        let is_settled = obstacle.is_none() || obstacle == previous;
+        if is_settled && logged.as_ref() != Some(&obstacle) {
+            if let Some(text) = &obstacle {
                 tracing::warn!("not ready: {text}");
-                logged.clone_from(&obstacle);
-            }
-            None => {
+            } else {
                 tracing::info!("ready");
-                logged = None;
             }
+            logged = Some(obstacle.clone());
         }
         previous = obstacle;
         sleep(WATCH_INTERVAL).await;
