@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use samestep_outbox::{Error, Options, Origin, Outbox, ProducerId, Published};
+use samestep_outbox::{Error, Options, Origin, Outbox, ProducerId, Published, Refusal};
 use samestep_provider_traits::{RandomProvider, SeededRandom};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
 
@@ -84,7 +84,8 @@ impl Subject {
                 Ok(event)
             }
             Ok(outcome) => Err(LaneError::failed(format!("number {number} has the outcome {outcome:?}"))),
-            Err(Error::Refused(_)) => Ok(event.field("refused", if is_reused { "reused" } else { "full" })),
+            Err(Error::Refused(Refusal::Reused { .. })) if is_reused => Ok(event.field("refused", "reused")),
+            Err(Error::Refused(Refusal::Full { .. })) if !is_reused => Ok(event.field("refused", "full")),
             Err(error) => Err(error.into()),
         }
     }

@@ -86,6 +86,20 @@ fn a_bad_batch_gets_a_clear_status_and_publishes_nothing() {
     assert_events(&mut client, &[]);
 }
 
+/// The server answers a plain path by itself, and passes an encoded one to the library's router.
+#[test]
+fn the_router_publishes_as_the_server_does() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_server, mut client) = start_alone(directory.path());
+    let cases: [(&str, &str, &[u8]); 2] = [("", "7:1", b"a"), ("/batch", "7:2", br#"[{"text":"b"}]"#)];
+    for (suffix, key, body) in cases {
+        let key = format!("Idempotency-Key: {key}\r\n");
+        let status = |topic| send(&client, &format!("POST /topics/{topic}{suffix}"), &key, body).0;
+        assert_eq!([status("%6frders"), status("orders"), status("%6frders")], [201, 200, 200]);
+    }
+    assert_events(&mut client, &[json!({ "text": "a" }), json!({ "text": "b" })]);
+}
+
 #[test]
 fn the_largest_batch_fits_as_indented_base64() {
     let directory = tempfile::tempdir().unwrap();

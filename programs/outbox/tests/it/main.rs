@@ -15,6 +15,7 @@ mod reach;
 mod restore;
 mod rollback;
 mod server;
+mod signals;
 mod simulation;
 mod site;
 mod uploads;
