@@ -8,7 +8,7 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering, compiler_fence};
 
 use super::calls::SignalInfo;
-use super::registers::Registers;
+use super::registers::Interrupted;
 use super::{calls, sites, stack};
 use crate::linux::kernel::SignalAction;
 use crate::linux::process;
@@ -228,10 +228,10 @@ struct KernelSigaction {
 extern "C" fn on_trapped_call(_: i32, _: *mut libc::siginfo_t, context: *mut libc::ucontext_t) {
     in_kernel(|| {
         // SAFETY: Linux passes the context to this handler.
-        let registers = unsafe { Registers::of(context) };
+        let registers = unsafe { Interrupted::of(context) };
+        let call = registers.read();
         // SAFETY: these are the registers of the call.
-        let result =
-            unsafe { calls::answer(registers.get(libc::REG_RAX).cast_signed(), &registers.arguments()) };
+        let result = unsafe { calls::answer(call.get(libc::REG_RAX).cast_signed(), &call.arguments()) };
         registers.set(libc::REG_RAX, result.cast_unsigned());
     });
 }
@@ -243,7 +243,7 @@ extern "C" fn on_illegal_instruction(
     context: *mut libc::ucontext_t,
 ) {
     // SAFETY: Linux passes the context to this handler.
-    if sites::handle_trap(unsafe { Registers::of(context) }) {
+    if sites::handle_trap(&unsafe { Interrupted::of(context) }) {
         return;
     }
     let action = || process::with_kernel(|kernel| kernel.process.signals.action(signal.to_le_bytes()[0]));

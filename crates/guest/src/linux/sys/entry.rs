@@ -13,7 +13,7 @@ pub(crate) struct Entry {
 
 impl Entry {
     pub(crate) fn new<T: Termination>(main: fn() -> T) -> Self {
-        let run: fn(usize) -> u8 = run::<T>;
+        let run: unsafe fn(usize) -> u8 = run::<T>;
         Self { offsets: [run as usize, main as usize].map(offset_of) }
     }
 
@@ -29,14 +29,19 @@ impl Entry {
     pub(super) unsafe fn run(offsets: [u64; 2]) -> u8 {
         let [run, main] = offsets.map(address_of);
         // SAFETY: the caller guarantees that this is the address of a `run::<T>`.
-        let run = unsafe { std::mem::transmute::<usize, fn(usize) -> u8>(run) };
-        run(main)
+        let run = unsafe { std::mem::transmute::<usize, unsafe fn(usize) -> u8>(run) };
+        // SAFETY: `Entry::new` puts `run::<T>` and a `fn() -> T` into one entry.
+        unsafe { run(main) }
     }
 }
 
 /// Runs the main function at this address. A panic ends with 101, as everywhere.
-fn run<T: Termination>(main: usize) -> u8 {
-    // SAFETY: `Entry::new` puts `run::<T>` and a `fn() -> T` into one entry.
+///
+/// # Safety
+///
+/// `main` is the address of a `fn() -> T`.
+unsafe fn run<T: Termination>(main: usize) -> u8 {
+    // SAFETY: the caller guarantees this.
     let main = unsafe { std::mem::transmute::<usize, fn() -> T>(main) };
     let Ok(code) = catch_unwind(|| main().report()) else { return 101 };
     // An exit code has no getter, but it can be compared.

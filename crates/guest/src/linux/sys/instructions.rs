@@ -1,22 +1,22 @@
 //! Emulates the instructions that read the CPU's time stamp counter and random generator.
 
-use super::registers::{NUMBERED, Registers};
+use super::registers::{Interrupted, NUMBERED};
 use super::{calls, dispatch};
 use crate::linux::patch::{Kind, Site};
 use crate::linux::process;
 
-pub(super) fn emulate(site: Site, registers: &mut Registers) {
+pub(super) fn emulate(site: Site, registers: &Interrupted) {
     if site.kind == Kind::Random {
         let mut bytes = [0; 8];
         in_kernel(|| process::with_kernel(|kernel| kernel.node.fill_random(&mut bytes)));
         let (register, value) = (NUMBERED[usize::from(site.register % 16)], u64::from_le_bytes(bytes));
         let value = match site.register / 16 {
-            2 => registers.get(register) & !0xFFFF | value & 0xFFFF,
+            2 => registers.read().get(register) & !0xFFFF | value & 0xFFFF,
             4 => value & 0xFFFF_FFFF,
             _ => value,
         };
         registers.set(register, value);
-        registers.set(libc::REG_EFL, registers.get(libc::REG_EFL) & !STATUS_FLAGS | CARRY_FLAG);
+        registers.set(libc::REG_EFL, registers.read().get(libc::REG_EFL) & !STATUS_FLAGS | CARRY_FLAG);
         return;
     }
     let cycles = in_kernel(|| {

@@ -10,17 +10,43 @@ use super::stack;
 #[repr(transparent)]
 pub(super) struct Registers([i64; 23]);
 
-impl Registers {
+/// The [`Registers`] in the frame of a running signal handler.
+///
+/// The kernel reads and changes them while a handler is preempted, so no reference to them outlives one access.
+pub(super) struct Interrupted(*mut Registers);
+
+impl Interrupted {
     /// # Safety
     ///
-    /// Linux passed `context` to a handler that still runs, and nothing else uses it.
-    pub(super) unsafe fn of<'a>(context: *mut libc::ucontext_t) -> &'a mut Self {
-        // SAFETY: the caller guarantees this.
-        let registers = unsafe { &raw mut (*context).uc_mcontext.gregs };
-        // SAFETY: the types have the same layout.
-        unsafe { &mut *registers.cast() }
+    /// `registers` stay valid as long as the result is used, and only the running thread accesses them.
+    pub(super) unsafe fn new(registers: *mut Registers) -> Self {
+        Self(registers)
     }
 
+    /// # Safety
+    ///
+    /// Linux passed `context` to a handler that runs as long as the result is used.
+    pub(super) unsafe fn of(context: *mut libc::ucontext_t) -> Self {
+        // SAFETY: the caller guarantees this. The types have the same layout.
+        Self(unsafe { &raw mut (*context).uc_mcontext.gregs }.cast())
+    }
+
+    pub(super) fn read(&self) -> Registers {
+        // SAFETY: the constructors require a valid pointer.
+        unsafe { self.0.read() }
+    }
+
+    pub(super) fn set(&self, register: i32, value: u64) {
+        // SAFETY: as in `read`. The reference ends with this statement.
+        unsafe { (*self.0).set(register, value) };
+    }
+
+    pub(super) fn set_instruction_pointer(&self, address: usize) {
+        self.set(libc::REG_RIP, address as u64);
+    }
+}
+
+impl Registers {
     /// The register with one of libc's `REG_` numbers.
     pub(super) fn get(&self, register: i32) -> u64 {
         self.0[register.cast_unsigned() as usize].cast_unsigned()
@@ -43,10 +69,6 @@ impl Registers {
 
     pub(super) fn instruction_pointer(&self) -> usize {
         self.get(libc::REG_RIP) as usize
-    }
-
-    pub(super) fn set_instruction_pointer(&mut self, address: usize) {
-        self.set(libc::REG_RIP, address as u64);
     }
 
     pub(super) fn stack_pointer(&self) -> usize {

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::{fs, io, ptr};
 
-use super::registers::{PAGE_BYTES, Registers};
+use super::registers::{Interrupted, PAGE_BYTES};
 use super::{dispatch, image, instructions, watchdog};
 use crate::linux::kernel::{Preemption, Visit};
 use crate::linux::patch::{self, Group, Kind, Record, Site, stub};
@@ -53,8 +53,8 @@ pub(super) fn patch(group: Group) {
 struct Jump(u8, u32);
 
 /// Handles a SIGILL. Returns `false` if no site raised it.
-pub(super) fn handle_trap(registers: &mut Registers) -> bool {
-    let at = registers.instruction_pointer();
+pub(super) fn handle_trap(registers: &Interrupted) -> bool {
+    let at = registers.read().instruction_pointer();
     if let Some((index, offset)) = find_stub(at) {
         let site = Site::decode(records(Group::Threads)[index]);
         if offset == stub::TRAP_BEFORE {
@@ -89,10 +89,10 @@ pub(super) fn is_in_stub(address: usize) -> bool {
     find_stub(address).is_some()
 }
 
-fn before_operation(index: usize, site: Site, registers: &mut Registers) {
+fn before_operation(index: usize, site: Site, registers: &Interrupted) {
     // A stack trace from the handler continues at this address.
     registers.set_instruction_pointer(address(site));
-    let context = stub::context(index, registers.stack_pointer());
+    let context = stub::context(index, registers.read().stack_pointer());
     let deferred = dispatch::in_kernel_without_call(|| {
         watchdog::check();
         let visit = Visit {
@@ -105,7 +105,7 @@ fn before_operation(index: usize, site: Site, registers: &mut Registers) {
         // SAFETY: the server has mapped a countdown for each context.
         let skip = |visits| unsafe { countdown(context).write(visits) };
         skip(plan.skipped);
-        if plan.ends_round && process::end_round(registers.fingerprint(), dispatch::calls) {
+        if plan.ends_round && process::end_round(registers.read().fingerprint(), dispatch::calls) {
             skip(RECHECK_VISITS);
         }
         let preemption = plan.is_candidate.then(process::decide_preemption).flatten()?;
@@ -120,7 +120,7 @@ fn before_operation(index: usize, site: Site, registers: &mut Registers) {
     if let Some(preemption) = deferred {
         let mut caller = 0;
         if site.kind == Kind::Function {
-            let slot = ptr::with_exposed_provenance_mut::<usize>(registers.stack_pointer());
+            let slot = ptr::with_exposed_provenance_mut::<usize>(registers.read().stack_pointer());
             // SAFETY: at the start of a function, its return address is on top of the stack. The trap continues there.
             caller = unsafe { slot.replace(stub_address(index) + stub::BYTES - 1) };
         } else {
@@ -135,7 +135,7 @@ fn after_operation(
     index: usize,
     site: Site,
     (preemption, caller): (Preemption, usize),
-    registers: &mut Registers,
+    registers: &Interrupted,
 ) {
     let length = usize::from(site.length);
     let (shown, resume) = match site.kind {
@@ -161,11 +161,11 @@ fn restore_if_hot(index: usize, site: Site) {
 }
 
 /// Whether the standard library's bookkeeping has reached the site.
-fn is_bookkeeping(site: Site, registers: &Registers) -> bool {
+fn is_bookkeeping(site: Site, registers: &Interrupted) -> bool {
     let mut offset = site.offset;
     if site.kind == Kind::Function {
         // SAFETY: at the start of a function, its return address is on top of the stack.
-        let caller = unsafe { *(registers.stack_pointer() as *const usize) };
+        let caller = unsafe { *(registers.read().stack_pointer() as *const usize) };
         offset = (caller.wrapping_sub(image::table_address()) as u32).cast_signed();
     }
     // SAFETY: the site's group is written.

@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use std::{io, ptr};
 
-use super::registers::Registers;
+use super::registers::Interrupted;
 use super::{dispatch, sites};
 use crate::linux::process;
 
@@ -37,7 +37,7 @@ pub(super) fn check() {
 /// Linux interrupts the thread that used the time.
 extern "C" fn on_time_used(_: i32, _: *mut libc::siginfo_t, context: *mut libc::ucontext_t) {
     // SAFETY: Linux passes the context to this handler.
-    let at = unsafe { Registers::of(context) }.instruction_pointer();
+    let at = unsafe { Interrupted::of(context) }.read().instruction_pointer();
     let is_stuck = || CALLS.swap(dispatch::calls(), Ordering::Relaxed) == dispatch::calls();
     if dispatch::is_in_program() {
         dispatch::in_kernel_without_call(|| {

@@ -1,5 +1,7 @@
 //! Calls that make, change and close descriptors.
 
+#![forbid(unsafe_code)]
+
 use super::arguments::{Fd, Flags, Ptr};
 use super::fs::{contents, locks};
 use super::waiting::{OnSignal, holding, until_ready};

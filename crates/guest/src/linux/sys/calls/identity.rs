@@ -1,5 +1,7 @@
 //! Calls about the user of a process, its limits and its machine.
 
+#![forbid(unsafe_code)]
+
 use super::arguments::{Flags, Plain, Ptr};
 use super::time::read_clock;
 use crate::linux::kernel::{MEMORY_BYTES, RELEASE, USER_ID};

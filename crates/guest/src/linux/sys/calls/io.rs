@@ -1,5 +1,7 @@
 //! Reads and writes on all kinds of descriptors.
 
+#![forbid(unsafe_code)]
+
 use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
 use super::fs::contents;
 use super::signals::read_signals;

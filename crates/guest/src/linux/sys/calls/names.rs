@@ -1,5 +1,7 @@
 //! Names of system calls, for messages.
 
+#![forbid(unsafe_code)]
+
 /// The name of a system call of Linux on x86-64.
 pub(super) fn of_call(number: i64) -> String {
     let name = usize::try_from(number).ok().and_then(|number| {

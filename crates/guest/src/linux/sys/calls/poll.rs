@@ -1,5 +1,7 @@
 //! poll(2), select(2) and epoll(7): calls that wait for several files.
 
+#![forbid(unsafe_code)]
+
 use std::time::Duration;
 
 use super::arguments::{Fd, Flags, Ptr, timespec, timeval};

@@ -1,5 +1,7 @@
 //! Calls about clocks, sleeps and timers.
 
+#![forbid(unsafe_code)]
+
 use std::time::Duration;
 
 use super::arguments::{Fd, Flags, Plain, Ptr, timespec, timeval};

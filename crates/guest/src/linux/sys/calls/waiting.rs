@@ -1,5 +1,7 @@
 //! Calls that wait for a file, or fail with `EAGAIN`.
 
+#![forbid(unsafe_code)]
+
 use std::time::Duration;
 
 use super::RESTART;

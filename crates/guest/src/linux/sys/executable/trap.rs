@@ -16,7 +16,7 @@ use crate::linux::sys::calls::{self, SignalInfo};
 use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
 use crate::linux::sys::machine::context::{self, Context, UserContext};
 use crate::linux::sys::machine::{fibers, memory, vdso};
-use crate::linux::sys::registers::Registers;
+use crate::linux::sys::registers::Interrupted;
 use crate::linux::sys::{instructions, sites};
 
 /// The base of the segment `fs` for the kernel's code. It is the same in all processes.
@@ -70,13 +70,15 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
     }
     let mut context = Context { user: *user, thread_pointer };
     context::CURRENT.set(&raw mut context);
+    // SAFETY: the context is in this frame, which never returns, and only this fiber accesses it.
+    let registers = &unsafe { Interrupted::new(&raw mut context.user.registers) };
     let was_stepping = spin::stop_stepping();
     let is_step = was_stepping && signal == libc::SIGTRAP && info.code == libc::TRAP_TRACE;
     if was_stepping && !is_step && signal != libc::SIGPROF {
         dispatch::in_kernel_without_call(spin::abandon);
     }
     match signal {
-        libc::SIGSYS => dispatch::in_kernel(answer_call),
+        libc::SIGSYS => dispatch::in_kernel(|| answer_call(registers)),
         libc::SIGPROF => {
             dispatch::in_kernel_without_call(|| spin::tick(was_stepping));
             resume()
@@ -86,29 +88,29 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
                 resume();
             }
         }
-        libc::SIGILL if sites::handle_trap(registers()) => {}
-        libc::SIGSEGV if info.code == libc::SI_KERNEL && emulate_time_stamp() => {}
+        libc::SIGILL if sites::handle_trap(registers) => {}
+        libc::SIGSEGV if info.code == libc::SI_KERNEL && emulate_time_stamp(registers) => {}
         _ => dispatch::in_kernel(|| calls::deliver_fault(*info)),
     }
     dispatch::in_kernel_without_call(|| return_to_program())
 }
 
-fn answer_call() {
-    let (number, arguments) = (registers().get(libc::REG_RAX), registers().arguments());
+fn answer_call(registers: &Interrupted) {
+    let call = registers.read();
+    let number = call.get(libc::REG_RAX);
     // SAFETY: these are the registers of the call.
-    let result = unsafe { calls::answer(number.cast_signed(), &arguments) };
-    let registers = registers();
+    let result = unsafe { calls::answer(number.cast_signed(), &call.arguments()) };
     if result == -i64::from(calls::RESTART) && number.cast_signed() != libc::SYS_rt_sigreturn {
         // `rax` still has the number, so the thread can run its instruction `syscall` again.
-        registers.set_instruction_pointer(registers.instruction_pointer() - 2);
+        registers.set_instruction_pointer(registers.read().instruction_pointer() - 2);
     } else {
         registers.set(libc::REG_RAX, result.cast_unsigned());
     }
 }
 
 /// Emulates the faulting instruction if it is `rdtsc` or `rdtscp`.
-fn emulate_time_stamp() -> bool {
-    let at = registers().instruction_pointer();
+fn emulate_time_stamp(registers: &Interrupted) -> bool {
+    let at = registers.read().instruction_pointer();
     if dispatch::in_kernel_without_call(|| memory::accessible(at as u64, 3, libc::PROT_READ)) < 3 {
         return false;
     }
@@ -118,14 +120,9 @@ fn emulate_time_stamp() -> bool {
         [0x0F, 0x01, 0xF9] => (Kind::CounterAndCpu, 3),
         _ => return false,
     };
-    instructions::emulate(Site { offset: 0, kind, length, moved_length: 0, register: 0 }, registers());
-    registers().set_instruction_pointer(at + usize::from(length));
+    instructions::emulate(Site { offset: 0, kind, length, moved_length: 0, register: 0 }, registers);
+    registers.set_instruction_pointer(at + usize::from(length));
     true
-}
-
-fn registers<'a>() -> &'a mut Registers {
-    // SAFETY: the context is on the stack of the running fiber, and no other thread changes it.
-    unsafe { &mut (*context::CURRENT.get()).user.registers }
 }
 
 /// Lets the running thread continue with its context.

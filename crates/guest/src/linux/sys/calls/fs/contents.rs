@@ -1,5 +1,7 @@
 //! The bytes, the position and the length of files that were opened by a path.
 
+#![forbid(unsafe_code)]
+
 use std::os::fd::RawFd;
 use std::os::unix::fs::FileExt;
 

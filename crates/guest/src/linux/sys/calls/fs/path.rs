@@ -3,6 +3,8 @@
 //! Most paths have no symbolic link, so a call first takes its path as written. The disk refuses a path with a link,
 //! and only then is each component looked up.
 
+#![forbid(unsafe_code)]
+
 use std::collections::VecDeque;
 use std::fs;
 use std::os::unix::ffi::OsStringExt;

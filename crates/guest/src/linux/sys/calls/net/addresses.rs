@@ -1,5 +1,7 @@
 //! Socket addresses in the program's memory.
 
+#![forbid(unsafe_code)]
+
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 
 use crate::linux::kernel::{Address, Family, Target, UnixKey};

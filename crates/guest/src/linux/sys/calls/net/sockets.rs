@@ -1,5 +1,7 @@
 //! Calls that open, name and connect sockets, and their options.
 
+#![forbid(unsafe_code)]
+
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 

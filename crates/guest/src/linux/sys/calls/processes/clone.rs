@@ -1,5 +1,7 @@
 //! The start of threads and child processes.
 
+#![forbid(unsafe_code)]
+
 use libc::{
     CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS, CLONE_VFORK, CLONE_VM,
 };

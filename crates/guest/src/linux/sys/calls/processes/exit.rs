@@ -1,5 +1,7 @@
 //! The end of threads and processes, and the calls that wait for it.
 
+#![forbid(unsafe_code)]
+
 use crate::linux::kernel::{Exit, PROCESS_ID, Selector, Wait};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::calls::arguments::{Flags, Plain, Ptr};

@@ -1,5 +1,7 @@
 //! The ids of processes, process groups and sessions. See credentials(7).
 
+#![forbid(unsafe_code)]
+
 use crate::linux::kernel::Process;
 use crate::linux::process::with_kernel;
 use crate::linux::wire::Errno;

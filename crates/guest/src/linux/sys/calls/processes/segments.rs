@@ -1,5 +1,7 @@
 //! The shared memory of System V, see sysvipc(7).
 
+#![forbid(unsafe_code)]
+
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
