@@ -88,6 +88,13 @@ fn the_machine_is_read_only_and_hidden_beyond_its_shares() {
 }
 
 #[test]
+fn an_append_to_a_file_of_the_image_keeps_its_lines() {
+    require!(support());
+    let lines = output(1, shell("echo '10.0.0.9 extra' >>/etc/hosts; cat /etc/hosts; echo new >/etc/group; cat /etc/group"));
+    assert_eq!((lines[0].as_str(), &lines[lines.len() - 2..]), ("127.0.0.1\tlocalhost", &["10.0.0.9 extra", "new"].map(String::from)[..]));
+}
+
+#[test]
 fn a_file_that_cannot_be_run_gets_one_clear_error() {
     require!(support());
     let (directory, elf) = (tempfile::tempdir().unwrap(), fs::read("/bin/sh").unwrap());

@@ -5,8 +5,6 @@ use std::io::{BufRead, BufReader, ErrorKind, Read, Seek, SeekFrom, Write};
 use std::os::unix::fs::FileExt;
 use std::{env, io, thread};
 
-use samestep_guest::Program;
-use samestep_memory_providers::MemoryWorld;
 use samestep_test_support::require;
 
 use crate::node::{lines, support};
@@ -106,28 +104,4 @@ fn lines_that_are_appended_stay_whole() {
         let log = lines(seed, write_from_many_threads);
         assert_eq!(lines(seed, write_from_many_threads), log, "seed {seed}");
     }
-}
-
-fn sell() {
-    let mut synced = File::create("synced").unwrap();
-    synced.write_all(b"pears").unwrap();
-    synced.sync_data().unwrap();
-    File::open(".").unwrap().sync_all().unwrap();
-    synced.write_all(b" and plums").unwrap();
-    fs::write("unsynced", "figs").unwrap();
-    assert_eq!(fs::read("synced").unwrap(), b"pears and plums");
-}
-
-fn look_after_the_cut() {
-    assert_eq!(fs::read_to_string("synced").unwrap(), "pears");
-    assert_eq!(File::open("unsynced").unwrap_err().kind(), ErrorKind::NotFound);
-}
-
-#[test]
-fn a_power_cut_keeps_synced_data() {
-    require!(support());
-    let world = MemoryWorld::new(1);
-    world.block_on(|providers| Program::new(sell).run(providers)).unwrap();
-    let world = world.power_cut();
-    world.block_on(|providers| Program::new(look_after_the_cut).run(providers)).unwrap();
 }

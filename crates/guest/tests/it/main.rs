@@ -6,6 +6,7 @@
 mod cleanup;
 mod conformance;
 mod container;
+mod durability;
 mod executables;
 mod files;
 mod http;

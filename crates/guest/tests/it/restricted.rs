@@ -21,7 +21,7 @@ const SAMPLE: [&str; 8] = [
     "executables::a_seed_decides_addresses_clocks_and_random_bytes",
     "termination::a_crash_of_the_process_is_a_signal",
     "termination::a_loop_without_system_calls_is_named",
-    "files::a_power_cut_keeps_synced_data",
+    "durability::a_power_cut_leaves_only_the_durable_files",
     "signals::a_service_shuts_down_gracefully",
     "start::a_program_gets_its_arguments_and_inherits_nothing",
     "threads::a_seed_determines_the_run",

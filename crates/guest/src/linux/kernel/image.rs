@@ -53,6 +53,11 @@ impl Node {
         MOUNTS.iter().any(|mount| mount.as_bytes() == path) || self.shares.iter().any(|it| it[1..] == *path)
     }
 
+    /// Whether executables see the machine's file at an absolute path.
+    pub(crate) fn is_shared(&self, path: &[u8]) -> bool {
+        self.shares.iter().any(|share| is_within(path, share))
+    }
+
     /// The next components of the shares below an absolute path.
     pub(crate) fn shares_below(&self, path: &[u8]) -> impl Iterator<Item = &[u8]> {
         let rests = self.shares.iter().filter_map(move |share| share.strip_prefix(path)?.strip_prefix(b"/"));
@@ -63,8 +68,7 @@ impl Node {
 impl Kernel {
     /// The entry at a path that has neither `.`, `..` nor a symbolic link inside.
     pub(crate) fn image_entry(&mut self, path: &[u8]) -> Option<Entry> {
-        let is_in = |top: &[u8]| path.strip_prefix(top).is_some_and(|rest| matches!(rest, [] | [b'/', ..]));
-        if is_in(TIME_ZONES.as_bytes()) || self.node.shares.iter().any(|share| is_in(share)) {
+        if is_within(path, TIME_ZONES.as_bytes()) || self.node.is_shared(path) {
             return Some(Entry::Machine(OsStr::from_bytes(path).into()));
         }
         if path.starts_with(SHARED_MEMORY) {
@@ -135,6 +139,10 @@ impl Kernel {
             path => return self.procfs_entry(path),
         })
     }
+}
+
+fn is_within(path: &[u8], top: &[u8]) -> bool {
+    path.strip_prefix(top).is_some_and(|rest| matches!(rest, [] | [b'/', ..]))
 }
 
 /// UTC as a TZif file (RFC 8536): a header and a block for each of versions 1 and 2, and the rule.

@@ -30,6 +30,11 @@ pub(crate) enum DiskRequest {
     ReadLink {
         path: Vec<u8>,
     },
+    /// Add a durable file, as if the disk had always had it. An entry at the path stays.
+    Preload {
+        path: Vec<u8>,
+        bytes: Vec<u8>,
+    },
     Create {
         path: Vec<u8>,
         entry: NewEntry,

@@ -178,7 +178,25 @@ fn inotify(report: &mut Report, _: &Path) {
     report.add("again", call!(SYS_inotify_rm_watch, fd(&instance), 1));
 }
 
-fn removed_directory(report: &mut Report, _: &Path) {
-    let directory = fs::create_dir("gone").and_then(|()| File::open("gone")).unwrap();
-    report.add("fsync", fs::remove_dir("gone").and_then(|()| directory.sync_all()));
+fn removed_directory(report: &mut Report, top: &Path) {
+    let removals: [fn() -> io::Result<()>; 2] = [|| fs::remove_dir("../gone"), || Ok(())];
+    for remove in removals {
+        fs::create_dir_all("gone").and_then(|()| fs::create_dir("new")).unwrap();
+        fs::write("new/file", "").unwrap();
+        let stale = File::open("gone").unwrap();
+        call!(SYS_chdir, c"gone").and_then(|_| remove()).unwrap();
+        fs::rename(top.join("new"), top.join("gone")).unwrap();
+        report.add("fsync", stale.sync_all());
+        for directory in [fd(&stale), AT_FDCWD] {
+            report.add("open", call!(SYS_openat, directory, c"file", O_RDONLY));
+            report.add("create", call!(SYS_openat, directory, c"other", O_WRONLY | libc::O_CREAT, 0o600));
+            report.add("mkdir", call!(SYS_mkdirat, directory, c"other", 0o700));
+            report.add("unlink", call!(SYS_unlinkat, directory, c"file", 0));
+        }
+        report.add("list", call!(SYS_getdents64, fd(&stale), &mut [0_u8; 256], 256));
+        report.add("getcwd", call!(SYS_getcwd, &mut [0_u8; 4096], 4096));
+        report.add("leave", call!(SYS_chdir, c"..").and_then(|_| fs::exists("gone/file")));
+        report.add("return", call!(SYS_fchdir, fd(&stale)).and_then(|_| fs::exists("file")));
+        std::env::set_current_dir(top).and_then(|()| fs::remove_file("gone/file")).unwrap();
+    }
 }

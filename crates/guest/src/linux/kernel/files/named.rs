@@ -40,6 +40,11 @@ pub(crate) enum Contents {
 pub(crate) type Entries = Arc<[(Vec<u8>, FileType)]>;
 
 impl NamedFile {
+    /// Whether this is a directory that was removed. Its path may lead to another one.
+    pub(crate) fn is_removed_directory(&self) -> bool {
+        self.stat.file_type == FileType::Directory && self.stat.links == 0
+    }
+
     pub(crate) fn can_read(&self) -> bool {
         self.flags & libc::O_ACCMODE != libc::O_WRONLY && self.flags & libc::O_PATH == 0
     }
@@ -57,6 +62,19 @@ impl Files {
     /// The file, if it was opened by a path and is neither a device nor a FIFO. Otherwise `EINVAL`.
     pub(crate) fn named(&mut self, id: FileId) -> Result<&mut NamedFile, Errno> {
         if let Kind::Named(file) = &mut self.file(id).kind { Ok(file) } else { Err(libc::EINVAL) }
+    }
+
+    pub(in crate::linux::kernel) fn directories_at(&self, path: &[u8]) -> Vec<FileId> {
+        let is_it = |file: &NamedFile| file.stat.file_type == FileType::Directory && file.path == path;
+        let found = self.open.iter().filter(|(_, file)| matches!(&file.kind, Kind::Named(file) if is_it(file)));
+        found.map(|(id, _)| *id).collect()
+    }
+
+    /// Does nothing if the directory is closed.
+    pub(in crate::linux::kernel) fn remove_directory(&mut self, id: FileId) {
+        if let Some(Kind::Named(directory)) = self.open.get_mut(&id).map(|file| &mut file.kind) {
+            directory.stat.links = 0;
+        }
     }
 
     /// Calls `change` with the path of each open file and each watch.

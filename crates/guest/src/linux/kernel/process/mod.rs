@@ -2,6 +2,7 @@
 
 mod address_space;
 mod descriptors;
+mod directories;
 mod family;
 mod mappings;
 mod signals;
@@ -41,6 +42,7 @@ pub(crate) struct Process {
     pub(crate) environment: Vec<Vec<u8>>,
     /// The working directory.
     pub(crate) directory: Vec<u8>,
+    pub(crate) is_directory_removed: bool,
     pub(crate) umask: u32,
     pub(crate) descriptors: Descriptors,
     pub(crate) mappings: Mappings,
@@ -151,23 +153,6 @@ impl Kernel {
             self.node.files.retain(file);
         }
         Ok(target)
-    }
-
-    /// Updates all remembered paths after renames that happened at once, each from a path to another.
-    pub(crate) fn rename_paths(&mut self, renames: &[(&[u8], &[u8])]) {
-        let update = |path: &mut Vec<u8>| {
-            let new = renames.iter().find_map(|(from, to)| {
-                let rest =
-                    path.strip_prefix(*from).filter(|rest| rest.is_empty() || rest.starts_with(b"/"))?;
-                Some([to, rest].concat())
-            });
-            if let Some(new) = new {
-                *path = new;
-            }
-        };
-        update(&mut self.process.directory);
-        self.others.values_mut().for_each(|process| update(&mut process.directory));
-        self.node.files.change_paths(update);
     }
 }
 

@@ -197,6 +197,7 @@ impl Subject {
                 holding(file, || {
                     match named.contents {
                         Contents::Disk(handle) => ask_file(handle, FileRequest::SetAttributes(attributes))?,
+                        _ if named.is_removed_directory() => DiskReply::Done,
                         _ => by_path(&Resolved::of_open_file(named.path.clone()))?,
                     };
                     with_files(|files| files.named(file).map(|file| apply(attributes, &mut file.stat)))

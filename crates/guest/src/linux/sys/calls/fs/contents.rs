@@ -143,9 +143,9 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
     let named = snapshot(file)?;
     match named.contents {
         Contents::Disk(handle) => ask_file(handle, FileRequest::Sync { is_data_only }).map(drop),
-        Contents::Directory(_) if !named.path.starts_with(b"/") => {
+        Contents::Directory(_) if !named.path.starts_with(b"/") && !named.is_removed_directory() => {
             match ask(DiskRequest::SyncDirectory { path: named.path }) {
-                // A directory that was removed has no entries to sync.
+                // Another program of the node has removed the directory.
                 Ok(_) | Err(libc::ENOENT) => Ok(()),
                 Err(errno) => Err(errno),
             }

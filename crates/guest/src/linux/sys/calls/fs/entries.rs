@@ -103,7 +103,13 @@ pub(crate) fn unlinkat(directory: Fd, path: Text, flags: Flags) -> Result<(), Er
             return shared::unlink(resolved);
         }
         let (path, watched) = (resolved.on_disk()?, stat_if_watching(resolved));
-        ask(if is_directory { DiskRequest::RemoveDirectory { path } } else { DiskRequest::Unlink { path } })?;
+        if is_directory {
+            let users = with_kernel(|kernel| kernel.users_of_directory(&path));
+            ask(DiskRequest::RemoveDirectory { path })?;
+            with_kernel(|kernel| kernel.remove_directory(&users));
+        } else {
+            ask(DiskRequest::Unlink { path })?;
+        }
         if let Some(stat) = watched {
             with_files(|files| {
                 files.notify_unlinked(stat);
@@ -143,7 +149,11 @@ pub(crate) fn renameat2(
         if exchanges {
             ask(DiskRequest::Exchange { one: from.clone(), other: to.clone() })?;
         } else {
+            let users = with_kernel(|kernel| kernel.users_of_directory(&to));
             ask(DiskRequest::Rename { from: from.clone(), to: to.clone(), replaces })?;
+            if from != to {
+                with_kernel(|kernel| kernel.remove_directory(&users));
+            }
         }
         let renames = &renames[..=usize::from(exchanges)];
         for ((from, to), stat) in renames.iter().zip([moved, other]) {

@@ -70,6 +70,9 @@ pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, capacity: usize) -> Result<usi
 }
 
 pub(crate) fn getcwd(buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
+    if with_kernel(|kernel| kernel.process.is_directory_removed) {
+        return Err(libc::ENOENT);
+    }
     let mut path = Resolved::of_open_file(with_kernel(|kernel| kernel.process.directory.clone())).absolute();
     path.push(0);
     if capacity < path.len() { Err(libc::ERANGE) } else { buffer.write_bytes(&path, capacity) }
@@ -119,6 +122,14 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
         appends: flags.has(libc::O_APPEND),
         mode: mode.0 & !umask & 0o7777,
     };
+    // A new file would hide the one of the image, so it begins as a copy.
+    if request.creates
+        && !request.truncates
+        && path.path.starts_with(b"etc/")
+        && let Ok((Entry::File(bytes), _)) = path.image_entry()
+    {
+        ask(DiskRequest::Preload { path: path.on_disk()?, bytes })?;
+    }
     // The disk checks only the permission to write, and it truncates a file at once.
     if request.truncates && flags.0 & libc::O_ACCMODE != libc::O_WRONLY && !request.is_exclusive {
         let found = path.lstat().ok().filter(|(stat, _)| stat.file_type == FileType::Regular);
@@ -285,10 +296,10 @@ fn check_permission(stat: Stat, flags: Flags) -> Result<(), Errno> {
 
 /// The entries of an open directory, as they were at its first read.
 fn entries(file: FileId) -> Result<Entries, Errno> {
-    let named = with_files(|files| files.named(file).map(|file| (file.contents.clone(), file.path.clone())));
-    let path = match named {
-        Ok((Contents::Directory(Some(entries)), _)) => return Ok(entries),
-        Ok((Contents::Directory(None), path)) => Resolved::of_open_file(path),
+    let path = match contents::snapshot(file) {
+        Ok(named) if named.is_removed_directory() => return Err(libc::ENOENT),
+        Ok(NamedFile { contents: Contents::Directory(Some(entries)), .. }) => return Ok(entries),
+        Ok(NamedFile { contents: Contents::Directory(None), path, .. }) => Resolved::of_open_file(path),
         _ => return Err(libc::ENOTDIR),
     };
     let listed = if path.is_in_image() {
@@ -317,7 +328,10 @@ fn enter(stat: Stat, path: Vec<u8>) -> Result<(), Errno> {
     if stat.mode & libc::S_IXUSR == 0 {
         return Err(libc::EACCES);
     }
-    with_kernel(|kernel| kernel.process.directory = path);
+    with_kernel(|kernel| {
+        kernel.process.directory = path;
+        kernel.process.is_directory_removed = stat.links == 0;
+    });
     Ok(())
 }
 

@@ -6,19 +6,20 @@
 #![forbid(unsafe_code)]
 
 use std::collections::VecDeque;
+use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::ffi::OsStringExt;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{ask, into_stat, shared};
 use crate::linux::kernel::image::Entry;
-use crate::linux::process::{with_files, with_kernel};
+use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::machine::runs_executable;
-use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileType, Stat, inode_by_name};
+use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileType, Report, Stack, Stat, inode_by_name};
 
 /// A path as the program wrote it, and the directory at which it begins.
 pub(crate) struct Path {
@@ -61,14 +62,19 @@ impl Path {
         {
             return Err(libc::ENAMETOOLONG);
         }
-        let start = with_kernel(|kernel| match directory {
-            _ if text[0] == b'/' => Ok(Vec::new()),
-            Fd::CWD => Ok(kernel.process.directory.clone()),
+        let (start, is_removed) = with_kernel(|kernel| match directory {
+            _ if text[0] == b'/' => Ok((Vec::new(), false)),
+            Fd::CWD => Ok((kernel.process.directory.clone(), kernel.process.is_directory_removed)),
             Fd(number) => match kernel.node.files.named(kernel.file(number)?) {
-                Ok(file) if file.stat.file_type == FileType::Directory => Ok(file.path.clone()),
+                Ok(file) if file.stat.file_type == FileType::Directory => {
+                    Ok((file.path.clone(), file.is_removed_directory()))
+                }
                 _ => Err(libc::ENOTDIR),
             },
         })?;
+        if is_removed && components(&text).next() != Some(b"..") {
+            return Err(libc::ENOENT);
+        }
         Ok(Self { start, text })
     }
 
@@ -122,6 +128,7 @@ impl Path {
         let mut path = self.begin();
         let mut names: VecDeque<Vec<u8>> = components(&self.text).map(<[u8]>::to_vec).collect();
         let mut links = 0;
+        let mut last_link = None;
         while let Some(name) = names.pop_front() {
             if name == b".." {
                 path.pop();
@@ -135,13 +142,18 @@ impl Path {
             if !is_last && path.is_above_share() {
                 continue;
             }
-            match path.lstat().map(|(stat, _)| stat.file_type) {
+            let found = path.lstat().map(|(stat, _)| stat.file_type);
+            if let (Err(libc::ENOENT), Some(link)) = (found, &last_link) {
+                warn_if_hidden(link);
+            }
+            match found {
                 Ok(FileType::Symlink) if !is_last || path.descriptor().is_none() => {
                     links += 1;
                     if links > LINKS_MAX {
                         return Err(libc::ELOOP);
                     }
                     let target = path.read_link()?;
+                    last_link = Some(path.clone());
                     path.pop();
                     if target.starts_with(b"/") {
                         path = Resolved { path: Vec::new(), is_absolute: true };
@@ -316,6 +328,24 @@ fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
     let stat =
         Stat { file_type, inode: inode_by_name(path), length, mode, links: 1, modified, ..Stat::default() };
     Ok(Entry::Shared(on_machine, stat))
+}
+
+/// Warns if `link` is the machine's, and leads to a file there that the node does not see.
+fn warn_if_hidden(link: &Resolved) {
+    let is_shared = |path: &[u8]| with_kernel(|kernel| kernel.node.is_shared(path));
+    let on_machine = std::path::Path::new(OsStr::from_bytes(&link.path));
+    if is_shared(&link.path)
+        && let Ok(target) = fs::canonicalize(on_machine)
+        && !is_shared(target.as_os_str().as_bytes())
+        && !["/dev", "/proc", "/sys"].iter().any(|own| target.starts_with(own))
+    {
+        let message = format!(
+            "the link {} leads to {}, which the node sees only with `Program::share`",
+            on_machine.display(),
+            target.display()
+        );
+        process::report(Report::Warning { message, stack: Stack::Unknown });
+    }
 }
 
 /// The sorted names in a directory of the image.
