@@ -50,8 +50,9 @@ pub enum RunError {
         /// The waiting threads, in the order in which they were created.
         threads: Vec<WaitingThread>,
     },
-    /// The program made a system call that simulated nodes do not have.
-    #[error("the program must avoid a system call that simulated nodes do not support: {call}, in {caller}")]
+    /// The program made a system call that simulated nodes do not have. An executable gets an error for such a call
+    /// instead, unless [`Program::fail_on_unsupported`](crate::Program::fail_on_unsupported) is set.
+    #[error("the program made a system call that simulated nodes do not support: {call}, in {caller}")]
     NotImplemented {
         /// Name of the system call.
         call: String,

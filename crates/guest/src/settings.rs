@@ -13,6 +13,7 @@ pub(crate) enum Main<F> {
     Executable(PathBuf),
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub(crate) struct Settings {
     pub(crate) arguments: Vec<OsString>,
     pub(crate) environment: Vec<(OsString, OsString)>,
@@ -23,6 +24,7 @@ pub(crate) struct Settings {
     pub(crate) host_name: Option<String>,
     pub(crate) published: Vec<u16>,
     pub(crate) fails_on_panic: bool,
+    pub(crate) fails_on_unsupported: bool,
     pub(crate) has_linux_keep_alive: bool,
     pub(crate) traces_calls: bool,
     pub(crate) compute_limit: Duration,

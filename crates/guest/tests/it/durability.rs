@@ -2,10 +2,10 @@
 //!
 //! The disk in memory loses everything that is not durable. So a file that may vanish on Linux must vanish here.
 
+use std::env;
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::env;
 
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
@@ -121,7 +121,9 @@ fn a_power_cut_leaves_only_the_durable_files() {
     require!(support());
     for (name, _, expected) in TABLE {
         let world = MemoryWorld::new(1);
-        run_in(&world, Program::new(make_calls).arg(name)).0.unwrap_or_else(|error| panic!("{name}: {error}"));
+        run_in(&world, Program::new(make_calls).arg(name))
+            .0
+            .unwrap_or_else(|error| panic!("{name}: {error}"));
         let (listed, files) = run_in(&world.power_cut(), Program::new(list_files));
         assert_eq!((listed.ok(), files.join(" ").as_str()), (Some(()), *expected), "{name}");
     }

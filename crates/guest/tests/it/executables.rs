@@ -15,12 +15,12 @@ use samestep_test_support::{child, require};
 use crate::node::{itself, run, support};
 use crate::raw;
 
-fn shell(script: &str) -> Program {
+pub(crate) fn shell(script: &str) -> Program {
     Program::executable("/bin/sh").args(["-c", script])
 }
 
 /// The lines of a program that succeeds, without those of the test harness.
-fn output(seed: u64, program: Program) -> Vec<String> {
+pub(crate) fn output(seed: u64, program: Program) -> Vec<String> {
     let (result, lines) = run(seed, program);
     result.unwrap_or_else(|error| panic!("{error}; it wrote {lines:#?}"));
     let own = |line: &str| {
@@ -29,7 +29,7 @@ fn output(seed: u64, program: Program) -> Vec<String> {
     lines.iter().filter_map(|line| own(line)).collect()
 }
 
-fn failure(program: Program) -> String {
+pub(crate) fn failure(program: Program) -> String {
     run(1, program).0.expect_err("the program fails").to_string()
 }
 
@@ -90,8 +90,14 @@ fn the_machine_is_read_only_and_hidden_beyond_its_shares() {
 #[test]
 fn an_append_to_a_file_of_the_image_keeps_its_lines() {
     require!(support());
-    let lines = output(1, shell("echo '10.0.0.9 extra' >>/etc/hosts; cat /etc/hosts; echo new >/etc/group; cat /etc/group"));
-    assert_eq!((lines[0].as_str(), &lines[lines.len() - 2..]), ("127.0.0.1\tlocalhost", &["10.0.0.9 extra", "new"].map(String::from)[..]));
+    let lines = output(
+        1,
+        shell("echo '10.0.0.9 extra' >>/etc/hosts; cat /etc/hosts; echo new >/etc/group; cat /etc/group"),
+    );
+    assert_eq!(
+        (lines[0].as_str(), &lines[lines.len() - 2..]),
+        ("127.0.0.1\tlocalhost", &["10.0.0.9 extra", "new"].map(String::from)[..])
+    );
 }
 
 #[test]

@@ -10,6 +10,7 @@ use std::time::SystemTime;
 use object::Object;
 use object::read::elf::ElfFile64;
 
+use crate::linux::patch::random::RandomSites;
 use crate::linux::patch::{self, Table};
 use crate::linux::wire::inode_by_name;
 
@@ -22,11 +23,10 @@ pub(super) struct Inspected {
     contents: OnceLock<Contents>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(super) struct Contents {
     pub(super) digest: u64,
-    /// Whether the file has the instruction `rdrand` or `rdseed`.
-    pub(super) reads_random: bool,
+    pub(super) random: RandomSites,
 }
 
 /// Returns the same value until the file changes.
@@ -52,17 +52,13 @@ impl Inspected {
         self.table.get_or_init(|| Table::of_executable(&self.path)).as_ref()
     }
 
-    pub(super) fn has_table(&self) -> bool {
-        self.table.get().is_some_and(Option::is_some)
-    }
-
-    pub(super) fn contents(&self) -> Contents {
-        *self.contents.get_or_init(|| {
+    pub(super) fn contents(&self) -> &Contents {
+        self.contents.get_or_init(|| {
             let Ok(file) = patch::map_file(&self.path) else { return Contents::default() };
             // The linker has hashed most files already.
             let elf = ElfFile64::<object::LittleEndian>::parse(&*file).ok();
             let digest = elf.and_then(|elf| elf.build_id().ok()?).map_or_else(|| hash(&file), inode_by_name);
-            Contents { digest, reads_random: patch::reads_random(&file) }
+            Contents { digest, random: RandomSites::find(&file) }
         })
     }
 }

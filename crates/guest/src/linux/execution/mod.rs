@@ -106,6 +106,7 @@ pub(crate) async fn execute<P: Providers>(
                     DECISIONS_AHEAD[usize::from(inspected.is_some())],
                 ))
             }
+            Step::Load(path) => Reply::Offsets(reporter.note_input(path).contents().random.offsets.clone()),
             Step::Describe(_) => continue,
             Step::End(exit_reason) => break exit_reason,
         };

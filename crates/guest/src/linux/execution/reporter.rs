@@ -4,12 +4,13 @@ use std::collections::{BTreeSet, VecDeque};
 use std::io;
 use std::path::PathBuf;
 use std::rc::Rc;
+use std::sync::Arc;
 use std::time::Duration;
 
 use samestep_provider_traits::Providers;
 use samestep_provider_traits::simulator::{self, Simulator};
 
-use super::inputs;
+use super::inputs::{self, Inspected};
 use super::lines::{Lines, without_colours};
 use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic};
 use crate::error::{RunError, WaitingThread};
@@ -31,6 +32,7 @@ pub(super) struct Reporter<P: Providers> {
     /// Panics of `main` after which the program has waited. It may still end with them, as in `thread::scope`.
     main_panics: Vec<Panic>,
     fails_on_panic: bool,
+    fails_on_unsupported: bool,
     /// Whether a restart hides the error of the program.
     restarts: bool,
     compute_limit: Duration,
@@ -75,6 +77,7 @@ impl<P: Providers> Reporter<P> {
             waits: Vec::new(),
             main_panics: Vec::new(),
             fails_on_panic: settings.fails_on_panic,
+            fails_on_unsupported: settings.fails_on_unsupported,
             restarts,
             compute_limit: settings.compute_limit,
             executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
@@ -110,7 +113,7 @@ impl<P: Providers> Reporter<P> {
                     panics.push(Panic { thread, location, message });
                 }
                 Report::Warning { message, stack } => self.warn(&message, &stack),
-                Report::Loaded(path) => self.note_input(path),
+                Report::Unsupported { call, errno, stack } => self.handle_unsupported(call, errno, &stack)?,
                 Report::Crashed { process, is_first, signal, stack } => {
                     let caller = call_site(&stack).caller;
                     let text = format!("process {process:?} crashed with signal {signal} in {caller}");
@@ -266,16 +269,31 @@ impl<P: Providers> Reporter<P> {
         errors
     }
 
-    pub(super) fn note_input(&mut self, path: Vec<u8>) {
+    pub(super) fn note_input(&mut self, path: Vec<u8>) -> Arc<Inspected> {
         let file = inputs::inspect(&path);
         if self.loaded.insert(path) {
             let (name, contents) = (file.name(), file.contents());
             self.providers.note_input(&name, contents.digest);
-            // With a table, the kernel emulates the instruction.
-            if contents.reads_random && !file.has_table() {
-                self.providers.note_uncontrolled(&format!("{name} has the instruction rdrand or rdseed"));
+            if contents.random.has_others {
+                self.providers.note_uncontrolled(&format!(
+                    "{name} may have an rdrand or rdseed that cannot be patched"
+                ));
             }
         }
+        file
+    }
+
+    fn handle_unsupported(&self, call: String, errno: Errno, stack: &Stack) -> Result<(), RunError> {
+        if self.fails_on_unsupported {
+            return Err(self.fail(RunError::NotImplemented { call, caller: call_site(stack).caller }));
+        }
+        let text = format!(
+            "nodes do not support {call}, so the program got the error {:?}; `Program::fail_on_unsupported` makes this a \
+             failure",
+            io::Error::from_raw_os_error(errno).to_string()
+        );
+        self.providers.warn(&call, &text);
+        Ok(())
     }
 
     fn handle_panic(&mut self, panic: Panic) -> Result<(), RunError> {

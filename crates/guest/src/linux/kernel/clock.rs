@@ -52,6 +52,11 @@ impl Clock {
         }
     }
 
+    /// Adds time that the program has spent without the kernel.
+    pub(crate) fn advance(&mut self, time: Duration) {
+        self.ahead += time;
+    }
+
     /// Lets time pass until a near `deadline`, which saves the node a turn. Returns whether it did.
     pub(super) fn skip_to(&mut self, deadline: Duration) -> bool {
         let ahead = deadline.saturating_sub(self.node.monotonic);

@@ -21,7 +21,7 @@ mod time_stamp;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
@@ -29,14 +29,14 @@ use std::time::Duration;
 use crate::linux::wire::{Answer, Clocks, Decision, NodeConfig, Outcome, Stream};
 use clock::Clock;
 pub(crate) use files::{
-    Address, Contents, Device, Entries, Family, FileId, Files, Lock, LockOwner, NamedFile, Received, Target,
-    Timer, UnixKey, ready,
+    Address, Contents, Device, Entries, Family, FileId, Files, Interface, Lock, LockOwner, NamedFile,
+    Received, Target, Timer, UnixKey, ready,
 };
 use idle::IdleCalls;
-pub(crate) use ids::{PROCESS_ID, ThreadId};
+pub(crate) use ids::{PROCESS_ID, ThreadId, USER_ID};
 pub(crate) use process::{
-    AddressSpace, Alarm, Effect, Exit, Mapping, Memory, Origin, Process, Region, SIGPIPE, STACK_BYTES,
-    Selector, SignalAction, Source, USER_ID, bit,
+    AddressSpace, Alarm, Change, CpuTimer, Effect, Exit, Mapping, Memory, Origin, Process, Region, SIGPIPE,
+    STACK_BYTES, Selector, SignalAction, Source, bit,
 };
 pub(crate) use procfs::{MEMORY_BYTES, RELEASE, UPTIME_AT_START};
 use rng::Rng;
@@ -69,6 +69,10 @@ pub(crate) struct Kernel {
     others: BTreeMap<u32, Process>,
     /// By process.
     alarms: BTreeMap<u32, Alarm>,
+    /// By process and signal.
+    cpu_timers: BTreeMap<(u32, u8), CpuTimer>,
+    /// The monotonic time up to which they are charged.
+    cpu_timers_advanced: Duration,
     threads: Threads,
     schedule: Schedule,
     strategies: Strategies,
@@ -86,9 +90,13 @@ pub(crate) struct Node {
     pub(crate) shared_memory: SharedMemory,
     /// The paths of the machine that executables see. Empty for a function.
     pub(crate) shares: Vec<Vec<u8>>,
+    /// The unsupported calls and options that were reported.
+    pub(crate) unsupported_calls: BTreeSet<String>,
     address: Option<IpAddr>,
     seed: u64,
     entropy: Rng,
+    /// A stream of its own, because programs use `rdrand` only on some machines.
+    cpu_generator: Rng,
     time_stamp: TimeStamp,
 }
 
@@ -98,6 +106,10 @@ impl Node {
         for chunk in bytes.chunks_mut(8) {
             chunk.copy_from_slice(&self.entropy.next_u64().to_le_bytes()[..chunk.len()]);
         }
+    }
+
+    pub(crate) fn read_cpu_generator(&mut self) -> u64 {
+        self.cpu_generator.next_u64()
     }
 
     /// The bytes of `AT_RANDOM`.
@@ -121,9 +133,11 @@ impl Kernel {
             files: Files::new(config),
             shared_memory: SharedMemory::default(),
             shares: config.shares.clone(),
+            unsupported_calls: BTreeSet::new(),
             address: config.address,
             seed: config.seed,
             entropy: Rng::new(config.seed),
+            cpu_generator: Rng::new(config.seed.rotate_left(16)),
             time_stamp: TimeStamp::default(),
         };
         let (threads, schedule, idle) = (Threads::default(), Schedule::default(), IdleCalls::default());
@@ -134,6 +148,8 @@ impl Kernel {
             process,
             others,
             alarms,
+            cpu_timers: BTreeMap::new(),
+            cpu_timers_advanced: Duration::ZERO,
             threads,
             schedule,
             strategies,
@@ -194,13 +210,14 @@ impl Kernel {
 
     fn expire(&mut self) {
         let now = self.clocks().monotonic;
+        self.advance_cpu_timers();
         self.threads.wake_due(now);
         self.node.files.expire_timers(now);
         self.expire_alarms(now);
     }
 
     fn next_deadline(&self) -> Option<Duration> {
-        let alarms = self.alarms.values().map(|alarm| alarm.deadline);
+        let alarms = self.alarms.values().map(|alarm| alarm.deadline).chain(self.cpu_deadlines());
         alarms.chain(self.threads.next_deadline()).chain(self.node.files.next_deadline()).min()
     }
 
@@ -247,6 +264,8 @@ impl Kernel {
     /// that it has not handled yet interrupts the wait at once.
     pub(crate) fn wait(&mut self, thread: ThreadId, wait: Wait, deadline: Option<Duration>) {
         self.idle.reset();
+        self.advance_cpu_timers();
+        self.thread(thread).is_blocked = true;
         self.thread(thread).has_slept = wait == Wait::Time;
         self.threads.wait(thread, wait, deadline);
         self.strategies.stalls.note_wait(thread);
@@ -328,7 +347,7 @@ impl Kernel {
         let deadline = self.next_deadline();
         let awaits_signal = || self.expects_signals && self.handles_end();
         let awaits_node = || self.threads.has_waiters_for_files() && self.node.files.awaits_node();
-        if deadline.is_none() && !awaits_signal() && !awaits_node() {
+        if deadline.is_none() && !awaits_signal() && !awaits_node() && !self.threads.are_idle() {
             return Next::Deadlock;
         }
         Next::Sleep { deadline }

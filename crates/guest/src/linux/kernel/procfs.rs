@@ -66,6 +66,11 @@ impl Kernel {
         let name = thread.map(|thread| self.thread_name(thread)).filter(|name| !name.is_empty());
         let name = name.map_or_else(|| process.name(), str::to_owned);
         let (threads, pages) = (self.threads.of_process(id).count(), RESIDENT_KIB / 4);
+        let (letter, state) = match process {
+            Process { is_zombie: true, .. } => ('Z', "zombie"),
+            _ if self.threads.is_stopped(id) => ('T', "stopped"),
+            _ => ('R', "running"),
+        };
         let joined = |texts: &[Vec<u8>]| {
             Entry::File(texts.iter().flat_map(|text| [text, &b"\0"[..]].concat()).collect())
         };
@@ -124,7 +129,7 @@ impl Kernel {
                 Entry::text("1 0 254:0 / / rw - ext4 /dev/vda rw\n2 1 0:1 / /proc rw - proc proc rw\n")
             }
             ["stat"] => Entry::text(format!(
-                "{number} ({name}) R {parent} {group} {session} 0 -1 0 0 0 0 0 {} 0 0 0 20 0 {threads} 0 {} {} {pages}{}\n",
+                "{number} ({name}) {letter} {parent} {group} {session} 0 -1 0 0 0 0 0 {} 0 0 0 20 0 {threads} 0 {} {} {pages}{}\n",
                 ticks(self.node.clock.cpu_time()),
                 ticks(UPTIME_AT_START),
                 RESIDENT_KIB << 10,
@@ -134,7 +139,7 @@ impl Kernel {
             ["status"] => {
                 let user = format!("\t{USER_ID}").repeat(4);
                 Entry::text(format!(
-                    "Name:\t{name}\nUmask:\t{:04o}\nState:\tR (running)\nTgid:\t{id}\nPid:\t{number}\nPPid:\t{parent}\n\
+                    "Name:\t{name}\nUmask:\t{:04o}\nState:\t{letter} ({state})\nTgid:\t{id}\nPid:\t{number}\nPPid:\t{parent}\n\
                      TracerPid:\t0\nUid:{user}\nGid:{user}\nVmSize:\t{RESIDENT_KIB} kB\nVmHWM:\t{RESIDENT_KIB} kB\n\
                      VmRSS:\t{RESIDENT_KIB} kB\nThreads:\t{threads}\n",
                     process.umask

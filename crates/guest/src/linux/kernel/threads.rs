@@ -14,11 +14,13 @@ use super::schedule::Schedule;
 pub(crate) enum Wait {
     /// Only the deadline.
     Time,
+    /// Nothing but the end of its process, as in `sleep infinity`.
+    Forever,
     /// A wake-up of the futex at `word`.
     Futex { word: FutexWord, bits: u32, is_shared: bool },
     /// One of these files has one of its conditions.
     Files(Vec<(FileId, u32)>),
-    /// A process or a thread ends, or a child of vfork(2) returns its parent's memory.
+    /// A process changes, a thread ends, or a child of vfork(2) returns its parent's memory.
     Family,
 }
 
@@ -59,6 +61,10 @@ pub(crate) struct Thread {
     pub(crate) robust_list: u64,
     /// Whether its last wait was a sleep.
     pub(super) has_slept: bool,
+    /// Whether it waits by its own call. A thread that is preempted or spins uses CPU time.
+    pub(super) is_blocked: bool,
+    /// Whether it has been chosen, so that it has a stack to describe.
+    has_run: bool,
     state: State,
     wakeup: Wakeup,
 }
@@ -67,7 +73,12 @@ pub(crate) struct Thread {
 enum State {
     Running,
     Ready,
-    Waiting { wait: Wait, deadline: Option<Duration> },
+    /// Ready, once its process continues.
+    Stopped,
+    Waiting {
+        wait: Wait,
+        deadline: Option<Duration>,
+    },
 }
 
 #[derive(Debug, Default)]
@@ -77,6 +88,7 @@ pub(super) struct Threads {
     deadlines: BTreeSet<(Duration, ThreadId)>,
     /// Whether the last of `ready` was preempted, so that another one runs.
     is_preempted: bool,
+    stopped_processes: BTreeSet<u32>,
     added: u32,
     /// The thread that ran last, and the number of times in a row that it was chosen.
     streak: Option<(ThreadId, u32)>,
@@ -100,6 +112,8 @@ impl Threads {
             cleared_word: 0,
             robust_list: 0,
             has_slept: false,
+            is_blocked: false,
+            has_run: false,
             state: State::Ready,
             wakeup: Wakeup::Notified,
         };
@@ -131,9 +145,55 @@ impl Threads {
     }
 
     pub(super) fn preempt(&mut self, id: ThreadId) {
-        self.thread(id).state = State::Ready;
-        self.ready.push(id);
-        self.is_preempted = true;
+        self.make_ready(id);
+        self.is_preempted = self.ready.last() == Some(&id);
+    }
+
+    /// Keeps the threads of a process from being chosen. Returns `false` if it is stopped already.
+    pub(super) fn stop(&mut self, process: u32) -> bool {
+        if !self.stopped_processes.insert(process) {
+            return false;
+        }
+        for id in self.of_process(process).collect::<Vec<_>>() {
+            match self.thread(id).state {
+                State::Ready => {
+                    self.ready.retain(|ready| *ready != id);
+                    self.thread(id).state = State::Stopped;
+                }
+                // A wake-up may be spurious. The thread must not take one that another process waits for.
+                State::Waiting { wait: Wait::Futex { .. }, .. } => self.wake(id, Wakeup::Notified),
+                _ => {}
+            }
+        }
+        true
+    }
+
+    /// Undoes [`Self::stop`]. Returns `false` if the process is not stopped.
+    pub(super) fn resume(&mut self, process: u32) -> bool {
+        if !self.stopped_processes.remove(&process) {
+            return false;
+        }
+        for id in self.of_process(process).collect::<Vec<_>>() {
+            if matches!(self.thread(id).state, State::Stopped) {
+                self.make_ready(id);
+            }
+        }
+        true
+    }
+
+    pub(super) fn is_stopped(&self, process: u32) -> bool {
+        self.stopped_processes.contains(&process)
+    }
+
+    /// Whether a process uses CPU time.
+    pub(super) fn is_busy(&self, process: u32) -> bool {
+        !self.is_stopped(process) && self.of_process(process).any(|id| !self.all[&id].is_blocked)
+    }
+
+    /// Whether a thread waits forever on purpose, and none for a lock.
+    pub(super) fn are_idle(&self) -> bool {
+        !self.waiters(|wait| *wait == Wait::Forever).is_empty()
+            && self.waiters(|wait| matches!(wait, Wait::Futex { .. })).is_empty()
     }
 
     /// The threads that can run, in the order in which they became ready.
@@ -225,7 +285,7 @@ impl Threads {
     }
 
     pub(super) fn are_all_waiting(&self) -> bool {
-        self.all.values().all(|thread| matches!(thread.state, State::Waiting { .. }))
+        self.all.values().all(|thread| matches!(thread.state, State::Waiting { .. } | State::Stopped))
     }
 
     /// Whether no other thread is ready, and none has run for long.
@@ -249,7 +309,9 @@ impl Threads {
         let preempted = usize::from(std::mem::take(&mut self.is_preempted));
         let others = self.ready.len() - preempted;
         let id = self.ready.remove(schedule.pick_ready(&self.ready[..others.max(1)]));
-        self.thread(id).state = State::Running;
+        let thread = self.thread(id);
+        thread.state = State::Running;
+        thread.has_run = true;
         let before = self.streak.filter(|(last, _)| *last == id).map_or(0, |(_, times)| times);
         self.streak = Some((id, before.saturating_add(1)));
         Some(id)
@@ -265,6 +327,7 @@ impl Threads {
             // One that is shared with the machine is the end of a thread.
             State::Waiting { wait: Wait::Futex { word, is_shared: false, .. }, .. } => Some(word.offset),
             State::Waiting { .. } => Some(0),
+            State::Stopped => thread.has_run.then_some(0),
             State::Running | State::Ready => None,
         };
         self.all.iter().filter_map(|(id, thread)| Some((*id, lock(thread)?))).collect()
@@ -280,12 +343,22 @@ impl Threads {
         let State::Waiting { deadline, .. } = thread.state else {
             unreachable!("a thread with a deadline or a futex must be waiting")
         };
-        thread.state = State::Ready;
+        thread.is_blocked = false;
         thread.wakeup = wakeup;
         if let Some(deadline) = deadline {
             self.deadlines.remove(&(deadline, id));
         }
-        self.ready.push(id);
+        self.make_ready(id);
+    }
+
+    fn make_ready(&mut self, id: ThreadId) {
+        let process = self.thread(id).process;
+        if self.is_stopped(process) {
+            self.thread(id).state = State::Stopped;
+        } else {
+            self.thread(id).state = State::Ready;
+            self.ready.push(id);
+        }
     }
 
     pub(super) fn thread(&mut self, id: ThreadId) -> &mut Thread {

@@ -11,6 +11,7 @@
 mod binary;
 mod function;
 mod polling;
+pub(crate) mod random;
 mod scan;
 pub(crate) mod stub;
 mod symbols;
@@ -132,11 +133,6 @@ impl Table {
                 .unwrap_or_else(|error| panic!("cannot find the atomic operations of the program: {error}"));
         });
     }
-}
-
-/// Whether a file has the instruction `rdrand` or `rdseed`, in a function with an unwind entry.
-pub(crate) fn reads_random(file: &[u8]) -> bool {
-    Binary::parse(file).is_ok_and(|binary| scan::reads_random(&binary))
 }
 
 /// The distances from the test binary's entry point to the functions whose symbols end with these names.

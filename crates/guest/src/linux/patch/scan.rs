@@ -34,13 +34,6 @@ pub(super) fn scan<'a>(binary: &Binary<'a>, group: Group, atomic_functions: &[Ra
     sites
 }
 
-/// Whether a function has the instruction `rdrand` or `rdseed`.
-pub(super) fn reads_random(binary: &Binary<'_>) -> bool {
-    let is_instruction =
-        |candidate| binary.function_at(candidate).is_some_and(|range| is_likely(binary, &range, candidate));
-    candidates(binary, &[RANDOM]).into_iter().any(is_instruction)
-}
-
 /// The sorted addresses at which one of the patterns matches.
 fn candidates(binary: &Binary<'_>, patterns: &[Pattern]) -> Vec<u64> {
     let mut candidates = Vec::new();
@@ -82,12 +75,11 @@ const MACHINE: &[Pattern] = &[
     (Pair { bytes: [0x0F, 0x31], masks: [0xFF, 0xFF] }, |_, _| true),
     // rdtscp
     (Pair { bytes: [0x0F, 0x01], masks: [0xFF, 0xFF] }, |text, at| matches!(text[at..], [_, _, 0xF9, ..])),
-    RANDOM,
+    // rdrand and rdseed
+    (Pair { bytes: [0x0F, 0xC7], masks: [0xFF, 0xFF] }, |text, at| {
+        matches!(text[at..], [_, _, 0xF0..=0xFF, ..])
+    }),
 ];
-/// rdrand and rdseed.
-const RANDOM: Pattern = (Pair { bytes: [0x0F, 0xC7], masks: [0xFF, 0xFF] }, |text, at| {
-    matches!(text[at..], [_, _, 0xF0..=0xFF, ..])
-});
 
 const THREADS: &[Pattern] = &[
     (Pair { bytes: [0xF0, 0], masks: [0xFF, 0] }, |text, at| is_lockable(&text[at + 1..])),

@@ -49,6 +49,8 @@ struct Process {
     /// Preemptions whose stacks are still reported.
     stacks_left: u32,
     blocked: Vec<BlockedThread>,
+    /// The results of [`load`], by path.
+    loaded: BTreeMap<Vec<u8>, Vec<u64>>,
 }
 
 /// Functions of `sys` that a process needs.
@@ -114,6 +116,7 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         records_stacks: start.records_stacks,
         stacks_left: if start.records_stacks { STACKS_MAX } else { 0 },
         blocked: Vec::new(),
+        loaded: BTreeMap::new(),
     };
     PROCESS.set(Some(Box::leak(Box::new(process))));
 }
@@ -157,6 +160,21 @@ pub(crate) fn stack() -> Stack {
 /// Sends a report to the node with the next turn.
 pub(crate) fn report(report: Report) {
     with(|process| process.reports.push(report));
+}
+
+/// Reports a file of the machine as an input of the run. Returns the offsets of its random sites, which the test process
+/// finds once for all runs.
+pub(crate) fn load(path: &[u8]) -> Vec<u64> {
+    with(|process| {
+        if !process.loaded.contains_key(path) {
+            process.send(Step::Load(path.to_vec()));
+            match process.receive() {
+                Reply::Offsets(offsets) => process.loaded.insert(path.to_vec(), offsets),
+                reply => unreachable!("the node must answer with offsets, not with {reply:?}"),
+            };
+        }
+        process.loaded[path].clone()
+    })
 }
 
 /// Buffers the program's output. The node gets it at the end of the turn, or earlier if the buffer is full.
@@ -214,7 +232,9 @@ impl Process {
                 }
             }
             Reply::Describe => return false,
-            reply @ Reply::Decisions(_) => unreachable!("the node must not answer a wait with {reply:?}"),
+            reply @ (Reply::Decisions(_) | Reply::Offsets(_)) => {
+                unreachable!("the node must not answer a wait with {reply:?}")
+            }
         }
         true
     }

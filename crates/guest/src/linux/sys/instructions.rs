@@ -9,15 +9,7 @@ pub(super) fn emulate(site: Site, registers: &Interrupted) {
     if site.kind == Kind::Random {
         let mut bytes = [0; 8];
         in_kernel(|| process::with_kernel(|kernel| kernel.node.fill_random(&mut bytes)));
-        let (register, value) = (NUMBERED[usize::from(site.register % 16)], u64::from_le_bytes(bytes));
-        let value = match site.register / 16 {
-            2 => registers.read().get(register) & !0xFFFF | value & 0xFFFF,
-            4 => value & 0xFFFF_FFFF,
-            _ => value,
-        };
-        registers.set(register, value);
-        registers.set(libc::REG_EFL, registers.read().get(libc::REG_EFL) & !STATUS_FLAGS | CARRY_FLAG);
-        return;
+        return set_random(site.register, u64::from_le_bytes(bytes), registers);
     }
     let cycles = in_kernel(|| {
         process::maybe_preempt();
@@ -29,6 +21,18 @@ pub(super) fn emulate(site: Site, registers: &Interrupted) {
     if site.kind == Kind::CounterAndCpu {
         registers.set(libc::REG_RCX, 0);
     }
+}
+
+/// Completes an `rdrand` or `rdseed` whose operand is `target`, in the form of [`Site::register`].
+pub(super) fn set_random(target: u8, value: u64, registers: &Interrupted) {
+    let (before, register) = (registers.read(), NUMBERED[usize::from(target % 16)]);
+    let value = match target / 16 {
+        2 => before.get(register) & !0xFFFF | value & 0xFFFF,
+        4 => value & 0xFFFF_FFFF,
+        _ => value,
+    };
+    registers.set(register, value);
+    registers.set(libc::REG_EFL, before.get(libc::REG_EFL) & !STATUS_FLAGS | CARRY_FLAG);
 }
 
 /// Outside of the program, only a replaced allocator uses these instructions. It gets zeros.

@@ -99,6 +99,8 @@ pub(crate) enum Step {
     Describe(Vec<BlockedThread>),
     /// The process needs decisions about threads. Time does not advance meanwhile.
     Decide(Decision),
+    /// The process maps this file of the machine as code for the first time. Time does not advance meanwhile.
+    Load(Vec<u8>),
     /// The program has ended.
     End(ExitReason),
 }
@@ -208,8 +210,12 @@ pub(crate) enum Report {
         message: String,
         stack: Stack,
     },
-    /// A process has mapped this file of the machine as code.
-    Loaded(Vec<u8>),
+    /// An executable has used a call or an option that nodes lack, and has got this error.
+    Unsupported {
+        call: String,
+        errno: Errno,
+        stack: Stack,
+    },
     /// A process has crashed. Unless it is the first one, the program continues.
     Crashed {
         process: String,
@@ -241,6 +247,8 @@ pub(crate) enum Reply {
     Describe,
     /// The reply to [`Step::Decide`].
     Decisions(Vec<u64>),
+    /// The reply to [`Step::Load`]: the offsets of its [random sites](crate::linux::patch::random).
+    Offsets(Vec<u64>),
 }
 
 /// The events that a process waited for.

@@ -89,6 +89,10 @@ fn times(report: &mut Report, _: &Path) {
     report.add("set", file.metadata().map(|found| (found.mtime(), found.mtime_nsec(), found.atime())));
     report.add("one of both", call!(SYS_utimensat, AT_FDCWD, c"segment", &[5, 0, 0, libc::UTIME_OMIT]));
     report.add("the other stays", file.metadata().map(|found| (found.mtime(), found.atime())));
+    let times = || file.metadata().map(|found| (found.atime(), found.mtime(), found.mtime_nsec()));
+    report.add("utime", call!(SYS_utime, c"segment", &[1_i64, 2]).and_then(|_| times()));
+    report.add("utimes", call!(SYS_utimes, c"segment", &[3_i64, 0, 4, 5]).and_then(|_| times()));
+    report.add("futimesat", call!(SYS_futimesat, fd(&file), 0, &[6_i64, 0, 7, 8]).and_then(|_| times()));
     report.add("after a rename", fs::rename("segment", "old").and_then(|()| is_young("old")));
     report.add("after a write", file.write_all(b"x").and_then(|()| is_young("old")));
     report.add("no time", call!(SYS_utimensat, AT_FDCWD, c"old", &[0_i64, -5, 0, 0]));

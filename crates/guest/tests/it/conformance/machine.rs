@@ -88,6 +88,11 @@ fn scheduling(report: &mut Report, _: &Path) {
     report
         .add("policy", call!(SYS_sched_getscheduler, 0).map(|policy| policy != i64::from(libc::SCHED_FIFO)));
     report.add("priority", call!(SYS_sched_getparam, 0, &mut priority).map(|_| priority));
+    report.add("no policy", call!(SYS_sched_setscheduler, 0, 99, &0));
+    report.add("no priority", call!(SYS_sched_setscheduler, 0, libc::SCHED_OTHER, &1));
+    report.add("the only priority", call!(SYS_sched_setparam, 0, &0));
+    report.add("another priority", call!(SYS_sched_setparam, 0, &1));
+    report.add("time slice", call!(SYS_sched_rr_get_interval, 0, &mut [0_i64; 2]));
     for policy in [libc::SCHED_OTHER, libc::SCHED_FIFO, 99] {
         report.add("least", call!(SYS_sched_get_priority_min, policy));
         report.add("most", call!(SYS_sched_get_priority_max, policy));

@@ -3,11 +3,13 @@
 //! A program records only facts that hold on each Linux, for root and for other users.
 
 mod attributes;
+mod children;
 mod entries;
 mod files;
 mod io;
 mod machine;
 mod mappings;
+mod options;
 mod ports;
 mod processes;
 mod signals;
@@ -123,8 +125,10 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 10] = [
+    const MODULES: [&[Part]; 12] = [
         attributes::PARTS,
+        children::PARTS,
+        options::PARTS,
         entries::PARTS,
         files::PARTS,
         io::PARTS,

@@ -18,14 +18,14 @@ use crate::raw::{self, call, fd, peek, poke};
 conformance!(executables only: commands, scripts, forks, groups, locks, shared_memory, handlers, bad_pointers, sent_files, notifications);
 
 /// Starts a child that exits with the result of `main`.
-fn fork(main: impl FnOnce() -> i64) -> i64 {
+pub(super) fn fork(main: impl FnOnce() -> i64) -> i64 {
     match raw::fork() {
         0 => call!(SYS_exit_group, main()).unwrap(),
         child => child.into(),
     }
 }
 
-fn status(child: i64) -> io::Result<i32> {
+pub(super) fn status(child: i64) -> io::Result<i32> {
     let mut status = 0;
     call!(SYS_wait4, child, &mut status).map(|_| status)
 }

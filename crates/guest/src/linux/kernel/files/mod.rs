@@ -9,6 +9,7 @@ mod inotify;
 mod locks;
 mod named;
 mod pending;
+mod pidfd;
 mod pipe;
 mod requests;
 mod signal;
@@ -32,7 +33,7 @@ use pending::Pending;
 use pipe::{Pipe, PipeEnd};
 use requests::{Owner, Requests};
 use signal::{Notification, SignalFile};
-pub(crate) use sockets::{Address, Family, NAME_SERVER, Received, Target, UnixKey};
+pub(crate) use sockets::{Address, Family, Interface, NAME_SERVER, Received, Target, UnixKey};
 use sockets::{Network, Socket};
 pub(crate) use timer::Timer;
 
@@ -114,6 +115,10 @@ enum Kind {
     Epoll(Epoll),
     Inotify(Inotify),
     Signals(SignalFile),
+    Process {
+        process: u32,
+        has_ended: bool,
+    },
     /// Has no descriptor.
     Pending(Pending),
 }
@@ -242,7 +247,7 @@ impl Files {
             Kind::Timer(timer) => self.forget_timer(id, timer),
             Kind::Inotify(_) => drop(self.inotify_instances.remove(&id)),
             Kind::Signals(file) => self.close_signal_file(id, file),
-            Kind::Device(..) | Kind::Event(_) | Kind::Epoll(_) | Kind::Pending(_) => {}
+            Kind::Device(..) | Kind::Event(_) | Kind::Epoll(_) | Kind::Process { .. } | Kind::Pending(_) => {}
         }
     }
 
@@ -259,6 +264,7 @@ impl Files {
             Kind::Epoll(epoll) => ready::when(self.has_epoll_events(epoll), ready::IN),
             Kind::Inotify(inotify) => ready::when(inotify.has_events(), ready::IN),
             Kind::Signals(file) => file.readiness(),
+            Kind::Process { has_ended, .. } => ready::when(*has_ended, ready::IN),
             Kind::Pending(pending) => ready::when(pending.outcome.is_some(), ready::IN),
         }
     }

@@ -66,7 +66,8 @@ impl Files {
 
     pub(in crate::linux::kernel) fn directories_at(&self, path: &[u8]) -> Vec<FileId> {
         let is_it = |file: &NamedFile| file.stat.file_type == FileType::Directory && file.path == path;
-        let found = self.open.iter().filter(|(_, file)| matches!(&file.kind, Kind::Named(file) if is_it(file)));
+        let found =
+            self.open.iter().filter(|(_, file)| matches!(&file.kind, Kind::Named(file) if is_it(file)));
         found.map(|(id, _)| *id).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use std::mem::{replace, take};
 
-use super::signals::{Origin, SIGCHLD};
+use super::signals::{Origin, SIGCHLD, SIGCONT};
 use super::{Memory, Process, SignalAction};
 use crate::linux::kernel::{FileId, Kernel, PROCESS_ID, ThreadId};
 use crate::linux::wire::{Errno, ExitReason};
@@ -14,20 +14,42 @@ pub(crate) enum Exit {
     Signal(u8),
 }
 
-impl Exit {
+/// A change of a process for which its parent can wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Change {
+    Ended(Exit),
+    Stopped(u8),
+    Continued,
+}
+
+impl Change {
     /// The status of wait(2).
     pub(crate) fn status(self) -> i32 {
         match self {
-            Self::Code(code) => i32::from(code) << 8,
-            Self::Signal(signal) => signal.into(),
+            Self::Ended(Exit::Code(code)) => i32::from(code) << 8,
+            Self::Ended(Exit::Signal(signal)) => signal.into(),
+            Self::Stopped(signal) => i32::from(signal) << 8 | 0x7F,
+            Self::Continued => 0xFFFF,
         }
     }
 
-    /// The origin of the SIGCHLD about this end of a process.
+    /// The origin of the SIGCHLD about this change.
     pub(crate) fn origin(self, sender: u32) -> Origin {
+        let (code, status) = match self {
+            Self::Ended(Exit::Code(code)) => (libc::CLD_EXITED, code),
+            Self::Ended(Exit::Signal(signal)) => (libc::CLD_KILLED, signal),
+            Self::Stopped(signal) => (libc::CLD_STOPPED, signal),
+            Self::Continued => (libc::CLD_CONTINUED, SIGCONT),
+        };
+        Origin { code, sender, status }
+    }
+
+    /// The option of waitid(2) that asks for it.
+    fn option(self) -> i32 {
         match self {
-            Self::Code(status) => Origin { code: libc::CLD_EXITED, sender, status },
-            Self::Signal(status) => Origin { code: libc::CLD_KILLED, sender, status },
+            Self::Ended(_) => libc::WEXITED,
+            Self::Stopped(_) => libc::WSTOPPED,
+            Self::Continued => libc::WCONTINUED,
         }
     }
 }
@@ -116,6 +138,7 @@ impl Kernel {
             limits: parent.limits.clone(),
             death_signal: 0,
             exit: None,
+            change: None,
             ..*parent
         };
         for file in child.descriptors.files().chain(child.mappings.files()) {
@@ -175,8 +198,11 @@ impl Kernel {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
         self.set_alarm(None);
+        self.cpu_timers.retain(|(id, _), _| *id != self.process.id);
+        self.node.files.note_end_of_process(self.process.id);
         let process = &mut self.process;
         (process.exit, process.is_zombie, process.lender, process.memory) = (Some(exit), true, None, None);
+        process.change = Some(Change::Ended(exit));
         let (id, parent) = (process.id, process.parent);
         self.others.retain(|_, child| child.parent != id || !child.is_zombie);
         for child in self.others.values().filter(|it| it.parent == id).map(|it| it.id).collect::<Vec<_>>() {
@@ -192,21 +218,24 @@ impl Kernel {
             }
             // A wait for this child returns its status, and is not interrupted by the signal.
             self.wake_family_waiters();
-            self.signal_process(parent, SIGCHLD, None, Some(exit.origin(id)));
+            self.signal_process(parent, SIGCHLD, None, Some(Change::Ended(exit).origin(id)));
         }
         self.wake_family_waiters();
     }
 
-    /// A child of the running process that has ended. Unless it `stays`, it is then gone.
-    pub(crate) fn reap(&mut self, selector: Selector, stays: bool) -> Result<Option<(u32, Exit)>, Errno> {
+    /// A change of a child of the running process. `options` are those of waitid(2).
+    pub(crate) fn reap(&mut self, selector: Selector, options: i32) -> Result<Option<(u32, Change)>, Errno> {
         let is_meant = |child: &&Process| child.parent == self.process.id && selector.matches(child);
         let mut children = self.others.values().filter(is_meant).peekable();
         children.peek().ok_or(libc::ECHILD)?;
-        let ended = children.find_map(|child| Some((child.id, child.exit.filter(|_| child.is_zombie)?)));
-        if let Some((id, _)) = ended.filter(|_| !stays) {
-            self.others.remove(&id);
+        let is_wanted = |change: &Change| options & change.option() != 0;
+        let found = children.find_map(|child| Some((child.id, child.change.filter(is_wanted)?)));
+        match found.filter(|_| options & libc::WNOWAIT == 0) {
+            Some((id, Change::Ended(_))) => drop(self.others.remove(&id)),
+            Some((id, _)) => self.existing_process(id).change = None,
+            None => {}
         }
-        Ok(ended)
+        Ok(found)
     }
 
     /// The cause of the first process's end, once there is one.

@@ -1,19 +1,22 @@
 //! The state that the threads of one process share.
 
 mod address_space;
+mod cpu_timers;
 mod descriptors;
 mod directories;
 mod family;
 mod mappings;
 mod signals;
+mod stops;
 
 use std::collections::BTreeMap;
 
 use super::{FileId, Kernel, PROCESS_ID, ThreadId};
 use crate::linux::wire::Errno;
 pub(crate) use address_space::{AddressSpace, Memory, Region, Source};
+pub(crate) use cpu_timers::CpuTimer;
 use descriptors::{DESCRIPTORS_MAX, Descriptor, Descriptors};
-pub(crate) use family::{Exit, Selector};
+pub(crate) use family::{Change, Exit, Selector};
 pub(crate) use mappings::Mapping;
 use mappings::Mappings;
 pub(super) use signals::SIGIO;
@@ -30,7 +33,9 @@ pub(crate) struct Process {
     pub(crate) death_signal: u8,
     /// Set when the threads begin to end.
     pub(crate) exit: Option<Exit>,
-    is_zombie: bool,
+    pub(crate) is_zombie: bool,
+    /// The change for which the parent has not waited yet.
+    change: Option<Change>,
     /// `None` for a function, which uses the machine's addresses.
     pub(crate) memory: Option<Memory>,
     /// The thread that waits in vfork(2) while this process uses its memory.
@@ -158,7 +163,5 @@ impl Kernel {
 
 /// The path at which a function finds its binary.
 pub(super) const BINARY: &str = "/usr/bin/program";
-/// The user and the group of every program and file.
-pub(crate) const USER_ID: u32 = 1000;
 /// The usual stack size of a program's first thread.
 pub(crate) const STACK_BYTES: usize = 8 << 20;

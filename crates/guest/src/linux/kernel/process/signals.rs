@@ -114,6 +114,10 @@ impl Signals {
         self.origins.remove(&signal).unwrap_or_default()
     }
 
+    pub(crate) fn has_handlers(&self) -> bool {
+        self.actions.values().any(|action| action.has_handler())
+    }
+
     /// Whether a handler waits for a signal that asks programs to end.
     pub(crate) fn handles_end(&self) -> bool {
         [libc::SIGTERM, libc::SIGINT, libc::SIGHUP, libc::SIGQUIT]
@@ -163,9 +167,8 @@ impl Kernel {
     /// Sends a signal from outside of the node to the first process.
     pub(crate) fn signal_program(&mut self, signal: u8) -> Effect {
         // The process group of the first process is orphaned, so Linux discards the stop signals of a terminal.
-        let is_stop = matches!(i32::from(signal), libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU);
         let action = self.find_process(PROCESS_ID).map(|process| process.signals.action(signal));
-        if is_stop && !action.is_some_and(SignalAction::has_handler) {
+        if is_stop(signal) && !action.is_some_and(SignalAction::has_handler) {
             return Effect::None;
         }
         self.signal_process(PROCESS_ID, signal, None, None)
@@ -179,6 +182,9 @@ impl Kernel {
         thread: Option<ThreadId>,
         origin: Option<Origin>,
     ) -> Effect {
+        if signal == SIGCONT {
+            self.continue_process(id);
+        }
         let threads: Vec<_> = thread.map_or_else(|| self.threads.of_process(id).collect(), |one| vec![one]);
         let Some(process) = self.find_process(id).filter(|_| !threads.is_empty()) else {
             return Effect::None;
@@ -205,8 +211,16 @@ impl Kernel {
         match handler {
             SignalAction::IGNORE => return Effect::None,
             SignalAction::DEFAULT if is_harmless => return Effect::None,
+            SignalAction::DEFAULT if is_stop(signal) && self.node.runs_executables() => {
+                self.stop_process(id, signal);
+                return Effect::None;
+            }
             SignalAction::DEFAULT => {
                 self.kill_process(id, Exit::Signal(signal));
+                // Other signals end a stopped process only when it continues.
+                if signal == SIGKILL {
+                    self.threads.resume(id);
+                }
                 if id == PROCESS_ID {
                     return Effect::Ends;
                 }
@@ -285,6 +299,10 @@ pub(crate) fn bit(signal: u8) -> u64 {
     1 << (signal - 1)
 }
 
+fn is_stop(signal: u8) -> bool {
+    matches!(i32::from(signal), libc::SIGSTOP | libc::SIGTSTP | libc::SIGTTIN | libc::SIGTTOU)
+}
+
 fn lowest(signals: u64) -> Option<u8> {
     (signals != 0).then(|| signals.trailing_zeros().to_le_bytes()[0] + 1)
 }
@@ -293,5 +311,6 @@ const SIGKILL: u8 = 9;
 pub(crate) const SIGPIPE: u8 = 13;
 const SIGALRM: u8 = 14;
 pub(super) const SIGCHLD: u8 = 17;
-const SIGSTOP: u8 = 19;
+pub(super) const SIGCONT: u8 = 18;
+pub(super) const SIGSTOP: u8 = 19;
 pub(in crate::linux::kernel) const SIGIO: u8 = 29;

@@ -4,10 +4,12 @@
 
 use super::arguments::{Fd, Flags, Ptr};
 use super::fs::{contents, locks};
+use super::net::interfaces;
 use super::waiting::{OnSignal, holding, until_ready};
-use super::{COMMON_FLAGS, install, refuse};
+use super::{COMMON_FLAGS, install, install_pair, unsupported};
 use crate::linux::kernel::{Contents, FileId, Files, ready};
-use crate::linux::process::{with_files, with_kernel};
+use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::machine::runs_executable;
 use crate::linux::wire::Errno;
 
 pub(super) fn close(fd: Fd) -> Result<(), Errno> {
@@ -94,7 +96,7 @@ pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<
         | libc::F_OFD_GETLK
         | libc::F_OFD_SETLK
         | libc::F_OFD_SETLKW => locks::control(file, command, argument).map(|()| 0),
-        _ => refuse("fcntl", format_args!("command {command}")),
+        _ => Err(unsupported(format!("fcntl with command {command}"), libc::EINVAL)),
     }
 }
 
@@ -116,8 +118,22 @@ pub(super) fn ioctl(fd: Fd, request: Flags, value: Ptr<i32>) -> Result<(), Errno
             kernel.process.descriptors.get_mut(fd.0)?.closes_on_exec = request == libc::FIOCLEX;
             Ok(())
         }),
-        _ => Err(libc::ENOTTY),
+        request @ libc::SIOCGIFNAME..=libc::SIOCGIFMAP => {
+            with_files(|files| files.socket_kind(file)).map_err(|_| libc::ENOTTY)?;
+            interfaces::control(request, value.cast()).unwrap_or_else(|| Err(unknown_ioctl(request)))
+        }
+        libc::TIOCOUTQ => value.write(int(with_files(|files| files.unsent_bytes(file))?)),
+        request => Err(unknown_ioctl(request)),
     }
+}
+
+fn unknown_ioctl(request: u64) -> Errno {
+    /// The types of the requests for terminals, block devices and Btrfs. No file of a node is one of these.
+    const ABSENT: [u8; 3] = [b'T', 0x12, 0x94];
+    if !runs_executable() || ABSENT.contains(&request.to_le_bytes()[1]) {
+        return libc::ENOTTY;
+    }
+    unsupported(format!("ioctl with request {request:#x}"), libc::ENOTTY)
 }
 
 pub(super) fn pipe(ends: Ptr<[i32; 2]>) -> Result<(), Errno> {
@@ -137,19 +153,6 @@ pub(super) fn eventfd2(value: u32, flags: Flags) -> Result<i32, Errno> {
     install(flags, |files| files.open_event(value.into(), is_semaphore))
 }
 
-pub(super) fn install_pair(
-    ends: Ptr<[i32; 2]>,
-    flags: Flags,
-    open: impl FnOnce(&mut Files) -> [FileId; 2],
-) -> Result<(), Errno> {
-    let ends = ends.optional().ok_or(libc::EFAULT)?;
-    with_kernel(|kernel| {
-        kernel.process.descriptors.check_capacity(2)?;
-        let [one, other] = open(&mut kernel.node.files);
-        ends.write([kernel.install(one, flags.0)?, kernel.install(other, flags.0)?])
-    })
-}
-
 fn set_status_flags(file: FileId, flags: Flags) -> i32 {
     const OF_FILES: i32 = libc::O_APPEND | libc::O_DIRECT | libc::O_NOATIME;
     let stops_appending = with_files(|files| {
@@ -162,7 +165,8 @@ fn set_status_flags(file: FileId, flags: Flags) -> i32 {
         })
     });
     if stops_appending {
-        refuse("fcntl", "flags that remove O_APPEND");
+        // Few programs check this call, and after an error their writes would go to other offsets.
+        process::end_not_implemented("fcntl with flags that remove O_APPEND".into());
     }
     0
 }

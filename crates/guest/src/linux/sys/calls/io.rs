@@ -77,7 +77,7 @@ pub(super) fn sendfile(target: Fd, source: Fd, offset: Ptr<u64>, length: usize) 
         return Err(libc::ENOSYS);
     }
     let ((target, Class::Stream), (source, Class::Named)) =
-        (classify(target, None)?, classify(source, None)?)
+        (classify(target, None)?, classify(source, offset.cast().read_optional()?)?)
     else {
         return Err(libc::EINVAL);
     };

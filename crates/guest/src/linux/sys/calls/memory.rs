@@ -3,16 +3,19 @@
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 
+use memmap2::Mmap;
+
 use super::arguments::{Fd, Flags, Ptr};
 use super::fs::contents;
 use super::fs::path::Resolved;
-use super::refuse;
+use super::unsupported;
 use super::waiting::holding;
 use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
+use crate::linux::patch::random::{RandomSites, UD1};
 use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::machine::memory::{self as machine, Request, forward_to_host, pages};
 use crate::linux::sys::machine::runs_executable;
-use crate::linux::wire::{Errno, Handle, Report};
+use crate::linux::wire::{Errno, Handle};
 
 pub(super) fn brk(end: Ptr<u8>) -> Result<u64, Errno> {
     // SAFETY: the program made this call for itself.
@@ -152,14 +155,23 @@ pub(super) fn membarrier(command: i32) -> Result<i32, Errno> {
 
 /// Maps memory for the program. `file` is set if the memory is the page cache of that file.
 pub(super) fn map(request: Request, source: Option<Source>, file: Option<FileId>) -> Result<u64, Errno> {
-    let code = source.as_ref().filter(|it| it.is_on_machine && request.protection & libc::PROT_EXEC != 0);
-    if let Some(code) = code.filter(|_| runs_executable()) {
-        process::report(Report::Loaded(code.name.to_vec()));
-    }
+    let is_code = request.protection & libc::PROT_EXEC != 0 && request.descriptor >= 0 && runs_executable();
+    let is_shared = request.flags & libc::MAP_TYPE != libc::MAP_PRIVATE;
+    let random_sites = match &source {
+        Some(source) if is_code && source.is_on_machine => process::load(&source.name),
+        // SAFETY: no other thread of the program runs while the file is read.
+        Some(_) if is_code && !is_shared => unsafe { Mmap::map(request.descriptor) }
+            .map_or_else(|_| Vec::new(), |file| RandomSites::find(&file).offsets),
+        _ => Vec::new(),
+    };
     // SAFETY: the program asked for this mapping, or is being loaded.
     let start = unsafe { machine::map(request, source) }?;
-    let (memory, is_shared) =
-        (pages(start, request.length), request.flags & libc::MAP_TYPE != libc::MAP_PRIVATE);
+    let mapped = random_sites.iter().filter_map(|offset| offset.checked_sub(request.offset));
+    for offset in mapped.filter(|offset| *offset < request.length && !is_shared) {
+        // SAFETY: the byte is in the new, private mapping. The trap that it causes emulates the old instruction.
+        unsafe { machine::patch(start + offset, UD1, request.protection) }?;
+    }
+    let memory = pages(start, request.length);
     replace(&memory.clone(), file.map(|file| Mapping { memory, file, is_shared }));
     Ok(start)
 }
@@ -194,7 +206,7 @@ fn writer(file: FileId, call: &str) -> Result<Handle, Errno> {
     match named {
         (_, flags) if flags & libc::O_ACCMODE != libc::O_RDWR => Err(libc::EACCES),
         (_, flags) if flags & libc::O_APPEND != 0 => {
-            refuse(call, "write access to a file opened with O_APPEND")
+            Err(unsupported(format!("{call} with write access to a file opened with O_APPEND"), libc::EACCES))
         }
         (Contents::Disk(handle), _) => Ok(handle),
         _ => Err(libc::ENODEV),

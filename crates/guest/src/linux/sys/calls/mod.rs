@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use crate::linux::kernel::{FileId, Files};
 use crate::linux::process;
 use crate::linux::wire::{Errno, Report};
-use arguments::Flags;
+use arguments::{Flags, Ptr};
 pub(super) use net::{encode_address, look_up};
 pub(super) use processes::{adopt_memory, execute_first};
 pub(super) use signals::{SignalInfo, deliver_fault};
@@ -49,7 +49,7 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
     let mut line = TRACES.load(Ordering::Relaxed).then(String::new);
     // SAFETY: the caller guarantees this.
     let answer = unsafe { table::answer(number, registers, line.as_mut()) };
-    let answer = answer.unwrap_or_else(|| process::end_not_implemented(names::of_call(number)));
+    let answer = answer.unwrap_or_else(|| Err(unsupported(names::of_call(number), libc::ENOSYS)));
     if let Some(arguments) = line {
         let result = match answer {
             // Addresses differ between processes of some machines.
@@ -87,9 +87,32 @@ fn install(flags: Flags, open: impl FnOnce(&mut Files) -> FileId) -> Result<i32,
     })
 }
 
-/// Ends the program, because nodes have this call, but not with these arguments.
-fn refuse(call: &str, arguments: impl std::fmt::Display) -> ! {
-    process::end_not_implemented(format!("{call} with {arguments}"))
+/// The same for two files, whose descriptors go to `ends`.
+fn install_pair(
+    ends: Ptr<[i32; 2]>,
+    flags: Flags,
+    open: impl FnOnce(&mut Files) -> [FileId; 2],
+) -> Result<(), Errno> {
+    let ends = ends.optional().ok_or(libc::EFAULT)?;
+    process::with_kernel(|kernel| {
+        kernel.process.descriptors.check_capacity(2)?;
+        let [one, other] = open(&mut kernel.node.files);
+        ends.write([kernel.install(one, flags.0)?, kernel.install(other, flags.0)?])
+    })
+}
+
+/// Returns `errno`, the answer of a kernel that lacks `call`, and reports the first such use. A function ends instead,
+/// because its author can avoid the call.
+fn unsupported(call: String, errno: Errno) -> Errno {
+    require_executable(&call);
+    let is_new = process::with_kernel(|kernel| {
+        let known = &mut kernel.node.unsupported_calls;
+        known.len() < UNSUPPORTED_CALLS_MAX && known.insert(call.clone())
+    });
+    if is_new {
+        process::report(Report::Unsupported { call, errno, stack: process::stack() });
+    }
+    errno
 }
 
 /// Ends a function that makes a call which only the C library of an executable needs.
@@ -107,4 +130,6 @@ fn errno(error: Error) -> Errno {
 
 /// The flags that calls which make a descriptor have in common.
 const COMMON_FLAGS: i32 = libc::O_NONBLOCK | libc::O_CLOEXEC;
+/// Each report has a copy of a stack.
+const UNSUPPORTED_CALLS_MAX: usize = 64;
 const ADDRESS_MIN: i64 = 1 << 45;

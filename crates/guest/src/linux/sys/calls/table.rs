@@ -1,11 +1,11 @@
 //! The table of system calls. Each handler has the name of its call, and its signature decodes the registers.
 //!
-//! A call that is not here ends the run. So a new call needs a handler, a line here, and a conformance test.
+//! A call that is not here is [unsupported](super::unsupported). A new call needs a handler, a line here, and a conformance test.
 
 use super::fs::{attributes, entries, locks, open, shared, sync, watch};
 use super::handler::{Answer, Handler};
 use super::net::{messages, sockets};
-use super::processes::{clone, exec, exit, groups, segments};
+use super::processes::{clone, exec, exit, groups, pidfd, segments};
 use super::{descriptors, identity, io, memory, poll, signals, threads, time};
 use crate::linux::sys::machine::runs_executable;
 
@@ -111,6 +111,9 @@ table! {
         SYS_lchown => lchown,
         SYS_fchown => fchown,
         SYS_fchownat => fchownat,
+        SYS_utime => utime,
+        SYS_utimes => utimes,
+        SYS_futimesat => futimesat,
         SYS_utimensat => utimensat,
         SYS_umask => umask,
     }
@@ -183,7 +186,10 @@ table! {
         SYS_getpriority => getpriority,
         SYS_setpriority => setpriority,
         SYS_sched_getscheduler => sched_getscheduler,
+        SYS_sched_setscheduler => sched_setscheduler,
         SYS_sched_getparam => sched_getparam,
+        SYS_sched_setparam => sched_setparam,
+        SYS_sched_rr_get_interval => sched_rr_get_interval,
         SYS_sched_get_priority_max => sched_get_priority_max,
         SYS_sched_get_priority_min => sched_get_priority_min,
     }
@@ -198,12 +204,17 @@ table! {
     }
     mod exec {
         SYS_execve => execve,
+        SYS_execveat => execveat,
     }
     mod exit {
         SYS_exit => exit,
         SYS_exit_group => exit_group,
         SYS_wait4 => wait4,
         SYS_waitid => waitid,
+    }
+    mod pidfd {
+        SYS_pidfd_open => pidfd_open,
+        SYS_pidfd_send_signal => pidfd_send_signal,
     }
     mod groups {
         SYS_getpid => getpid,
@@ -275,7 +286,7 @@ table! {
     // Programs probe these calls, and do without them on a kernel that lacks them.
     const ENOSYS {
         SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register, SYS_io_setup, SYS_copy_file_range,
-        SYS_splice, SYS_openat2, SYS_epoll_pwait2, SYS_pidfd_open,
+        SYS_splice, SYS_openat2, SYS_epoll_pwait2,
         SYS_futex_waitv, SYS_rseq, SYS_get_mempolicy, SYS_set_mempolicy, SYS_mbind, SYS_pkey_alloc,
         SYS_userfaultfd, SYS_perf_event_open, SYS_bpf, SYS_fanotify_init, SYS_name_to_handle_at,
         SYS_landlock_create_ruleset, SYS_keyctl,
@@ -284,9 +295,14 @@ table! {
     const ENOSYS if runs_executable {
         SYS_timer_create, SYS_mincore, SYS_fchmodat2,
     }
+    // These need privileges.
     const EPERM if runs_executable {
         SYS_setgroups, SYS_capset, SYS_chroot, SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
-        SYS_clock_settime, SYS_sched_setscheduler, SYS_mlockall, SYS_ptrace,
+        SYS_clock_settime, SYS_mlockall, SYS_ptrace, SYS_acct, SYS_delete_module,
+        SYS_finit_module, SYS_fsmount, SYS_fsopen, SYS_fspick, SYS_init_module, SYS_ioperm, SYS_iopl,
+        SYS_kexec_file_load, SYS_kexec_load, SYS_mount_setattr, SYS_move_mount, SYS_open_by_handle_at,
+        SYS_pivot_root, SYS_quotactl, SYS_reboot, SYS_setdomainname, SYS_setns, SYS_swapoff, SYS_swapon,
+        SYS_syslog, SYS_umount2, SYS_vhangup,
     }
     // The file system has no extended attributes.
     const EOPNOTSUPP {

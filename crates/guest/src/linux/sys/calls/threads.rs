@@ -1,8 +1,10 @@
 //! Calls about threads: futexes, names and scheduling.
 
-use super::arguments::{Flags, Ptr, Text};
-use super::refuse;
+use std::time::Duration;
+
+use super::arguments::{Flags, Ptr, Text, timespec};
 use super::time::{after, to_monotonic};
+use super::unsupported;
 use crate::linux::kernel::{FutexWord, PROCESSORS, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, runs_executable};
@@ -27,7 +29,7 @@ pub(super) fn futex(
     let bits = match command {
         libc::FUTEX_WAIT | libc::FUTEX_WAKE => u32::MAX,
         libc::FUTEX_WAIT_BITSET | libc::FUTEX_WAKE_BITSET => bits.0.cast_unsigned(),
-        _ => refuse("futex", format_args!("operation {command}")),
+        _ => return Err(unsupported(format!("futex with operation {command}"), libc::ENOSYS)),
     };
     if matches!(command, libc::FUTEX_WAKE | libc::FUTEX_WAKE_BITSET) {
         let woken = wake(word, bits, value);
@@ -112,10 +114,14 @@ pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
         | libc::PR_SET_THP_DISABLE
         | libc::PR_SET_NO_NEW_PRIVS
         | libc::PR_SET_TIMERSLACK => Ok(()),
-        // The error of a kernel without the option. Common libraries of executables probe many.
+        // Common libraries probe these, and expect the error of a kernel without the option.
         libc::PR_SET_VMA | PR_GET_AUXV => Err(libc::EINVAL),
-        _ if runs_executable() => Err(libc::EINVAL),
-        _ => refuse("prctl", format_args!("option {option}")),
+        libc::PR_CAPBSET_READ | libc::PR_CAP_AMBIENT | libc::PR_GET_SECUREBITS | libc::PR_GET_THP_DISABLE
+            if runs_executable() =>
+        {
+            Err(libc::EINVAL)
+        }
+        _ => Err(unsupported(format!("prctl with option {option}"), libc::EINVAL)),
     }
 }
 
@@ -149,8 +155,24 @@ pub(super) fn sched_getscheduler(thread: u32) -> Result<i32, Errno> {
     with_thread(thread, |_| libc::SCHED_OTHER)
 }
 
+/// Nodes have only the default policy.
+pub(super) fn sched_setscheduler(thread: u32, policy: i32, priority: Ptr<i32>) -> Result<(), Errno> {
+    sched_get_priority_min(policy & !libc::SCHED_RESET_ON_FORK)?;
+    if policy == libc::SCHED_OTHER { sched_setparam(thread, priority) } else { Err(libc::EPERM) }
+}
+
 pub(super) fn sched_getparam(thread: u32, priority: Ptr<i32>) -> Result<(), Errno> {
     priority.write(with_thread(thread, |_| 0)?)
+}
+
+/// The default policy has only the priority 0.
+pub(super) fn sched_setparam(thread: u32, priority: Ptr<i32>) -> Result<(), Errno> {
+    with_thread(thread, |_| ())?;
+    if priority.read()? == 0 { Ok(()) } else { Err(libc::EINVAL) }
+}
+
+pub(super) fn sched_rr_get_interval(thread: u32, slice: Ptr<libc::timespec>) -> Result<(), Errno> {
+    slice.write(with_thread(thread, |_| timespec(Duration::from_millis(4)))?)
 }
 
 pub(super) fn sched_get_priority_max(policy: i32) -> Result<i32, Errno> {

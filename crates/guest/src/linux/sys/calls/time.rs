@@ -5,9 +5,10 @@
 use std::time::Duration;
 
 use super::arguments::{Fd, Flags, Plain, Ptr, timespec, timeval};
-use super::{COMMON_FLAGS, install, refuse};
-use crate::linux::kernel::{Alarm, Timer, UPTIME_AT_START, Wait, Wakeup};
+use super::{COMMON_FLAGS, install};
+use crate::linux::kernel::{Alarm, CpuTimer, Timer, UPTIME_AT_START, Wait, Wakeup};
 use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::machine::runs_executable;
 use crate::linux::wire::Errno;
 
 pub(super) fn clock_gettime(clock: i32, time: Ptr<libc::timespec>) -> Result<(), Errno> {
@@ -88,22 +89,24 @@ pub(super) fn setitimer(
     old: Ptr<[libc::timeval; 2]>,
 ) -> Result<(), Errno> {
     let (interval, first) = (new.micros()?, new.at(1).micros()?);
-    match which {
-        libc::ITIMER_REAL => old.write_optional(set_alarm(first, interval).map(timeval)),
-        libc::ITIMER_VIRTUAL | libc::ITIMER_PROF if !first.is_zero() => {
-            refuse("setitimer", "a timer of CPU time")
-        }
-        _ => old.optional().map_or(Ok(()), |old| getitimer(which, old)),
+    if which == libc::ITIMER_REAL {
+        return old.write_optional(set_alarm(first, interval).map(timeval));
     }
+    let (signal, timer) =
+        (cpu_signal(which)?, (!first.is_zero()).then_some(CpuTimer { left: first, interval }));
+    // The watchdog of a function has SIGPROF.
+    if timer.is_some() && !runs_executable() {
+        process::end_not_implemented("setitimer with a timer of CPU time".into());
+    }
+    old.write_optional(cpu_itimerval(with_kernel(|kernel| kernel.set_cpu_timer(signal, timer))))
 }
 
 pub(super) fn getitimer(which: i32, current: Ptr<[libc::timeval; 2]>) -> Result<(), Errno> {
-    let alarm = match which {
-        libc::ITIMER_REAL => with_kernel(|kernel| kernel.alarm()),
-        libc::ITIMER_VIRTUAL | libc::ITIMER_PROF => None,
-        _ => return Err(libc::EINVAL),
-    };
-    current.write(itimerval(alarm).map(timeval))
+    if which == libc::ITIMER_REAL {
+        return current.write(itimerval(with_kernel(|kernel| kernel.alarm())).map(timeval));
+    }
+    let signal = cpu_signal(which)?;
+    current.write(cpu_itimerval(with_kernel(|kernel| kernel.cpu_timer(signal))))
 }
 
 pub(super) fn getrusage(who: i32, usage: Ptr<libc::rusage>) -> Result<(), Errno> {
@@ -172,6 +175,18 @@ fn set_alarm(first: Duration, interval: Duration) -> [Duration; 2] {
 
 fn itimerval(alarm: Option<Alarm>) -> [Duration; 2] {
     alarm.map_or([Duration::ZERO; 2], |alarm| [alarm.interval, alarm.deadline.saturating_sub(now())])
+}
+
+fn cpu_signal(which: i32) -> Result<u8, Errno> {
+    match which {
+        libc::ITIMER_VIRTUAL => Ok(libc::SIGVTALRM.to_le_bytes()[0]),
+        libc::ITIMER_PROF => Ok(libc::SIGPROF.to_le_bytes()[0]),
+        _ => Err(libc::EINVAL),
+    }
+}
+
+fn cpu_itimerval(timer: Option<CpuTimer>) -> [libc::timeval; 2] {
+    timer.map_or([Duration::ZERO; 2], |timer| [timer.interval, timer.left]).map(timeval)
 }
 
 fn itimerspec(timer: Timer) -> [libc::timespec; 2] {

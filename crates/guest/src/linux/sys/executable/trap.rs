@@ -10,7 +10,7 @@ use rustix::process::{Signal, getpid, kill_process};
 
 use super::spin;
 use crate::linux::kernel::UPTIME_AT_START;
-use crate::linux::patch::{Kind, Site};
+use crate::linux::patch::{Kind, Site, random};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::{self, SignalInfo};
 use crate::linux::sys::dispatch::{self, WATCHDOG_MASK};
@@ -38,6 +38,7 @@ pub(super) fn install() {
 
 /// Delivers the signals of the running thread, and lets it continue. It is in the kernel.
 pub(super) fn return_to_program() -> ! {
+    charge_clock_reads();
     // A handler would come between an atomic operation and the trap that follows it.
     if sites::PENDING.get().is_none() {
         calls::finish();
@@ -77,6 +78,10 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
     if was_stepping && !is_step && signal != libc::SIGPROF {
         dispatch::in_kernel_without_call(spin::abandon);
     }
+    // The timer and its steps come at moments that differ between runs, so they must have no effect.
+    if signal != libc::SIGPROF && !is_step {
+        dispatch::in_kernel_without_call(charge_clock_reads);
+    }
     match signal {
         libc::SIGSYS => dispatch::in_kernel(|| answer_call(registers)),
         libc::SIGPROF => {
@@ -88,14 +93,22 @@ extern "C" fn handle(signal: i32, info: &SignalInfo, user: &UserContext, thread_
                 resume();
             }
         }
-        libc::SIGILL if sites::handle_trap(registers) => {}
+        libc::SIGILL if sites::handle_trap(registers) || emulate_random(registers) => {}
         libc::SIGSEGV if info.code == libc::SI_KERNEL && emulate_time_stamp(registers) => {}
         _ => dispatch::in_kernel(|| calls::deliver_fault(*info)),
     }
     dispatch::in_kernel_without_call(|| return_to_program())
 }
 
+fn charge_clock_reads() {
+    let time = vdso::take_elapsed();
+    if !time.is_zero() {
+        with_kernel(|kernel| kernel.node.clock.advance(time));
+    }
+}
+
 fn answer_call(registers: &Interrupted) {
+    vdso::note_call();
     let call = registers.read();
     let number = call.get(libc::REG_RAX);
     // SAFETY: these are the registers of the call.
@@ -111,18 +124,34 @@ fn answer_call(registers: &Interrupted) {
 /// Emulates the faulting instruction if it is `rdtsc` or `rdtscp`.
 fn emulate_time_stamp(registers: &Interrupted) -> bool {
     let at = registers.read().instruction_pointer();
-    if dispatch::in_kernel_without_call(|| memory::accessible(at as u64, 3, libc::PROT_READ)) < 3 {
-        return false;
-    }
-    // SAFETY: the bytes are readable.
-    let (kind, length) = match unsafe { ptr::with_exposed_provenance::<[u8; 3]>(at).read() } {
-        [0x0F, 0x31, _] => (Kind::Counter, 2),
-        [0x0F, 0x01, 0xF9] => (Kind::CounterAndCpu, 3),
+    let (kind, length) = match code(at) {
+        [0x0F, 0x31, ..] => (Kind::Counter, 2),
+        [0x0F, 0x01, 0xF9, ..] => (Kind::CounterAndCpu, 3),
         _ => return false,
     };
     instructions::emulate(Site { offset: 0, kind, length, moved_length: 0, register: 0 }, registers);
     registers.set_instruction_pointer(at + usize::from(length));
     true
+}
+
+/// Emulates the faulting instruction if it was `rdrand` or `rdseed` before its patch.
+fn emulate_random(registers: &Interrupted) -> bool {
+    let at = registers.read().instruction_pointer();
+    let Some((length, target)) = random::decode_patched(&code(at)) else { return false };
+    let value = dispatch::in_kernel(|| with_kernel(|kernel| kernel.node.read_cpu_generator()));
+    instructions::set_random(target, value, registers);
+    registers.set_instruction_pointer(at + length);
+    true
+}
+
+/// The program's bytes at an address. Those that cannot be read are 0.
+fn code(at: usize) -> [u8; 5] {
+    let mut code = [0; 5];
+    let length =
+        dispatch::in_kernel_without_call(|| memory::accessible(at as u64, code.len(), libc::PROT_READ));
+    // SAFETY: the bytes are readable, and `code` has space for them.
+    unsafe { ptr::copy_nonoverlapping(ptr::with_exposed_provenance(at), code.as_mut_ptr(), length) };
+    code
 }
 
 /// Lets the running thread continue with its context.

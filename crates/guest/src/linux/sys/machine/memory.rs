@@ -182,6 +182,21 @@ pub(in crate::linux::sys) unsafe fn protect(address: u64, length: u64, protectio
     Ok(())
 }
 
+/// Changes a byte of code, whose page has this protection before and after.
+///
+/// # Safety
+///
+/// The byte is in a private mapping of the program, which works with the new value.
+pub(in crate::linux::sys) unsafe fn patch(address: u64, byte: u8, protection: i32) -> Result<(), Errno> {
+    let page = address - address % PAGE_BYTES;
+    // SAFETY: the caller guarantees this.
+    unsafe { protect(page, 1, libc::PROT_READ | libc::PROT_WRITE) }?;
+    // SAFETY: the page is writable.
+    unsafe { ptr::with_exposed_provenance_mut::<u8>(address as usize).write(byte) };
+    // SAFETY: as above.
+    unsafe { protect(page, 1, protection) }
+}
+
 /// # Safety
 ///
 /// The program made this call of madvise(2).

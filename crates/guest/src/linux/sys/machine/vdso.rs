@@ -12,7 +12,7 @@ use crate::linux::sys::registers::PAGE_BYTES;
 /// Above all addresses that a program can unmap.
 pub(in crate::linux::sys) const ADDRESS: u64 = AddressSpace::ALL.end;
 
-/// The page after the code. No time passes between two traps, so it is always right.
+/// The page after the code. Between two traps, time passes only by its own steps.
 #[repr(C)]
 struct Clocks {
     /// The read after these is a system call, so that a loop around a clock lets time pass.
@@ -21,6 +21,13 @@ struct Clocks {
     /// Seconds and nanoseconds.
     wall: [u64; 2],
     monotonic: [u64; 2],
+    /// The time that each read takes.
+    step_micros: u64,
+    /// The sum of the steps that the kernel has not taken over yet.
+    elapsed_micros: u64,
+    /// 1 if the last system call was a read beyond `reads_left`. Only then do reads take time. So sleeps are exact, but
+    /// a loop ends that enlarges its work until the clock shows a difference.
+    takes_steps: u64,
 }
 
 // A whole shared object, by the System V ABI and "Symbol Versioning" of the Linux Standard Base.
@@ -56,9 +63,15 @@ std::arch::global_asm!(
     .Lday_name: .asciz "__vdso_gettimeofday"
     .Lnames_end:
 
-    .Lclock_gettime:    // Clocks 0 and 5 are the wall's, and 1, 4, 6 and 7 are monotonic.
+    .Lstep:             // Counts a read, and sets the sign flag if it must be a system call.
         movabs rcx, {clocks}
-        dec qword ptr [rcx]; js 3f
+        dec qword ptr [rcx]; js 2f
+        mov rax, [rcx + 48]; add [rcx + 8], rax; add [rcx + 56], rax
+        imul rax, rax, 1000; add [rcx + 24], rax; add [rcx + 40], rax
+    2:  ret
+
+    .Lclock_gettime:    // Clocks 0 and 5 are the wall's, and 1, 4, 6 and 7 are monotonic.
+        call .Lstep; js 3f
         cmp edi, 7; ja 3f
         mov eax, 0x21; bt eax, edi; jc 2f
         mov eax, 0xD2; bt eax, edi; jnc 3f
@@ -69,8 +82,7 @@ std::arch::global_asm!(
     3:  mov eax, {clock_gettime}; syscall; ret
 
     .Lgettimeofday:
-        movabs rcx, {clocks}
-        dec qword ptr [rcx]; js 3f
+        call .Lstep; js 3f
         test rsi, rsi; jnz 3f
         test rdi, rdi; jz 3f
         mov rax, [rcx + 16]; mov [rdi], rax
@@ -106,7 +118,8 @@ pub(in crate::linux::sys) fn map() -> io::Result<()> {
     unsafe {
         ptr::with_exposed_provenance_mut::<[u8; CODE_BYTES]>(ADDRESS as usize).write(samestep_guest_vdso);
     };
-    // SAFETY: as above.
+    note_call();
+    // SAFETY: the page was just mapped.
     unsafe { forward_to_host(libc::SYS_mprotect, &[ADDRESS, page, code]) }
         .map(drop)
         .map_err(io::Error::from_raw_os_error)
@@ -114,11 +127,38 @@ pub(in crate::linux::sys) fn map() -> io::Result<()> {
 
 /// Sets the times that the vDSO of this process shows.
 pub(in crate::linux::sys) fn show(wall: Duration, monotonic: Duration) {
+    // A step cannot carry into the seconds.
+    let has_room = |time: Duration| time.subsec_micros() + READS * STEP_MICROS < 1_000_000;
     let parts = |time: Duration| [time.as_secs(), time.subsec_nanos().into()];
-    let (wall_micros, wall, monotonic) = (wall.subsec_micros().into(), parts(wall), parts(monotonic));
-    let page = ptr::with_exposed_provenance_mut::<Clocks>(ADDRESS as usize + PAGE_BYTES);
-    // SAFETY: `map` has mapped the page, and the program does not run.
-    unsafe { page.write(Clocks { reads_left: 31, wall_micros, wall, monotonic }) };
+    with_page(|page| {
+        let takes_steps = page.takes_steps != 0 && has_room(wall) && has_room(monotonic);
+        page.step_micros = if takes_steps { STEP_MICROS.into() } else { 0 };
+        page.wall_micros = wall.subsec_micros().into();
+        page.wall = parts(wall);
+        page.monotonic = parts(monotonic);
+    });
 }
 
+/// Begins a new series of reads, at a system call of this process.
+pub(in crate::linux::sys) fn note_call() {
+    with_page(|page| {
+        page.takes_steps = (page.reads_left < 0).into();
+        page.reads_left = READS.into();
+    });
+}
+
+/// The time that reads have taken since the last call.
+pub(in crate::linux::sys) fn take_elapsed() -> Duration {
+    Duration::from_micros(with_page(|page| std::mem::take(&mut page.elapsed_micros)))
+}
+
+fn with_page<R>(f: impl FnOnce(&mut Clocks) -> R) -> R {
+    // SAFETY: `map` has mapped the page before the program started, and the program does not run.
+    f(unsafe { &mut *ptr::with_exposed_provenance_mut(ADDRESS as usize + PAGE_BYTES) })
+}
+
+/// Reads between two system calls.
+const READS: u32 = 31;
+/// The calibration of .NET needs more than one.
+const STEP_MICROS: u32 = 2;
 const CODE_BYTES: usize = 1024;

@@ -35,6 +35,11 @@ impl Listener {
         !self.arrived.is_empty()
     }
 
+    /// The number of connections that wait for accept(2), and the backlog.
+    pub(super) fn queue(&self) -> [usize; 2] {
+        [self.arrived.len(), self.backlog]
+    }
+
     /// Whether to take another connection from the node, which holds the others.
     pub(super) fn wants_remote(&self) -> bool {
         self.arrived.len() < self.backlog.max(1)
@@ -209,7 +214,9 @@ impl Files {
             && let Some(client) = self.listener(listener).waiting.pop_front()
         {
             let server = self.add_arrival(listener);
+            let of_listener = self.existing_socket(listener).credentials;
             let socket = self.existing_socket(client);
+            let of_client = replace(&mut socket.credentials, of_listener);
             let State::Connecting(Attempt::Local { target, .. }) = replace(&mut socket.state, State::Idle)
             else {
                 unreachable!("a socket must be connecting while it waits at a listener")
@@ -217,6 +224,7 @@ impl Files {
             let source = socket.address();
             socket.state = State::Connected(Connection::local(server, target.clone()));
             let socket = self.existing_socket(server);
+            socket.credentials = of_client;
             (socket.local, socket.state) =
                 (Some(target), State::Connected(Connection::local(client, source)));
             self.touch(client);

@@ -86,7 +86,7 @@ impl Files {
         let socket = self.existing_socket(id);
         socket.error.take().map_or(Ok(()), Err)?;
         if let Some(Address::Netlink(port)) = socket.local {
-            for bytes in netlink::respond(bytes, port, self.network.address) {
+            for bytes in netlink::respond(bytes, port, &self.interfaces()) {
                 self.datagrams(id)?.push(Datagram { source: Address::Netlink(0), header: None, bytes });
             }
             self.touch(id);

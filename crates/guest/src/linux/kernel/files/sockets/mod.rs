@@ -5,6 +5,8 @@
 
 mod connect;
 mod datagram;
+mod info;
+mod interfaces;
 mod netlink;
 mod options;
 mod ports;
@@ -18,6 +20,7 @@ use super::{FileId, Files, Kind, ready};
 use crate::linux::wire::{Errno, Handle, NodeConfig};
 use connect::{Attempt, Listener};
 use datagram::Datagrams;
+pub(crate) use interfaces::Interface;
 use options::Options;
 use ports::Ports;
 pub(crate) use resolver::NAME_SERVER;
@@ -95,6 +98,8 @@ pub(super) struct Socket {
     /// The port to which it is bound, or is being bound while it has no local address.
     port: Option<Handle>,
     unix_key: Option<UnixKey>,
+    /// The process of `SO_PEERCRED`: that of the peer, and before a connection the one that listens or connects.
+    credentials: Option<u32>,
 }
 
 #[derive(Debug)]
@@ -144,21 +149,39 @@ impl Files {
         let options = Options::new(family, is_stream);
         let local =
             (family == Family::Netlink).then(|| Address::Netlink(u32::try_from(self.opened).unwrap_or(1)));
-        let socket = Socket { family, state, options, error: None, local, port: None, unix_key: None };
+        let socket = Socket {
+            family,
+            state,
+            options,
+            error: None,
+            local,
+            port: None,
+            unix_key: None,
+            credentials: None,
+        };
         self.add(Kind::Socket(Box::new(socket)))
     }
 
-    /// Two connected Unix sockets.
-    pub(crate) fn open_socket_pair(&mut self, is_stream: bool) -> [FileId; 2] {
+    /// Two connected Unix sockets of a process.
+    pub(crate) fn open_socket_pair(&mut self, is_stream: bool, process: u32) -> [FileId; 2] {
         let [one, other] = [(); 2].map(|()| self.open_socket(Family::Unix, is_stream));
         for (id, peer) in [(one, other), (other, one)] {
-            self.existing_socket(id).state = if is_stream {
+            let socket = self.existing_socket(id);
+            socket.credentials = Some(process);
+            socket.state = if is_stream {
                 State::Connected(Connection::local(peer, Address::Unix(Vec::new())))
             } else {
                 State::Datagrams(Datagrams::paired(peer))
             };
         }
         [one, other]
+    }
+
+    /// Records the process that is about to listen or connect.
+    pub(crate) fn set_credentials(&mut self, id: FileId, process: u32) {
+        if let Ok(socket @ Socket { family: Family::Unix, state: State::Idle, .. }) = self.socket(id) {
+            socket.credentials = Some(process);
+        }
     }
 
     /// Makes a new Unix stream one of `SOCK_SEQPACKET`.

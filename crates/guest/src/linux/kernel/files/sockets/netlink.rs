@@ -1,10 +1,12 @@
 //! The network interfaces of a node, as rtnetlink(7) lists them for getifaddrs(3) and Go.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::IpAddr;
 
-/// The responses to the requests of a datagram, for the socket with this port. A node has `lo`, and `eth0` if it has
-/// an address. Other tables are empty, and nothing can be changed.
-pub(super) fn respond(mut requests: &[u8], port: u32, own: Option<IpAddr>) -> Vec<Vec<u8>> {
+use super::Interface;
+
+/// The responses to the requests of a datagram, for the socket with this port. Other tables than those of links and
+/// addresses are empty, and nothing can be changed.
+pub(super) fn respond(mut requests: &[u8], port: u32, interfaces: &[Interface]) -> Vec<Vec<u8>> {
     let mut responses = Vec::new();
     while let Some(header @ &[a, b, c, d, e, f, g, h, ..]) = requests.first_chunk::<HEADER_BYTES>() {
         let (kind, flags) = (u16::from_ne_bytes([e, f]), i32::from(u16::from_ne_bytes([g, h])));
@@ -25,12 +27,10 @@ pub(super) fn respond(mut requests: &[u8], port: u32, own: Option<IpAddr>) -> Ve
             responses.push(message(ERROR, 0, [&(-libc::EOPNOTSUPP).to_ne_bytes(), &header[..]].concat()));
         } else {
             let rows = match kind {
-                libc::RTM_GETLINK => {
-                    [Some(link(LOOPBACK)), own.map(|_| link(ETHERNET))].into_iter().flatten().collect()
-                }
+                libc::RTM_GETLINK => interfaces.iter().map(link).collect(),
                 libc::RTM_GETADDR => {
-                    let all = [Ipv4Addr::LOCALHOST.into(), Ipv6Addr::LOCALHOST.into()].into_iter().chain(own);
-                    all.map(address).filter(|row| family == 0 || row[0] == family).collect()
+                    let all = interfaces.iter().flat_map(|it| it.addresses.iter().map(|ip| address(it, *ip)));
+                    all.filter(|row| family == 0 || row[0] == family).collect()
                 }
                 _ => Vec::new(),
             };
@@ -45,35 +45,29 @@ pub(super) fn respond(mut requests: &[u8], port: u32, own: Option<IpAddr>) -> Ve
 }
 
 /// `struct ifinfomsg` and its attributes.
-fn link((index, name): Interface) -> Vec<u8> {
-    let (kind, flag, mtu, hardware) = if index == LOOPBACK.0 {
-        (libc::ARPHRD_LOOPBACK, libc::IFF_LOOPBACK, 65_536_u32, [0; 6])
-    } else {
-        (libc::ARPHRD_ETHER, libc::IFF_BROADCAST, 1500, [2, 0, 0, 0, 0, 1])
-    };
-    let flags = flag | libc::IFF_UP | libc::IFF_RUNNING;
+fn link(interface: &Interface) -> Vec<u8> {
+    let Interface { index, name, flags, mtu, hardware_type, hardware_address, .. } = interface;
     let head =
-        [&[0, 0], &kind.to_ne_bytes()[..], &index.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 4]].concat();
+        [&[0, 0], &hardware_type.to_ne_bytes()[..], &index.to_ne_bytes(), &flags.to_ne_bytes(), &[0; 4]];
     [
-        head,
-        attribute(libc::IFLA_IFNAME, name),
+        head.concat(),
+        attribute(libc::IFLA_IFNAME, format!("{name}\0").as_bytes()),
         attribute(libc::IFLA_MTU, &mtu.to_ne_bytes()),
-        attribute(libc::IFLA_ADDRESS, &hardware),
+        attribute(libc::IFLA_ADDRESS, hardware_address),
     ]
     .concat()
 }
 
 /// `struct ifaddrmsg` and its attributes.
-fn address(ip: IpAddr) -> Vec<u8> {
-    let ((index, name), scope) =
-        if ip.is_loopback() { (LOOPBACK, libc::RT_SCOPE_HOST) } else { (ETHERNET, libc::RT_SCOPE_UNIVERSE) };
+fn address(Interface { index, name, .. }: &Interface, ip: IpAddr) -> Vec<u8> {
+    let scope = if ip.is_loopback() { libc::RT_SCOPE_HOST } else { libc::RT_SCOPE_UNIVERSE };
     let (family, prefix, bytes) = match ip {
-        IpAddr::V4(ip) => (libc::AF_INET, 8, ip.octets().to_vec()),
+        IpAddr::V4(ip) => (libc::AF_INET, Interface::V4_PREFIX_BITS, ip.octets().to_vec()),
         IpAddr::V6(ip) => (libc::AF_INET6, if ip.is_loopback() { 128 } else { 64 }, ip.octets().to_vec()),
     };
     let head = [[family.to_le_bytes()[0], prefix, 0, scope], index.to_ne_bytes()].concat();
-    let of_v4 =
-        ip.is_ipv4().then(|| [attribute(libc::IFA_LOCAL, &bytes), attribute(libc::IFA_LABEL, name)].concat());
+    let label = attribute(libc::IFA_LABEL, format!("{name}\0").as_bytes());
+    let of_v4 = ip.is_ipv4().then(|| [attribute(libc::IFA_LOCAL, &bytes), label].concat());
     [head, attribute(libc::IFA_ADDRESS, &bytes), of_v4.unwrap_or_default()].concat()
 }
 
@@ -84,11 +78,6 @@ fn attribute(kind: u16, data: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// An index and a name.
-type Interface = (u32, &'static [u8]);
-
-const LOOPBACK: Interface = (1, b"lo\0");
-const ETHERNET: Interface = (2, b"eth0\0");
 /// `struct nlmsghdr`: length, type, flags, sequence number and port.
 const HEADER_BYTES: usize = 16;
 const ERROR: u16 = 2;

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, SOL_SOCKET, SOL_UDP};
 
+use super::info::SEGMENT_BYTES;
 use super::{Family, State};
+use crate::linux::kernel::USER_ID;
 use crate::linux::kernel::files::{FileId, Files};
 use crate::linux::wire::{Errno, Operation};
 
@@ -35,6 +37,8 @@ enum Range {
     Within(i32, i32),
     /// Linux doubles the value, and keeps it between this minimum and `net.core.rmem_max`.
     Buffer(i32),
+    /// Nodes behave as with the default, and support no other value.
+    Default,
 }
 
 impl Options {
@@ -97,6 +101,40 @@ impl Options {
             (IPPROTO_IP, libc::IP_MULTICAST_TTL) | (IPPROTO_IPV6, libc::IPV6_MULTICAST_HOPS) => {
                 (Range::Within(0, 255), 1)
             }
+            _ => return Self::describe_rare(name),
+        })
+    }
+
+    /// The same for options that programs mostly read.
+    fn describe_rare(name: Name) -> Option<(Range, i32)> {
+        Some(match name {
+            // These concern only packets.
+            (IPPROTO_TCP, libc::TCP_MAXSEG) => (Range::Within(0, 32_767), 536),
+            (IPPROTO_TCP, libc::TCP_WINDOW_CLAMP) => (Range::Any, 0),
+            (IPPROTO_TCP, libc::TCP_LINGER2) => (Range::Any, 60),
+            (SOL_SOCKET, libc::SO_INCOMING_CPU) => (Range::Any, -1),
+            // No socket can send urgent data.
+            (SOL_SOCKET, libc::SO_OOBINLINE)
+            | (IPPROTO_IP, libc::IP_BIND_ADDRESS_NO_PORT)
+            | (IPPROTO_TCP, libc::TCP_THIN_LINEAR_TIMEOUTS) => (Range::Flag, 0),
+            (SOL_SOCKET, libc::SO_RCVLOWAT | libc::SO_SNDLOWAT)
+            | (IPPROTO_IP, libc::IP_MULTICAST_ALL)
+            | (IPPROTO_IPV6, libc::IPV6_MULTICAST_ALL) => (Range::Default, 1),
+            (IPPROTO_TCP, libc::TCP_SYNCNT) => (Range::Default, 6),
+            (
+                SOL_SOCKET,
+                libc::SO_DEBUG
+                | libc::SO_DONTROUTE
+                | libc::SO_MARK
+                | libc::SO_PASSCRED
+                | libc::SO_TIMESTAMP
+                | libc::SO_TIMESTAMPNS
+                | libc::SO_INCOMING_NAPI_ID,
+            )
+            | (IPPROTO_IP, libc::IP_RECVTTL | libc::IP_RECVOPTS | libc::IP_TRANSPARENT)
+            | (IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT | libc::IPV6_TRANSPARENT)
+            | (IPPROTO_TCP, libc::TCP_FASTOPEN_CONNECT)
+            | (SOL_UDP, libc::UDP_CORK) => (Range::Default, 0),
             _ => return None,
         })
     }
@@ -134,7 +172,7 @@ impl Options {
         self.number((IPPROTO_IPV6, libc::IPV6_V6ONLY)) != 0
     }
 
-    /// Whether an unconnected socket gets errors too. A read of their queue, by `MSG_ERRQUEUE`, ends the run.
+    /// Whether an unconnected socket gets errors too. A read of their queue, by `MSG_ERRQUEUE`, is unsupported.
     pub(super) fn receives_errors(&self) -> bool {
         self.number((IPPROTO_IP, libc::IP_RECVERR)) != 0
             || self.number((IPPROTO_IPV6, libc::IPV6_RECVERR)) != 0
@@ -215,13 +253,27 @@ impl Files {
                     [time.as_secs(), time.subsec_micros().into()].map(u64::to_ne_bytes).concat(),
                 ));
             }
+            (SOL_SOCKET, libc::SO_PEERCRED) => {
+                let ids = socket.credentials.map_or([0, u32::MAX, u32::MAX], |it| [it, USER_ID, USER_ID]);
+                return Ok(Some(ids.map(u32::to_ne_bytes).concat()));
+            }
+            (IPPROTO_TCP, libc::TCP_INFO) => return Ok(Some(socket.tcp_info())),
+            (IPPROTO_TCP, libc::TCP_CONGESTION) => return Ok(Some(format!("{:\0<16}", "cubic").into())),
+            (IPPROTO_TCP, libc::TCP_MAXSEG) if matches!(socket.state, State::Connected(_)) => {
+                SEGMENT_BYTES.into()
+            }
+            // No address is translated, and no packet has IP options.
+            (IPPROTO_IP | IPPROTO_IPV6, libc::SO_ORIGINAL_DST) => return Err(libc::ENOENT),
+            (IPPROTO_IP, libc::IP_OPTIONS) | (SOL_SOCKET, libc::SO_BINDTODEVICE) => {
+                return Ok(Some(Vec::new()));
+            }
             _ if options.describe(name).is_some() => options.number(name),
             _ => return Ok(None),
         };
         Ok(Some(number.to_ne_bytes().to_vec()))
     }
 
-    /// setsockopt(2). Returns whether nodes have the option.
+    /// setsockopt(2). Returns whether nodes have the option with this value.
     pub(crate) fn set_option(&mut self, id: FileId, name: Name, value: &[u8]) -> Result<bool, Errno> {
         let socket = self.socket(id)?;
         let options = &mut socket.options;
@@ -251,6 +303,7 @@ impl Files {
                     Range::Within(_, 255) if number == -1 => default,
                     Range::Within(..) => return Err(libc::EINVAL),
                     Range::Buffer(least) => (number.clamp(0, BUFFER_BYTES) * 2).max(least),
+                    Range::Default => return Ok(number == default),
                 };
                 options.numbers.insert(name, number);
             }

@@ -3,6 +3,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
+use super::info::TcpState;
 use super::{Address, Family, Received, Socket, State};
 use crate::linux::kernel::files::{FileId, Files, Kind, ready, take_bytes};
 use crate::linux::wire::{Errno, Handle, Operation, Outcome};
@@ -112,6 +113,19 @@ impl Connection {
 
     pub(super) fn awaits_node(&self) -> bool {
         matches!(&self.peer, Peer::Remote(remote) if remote.is_receiving || remote.unsent > 0)
+    }
+
+    pub(super) fn unsent_bytes(&self) -> usize {
+        if let Peer::Remote(remote) = &self.peer { remote.unsent } else { 0 }
+    }
+
+    pub(super) fn tcp_state(&self) -> TcpState {
+        match (self.end, self.can_write) {
+            (None, true) => TcpState::Established,
+            (None, false) => TcpState::FinWait2,
+            (Some(End::Finished), true) => TcpState::CloseWait,
+            (Some(_), _) => TcpState::Close,
+        }
     }
 
     /// Whether TCP has closed the connection: after a reset, or on loopback after the end of both streams.

@@ -145,6 +145,31 @@ pub(crate) fn utimensat(
         Some(_) => time.duration().map(Some),
     };
     let attributes = Attributes { mode: None, accessed: time(times)?, modified: time(times.at(1))? };
+    change_times(directory, path, flags, attributes)
+}
+
+pub(crate) fn utime(path: Text, seconds: Ptr<[u64; 2]>) -> Result<(), Errno> {
+    let times = seconds.read_optional()?.map(|seconds| seconds.map(Duration::from_secs));
+    change_times(Fd::CWD, path, Flags::default(), times_or_now(times))
+}
+
+pub(crate) fn utimes(path: Text, times: Ptr<libc::timeval>) -> Result<(), Errno> {
+    futimesat(Fd::CWD, path, times)
+}
+
+pub(crate) fn futimesat(directory: Fd, path: Text, times: Ptr<libc::timeval>) -> Result<(), Errno> {
+    let times =
+        if times.optional().is_some() { Some([times.micros()?, times.at(1).micros()?]) } else { None };
+    change_times(directory, path, Flags::default(), times_or_now(times))
+}
+
+fn times_or_now(times: Option<[Duration; 2]>) -> Attributes {
+    let [accessed, modified] = times.unwrap_or_else(|| [with_kernel(|kernel| kernel.clocks()).wall; 2]);
+    Attributes { mode: None, accessed: Some(accessed), modified: Some(modified) }
+}
+
+/// Without a path, `directory` is the file itself.
+fn change_times(directory: Fd, path: Text, flags: Flags, attributes: Attributes) -> Result<(), Errno> {
     let subject = if path.0.optional().is_some() {
         Subject::new(directory, path, flags)?
     } else {

@@ -14,7 +14,7 @@ use crate::linux::kernel::{Contents, Entries, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::waiting::{ask_node, holding, until_released};
-use crate::linux::sys::calls::{errno, refuse};
+use crate::linux::sys::calls::{errno, unsupported};
 use crate::linux::wire::{
     DiskReply, DiskRequest, Errno, FileRequest, FileType, Handle, OpenFlags, Operation, Outcome, Report,
     Stat, inode_by_name,
@@ -229,7 +229,8 @@ fn reopen_unlinked(original: FileId, path: &Resolved, flags: Flags) -> Result<Fi
     check_permission(stat, flags)?;
     let must_append = named.flags & libc::O_APPEND != 0 && !flags.has(libc::O_APPEND);
     if flags.has(libc::O_ACCMODE | libc::O_TRUNC) && (!named.can_write() || must_append) {
-        refuse("open", "more write access than the descriptor of an unlinked file has");
+        let call = "open with more write access than the descriptor of an unlinked file has";
+        return Err(unsupported(call.into(), libc::EACCES));
     }
     let request = FileRequest::Reopen { truncates: flags.has(libc::O_TRUNC) };
     match ask_node(|call| (disk, Operation::File { call, request }))? {

@@ -335,6 +335,7 @@ fn warn_if_hidden(link: &Resolved) {
     let is_shared = |path: &[u8]| with_kernel(|kernel| kernel.node.is_shared(path));
     let on_machine = std::path::Path::new(OsStr::from_bytes(&link.path));
     if is_shared(&link.path)
+        && !OPTIONAL_LINKS.iter().any(|name| on_machine.ends_with(name))
         && let Ok(target) = fs::canonicalize(on_machine)
         && !is_shared(target.as_os_str().as_bytes())
         && !["/dev", "/proc", "/sys"].iter().any(|own| target.starts_with(own))
@@ -381,6 +382,8 @@ fn components(path: &[u8]) -> impl DoubleEndedIterator<Item = &[u8]> {
     path.split(|byte| *byte == b'/').filter(|name| !matches!(*name, b"" | b"."))
 }
 
+/// On Debian, most programs try one of these links, and none needs it.
+const OPTIONAL_LINKS: [&str; 2] = ["locale.alias", "sitecustomize.py"];
 /// `NAME_MAX` and `MAXSYMLINKS` of Linux.
 const NAME_BYTES_MAX: usize = 255;
 const LINKS_MAX: u32 = 40;

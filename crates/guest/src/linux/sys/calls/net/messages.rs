@@ -9,7 +9,7 @@ use super::sockets::{bind_if_needed, with_socket};
 use crate::linux::kernel::{Family, FileId, Files, Received};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Buffers, Fd, Flags, IoVec, Plain, Ptr};
-use crate::linux::sys::calls::{refuse, waiting};
+use crate::linux::sys::calls::{time, unsupported, waiting};
 use crate::linux::wire::Errno;
 
 /// `struct msghdr`. Its padding is in fields, so that a write keeps the program's bytes.
@@ -127,10 +127,12 @@ pub(crate) fn recvmmsg(
     flags: Flags,
     timeout: Ptr<libc::timespec>,
 ) -> Result<usize, Errno> {
-    if timeout.optional().is_some() {
-        refuse("recvmmsg", "a timeout");
-    }
+    let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(time::after);
     for_each_message(messages, count, |index, message| {
+        // As on Linux, the timeout is checked only after a message.
+        if index > 0 && deadline.is_some_and(|deadline| deadline <= time::now()) {
+            return Err(libc::EAGAIN);
+        }
         let later = if index > 0 && flags.has(libc::MSG_WAITFORONE) { libc::MSG_DONTWAIT } else { 0 };
         recvmsg(fd, message, Flags(flags.0 & !libc::MSG_WAITFORONE | later))
     })
@@ -164,9 +166,12 @@ fn send(
     // `MSG_CONFIRM` is a hint, and so is `MSG_MORE` on a stream.
     const FLAGS: i32 = libc::MSG_DONTWAIT | libc::MSG_NOSIGNAL | libc::MSG_CONFIRM;
     with_socket(fd, |file, family, is_stream| {
-        check_flags("send", flags, FLAGS | if is_stream { libc::MSG_MORE } else { 0 });
+        check_flags("send", flags, FLAGS | if is_stream { libc::MSG_MORE } else { 0 })?;
         if !control.files.is_empty() && (!is_stream || family != Family::Unix) {
-            refuse("sendmsg", "SCM_RIGHTS on another socket than a Unix stream");
+            return Err(unsupported(
+                "sendmsg with SCM_RIGHTS on another socket than a Unix stream".into(),
+                libc::EINVAL,
+            ));
         }
         if is_stream {
             let mut passed = &control.files[..];
@@ -200,11 +205,11 @@ fn send(
 fn receive(file: FileId, is_stream: bool, buffers: &[IoVec], flags: Flags) -> Result<Received, Errno> {
     const FLAGS: i32 =
         libc::MSG_DONTWAIT | libc::MSG_PEEK | libc::MSG_WAITALL | libc::MSG_CMSG_CLOEXEC | libc::MSG_NOSIGNAL;
-    check_flags("recv", flags, FLAGS | if is_stream { 0 } else { libc::MSG_TRUNC });
+    check_flags("recv", flags, FLAGS | if is_stream { 0 } else { libc::MSG_TRUNC })?;
     let is_peek = flags.has(libc::MSG_PEEK);
     if is_stream && flags.has(libc::MSG_WAITALL) {
         if is_peek {
-            refuse("recv", "both MSG_PEEK and MSG_WAITALL");
+            return Err(unsupported("recv with both MSG_PEEK and MSG_WAITALL".into(), libc::EOPNOTSUPP));
         }
         return receive_all(file, buffers, flags);
     }
@@ -248,10 +253,11 @@ fn release(files: &[FileId]) {
     }
 }
 
-fn check_flags(call: &str, flags: Flags, known: i32) {
+fn check_flags(call: &str, flags: Flags, known: i32) -> Result<(), Errno> {
     if flags.has(!known) {
-        refuse(call, format_args!("flags {:#x}", flags.0 & !known));
+        return Err(unsupported(format!("{call} with flags {:#x}", flags.0 & !known), libc::EOPNOTSUPP));
     }
+    Ok(())
 }
 
 /// Each control message is a `struct cmsghdr` and its data, padded to 8 bytes. See cmsg(3).
@@ -277,7 +283,12 @@ fn decode_control(mut bytes: &[u8]) -> Result<Control, Errno> {
             }
             // A node has one source address for each target.
             (IPPROTO_IP, libc::IP_PKTINFO) | (IPPROTO_IPV6, libc::IPV6_PKTINFO) => {}
-            (level, kind) => refuse("sendmsg", format_args!("control message {kind} of level {level}")),
+            (level, kind) => {
+                return Err(unsupported(
+                    format!("sendmsg with control message {kind} of level {level}"),
+                    libc::EINVAL,
+                ));
+            }
         }
         bytes = bytes.get(length.next_multiple_of(8)..).unwrap_or_default();
     }

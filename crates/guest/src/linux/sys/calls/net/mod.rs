@@ -1,6 +1,7 @@
 //! Calls on sockets.
 
 mod addresses;
+pub(super) mod interfaces;
 pub(super) mod messages;
 pub(super) mod sockets;
 

@@ -6,14 +6,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use super::addresses;
-use crate::linux::kernel::{Address, Family, FileId, Files, USER_ID, ready};
+use crate::linux::kernel::{Address, Family, FileId, Files, ready};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr};
-use crate::linux::sys::calls::descriptors::install_pair;
 use crate::linux::sys::calls::fs::entries;
 use crate::linux::sys::calls::fs::path::Path;
 use crate::linux::sys::calls::waiting::{OnSignal, deadline, holding, receive, until_ready};
-use crate::linux::sys::calls::{COMMON_FLAGS, install, refuse};
+use crate::linux::sys::calls::{COMMON_FLAGS, install, install_pair, unsupported};
 use crate::linux::wire::{Errno, NewEntry};
 
 pub(crate) fn socket(family: i32, kind: Flags, protocol: i32) -> Result<i32, Errno> {
@@ -29,8 +28,9 @@ pub(crate) fn socketpair(family: i32, kind: Flags, protocol: i32, ends: Ptr<[i32
     let (Family::Unix, is_stream) = describe("socketpair", family, kind, protocol)? else {
         return Err(libc::EOPNOTSUPP);
     };
+    let process = with_kernel(|kernel| kernel.process.id);
     install_pair(ends, kind, |files| {
-        let pair = files.open_socket_pair(is_stream);
+        let pair = files.open_socket_pair(is_stream, process);
         keep_boundaries(files, &pair, kind);
         pair
     })
@@ -64,6 +64,7 @@ pub(crate) fn bind(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno> {
 pub(crate) fn listen(fd: Fd, backlog: u32) -> Result<(), Errno> {
     with_socket(fd, |file, family, _| {
         bind_if_needed(file, family)?;
+        set_credentials(file);
         // -1 means the largest backlog.
         with_files(|files| files.listen(file, backlog.min(BACKLOG_MAX) as usize))
     })
@@ -95,6 +96,7 @@ pub(crate) fn connect(fd: Fd, address: Ptr<u8>, length: u32) -> Result<(), Errno
         if !is_stream {
             bind_if_needed(file, family)?;
         }
+        set_credentials(file);
         let deadline = deadline(file, Flags::default(), false);
         let is_nonblocking = deadline == Some(Duration::ZERO);
         match with_files(|files| files.connect(file, &target)) {
@@ -150,26 +152,29 @@ pub(crate) fn getsockopt(
     value: Ptr<u8>,
     length: Ptr<u32>,
 ) -> Result<(), Errno> {
-    with_socket(fd, |file, family, _| {
-        let bytes = match (level, name) {
-            (libc::SOL_SOCKET, libc::SO_PEERCRED) if family == Family::Unix => {
-                [with_kernel(|kernel| kernel.process.id), USER_ID, USER_ID].map(u32::to_ne_bytes).concat()
-            }
-            _ => with_files(|files| files.option(file, (level, name)))?
-                .unwrap_or_else(|| refuse("getsockopt", format_args!("option {name} of level {level}"))),
-        };
-        length.write(value.write_bytes(&bytes, length.read()? as usize)? as u32)
-    })
+    let file = fd.file()?;
+    let bytes = with_files(|files| files.option(file, (level, name)))?
+        .ok_or_else(|| unsupported_option("getsockopt", level, name))?;
+    length.write(value.write_bytes(&bytes, length.read()? as usize)? as u32)
 }
 
 pub(crate) fn setsockopt(fd: Fd, level: i32, name: i32, value: Ptr<u8>, length: u32) -> Result<(), Errno> {
     let file = fd.file()?;
-    if !value.with_bytes(length as usize, |value| {
-        with_files(|files| files.set_option(file, (level, name), value))
-    })? {
-        refuse("setsockopt", format_args!("option {name} of level {level}"));
+    let set = |value: &[u8]| with_files(|files| files.set_option(file, (level, name), value));
+    if value.with_bytes(length as usize, set)? {
+        Ok(())
+    } else {
+        Err(unsupported_option("setsockopt", level, name))
     }
-    Ok(())
+}
+
+fn unsupported_option(call: &str, level: i32, name: i32) -> Errno {
+    unsupported(format!("{call} with option {name} of level {level}"), libc::ENOPROTOOPT)
+}
+
+/// Records the calling process for the `SO_PEERCRED` of the socket's future peers.
+fn set_credentials(file: FileId) {
+    with_kernel(|kernel| kernel.node.files.set_credentials(file, kernel.process.id));
 }
 
 /// Calls `f` with the socket of a descriptor, its family, and whether it is a stream.
@@ -241,7 +246,7 @@ fn describe(call: &str, family: i32, kind: Flags, protocol: i32) -> Result<(Fami
         (libc::SOCK_SEQPACKET, 0) if family == Family::Unix => Ok((family, true)),
         (libc::SOCK_STREAM | libc::SOCK_DGRAM | libc::SOCK_SEQPACKET, _) => Err(libc::EPROTONOSUPPORT),
         (libc::SOCK_RAW, _) => Err(libc::EPERM),
-        (kind, _) => refuse(call, format_args!("type {kind}")),
+        (kind, _) => Err(unsupported(format!("{call} with type {kind}"), libc::ESOCKTNOSUPPORT)),
     }
 }
 

@@ -6,11 +6,12 @@ use libc::{
     CLONE_CHILD_CLEARTID, CLONE_CHILD_SETTID, CLONE_PARENT_SETTID, CLONE_SETTLS, CLONE_VFORK, CLONE_VM,
 };
 
+use super::pidfd::pidfd_open;
 use crate::linux::kernel::Wait;
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::calls::arguments::{Flags, Ptr};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
-use crate::linux::sys::calls::{refuse, require_executable};
+use crate::linux::sys::calls::{require_executable, unsupported};
 use crate::linux::sys::machine::{context, fibers, runs_executable};
 use crate::linux::wire::Errno;
 
@@ -47,9 +48,13 @@ pub(crate) fn clone(
     const THREAD: i32 =
         CLONE_VM | libc::CLONE_FS | libc::CLONE_FILES | libc::CLONE_SIGHAND | libc::CLONE_THREAD;
     refuse_in_function("clone");
-    let kind = flags.0 & !OPTIONS;
-    if !matches!(kind, THREAD | VFORK | libc::SIGCHLD) {
-        refuse("clone", format_args!("flags {flags:?}"));
+    let kind = flags.0 & !(OPTIONS | libc::CLONE_PIDFD);
+    if !matches!(kind, THREAD | VFORK | libc::SIGCHLD | SILENT_VFORK) {
+        return Err(unsupported(format!("clone with flags {flags:?}"), libc::EINVAL));
+    }
+    if flags.has(libc::CLONE_PIDFD) {
+        flags.only(!(libc::CLONE_THREAD | CLONE_PARENT_SETTID))?;
+        with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
     }
     let (me, number) =
         (process::current(), with_kernel(|kernel| kernel.next_thread_number()).ok_or(libc::EAGAIN)?);
@@ -66,8 +71,11 @@ pub(crate) fn clone(
         child_word.read().ok().filter(|_| flags.has(CLONE_CHILD_SETTID) && child_word.write(number).is_ok());
     let spawned = fibers::spawn(&context, kind == libc::SIGCHLD, || {
         with_kernel(|kernel| {
-            let new =
-                if kind == THREAD { kernel.add_thread(Some(me)) } else { kernel.fork(me, kind == VFORK) };
+            let new = if kind == THREAD {
+                kernel.add_thread(Some(me))
+            } else {
+                kernel.fork(me, flags.has(CLONE_VFORK))
+            };
             kernel.thread(new).name = kernel.thread_name(me).to_owned();
             kernel.thread(new).cleared_word =
                 if flags.has(CLONE_CHILD_CLEARTID) { child_word.address() } else { 0 };
@@ -80,6 +88,9 @@ pub(crate) fn clone(
     (fibers::hooks().add_thread)(spawned?, kind == THREAD);
     if flags.has(CLONE_PARENT_SETTID) {
         let _ignored_by_linux = parent_word.write(number);
+    }
+    if flags.has(libc::CLONE_PIDFD) {
+        parent_word.write(pidfd_open(number.cast_signed(), Flags::default())?.cast_unsigned())?;
     }
     while with_kernel(|kernel| kernel.is_lending(me)) {
         wait(Wait::Family, None, OnSignal::Continues)?;
@@ -122,4 +133,6 @@ fn refuse_in_function(call: &str) {
     }
 }
 
-const VFORK: i32 = CLONE_VM | CLONE_VFORK | libc::SIGCHLD;
+const VFORK: i32 = SILENT_VFORK | libc::SIGCHLD;
+/// Go probes `CLONE_PIDFD` with a child that has no signal for its end. On a node, it sends SIGCHLD too.
+const SILENT_VFORK: i32 = CLONE_VM | CLONE_VFORK;

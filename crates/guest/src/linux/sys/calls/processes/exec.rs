@@ -30,10 +30,30 @@ impl From<Errno> for Refusal {
 
 pub(crate) fn execve(path: Text, arguments: Ptr<Text>, environment: Ptr<Text>) -> Result<(), Errno> {
     require_executable("execve");
+    execveat(Fd::CWD, path, arguments, environment, Flags::default())
+}
+
+pub(crate) fn execveat(
+    directory: Fd,
+    path: Text,
+    arguments: Ptr<Text>,
+    environment: Ptr<Text>,
+    flags: Flags,
+) -> Result<(), Errno> {
+    require_executable("execveat");
+    let (name, may_be_empty) = (path.read()?, flags.only(libc::AT_EMPTY_PATH)?.has(libc::AT_EMPTY_PATH));
+    // Linux gives these paths to the interpreter of a script, too.
+    let path = match name[..] {
+        [] if may_be_empty => format!("/dev/fd/{}", directory.0).into(),
+        [first, ..] if first != b'/' && directory != Fd::CWD => {
+            [format!("/dev/fd/{}/", directory.0).into(), name].concat()
+        }
+        _ => name,
+    };
     let mut capacity = TEXTS_BYTES_MAX;
     let (arguments, environment) =
         (read_texts(arguments, &mut capacity)?, read_texts(environment, &mut capacity)?);
-    execute(Launch { path: path.read()?, arguments, environment }).map_err(|Refusal(errno, _)| errno)
+    execute(Launch { path, arguments, environment }).map_err(|Refusal(errno, _)| errno)
 }
 
 /// Loads the executable of the node's first process.
@@ -136,7 +156,11 @@ fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source), Errno> {
     let source = Source { name: resolved.absolute().into(), ..Source::default() };
     let opened = open::open_file(&Path::new(Fd::CWD, source.name.to_vec())?, Flags(libc::O_RDONLY), Mode(0))?;
     let result = contents::snapshot(opened).and_then(|named| match named.contents {
-        Contents::Machine(file) => Ok((file, Source { is_on_machine: true, ..source })),
+        // The path may be that of a descriptor.
+        Contents::Machine(file) => {
+            Ok((file, Source { name: named.path.into(), is_on_machine: true, ..source }))
+        }
+        Contents::Memory(memory) => Ok((Arc::new(memory.file.try_clone().map_err(errno)?), source)),
         Contents::Disk(_) => {
             let mut copy = create_memory_file(0)?.file.try_clone().map_err(errno)?;
             copy.write_all(&contents::read_at(opened, 0, stat.length as usize)?).map_err(errno)?;

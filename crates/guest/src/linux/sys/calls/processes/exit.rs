@@ -2,9 +2,10 @@
 
 #![forbid(unsafe_code)]
 
-use crate::linux::kernel::{Exit, PROCESS_ID, Selector, Wait};
-use crate::linux::process::{self, with_kernel};
-use crate::linux::sys::calls::arguments::{Flags, Plain, Ptr};
+use super::pidfd::process_of;
+use crate::linux::kernel::{Change, Exit, PROCESS_ID, Selector, Wait};
+use crate::linux::process::{self, with_files, with_kernel};
+use crate::linux::sys::calls::arguments::{Fd, Flags, Plain, Ptr};
 use crate::linux::sys::calls::signals::SignalInfo;
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{memory, threads};
@@ -26,10 +27,10 @@ pub(crate) fn wait4(
     options: Flags,
     usage: Ptr<libc::rusage>,
 ) -> Result<u32, Errno> {
-    let options = options.only(libc::WNOHANG | WITHOUT_EFFECT)?;
+    let options = Flags(options.only(WAIT_OPTIONS)?.0 | libc::WEXITED);
     let selector = Selector::new(child, with_kernel(|kernel| kernel.process.group));
-    let Some((id, exit)) = wait_for_child(selector, options)? else { return Ok(0) };
-    status.write_optional(exit.status())?;
+    let Some((id, change)) = wait_for_child(selector, options)? else { return Ok(0) };
+    status.write_optional(change.status())?;
     usage.write_optional(libc::rusage::zeroed()).map(|()| id)
 }
 
@@ -40,17 +41,25 @@ pub(crate) fn waitid(
     options: Flags,
     usage: Ptr<libc::rusage>,
 ) -> Result<(), Errno> {
-    let options = options.only(libc::WNOHANG | libc::WNOWAIT | libc::WEXITED | WITHOUT_EFFECT)?;
+    let options = options.only(WAIT_OPTIONS | libc::WNOWAIT | libc::WEXITED)?;
     let selector = match (kind, id) {
-        _ if !options.has(libc::WEXITED) => return Err(libc::EINVAL),
+        _ if !options.has(libc::WEXITED | libc::WSTOPPED | libc::WCONTINUED) => return Err(libc::EINVAL),
         (libc::P_ALL, _) => Selector::Any,
         (libc::P_PID, _) => Selector::Process(id),
         (libc::P_PGID, 0) => Selector::Group(with_kernel(|kernel| kernel.process.group)),
         (libc::P_PGID, _) => Selector::Group(id),
+        (libc::P_PIDFD, _) => Selector::Process(process_of(Fd(id.cast_signed()))?),
         _ => return Err(libc::EINVAL),
     };
-    let describe = |(id, exit): (u32, Exit)| SignalInfo::new(libc::SIGCHLD.to_le_bytes()[0], exit.origin(id));
-    info.write_optional(wait_for_child(selector, options)?.map(describe).unwrap_or_default())?;
+    let pidfd = (kind == libc::P_PIDFD).then(|| Fd(id.cast_signed()).file()).transpose()?;
+    let is_nonblocking = pidfd.is_some_and(|file| with_files(|files| files.is_nonblocking(file)));
+    let found = wait_for_child(selector, Flags(options.0 | if is_nonblocking { libc::WNOHANG } else { 0 }))?;
+    if found.is_none() && !options.has(libc::WNOHANG) {
+        return Err(libc::EAGAIN);
+    }
+    let describe =
+        |(id, change): (u32, Change)| SignalInfo::new(libc::SIGCHLD.to_le_bytes()[0], change.origin(id));
+    info.write_optional(found.map(describe).unwrap_or_default())?;
     usage.write_optional(libc::rusage::zeroed())
 }
 
@@ -93,11 +102,11 @@ pub(super) fn release_futexes() {
     }
 }
 
-fn wait_for_child(selector: Selector, options: Flags) -> Result<Option<(u32, Exit)>, Errno> {
+fn wait_for_child(selector: Selector, options: Flags) -> Result<Option<(u32, Change)>, Errno> {
     loop {
-        let ended = with_kernel(|kernel| kernel.reap(selector, options.has(libc::WNOWAIT)))?;
-        if ended.is_some() {
-            return Ok(ended);
+        let found = with_kernel(|kernel| kernel.reap(selector, options.0))?;
+        if found.is_some() {
+            return Ok(found);
         }
         if options.has(libc::WNOHANG) {
             // A program may look again and again.
@@ -108,5 +117,5 @@ fn wait_for_child(selector: Selector, options: Flags) -> Result<Option<(u32, Exi
     }
 }
 
-/// No process is ever stopped, and each is an ordinary child.
-const WITHOUT_EFFECT: i32 = libc::WUNTRACED | libc::WCONTINUED | libc::__WALL;
+/// Each child is an ordinary one, so the last two have no effect.
+const WAIT_OPTIONS: i32 = libc::WNOHANG | libc::WSTOPPED | libc::WCONTINUED | libc::__WCLONE | libc::__WALL;

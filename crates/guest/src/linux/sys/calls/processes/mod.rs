@@ -5,6 +5,7 @@ pub(super) mod exec;
 pub(super) mod exit;
 pub(super) mod groups;
 mod loader;
+pub(super) mod pidfd;
 pub(super) mod segments;
 
 pub(in crate::linux::sys) use exec::{adopt_memory, execute_first};

@@ -9,7 +9,7 @@ use crate::linux::kernel::{Segment, Source, USER_ID};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::{Flags, Plain, Ptr};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
-use crate::linux::sys::calls::{errno, memory, refuse, require_executable};
+use crate::linux::sys::calls::{errno, memory, require_executable, unsupported};
 use crate::linux::sys::machine::{self, memory::Request};
 use crate::linux::wire::Errno;
 
@@ -72,7 +72,7 @@ pub(crate) fn shmctl(id: i32, command: i32, status: Ptr<libc::shmid_ds>) -> Resu
             (fields.shm_segsz, fields.shm_nattch) = (segment.length as usize, segment.attachments() as u64);
             fields
         })?),
-        _ => refuse("shmctl", format_args!("command {command}")),
+        _ => Err(unsupported(format!("shmctl with command {command}"), libc::EINVAL)),
     }
 }
 

@@ -32,10 +32,10 @@ unsafe impl Plain for SignalStack {}
 pub(in crate::linux::sys::calls) fn deliver_signals() -> bool {
     let me = process::current();
     loop {
-        let (next, is_killed, saved_mask) = with_kernel(|kernel| {
-            let next = kernel.take_signal(me);
+        let (next, is_killed, saved_mask, is_stopped) = with_kernel(|kernel| {
+            let (next, is_stopped) = (kernel.take_signal(me), kernel.is_stopped());
             let signals = &mut kernel.thread(me).signals;
-            (next, signals.is_killed, signals.saved_mask.take_if(|_| next.is_none()))
+            (next, signals.is_killed, signals.saved_mask.take_if(|_| next.is_none()), is_stopped)
         });
         match (next, saved_mask) {
             _ if is_killed => return false,
@@ -45,6 +45,7 @@ pub(in crate::linux::sys::calls) fn deliver_signals() -> bool {
             // The signal was blocked until now, or the program has removed its handler since it came.
             (Some((signal, _)), _) => send_to_self(signal),
             (None, Some(mask)) => process::set_signal_mask(mask),
+            (None, None) if is_stopped => process::preempt(),
             (None, None) => return true,
         }
     }

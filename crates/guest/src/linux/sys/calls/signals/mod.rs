@@ -8,7 +8,7 @@ mod tests;
 use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
 use super::time::after;
 use super::waiting::receive;
-use super::{COMMON_FLAGS, install, refuse};
+use super::{COMMON_FLAGS, install};
 use crate::linux::kernel::{
     Effect, Exit, FileId, Origin, Selector, SignalAction, ThreadId, Wait, Wakeup, bit,
 };
@@ -64,7 +64,7 @@ pub(super) fn rt_sigpending(set: Ptr<u64>) -> Result<(), Errno> {
 }
 
 pub(super) fn rt_sigsuspend(mask: Ptr<u64>) -> Result<(), Errno> {
-    with_mask(mask, pause)
+    with_mask(mask, || await_signal(Wait::Time))
 }
 
 pub(super) fn rt_sigtimedwait(
@@ -136,8 +136,14 @@ pub(super) fn sigaltstack(new: Ptr<SignalStack>, old: Ptr<SignalStack>) -> Resul
     })
 }
 
+/// With a handler, a process may have missed its signal. Without one, it only waits to be killed.
 pub(super) fn pause() -> Result<(), Errno> {
-    process::wait(Wait::Time, None);
+    let is_idle = runs_executable() && !with_kernel(|kernel| kernel.process.signals.has_handlers());
+    await_signal(if is_idle { Wait::Forever } else { Wait::Time })
+}
+
+fn await_signal(wait: Wait) -> Result<(), Errno> {
+    process::wait(wait, None);
     process::handle_signals();
     Err(libc::EINTR)
 }
@@ -189,9 +195,6 @@ fn find_thread(number: u32) -> Result<(u32, ThreadId), Errno> {
 fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno> {
     if signal == 0 {
         return Ok(());
-    }
-    if signal == libc::SIGSTOP && runs_executable() {
-        refuse("kill", "SIGSTOP");
     }
     let (signal, code) = (number(signal)?, if thread.is_some() { libc::SI_TKILL } else { libc::SI_USER });
     let (effect, crash) = with_kernel(|kernel| {

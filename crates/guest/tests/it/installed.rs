@@ -1,0 +1,164 @@
+//! Habits of installed programs, whose users cannot change them.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use samestep_guest::{Program, RunError};
+use samestep_memory_providers::MemoryWorld;
+use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_test_support::{child, require};
+
+use crate::executables::{failure, output, shell};
+use crate::node::{itself, run, support};
+use crate::raw::{call, fd};
+
+/// The warnings of the function that the calling test has passed to [`child::enter`].
+fn warnings() -> Vec<String> {
+    let output = child::command().output().unwrap();
+    let errors = String::from_utf8(output.stderr).unwrap();
+    assert!(output.status.success(), "{errors}");
+    errors.lines().filter_map(|line| Some(line.strip_prefix("warning: ")?.to_owned())).collect()
+}
+
+/// Builds a C file, and returns the path of the result.
+fn compile(directory: &Path, name: &str, source: &str, options: &[&str]) -> PathBuf {
+    fs::write(directory.join("source.c"), source).unwrap();
+    let mut cc = Command::new("cc");
+    cc.args(["-O1", "source.c", "-o", name]).args(options).current_dir(directory);
+    assert!(cc.status().unwrap().success());
+    directory.join(name)
+}
+
+#[test]
+fn an_unsupported_call_gets_an_error_and_one_warning() {
+    child::enter(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let source = r"
+            #include <errno.h>
+            #include <fcntl.h>
+            #include <sys/ioctl.h>
+            #include <sys/socket.h>
+            #include <unistd.h>
+            #define FAILS(call, error) if ((call) != -1 || errno != (error)) return __LINE__
+            int main(void) {
+                int stream = socket(AF_INET, SOCK_STREAM, 0), nine = 9;
+                for (int round = 0; round < 3; round++) {
+                    FAILS(syscall(999), ENOSYS);
+                    FAILS(setsockopt(stream, SOL_SOCKET, 999, &nine, 4), ENOPROTOOPT);
+                    FAILS(setsockopt(stream, SOL_SOCKET, SO_RCVLOWAT, &nine, 4), ENOPROTOOPT);
+                    FAILS(ioctl(stream, 0x7777, 0), ENOTTY);
+                    FAILS(fcntl(stream, 999), EINVAL);
+                    FAILS(send(stream, &nine, 1, MSG_OOB), EOPNOTSUPP);
+                }
+                return isatty(stream);
+            }";
+        output(1, Program::executable(compile(directory.path(), "probe", source, &[])));
+    });
+    require!(support());
+    let warnings = warnings();
+    let expected = ["call 999", "option 999", "option 18", "request 0x7777", "command 999", "flags 0x1"];
+    let is_expected = warnings.iter().zip(expected).all(|(warning, call)| warning.contains(call));
+    assert!(is_expected && warnings.len() == expected.len(), "{warnings:#?}");
+}
+
+#[test]
+fn an_option_makes_an_unsupported_call_a_failure() {
+    child::enter(|| _ = call!(SYS_fcntl, fd(&std::io::stdin()), 999));
+    require!(support());
+    let ended = run(1, itself().fail_on_unsupported()).0;
+    let is_it = |call: &str, caller: &str| call == "fcntl with command 999" && caller.contains("tests/it/");
+    assert!(
+        matches!(&ended, Err(RunError::NotImplemented { call, caller }) if is_it(call, caller)),
+        "{ended:?}"
+    );
+}
+
+#[test]
+fn a_link_out_of_the_shares_is_named() {
+    child::enter(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let [shared, hidden] = ["shared", "hidden"].map(|name| directory.path().join(name));
+        fs::create_dir(&shared).and_then(|()| fs::write(&hidden, "")).unwrap();
+        symlink(&hidden, shared.join("link"))
+            .and_then(|()| symlink("/nowhere", shared.join("dangling")))
+            .unwrap();
+        output(1, shell("cat $0/link $0/dangling /bin/../nothing; true").arg(&shared).share(&shared));
+    });
+    require!(support());
+    let warnings = warnings();
+    assert!(
+        matches!(&warnings[..], [only] if only.contains("/link leads to") && only.contains("/hidden,")),
+        "{warnings:#?}"
+    );
+}
+
+#[test]
+fn a_calibration_loop_ends() {
+    child::enter(|| {
+        let is_measurable = |_: &u32| Instant::now().elapsed() > Duration::from_micros(1);
+        println!("{:?}", (0..20).find(is_measurable).is_some());
+        let start = Instant::now();
+        std::thread::sleep(Duration::from_secs(1));
+        println!("{}", start.elapsed().as_millis());
+    });
+    require!(support());
+    assert_eq!(output(1, itself()), ["true", "1000"]);
+}
+
+#[test]
+fn sleep_infinity_is_no_deadlock() {
+    require!(support());
+    for script in ["exec sleep infinity", "sleep infinity & wait"] {
+        let ended = MemoryWorld::new(1).block_on(|providers| {
+            shell(script).stop_when(providers.time().sleep(Duration::from_secs(3600))).run(providers)
+        });
+        assert!(ended.is_ok(), "{script}: {ended:?}");
+    }
+    for script in ["mkfifo pipe; cat pipe & wait", "kill -STOP $$"] {
+        assert!(failure(shell(script)).contains("deadlock"), "{script}");
+    }
+}
+
+/// The instructions are emulated, so the machine need not have them.
+#[test]
+fn rdrand_and_rdseed_follow_the_seed_in_any_file() {
+    const DRAW: &str = r#"
+        unsigned long draw(void) {
+            register unsigned long wide asm("r9");
+            unsigned short narrow;
+            asm volatile("1: rdrand %0; jnc 1b; 2: rdseed %1; jnc 2b" : "=r"(wide), "=r"(narrow));
+            return wide ^ narrow;
+        }"#;
+    const MAIN: &str = r#"
+        #include <stdio.h>
+        unsigned long draw(void);
+        int main(void) { return printf("%lx\n", draw()) < 0; }"#;
+    require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    let library = compile(directory.path(), "libdraw.so", DRAW, &["-shared", "-fPIC"]);
+    let dynamic = compile(directory.path(), "dynamic", MAIN, &[library.to_str().unwrap()]);
+    let bare =
+        compile(directory.path(), "bare", &format!("{DRAW}{MAIN}"), &["-fno-asynchronous-unwind-tables"]);
+    let programs: [&dyn Fn() -> Program; 3] =
+        [&|| Program::executable(&dynamic).share(&library), &|| Program::executable(&bare), &|| {
+            shell("./copy").copy(&bare, "copy")
+        }];
+    for program in programs {
+        let [first, again, other] = [1, 1, 2].map(|seed| output(seed, program()));
+        assert!(first == again && first != other, "{:?}: {first:?} {again:?} {other:?}", program());
+    }
+}
+
+#[test]
+fn data_that_looks_like_rdrand_is_not_patched() {
+    const SOURCE: &str = r#"
+        asm(".text; .fill 80, 1, 0x90; table: .byte 0x0F, 0xC7, 0xF0; .fill 8, 1, 0x90");
+        extern const unsigned char table[];
+        int main(void) { return table[1] != 0xC7; }"#;
+    require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    output(1, Program::executable(compile(directory.path(), "table", SOURCE, &[])));
+}
