@@ -198,6 +198,7 @@ fn dispatch(lanes: &[&dyn Lane], long_lanes: &[&dyn Lane], cli: &Cli) -> Result<
             run::worker::run(suite.find(&args.lane)?, args.seed, args.variation, &args.overrides, &args.dir)?;
             Ok(ExitCode::SUCCESS)
         }
+        Some(Command::ProbeMounts) => Ok(command::guard::probe_mounts().map(|()| ExitCode::SUCCESS)?),
         Some(Command::Reaper) => {
             run::reaper::reap(std::io::stdin().lock());
             Ok(ExitCode::SUCCESS)

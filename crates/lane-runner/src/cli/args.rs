@@ -8,6 +8,7 @@ use samestep_replay_traits::Seed;
 
 use crate::build::bisect::BisectArgs;
 use crate::build::sanitizer::Sanitizer;
+use crate::command::guard::PROBE_COMMAND;
 use crate::plan::factor::Override;
 use crate::plan::shard::Shard;
 use crate::report::ReportFile;
@@ -41,6 +42,9 @@ pub(crate) enum Command {
     /// Clean up after a check (the runner starts itself with this command)
     #[command(hide = true)]
     Reaper,
+    /// Test whether mount namespaces work (a command's lane starts the program with this command)
+    #[command(hide = true, name = PROBE_COMMAND)]
+    ProbeMounts,
 }
 
 /// Runs determinism lanes many times and compares their transcripts.

@@ -36,8 +36,7 @@ pub(crate) enum Kind {
 impl Node {
     /// An entry with the permissions and the modification time in `metadata`.
     pub(crate) fn new(kind: Kind, metadata: &Metadata) -> Self {
-        let modified = Timespec { tv_sec: metadata.mtime(), tv_nsec: metadata.mtime_nsec() as _ };
-        Self { kind, mode: metadata.mode() & 0o777, modified }
+        Self { kind, mode: metadata.mode() & 0o777, modified: modified(metadata) }
     }
 
     /// Creates the entry at `path`, older than the original by `age`.
@@ -88,6 +87,11 @@ impl Node {
                 Some(Path::new(name).iter().chain(&below).collect())
             })
     }
+}
+
+/// The modification time of an entry.
+pub(crate) fn modified(metadata: &Metadata) -> Timespec {
+    Timespec { tv_sec: metadata.mtime(), tv_nsec: metadata.mtime_nsec() as _ }
 }
 
 /// Sets the modification and access time of an entry. Does not follow a link.

@@ -21,6 +21,7 @@ pub(super) fn replace(
     let is_git = |name: &std::ffi::OsStr| name.as_encoded_bytes().ends_with(b".git") || name == ".bare";
     match path.file_name().and_then(|name| name.to_str()) {
         Some("objects") if metadata.is_dir() && path.iter().any(is_git) && is_in_repository() => {
+            scanner.leave_uncopied(path);
             borrow_objects(path, metadata).map(Some)
         }
         // These entries lead to the user's other work trees.

@@ -5,10 +5,15 @@ pub(crate) mod cargo_test;
 pub(crate) mod copy;
 mod execute;
 mod git;
+pub(crate) mod guard;
 pub(crate) mod job;
 pub(crate) mod project;
+pub(crate) mod run;
 pub(crate) mod scan;
+mod stamps;
 pub(crate) mod transcribe;
+mod view;
+mod workspace;
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -16,8 +21,10 @@ use std::path::Path;
 
 use samestep_replay_traits::{Lane, LaneContext, LaneError, Transcript};
 
+use crate::command::guard::Guard;
 use crate::command::job::{Job, Step};
 use crate::command::project::Project;
+use crate::command::run::Run;
 use crate::files::lock::LOCK_FILE_NAME;
 use crate::run::worker::WORKSPACE_KEY;
 
@@ -53,8 +60,8 @@ impl CommandLane {
         let about = format!("runs {:?}", words.join(OsStr::new(" ")).to_string_lossy());
         let steps = vec![Step { words, ..Step::default() }];
         // Blessing a lane must not change its input.
-        let excluded = vec![LOCK_FILE_NAME.into()];
-        Self { name: name.into(), about, job: Job { steps, excluded, ..Job::default() } }
+        let results = vec![LOCK_FILE_NAME.into()];
+        Self { name: name.into(), about, job: Job { steps, results, ..Job::default() } }
     }
 
     /// Also compares this file or directory, which the command must write. A directory starts without its files.
@@ -98,9 +105,18 @@ impl Lane for CommandLane {
     }
 
     fn run(&self, _: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-        let start = env::var_os(WORKSPACE_KEY).ok_or_else(job::outside_worker)?;
+        let start = env::var_os(WORKSPACE_KEY).ok_or_else(run::outside_worker)?;
         let project = Project::find(Path::new(&start), None)?;
         let listing = self.job.scan(&project)?;
-        self.job.run(&project, &listing.root, None, transcript)
+        let guard = Guard::strongest(&project.root);
+        Run {
+            job: &self.job,
+            project: &project,
+            tree: &listing.root,
+            uncopied: &listing.uncopied,
+            guard,
+            input: None,
+        }
+        .make(transcript)
     }
 }

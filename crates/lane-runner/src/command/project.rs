@@ -1,5 +1,6 @@
 //! The directory tree that a command works in.
 
+use std::ffi::OsString;
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
@@ -38,6 +39,17 @@ impl Project {
     /// The path from the root to `path`, which is absolute or relative to the start. `None` if it leads outside.
     pub(crate) fn relative(&self, path: &Path) -> Option<PathBuf> {
         resolve(&self.start.join(path)).strip_prefix(&self.root).ok().map(Path::to_owned)
+    }
+
+    /// Like [`Self::relative`], but does not follow a link at the end of the path.
+    pub(crate) fn entry(&self, path: &Path) -> Option<PathBuf> {
+        let in_parent = || Some(self.relative(path.parent()?)?.join(path.file_name()?));
+        in_parent().or_else(|| self.relative(path))
+    }
+
+    /// The [entries](Self::entry) for those of `paths` that are in the project.
+    pub(crate) fn entries(&self, paths: &[OsString]) -> Vec<PathBuf> {
+        paths.iter().filter_map(|path| self.entry(path.as_ref())).collect()
     }
 
     /// Like [`Self::relative`], but fails if the path leads outside.

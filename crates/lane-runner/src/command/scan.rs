@@ -1,6 +1,6 @@
 //! Decides which entries of a project are copied.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::OsString;
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt as _;
@@ -15,6 +15,8 @@ use crate::run::directory::is_run_directory;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Rules {
     pub(crate) excluded: Vec<PathBuf>,
+    /// The files that the check itself writes.
+    pub(crate) results: Vec<PathBuf>,
     pub(crate) included: Vec<PathBuf>,
     /// A directory among these is copied without its files, so that the command cannot reuse old results.
     pub(crate) outputs: Vec<PathBuf>,
@@ -26,6 +28,9 @@ pub(crate) struct Listing {
     pub(crate) root: Node,
     /// The build directories, output directories and special files that the copy lacks.
     pub(crate) omitted: Vec<PathBuf>,
+    /// The entries that a command may still read by their absolute paths, although the copy lacks their contents.
+    /// These are build directories, excluded entries, special files and Git's objects. Parents come first.
+    pub(crate) uncopied: Vec<PathBuf>,
     /// Links to directories outside the project. A command can write through them.
     pub(crate) exits: Vec<PathBuf>,
 }
@@ -34,7 +39,8 @@ pub(crate) struct Listing {
 pub(crate) fn scan(root: &Path, rules: &Rules) -> Result<Listing, ProjectError> {
     let mut scanner = Scanner::new(root, Some(rules));
     let node = scanner.tree(root)?;
-    Ok(Listing { root: node, omitted: scanner.omitted, exits: scanner.exits })
+    let uncopied = scanner.uncopied.into_iter().collect();
+    Ok(Listing { root: node, omitted: scanner.omitted, uncopied, exits: scanner.exits })
 }
 
 /// Lists all of a tree that is a copy already.
@@ -48,6 +54,7 @@ pub(super) struct Scanner<'a> {
     /// `None` to take each entry as it is.
     rules: Option<&'a Rules>,
     omitted: Vec<PathBuf>,
+    uncopied: BTreeSet<PathBuf>,
     exits: Vec<PathBuf>,
     entry_count: usize,
     total_bytes: u64,
@@ -63,13 +70,26 @@ enum Take {
 
 impl<'a> Scanner<'a> {
     fn new(root: &'a Path, rules: Option<&'a Rules>) -> Self {
-        Self { root, rules, omitted: Vec::new(), exits: Vec::new(), entry_count: 0, total_bytes: 0 }
+        Self {
+            root,
+            rules,
+            omitted: Vec::new(),
+            uncopied: BTreeSet::new(),
+            exits: Vec::new(),
+            entry_count: 0,
+            total_bytes: 0,
+        }
     }
 
     /// Lists a directory, which may be outside the project.
     pub(super) fn tree(&mut self, path: &Path) -> Result<Node, ProjectError> {
         let metadata = path.metadata().map_err(ProjectError::reading(path))?;
         Ok(Node::new(Kind::Directory(self.children(path, Take::All)?), &metadata))
+    }
+
+    /// Records that the copy lacks the contents of `path`.
+    pub(super) fn leave_uncopied(&mut self, path: &Path) {
+        self.uncopied.extend(path.strip_prefix(self.root).map(Path::to_owned));
     }
 
     fn children(&mut self, directory: &Path, take: Take) -> Result<BTreeMap<OsString, Node>, ProjectError> {
@@ -98,10 +118,16 @@ impl<'a> Scanner<'a> {
         let is_in = |paths: &[PathBuf]| paths.iter().any(|other| other == relative);
         let take = if is_in(&rules.included) {
             Take::All
-        } else if is_in(&rules.excluded) || inherited == Take::Nothing {
+        } else if is_in(&rules.results) || inherited == Take::Nothing {
+            Take::Nothing
+        } else if is_in(&rules.excluded) {
+            self.leave_uncopied(path);
             Take::Nothing
         } else if metadata.is_dir() && is_build_directory(path) {
             self.omitted.push(relative.to_owned());
+            if !is_cache(path) {
+                self.leave_uncopied(path);
+            }
             Take::Nothing
         } else if metadata.is_dir() && is_in(&rules.outputs) {
             self.omitted.push(relative.join("*"));
@@ -132,6 +158,7 @@ impl<'a> Scanner<'a> {
             return self.link(path, metadata).map(Some);
         } else {
             self.omitted.push(path.strip_prefix(self.root).unwrap_or(path).to_owned());
+            self.leave_uncopied(path);
             return Ok(None);
         };
         Ok(Some(Node::new(kind, metadata)))
@@ -202,6 +229,11 @@ fn is_build_directory(path: &Path) -> bool {
     has_known_name
         || has("CACHEDIR.TAG") && !has("pyvenv.cfg")
         || has("CMakeCache.txt") && !has("CMakeLists.txt")
+}
+
+/// Whether a build directory is one that no command needs, such as `__pycache__` or `.pytest_cache`.
+fn is_cache(path: &Path) -> bool {
+    path.ends_with("__pycache__") || path.as_os_str().as_encoded_bytes().ends_with(b"_cache")
 }
 
 const ENTRIES_MAX: usize = 200_000;

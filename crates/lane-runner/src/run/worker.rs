@@ -32,6 +32,8 @@ pub(crate) const WORKSPACE_KEY: &str = "SAMESTEP_WORKSPACE";
 #[derive(Debug)]
 pub(crate) struct Assignment {
     pub(crate) variation: Variation,
+    /// The directory that contains all files of the run.
+    pub(crate) directory: PathBuf,
     /// The file whose last lines are shown if the run fails.
     pub(crate) output_path: PathBuf,
 }
@@ -70,7 +72,9 @@ pub(crate) fn run(
     let _ = rustix::process::umask(Mode::from_raw_mode(umask));
     let context = LaneContext::new(seed, dir.join(SCRATCH_DIR));
     let mut transcript = Transcript::new();
-    let assignment = ASSIGNMENT.get_or_init(|| Assignment { variation, output_path: dir.join(OUTPUT_FILE) });
+    let directory = dir.parent().unwrap_or(dir).to_owned();
+    let assignment =
+        ASSIGNMENT.get_or_init(|| Assignment { variation, directory, output_path: dir.join(OUTPUT_FILE) });
     shuffle_heap(&mut assignment.variation.heap_rng());
     let result = lane.run(&context, &mut transcript);
     fs::write(dir.join(TRANSCRIPT_FILE), transcript.text())?;

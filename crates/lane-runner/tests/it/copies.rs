@@ -74,8 +74,6 @@ fn absolute_paths_do_not_reach_the_project_unnoticed() {
     project.show("-- $PWD/tool").check(0, &[]);
     project.shell("DATA=$PWD/data samestep-check --show 0 -- sh -c 'echo 2 >$DATA'").check(0, &[]);
     assert_eq!(project.shell("ls; cat data").stdout, "data\ntool\n1\n");
-    let ran = project.show("-- sh -c 'echo 22 >$OUTSIDE/project/data'");
-    assert!(ran.stderr.contains("project/data changed during the check"), "{ran}");
 }
 
 #[test]

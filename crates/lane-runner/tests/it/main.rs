@@ -6,6 +6,7 @@ mod command;
 mod copies;
 mod expected;
 mod limits;
+mod originals;
 mod planted;
 mod project;
 mod reports;

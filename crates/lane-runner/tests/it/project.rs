@@ -28,6 +28,12 @@ impl Project {
         this
     }
 
+    /// A Git repository whose one commit has the files that `script` creates.
+    #[track_caller]
+    pub(crate) fn repository(script: &str) -> Self {
+        Self::after(&format!("git init -q .\n{script}\n{COMMIT}"))
+    }
+
     /// A path beside the project.
     pub(crate) fn outside(&self, name: &str) -> PathBuf {
         self.0.path().canonicalize().unwrap().join(name)
@@ -74,3 +80,7 @@ impl Project {
         ["tmp", "other"].iter().all(|name| fs::read_dir(self.outside(name)).unwrap().next().is_none())
     }
 }
+
+/// Commits all files.
+pub(crate) const COMMIT: &str =
+    "git add -A; git -c user.name=a -c user.email=a@example.org -c commit.gpgsign=false commit -qm files";

@@ -9,6 +9,7 @@ use clap::{Args, Parser, Subcommand};
 use crate::build::project::shell_word;
 use crate::cli::args::{MergeArgs, RunArgs, WorkerArgs, parse_seconds};
 use crate::command::cargo_test::DESCRIBE_COMMAND;
+use crate::command::guard::PROBE_COMMAND;
 use crate::plan::factor::Override;
 use crate::plan::shard::Shard;
 use crate::report::ReportFile;
@@ -50,6 +51,8 @@ pub(super) enum Task {
     Worker(WorkerArgs),
     #[command(hide = true)]
     Reaper,
+    #[command(hide = true, name = PROBE_COMMAND)]
+    ProbeMounts,
     #[command(hide = true, name = DESCRIBE_COMMAND)]
     DescribeTests {
         program: PathBuf,

@@ -22,6 +22,7 @@ use crate::cli::command::args::{Cli, Runs, Subject, Task};
 use crate::cli::command::input::Input;
 use crate::cli::command::stage::StagedLane;
 use crate::command::cargo_test::{self, HARNESS_MASKS};
+use crate::command::guard::{self, Guard};
 use crate::command::job::{Job, STAGE_KEY, Step};
 use crate::command::project::Project;
 use crate::command::scan::Listing;
@@ -44,6 +45,7 @@ pub(crate) fn main() -> Result<ExitCode, Box<dyn Error>> {
             let lane = Suite::new(&[&lane])?.find(&args.lane)?;
             worker::run(lane, args.seed, args.variation, &args.overrides, &args.dir)?;
         }
+        Some(Task::ProbeMounts) => guard::probe_mounts()?,
         Some(Task::Reaper) => reaper::reap(std::io::stdin().lock()),
         Some(Task::DescribeTests { program, .. }) => try_print(&cargo_test::describe(&program)?)?,
     }
@@ -56,9 +58,8 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
     let project = Project::find(&check::here()?, subject.project.as_deref())?;
     let lock_file = check::open_lock(&args)?;
     let mut job = job_of(&subject)?;
-    // The results of one check must not be inputs of the next.
     let results = args.reports.iter().map(ReportFile::path).chain(args.keep.as_deref());
-    job.excluded.extend(results.chain([lock_file.path()]).map(Into::into));
+    job.results.extend(results.chain([lock_file.path()]).map(Into::into));
     let listing = job.scan(&project)?;
     let input = Input::read(subject.stdin.as_deref())?;
     let bytes = match &input {
@@ -68,17 +69,18 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
         }
         Input::Empty | Input::IdlePipe(_) => None,
     };
-    if args.show.is_none() {
-        print_notes(&project, &listing, &input);
-    }
 
     interrupt::catch()?;
     let spawner = Spawner::new(args.timeout.unwrap_or(TIMEOUT), Print::Kept)?;
     let directory = spawner.create_directory(None)?;
     let (command, typed) = (command_of(&args, given_name.as_deref()), subject.render());
     let name = given_name.unwrap_or_else(|| name_of(subject, &project, bytes));
-    let lane = StagedLane::new(name, format!("samestep-check {typed}"), job, &project, directory.path());
+    let lane =
+        StagedLane::new(name, format!("samestep-check {typed}"), job, &project, &listing, directory.path());
     Suite::new(&[&lane])?;
+    if args.show.is_none() {
+        print_notes(&project, &listing, &input, lane.guard());
+    }
     let spawner = spawner.with_variable(STAGE_KEY, lane.write(&listing.root, bytes)?);
     let missing_entry = if args.lock.is_some() { Locked::Absent } else { Locked::Optional };
     if missing_entry == Locked::Optional
@@ -98,7 +100,7 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
 
     if let Some(path) = lane.job().scan(&project).ok().and_then(|now| now.root.first_change(&listing.root)) {
         note(&format!(
-            "{} changed during the check; if you did not change it, the command reaches it by an absolute path",
+            "{} changed during the check; if you did not change it, the command reaches it through another mount or a hard link",
             project.root.join(path).display()
         ));
     }
@@ -123,6 +125,8 @@ fn job_of(subject: &Subject) -> Result<Job, Box<dyn Error>> {
         masks_paths: subject.mask_paths,
         excluded: subject.excluded.clone(),
         included: subject.included.clone(),
+        results: Vec::new(),
+        is_test: subject.test.is_some(),
     })
 }
 
@@ -181,13 +185,22 @@ fn command_of(args: &RunArgs, name: Option<&str>) -> String {
     words.join(" ")
 }
 
-fn print_notes(project: &Project, listing: &Listing, input: &Input) {
+fn print_notes(project: &Project, listing: &Listing, input: &Input, guard: Guard) {
     let omitted = if listing.omitted.is_empty() {
         String::new()
     } else {
         format!(", without {}", list(&listing.omitted))
     };
     note(&format!("each run works in a copy of {}{omitted}", project.root.display()));
+    if guard == Guard::Watch {
+        note(
+            "this machine has no mount namespaces and no Landlock: a run that changes the original fails afterwards",
+        );
+    } else if !guard.shows_copy() {
+        note(
+            "this machine allows no mount namespace, so the original and its parent directories are read-only in a run",
+        );
+    }
     if !listing.exits.is_empty() {
         note(&format!("the command can change files outside the project through {}", list(&listing.exits)));
     }

@@ -12,9 +12,11 @@ use samestep_replay_traits::{Lane, LaneContext, LaneError, Transcript};
 use serde::{Deserialize, Serialize};
 
 use crate::command::copy::Node;
+use crate::command::guard::Guard;
 use crate::command::job::Job;
 use crate::command::project::Project;
-use crate::command::scan::scan_copy;
+use crate::command::run::Run;
+use crate::command::scan::{Listing, scan_copy};
 use crate::plan::variation::FileOrder;
 use crate::run::environment::create_private;
 
@@ -26,15 +28,26 @@ pub(super) struct StagedLane {
     job: Job,
     root: OsString,
     start: OsString,
+    uncopied: Vec<OsString>,
+    guard: Guard,
     /// The directory with the snapshot and the input.
     stage: OsString,
 }
 
 impl StagedLane {
     /// Creates the lane. Its files will be below `directory`.
-    pub(super) fn new(name: String, about: String, job: Job, project: &Project, directory: &Path) -> Self {
+    pub(super) fn new(
+        name: String,
+        about: String,
+        job: Job,
+        project: &Project,
+        listing: &Listing,
+        directory: &Path,
+    ) -> Self {
         let (root, start) = (project.root.clone().into(), project.start.clone().into());
-        Self { name, about, job, root, start, stage: directory.join("stage").into() }
+        let uncopied = listing.uncopied.iter().map(Into::into).collect();
+        let guard = Guard::strongest(&project.root);
+        Self { name, about, job, root, start, uncopied, guard, stage: directory.join("stage").into() }
     }
 
     /// Writes the lane, the snapshot `tree` and the input, and returns the path for [`Self::read`].
@@ -57,6 +70,10 @@ impl StagedLane {
     pub(super) fn job(&self) -> &Job {
         &self.job
     }
+
+    pub(super) fn guard(&self) -> Guard {
+        self.guard
+    }
 }
 
 impl Lane for StagedLane {
@@ -72,7 +89,17 @@ impl Lane for StagedLane {
         let stage = Path::new(&self.stage);
         let project = Project { root: self.root.clone().into(), start: self.start.clone().into() };
         let input = Some(stage.join(INPUT)).filter(|path| path.exists());
-        self.job.run(&project, &scan_copy(&stage.join(SNAPSHOT))?, input.as_deref(), transcript)
+        let tree = scan_copy(&stage.join(SNAPSHOT))?;
+        let uncopied: Vec<PathBuf> = self.uncopied.iter().map(Into::into).collect();
+        Run {
+            job: &self.job,
+            project: &project,
+            tree: &tree,
+            uncopied: &uncopied,
+            guard: self.guard,
+            input: input.as_deref(),
+        }
+        .make(transcript)
     }
 }
 

@@ -1,0 +1,148 @@
+//! One run of a command: copies the project, runs the command, and writes the transcript.
+
+use std::env;
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use rustix::fs::Timespec;
+use samestep_replay_traits::{LaneError, Transcript};
+
+use crate::command::copy::{Node, set_modified};
+use crate::command::execute::execute;
+use crate::command::guard::{Guard, Paths};
+use crate::command::job::Job;
+use crate::command::project::Project;
+use crate::command::transcribe::{Masks, Transcriber};
+use crate::command::view::View;
+use crate::command::workspace::Workspace;
+use crate::run::environment::create_private;
+use crate::run::worker::{ASSIGNMENT, Assignment, CommandError};
+
+/// The inputs of a run.
+#[derive(Debug)]
+pub(crate) struct Run<'a> {
+    pub(crate) job: &'a Job,
+    pub(crate) project: &'a Project,
+    /// The content of the project.
+    pub(crate) tree: &'a Node,
+    /// The entries that stay readable at their original paths.
+    pub(crate) uncopied: &'a [PathBuf],
+    pub(crate) guard: Guard,
+    /// The file for standard input.
+    pub(crate) input: Option<&'a Path>,
+}
+
+impl Run<'_> {
+    /// Makes the run in a worker.
+    pub(crate) fn make(&self, transcript: &mut Transcript) -> Result<(), LaneError> {
+        let Self { job, project, .. } = *self;
+        let assignment = ASSIGNMENT.get().ok_or_else(outside_worker)?;
+        let parent = env::current_dir()?;
+        // The project's own parents may have kept other users out.
+        fs::set_permissions(&parent, Permissions::from_mode(0o700))?;
+        // Tools derive names from the project's directory, so the copy keeps its name.
+        let root = parent.join(project.root.file_name().unwrap_or("root".as_ref()));
+        let outputs =
+            job.outputs.iter().map(|path| project.inside(path.as_ref())).collect::<Result<Vec<_>, _>>()?;
+        self.create_copy(&root, &outputs, assignment)?;
+
+        let mut transcriber = Transcriber { transcript, masks: Masks::new(&job.patterns(&root))? };
+        let mut failure = self.execute_guarded(&root, &outputs, assignment, &mut transcriber)?;
+        for name in &outputs {
+            let path = root.join(name);
+            let is_written = match path.metadata() {
+                Ok(metadata) if metadata.mtime() != STALE.tv_sec => {
+                    transcriber.entry(name, &path, &metadata)? > 0
+                }
+                _ => false,
+            };
+            if !is_written {
+                let name = transcriber.path_text(name);
+                transcriber.transcript.line(&format!("./{name}: not written"));
+                failure.get_or_insert(format!("did not write the output {name}"));
+            }
+        }
+        failure.map_or(Ok(()), |what| Err(CommandError::Unsuccessful(what).into()))
+    }
+
+    fn create_copy(
+        &self,
+        root: &Path,
+        outputs: &[PathBuf],
+        assignment: &Assignment,
+    ) -> Result<(), LaneError> {
+        self.tree.create(root, assignment.variation.file_order(), assignment.variation.file_age())?;
+        for file in outputs.iter().map(|name| root.join(name)).filter(|path| path.is_file()) {
+            set_modified(&file, STALE)?;
+        }
+        Ok(())
+    }
+
+    /// Runs the steps in the copy at `root`, and returns the first failure.
+    fn execute_guarded(
+        &self,
+        root: &Path,
+        outputs: &[PathBuf],
+        assignment: &Assignment,
+        transcriber: &mut Transcriber<'_>,
+    ) -> Result<Option<String>, LaneError> {
+        let Self { job, project, uncopied, guard, .. } = *self;
+        let targets = job.target_directories();
+        // Tests mix relative paths with `CARGO_MANIFEST_DIR`, so both must lead to one copy. `cargo test` shows them
+        // the target directory too, so its mount point may stay in that copy.
+        let lacks_mount_point =
+            |name: &PathBuf| !root.join(name).exists() && !targets.contains(&project.root.join(name));
+        let needs_view =
+            uncopied.iter().any(lacks_mount_point) || assignment.directory.starts_with(&project.root);
+        let view = if guard.shows_copy() && needs_view {
+            let parent = assignment.directory.join("view");
+            create_private(&parent)?;
+            self.create_copy(&parent.join("project"), outputs, assignment)?;
+            Some(View::new(parent.join("project"), uncopied))
+        } else {
+            None
+        };
+        let paths = Paths {
+            original: &project.root,
+            view: view.as_ref().map_or(root, |view| &view.root),
+            uncopied,
+            results: &project.entries(&job.results),
+            run: &assignment.directory,
+            targets: &targets,
+        };
+
+        // The guard may hide the files that these paths name.
+        let workspace = Workspace { project, root: root.to_owned(), guard };
+        let mut commands = Vec::new();
+        for step in &job.steps {
+            let mut command = workspace.command(step)?;
+            command.stdin(self.input.map(File::open).transpose()?.map_or_else(Stdio::null, Stdio::from));
+            commands.push(command);
+        }
+        let mut log = File::options().append(true).open(&assignment.output_path)?;
+        let failure = guard.protect(&paths, || {
+            let mut failure = None;
+            for command in &mut commands {
+                let finished = execute(command, &mut log)?;
+                transcriber.transcript.line(&format!("command: {}", finished.end));
+                transcriber.content("stdout", &finished.stdout[..])?;
+                transcriber.content("stderr", &finished.stderr[..])?;
+                failure = failure.or((!finished.is_success).then_some(finished.end));
+            }
+            Ok(failure)
+        })?;
+        view.map(|view| view.merge_into(root)).transpose()?;
+        Ok(failure)
+    }
+}
+
+/// The error of a lane that another program than the runner has called.
+pub(super) fn outside_worker() -> LaneError {
+    LaneError::failed("a command lane runs only in a worker: pass it to `samestep_lane_runner::main`")
+}
+
+/// The modification time of an output file before the command runs. It makes `make` rebuild the file, and shows whether
+/// the command has written it. Reproducible builds set round times, so this one is not round.
+const STALE: Timespec = Timespec { tv_sec: 76_542, tv_nsec: 0 };
