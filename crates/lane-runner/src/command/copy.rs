@@ -11,7 +11,7 @@ use std::time::Duration;
 use rustix::fs::{AtFlags, CWD, Timespec, Timestamps, utimensat};
 
 use crate::command::project::ProjectError;
-use crate::plan::variation::FileOrder;
+use crate::plan::variation::{FileOrder, Variation};
 
 /// A directory entry to create.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,25 +33,66 @@ pub(crate) enum Kind {
     Link(PathBuf),
 }
 
+/// The ways in which a copy differs from its original.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Checkout {
+    order: FileOrder,
+    /// The time by which each entry is older.
+    age: Duration,
+    /// The umask that decides the permissions of group and others. `None` keeps those of the original.
+    umask: Option<u32>,
+    /// Whether entries without such permissions keep their modes. Programs refuse keys that others can read.
+    keeps_private: bool,
+}
+
+impl Checkout {
+    /// A copy without differences.
+    pub(crate) const EXACT: Self =
+        Self { order: FileOrder::Ascending, age: Duration::ZERO, umask: None, keeps_private: true };
+
+    /// The copy of `tree` in a run with this variation.
+    pub(crate) fn of(tree: &Node, variation: &Variation) -> Self {
+        // If all entries are private, the cause is the user's umask.
+        let keeps_private =
+            tree.children().any(|(_, child)| !matches!(child.kind, Kind::Link(_)) && !is_private(child.mode));
+        Self {
+            order: variation.file_order(),
+            age: variation.file_age(),
+            umask: variation.checkout_umask(),
+            keeps_private,
+        }
+    }
+
+    fn mode(self, original: u32) -> u32 {
+        let owner = original & 0o700;
+        match self.umask {
+            Some(umask) if !(self.keeps_private && is_private(original)) => {
+                (owner | owner >> 3 | owner >> 6) & !umask
+            }
+            _ => original,
+        }
+    }
+}
+
 impl Node {
     /// An entry with the permissions and the modification time in `metadata`.
     pub(crate) fn new(kind: Kind, metadata: &Metadata) -> Self {
         Self { kind, mode: metadata.mode() & 0o777, modified: modified(metadata) }
     }
 
-    /// Creates the entry at `path`, older than the original by `age`.
-    pub(crate) fn create(&self, path: &Path, order: FileOrder, age: Duration) -> Result<(), ProjectError> {
+    /// Creates the entry at `path`.
+    pub(crate) fn create(&self, path: &Path, checkout: Checkout) -> Result<(), ProjectError> {
         match &self.kind {
             Kind::Directory(children) => {
                 fs::create_dir(path).map_err(ProjectError::copying(path))?;
                 let mut children: Vec<_> = children.iter().collect();
                 let half = children.len() / 2;
-                match order {
+                match checkout.order {
                     FileOrder::Ascending => {}
                     FileOrder::Descending => children.reverse(),
                     FileOrder::Rotated => children.rotate_left(half),
                 }
-                children.iter().try_for_each(|(name, child)| child.create(&path.join(name), order, age))?;
+                children.iter().try_for_each(|(name, child)| child.create(&path.join(name), checkout))?;
             }
             Kind::File(source) => {
                 let copy = || io::copy(&mut File::open(source)?, &mut File::create_new(path)?);
@@ -62,13 +103,66 @@ impl Node {
         }
         // A directory gets its permissions last, because they may forbid new entries.
         if !matches!(self.kind, Kind::Link(_)) {
-            fs::set_permissions(path, Permissions::from_mode(self.mode))
+            fs::set_permissions(path, Permissions::from_mode(checkout.mode(self.mode)))
                 .map_err(ProjectError::copying(path))?;
         }
         // Many tools reject times before 1970.
-        let tv_sec =
-            self.modified.tv_sec.saturating_sub_unsigned(age.as_secs()).max(self.modified.tv_sec.min(0));
+        let tv_sec = self
+            .modified
+            .tv_sec
+            .saturating_sub_unsigned(checkout.age.as_secs())
+            .max(self.modified.tv_sec.min(0));
         set_modified(path, Timespec { tv_sec, ..self.modified }).map_err(ProjectError::copying(path))
+    }
+
+    /// The regular files, each with its modification time in seconds. Skips the directories that `is_skipped` accepts.
+    pub(crate) fn files(&self, is_skipped: &dyn Fn(&Path) -> bool) -> Vec<(PathBuf, i64)> {
+        let mut files = Vec::new();
+        self.visit(Path::new(""), &mut |name, node| {
+            if matches!(node.kind, Kind::File(_)) {
+                files.push((name.to_owned(), node.modified.tv_sec));
+            }
+            matches!(node.kind, Kind::Directory(_)) && !is_skipped(name)
+        });
+        files
+    }
+
+    /// The roots of Git's work trees. A `.git` that is a link does not count, because it may lead out of the tree.
+    pub(crate) fn repositories(&self) -> Vec<PathBuf> {
+        let mut roots = Vec::new();
+        self.visit(Path::new(""), &mut |name, node| {
+            let is_git = name.ends_with(".git");
+            if is_git && !matches!(node.kind, Kind::Link(_)) {
+                roots.extend(name.parent().map(Path::to_owned));
+            }
+            !is_git
+        });
+        roots
+    }
+
+    /// Sets the modification time of the entry `name`, if it exists.
+    pub(crate) fn set_modified(&mut self, name: &Path, seconds: i64) {
+        let entry = name.iter().try_fold(self, |node, part| match &mut node.kind {
+            Kind::Directory(children) => children.get_mut(part),
+            _ => None,
+        });
+        if let Some(entry) = entry {
+            entry.modified = Timespec { tv_sec: seconds, tv_nsec: 0 };
+        }
+    }
+
+    /// Removes the file `name`, and each directory that becomes empty by that.
+    pub(crate) fn remove(&mut self, name: &Path) {
+        let mut parts = name.iter();
+        if let Kind::Directory(children) = &mut self.kind
+            && let Some(first) = parts.next()
+            && let Some(child) = children.get_mut(first)
+        {
+            child.remove(parts.as_path());
+            if child.children().next().is_none() {
+                children.remove(first);
+            }
+        }
     }
 
     /// The path of a file that differs between two scans of one tree. Git's own files do not count.
@@ -87,6 +181,26 @@ impl Node {
                 Some(Path::new(name).iter().chain(&below).collect())
             })
     }
+
+    /// Calls `enter` for each entry below this one, which is at `name`. Descends where it returns true.
+    fn visit(&self, name: &Path, enter: &mut dyn FnMut(&Path, &Self) -> bool) {
+        for (part, child) in self.children() {
+            let name = name.join(part);
+            if enter(&name, child) {
+                child.visit(&name, enter);
+            }
+        }
+    }
+
+    fn children(&self) -> impl Iterator<Item = (&OsString, &Self)> {
+        let children = if let Kind::Directory(children) = &self.kind { Some(children) } else { None };
+        children.into_iter().flatten()
+    }
+}
+
+#[expect(clippy::verbose_bit_mask, reason = "modes are read in octal")]
+fn is_private(mode: u32) -> bool {
+    mode & 0o077 == 0
 }
 
 /// The modification time of an entry.

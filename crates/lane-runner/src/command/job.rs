@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
+use crate::command::products;
 use crate::command::project::{Project, ProjectError, resolve};
 use crate::command::scan::{Listing, Rules, scan};
 
@@ -49,6 +50,7 @@ impl Job {
             included: inside(&self.included)?,
             outputs: inside(&self.outputs)?,
         };
+        let kept = [&rules.included[..], &rules.outputs].concat();
         let arguments =
             || self.steps.iter().flat_map(|step| step.words.iter().skip(1)).flat_map(|word| paths_in(word));
         // An argument may name an input in a build directory.
@@ -63,11 +65,14 @@ impl Job {
         };
         let inputs: Vec<PathBuf> =
             inputs.filter(|path| project.root.join(path).is_file() && is_free(path)).collect();
-        rules.included.extend(inputs);
+        rules.included.extend_from_slice(&inputs);
         for step in &self.steps {
             rules.included.push(project.inside(step.directory.as_ref())?);
         }
-        let listing = scan(&project.root, &rules)?;
+        let mut listing = scan(&project.root, &rules)?;
+        listing.products = products::backdate(&project.root, &mut listing.root, &kept);
+        // A program may create an empty database for an argument that is missing.
+        listing.products.retain(|name| !inputs.contains(name));
         let is_copied = |path: PathBuf| {
             !rules
                 .excluded

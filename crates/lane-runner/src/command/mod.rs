@@ -7,6 +7,7 @@ mod execute;
 mod git;
 pub(crate) mod guard;
 pub(crate) mod job;
+mod products;
 pub(crate) mod project;
 pub(crate) mod run;
 pub(crate) mod scan;

@@ -1,16 +1,17 @@
 //! One run of a command: copies the project, runs the command, and writes the transcript.
 
-use std::env;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
+use std::{env, io};
 
 use rustix::fs::Timespec;
 use samestep_replay_traits::{LaneError, Transcript};
 
-use crate::command::copy::{Node, set_modified};
+use crate::command::copy::{Checkout, Node, set_modified};
 use crate::command::execute::execute;
+use crate::command::git::index;
 use crate::command::guard::{Guard, Paths};
 use crate::command::job::Job;
 use crate::command::project::Project;
@@ -39,11 +40,9 @@ impl Run<'_> {
     pub(crate) fn make(&self, transcript: &mut Transcript) -> Result<(), LaneError> {
         let Self { job, project, .. } = *self;
         let assignment = ASSIGNMENT.get().ok_or_else(outside_worker)?;
-        let parent = env::current_dir()?;
         // The project's own parents may have kept other users out.
-        fs::set_permissions(&parent, Permissions::from_mode(0o700))?;
-        // Tools derive names from the project's directory, so the copy keeps its name.
-        let root = parent.join(project.root.file_name().unwrap_or("root".as_ref()));
+        fs::set_permissions(env::current_dir()?, Permissions::from_mode(0o700))?;
+        let root = self.root()?;
         let outputs =
             job.outputs.iter().map(|path| project.inside(path.as_ref())).collect::<Result<Vec<_>, _>>()?;
         self.create_copy(&root, &outputs, assignment)?;
@@ -67,13 +66,24 @@ impl Run<'_> {
         failure.map_or(Ok(()), |what| Err(CommandError::Unsuccessful(what).into()))
     }
 
+    /// The path of the copy. Tools derive names from the project's directory, so the copy keeps its name.
+    pub(crate) fn root(&self) -> io::Result<PathBuf> {
+        Ok(env::current_dir()?.join(self.project.root.file_name().unwrap_or("root".as_ref())))
+    }
+
     fn create_copy(
         &self,
         root: &Path,
         outputs: &[PathBuf],
         assignment: &Assignment,
     ) -> Result<(), LaneError> {
-        self.tree.create(root, assignment.variation.file_order(), assignment.variation.file_age())?;
+        self.tree.create(root, Checkout::of(self.tree, &assignment.variation))?;
+        let results = self.project.entries(&self.job.results);
+        for repository in self.tree.repositories() {
+            let omitted =
+                self.uncopied.iter().chain(&results).filter_map(|name| name.strip_prefix(&repository).ok());
+            index::refresh(&root.join(&repository), &omitted.collect::<Vec<_>>());
+        }
         for file in outputs.iter().map(|name| root.join(name)).filter(|path| path.is_file()) {
             set_modified(&file, STALE)?;
         }

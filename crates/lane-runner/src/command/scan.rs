@@ -31,6 +31,8 @@ pub(crate) struct Listing {
     /// The entries that a command may still read by their absolute paths, although the copy lacks their contents.
     /// These are build directories, excluded entries, special files and Git's objects. Parents come first.
     pub(crate) uncopied: Vec<PathBuf>,
+    /// The copied files that an earlier build may have left.
+    pub(crate) products: Vec<PathBuf>,
     /// Links to directories outside the project. A command can write through them.
     pub(crate) exits: Vec<PathBuf>,
 }
@@ -40,7 +42,7 @@ pub(crate) fn scan(root: &Path, rules: &Rules) -> Result<Listing, ProjectError> 
     let mut scanner = Scanner::new(root, Some(rules));
     let node = scanner.tree(root)?;
     let uncopied = scanner.uncopied.into_iter().collect();
-    Ok(Listing { root: node, omitted: scanner.omitted, uncopied, exits: scanner.exits })
+    Ok(Listing { root: node, omitted: scanner.omitted, uncopied, products: Vec::new(), exits: scanner.exits })
 }
 
 /// Lists all of a tree that is a copy already.
@@ -229,6 +231,11 @@ fn is_build_directory(path: &Path) -> bool {
     has_known_name
         || has("CACHEDIR.TAG") && !has("pyvenv.cfg")
         || has("CMakeCache.txt") && !has("CMakeLists.txt")
+}
+
+/// Whether the directory has installed dependencies.
+pub(super) fn is_installed(path: &Path) -> bool {
+    path.ends_with("node_modules") || path.join("pyvenv.cfg").exists()
 }
 
 /// Whether a build directory is one that no command needs, such as `__pycache__` or `.pytest_cache`.

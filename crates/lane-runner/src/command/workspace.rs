@@ -9,6 +9,7 @@ use std::process::Command;
 
 use samestep_replay_traits::LaneError;
 
+use crate::command::git::LOCATION_KEYS;
 use crate::command::guard::Guard;
 use crate::command::job::{STAGE_KEY, Step};
 use crate::command::project::Project;
@@ -36,10 +37,14 @@ impl Workspace<'_> {
         };
         let mut command = Command::new(path);
         command.arg0(program).args(arguments.iter().map(|word| self.redirect_option(word)));
-        for (key, value) in env::vars_os().chain(step.environment.iter().cloned()) {
+        for key in HASH_SEED_KEYS {
+            command.env_remove(key);
+        }
+        let inherited = env::vars_os().filter(|(key, _)| !HASH_SEED_KEYS.iter().any(|seed| key == seed));
+        for (key, value) in inherited.chain(step.environment.iter().cloned()) {
             command.env(key, self.redirect(value));
         }
-        for key in REMOVED_KEYS {
+        for key in REMOVED_KEYS.iter().chain(&LOCATION_KEYS) {
             command.env_remove(key);
         }
         command.env("PWD", &directory).current_dir(directory);
@@ -77,13 +82,6 @@ impl Workspace<'_> {
 }
 
 /// The runner's own variables, and those that would lead a tool from the copy back to the user's files.
-const REMOVED_KEYS: [&str; 8] = [
-    WORKSPACE_KEY,
-    STAGE_KEY,
-    "CARGO_TARGET_DIR",
-    "CARGO_BUILD_TARGET_DIR",
-    "GIT_DIR",
-    "GIT_COMMON_DIR",
-    "GIT_WORK_TREE",
-    "GIT_INDEX_FILE",
-];
+const REMOVED_KEYS: [&str; 4] = [WORKSPACE_KEY, STAGE_KEY, "CARGO_TARGET_DIR", "CARGO_BUILD_TARGET_DIR"];
+/// If one of these is inherited, it hides a dependence on hash order that other machines would show.
+const HASH_SEED_KEYS: [&str; 4] = ["PYTHONHASHSEED", "PERL_HASH_SEED", "PERL_PERTURB_KEYS", "QT_HASH_SEED"];

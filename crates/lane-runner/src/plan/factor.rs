@@ -25,6 +25,7 @@ pub(crate) enum Factor {
     TemporaryDirectory,
     FileTimes,
     FileOrder,
+    FileModes,
 }
 
 impl Factor {
@@ -64,12 +65,16 @@ impl Factor {
             }
             Self::FileTimes => ("age added to a command's files", "the modification times of files"),
             Self::FileOrder => ("creation order of a command's files", "the order of directory entries"),
+            Self::FileModes => ("modes of a command's files", "the file modes of the checkout"),
         }
     }
 
     /// Whether the worker sets this condition itself. It inherits the others.
     pub(crate) fn is_set_by_worker(self) -> bool {
-        matches!(self, Self::Umask | Self::HeapLayout | Self::Cpus | Self::FileTimes | Self::FileOrder)
+        matches!(
+            self,
+            Self::Umask | Self::HeapLayout | Self::Cpus | Self::FileTimes | Self::FileOrder | Self::FileModes
+        )
     }
 
     /// Whether a change of this factor also changes `other`. If both seem to be causes, `other` is the real one.

@@ -168,6 +168,11 @@ impl Variation {
         cycle(&orders, self.iteration(Factor::FileOrder) as usize)
     }
 
+    /// The umask with which the copied files seem to be checked out. `None` keeps the modes of the originals.
+    pub(crate) fn checkout_umask(&self) -> Option<u32> {
+        cycle(&CHECKOUT_UMASKS, self.iteration(Factor::FileModes) as usize)
+    }
+
     /// The value of a factor, for reports. Equal texts mean equal conditions.
     pub(crate) fn value(&self, factor: Factor) -> String {
         match factor {
@@ -196,6 +201,9 @@ impl Variation {
             Factor::TemporaryDirectory => self.temporary_name(),
             Factor::FileTimes => format!("{} s", self.file_age().as_secs()),
             Factor::FileOrder => format!("{:?}", self.file_order()).to_lowercase(),
+            Factor::FileModes => self
+                .checkout_umask()
+                .map_or("as in the original".to_owned(), |umask| format!("umask {umask:03o}")),
         }
     }
 
@@ -298,6 +306,9 @@ const USERS: [&str; 3] = ["ann", "build-user", "root"];
 
 /// Common umasks, and the strictest.
 const UMASKS: [u32; 4] = [0o022, 0o077, 0o002, 0o027];
+
+/// The second value is a rare one, so that two runs differ for nearly every original.
+const CHECKOUT_UMASKS: [Option<u32>; 5] = [None, Some(0o027), Some(0o002), Some(0o077), Some(0o022)];
 
 /// 0 turns the fill off, so that new blocks keep their old contents.
 const HEAP_FILLS: [u8; 7] = [0, 0xff, 0x55, 0xaa, 0x01, 0x80, 0x3c];

@@ -47,6 +47,7 @@ fn each_variation_is_named() {
             ("echo $HOME", "the path of the home directory"),
             ("echo $TMPDIR", "the path of the temporary directory"),
             ("date -u -r a", "the modification times of files"),
+            ("ls -l a | cut -c 1-10", "the file modes of the checkout"),
         ],
     );
 }

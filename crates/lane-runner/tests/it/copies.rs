@@ -1,12 +1,12 @@
 //! Each run works in a copy of the project, and the user's files stay as they are.
 
-use crate::project::Project;
+use crate::project::{COMMIT, Project};
 
 #[test]
 fn command_that_changes_its_inputs_starts_from_the_originals() {
     let project =
         Project::after("mkdir sub; echo 1 >data; echo kept >'odd\nname'; chmod 444 odd*; chmod 555 sub");
-    let ran = project.check("--output data -- sh -c 'echo 2 >>data; ls -ld sub | cut -c 1-10; rm -f odd*'");
+    let ran = project.check("--output data -- sh -c 'echo 2 >>data; ls -ld sub | cut -c 1-4; rm -f odd*'");
     ran.check(0, &["passed   command/sh-"]);
     project.shell("cat data odd*; ls | wc -l").check(0, &["1\nkept\n", "4\n"]);
     project.show("-- sh -c 'ls -ld sub odd* | cut -c 1-10'").check(0, &["| -r--r--r--", "| dr-xr-xr-x"]);
@@ -84,4 +84,33 @@ fn old_outputs_are_no_result() {
     }
     let ran = project.check("--output dist -- sh -c 'test -e dist/sub/a || echo $USER >dist/sub/a'");
     ran.check(1, &["./dist/sub/a| ann", "cause: differs with the user name\n"]);
+}
+
+#[test]
+fn modes_follow_another_umask_except_for_private_files() {
+    let list = "--vary file-modes=2 -- sh -c 'ls -ld * | cut -c 1-10'";
+    Project::after("umask 022; touch a b key; chmod 755 b; chmod 600 key; mkdir sub")
+        .show(list)
+        .check(0, &["| -rw-rw-r--\nstdout| -rwxrwxr-x\nstdout| -rw-------\nstdout| drwxrwxr-x\n"]);
+    Project::after("umask 077; touch a").show(list).check(0, &["| -rw-rw-r--\n"]);
+}
+
+#[test]
+fn copy_is_as_clean_as_the_work_tree() {
+    let project = Project::repository(&format!(
+        "mkdir big inner; touch a big/b determinism.lock inner/c; (cd inner; git init -q .; {COMMIT})"
+    ));
+    let is_clean = "git diff-index --quiet HEAD; git -C inner diff-index --quiet HEAD";
+    project
+        .check(&format!("--exclude big -- sh -ec '{is_clean}; test ! -e determinism.lock'"))
+        .check(0, &["passed   "]);
+    project.show("-- sh -c 'echo 1 >a; git status --short'").check(0, &["stdout|  M a\n"]);
+    project.shell("rm a").check(0, &[]);
+    project.show("-- git status --short").check(0, &["stdout|  D a\n"]);
+}
+
+#[test]
+fn inherited_hash_seeds_are_removed() {
+    let ran = Project::new().shell("PYTHONHASHSEED=0 samestep-check --show 0 -- printenv PYTHONHASHSEED");
+    ran.check(1, &["exited with 1"]);
 }

@@ -8,6 +8,7 @@ mod expected;
 mod limits;
 mod originals;
 mod planted;
+mod products;
 mod project;
 mod reports;
 mod soak;

@@ -23,7 +23,7 @@ fn archive_is_caught_unless_it_is_reproducible() {
     let project = Project::after("mkdir src; echo 1 >src/a; echo 2 >src/b");
     project.check("--output a.tar -- tar cf a.tar src").check(1, &["the modification times of files"]);
     project
-        .shell("samestep-check --iterations 6 -- tar --sort=name --mtime=@0 -cf - src")
+        .shell("samestep-check --iterations 6 -- tar --sort=name --mtime=@0 --mode=go=rX -cf - src")
         .check(0, &["canary/hash-order  2 runs", "  6 runs"]);
 }
 

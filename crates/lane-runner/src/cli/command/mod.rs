@@ -75,13 +75,20 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
     let directory = spawner.create_directory(None)?;
     let (command, typed) = (command_of(&args, given_name.as_deref()), subject.render());
     let name = given_name.unwrap_or_else(|| name_of(subject, &project, bytes));
-    let lane =
+    let mut lane =
         StagedLane::new(name, format!("samestep-check {typed}"), job, &project, &listing, directory.path());
     Suite::new(&[&lane])?;
     if args.show.is_none() {
         print_notes(&project, &listing, &input, lane.guard());
     }
     let spawner = spawner.with_variable(STAGE_KEY, lane.write(&listing.root, bytes)?);
+    let products = lane.omit_products(&listing.products, &spawner)?;
+    if !products.is_empty() {
+        note(&format!(
+            "the command creates these untracked files, so each run starts without them: {}",
+            list(&products)
+        ));
+    }
     let missing_entry = if args.lock.is_some() { Locked::Absent } else { Locked::Optional };
     if missing_entry == Locked::Optional
         && !args.bless

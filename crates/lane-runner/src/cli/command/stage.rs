@@ -4,21 +4,23 @@
 
 use std::error::Error;
 use std::ffi::OsString;
-use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::{fs, io};
 
-use samestep_replay_traits::{Lane, LaneContext, LaneError, Transcript};
+use samestep_replay_traits::{Lane, LaneContext, LaneError, Seed, Transcript};
 use serde::{Deserialize, Serialize};
 
-use crate::command::copy::Node;
-use crate::command::guard::Guard;
+use crate::command::copy::{Checkout, Node};
+use crate::command::guard::{CHANGED_ORIGINAL, Guard};
 use crate::command::job::Job;
 use crate::command::project::Project;
 use crate::command::run::Run;
 use crate::command::scan::{Listing, scan_copy};
-use crate::plan::variation::FileOrder;
+use crate::plan::capabilities::Capabilities;
+use crate::plan::variation::Variation;
 use crate::run::environment::create_private;
+use crate::run::process::Spawner;
+use crate::verdict::Outcome;
 
 /// The lane of `samestep-check`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,6 +31,10 @@ pub(super) struct StagedLane {
     root: OsString,
     start: OsString,
     uncopied: Vec<OsString>,
+    /// The build products that the snapshot has and the runs do not get.
+    products: Vec<OsString>,
+    /// Whether the run only finds out which of `products` the command creates.
+    is_trial: bool,
     guard: Guard,
     /// The directory with the snapshot and the input.
     stage: OsString,
@@ -44,27 +50,58 @@ impl StagedLane {
         listing: &Listing,
         directory: &Path,
     ) -> Self {
-        let (root, start) = (project.root.clone().into(), project.start.clone().into());
-        let uncopied = listing.uncopied.iter().map(Into::into).collect();
-        let guard = Guard::strongest(&project.root);
-        Self { name, about, job, root, start, uncopied, guard, stage: directory.join("stage").into() }
+        Self {
+            name,
+            about,
+            job,
+            root: project.root.clone().into(),
+            start: project.start.clone().into(),
+            uncopied: listing.uncopied.iter().map(Into::into).collect(),
+            products: Vec::new(),
+            is_trial: false,
+            guard: Guard::strongest(&project.root),
+            stage: directory.join("stage").into(),
+        }
     }
 
     /// Writes the lane, the snapshot `tree` and the input, and returns the path for [`Self::read`].
     pub(super) fn write(&self, tree: &Node, input: Option<&[u8]>) -> Result<PathBuf, Box<dyn Error>> {
-        let stage = Path::new(&self.stage);
-        create_private(stage)?;
-        tree.create(&stage.join(SNAPSHOT), FileOrder::Ascending, Duration::ZERO)?;
+        create_private(self.stage.as_ref())?;
+        tree.create(&self.path(SNAPSHOT), Checkout::EXACT)?;
         if let Some(input) = input {
-            fs::write(stage.join(INPUT), input)?;
+            fs::write(self.path(INPUT), input)?;
         }
-        let path = stage.join("lane.json");
-        fs::write(&path, serde_json::to_vec(self)?)?;
-        Ok(path)
+        self.save()?;
+        Ok(self.path(LANE))
     }
 
     pub(super) fn read(path: &Path) -> Result<Self, Box<dyn Error>> {
         Ok(serde_json::from_slice(&fs::read(path)?)?)
+    }
+
+    /// Makes one run without `candidates`. If it succeeds, later runs lack the ones that it has created. Returns those.
+    pub(super) fn omit_products(
+        &mut self,
+        candidates: &[PathBuf],
+        spawner: &Spawner,
+    ) -> Result<Vec<PathBuf>, Box<dyn Error>> {
+        if candidates.is_empty() {
+            return Ok(Vec::new());
+        }
+        self.products = candidates.iter().map(Into::into).collect();
+        self.is_trial = true;
+        self.save()?;
+        self.products =
+            match spawner.run(&self.name, Seed::new(0), &Variation::draw(0, &Capabilities::new(1)))? {
+                Outcome::Transcript(_) => serde_json::from_slice(&fs::read(self.path(CREATED))?)?,
+                Outcome::Failed(failure) if failure.what.starts_with(CHANGED_ORIGINAL) => {
+                    return Err(format!("the command {}", failure.what).into());
+                }
+                _ => Vec::new(),
+            };
+        self.is_trial = false;
+        self.save()?;
+        Ok(self.products.iter().map(Into::into).collect())
     }
 
     pub(super) fn job(&self) -> &Job {
@@ -73,6 +110,14 @@ impl StagedLane {
 
     pub(super) fn guard(&self) -> Guard {
         self.guard
+    }
+
+    fn save(&self) -> io::Result<()> {
+        fs::write(self.path(LANE), serde_json::to_vec(self)?)
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        Path::new(&self.stage).join(name)
     }
 }
 
@@ -86,22 +131,31 @@ impl Lane for StagedLane {
     }
 
     fn run(&self, _: &LaneContext, transcript: &mut Transcript) -> Result<(), LaneError> {
-        let stage = Path::new(&self.stage);
         let project = Project { root: self.root.clone().into(), start: self.start.clone().into() };
-        let input = Some(stage.join(INPUT)).filter(|path| path.exists());
-        let tree = scan_copy(&stage.join(SNAPSHOT))?;
+        let input = Some(self.path(INPUT)).filter(|path| path.exists());
+        let mut tree = scan_copy(&self.path(SNAPSHOT))?;
+        self.products.iter().for_each(|name| tree.remove(name.as_ref()));
         let uncopied: Vec<PathBuf> = self.uncopied.iter().map(Into::into).collect();
-        Run {
+        let run = Run {
             job: &self.job,
             project: &project,
             tree: &tree,
             uncopied: &uncopied,
             guard: self.guard,
             input: input.as_deref(),
+        };
+        run.make(transcript)?;
+        if self.is_trial {
+            let root = run.root()?;
+            let created: Vec<_> = self.products.iter().filter(|name| root.join(name).exists()).collect();
+            fs::write(self.path(CREATED), serde_json::to_vec(&created)?)?;
         }
-        .make(transcript)
+        Ok(())
     }
 }
 
+const LANE: &str = "lane.json";
 const SNAPSHOT: &str = "project";
 const INPUT: &str = "input";
+/// The result of the trial.
+const CREATED: &str = "created.json";

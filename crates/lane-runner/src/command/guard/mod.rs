@@ -18,6 +18,8 @@ use crate::command::guard::watch::Watch;
 
 /// The hidden subcommand that runs [`probe_mounts`].
 pub(crate) const PROBE_COMMAND: &str = "probe-mounts";
+/// The start of the failure of a run that has changed the original.
+pub(crate) const CHANGED_ORIGINAL: &str = "changed the original";
 
 /// The protection of the original, from the strongest to the weakest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

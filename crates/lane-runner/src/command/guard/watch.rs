@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use crate::command::guard::Paths;
+use crate::command::guard::{CHANGED_ORIGINAL, Paths};
 use crate::command::stamps::{Stamp, Stamps};
 use crate::run::directory::is_run_directory;
 use crate::run::worker::CommandError;
@@ -40,7 +40,7 @@ impl<'a> Watch<'a> {
             return Ok(());
         };
         Err(CommandError::Aborted(format!(
-            "changed the original {}, which this machine cannot prevent: use a relative path, or exclude the \
+            "{CHANGED_ORIGINAL} {}, which this machine cannot prevent: use a relative path, or exclude the \
              file if another program writes it",
             self.paths.original.join(name).display()
         )))

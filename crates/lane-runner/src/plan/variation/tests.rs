@@ -51,6 +51,7 @@ fn a_hundred_runs_see_every_value() {
         heap fill (MALLOC_PERTURB_): 7
         home directory (HOME, XDG_*): 100
         locale (LANG, LC_ALL): 5
+        modes of a command's files: 5
         temporary directory (TMPDIR): 100
         thread counts (RAYON_NUM_THREADS, ..): 5
         time zone (TZ): 8

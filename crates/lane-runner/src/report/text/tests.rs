@@ -108,6 +108,7 @@ fn divergence_is_rendered() {
                 temporary directory (TMPDIR): t0 / t2xx
                 age added to a command's files: 0 s / 3 s
                 creation order of a command's files: ascending / rotated
+                modes of a command's files: as in the original / umask 002
                 and between any two processes: hash seeds, addresses, process ids, directory names, wall time
               reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 2
               kept:   kept/one
@@ -205,6 +206,7 @@ fn skipped_lane_is_rendered() {
                 temporary directory (TMPDIR): t0 / t1x
                 age added to a command's files: 0 s / 34560007 s
                 creation order of a command's files: ascending / descending
+                modes of a command's files: as in the original / umask 027
                 and between any two processes: hash seeds, addresses, process ids, directory names, wall time
               reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 1
               kept:   kept/one

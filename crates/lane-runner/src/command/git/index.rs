@@ -1,0 +1,57 @@
+//! Runs Git to read the index of the original, and to adapt that of a copy.
+//!
+//! Git may be missing, and a repository may be corrupt. The command then gets the copy as it is.
+
+use std::ffi::OsStr;
+use std::io::{Seek as _, Write as _};
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+
+use crate::command::git::LOCATION_KEYS;
+
+/// The untracked entries below `directory` that Git ignores, or that have one of `extensions`. `None` outside a
+/// repository.
+pub(crate) fn ignored(directory: &Path, extensions: &[&str]) -> Option<Vec<PathBuf>> {
+    let mut command = git(directory);
+    command.args(["ls-files", "-z", "--others", "--ignored", "--exclude-standard"]);
+    command.args(extensions.iter().map(|extension| format!("--exclude=*.{extension}")));
+    let names = stdout_of(&mut command)?;
+    let names = names.split(|byte| *byte == 0).filter(|name| !name.is_empty());
+    Some(names.map(|name| OsStr::from_bytes(name).into()).collect())
+}
+
+/// Makes the copied work tree at `directory` as clean as its original. The copy lacks the entries `omitted`.
+pub(crate) fn refresh(directory: &Path, omitted: &[&Path]) {
+    let in_copy = || {
+        let mut command = git(directory);
+        // Neither a search nor `core.worktree` may lead Git out of the copy.
+        command.args(["--git-dir=.git", "--work-tree=.", "--literal-pathspecs"]);
+        command
+    };
+    let update = || {
+        let mut missing = tempfile::tempfile().ok()?;
+        if !omitted.is_empty() {
+            let names = stdout_of(in_copy().args(["ls-files", "-z", "--deleted", "--"]).args(omitted))?;
+            missing.write_all(&names).and_then(|()| missing.rewind()).ok()?;
+        }
+        // The index has the inodes and times of the original files, and `git diff-index` trusts those.
+        let refresh = ["update-index", "-q", "--unmerged", "--ignore-submodules", "--refresh"];
+        stdout_of(in_copy().args(refresh).args(["--skip-worktree", "-z", "--stdin"]).stdin(missing))
+    };
+    update();
+}
+
+fn git(directory: &Path) -> Command {
+    let mut command = Command::new("git");
+    command.current_dir(directory).stdin(Stdio::null());
+    command.args(["-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor="]);
+    for key in LOCATION_KEYS {
+        command.env_remove(key);
+    }
+    command
+}
+
+fn stdout_of(command: &mut Command) -> Option<Vec<u8>> {
+    command.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
+}
