@@ -46,9 +46,9 @@
 //!
 //! The runner varies these by the number of the iteration, so that `--variation` can reproduce them:
 //!
-//! - time zone, locale, user name and umask;
+//! - time zone, locale, umask, and the user name in `USER` and `LOGNAME`;
 //! - the file system and the paths of the current, home and temporary directories, also in `PWD` and `XDG_*`;
-//! - for commands, the modification times and the creation order of the project's files;
+//! - for commands, the modification times, modes and creation order of the project's files;
 //! - contents and holes of the heap;
 //! - CPU affinity, and so `available_parallelism`;
 //! - the thread counts that thread pools read from the environment, and further variables.
@@ -80,6 +80,11 @@
 //! They need the workspace that the program was built in. They look for it in the current directory, and in the one
 //! whose `cargo run` started the program.
 //!
+//! # Features
+//!
+//! `archives` is on by default. With it, `samestep-check` names the member or section in which two tar, zip or ELF
+//! files differ. A lane binary does not use it.
+//!
 //! # Limits
 //!
 //! - It does not shift the clock: a process can do that to its children only with a preloaded library. The first and
@@ -87,6 +92,7 @@
 //!   Different time zones catch local dates. A value that changes once a day in UTC passes one check;
 //!   `determinism.lock` catches it on the next day.
 //! - It varies CPUs on Linux only. It does not build on Windows.
+//! - It does not vary the host name, the user id, or the number of installed CPUs.
 //! - It does not explore thread schedules. To find a race that shows once in a million runs, use a simulator.
 //! - It does not vary the order of inherited environment variables: the standard library sorts them.
 //!

@@ -25,14 +25,14 @@ use crate::files::lock_file::{LockFile, Purpose};
 use crate::plan::capabilities::Capabilities;
 use crate::plan::variation::Variation;
 use crate::record::merge;
-use crate::record::{FORMAT, LaneRecord, Machine, Part, Record};
+use crate::record::{Coverage, FORMAT, LaneRecord, Machine, Part, Record};
 use crate::report::{Judged, LaneReport, ReportFile, Setting, layout_note};
 use crate::run::machine::capabilities;
 use crate::run::process::{Print, Spawner, WorkerCommand};
 use crate::run::{Observer, Plan, drive};
 use crate::stdout::{escape_controls, print, try_print};
 use crate::suite::{Scope, Suite, add_canary};
-use crate::verdict::{Locked, Outcome, Skips, Tally, Verdict};
+use crate::verdict::{Divergence, Locked, Outcome, Skips, Tally, Verdict};
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,12 +84,13 @@ pub(crate) fn check(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, B
         keep: Some(keep),
         command: command_with(args),
         subject: None,
+        inspector: None,
     };
     compare(lanes, args, setup)
 }
 
 /// The parts of a check in which a lane binary and `samestep-check` differ.
-pub(crate) struct Setup {
+pub(crate) struct Setup<'a> {
     pub(crate) spawner: Spawner,
     pub(crate) lock_file: LockFile,
     /// The state of a lane that has no entry in the lock file.
@@ -99,6 +100,15 @@ pub(crate) struct Setup {
     /// The start and the end of the commands that reports print.
     pub(crate) command: String,
     pub(crate) subject: Option<String>,
+    pub(crate) inspector: Option<&'a dyn Inspector>,
+}
+
+/// Adds to the record the things that `samestep-check` knows besides the transcripts.
+pub(crate) trait Inspector: Sync {
+    /// Lines about the binary file in which two runs differ.
+    fn explain(&self, divergence: &Divergence) -> Option<String>;
+    /// The extent of the comparison, after all runs.
+    fn coverage(&self) -> Coverage;
 }
 
 /// Opens the lock file of a check.
@@ -111,10 +121,10 @@ pub(crate) fn open_lock(args: &RunArgs) -> Result<LockFile, Box<dyn Error>> {
 pub(crate) fn compare(
     mut lanes: Vec<&dyn Lane>,
     args: &RunArgs,
-    setup: Setup,
+    setup: Setup<'_>,
 ) -> Result<CheckOutcome, Box<dyn Error>> {
     let started = Instant::now();
-    let Setup { spawner, lock_file, missing_entry, keep, command, subject } = setup;
+    let Setup { spawner, lock_file, missing_entry, keep, command, subject, inspector } = setup;
     if let Some(iteration) = args.show {
         let [lane] = lanes[..] else {
             return Err("--show prints one lane: name only one with --lane".into());
@@ -150,11 +160,13 @@ pub(crate) fn compare(
         first: iterations.start,
         end: iterations.end,
         wall_ns: 0,
+        coverage: None,
     };
     let shown_count = if plan.stops_canary { chosen_count } else { plan.lanes.len() };
     let mut judge = Judge {
         plan: &plan,
         lock_file: &lock_file,
+        inspector,
         setting: Setting::new(std::slice::from_ref(&part)),
         missing_entry,
         keep,
@@ -182,7 +194,7 @@ pub(crate) fn compare(
         repeated,
         shard: args.shard,
         skips,
-        parts: vec![Part { wall_ns, ..part }],
+        parts: vec![Part { wall_ns, coverage: inspector.map(Inspector::coverage), ..part }],
         lanes,
     };
     let shown = conclude(&Judged::new(&record, setting, reports), &args.reports)?;
@@ -293,6 +305,7 @@ pub(crate) fn list(suite: &Suite<'_>, args: &RunArgs) -> Result<CheckOutcome, Bo
 struct Judge<'a> {
     plan: &'a Plan<'a>,
     lock_file: &'a LockFile,
+    inspector: Option<&'a dyn Inspector>,
     setting: Setting,
     missing_entry: Locked,
     keep: Option<PathBuf>,
@@ -317,7 +330,10 @@ impl Observer for Judge<'_> {
             .note(&format!("the runs of {} differ: looking for the cause", self.plan.lanes[lane].0.name()));
     }
 
-    fn handle_lane(&mut self, lane: usize, tally: Tally) {
+    fn handle_lane(&mut self, lane: usize, mut tally: Tally) {
+        if let Some(inspector) = self.inspector {
+            tally.inspect(|divergence| inspector.explain(divergence));
+        }
         let (lane, seed) = self.plan.lanes[lane];
         let name = lane.name().to_owned();
         let locked = match (&self.blessed, self.lock_file.lock().and_then(|lock| lock.entry(&name))) {

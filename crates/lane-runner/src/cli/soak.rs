@@ -251,6 +251,7 @@ fn setting(capabilities: Capabilities, job_count: usize, timeout: Duration) -> S
         machine: machine_of(capabilities, job_count),
         command: command_with_timeout(timeout),
         subject: None,
+        coverage: None,
         lock_path: PathBuf::new(),
         first: 0,
         end: 0,

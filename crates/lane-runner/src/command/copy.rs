@@ -140,6 +140,14 @@ impl Node {
         roots
     }
 
+    /// The entry `name` below this one.
+    pub(crate) fn get(&self, name: &Path) -> Option<&Self> {
+        name.iter().try_fold(self, |node, part| match &node.kind {
+            Kind::Directory(children) => children.get(part),
+            _ => None,
+        })
+    }
+
     /// Sets the modification time of the entry `name`, if it exists.
     pub(crate) fn set_modified(&mut self, name: &Path, seconds: i64) {
         let entry = name.iter().try_fold(self, |node, part| match &mut node.kind {

@@ -5,6 +5,7 @@ use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 
+use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 
 use crate::command::products;
@@ -17,6 +18,7 @@ pub(crate) struct Job {
     /// One command, or one per test binary. They run in order, in one copy.
     pub(crate) steps: Vec<Step>,
     pub(crate) outputs: Vec<OsString>,
+    pub(crate) compare: Compare,
     pub(crate) masks: Vec<String>,
     pub(crate) masks_paths: bool,
     pub(crate) excluded: Vec<OsString>,
@@ -25,6 +27,18 @@ pub(crate) struct Job {
     pub(crate) results: Vec<OsString>,
     /// Whether the steps are Cargo's test binaries.
     pub(crate) is_test: bool,
+}
+
+/// The results that must be equal. The names are part of the command line.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
+pub(crate) enum Compare {
+    /// The exit code, standard output, standard error and the files
+    #[default]
+    All,
+    /// The exit code and the files
+    Files,
+    /// Only the exit code
+    ExitCode,
 }
 
 /// One command.

@@ -15,6 +15,7 @@ mod stamps;
 pub(crate) mod transcribe;
 mod view;
 mod workspace;
+pub(crate) mod written;
 
 use std::env;
 use std::ffi::{OsStr, OsString};
@@ -42,7 +43,12 @@ use crate::run::worker::WORKSPACE_KEY;
 ///
 /// Each run works in a new copy of the repository, without its build directories. The command starts at the root of the
 /// Cargo workspace in that copy, without a shell and with empty input. All paths here are relative to that root. The
-/// transcript has the exit code, standard output, standard error and the [outputs](Self::output).
+/// transcript has the exit code, standard output, standard error and the [outputs](Self::output). Without outputs,
+/// the runs must agree on all files that the command writes outside build directories. The lock file does not cover
+/// those.
+///
+/// Files that Git ignores and untracked object files are older than all sources in the copy, so `make` rebuilds them.
+/// On Linux, a mount namespace or Landlock protects the original. Otherwise a run that changes the original fails.
 ///
 /// The lane fails if no run of the command succeeds, or if a path or a pattern is invalid. It also fails beyond these
 /// limits: 200,000 files or 1 GiB in the project, 64 MiB on each output stream, 2 GiB in a file that the command
@@ -65,7 +71,7 @@ impl CommandLane {
         Self { name: name.into(), about, job: Job { steps, results, ..Job::default() } }
     }
 
-    /// Also compares this file or directory, which the command must write. A directory starts without its files.
+    /// Compares this file or directory, which the command must write. A directory starts without its files.
     pub fn output(mut self, path: impl AsRef<Path>) -> Self {
         self.job.outputs.push(path.as_ref().into());
         self
@@ -83,13 +89,13 @@ impl CommandLane {
         self
     }
 
-    /// Omits this file or directory from the copy.
+    /// Omits this file or directory from the copy, and compares it only if it is an output.
     pub fn exclude(mut self, path: impl AsRef<Path>) -> Self {
         self.job.excluded.push(path.as_ref().into());
         self
     }
 
-    /// Copies this file or directory, even if it is an output directory or in a build directory.
+    /// Copies this file or directory, as it is, even if it is an output directory, a build product or in a build directory.
     pub fn include(mut self, path: impl AsRef<Path>) -> Self {
         self.job.included.push(path.as_ref().into());
         self
@@ -118,6 +124,7 @@ impl Lane for CommandLane {
             guard,
             input: None,
         }
-        .make(transcript)
+        .make(transcript)?
+        .result()
     }
 }

@@ -13,11 +13,13 @@ use crate::command::copy::{Checkout, Node, set_modified};
 use crate::command::execute::execute;
 use crate::command::git::index;
 use crate::command::guard::{Guard, Paths};
-use crate::command::job::Job;
+use crate::command::job::{Compare, Job};
 use crate::command::project::Project;
-use crate::command::transcribe::{Masks, Transcriber};
+use crate::command::transcribe::{Content, Masks, Transcriber};
 use crate::command::view::View;
 use crate::command::workspace::Workspace;
+use crate::command::written::{Tracker, Written, is_unchanged};
+use crate::files::lock::UNLOCKED_HEADING;
 use crate::run::environment::create_private;
 use crate::run::worker::{ASSIGNMENT, Assignment, CommandError};
 
@@ -35,9 +37,26 @@ pub(crate) struct Run<'a> {
     pub(crate) input: Option<&'a Path>,
 }
 
+/// The results of a run, besides its transcript.
+#[derive(Debug)]
+pub(crate) struct Made {
+    /// The first failure of the command, to follow "iteration 3".
+    failure: Option<String>,
+    pub(crate) written: Written,
+    /// The streams and files in the transcript, each with its label.
+    pub(crate) contents: Vec<(String, Content)>,
+}
+
+impl Made {
+    /// The result of the lane.
+    pub(crate) fn result(self) -> Result<(), LaneError> {
+        self.failure.map_or(Ok(()), |what| Err(CommandError::Unsuccessful(what).into()))
+    }
+}
+
 impl Run<'_> {
     /// Makes the run in a worker.
-    pub(crate) fn make(&self, transcript: &mut Transcript) -> Result<(), LaneError> {
+    pub(crate) fn make(&self, transcript: &mut Transcript) -> Result<Made, LaneError> {
         let Self { job, project, .. } = *self;
         let assignment = ASSIGNMENT.get().ok_or_else(outside_worker)?;
         // The project's own parents may have kept other users out.
@@ -47,7 +66,8 @@ impl Run<'_> {
             job.outputs.iter().map(|path| project.inside(path.as_ref())).collect::<Result<Vec<_>, _>>()?;
         self.create_copy(&root, &outputs, assignment)?;
 
-        let mut transcriber = Transcriber { transcript, masks: Masks::new(&job.patterns(&root))? };
+        let tracker = Tracker::new(&root, &outputs);
+        let mut transcriber = Transcriber::new(transcript, Masks::new(&job.patterns(&root))?);
         let mut failure = self.execute_guarded(&root, &outputs, assignment, &mut transcriber)?;
         for name in &outputs {
             let path = root.join(name);
@@ -63,12 +83,45 @@ impl Run<'_> {
                 failure.get_or_insert(format!("did not write the output {name}"));
             }
         }
-        failure.map_or(Ok(()), |what| Err(CommandError::Unsuccessful(what).into()))
+        let mut written =
+            tracker.finish(&[project.entries(&job.excluded), project.entries(&job.results)].concat());
+        // Beside declared outputs, other files are intermediate ones, which may differ.
+        if job.compare == Compare::ExitCode || !outputs.is_empty() {
+            written.not_compared.append(&mut written.compared);
+        } else if job.compare == Compare::Files && written.compared.is_empty() {
+            failure.get_or_insert(
+                "wrote no file to compare (`--output` names one in a build directory)".to_owned(),
+            );
+        }
+        self.transcribe_written(&root, &written, &mut transcriber)?;
+        Ok(Made { failure, written, contents: transcriber.contents })
     }
 
     /// The path of the copy. Tools derive names from the project's directory, so the copy keeps its name.
     pub(crate) fn root(&self) -> io::Result<PathBuf> {
         Ok(env::current_dir()?.join(self.project.root.file_name().unwrap_or("root".as_ref())))
+    }
+
+    fn transcribe_written(
+        &self,
+        root: &Path,
+        written: &Written,
+        transcriber: &mut Transcriber<'_>,
+    ) -> io::Result<()> {
+        let is_changed =
+            |name: &&PathBuf| !self.tree.get(name).is_some_and(|node| is_unchanged(&root.join(name), node));
+        for (index, name) in written.compared.iter().filter(is_changed).enumerate() {
+            if index == 0 {
+                transcriber.transcript.line(UNLOCKED_HEADING);
+            }
+            let path = root.join(name);
+            if let Ok(metadata) = path.symlink_metadata() {
+                transcriber.entry(name, &path, &metadata)?;
+            } else {
+                transcriber.transcript.line(&format!("./{}: removed", transcriber.path_text(name)));
+            }
+        }
+        Ok(())
     }
 
     fn create_copy(
@@ -137,8 +190,10 @@ impl Run<'_> {
             for command in &mut commands {
                 let finished = execute(command, &mut log)?;
                 transcriber.transcript.line(&format!("command: {}", finished.end));
-                transcriber.content("stdout", &finished.stdout[..])?;
-                transcriber.content("stderr", &finished.stderr[..])?;
+                if job.compare == Compare::All {
+                    transcriber.stream("stdout", finished.stdout)?;
+                    transcriber.stream("stderr", finished.stderr)?;
+                }
                 failure = failure.or((!finished.is_success).then_some(finished.end));
             }
             Ok(failure)

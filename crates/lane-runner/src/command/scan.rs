@@ -219,7 +219,7 @@ fn stays_inside(target: &Path, depth: usize) -> bool {
 
 /// Whether a build tool has made the directory. Names such as `build` prove nothing, because sources have them too.
 /// Installed dependencies, such as a Python environment, are inputs.
-fn is_build_directory(path: &Path) -> bool {
+pub(super) fn is_build_directory(path: &Path) -> bool {
     let has = |name: &str| path.join(name).exists();
     let is_beside = |names: &[&str]| names.iter().any(|name| path.with_file_name(name).exists());
     let has_known_name = match path.file_name().and_then(|name| name.to_str()) {

@@ -15,6 +15,7 @@ pub(super) struct Stamp {
     pub(super) inode: u64,
     pub(super) size_bytes: u64,
     mode: u32,
+    is_directory: bool,
     /// The modification time and the status change time, each in seconds and nanoseconds.
     times: [i64; 4],
 }
@@ -51,10 +52,14 @@ impl Stamps {
 }
 
 impl Stamp {
+    pub(super) fn is_directory(&self) -> bool {
+        self.is_directory
+    }
+
     fn of(metadata: &Metadata) -> Self {
         let stamp = Self { inode: metadata.ino(), mode: metadata.mode(), ..Self::default() };
         if metadata.is_dir() {
-            return stamp;
+            return Self { is_directory: true, ..stamp };
         }
         let times = [metadata.mtime(), metadata.mtime_nsec(), metadata.ctime(), metadata.ctime_nsec()];
         Self { size_bytes: metadata.len(), times, ..stamp }

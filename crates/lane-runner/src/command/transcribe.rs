@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::fs::{self, File, Metadata};
 use std::io::{self, BufRead, BufReader, Read as _};
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use regex_lite::{NoExpand, Regex};
 use samestep_replay_traits::Transcript;
@@ -56,12 +56,32 @@ pub(crate) struct MaskError {
 /// Writes the transcript of one run.
 pub(super) struct Transcriber<'a> {
     pub(super) transcript: &'a mut Transcript,
-    pub(super) masks: Masks,
+    masks: Masks,
+    /// The streams and files in the transcript, each with its label.
+    pub(super) contents: Vec<(String, Content)>,
 }
 
-impl Transcriber<'_> {
+/// The source of some lines of a transcript.
+#[derive(Debug)]
+pub(crate) enum Content {
+    Stream(Vec<u8>),
+    File(PathBuf),
+}
+
+impl<'a> Transcriber<'a> {
+    pub(super) fn new(transcript: &'a mut Transcript, masks: Masks) -> Self {
+        Self { transcript, masks, contents: Vec::new() }
+    }
+
+    /// Writes the lines of an output stream.
+    pub(super) fn stream(&mut self, label: &str, bytes: Vec<u8>) -> io::Result<()> {
+        self.content(label, &bytes[..])?;
+        self.contents.push((label.to_owned(), Content::Stream(bytes)));
+        Ok(())
+    }
+
     /// Writes the lines of `content`. Beyond [`TEXT_BYTES_MAX`], a digest replaces the remaining lines.
-    pub(super) fn content(&mut self, label: &str, mut content: impl BufRead) -> io::Result<()> {
+    fn content(&mut self, label: &str, mut content: impl BufRead) -> io::Result<()> {
         let mut rest: Option<(u64, Xxh3)> = None;
         let mut line = Vec::new();
         for number in 1.. {
@@ -111,6 +131,7 @@ impl Transcriber<'_> {
             let kind = if metadata.mode() & 0o100 == 0 { "file" } else { "executable file" };
             self.transcript.line(&format!("{label}: {kind}"));
             File::open(path).and_then(|file| self.content(&label, BufReader::new(file))).map_err(named)?;
+            self.contents.push((label, Content::File(path.to_owned())));
         } else if metadata.is_symlink() {
             let target = self.path_text(&fs::read_link(path).map_err(named)?);
             self.transcript.line(&format!("{label}: link to {target}"));
@@ -129,7 +150,7 @@ impl Transcriber<'_> {
 }
 
 /// The bytes as text without control characters, except for tabs.
-fn escape(bytes: &[u8]) -> String {
+pub(crate) fn escape(bytes: &[u8]) -> String {
     let mut text = String::with_capacity(bytes.len());
     for chunk in bytes.utf8_chunks() {
         for character in chunk.valid().chars() {
@@ -160,9 +181,7 @@ mod tests {
 
     fn transcribe(content: &[u8], masks: &[String]) -> String {
         let mut transcript = Transcript::new();
-        Transcriber { transcript: &mut transcript, masks: Masks::new(masks).unwrap() }
-            .content("out", content)
-            .unwrap();
+        Transcriber::new(&mut transcript, Masks::new(masks).unwrap()).content("out", content).unwrap();
         transcript.text().to_owned()
     }
 

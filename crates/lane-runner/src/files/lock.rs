@@ -11,6 +11,9 @@ use crate::files::text::{DecodeError, Marker, content, excerpt, marker, words};
 
 /// Default name of the lock file.
 pub(crate) const LOCK_FILE_NAME: &str = "determinism.lock";
+/// In the transcript of a command, this line precedes the files that it wrote besides its declared outputs. Runs must
+/// agree on them, but a locked digest covers only the declared ones.
+pub(crate) const UNLOCKED_HEADING: &str = "command: wrote these files, which determinism.lock does not cover";
 
 /// The entries of a lock file, by lane name.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -38,6 +41,12 @@ impl Entry {
         let mut transcript = Transcript::new();
         text.split_terminator('\n').for_each(|line| transcript.line(line));
         Self { seed, line_count: transcript.line_count(), digest: transcript.digest() }
+    }
+
+    /// The entry for the part of a transcript that the lock file covers: all lines before [`UNLOCKED_HEADING`].
+    pub(crate) fn to_lock(seed: Seed, text: &str) -> Self {
+        let end = text.find(&format!("\n{UNLOCKED_HEADING}\n")).map_or(text.len(), |newline| newline + 1);
+        Self::of(seed, &text[..end])
     }
 }
 

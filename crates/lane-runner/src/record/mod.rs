@@ -1,6 +1,7 @@
 //! The results of a check as data. All reports are made from it, and the records of shards can be merged.
 
 pub(crate) mod merge;
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -56,6 +57,18 @@ pub(crate) struct Part {
     pub(crate) end: u32,
     /// Wall time of the part, with runs in parallel.
     pub(crate) wall_ns: u64,
+    /// For `samestep-check`: the extent of its comparison.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) coverage: Option<Coverage>,
+}
+
+/// The things that the check of a command has compared and left out, in words.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Coverage {
+    pub(crate) compared: String,
+    pub(crate) not_compared: Vec<String>,
+    /// In addition to the things that the machine cannot vary.
+    pub(crate) not_varied: Vec<String>,
 }
 
 /// Description of a machine.
@@ -103,9 +116,22 @@ impl Record {
         }
     }
 
+    /// The things that the check of a command has compared and not compared, one per line.
+    pub(crate) fn compared(&self) -> Vec<String> {
+        let coverages = || self.parts.iter().filter_map(|part| part.coverage.as_ref());
+        let compared = coverages().map(|coverage| format!("compared: {}", coverage.compared));
+        let not_compared = coverages().flat_map(|coverage| &coverage.not_compared);
+        let mut seen = BTreeSet::new();
+        let lines = compared.chain(not_compared.map(|line| format!("not compared: {line}")));
+        lines.filter(|line| seen.insert(line.clone())).collect()
+    }
+
     /// The things that did not vary on any machine, one per line.
     pub(crate) fn not_varied(&self) -> Vec<String> {
-        let mut parts = self.parts.iter().map(|part| part.machine.capabilities.not_varied());
+        let mut parts = self.parts.iter().map(|part| {
+            let of_command = part.coverage.iter().flat_map(|coverage| coverage.not_varied.clone());
+            of_command.chain(part.machine.capabilities.not_varied()).collect::<Vec<_>>()
+        });
         let mut lines = parts.next().unwrap_or_default();
         for other in parts {
             lines.retain(|line| other.contains(line));

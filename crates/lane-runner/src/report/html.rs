@@ -106,6 +106,11 @@ fn write_failure(lane: &LaneReport, setting: &Setting, page: &mut String) {
             writeln!(page, "<pre tabindex=\"0\" aria-label=\"cause of {name}\">{}</pre>", Escaped(&text))
                 .expect(WRITES);
         }
+        if let Some(text) = &divergence.inspection {
+            let text = Escaped(text);
+            writeln!(page, "<pre tabindex=\"0\" aria-label=\"binary file of {name}\">{text}</pre>")
+                .expect(WRITES);
+        }
         write_sides(divergence, &lane.name, page);
         let [left, right] = [&divergence.first, &divergence.second].map(|group| group.variation);
         let around = differences(&setting.surroundings(left), &setting.surroundings(right));

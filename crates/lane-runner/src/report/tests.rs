@@ -55,6 +55,7 @@ fn record() -> Record {
         machine,
         command: "cargo xtask determinism".into(),
         subject: None,
+        coverage: None,
         lock_path: "determinism.lock".into(),
         first: 0,
         end: 2,

@@ -23,10 +23,13 @@ impl Judged<'_> {
     /// The part after the lanes: the times and the summary.
     pub(crate) fn render_end(&self) -> String {
         let mut text = render_times(self);
+        for line in self.record.compared() {
+            writeln!(text, "{line}").expect(WRITES);
+        }
         for line in self.record.not_varied() {
             writeln!(text, "not varied: {line}").expect(WRITES);
         }
-        text + &self.summary.render(self.record.choice(), self.record.wall())
+        escape_controls(&text) + &self.summary.render(self.record.choice(), self.record.wall())
     }
 }
 
@@ -105,6 +108,7 @@ impl LaneReport {
         match finding {
             Finding::Diverged(divergence) => {
                 write_divergence(divergence, text);
+                text.extend(divergence.inspection.as_deref());
                 match &divergence.diagnosis {
                     Some(diagnosis) => text.push_str(&cause::explain(diagnosis, self, setting)),
                     None => write_conditions(

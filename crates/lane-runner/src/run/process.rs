@@ -203,6 +203,16 @@ impl Spawner {
     }
 }
 
+/// Waits for the leader of a process group, and kills the group. Returns `None` after a timeout.
+pub(crate) fn finish(mut child: Child, timeout: Duration) -> io::Result<Option<ExitStatus>> {
+    let ended = wait(&mut child, timeout);
+    kill_group(&mut child);
+    Ok(match ended? {
+        Ended::ByItself(status) => Some(status),
+        Ended::ByTimeout => None,
+    })
+}
+
 /// The way in which a worker ended.
 #[derive(Clone, Copy, Debug)]
 enum Ended {

@@ -44,6 +44,9 @@ pub(crate) struct Tally {
     /// The cause of a mismatch.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     diagnosis: Option<Diagnosis>,
+    /// Lines about the binary file in which the runs differ.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    inspection: Option<String>,
 }
 
 /// One run, without its transcript.
@@ -96,7 +99,7 @@ pub(crate) struct Group {
 
 impl Tally {
     pub(crate) fn new(expectation: Expectation) -> Self {
-        Self { expectation, runs: Vec::new(), texts: Vec::new(), diagnosis: None }
+        Self { expectation, runs: Vec::new(), texts: Vec::new(), diagnosis: None, inspection: None }
     }
 
     /// Counts the run of `variation`, which took `busy`. Runs may come in any order.
@@ -130,9 +133,17 @@ impl Tally {
         self.diagnosis = Some(diagnosis);
     }
 
+    /// Records the explanation of the mismatch that the verdict will show, if it shows one.
+    pub(crate) fn inspect(&mut self, explain: impl FnOnce(&Divergence) -> Option<String>) {
+        if self.mismatch().is_some() {
+            self.inspection = explain(&self.divergence());
+        }
+    }
+
     /// Adds runs of the same lane from another record.
     pub(crate) fn absorb(&mut self, other: Self) {
         self.diagnosis = self.diagnosis.take().or(other.diagnosis);
+        self.inspection = self.inspection.take().or(other.inspection);
         for Written { variation, text, .. } in other.texts {
             if let End::Failed(failure) = self.handle_transcript(variation, text) {
                 self.insert(Run { variation, time_ns: 0, end: End::Failed(failure), command_failure: None });
@@ -308,7 +319,14 @@ impl Tally {
         let difference =
             first_difference(&first.text, &second.text).expect("texts with different digests must differ");
         let rest_count = self.run_count() - first.run_count - second.run_count;
-        Divergence { first, second, difference, rest_count, diagnosis: self.diagnosis.clone() }
+        Divergence {
+            first,
+            second,
+            difference,
+            rest_count,
+            diagnosis: self.diagnosis.clone(),
+            inspection: self.inspection.clone(),
+        }
     }
 }
 
@@ -316,7 +334,7 @@ fn judge_agreed(group: &Group, seed: Seed, locked: Locked) -> Verdict {
     if group.text.is_empty() {
         return Verdict::Failed(Finding::Empty);
     }
-    let found = Entry::of(seed, &group.text);
+    let found = Entry::to_lock(seed, &group.text);
     let compared = match locked {
         Locked::Blessing => LockCheck::Blessed,
         Locked::Optional => LockCheck::Unlocked,
@@ -411,6 +429,8 @@ pub(crate) struct Divergence {
     pub(crate) rest_count: u32,
     /// `None` if no experiments were made, as for runs on different machines.
     pub(crate) diagnosis: Option<Diagnosis>,
+    /// Lines about the binary file in which the runs differ.
+    pub(crate) inspection: Option<String>,
 }
 
 /// Number of different transcripts to keep per lane. Two are shown; for the others the digests are enough.

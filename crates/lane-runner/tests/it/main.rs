@@ -1,5 +1,6 @@
 //! The runner as its users see it: a program with lanes in it, run from a directory with a lock file.
 
+mod binaries;
 mod browser;
 mod causes;
 mod command;
@@ -14,3 +15,4 @@ mod reports;
 mod soak;
 mod subjects;
 mod unruly;
+mod written;

@@ -4,12 +4,13 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Parser, Subcommand, ValueEnum as _};
 
 use crate::build::project::shell_word;
 use crate::cli::args::{MergeArgs, RunArgs, WorkerArgs, parse_seconds};
 use crate::command::cargo_test::DESCRIBE_COMMAND;
 use crate::command::guard::PROBE_COMMAND;
+use crate::command::job::Compare;
 use crate::plan::factor::Override;
 use crate::plan::shard::Shard;
 use crate::report::ReportFile;
@@ -17,9 +18,11 @@ use crate::suite::is_lane_name;
 
 /// Checks that a command or a Cargo test gives the same result in every run, and names the cause if it does not.
 ///
-/// Each run works in a new copy of the project, with another time zone, locale, user name, umask, file system, paths,
-/// file times, heap contents, environment, and number of CPUs and threads. The exit code, standard output, standard
-/// error and the files of --output must be equal in all runs.
+/// Each run works in a new copy of the project, with another time zone, locale, USER, umask, file system, paths, file
+/// times and modes, heap contents, environment, CPU affinity and thread count. The exit code, standard output, standard
+/// error and the written files must be equal in all runs.
+///
+/// Not varied: the date, the host name, the kernel, PATH, the user of `whoami` and the number of installed CPUs.
 #[derive(Debug, Parser)]
 #[command(
     name = "samestep-check",
@@ -70,10 +73,13 @@ pub(super) struct Subject {
     /// Build the Cargo tests once, and check those with this name, or else those whose names contain it
     #[arg(long, value_name = "NAME")]
     pub(super) test: Option<String>,
-    /// Also compare this file or directory, which the command must write. A directory starts without its files. May be
-    /// repeated
+    /// Compare this file or directory, which the command must write. A directory starts without its files. May be
+    /// repeated [default: all files that the command writes, except in build directories]
     #[arg(long = "output", value_name = "PATH")]
     pub(super) outputs: Vec<OsString>,
+    /// The results that must be equal
+    #[arg(long, value_name = "RESULTS", value_enum, default_value_t)]
+    pub(super) compare: Compare,
     /// Ignore text that matches this regular expression, in each line of the output and of the files. May be repeated
     #[arg(long = "mask", value_name = "REGEX", allow_hyphen_values = true)]
     pub(super) masks: Vec<String>,
@@ -86,10 +92,11 @@ pub(super) struct Subject {
     /// The directory to copy [default: the repository, or else the Cargo workspace, or else the current directory]
     #[arg(long, value_name = "DIR")]
     pub(super) project: Option<PathBuf>,
-    /// Do not copy this file or directory. May be repeated
+    /// Do not copy this file or directory, and do not compare it unless it is an --output. May be repeated
     #[arg(long = "exclude", value_name = "PATH")]
     pub(super) excluded: Vec<OsString>,
-    /// Copy this file or directory, even if it is an output directory or in a build directory. May be repeated
+    /// Copy this file or directory as it is, even if it is an output directory, a build product or in a build directory.
+    /// May be repeated
     #[arg(long = "include", value_name = "PATH")]
     pub(super) included: Vec<OsString>,
 }
@@ -151,6 +158,9 @@ impl Subject {
             }
         }
         self.masks.iter().for_each(|mask| push("--mask", mask.as_ref()));
+        if let Some(value) = self.compare.to_possible_value().filter(|_| self.compare != Compare::All) {
+            push("--compare", value.get_name().as_ref());
+        }
         self.stdin.iter().for_each(|path| push("--stdin", path.as_ref()));
         self.project.iter().for_each(|path| push("--project", path.as_ref()));
         self.test.iter().for_each(|name| push("--test", name.as_ref()));

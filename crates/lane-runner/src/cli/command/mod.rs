@@ -2,13 +2,16 @@
 #![expect(clippy::disallowed_methods, reason = "a command: it reads its environment")]
 
 mod args;
+mod coverage;
 mod input;
+mod inspect;
 mod stage;
 
+use std::collections::BTreeSet;
 use std::env;
 use std::error::Error;
 use std::ffi::OsStr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Parser as _;
@@ -19,11 +22,12 @@ use crate::build::project::shell_word;
 use crate::cli::args::RunArgs;
 use crate::cli::check::{self, CheckOutcome, Setup, TIMEOUT};
 use crate::cli::command::args::{Cli, Runs, Subject, Task};
+use crate::cli::command::coverage::{Scope, list};
 use crate::cli::command::input::Input;
-use crate::cli::command::stage::StagedLane;
+use crate::cli::command::stage::{StageInspector, StagedLane};
 use crate::command::cargo_test::{self, HARNESS_MASKS};
 use crate::command::guard::{self, Guard};
-use crate::command::job::{Job, STAGE_KEY, Step};
+use crate::command::job::{Compare, Job, STAGE_KEY, Step};
 use crate::command::project::Project;
 use crate::command::scan::Listing;
 use crate::command::transcribe::Masks;
@@ -55,6 +59,9 @@ pub(crate) fn main() -> Result<ExitCode, Box<dyn Error>> {
 fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, Box<dyn Error>> {
     let given_name = runs.name.take();
     let args = RunArgs::from(runs);
+    if args.bless && subject.compare == Compare::Files && subject.outputs.is_empty() {
+        return Err("the lock file would cover only the exit code: name the files with `--output`".into());
+    }
     let project = Project::find(&check::here()?, subject.project.as_deref())?;
     let lock_file = check::open_lock(&args)?;
     let mut job = job_of(&subject)?;
@@ -101,8 +108,23 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
             lane.name()
         ));
     }
-    let setup =
-        Setup { spawner, lock_file, missing_entry, keep: args.keep.clone(), command, subject: Some(typed) };
+    let products: BTreeSet<_> = products.iter().collect();
+    let scope = Scope {
+        job: lane.job(),
+        guard: lane.guard(),
+        ignored: listing.products.iter().filter(|name| !products.contains(name)).cloned().collect(),
+        is_locked: args.bless || lock_file.lock().is_some_and(|lock| lock.entry(lane.name()).is_some()),
+    };
+    let inspector = StageInspector { lane: &lane, scope };
+    let setup = Setup {
+        spawner,
+        lock_file,
+        missing_entry,
+        keep: args.keep.clone(),
+        command,
+        subject: Some(typed),
+        inspector: Some(&inspector),
+    };
     let outcome = check::compare(vec![&lane], &args, setup)?;
 
     if let Some(path) = lane.job().scan(&project).ok().and_then(|now| now.root.first_change(&listing.root)) {
@@ -118,6 +140,9 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
 /// Checks the options, and builds the tests if there are any.
 fn job_of(subject: &Subject) -> Result<Job, Box<dyn Error>> {
     Masks::new(&subject.masks)?;
+    if subject.compare == Compare::ExitCode && !subject.outputs.is_empty() {
+        return Err("`--compare exit-code` compares no `--output`: use `--compare files`".into());
+    }
     let (steps, harness_masks) = if let Some(name) = &subject.test {
         eprintln!("building the tests");
         (cargo_test::find(name, &subject.words)?, &HARNESS_MASKS[..])
@@ -128,6 +153,7 @@ fn job_of(subject: &Subject) -> Result<Job, Box<dyn Error>> {
     Ok(Job {
         steps,
         outputs: subject.outputs.clone(),
+        compare: subject.compare,
         masks: harness_masks.iter().map(ToString::to_string).chain(subject.masks.clone()).collect(),
         masks_paths: subject.mask_paths,
         excluded: subject.excluded.clone(),
@@ -216,20 +242,8 @@ fn print_notes(project: &Project, listing: &Listing, input: &Input, guard: Guard
     }
 }
 
-/// The first few of `paths`, the shallowest first.
-fn list(paths: &[PathBuf]) -> String {
-    let mut paths: Vec<_> = paths.iter().collect();
-    paths.sort_by_key(|path| (path.iter().count(), *path));
-    let shown: Vec<String> = paths.iter().take(LISTED_MAX).map(|path| path.display().to_string()).collect();
-    match paths.len() - shown.len() {
-        0 => shown.join(", "),
-        rest => format!("{} and {rest} more", shown.join(", ")),
-    }
-}
-
 fn note(text: &str) {
     eprintln!("note: {}", escape_controls(text));
 }
 
 const SLUG_BYTES_MAX: usize = 60;
-const LISTED_MAX: usize = 5;

@@ -10,6 +10,9 @@ use std::{fs, io};
 use samestep_replay_traits::{Lane, LaneContext, LaneError, Seed, Transcript};
 use serde::{Deserialize, Serialize};
 
+use crate::cli::check::Inspector;
+use crate::cli::command::coverage::{self, Scope};
+use crate::cli::command::inspect::{self, samples};
 use crate::command::copy::{Checkout, Node};
 use crate::command::guard::{CHANGED_ORIGINAL, Guard};
 use crate::command::job::Job;
@@ -18,9 +21,10 @@ use crate::command::run::Run;
 use crate::command::scan::{Listing, scan_copy};
 use crate::plan::capabilities::Capabilities;
 use crate::plan::variation::Variation;
+use crate::record::Coverage;
 use crate::run::environment::create_private;
 use crate::run::process::Spawner;
-use crate::verdict::Outcome;
+use crate::verdict::{Divergence, Outcome};
 
 /// The lane of `samestep-check`.
 #[derive(Debug, Serialize, Deserialize)]
@@ -144,18 +148,41 @@ impl Lane for StagedLane {
             guard: self.guard,
             input: input.as_deref(),
         };
-        run.make(transcript)?;
+        let made = run.make(transcript)?;
         if self.is_trial {
             let root = run.root()?;
             let created: Vec<_> = self.products.iter().filter(|name| root.join(name).exists()).collect();
             fs::write(self.path(CREATED), serde_json::to_vec(&created)?)?;
+        } else {
+            coverage::record(&self.path(JOURNAL), &made.written)?;
+            // Without a sample, a report only lacks some details.
+            let _ = samples::keep(&self.path(SAMPLES), transcript.text(), &made.contents);
         }
-        Ok(())
+        made.result()
+    }
+}
+
+/// Reads the files that the runs of a lane have left in its stage.
+pub(super) struct StageInspector<'a> {
+    pub(super) lane: &'a StagedLane,
+    pub(super) scope: Scope<'a>,
+}
+
+impl Inspector for StageInspector<'_> {
+    fn explain(&self, divergence: &Divergence) -> Option<String> {
+        inspect::explain(&self.lane.path(SAMPLES), divergence)
+    }
+
+    fn coverage(&self) -> Coverage {
+        self.scope.coverage(&self.lane.path(JOURNAL))
     }
 }
 
 const LANE: &str = "lane.json";
 const SNAPSHOT: &str = "project";
 const INPUT: &str = "input";
+/// The names of the files that the runs have written.
+const JOURNAL: &str = "written.jsonl";
+const SAMPLES: &str = "samples";
 /// The result of the trial.
 const CREATED: &str = "created.json";

@@ -78,6 +78,9 @@ pub(crate) fn write_varied(record: &Record, page: &mut String) {
          <p>Always: hash seeds, addresses, process ids, directory names, wall time. Derived from the number \
          of the iteration, so that you can reproduce them with <code>--variation</code>:</p>\n",
     );
+    for line in record.compared() {
+        writeln!(page, "<p>{}</p>", Escaped(&line)).expect(WRITES);
+    }
     for line in record.not_varied() {
         writeln!(page, "<p class=\"warn\">Not varied: {}</p>", Escaped(&line)).expect(WRITES);
     }

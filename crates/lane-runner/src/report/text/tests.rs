@@ -46,6 +46,7 @@ fn part() -> Part {
         machine,
         command: "lanes".into(),
         subject: None,
+        coverage: None,
         lock_path: "determinism.lock".into(),
         first: 0,
         end: 100,
