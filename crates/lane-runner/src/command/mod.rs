@@ -6,6 +6,7 @@ pub(crate) mod copy;
 mod execute;
 mod git;
 pub(crate) mod guard;
+mod index;
 pub(crate) mod job;
 mod products;
 pub(crate) mod project;

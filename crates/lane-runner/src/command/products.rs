@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use crate::command::copy::Node;
-use crate::command::git::index::ignored;
+use crate::command::index::ignored;
 use crate::command::scan::is_installed;
 
 /// Backdates the possible build products in `tree`, the content of `root`, and returns them. These are the files that

@@ -11,8 +11,8 @@ use samestep_replay_traits::{LaneError, Transcript};
 
 use crate::command::copy::{Checkout, Node, set_modified};
 use crate::command::execute::execute;
-use crate::command::git::index;
 use crate::command::guard::{Guard, Paths};
+use crate::command::index;
 use crate::command::job::{Compare, Job};
 use crate::command::project::Project;
 use crate::command::transcribe::{Content, Masks, Transcriber};

@@ -9,8 +9,8 @@ use std::process::Command;
 
 use samestep_replay_traits::LaneError;
 
-use crate::command::git::LOCATION_KEYS;
 use crate::command::guard::Guard;
+use crate::command::index::LOCATION_KEYS;
 use crate::command::job::{STAGE_KEY, Step};
 use crate::command::project::Project;
 use crate::run::worker::WORKSPACE_KEY;

@@ -32,6 +32,8 @@ fn diffoscope_gets_both_versions() {
         printf '#!/bin/sh\nshift 2; cat "$@"; exit 1' >../bin/diffoscope; chmod +x ../bin/diffoscope"#,
     );
     compare(&project).check(1, &["diffoscope's report:\n      \\0left\\0right\n"]);
+    project.shell("printf '#!/bin/sh\\nexit 1' >../bin/diffoscope").check(0, &[]);
+    compare(&project).check(1, &["    diffoscope failed"]);
 }
 
 #[test]

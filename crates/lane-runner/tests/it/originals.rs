@@ -6,7 +6,7 @@ use samestep_test_support::{Capability, Missing, require};
 use crate::command::Ran;
 use crate::project::Project;
 
-/// Runs a command as a user without privileges, who needs a user namespace to mount.
+/// Runs a command without privileges, so that it needs a user namespace to mount.
 const UNPRIVILEGED: &str = "unshare --map-user=1000 --map-group=1000";
 /// Runs a command that can create no namespace. The limits apply only inside the outer namespace.
 const NO_NAMESPACES: &str = "unshare -Ur sh -ec 'for kind in user mnt; do \

@@ -127,7 +127,11 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
     };
     let outcome = check::compare(vec![&lane], &args, setup)?;
 
-    if let Some(path) = lane.job().scan(&project).ok().and_then(|now| now.root.first_change(&listing.root)) {
+    // A failed check has named its own changes.
+    if outcome == CheckOutcome::Passed
+        && let Some(path) =
+            lane.job().scan(&project).ok().and_then(|now| now.root.first_change(&listing.root))
+    {
         note(&format!(
             "{} changed during the check; if you did not change it, the command reaches it through another mount or a hard link",
             project.root.join(path).display()

@@ -11,7 +11,7 @@ use crate::run::worker::CommandError;
 pub(super) struct Watch<'a> {
     paths: &'a Paths<'a>,
     before: Stamps,
-    /// Whether the command may have made a change. `None` stands for a missing entry.
+    /// Whether the command may have made a change. A missing entry is `None`.
     is_suspect: fn(Option<&Stamp>, Option<&Stamp>) -> bool,
 }
 

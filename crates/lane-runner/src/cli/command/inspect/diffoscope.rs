@@ -16,8 +16,9 @@ pub(super) fn run(files: &[PathBuf; 2], scratch: &Path) -> io::Result<Vec<String
     command.args(["--exclude-directory-metadata=yes", &format!("--max-text-report-size={REPORT_BYTES_MAX}")]);
     command.args(files).env("TMPDIR", scratch).process_group(0);
     let child = command.stdin(Stdio::null()).stdout(report.try_clone()?).stderr(Stdio::null()).spawn()?;
-    // It exits with 1 if the files differ.
-    if finish(child, TIMEOUT)?.and_then(|status| status.code()) != Some(1) {
+    // It exits with 1 if the files differ, and also if Python cannot start it.
+    let code = finish(child, TIMEOUT)?.and_then(|status| status.code());
+    if code != Some(1) || report.metadata()?.len() == 0 {
         return Ok(vec![format!("diffoscope failed, or needed more than {} s", TIMEOUT.as_secs())]);
     }
     let mut bytes = Vec::new();

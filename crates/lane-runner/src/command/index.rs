@@ -8,11 +8,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use crate::command::git::LOCATION_KEYS;
-
 /// The untracked entries below `directory` that Git ignores, or that have one of `extensions`. `None` outside a
 /// repository.
-pub(crate) fn ignored(directory: &Path, extensions: &[&str]) -> Option<Vec<PathBuf>> {
+pub(super) fn ignored(directory: &Path, extensions: &[&str]) -> Option<Vec<PathBuf>> {
     let mut command = git(directory);
     command.args(["ls-files", "-z", "--others", "--ignored", "--exclude-standard"]);
     command.args(extensions.iter().map(|extension| format!("--exclude=*.{extension}")));
@@ -22,7 +20,7 @@ pub(crate) fn ignored(directory: &Path, extensions: &[&str]) -> Option<Vec<PathB
 }
 
 /// Makes the copied work tree at `directory` as clean as its original. The copy lacks the entries `omitted`.
-pub(crate) fn refresh(directory: &Path, omitted: &[&Path]) {
+pub(super) fn refresh(directory: &Path, omitted: &[&Path]) {
     let in_copy = || {
         let mut command = git(directory);
         // Neither a search nor `core.worktree` may lead Git out of the copy.
@@ -55,3 +53,7 @@ fn git(directory: &Path) -> Command {
 fn stdout_of(command: &mut Command) -> Option<Vec<u8>> {
     command.output().ok().filter(|output| output.status.success()).map(|output| output.stdout)
 }
+
+/// The variables that would lead Git to another repository than that of its current directory.
+pub(super) const LOCATION_KEYS: [&str; 5] =
+    ["GIT_DIR", "GIT_COMMON_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_OBJECT_DIRECTORY"];

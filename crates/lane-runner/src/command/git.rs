@@ -2,8 +2,6 @@
 //!
 //! The layout is that of gitrepository-layout(5).
 
-pub(super) mod index;
-
 use std::collections::BTreeMap;
 use std::fs::{self, Metadata};
 use std::path::{Path, PathBuf};
@@ -82,7 +80,3 @@ fn read_path(file: &Path, prefix: &str) -> Option<PathBuf> {
     let bytes = fs::read(file).ok()?;
     Some(std::ffi::OsStr::from_bytes(bytes.strip_prefix(prefix.as_bytes())?.trim_ascii_end()).into())
 }
-
-/// The variables that would lead Git to another repository than that of its current directory.
-pub(super) const LOCATION_KEYS: [&str; 5] =
-    ["GIT_DIR", "GIT_COMMON_DIR", "GIT_WORK_TREE", "GIT_INDEX_FILE", "GIT_OBJECT_DIRECTORY"];
