@@ -123,6 +123,7 @@ impl Lane for CommandLane {
             tree: &listing.root,
             uncopied: &listing.uncopied,
             guard,
+            stage: None,
             input: None,
         }
         .make(transcript)?

@@ -33,6 +33,8 @@ pub(crate) struct Run<'a> {
     /// The entries that stay readable at their original paths.
     pub(crate) uncopied: &'a [PathBuf],
     pub(crate) guard: Guard,
+    /// The directory in which the caller stores results after the run.
+    pub(crate) stage: Option<&'a Path>,
     /// The file for standard input.
     pub(crate) input: Option<&'a Path>,
 }
@@ -68,7 +70,7 @@ impl Run<'_> {
 
         let tracker = Tracker::new(&root, &outputs);
         let mut transcriber = Transcriber::new(transcript, Masks::new(&job.patterns(&root))?);
-        let mut failure = self.execute_guarded(&root, &outputs, assignment, &mut transcriber)?;
+        let (mut failure, discarded) = self.execute_guarded(&root, &outputs, assignment, &mut transcriber)?;
         for name in &outputs {
             let path = root.join(name);
             let is_written = match path.metadata() {
@@ -85,6 +87,7 @@ impl Run<'_> {
         }
         let mut written =
             tracker.finish(&[project.entries(&job.excluded), project.entries(&job.results)].concat());
+        written.not_compared.extend(discarded);
         // Beside declared outputs, other files are intermediate ones, which may differ.
         if job.compare == Compare::ExitCode || !outputs.is_empty() {
             written.not_compared.append(&mut written.compared);
@@ -143,14 +146,14 @@ impl Run<'_> {
         Ok(())
     }
 
-    /// Runs the steps in the copy at `root`, and returns the first failure.
+    /// Runs the steps in the copy at `root`, and returns the first failure and the entries with discarded writes.
     fn execute_guarded(
         &self,
         root: &Path,
         outputs: &[PathBuf],
         assignment: &Assignment,
         transcriber: &mut Transcriber<'_>,
-    ) -> Result<Option<String>, LaneError> {
+    ) -> Result<(Option<String>, Vec<PathBuf>), LaneError> {
         let Self { job, project, uncopied, guard, .. } = *self;
         let targets = job.target_directories();
         // Tests mix relative paths with `CARGO_MANIFEST_DIR`, so both must lead to one copy. `cargo test` shows them
@@ -173,6 +176,7 @@ impl Run<'_> {
             uncopied,
             results: &project.entries(&job.results),
             run: &assignment.directory,
+            stage: self.stage,
             targets: &targets,
         };
 
@@ -198,8 +202,8 @@ impl Run<'_> {
             }
             Ok(failure)
         })?;
-        view.map(|view| view.merge_into(root)).transpose()?;
-        Ok(failure)
+        view.as_ref().map(|view| view.merge_into(root)).transpose()?;
+        Ok((failure, paths.discarded()))
     }
 }
 

@@ -47,6 +47,20 @@ fn uncopied_entries_stay_readable_and_unchanged() {
     assert_eq!(project.shell("cat target/* big/a single").stdout, "1\n1\n1\n");
 }
 
+/// The write is denied if the kernel allows no overlay.
+#[test]
+fn discarded_write_is_named() {
+    let project = Project::after("mkdir target; touch Cargo.toml");
+    require!(can_mount(&project));
+    let ran = check(&project, "", "", "touch $P/target/new");
+    if ran.code == Some(0) {
+        ran.check(0, &["not compared: target, which"]);
+    } else {
+        ran.check(1, &["Read-only file system"]);
+    }
+    project.shell("test ! -e target/new").check(0, &[]);
+}
+
 #[test]
 fn output_at_an_absolute_path_is_compared() {
     // With a build directory, the path of the original leads to a second copy.
@@ -90,6 +104,7 @@ fn change_without_a_namespace_fails_the_check() {
     let project = Project::after("echo 1 >data; ln -s project ../link");
     require!(can_mount(&project));
     check(&project, NO_NAMESPACES, "", "cat $P/data; mkdir sub; ln data sub/a; rm -r sub").check(0, &[]);
+    check(&project, &format!("TMPDIR=. {NO_NAMESPACES}"), "", "touch new").check(0, &["; new\n"]);
     let ran = check(&project, NO_NAMESPACES, "", "echo 22 >$P/data");
     ran.check(1, &[]);
     let has_landlock = !ran.stderr.contains("no Landlock");

@@ -146,6 +146,7 @@ impl Lane for StagedLane {
             tree: &tree,
             uncopied: &uncopied,
             guard: self.guard,
+            stage: Some(self.stage.as_ref()),
             input: input.as_deref(),
         };
         let made = run.make(transcript)?;

@@ -24,7 +24,8 @@ pub(super) fn deny_writes(paths: &Paths<'_>) -> Result<(), LaneError> {
     // A rule for a link would apply to its target, which may be the original.
     let is_beside = |path: &Path| !paths.original.starts_with(path) && !path.is_symlink();
     let beside = entries.map(|entry| entry.path()).filter(|path| is_beside(path));
-    let allowed = beside.chain(paths.targets.iter().cloned()).chain([paths.run.to_owned()]);
+    let own = paths.stage.into_iter().chain([paths.run]).map(Path::to_owned);
+    let allowed = beside.chain(paths.targets.iter().cloned()).chain(own);
     ruleset()?.add_rules(path_beneath_rules(allowed, AccessFs::from_write(ABI::V3)))?.restrict_self()?;
     Ok(())
 }

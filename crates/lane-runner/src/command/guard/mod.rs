@@ -47,8 +47,26 @@ pub(super) struct Paths<'a> {
     pub(super) results: &'a [PathBuf],
     /// The directory of the run. It may be inside the original.
     pub(super) run: &'a Path,
+    /// The directory in which the worker leaves results for `samestep-check`. It may be inside the original too.
+    pub(super) stage: Option<&'a Path>,
     /// Cargo's target directories. Tests may write there, unless an overlay takes the writes.
     pub(super) targets: &'a [PathBuf],
+}
+
+impl Paths<'_> {
+    /// The uncopied entries to which the command has written through an overlay.
+    pub(super) fn discarded(&self) -> Vec<PathBuf> {
+        let has_writes = |index: usize| {
+            let upper = self.run.join(layers_name(index)).join("upper");
+            upper.read_dir().is_ok_and(|mut entries| entries.next().is_some())
+        };
+        self.uncopied
+            .iter()
+            .enumerate()
+            .filter(|(index, _)| has_writes(*index))
+            .map(|(_, name)| name.clone())
+            .collect()
+    }
 }
 
 impl Guard {
@@ -65,6 +83,7 @@ impl Guard {
     }
 
     /// Whether the path of the original leads to a copy.
+    #[cfg_attr(not(target_os = "linux"), expect(clippy::unused_self, reason = "there is only one guard"))]
     pub(crate) fn shows_copy(self) -> bool {
         #[cfg(target_os = "linux")]
         if self == Self::Mounts {
@@ -106,4 +125,9 @@ pub(crate) fn probe_mounts() -> io::Result<()> {
     return mounts::probe();
     #[cfg(not(target_os = "linux"))]
     Err(io::ErrorKind::Unsupported.into())
+}
+
+/// The directory in the run's own for the layers of the overlay on an uncopied entry.
+fn layers_name(index: usize) -> String {
+    format!("overlay{index}")
 }

@@ -16,7 +16,7 @@ use rustix::process::{getegid, geteuid};
 use rustix::thread::UnshareFlags;
 
 use crate::command::copy::{modified, set_modified};
-use crate::command::guard::{PROBE_COMMAND, Paths};
+use crate::command::guard::{PROBE_COMMAND, Paths, layers_name};
 
 /// Whether a process can mount over `root`. Another process tries it, because no process can leave a user namespace,
 /// and AppArmor may allow the namespace but deny its mounts.
@@ -60,7 +60,7 @@ fn try_cover(paths: &Paths<'_>) -> io::Result<()> {
         // The user may have removed the entry since the scan.
         let Ok(metadata) = source.metadata() else { continue };
         create_mount_point(&target, metadata.is_dir())?;
-        let layers = path_of(&run).join(format!("overlay{index}"));
+        let layers = path_of(&run).join(layers_name(index));
         if !metadata.is_dir() || mount_overlay(&source, &layers, &target).is_err() {
             mount_bind_recursive(&source, &target)?;
             if !paths.targets.contains(&target) {

@@ -72,7 +72,15 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let root = directory.path();
         let results = &["report".into()];
-        let paths = Paths { original: root, view: root, uncopied: &[], results, run: root, targets: &[] };
+        let paths = Paths {
+            original: root,
+            view: root,
+            uncopied: &[],
+            results,
+            run: root,
+            stage: None,
+            targets: &[],
+        };
         let detects = |change: &dyn Fn()| {
             let watch = Watch::everything(&paths);
             change();
