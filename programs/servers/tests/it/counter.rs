@@ -49,8 +49,9 @@ async fn increment(node: &SimContext) -> Option<u64> {
 /// The body of a response, if it is complete and the status is 200.
 fn body(response: &[u8]) -> Option<&str> {
     let (head, body) = str::from_utf8(response).ok()?.split_once("\r\n\r\n")?;
-    let length = head.lines().find_map(|line| line.strip_prefix("Content-Length: "))?;
-    (head.split(' ').nth(1) == Some("200") && length.parse() == Ok(body.len())).then_some(body)
+    let length =
+        head.lines().find_map(|line| line.to_lowercase().strip_prefix("content-length: ")?.parse().ok());
+    (head.split(' ').nth(1) == Some("200") && length == Some(body.len())).then_some(body)
 }
 
 /// Confirmed increments per client. With [`PAUSE`], the clients outlast the scenario's own crash.

@@ -1,4 +1,4 @@
-//! Programs of our own: in Rust, Go, Python, JavaScript and the shell.
+//! Programs of our own: in Rust, Go, Java, Python, JavaScript and the shell.
 
 use std::path::PathBuf;
 
@@ -33,12 +33,20 @@ fn go() -> Result<Scenario, Missing> {
     Ok(http_counter(find("go-counter")?, None))
 }
 
+fn java() -> Result<Scenario, Missing> {
+    Ok(http_counter(find("java-counter")?, None))
+}
+
 fn python() -> Result<Scenario, Missing> {
     Ok(http_counter(find("python3")?, Some("counter.py")))
 }
 
 fn node_js() -> Result<Scenario, Missing> {
     Ok(http_counter(find("node")?, Some("counter.js")))
+}
+
+fn bun() -> Result<Scenario, Missing> {
+    Ok(http_counter(find("bun")?, Some("counter.js")))
 }
 
 fn pipeline() -> Result<Scenario, Missing> {
@@ -73,4 +81,4 @@ macro_rules! tests {
     )*};
 }
 
-tests!(dynamic_rust, static_rust, go, python, node_js, pipeline);
+tests!(dynamic_rust, static_rust, go, java, python, node_js, bun, pipeline);
