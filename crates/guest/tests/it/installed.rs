@@ -109,6 +109,17 @@ fn a_calibration_loop_ends() {
 }
 
 #[test]
+fn exit_code_143_is_a_success_only_after_a_request_to_stop() {
+    require!(support());
+    let ended = MemoryWorld::new(1).block_on(|providers| {
+        let stop = providers.time().sleep(Duration::from_secs(1));
+        shell("trap 'exit 143' TERM; sleep 9 & wait").stop_when(stop).run(providers)
+    });
+    assert!(ended.is_ok(), "{ended:?}");
+    assert!(failure(shell("exit 143")).contains("code 143"));
+}
+
+#[test]
 fn sleep_infinity_is_no_deadlock() {
     require!(support());
     for script in ["exec sleep infinity", "sleep infinity & wait"] {

@@ -114,7 +114,7 @@ pub(crate) async fn execute<P: Providers>(
     };
     node.finish();
     drop(process);
-    let is_stopped = matches!(exit_reason, ExitReason::Signal(SIGTERM)) && stopping.has_begun();
+    let is_stopped = is_end_by_sigterm(&exit_reason, &start.code) && stopping.has_begun();
     let exit_reason = if is_stopped { ExitReason::Exited(0) } else { exit_reason };
     if let Some(end) = registration.signalled_end(&exit_reason, providers.time().now(), || reporter.errors())
     {
@@ -130,6 +130,15 @@ pub(crate) async fn execute<P: Providers>(
         providers.time().sleep(FLUSH_TIME).await;
     }
     verdict
+}
+
+/// Shells and Java pass on an end by a signal as an exit code.
+fn is_end_by_sigterm(exit_reason: &ExitReason, code: &Code) -> bool {
+    match exit_reason {
+        ExitReason::Signal(signal) => *signal == SIGTERM,
+        ExitReason::Exited(status) => *status == 128 + SIGTERM && matches!(code, Code::Executable { .. }),
+        _ => false,
+    }
 }
 
 /// Asks a process that waits where its threads wait.
