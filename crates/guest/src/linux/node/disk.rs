@@ -64,7 +64,9 @@ impl<P: Providers> World<P> {
                 let space = storage.space().await?;
                 return Ok(DiskReply::Space { total: space.total, available: space.available });
             }
-            DiskRequest::Preload { path, bytes } => storage.preload(as_path(&path), Some(bytes), 0o644).await?,
+            DiskRequest::Preload { path, bytes } => {
+                storage.preload(as_path(&path), Some(bytes), 0o644).await?;
+            }
             DiskRequest::Create { path, entry } => create(storage, as_path(&path), entry).await?,
             DiskRequest::SetAttributes { path, attributes: new } => {
                 unless_unsupported(storage.set_attributes(as_path(&path), attributes(new, self.date)).await)?;
