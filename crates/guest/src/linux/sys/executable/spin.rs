@@ -50,6 +50,8 @@ thread_local! {
     /// Set only between two steps, so that no fork copies it. A raw pointer needs no destructor.
     static SEARCH: Cell<*mut Search> = const { Cell::new(ptr::null_mut()) };
     static PROGRESS: Cell<Progress> = const { Cell::new(Progress { calls: 0, ticks: 0, since: Duration::ZERO, cycles: 0 }) };
+    /// The least number of ticks without a call before a search.
+    static PATIENCE: Cell<u32> = const { Cell::new(1) };
     static LIMIT: Cell<Duration> = const { Cell::new(Duration::MAX) };
 }
 
@@ -80,6 +82,9 @@ pub(super) fn abandon() {
 }
 
 /// Handles the timer. A search begins after one whole tick without a call, and again after 2, 4, 8 and so on.
+///
+/// A search takes several ticks, and a compiler computes that long between most of its calls. So each search doubles
+/// the ticks before the next one, until one finds a cycle.
 pub(super) fn tick(was_stepping: bool) {
     let (calls, before) = (dispatch::calls(), PROGRESS.get());
     let now = if calls == before.calls {
@@ -93,7 +98,11 @@ pub(super) fn tick(was_stepping: bool) {
     }
     if was_stepping {
         context::with(request_step);
-    } else if now.ticks.is_power_of_two() {
+    } else if now.ticks.is_power_of_two() && now.ticks >= PATIENCE.get() {
+        // A cycle must be found long before the limit.
+        if PATIENCE.get() < PATIENCE_MAX && TICK * 32 * PATIENCE.get() < LIMIT.get() {
+            PATIENCE.set(2 * PATIENCE.get());
+        }
         continue_search(Box::default());
     }
 }
@@ -103,6 +112,7 @@ pub(super) fn step() -> bool {
     let Some(mut search) = take_search() else { return true };
     let state = context::with(|context| search.state(context));
     if search.least == Some(state) {
+        PATIENCE.set(1);
         let before = PROGRESS.get();
         PROGRESS.set(Progress { ticks: 0, since: cpu_time(), cycles: before.cycles + 1, ..before });
         if before.cycles == CYCLES_MAX {
@@ -199,6 +209,7 @@ fn bytes<'a>(address: u64, length: usize) -> &'a [u8] {
 }
 
 const TICK: Duration = Duration::from_millis(4);
+const PATIENCE_MAX: u32 = 32;
 const TRAP_FLAG: u64 = 0x100;
 const STATUS_FLAGS: u64 = 0xCD5;
 /// Enough to go through a cycle of 500 instructions five times.
