@@ -1,6 +1,7 @@
 //! The options of a [`Program`](crate::Program), whose methods document them.
 
 use std::ffi::OsString;
+use std::io::Write;
 use std::path::PathBuf;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -22,6 +23,11 @@ pub(crate) struct Settings {
     pub(crate) directory: PathBuf,
     pub(crate) start_date: Option<SystemTime>,
     pub(crate) host_name: Option<String>,
+    pub(crate) user: Option<(String, u32)>,
+    pub(crate) cpu_count: Option<u32>,
+    pub(crate) kernel_release: Option<String>,
+    pub(crate) directory_order: u64,
+    pub(crate) address_layout: u64,
     pub(crate) published: Vec<u16>,
     pub(crate) fails_on_panic: bool,
     pub(crate) fails_on_unsupported: bool,
@@ -32,7 +38,13 @@ pub(crate) struct Settings {
     pub(crate) on_request: Option<OnRequest>,
 }
 
-pub(crate) type OnLine = Box<dyn FnMut(&str)>;
+/// The receivers of a program's output.
+pub(crate) struct Output {
+    pub(crate) on_line: Box<dyn FnMut(&str)>,
+    /// For the bytes of standard output and of standard error.
+    pub(crate) writers: [Box<dyn Write>; 2],
+}
+
 pub(crate) type OnRequest = Rc<dyn Fn(Vec<u8>) -> Response>;
 pub(crate) type Response = Pin<Box<dyn Future<Output = Vec<u8>>>>;
 pub(crate) type Stop = Pin<Box<dyn Future<Output = ()>>>;

@@ -5,7 +5,7 @@ use std::process::Termination;
 use samestep_provider_traits::Providers;
 
 use crate::error::{RunError, Unsupported};
-use crate::settings::{Main, OnLine, Settings, Stop};
+use crate::settings::{Main, Output, Settings, Stop};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -34,7 +34,7 @@ pub(crate) fn ask_test(_bytes: &[u8]) -> Option<Vec<u8>> {
 pub(crate) async fn execute<P: Providers>(
     _main: &Main<Entry>,
     _settings: &Settings,
-    _on_line: OnLine,
+    _output: Output,
     _stop: Option<Stop>,
     _providers: P,
 ) -> Result<(), RunError> {

@@ -10,6 +10,7 @@ mod durability;
 mod executables;
 mod files;
 mod http;
+mod identity;
 mod installed;
 mod node;
 mod preemption;

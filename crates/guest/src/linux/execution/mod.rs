@@ -20,7 +20,7 @@ use crate::linux::launcher::Process;
 use crate::linux::patch::Table;
 use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
 use crate::linux::wire::{Answer, BlockedThread, Code, Decision, ExitReason, Reply, Step, Turn};
-use crate::settings::{Main, OnLine, Settings, Stop};
+use crate::settings::{Main, Output, Settings, Stop};
 use registration::Registration;
 use reporter::Reporter;
 use stopping::{Raced, Stopping};
@@ -29,14 +29,14 @@ use stopping::{Raced, Stopping};
 pub(crate) async fn execute<P: Providers>(
     main: &Main<Entry>,
     settings: &Settings,
-    on_line: OnLine,
+    output: Output,
     stop: Option<Stop>,
     providers: P,
 ) -> Result<(), RunError> {
     let mut registration = Registration::new(stop.is_some(), settings.grace);
     let host = registration.complete(providers.start_program());
     let restarts = host.restarts;
-    let mut reporter = Reporter::new(providers.clone(), main, on_line, settings, restarts);
+    let mut reporter = Reporter::new(providers.clone(), main, output, settings, restarts);
     let (node, start) =
         start::prepare(main, settings, stop.is_some(), registration.may_signal(), &providers, host)
             .await

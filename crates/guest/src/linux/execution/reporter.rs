@@ -15,12 +15,12 @@ use super::lines::{Lines, without_colours};
 use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic};
 use crate::error::{RunError, WaitingThread};
 use crate::linux::wire::{BlockedThread, Errno, ExitReason, Report, Stack, Step, Stream};
-use crate::settings::{Main, OnLine, Settings};
+use crate::settings::{Main, Output, Settings};
 
 pub(super) struct Reporter<P: Providers> {
     providers: P,
     simulator: Option<Rc<dyn Simulator>>,
-    on_line: OnLine,
+    output: Output,
     lines: Lines,
     /// The last part of standard error.
     errors: String,
@@ -62,14 +62,14 @@ impl<P: Providers> Reporter<P> {
     pub(super) fn new<F>(
         providers: P,
         main: &Main<F>,
-        on_line: OnLine,
+        output: Output,
         settings: &Settings,
         restarts: bool,
     ) -> Self {
         Self {
             providers,
             simulator: simulator::current(),
-            on_line,
+            output,
             lines: Lines::default(),
             errors: String::new(),
             last_output: VecDeque::new(),
@@ -93,6 +93,8 @@ impl<P: Providers> Reporter<P> {
         for report in reports {
             match report {
                 Report::Output { stream, bytes } => {
+                    let writer = &mut self.output.writers[usize::from(stream == Stream::Stderr)];
+                    writer.write_all(&bytes).and_then(|()| writer.flush()).map_err(RunError::Process)?;
                     self.lines.push(stream, &bytes).iter().for_each(|line| self.emit(stream, line));
                 }
                 Report::Call(line) => self.emit(Stream::Stdout, &line),
@@ -336,7 +338,7 @@ impl<P: Providers> Reporter<P> {
     }
 
     fn emit(&mut self, stream: Stream, line: &str) {
-        (self.on_line)(line);
+        (self.output.on_line)(line);
         let line = &without_colours(line);
         if !line.is_empty() {
             self.providers.print_line(line);

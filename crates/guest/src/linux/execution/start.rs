@@ -13,7 +13,7 @@ use crate::linux::launcher::check_support;
 use crate::linux::node::{Date, Node, prepare_disk};
 use crate::linux::sys::Entry;
 use crate::linux::sys::offset_of;
-use crate::linux::wire::{Code, Decision, NodeConfig, Start};
+use crate::linux::wire::{Code, Decision, Identity, NodeConfig, Start};
 use crate::settings::{Main, Settings};
 
 /// Sets up the node, and returns it with the first message to the process.
@@ -30,7 +30,8 @@ pub(super) async fn prepare<P: Providers>(
     if count > ARGUMENTS_MAX {
         return Err(RunError::TooManyArguments { count, limit: ARGUMENTS_MAX });
     }
-    check_texts(settings)
+    let identity = check_texts(settings)
+        .and_then(|()| identity(settings))
         .map_err(|message| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, message)))?;
     let bytes = |text: &OsString| text.as_bytes().to_vec();
     let mut environment: Vec<_> =
@@ -63,6 +64,7 @@ pub(super) async fn prepare<P: Providers>(
             seed: providers.random().next_u64(),
             clocks: node.clocks(),
             name: settings.host_name.clone().unwrap_or(host.name),
+            identity,
             address: host.address,
             has_chaos: host.has_chaos,
             work_unit: if host.has_chaos { Decision::work_unit(providers) } else { Duration::ZERO },
@@ -100,14 +102,51 @@ fn check_texts(settings: &Settings) -> Result<(), String> {
             ));
         }
     }
-    match &settings.host_name {
-        Some(name) if !(1..=HOST_NAME_BYTES_MAX).contains(&name.len()) || name.contains(char::is_control) => {
-            Err(format!("{name:?} cannot be a host name: use 1 to {HOST_NAME_BYTES_MAX} printable bytes"))
+    for (what, text) in [("host name", &settings.host_name), ("kernel release", &settings.kernel_release)] {
+        if let Some(text) = text
+            && (!(1..=UNAME_BYTES_MAX).contains(&text.len()) || text.contains(char::is_control))
+        {
+            return Err(format!("{text:?} cannot be a {what}: use 1 to {UNAME_BYTES_MAX} printable bytes"));
         }
-        _ => Ok(()),
     }
+    Ok(())
+}
+
+fn identity(settings: &Settings) -> Result<Identity, String> {
+    let default = Identity::default();
+    let (user_name, user_id) = settings.user.clone().unwrap_or((default.user_name, default.user_id));
+    let is_portable = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
+    if !(1..=USER_NAME_BYTES_MAX).contains(&user_name.len()) || !user_name.chars().all(is_portable) {
+        return Err(format!(
+            "{user_name:?} cannot be a user name: use 1 to {USER_NAME_BYTES_MAX} letters, digits, dots, hyphens or \
+             underscores"
+        ));
+    }
+    // System calls take the last id for "no change".
+    if user_name == "root" || !(1..u32::MAX).contains(&user_id) {
+        return Err(format!(
+            "a program cannot run as {user_name} with the id {user_id}: use an ordinary user"
+        ));
+    }
+    let cpu_count = settings.cpu_count.unwrap_or(default.cpu_count);
+    if !(1..=Identity::CPUS_MAX).contains(&cpu_count) {
+        return Err(format!("a node cannot have {cpu_count} CPUs: use 1 to {}", Identity::CPUS_MAX));
+    }
+    let kernel_release = settings.kernel_release.clone().unwrap_or(default.kernel_release);
+    let Settings { directory_order, address_layout, .. } = *settings;
+    Ok(Identity {
+        user_name,
+        user_id,
+        root_owns_shares: settings.user.is_some(),
+        cpu_count,
+        kernel_release,
+        directory_order,
+        address_layout,
+    })
 }
 
 /// Arguments that a program can have, beside its name.
 const ARGUMENTS_MAX: usize = 255;
-const HOST_NAME_BYTES_MAX: usize = 64;
+/// The length of a field of uname(2).
+const UNAME_BYTES_MAX: usize = 64;
+const USER_NAME_BYTES_MAX: usize = 32;

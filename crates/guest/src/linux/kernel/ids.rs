@@ -13,5 +13,3 @@ impl ThreadId {
 
 /// The id of the first process. High, so that programs do not treat it specially, like id 1.
 pub(crate) const PROCESS_ID: u32 = 1000;
-/// The user and the group of every program and file.
-pub(crate) const USER_ID: u32 = 1000;

@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 use super::files::NAME_SERVER;
 use super::process::BINARY;
-use super::{Device, Kernel, MemoryFile, Node, USER_ID};
-use crate::linux::wire::{Stat, inode_by_name};
+use super::{Device, Kernel, MemoryFile, Node};
+use crate::linux::wire::{Identity, Stat, inode_by_name};
 
 #[derive(Debug)]
 pub(crate) enum Entry {
@@ -87,6 +87,7 @@ impl Kernel {
 
     fn synthetic_entry(&mut self, path: &[u8]) -> Option<Entry> {
         let name = &self.node.name;
+        let Identity { user_name, user_id, .. } = &self.node.identity;
         Some(match str::from_utf8(path).ok()? {
             "/dev" => Entry::directory([
                 "fd", "full", "null", "random", "shm", "stderr", "stdin", "stdout", "urandom", "zero",
@@ -115,14 +116,15 @@ impl Kernel {
                 "resolv.conf",
                 "timezone",
             ]),
-            "/etc/group" => Entry::text(format!("root:x:0:\nuser:x:{USER_ID}:\n")),
-            "/etc/passwd" => {
-                Entry::text(format!("root:x:0:0::/root:/bin/sh\nuser:x:{USER_ID}:{USER_ID}::/:/bin/sh\n"))
-            }
+            "/etc/group" => Entry::text(format!("root:x:0:\n{user_name}:x:{user_id}:\n")),
+            "/etc/passwd" => Entry::text(format!(
+                "root:x:0:0::/root:/bin/sh\n{user_name}:x:{user_id}:{user_id}::/:/bin/sh\n"
+            )),
             "/etc/hostname" => Entry::text(format!("{name}\n")),
             "/etc/hosts" => {
-                let own = self.node.address.map(|address| format!("{address}\t{name}\n")).unwrap_or_default();
-                Entry::text(format!("127.0.0.1\tlocalhost\n::1\tlocalhost\n{own}"))
+                // Without a network, the name still resolves, as on Debian.
+                let address = self.node.address.unwrap_or([127, 0, 1, 1].into());
+                Entry::text(format!("127.0.0.1\tlocalhost\n::1\tlocalhost\n{address}\t{name}\n"))
             }
             "/etc/machine-id" => Entry::text(format!("{:032x}\n", inode_by_name(name.as_bytes()))),
             "/etc/nsswitch.conf" => Entry::text("passwd: files\ngroup: files\nhosts: files dns\n"),

@@ -26,19 +26,19 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::linux::wire::{Answer, Clocks, Decision, NodeConfig, Outcome, Stream};
+use crate::linux::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Stream};
 use clock::Clock;
 pub(crate) use files::{
     Address, Contents, Device, Entries, Family, FileId, Files, Interface, Lock, LockOwner, NamedFile,
     Received, Target, Timer, UnixKey, ready,
 };
 use idle::IdleCalls;
-pub(crate) use ids::{PROCESS_ID, ThreadId, USER_ID};
+pub(crate) use ids::{PROCESS_ID, ThreadId};
 pub(crate) use process::{
     AddressSpace, Alarm, Change, CpuTimer, Effect, Exit, Mapping, Memory, Origin, Process, Region, SIGPIPE,
     STACK_BYTES, Selector, SignalAction, Source, bit,
 };
-pub(crate) use procfs::{MEMORY_BYTES, RELEASE, UPTIME_AT_START};
+pub(crate) use procfs::{MEMORY_BYTES, UPTIME_AT_START};
 use rng::Rng;
 use schedule::Schedule;
 use shared_memory::SharedMemory;
@@ -46,7 +46,7 @@ pub(crate) use shared_memory::{MemoryFile, Segment};
 use strategy::Strategies;
 pub(crate) use strategy::{Plan, Preemption, Visit};
 use threads::Threads;
-pub(crate) use threads::{FutexWord, PROCESSORS, Thread, Wait, Wakeup};
+pub(crate) use threads::{FutexWord, Thread, Wait, Wakeup};
 use time_stamp::TimeStamp;
 
 /// The next step of a process.
@@ -85,6 +85,7 @@ pub(crate) struct Kernel {
 #[derive(Debug)]
 pub(crate) struct Node {
     pub(crate) name: String,
+    pub(crate) identity: Identity,
     pub(crate) clock: Clock,
     pub(crate) files: Files,
     pub(crate) shared_memory: SharedMemory,
@@ -129,6 +130,7 @@ impl Kernel {
     pub(crate) fn new(config: &NodeConfig, process: Process) -> Self {
         let node = Node {
             name: config.name.clone(),
+            identity: config.identity.clone(),
             clock: Clock::new(config.clocks, config.work_unit),
             files: Files::new(config),
             shared_memory: SharedMemory::default(),
@@ -230,7 +232,7 @@ impl Kernel {
 
     /// Adds a thread that can run.
     pub(crate) fn add_thread(&mut self, creator: Option<ThreadId>) -> ThreadId {
-        self.threads.add(creator)
+        self.threads.add(creator, self.node.identity.all_cpus())
     }
 
     pub(crate) fn thread(&mut self, thread: ThreadId) -> &mut Thread {

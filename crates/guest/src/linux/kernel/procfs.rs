@@ -4,12 +4,10 @@ use std::time::Duration;
 
 use super::image::Entry;
 use super::rng::Rng;
-use super::{Kernel, PROCESSORS, Process, ThreadId, USER_ID};
+use super::{Kernel, Process, ThreadId};
 
 /// Memory of every node, as programs see it. Nothing limits them to it.
 pub(crate) const MEMORY_BYTES: u64 = 4 << 30;
-/// The version of Linux that programs see.
-pub(crate) const RELEASE: &str = "6.1.0";
 /// Programs subtract times from the monotonic clock, so it does not begin at zero.
 pub(crate) const UPTIME_AT_START: Duration = Duration::from_secs(86_400);
 /// The memory that every process claims to use. A measurement would differ between runs.
@@ -21,6 +19,7 @@ impl Kernel {
         let (uptime, total) = (self.clocks().monotonic + UPTIME_AT_START, MEMORY_BYTES >> 10);
         let free = total - RESIDENT_KIB;
         let own = self.process.id.to_string();
+        let cpu_count = self.node.identity.cpu_count;
         Some(match parts[..] {
             ["proc"] => {
                 let names =
@@ -29,11 +28,11 @@ impl Kernel {
             }
             ["proc", "self"] => Entry::Symlink(own.into()),
             ["proc", "mounts"] => Entry::Symlink(b"self/mounts".into()),
-            ["proc", "cpuinfo"] => Entry::text(per_processor(|index| {
+            ["proc", "cpuinfo"] => Entry::text(per_processor(cpu_count, |index| {
                 format!(
                     "processor\t: {index}\nvendor_id\t: Samestep\nmodel name\t: Simulated processor\n\
-                     cpu MHz\t\t: 1000.000\nphysical id\t: 0\nsiblings\t: {PROCESSORS}\ncore id\t\t: {index}\n\
-                     cpu cores\t: {PROCESSORS}\n\n"
+                     cpu MHz\t\t: 1000.000\nphysical id\t: 0\nsiblings\t: {cpu_count}\ncore id\t\t: {index}\n\
+                     cpu cores\t: {cpu_count}\n\n"
                 )
             })),
             ["proc", "loadavg"] => Entry::text(format!("0.00 0.00 0.00 1/{} {own}\n", self.threads.count())),
@@ -43,15 +42,17 @@ impl Kernel {
             )),
             ["proc", "stat"] => {
                 let (busy, idle) = (ticks(self.node.clock.cpu_time()), ticks(uptime));
-                let each = per_processor(|index| format!("cpu{index} 0 0 0 {idle} 0 0 0 0 0 0\n"));
+                let each = per_processor(cpu_count, |index| format!("cpu{index} 0 0 0 {idle} 0 0 0 0 0 0\n"));
                 let booted = self.clocks().wall.saturating_sub(uptime).as_secs();
-                let idle = idle * u128::from(PROCESSORS);
+                let idle = idle * u128::from(cpu_count);
                 Entry::text(format!(
                     "cpu  {busy} 0 0 {idle} 0 0 0 0 0 0\n{each}ctxt 0\nbtime {booted}\nprocesses 1\n"
                 ))
             }
             ["proc", "uptime"] => Entry::text(format!("{0:.2} {0:.2}\n", uptime.as_secs_f64())),
-            ["proc", "version"] => Entry::text(format!("Linux version {RELEASE} #1\n")),
+            ["proc", "version"] => {
+                Entry::text(format!("Linux version {} #1\n", self.node.identity.kernel_release))
+            }
             ["proc", id, ref rest @ ..] if id.starts_with(|letter: char| letter.is_ascii_digit()) => {
                 return self.process_entry(self.processes().find(|it| it.id.to_string() == id)?, rest, None);
             }
@@ -94,7 +95,7 @@ impl Kernel {
                 "task",
             ]),
             ["auxv"] => {
-                let user = USER_ID.into();
+                let user = self.node.identity.user_id.into();
                 let pairs = [
                     [libc::AT_PAGESZ, 4096],
                     [libc::AT_CLKTCK, 100],
@@ -137,7 +138,7 @@ impl Kernel {
             )),
             ["statm"] => Entry::text(format!("{pages} {pages} 0 0 0 0 0\n")),
             ["status"] => {
-                let user = format!("\t{USER_ID}").repeat(4);
+                let user = format!("\t{}", self.node.identity.user_id).repeat(4);
                 Entry::text(format!(
                     "Name:\t{name}\nUmask:\t{:04o}\nState:\t{letter} ({state})\nTgid:\t{id}\nPid:\t{number}\nPPid:\t{parent}\n\
                      TracerPid:\t0\nUid:{user}\nGid:{user}\nVmSize:\t{RESIDENT_KIB} kB\nVmHWM:\t{RESIDENT_KIB} kB\n\
@@ -157,12 +158,15 @@ impl Kernel {
     /// A file with one value, or a directory above such files.
     fn setting(&mut self, path: &str) -> Option<Entry> {
         const UUID: &str = "/proc/sys/kernel/random/uuid";
-        let processors = format!("0-{}", PROCESSORS - 1);
+        let processors = match self.node.identity.cpu_count {
+            1 => "0".to_owned(),
+            count => format!("0-{}", count - 1),
+        };
         let id =
             if path == UUID { uuid(&mut self.node.entropy) } else { uuid(&mut Rng::new(!self.node.seed)) };
         let settings = [
             ("/proc/sys/kernel/hostname", self.node.name.as_str()),
-            ("/proc/sys/kernel/osrelease", RELEASE),
+            ("/proc/sys/kernel/osrelease", &self.node.identity.kernel_release),
             ("/proc/sys/kernel/random/boot_id", &id),
             (UUID, &id),
             ("/proc/sys/net/core/somaxconn", "4096"),
@@ -182,8 +186,8 @@ impl Kernel {
     }
 }
 
-fn per_processor(text: impl Fn(u32) -> String) -> String {
-    (0..PROCESSORS).map(text).collect()
+fn per_processor(count: u32, text: impl Fn(u32) -> String) -> String {
+    (0..count).map(text).collect()
 }
 
 /// A time in the unit `USER_HZ`.

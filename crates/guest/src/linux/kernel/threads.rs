@@ -95,13 +95,13 @@ pub(super) struct Threads {
 }
 
 impl Threads {
-    /// Adds a thread that inherits from `creator`.
-    pub(super) fn add(&mut self, creator: Option<ThreadId>) -> ThreadId {
+    /// Adds a thread that inherits from `creator`. Without one, it may use `all_cpus`.
+    pub(super) fn add(&mut self, creator: Option<ThreadId>, all_cpus: u64) -> ThreadId {
         let id = self.next_id();
         self.added += 1;
         let creator = creator.and_then(|creator| self.all.get(&creator));
-        let (mask, affinity, nice) = creator
-            .map_or((0, (1 << PROCESSORS) - 1, 0), |from| (from.signals.mask, from.affinity, from.nice));
+        let (mask, affinity, nice) =
+            creator.map_or((0, all_cpus, 0), |from| (from.signals.mask, from.affinity, from.nice));
         let signals = ThreadSignals { mask, ..ThreadSignals::default() };
         let thread = Thread {
             process: creator.map_or(PROCESS_ID, |from| from.process),
@@ -366,7 +366,5 @@ impl Threads {
     }
 }
 
-/// Processors of a node. Fixed, so that programs start as many threads on every machine.
-pub(crate) const PROCESSORS: u32 = 2;
 /// Number of waits of one thread after which the others count as idle.
 const SOLITARY_STREAK: u32 = 128;

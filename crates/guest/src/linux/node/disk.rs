@@ -221,6 +221,7 @@ pub(super) fn stat(metadata: &Metadata, inode: u64, date: Date) -> Stat {
         accessed: time(metadata.accessed),
         modified: time(metadata.modified),
         created: time(metadata.created),
+        is_shared: false,
     }
 }
 

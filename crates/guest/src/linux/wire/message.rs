@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{Decision, Errno, Handle, Operation, Outcome, WriteBack};
+use super::{Decision, Errno, Handle, Identity, Operation, Outcome, WriteBack};
 
 /// The first message to a process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -51,6 +51,7 @@ pub(crate) struct NodeConfig {
     pub(crate) seed: u64,
     pub(crate) clocks: Clocks,
     pub(crate) name: String,
+    pub(crate) identity: Identity,
     pub(crate) address: Option<IpAddr>,
     /// The time that each unit of work takes.
     pub(crate) work_unit: Duration,

@@ -5,6 +5,7 @@
 //! encoding has no version.
 
 mod decision;
+mod identity;
 mod link;
 mod message;
 mod network;
@@ -12,6 +13,7 @@ mod storage;
 mod strategy;
 
 pub(crate) use decision::Decision;
+pub(crate) use identity::Identity;
 pub(crate) use link::{Link, PipeEnds};
 pub(crate) use message::{
     Answer, BlockedThread, Clocks, Code, Event, ExitReason, MappedCode, NodeConfig, Reply, Report, Stack,

@@ -175,6 +175,8 @@ pub(crate) struct Stat {
     pub(crate) accessed: Duration,
     pub(crate) modified: Duration,
     pub(crate) created: Duration,
+    /// Whether the file is in a shared directory of the machine.
+    pub(crate) is_shared: bool,
 }
 
 /// The type of a file, as the bits of `S_IFMT`.

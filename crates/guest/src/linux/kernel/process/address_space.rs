@@ -46,6 +46,12 @@ pub(crate) struct Source {
 }
 
 impl Memory {
+    /// An empty address space, whose heap and mappings begin `gap` bytes further in.
+    pub(crate) fn with_gap(gap: u64) -> Self {
+        let (cursor, program_break) = (MAPPINGS.end - gap, AddressSpace::HEAP.start + gap);
+        Self(Arc::new(Mutex::new(AddressSpace { regions: BTreeMap::new(), cursor, program_break })))
+    }
+
     pub(crate) fn lock(&self) -> MutexGuard<'_, AddressSpace> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -118,7 +118,7 @@ impl Kernel {
 
     /// Adds a child of the running process, and returns its thread. The child of a vfork(2) borrows the memory.
     pub(crate) fn fork(&mut self, creator: ThreadId, is_vfork: bool) -> ThreadId {
-        let thread = self.threads.add(Some(creator));
+        let thread = self.add_thread(Some(creator));
         let stack = self.thread(creator).signals.stack.clone();
         let new = self.thread(thread);
         (new.process, new.signals.stack) = (thread.number(), stack);

@@ -4,18 +4,28 @@
 
 use super::arguments::{Flags, Plain, Ptr};
 use super::time::read_clock;
-use crate::linux::kernel::{MEMORY_BYTES, RELEASE, USER_ID};
+use crate::linux::kernel::MEMORY_BYTES;
 use crate::linux::process::with_kernel;
 use crate::linux::wire::Errno;
 
+/// The id of the user and of the group.
+pub(super) fn user_id() -> u32 {
+    with_kernel(|kernel| kernel.node.identity.user_id)
+}
+
+/// Whether an argument names the user, or asks for no change.
+pub(super) fn is_own_id(id: u32) -> bool {
+    id == user_id() || id == u32::MAX
+}
+
 pub(super) fn getuid() -> Result<u32, Errno> {
-    Ok(USER_ID)
+    Ok(user_id())
 }
 
 pub(super) use {getuid as geteuid, getuid as getgid, getuid as getegid};
 
 pub(super) fn getresuid(real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<(), Errno> {
-    [real, effective, saved].into_iter().try_for_each(|id| id.write(USER_ID))
+    [real, effective, saved].into_iter().try_for_each(|id| id.write(user_id()))
 }
 
 pub(super) fn setuid(id: u32) -> Result<(), Errno> {
@@ -28,11 +38,7 @@ pub(super) fn setreuid(real: u32, effective: u32) -> Result<(), Errno> {
 
 /// Only root may become another user.
 pub(super) fn setresuid(real: u32, effective: u32, saved: u32) -> Result<(), Errno> {
-    if [real, effective, saved].iter().all(|id| matches!(*id, USER_ID | u32::MAX)) {
-        Ok(())
-    } else {
-        Err(libc::EPERM)
-    }
+    if [real, effective, saved].into_iter().all(is_own_id) { Ok(()) } else { Err(libc::EPERM) }
 }
 
 pub(super) use {getresuid as getresgid, setresuid as setresgid, setreuid as setregid, setuid as setgid};
@@ -55,7 +61,8 @@ pub(super) fn getgroups(capacity: i32, _groups: Ptr<u32>) -> Result<u32, Errno> 
 /// `struct utsname` has six texts: system, host, release, version, processor and domain.
 pub(super) fn uname(names: Ptr<[[u8; 65]; 6]>) -> Result<(), Errno> {
     let host = with_kernel(|kernel| kernel.node.name.clone());
-    names.write(["Linux", &host, RELEASE, "#1", "x86_64", "(none)"].map(|text| {
+    let release = with_kernel(|kernel| kernel.node.identity.kernel_release.clone());
+    names.write(["Linux", &host, &release, "#1", "x86_64", "(none)"].map(|text| {
         let (mut field, length) = ([0; 65], text.len().min(64));
         field[..length].copy_from_slice(&text.as_bytes()[..length]);
         field

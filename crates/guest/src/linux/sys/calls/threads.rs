@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::arguments::{Flags, Ptr, Text, timespec};
 use super::time::{after, to_monotonic};
 use super::unsupported;
-use crate::linux::kernel::{FutexWord, PROCESSORS, Thread, Wait, Wakeup};
+use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, runs_executable};
 use crate::linux::wire::Errno;
@@ -144,8 +144,12 @@ pub(super) fn sched_getaffinity(thread: u32, length: usize, mask: Ptr<u64>) -> R
 }
 
 pub(super) fn sched_setaffinity(thread: u32, length: usize, mask: Ptr<u8>) -> Result<(), Errno> {
-    let affinity = u64::from(mask.read()?) & ((1 << PROCESSORS) - 1);
-    if length == 0 || affinity == 0 {
+    let mut bytes = [0; size_of::<u64>()];
+    for (index, byte) in bytes.iter_mut().enumerate().take(length) {
+        *byte = mask.at(index).read()?;
+    }
+    let affinity = u64::from_le_bytes(bytes) & with_kernel(|kernel| kernel.node.identity.all_cpus());
+    if affinity == 0 {
         return Err(libc::EINVAL);
     }
     with_thread(thread, |thread| thread.affinity = affinity)

@@ -77,6 +77,8 @@ pub(crate) struct Received {
 pub(super) struct Network {
     address: Option<IpAddr>,
     published: Vec<u16>,
+    /// For `SO_PEERCRED`.
+    user_id: u32,
     has_linux_keep_alive: bool,
     ports: Ports,
     unix_names: BTreeMap<UnixKey, FileId>,
@@ -115,6 +117,7 @@ impl Network {
     pub(super) fn new(config: &NodeConfig) -> Self {
         Self {
             address: config.address,
+            user_id: config.identity.user_id,
             published: config.published.clone(),
             has_linux_keep_alive: config.has_linux_keep_alive,
             ports: Ports::default(),

@@ -7,7 +7,6 @@ use libc::{IPPROTO_IP, IPPROTO_IPV6, IPPROTO_TCP, SOL_SOCKET, SOL_UDP};
 
 use super::info::SEGMENT_BYTES;
 use super::{Family, State};
-use crate::linux::kernel::USER_ID;
 use crate::linux::kernel::files::{FileId, Files};
 use crate::linux::wire::{Errno, Operation};
 
@@ -228,6 +227,7 @@ impl Files {
     /// getsockopt(2). `None` if nodes do not have the option.
     pub(crate) fn option(&mut self, id: FileId, name: Name) -> Result<Option<Vec<u8>>, Errno> {
         let is_listening = self.is_listening(id);
+        let user_id = self.network.user_id;
         let socket = self.socket(id)?;
         let options = &socket.options;
         options.check_level(name.0)?;
@@ -254,7 +254,7 @@ impl Files {
                 ));
             }
             (SOL_SOCKET, libc::SO_PEERCRED) => {
-                let ids = socket.credentials.map_or([0, u32::MAX, u32::MAX], |it| [it, USER_ID, USER_ID]);
+                let ids = socket.credentials.map_or([0, u32::MAX, u32::MAX], |it| [it, user_id, user_id]);
                 return Ok(Some(ids.map(u32::to_ne_bytes).concat()));
             }
             (IPPROTO_TCP, libc::TCP_INFO) => return Ok(Some(socket.tcp_info())),

@@ -7,9 +7,10 @@ use std::time::Duration;
 use super::contents::{self, SECTOR_BYTES};
 use super::path::{Follow, Path, Resolved};
 use super::{ask, ask_file};
-use crate::linux::kernel::{Contents, USER_ID};
+use crate::linux::kernel::Contents;
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Plain, Ptr, Text};
+use crate::linux::sys::calls::identity::is_own_id;
 use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Stat};
 
@@ -35,7 +36,8 @@ pub(crate) fn newfstatat(
     let time = |time: Duration| (time.as_secs().cast_signed(), time.subsec_nanos().into());
     let mut fields = libc::stat::zeroed();
     (fields.st_dev, fields.st_ino, fields.st_nlink) = (libc::makedev(DEVICE, 0), stat.inode, stat.links);
-    (fields.st_mode, fields.st_uid, fields.st_gid) = (stat.file_type as u32 | stat.mode, USER_ID, USER_ID);
+    (fields.st_mode, fields.st_uid, fields.st_gid) =
+        (stat.file_type as u32 | stat.mode, owner(stat), owner(stat));
     (fields.st_size, fields.st_blocks) = (stat.length.cast_signed(), sectors(stat).cast_signed());
     fields.st_blksize = BLOCK_BYTES.into();
     (fields.st_atime, fields.st_atime_nsec) = time(stat.accessed);
@@ -56,7 +58,7 @@ pub(crate) fn statx(
     fields.stx_mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME | libc::STATX_DIOALIGN;
     (fields.stx_dev_major, fields.stx_ino, fields.stx_nlink) = (DEVICE, stat.inode, stat.links as u32);
     (fields.stx_mode, fields.stx_uid, fields.stx_gid) =
-        ((stat.file_type as u32 | stat.mode) as u16, USER_ID, USER_ID);
+        ((stat.file_type as u32 | stat.mode) as u16, owner(stat), owner(stat));
     (fields.stx_size, fields.stx_blocks, fields.stx_blksize) = (stat.length, sectors(stat), BLOCK_BYTES);
     (fields.stx_dio_mem_align, fields.stx_dio_offset_align) = (SECTOR_BYTES as u32, SECTOR_BYTES as u32);
     for (field, time) in [
@@ -129,7 +131,7 @@ pub(crate) fn fchown(fd: Fd, user: u32, group: u32) -> Result<(), Errno> {
 /// Only root may give a file away.
 pub(crate) fn fchownat(directory: Fd, path: Text, user: u32, group: u32, flags: Flags) -> Result<(), Errno> {
     Subject::new(directory, path, flags)?.stat()?;
-    if [user, group].iter().all(|id| matches!(*id, USER_ID | u32::MAX)) { Ok(()) } else { Err(libc::EPERM) }
+    if is_own_id(user) && is_own_id(group) { Ok(()) } else { Err(libc::EPERM) }
 }
 
 /// `times` leads to the time of the last access, and then to that of the last change.
@@ -250,6 +252,14 @@ fn file_system() -> Result<[u64; 15], Errno> {
     let (block, blocks) = (u64::from(BLOCK_BYTES), |bytes: u64| bytes.min(1 << 50) / u64::from(BLOCK_BYTES));
     let (kind, all, free) = (libc::EXT4_SUPER_MAGIC.cast_unsigned(), blocks(total), blocks(available));
     Ok([kind, block, all, free, free, all, all, 1, 255, block, FLAGS_ARE_VALID, 0, 0, 0, 0])
+}
+
+/// The user and the group of a file.
+fn owner(stat: Stat) -> u32 {
+    with_kernel(|kernel| {
+        let identity = &kernel.node.identity;
+        if stat.is_shared && identity.root_owns_shares { 0 } else { identity.user_id }
+    })
 }
 
 fn sectors(stat: Stat) -> u64 {

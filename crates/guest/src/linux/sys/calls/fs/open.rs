@@ -303,7 +303,7 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
         Ok(NamedFile { contents: Contents::Directory(None), path, .. }) => Resolved::of_open_file(path),
         _ => return Err(libc::ENOTDIR),
     };
-    let listed = if path.is_in_image() {
+    let mut listed: Vec<_> = if path.is_in_image() {
         let typed = |name: Vec<u8>| {
             let (stat, _) = Resolved::of_open_file([&path.path[..], b"/", &name].concat()).lstat().ok()?;
             Some((name, stat.file_type))
@@ -314,6 +314,7 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
     } else {
         return Err(libc::EIO);
     };
+    with_kernel(|kernel| kernel.node.identity.arrange(&mut listed));
     let dots = [".", ".."].map(|name| (name.into(), FileType::Directory));
     let entries: Entries = dots.into_iter().chain(listed).collect();
     with_files(|files| {

@@ -325,8 +325,9 @@ fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
     // Python compiles a module again if its source has another time than its cache states.
     let modified =
         Duration::from_secs(if found.is_file() { found.mtime().try_into().unwrap_or(0) } else { 0 });
+    let inode = inode_by_name(path);
     let stat =
-        Stat { file_type, inode: inode_by_name(path), length, mode, links: 1, modified, ..Stat::default() };
+        Stat { file_type, inode, length, mode, links: 1, modified, is_shared: true, ..Stat::default() };
     Ok(Entry::Shared(on_machine, stat))
 }
 

@@ -96,7 +96,7 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
     memory::forget_mappings();
     with_kernel(|kernel| {
         (kernel.process.memory, kernel.process.executable) =
-            (Some(Memory::default()), program.source.name.to_vec());
+            (Some(Memory::with_gap(kernel.node.identity.address_gap())), program.source.name.to_vec());
         kernel.thread(me).name = kernel.process.name();
         kernel.begin_executable(me);
     });
@@ -108,7 +108,7 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
     match loader::load(&program, linker.as_ref(), &launch) {
         Ok((entry, stack_pointer)) => {
             context::with(|context| context.reset(entry, stack_pointer));
-            (fibers::hooks().begin_executable)(&program.source.name, program.bias(loader::PROGRAM_BASE));
+            (fibers::hooks().begin_executable)(&program.source.name, program.bias(loader::program_base()));
         }
         Err(_) => crash(SIGSEGV),
     }

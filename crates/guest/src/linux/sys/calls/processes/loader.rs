@@ -10,9 +10,10 @@ use object::LittleEndian as LE;
 use object::elf::{self, FileHeader64, ProgramHeader64};
 use object::read::elf::{FileHeader, ProgramHeader};
 
-use crate::linux::kernel::{AddressSpace, STACK_BYTES, Source, USER_ID};
+use crate::linux::kernel::{AddressSpace, STACK_BYTES, Source};
 use crate::linux::process::{PAGE_BYTES, with_kernel};
 use crate::linux::sys::calls::arguments::Ptr;
+use crate::linux::sys::calls::identity::user_id;
 use crate::linux::sys::calls::{errno, memory};
 use crate::linux::sys::machine::memory::{Request, pages};
 use crate::linux::sys::machine::vdso;
@@ -125,9 +126,10 @@ impl Elf {
 
 /// Fills the empty memory of the running process. Returns its first instruction pointer and stack pointer.
 pub(super) fn load(program: &Elf, linker: Option<&Elf>, launch: &Launch) -> Result<(u64, u64), Errno> {
-    let entry = program.map(PROGRAM_BASE)?;
+    let (base, stack_end) = (program_base(), STACK_END - address_gap());
+    let entry = program.map(base)?;
     let start = linker.map_or(Ok(entry), |linker| linker.map(LINKER_BASE))?;
-    let stack = Request::zeros(STACK_END - STACK_BYTES as u64..STACK_END, libc::PROT_READ | libc::PROT_WRITE);
+    let stack = Request::zeros(stack_end - STACK_BYTES as u64..stack_end, libc::PROT_READ | libc::PROT_WRITE);
     memory::map(stack, Some(Source { name: b"[stack]"[..].into(), ..Source::default() }), None)?;
 
     let mut random = [0; 16];
@@ -136,7 +138,7 @@ pub(super) fn load(program: &Elf, linker: Option<&Elf>, launch: &Launch) -> Resu
     let texts: Vec<&[u8]> = texts.chain([&launch.path[..], b"x86_64", &random]).collect();
     let bytes = [texts.join(&0), vec![0]].concat();
     // Whole pages, so that the length of a checkout's path moves no frame of the program.
-    let first = STACK_END - pages(0, bytes.len() as u64).end;
+    let first = stack_end - pages(0, bytes.len() as u64).end;
     Ptr::checked(first).write_bytes(&bytes, bytes.len())?;
     let mut addresses =
         texts.iter().scan(first, |next, text| Some(std::mem::replace(next, *next + text.len() as u64 + 1)));
@@ -145,9 +147,9 @@ pub(super) fn load(program: &Elf, linker: Option<&Elf>, launch: &Launch) -> Resu
     for count in [launch.arguments.len(), launch.environment.len()] {
         words.extend(addresses.by_ref().take(count).chain([0]));
     }
-    let user = u64::from(USER_ID);
+    let user = u64::from(user_id());
     let vector = [libc::AT_EXECFN, libc::AT_PLATFORM, libc::AT_RANDOM].into_iter().zip(addresses).chain([
-        (libc::AT_PHDR, program.bias(PROGRAM_BASE) + program.headers_address()),
+        (libc::AT_PHDR, program.bias(base) + program.headers_address()),
         (libc::AT_PHENT, size_of::<ProgramHeader64<LE>>() as u64),
         (libc::AT_PHNUM, program.header.e_phnum(LE).into()),
         (libc::AT_ENTRY, entry),
@@ -169,7 +171,16 @@ pub(super) fn load(program: &Elf, linker: Option<&Elf>, launch: &Launch) -> Resu
     Ok((start, stack_pointer))
 }
 
-pub(super) const PROGRAM_BASE: u64 = 0x1000_0000_0000;
+/// The first address of a position-independent program.
+pub(super) fn program_base() -> u64 {
+    PROGRAM_BASE + address_gap()
+}
+
+fn address_gap() -> u64 {
+    with_kernel(|kernel| kernel.node.identity.address_gap())
+}
+
+const PROGRAM_BASE: u64 = 0x1000_0000_0000;
 const LINKER_BASE: u64 = 0x1E00_0000_0000;
 const STACK_END: u64 = AddressSpace::ALL.end - (1 << 30);
 const IMAGE_BYTES_MAX: u64 = 1 << 39;

@@ -5,10 +5,11 @@
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
 
-use crate::linux::kernel::{Segment, Source, USER_ID};
+use crate::linux::kernel::{Segment, Source};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::{Flags, Plain, Ptr};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
+use crate::linux::sys::calls::identity::user_id;
 use crate::linux::sys::calls::{errno, memory, require_executable, unsupported};
 use crate::linux::sys::machine::{self, memory::Request};
 use crate::linux::wire::Errno;
@@ -60,6 +61,7 @@ pub(crate) fn shmdt(address: Ptr<u8>) -> Result<(), Errno> {
 }
 
 pub(crate) fn shmctl(id: i32, command: i32, status: Ptr<libc::shmid_ds>) -> Result<(), Errno> {
+    let user = user_id();
     match command {
         libc::IPC_RMID => {
             with_segment(id, |segment| (segment.key, segment.is_removed) = (libc::IPC_PRIVATE, true))
@@ -67,7 +69,7 @@ pub(crate) fn shmctl(id: i32, command: i32, status: Ptr<libc::shmid_ds>) -> Resu
         libc::IPC_STAT => status.write(with_segment(id, |segment| {
             let mut fields = libc::shmid_ds::zeroed();
             let owner = &mut fields.shm_perm;
-            (owner.uid, owner.gid, owner.cuid, owner.cgid) = (USER_ID, USER_ID, USER_ID, USER_ID);
+            (owner.uid, owner.gid, owner.cuid, owner.cgid) = (user, user, user, user);
             (owner.__key, owner.mode) = (segment.key, segment.memory.mode as u16);
             (fields.shm_segsz, fields.shm_nattch) = (segment.length as usize, segment.attachments() as u64);
             fields

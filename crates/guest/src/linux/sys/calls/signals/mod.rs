@@ -106,8 +106,10 @@ pub(super) fn read_signals(file: FileId, set: u64, buffers: &[IoVec]) -> Result<
         .filter(|capacity| *capacity > 0)
         .ok_or(libc::EINVAL)?;
     receive(file, Flags::default(), |kernel| {
+        let user = kernel.node.identity.user_id;
         let accepted = std::iter::from_fn(|| kernel.accept_signal(process::current(), set)).take(capacity);
-        let records: Vec<u8> = accepted.flat_map(|(signal, origin)| info::record(signal, origin)).collect();
+        let records: Vec<u8> =
+            accepted.flat_map(|(signal, origin)| info::record(signal, origin, user)).collect();
         if records.is_empty() { Err(libc::EAGAIN) } else { buffers.scatter(&records) }
     })
 }
