@@ -11,10 +11,18 @@ use std::process::{Command, Stdio};
 /// The untracked entries below `directory` that Git ignores, or that have one of `extensions`. `None` outside a
 /// repository.
 pub(super) fn ignored(directory: &Path, extensions: &[&str]) -> Option<Vec<PathBuf>> {
-    let mut command = git(directory);
-    command.args(["ls-files", "-z", "--others", "--ignored", "--exclude-standard"]);
-    command.args(extensions.iter().map(|extension| format!("--exclude=*.{extension}")));
-    let names = stdout_of(&mut command)?;
+    let patterns = extensions.iter().map(|extension| format!("--exclude=*.{extension}"));
+    list_untracked(directory, ["--ignored".to_owned()].into_iter().chain(patterns))
+}
+
+/// The untracked entries below `directory` that Git does not ignore. `None` outside a repository.
+pub(super) fn unignored(directory: &Path) -> Option<Vec<PathBuf>> {
+    list_untracked(directory, [])
+}
+
+fn list_untracked(directory: &Path, options: impl IntoIterator<Item = String>) -> Option<Vec<PathBuf>> {
+    let names =
+        stdout_of(git(directory).args(["ls-files", "-z", "--others", "--exclude-standard"]).args(options))?;
     let names = names.split(|byte| *byte == 0).filter(|name| !name.is_empty());
     Some(names.map(|name| OsStr::from_bytes(name).into()).collect())
 }

@@ -22,6 +22,18 @@ fn object_file_is_built_again_without_a_repository() {
 }
 
 #[test]
+fn untracked_program_beside_a_makefile_is_built_again() {
+    let (sources, build) = ("touch -t 202001010000 source Makefile", r"printf '\177ELF' >app");
+    let show = "-- sh -c '[ app -nt source ] || echo built | tee app'";
+    for project in [Project::after(sources), Project::repository(sources)] {
+        project.shell(build).check(0, &[]);
+        project.show(show).check(0, &["stdout| built\n"]);
+    }
+    let tracked = Project::repository(&format!("{sources}; {build}")).show(show);
+    assert!(tracked.code == Some(0) && !tracked.stdout.contains("built"), "{tracked}");
+}
+
+#[test]
 fn ignored_input_stays_and_the_product_beside_it_is_out_of_date() {
     let project =
         Project::repository(&format!("printf 'data\\n*.o' >.gitignore; echo 1 >data; {EARLIER_BUILD}"));
