@@ -69,7 +69,8 @@
 //!
 //! The check prints one line per lane, the details of each failure and the time per lane, and returns an exit code.
 //! `--report` writes the same as an HTML page, JUnit XML, JSON or text. After a mismatch, further runs change one
-//! condition at a time, and the report names the cause.
+//! condition at a time, and the report names the cause. If `samestep-check` is in `PATH`, runs on simulated nodes then
+//! tell the date, random bytes and thread order apart.
 //!
 //! - `--shard i/n` runs a part of the iterations on one of n machines. `merge` then gives the verdicts of the whole
 //!   check.
@@ -82,18 +83,18 @@
 //!
 //! # Features
 //!
-//! `archives` is on by default. With it, `samestep-check` names the member or section in which two tar, zip or ELF
-//! files differ. A lane binary does not use it.
+//! `check` is on by default. With it, `samestep-check` makes simulated runs, and names the member or section in which
+//! two tar, zip or ELF files differ. A lane binary does not use it, and builds faster without it.
 //!
 //! # Limits
 //!
-//! - It does not shift the clock: a process can do that to its children only with a preloaded library. The first and
-//!   the last run of a lane start more than a second apart, so the check catches wall times in whole seconds.
-//!   Different time zones catch local dates. A value that changes once a day in UTC passes one check;
-//!   `determinism.lock` catches it on the next day.
+//! - While the runs of a lane agree, it does not shift the clock. The first and the last run start more than a second
+//!   apart, so the check catches wall times in whole seconds. Different time zones catch local dates. A value that
+//!   changes once a day in UTC passes one check; `determinism.lock` catches it on the next day.
+//! - The host name, the user id and the number of installed CPUs also vary only in simulated runs. `samestep-check`
+//!   makes those for each command and test.
 //! - It varies CPUs on Linux only. It does not build on Windows.
-//! - It does not vary the host name, the user id, or the number of installed CPUs.
-//! - It does not explore thread schedules. To find a race that shows once in a million runs, use a simulator.
+//! - It tries only a few thread schedules. To find a race that shows once in a million runs, use a simulator's search.
 //! - It does not vary the order of inherited environment variables: the standard library sorts them.
 //!
 //! [`Lane`]: samestep_replay_traits::Lane
@@ -146,6 +147,8 @@ use samestep_replay_traits::Lane;
 
 use crate::cli::args::{Cli, Command, RunArgs, Task};
 pub use crate::command::CommandLane;
+#[doc(hidden)]
+pub use crate::run::simulator::NodeRequest;
 use crate::stdout::escape_controls;
 use crate::suite::Suite;
 

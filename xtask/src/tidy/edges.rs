@@ -7,7 +7,19 @@ use crate::tidy::tree::{Edge, Package, Tree};
 
 /// Every dependency must be on the map in ARCHITECTURE.md.
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
-    tree.packages().iter().flat_map(check_package).collect()
+    tree.packages().iter().flat_map(check_package).chain(check_runner_library(tree)).collect()
+}
+
+/// Cargo has no dependencies of a single program, but rustc links only the crates that a library names.
+fn check_runner_library(tree: &Tree) -> impl Iterator<Item = Violation> {
+    let is_library =
+        |path: &Path| path.strip_prefix("crates/lane-runner/src").is_ok_and(|it| !it.starts_with("bin"));
+    let names = SIMULATOR.map(|name| format!("samestep_{}", name.replace('-', "_")));
+    tree.sources().iter().filter(move |source| is_library(source.path())).filter_map(move |source| {
+        let token = source.tokens().iter().find(|token| names.iter().any(|name| token.is_word(name)))?;
+        let what = "every lane binary would link this crate: use it only in src/bin";
+        Some(Violation::new(source.path(), token.line_number, what))
+    })
 }
 
 fn check_package(package: &Package) -> Vec<Violation> {
@@ -45,6 +57,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
     let is_provider = |name: &str| name == "provider-adapters" || name.ends_with("-providers");
     match (from, to) {
         (_, "memory-providers" | "test-support") if is_dev => None,
+        ("lane-runner", to) if SIMULATOR.contains(&to) => None,
         (_, "test-support") => Some("test-support is not published; make it a dev-dependency"),
         // The tests of both LMDB crates write their logs with the same code.
         ("test-support", "lmdb-log") => None,
@@ -57,7 +70,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         }
         // `interpose` defines functions of the C library, which a program can do only once.
         ("lane-runner", "replay-traits") | ("sim" | "guest", "interpose") => None,
-        ("lane-runner", _) => Some("lane-runner may depend on replay-traits only"),
+        ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits only"),
         (from, "provider-traits") if is_provider(from) => None,
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),
         (from, to) if LOWER_LAYERS.contains(&(from, to)) || ASSEMBLED.contains(&(from, to)) => None,
@@ -94,7 +107,10 @@ impl<'a> Layer<'a> {
     }
 }
 
-/// The only edges to focused crates.
+/// The crates with which the program `samestep-check` makes simulated runs.
+const SIMULATOR: [&str; 3] = ["guest", "memory-providers", "provider-traits"];
+
+/// The only other edges to focused crates.
 const ASSEMBLED: &[(&str, &str)] = &[
     ("outbox", "emission"),
     ("outbox", "wal"),

@@ -98,6 +98,14 @@ fn only_the_named_crates_have_edges_of_their_own() {
 }
 
 #[test]
+fn only_the_program_of_the_runner_names_the_simulator() {
+    let source = "//! Docs.\n#![forbid(unsafe_code)]\nuse samestep_guest::Program;\n";
+    let package = ("crates/lane-runner/Cargo.toml", &*manifest("crates/lane-runner", ""));
+    check(&[package, ("crates/lane-runner/src/bin/check/main.rs", source)], &[]);
+    check(&[package, ("crates/lane-runner/src/lib.rs", source)], &["crates/lane-runner/src/lib.rs:3: "]);
+}
+
+#[test]
 fn overlong_files_are_reported() {
     let lines = |count: usize| format!("{TIDY}{}", "\n".repeat(count - TIDY.lines().count()));
     check(&[("crates/wal/src/lib.rs", &lines(800))], &[]);

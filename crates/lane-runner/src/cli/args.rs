@@ -72,6 +72,7 @@ pub(crate) enum Task {
 
 /// Options of a check.
 #[derive(Debug, Default, Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct RunArgs {
     /// Run only this lane, or all lanes that begin with NAME if it ends in `/`. May be repeated
     #[arg(long = "lane", value_name = "NAME")]
@@ -98,6 +99,9 @@ pub(crate) struct RunArgs {
     /// With --show: take one condition from iteration K, as in `time-zone=1`. May be repeated
     #[arg(long = "vary", value_name = "NAME=K", requires = "show")]
     pub(crate) overrides: Vec<Override>,
+    /// With --show: make the run on a simulated node. That needs `samestep-check` in PATH
+    #[arg(long, requires = "show")]
+    pub(crate) simulated: bool,
     /// Seconds after which a run is killed and counts as failed [default: 60; 600 in an emulator with --builds, 1800
     /// with a sanitizer]
     // Reports print commands with this option, `--worker` and `--lock`. The project's own command may have set them

@@ -32,7 +32,8 @@ use crate::run::process::{Print, Spawner, WorkerCommand};
 use crate::run::{Observer, Plan, drive};
 use crate::stdout::{escape_controls, print, try_print};
 use crate::suite::{Scope, Suite, add_canary};
-use crate::verdict::{Divergence, Locked, Outcome, Skips, Tally, Verdict};
+use crate::verdict::simulation::Simulation;
+use crate::verdict::{Divergence, Finding, Locked, Outcome, Skips, Tally, Verdict};
 
 /// The result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,7 +109,7 @@ pub(crate) trait Inspector: Sync {
     /// Lines about the binary file in which two runs differ.
     fn explain(&self, divergence: &Divergence) -> Option<String>;
     /// The extent of the comparison, after all runs.
-    fn coverage(&self) -> Coverage;
+    fn coverage(&self, simulation: Option<&Simulation>) -> Coverage;
 }
 
 /// Opens the lock file of a check.
@@ -129,8 +130,12 @@ pub(crate) fn compare(
         let [lane] = lanes[..] else {
             return Err("--show prints one lane: name only one with --lane".into());
         };
-        let variation = Variation::mix(iteration, &args.overrides, &capabilities());
-        return show_run(&spawner, lane.name(), seed_of(args.seed, &lock_file, lane.name()), &variation);
+        return show_run(
+            &spawner,
+            lane.name(),
+            seed_of(args.seed, &lock_file, lane.name()),
+            &shown_variation(iteration, args),
+        );
     }
     let chosen_count = lanes.len();
     if args.variations.is_empty() {
@@ -149,6 +154,7 @@ pub(crate) fn compare(
         job_count: args.jobs.map_or_else(|| 2 * available_jobs(), usize::from),
         variations,
         stops_canary: subject.is_some(),
+        simulates_passes: subject.is_some(),
         capabilities: capabilities(),
     };
 
@@ -188,13 +194,15 @@ pub(crate) fn compare(
     let mut repeated = args.variations.clone();
     repeated.sort_unstable();
     let wall_ns = u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX);
+    let simulation = lanes.iter().find_map(|lane| lane.tally.simulation());
+    let coverage = inspector.map(|inspector| inspector.coverage(simulation));
     let record = Record {
         format: FORMAT.to_owned(),
         iterations: iteration_count,
         repeated,
         shard: args.shard,
         skips,
-        parts: vec![Part { wall_ns, coverage: inspector.map(Inspector::coverage), ..part }],
+        parts: vec![Part { wall_ns, coverage, ..part }],
         lanes,
     };
     let shown = conclude(&Judged::new(&record, setting, reports), &args.reports)?;
@@ -268,6 +276,13 @@ pub(crate) fn show(suite: &Suite<'_>, args: &ShowArgs) -> Result<CheckOutcome, B
     show_run(&spawner, lane.name(), seed, &Variation::draw(args.variation, &capabilities()))
 }
 
+/// The variation of `--show`.
+fn shown_variation(iteration: u32, args: &RunArgs) -> Variation {
+    let variation = Variation::mix(iteration, &args.overrides, &capabilities());
+    let needs_node = args.simulated || args.overrides.iter().any(|other| other.factor.needs_node());
+    if needs_node { variation.simulated() } else { variation }
+}
+
 fn show_run(
     spawner: &Spawner,
     lane: &str,
@@ -319,7 +334,23 @@ struct Judge<'a> {
     hidden_run_count: usize,
 }
 
+impl Judge<'_> {
+    fn locked(&self, name: &str) -> Locked {
+        match (&self.blessed, self.lock_file.lock().and_then(|lock| lock.entry(name))) {
+            (Some(_), _) => Locked::Blessing,
+            (None, Some(entry)) => Locked::Entry(entry),
+            (None, None) => self.missing_entry,
+        }
+    }
+}
+
 impl Observer for Judge<'_> {
+    fn differs_from_lock(&self, lane: usize, tally: &Tally) -> bool {
+        let (lane, seed) = self.plan.lanes[lane];
+        let verdict = tally.judge(seed, self.locked(lane.name()), self.skips);
+        matches!(verdict, Verdict::Failed(Finding::NotAsLocked { .. }))
+    }
+
     fn handle_progress(&mut self, ended_count: usize, total_count: usize) {
         let hidden = self.hidden_run_count;
         self.progress.handle_progress(ended_count.saturating_sub(hidden), total_count - hidden);
@@ -330,17 +361,17 @@ impl Observer for Judge<'_> {
             .note(&format!("the runs of {} differ: looking for the cause", self.plan.lanes[lane].0.name()));
     }
 
+    fn handle_simulation(&mut self, lane: usize) {
+        self.progress.note(&format!("running {} on simulated nodes", self.plan.lanes[lane].0.name()));
+    }
+
     fn handle_lane(&mut self, lane: usize, mut tally: Tally) {
         if let Some(inspector) = self.inspector {
             tally.inspect(|divergence| inspector.explain(divergence));
         }
         let (lane, seed) = self.plan.lanes[lane];
         let name = lane.name().to_owned();
-        let locked = match (&self.blessed, self.lock_file.lock().and_then(|lock| lock.entry(&name))) {
-            (Some(_), _) => Locked::Blessing,
-            (None, Some(entry)) => Locked::Entry(entry),
-            (None, None) => self.missing_entry,
-        };
+        let locked = self.locked(&name);
         let lane = LaneRecord { name, about: lane.about().to_owned(), seed, locked, tally };
         let verdict = lane.judge(self.skips);
         if let (Some(lock), Verdict::Passed { entry, .. }) = (&mut self.blessed, &verdict) {

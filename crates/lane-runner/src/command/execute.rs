@@ -13,6 +13,7 @@ use rustix::process::{
 use samestep_replay_traits::LaneError;
 
 use crate::run::descendants::kill_descendants;
+use crate::run::simulator::is_on_node;
 use crate::run::worker::CommandError;
 
 /// The result of a command.
@@ -29,10 +30,13 @@ pub(super) struct Finished {
 ///
 /// Only a worker may call this function: it waits for all children of the process.
 pub(super) fn execute(command: &mut Command, log: &mut File) -> Result<Finished, LaneError> {
-    adopt_orphans(command)?;
-    let limit = getrlimit(Resource::Fsize);
-    let current = Some(limit.current.map_or(FILE_BYTES_MAX, |bytes| bytes.min(FILE_BYTES_MAX)));
-    setrlimit(Resource::Fsize, Rlimit { current, ..limit })?;
+    // A node has neither subreapers nor quotas. Its daemons end with it.
+    if !is_on_node() {
+        adopt_orphans(command)?;
+        let limit = getrlimit(Resource::Fsize);
+        let current = Some(limit.current.map_or(FILE_BYTES_MAX, |bytes| bytes.min(FILE_BYTES_MAX)));
+        setrlimit(Resource::Fsize, Rlimit { current, ..limit })?;
+    }
     let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().map_err(|error| {
         CommandError::Aborted(format!("could not start {}: {error}", command.get_program().display()))
     })?;

@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 use crate::command::products;
 use crate::command::project::{Project, ProjectError, resolve};
 use crate::command::scan::{Listing, Rules, scan};
+use crate::run::simulator::NodeRequest;
 
 /// The commands of a run, and the things to compare. Paths are as the user gave them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -115,11 +116,13 @@ impl Job {
     }
 
     /// The masks of a run whose copy is at `root`.
-    pub(super) fn patterns(&self, root: &Path) -> Vec<String> {
+    pub(super) fn patterns(&self, root: &Path, node: Option<&NodeRequest>) -> Vec<String> {
         let mut patterns = Vec::new();
         if self.masks_paths {
             let paths = [Some(root.into()), env::var_os("HOME"), env::var_os("TMPDIR")].into_iter().flatten();
-            patterns.extend(paths.map(|path: OsString| regex_lite::escape(&path.to_string_lossy())));
+            let paths = paths
+                .flat_map(|path: OsString| node.map(|node| node.on_node(&path)).into_iter().chain([path]));
+            patterns.extend(paths.map(|path| regex_lite::escape(&path.to_string_lossy())));
         }
         patterns.extend_from_slice(&self.masks);
         patterns

@@ -29,6 +29,7 @@ use crate::command::job::{Job, Step};
 use crate::command::project::Project;
 use crate::command::run::Run;
 use crate::files::lock::LOCK_FILE_NAME;
+use crate::run::simulator::is_on_node;
 use crate::run::worker::WORKSPACE_KEY;
 
 /// A lane that runs a command, as `samestep-check` does.
@@ -50,6 +51,8 @@ use crate::run::worker::WORKSPACE_KEY;
 ///
 /// Files that Git ignores and untracked object files are older than all sources in the copy, so `make` rebuilds them.
 /// On Linux, a mount namespace or Landlock protects the original. Otherwise a run that changes the original fails.
+///
+/// As with any lane, simulated runs vary the date and the host name only after a mismatch.
 ///
 /// The lane fails if no run of the command succeeds, or if a path or a pattern is invalid. It also fails beyond these
 /// limits: 200,000 files or 1 GiB in the project, 64 MiB on each output stream, 2 GiB in a file that the command
@@ -116,7 +119,8 @@ impl Lane for CommandLane {
         let start = env::var_os(WORKSPACE_KEY).ok_or_else(run::outside_worker)?;
         let project = Project::find(Path::new(&start), None)?;
         let listing = self.job.scan(&project)?;
-        let guard = Guard::strongest(&project.root);
+        // A node has neither mounts nor Landlock, and its disk protects the original.
+        let guard = if is_on_node() { Guard::Watch } else { Guard::strongest(&project.root) };
         Run {
             job: &self.job,
             project: &project,
@@ -125,6 +129,7 @@ impl Lane for CommandLane {
             guard,
             stage: None,
             input: None,
+            node: None,
         }
         .make(transcript)?
         .result()

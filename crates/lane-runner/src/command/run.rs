@@ -21,6 +21,7 @@ use crate::command::workspace::Workspace;
 use crate::command::written::{Tracker, Written, is_unchanged};
 use crate::files::lock::UNLOCKED_HEADING;
 use crate::run::environment::create_private;
+use crate::run::simulator::NodeRequest;
 use crate::run::worker::{ASSIGNMENT, Assignment, CommandError};
 
 /// The inputs of a run.
@@ -37,6 +38,8 @@ pub(crate) struct Run<'a> {
     pub(crate) stage: Option<&'a Path>,
     /// The file for standard input.
     pub(crate) input: Option<&'a Path>,
+    /// The node for the command, if the run is simulated.
+    pub(crate) node: Option<&'a NodeRequest>,
 }
 
 /// The results of a run, besides its transcript.
@@ -69,7 +72,7 @@ impl Run<'_> {
         self.create_copy(&root, &outputs, assignment)?;
 
         let tracker = Tracker::new(&root, &outputs);
-        let mut transcriber = Transcriber::new(transcript, Masks::new(&job.patterns(&root))?);
+        let mut transcriber = Transcriber::new(transcript, Masks::new(&job.patterns(&root, self.node))?);
         let (mut failure, discarded) = self.execute_guarded(&root, &outputs, assignment, &mut transcriber)?;
         for name in &outputs {
             let path = root.join(name);
@@ -146,6 +149,17 @@ impl Run<'_> {
         Ok(())
     }
 
+    /// Adds the input and the second copy to the runner's request.
+    fn complete(&self, node: &NodeRequest, assignment: &Assignment) -> io::Result<NodeRequest> {
+        let input = assignment.directory.join("input");
+        Ok(NodeRequest {
+            writable: self.guard.shows_copy().then(|| self.project.root.clone().into()),
+            // The guard may hide the stage.
+            input: self.input.map(|path| fs::copy(path, &input)).transpose()?.map(|_| input.into()),
+            ..node.clone()
+        })
+    }
+
     /// Runs the steps in the copy at `root`, and returns the first failure and the entries with discarded writes.
     fn execute_guarded(
         &self,
@@ -181,7 +195,8 @@ impl Run<'_> {
         };
 
         // The guard may hide the files that these paths name.
-        let workspace = Workspace { project, root: root.to_owned(), guard };
+        let node = self.node.map(|node| self.complete(node, assignment)).transpose()?;
+        let workspace = Workspace { project, root: root.to_owned(), guard, node };
         let mut commands = Vec::new();
         for step in &job.steps {
             let mut command = workspace.command(step)?;

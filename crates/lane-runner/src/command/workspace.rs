@@ -13,6 +13,7 @@ use crate::command::guard::Guard;
 use crate::command::index::LOCATION_KEYS;
 use crate::command::job::{STAGE_KEY, Step};
 use crate::command::project::Project;
+use crate::run::simulator::{NODE_KEY, NodeRequest};
 use crate::run::worker::WORKSPACE_KEY;
 
 /// The copy of a project.
@@ -20,6 +21,8 @@ pub(super) struct Workspace<'a> {
     pub(super) project: &'a Project,
     pub(super) root: PathBuf,
     pub(super) guard: Guard,
+    /// The node on which the command runs, if the run is simulated.
+    pub(super) node: Option<NodeRequest>,
 }
 
 impl Workspace<'_> {
@@ -35,8 +38,12 @@ impl Workspace<'_> {
         } else {
             program.into()
         };
-        let mut command = Command::new(path);
-        command.arg0(program).args(arguments.iter().map(|word| self.redirect_option(word)));
+        let mut command = Command::new(&path);
+        command.arg0(program);
+        if let Some(node) = &self.node {
+            command = node.command("/proc/self/exe".as_ref(), path.as_ref());
+        }
+        command.args(arguments.iter().map(|word| self.redirect_option(word)));
         for key in HASH_SEED_KEYS {
             command.env_remove(key);
         }
@@ -82,6 +89,7 @@ impl Workspace<'_> {
 }
 
 /// The runner's own variables, and those that would lead a tool from the copy back to the user's files.
-const REMOVED_KEYS: [&str; 4] = [WORKSPACE_KEY, STAGE_KEY, "CARGO_TARGET_DIR", "CARGO_BUILD_TARGET_DIR"];
+const REMOVED_KEYS: [&str; 5] =
+    [WORKSPACE_KEY, STAGE_KEY, NODE_KEY, "CARGO_TARGET_DIR", "CARGO_BUILD_TARGET_DIR"];
 /// If one of these is inherited, it hides a dependence on hash order that other machines would show.
 const HASH_SEED_KEYS: [&str; 4] = ["PYTHONHASHSEED", "PERL_HASH_SEED", "PERL_PERTURB_KEYS", "QT_HASH_SEED"];

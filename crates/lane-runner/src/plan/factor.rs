@@ -26,12 +26,46 @@ pub(crate) enum Factor {
     FileTimes,
     FileOrder,
     FileModes,
+    Date,
+    HostName,
+    KernelRelease,
+    InodeNumbers,
+    Addresses,
+    RandomBytes,
+    ThreadOrder,
 }
 
 impl Factor {
-    /// All factors, in the order of reports.
-    pub(crate) fn all() -> impl Iterator<Item = Self> {
-        Self::value_variants().iter().copied()
+    /// The factors that simulated runs vary, in the order of reports.
+    pub(crate) const SIMULATED: [Self; 10] = [
+        Self::Date,
+        Self::HostName,
+        Self::KernelRelease,
+        Self::User,
+        Self::Cpus,
+        Self::FileOrder,
+        Self::InodeNumbers,
+        Self::Addresses,
+        Self::RandomBytes,
+        Self::ThreadOrder,
+    ];
+
+    /// The factors that native runs vary, in the order of reports.
+    pub(crate) fn native() -> impl Iterator<Item = Self> {
+        Self::value_variants().iter().copied().filter(|factor| !factor.needs_node())
+    }
+
+    /// Whether only simulated runs vary this factor.
+    pub(crate) fn needs_node(self) -> bool {
+        self.changes_natively() || matches!(self, Self::HostName | Self::KernelRelease)
+    }
+
+    /// Whether this factor differs between any two native runs.
+    pub(crate) fn changes_natively(self) -> bool {
+        matches!(
+            self,
+            Self::Date | Self::InodeNumbers | Self::Addresses | Self::RandomBytes | Self::ThreadOrder
+        )
     }
 
     /// The heading of its values.
@@ -48,7 +82,7 @@ impl Factor {
         match self {
             Self::TimeZone => ("time zone (TZ)", "the time zone"),
             Self::Locale => ("locale (LANG, LC_ALL)", "the locale"),
-            Self::User => ("user (USER, LOGNAME)", "the user name"),
+            Self::User => ("user", "the user name"),
             Self::Umask => ("umask", "the umask"),
             Self::FileSystem => {
                 ("file system of temporary files", "the file system (often its order of directory entries)")
@@ -64,8 +98,15 @@ impl Factor {
                 ("temporary directory (TMPDIR)", "the path of the temporary directory")
             }
             Self::FileTimes => ("age added to a command's files", "the modification times of files"),
-            Self::FileOrder => ("creation order of a command's files", "the order of directory entries"),
+            Self::FileOrder => ("order of a command's files", "the order of directory entries"),
             Self::FileModes => ("modes of a command's files", "the file modes of the checkout"),
+            Self::Date => ("date", "the date"),
+            Self::HostName => ("host name", "the host name"),
+            Self::KernelRelease => ("kernel release", "the kernel release"),
+            Self::InodeNumbers => ("inode numbers", "inode numbers"),
+            Self::Addresses => ("addresses (ASLR)", "memory addresses"),
+            Self::RandomBytes => ("random bytes (also of hash seeds)", "random bytes"),
+            Self::ThreadOrder => ("order of threads and processes", "thread order"),
         }
     }
 
@@ -87,6 +128,21 @@ impl Factor {
             Self::CurrentDirectory | Self::HomeDirectory | Self::TemporaryDirectory | Self::FileOrder => {
                 self == Self::FileSystem
             }
+            _ => false,
+        }
+    }
+
+    /// The same as [`Self::disturbs`], for simulated runs.
+    pub(crate) fn disturbs_on_node(self, other: Self) -> bool {
+        match other {
+            // Any further allocation moves the later ones.
+            Self::Addresses => !matches!(self, Self::Addresses | Self::Date),
+            // A node numbers the files in the order in which it sees them.
+            Self::InodeNumbers => matches!(self, Self::FileOrder | Self::RandomBytes | Self::ThreadOrder),
+            // All threads draw from one stream.
+            Self::RandomBytes => self == Self::ThreadOrder,
+            // Any further system call shifts the later decisions about threads.
+            Self::ThreadOrder => matches!(self, Self::User | Self::Cpus | Self::FileOrder),
             _ => false,
         }
     }
@@ -121,7 +177,7 @@ impl FromStr for Override {
             Some(Self { factor: Factor::from_str(factor, false).ok()?, iteration: iteration.parse().ok()? })
         };
         parse().ok_or_else(|| {
-            let names: Vec<String> = Factor::all().map(name).collect();
+            let names: Vec<String> = Factor::value_variants().iter().copied().map(name).collect();
             format!("expected NAME=ITERATION, with one of these names: {}", names.join(", "))
         })
     }

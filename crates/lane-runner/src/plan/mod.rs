@@ -2,6 +2,7 @@
 
 pub(crate) mod capabilities;
 pub(crate) mod factor;
+pub(crate) mod node;
 pub(crate) mod schedule;
 pub(crate) mod shard;
 pub(crate) mod variation;

@@ -10,6 +10,7 @@ use samestep_replay_traits::Seed;
 
 use crate::plan::capabilities::Capabilities;
 use crate::plan::factor::{Factor, Override};
+use crate::plan::node::{Node, cycle};
 
 /// The conditions of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +27,8 @@ pub(crate) struct Variation {
     thread_count: u32,
     cpus: CpuShare,
     noise: Vec<(String, String)>,
+    /// `None` for a native run.
+    node: Option<Node>,
 }
 
 /// The order in which the copy of a project creates the entries of a directory. Many file systems list them in it.
@@ -56,9 +59,9 @@ impl Variation {
 
     /// The variation `number`, with some factors from other iterations.
     pub(crate) fn mix(number: u32, overrides: &[Override], capabilities: &Capabilities) -> Self {
-        let at = |factor| iteration_of(factor, number, overrides) as usize;
+        let at = |factor| iteration_of(factor, number, overrides);
         let available = capabilities.cpu_count.max(1);
-        let skipped = at(Factor::Cpus) % available;
+        let skipped = at(Factor::Cpus) as usize % available;
         let locale = cycle(&LOCALES, at(Factor::Locale));
         let is_missing = capabilities.missing_locales.iter().any(|missing| missing == locale);
         Self {
@@ -77,7 +80,18 @@ impl Variation {
             // The first run uses all CPUs, the next one CPU less, and so on in a cycle.
             cpus: CpuShare { count: available - skipped, first: skipped, available },
             noise: noise(iteration_of(Factor::Environment, number, overrides)),
+            node: None,
         }
+    }
+
+    /// The same variation on a simulated node.
+    pub(crate) fn simulated(self) -> Self {
+        let node = Node::new(|factor| self.iteration(factor));
+        Self { user: node.user_name, node: Some(node), ..self }
+    }
+
+    pub(crate) fn node(&self) -> Option<Node> {
+        self.node
     }
 
     /// Its number.
@@ -160,21 +174,24 @@ impl Variation {
 
     /// The time by which copied files are older than the originals. It is equal for all, so `make` sees their order.
     pub(crate) fn file_age(&self) -> Duration {
-        Duration::from_secs(cycle(&FILE_AGES_SECONDS, self.iteration(Factor::FileTimes) as usize))
+        Duration::from_secs(cycle(&FILE_AGES_SECONDS, self.iteration(Factor::FileTimes)))
     }
 
     pub(crate) fn file_order(&self) -> FileOrder {
         let orders = [FileOrder::Ascending, FileOrder::Descending, FileOrder::Rotated];
-        cycle(&orders, self.iteration(Factor::FileOrder) as usize)
+        cycle(&orders, self.iteration(Factor::FileOrder))
     }
 
     /// The umask with which the copied files seem to be checked out. `None` keeps the modes of the originals.
     pub(crate) fn checkout_umask(&self) -> Option<u32> {
-        cycle(&CHECKOUT_UMASKS, self.iteration(Factor::FileModes) as usize)
+        cycle(&CHECKOUT_UMASKS, self.iteration(Factor::FileModes))
     }
 
     /// The value of a factor, for reports. Equal texts mean equal conditions.
     pub(crate) fn value(&self, factor: Factor) -> String {
+        if let Some(value) = self.node.and_then(|node| node.value(factor)) {
+            return value;
+        }
         match factor {
             Factor::TimeZone => self.time_zone.to_owned(),
             Factor::Locale => self.locale.to_owned(),
@@ -204,12 +221,19 @@ impl Variation {
             Factor::FileModes => self
                 .checkout_umask()
                 .map_or("as in the original".to_owned(), |umask| format!("umask {umask:03o}")),
+            Factor::Date
+            | Factor::HostName
+            | Factor::KernelRelease
+            | Factor::InodeNumbers
+            | Factor::Addresses
+            | Factor::RandomBytes
+            | Factor::ThreadOrder => "that of this machine".to_owned(),
         }
     }
 
     /// The conditions as pairs of name and value.
     pub(crate) fn describe(&self) -> Vec<(&'static str, String)> {
-        Factor::all().map(|factor| (factor.label(), self.value(factor))).collect()
+        Factor::native().map(|factor| (factor.label(), self.value(factor))).collect()
     }
 
     fn iteration(&self, factor: Factor) -> u32 {
@@ -225,10 +249,6 @@ fn iteration_of(factor: Factor, number: u32, overrides: &[Override]) -> u32 {
 /// A name with a number. Those of neighbouring iterations differ in length too.
 fn numbered(prefix: &str, iteration: u32) -> String {
     format!("{prefix}{iteration}{}", "x".repeat(iteration as usize % 3))
-}
-
-fn cycle<T: Copy>(values: &[T], index: usize) -> T {
-    values[index % values.len()]
 }
 
 /// The differences between two variations, one per line.

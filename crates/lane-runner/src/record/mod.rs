@@ -69,6 +69,9 @@ pub(crate) struct Coverage {
     pub(crate) not_compared: Vec<String>,
     /// In addition to the things that the machine cannot vary.
     pub(crate) not_varied: Vec<String>,
+    /// The simulated runs, if they agree.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) simulated: Option<String>,
 }
 
 /// Description of a machine.
@@ -120,17 +123,20 @@ impl Record {
     pub(crate) fn compared(&self) -> Vec<String> {
         let coverages = || self.parts.iter().filter_map(|part| part.coverage.as_ref());
         let compared = coverages().map(|coverage| format!("compared: {}", coverage.compared));
+        let simulated =
+            coverages().filter_map(|coverage| Some(format!("simulated: {}", coverage.simulated.as_ref()?)));
         let not_compared = coverages().flat_map(|coverage| &coverage.not_compared);
         let mut seen = BTreeSet::new();
-        let lines = compared.chain(not_compared.map(|line| format!("not compared: {line}")));
+        let lines = compared.chain(simulated).chain(not_compared.map(|line| format!("not compared: {line}")));
         lines.filter(|line| seen.insert(line.clone())).collect()
     }
 
     /// The things that did not vary on any machine, one per line.
     pub(crate) fn not_varied(&self) -> Vec<String> {
         let mut parts = self.parts.iter().map(|part| {
-            let of_command = part.coverage.iter().flat_map(|coverage| coverage.not_varied.clone());
-            of_command.chain(part.machine.capabilities.not_varied()).collect::<Vec<_>>()
+            let of_lanes = || vec![NOT_VARIED_IN_LANES.to_owned()];
+            let own = part.coverage.as_ref().map_or_else(of_lanes, |coverage| coverage.not_varied.clone());
+            [own, part.machine.capabilities.not_varied()].concat()
         });
         let mut lines = parts.next().unwrap_or_default();
         for other in parts {
@@ -149,6 +155,8 @@ impl Record {
         self.lanes.iter().map(|lane| lane.tally.busy()).sum()
     }
 }
+
+const NOT_VARIED_IN_LANES: &str = "the date, the host name and the user id, unless a lane fails";
 
 impl LaneRecord {
     /// Judges the lane.

@@ -3,11 +3,14 @@
 use std::fmt::Write as _;
 
 use crate::plan::factor::{Factor, Override};
+use crate::plan::variation::Variation;
 use crate::report::{LaneReport, Setting, WRITES};
+use crate::verdict::Divergence;
 use crate::verdict::diagnosis::{Cause, Diagnosis};
+use crate::verdict::simulation::Simulation;
 
 /// The cause in one line.
-pub(crate) fn sentence(cause: &Cause) -> String {
+fn sentence(cause: &Cause) -> String {
     let join = |factors: &[Factor], word: &str| {
         factors.iter().map(|factor| factor.phrase()).collect::<Vec<_>>().join(word)
     };
@@ -21,26 +24,82 @@ pub(crate) fn sentence(cause: &Cause) -> String {
     }
 }
 
-/// The cause, its evidence, and two commands whose outputs differ. The lines are indented.
-pub(crate) fn explain(diagnosis: &Diagnosis, lane: &LaneReport, setting: &Setting) -> String {
+/// The cause, its evidence, and two commands whose outputs differ. The lines are indented. `None` without a diagnosis.
+pub(crate) fn explain(divergence: &Divergence, lane: &LaneReport, setting: &Setting) -> Option<String> {
+    let native = divergence.diagnosis.as_ref();
+    match divergence.simulated() {
+        Some(simulated) => {
+            Some(explain_simulated(simulated, native.map(|native| &native.cause), lane, setting))
+        }
+        None => Some(explain_native(native?, divergence.simulation.as_ref(), lane, setting)),
+    }
+}
+
+fn explain_simulated(
+    diagnosis: &Diagnosis,
+    native: Option<&Cause>,
+    lane: &LaneReport,
+    setting: &Setting,
+) -> String {
+    let Diagnosis { base, other, run_count, cause } = diagnosis;
+    let factors = cause.factors();
+    let mut text = format!("  cause: {}", sentence(cause));
+    let native_factors = native.map_or(&[][..], Cause::factors);
+    for factor in native_factors.iter().filter(|factor| !factors.contains(factor)) {
+        write!(text, ", and also with {}", factor.phrase()).expect(WRITES);
+    }
+    let explains_native = factors.iter().any(|factor| factor.changes_natively());
+    if matches!(native, Some(Cause::NothingVaried { .. } | Cause::NotReproduced)) && !explains_native {
+        text.push_str(", and native runs differ with nothing varied");
+    }
+    text.push('\n');
+    write_values(
+        factors,
+        &[base, other].map(|iteration| setting.surroundings(*iteration).simulated()),
+        &mut text,
+    );
+    writeln!(text, "    found and confirmed in {run_count} simulated runs").expect(WRITES);
+    let show = |factors| {
+        setting.show(&lane.name, lane.seed, &format!("{base} --simulated"), &Override::all(factors, *other))
+    };
+    writeln!(
+        text,
+        "  these commands reproduce both outputs exactly:\n    {}\n    {}",
+        show(&[]),
+        show(factors)
+    )
+    .expect(WRITES);
+    text
+}
+
+fn write_values(factors: &[Factor], [left, right]: &[Variation; 2], text: &mut String) {
+    for factor in factors {
+        writeln!(text, "    {}: {} / {}", factor.label(), left.value(*factor), right.value(*factor))
+            .expect(WRITES);
+    }
+}
+
+fn explain_native(
+    diagnosis: &Diagnosis,
+    simulation: Option<&Simulation>,
+    lane: &LaneReport,
+    setting: &Setting,
+) -> String {
     let Diagnosis { base, other, run_count, cause } = diagnosis;
     let show = |iteration: u32, factors: &[Factor]| {
-        setting.show(&lane.name, lane.seed, iteration, &Override::all(factors, *other))
+        setting.show(&lane.name, lane.seed, &iteration.to_string(), &Override::all(factors, *other))
     };
-    let [left, right] = [base, other].map(|iteration| setting.surroundings(*iteration));
+    let sides @ [left, right] = &[base, other].map(|iteration| setting.surroundings(*iteration));
     let mut text = format!("  cause: {}\n", sentence(cause));
     let commands = match cause {
         Cause::Each { factors } | Cause::Together { factors } => {
-            for factor in factors {
-                writeln!(text, "    {}: {} / {}", factor.label(), left.value(*factor), right.value(*factor))
-                    .expect(WRITES);
-            }
+            write_values(factors, sides, &mut text);
             writeln!(text, "    found and confirmed in {run_count} further runs").expect(WRITES);
             [show(*base, &[]), show(*base, factors)]
         }
         Cause::NothingVaried { taken } => {
             text.push_str("    two further runs with equal conditions and paths differed\n");
-            let is_other = Factor::all()
+            let is_other = Factor::native()
                 .all(|factor| taken.contains(&factor) || left.value(factor) == right.value(factor));
             let command = if is_other { show(*other, &[]) } else { show(*base, taken) };
             [command.clone(), command]
@@ -56,10 +115,18 @@ pub(crate) fn explain(diagnosis: &Diagnosis, lane: &LaneReport, setting: &Settin
         }
         Cause::Unknown { .. } => [show(*base, &[]), show(*other, &[])],
     };
-    let hint = match cause {
-        Cause::NothingVaried { .. } | Cause::NotReproduced => " (it may take several tries)",
-        _ => "",
-    };
+    let is_unexplained = matches!(cause, Cause::NothingVaried { .. } | Cause::NotReproduced);
+    match simulation.filter(|_| is_unexplained) {
+        Some(Simulation::Agreed { run_count, .. }) => writeln!(
+            text,
+            "    {run_count} simulated runs agreed: look for elapsed time, process ids, or a race between two system \
+             calls"
+        ),
+        Some(Simulation::Unavailable { why }) => writeln!(text, "    simulated runs can tell these apart, but {why}"),
+        _ => Ok(()),
+    }
+    .expect(WRITES);
+    let hint = if is_unexplained { " (it may take several tries)" } else { "" };
     let [first, second] = commands;
     writeln!(
         text,

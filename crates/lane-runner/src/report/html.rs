@@ -101,8 +101,7 @@ fn write_failure(lane: &LaneReport, setting: &Setting, page: &mut String) {
     )
     .expect(WRITES);
     if let Finding::Diverged(divergence) = finding {
-        if let Some(diagnosis) = &divergence.diagnosis {
-            let text = cause::explain(diagnosis, lane, setting);
+        if let Some(text) = cause::explain(divergence, lane, setting) {
             writeln!(page, "<pre tabindex=\"0\" aria-label=\"cause of {name}\">{}</pre>", Escaped(&text))
                 .expect(WRITES);
         }
@@ -113,19 +112,9 @@ fn write_failure(lane: &LaneReport, setting: &Setting, page: &mut String) {
         }
         write_sides(divergence, &lane.name, page);
         let [left, right] = [&divergence.first, &divergence.second].map(|group| group.variation);
-        let around = differences(&setting.surroundings(left), &setting.surroundings(right));
-        write!(
-            page,
-            "<details>\n<summary>Differences between iterations {left} and {right}</summary>\n<ul>\n"
-        )
-        .expect(WRITES);
-        for line in around {
-            writeln!(page, "<li>{}</li>", Escaped(&line)).expect(WRITES);
+        if divergence.simulated().is_none() {
+            write_conditions(left, right, setting, page);
         }
-        page.push_str(
-            "<li>and between any two processes: hash seeds, addresses, process ids, directory names, wall time</li>\n\
-             </ul>\n</details>\n",
-        );
         let command = setting.reproduce_command(&lane.name, lane.seed, &[left, right]);
         writeln!(page, "<p>Reproduce: <code>{}</code></p>", Escaped(&command)).expect(WRITES);
     } else {
@@ -135,6 +124,18 @@ fn write_failure(lane: &LaneReport, setting: &Setting, page: &mut String) {
             .expect(WRITES);
     }
     page.push_str("</article>\n");
+}
+
+fn write_conditions(left: u32, right: u32, setting: &Setting, page: &mut String) {
+    write!(page, "<details>\n<summary>Differences between iterations {left} and {right}</summary>\n<ul>\n")
+        .expect(WRITES);
+    for line in differences(&setting.surroundings(left), &setting.surroundings(right)) {
+        writeln!(page, "<li>{}</li>", Escaped(&line)).expect(WRITES);
+    }
+    page.push_str(
+        "<li>and between any two processes: hash seeds, addresses, process ids, directory names, wall time</li>\n\
+         </ul>\n</details>\n",
+    );
 }
 
 fn write_lanes(judged: &Judged<'_>, page: &mut String) {

@@ -107,8 +107,8 @@ impl Setting {
         self.invocation(lane, Some(seed), variations.iter().map(|number| format!("--variation {number}")))
     }
 
-    /// The command that prints the transcript of one run.
-    pub(crate) fn show(&self, lane: &str, seed: Seed, iteration: u32, overrides: &[Override]) -> String {
+    /// The command that prints the transcript of one run. `iteration` may end with further options.
+    pub(crate) fn show(&self, lane: &str, seed: Seed, iteration: &str, overrides: &[Override]) -> String {
         let overrides = overrides.iter().map(|other| format!("--vary {other}"));
         self.invocation(lane, Some(seed), [format!("--show {iteration}")].into_iter().chain(overrides))
     }

@@ -220,6 +220,7 @@ fn text_reports_the_time_per_lane() {
                0.0 s   17 %  one/failed
                0.0 s   17 %  one/diverged
                0.0 s   17 %  canary/any
+        not varied: the date, the host name and the user id, unless a lane fails
         not varied: file system: only one is used; set SAMESTEP_OTHER_TMPDIR to a directory on another
         NOT OK: 1 passed, 3 failed, 1 skipped, 1 canaries caught, in 0.0 s
     "#]]

@@ -109,8 +109,8 @@ impl LaneReport {
             Finding::Diverged(divergence) => {
                 write_divergence(divergence, text);
                 text.extend(divergence.inspection.as_deref());
-                match &divergence.diagnosis {
-                    Some(diagnosis) => text.push_str(&cause::explain(diagnosis, self, setting)),
+                match cause::explain(divergence, self, setting) {
+                    Some(cause) => text.push_str(&cause),
                     None => write_conditions(
                         divergence.first.variation,
                         divergence.second.variation,
@@ -214,13 +214,16 @@ fn write_divergence(divergence: &Divergence, text: &mut String) {
     let (Group { variation: left, run_count: left_count, .. }, Group { variation: right, .. }) =
         (first, second);
     let right_count = second.run_count;
-    write!(text, "  {left_count} runs match iteration {left}, {right_count} match iteration {right}")
-        .expect(WRITES);
-    writeln!(text, ", {rest_count} match neither").expect(WRITES);
+    let kind = if divergence.simulated().is_some() { "simulated " } else { "" };
+    if divergence.simulated().is_none() {
+        write!(text, "  {left_count} runs match iteration {left}, {right_count} match iteration {right}")
+            .expect(WRITES);
+        writeln!(text, ", {rest_count} match neither").expect(WRITES);
+    }
     writeln!(text, "  the first line that differs is line {}:", difference.line_number).expect(WRITES);
     for group in [first, second] {
         let excerpt = Excerpt::new(&group.text, *difference);
-        write!(text, "  iteration {}\n{excerpt}", group.variation).expect(WRITES);
+        write!(text, "  {kind}iteration {}\n{excerpt}", group.variation).expect(WRITES);
     }
 }
 

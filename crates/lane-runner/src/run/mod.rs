@@ -9,6 +9,7 @@ pub(crate) mod interrupt;
 pub(crate) mod machine;
 pub(crate) mod process;
 pub(crate) mod reaper;
+pub(crate) mod simulator;
 pub(crate) mod worker;
 
 use std::io;
@@ -22,6 +23,8 @@ use crate::plan::capabilities::Capabilities;
 use crate::plan::schedule::{LaneState, Schedule, Step};
 use crate::plan::variation::Variation;
 use crate::run::process::Spawner;
+use crate::run::simulator::Simulator;
+use crate::verdict::simulation::Simulation;
 use crate::verdict::{Outcome, Tally};
 
 /// The runs to make.
@@ -34,6 +37,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) job_count: usize,
     /// Whether a canary stops as soon as it is caught. Beside a single command, its runs would double the overhead.
     pub(crate) stops_canary: bool,
+    /// Whether lanes get simulated runs although their native runs agree.
+    pub(crate) simulates_passes: bool,
     /// The things that this machine can vary.
     pub(crate) capabilities: Capabilities,
 }
@@ -44,6 +49,10 @@ pub(crate) trait Observer: Send {
     fn handle_progress(&mut self, ended_count: usize, total_count: usize);
     /// The runs of a lane differ, and further runs now look for the cause.
     fn handle_mismatch(&mut self, lane: usize);
+    /// Whether the runs of a lane agree on another transcript than the locked one. The date could be the cause.
+    fn differs_from_lock(&self, lane: usize, tally: &Tally) -> bool;
+    /// The simulated runs of a lane begin.
+    fn handle_simulation(&mut self, lane: usize);
     /// A lane has finished. `lane` is its index in the plan.
     fn handle_lane(&mut self, lane: usize, tally: Tally);
 }
@@ -115,7 +124,8 @@ fn run(
 
     let finished = lock(shared).handle_run(at, number, outcome, busy, started.elapsed());
     let Some(mut tally) = finished else { return Ok(()) };
-    if let Some(iterations) = tally.mismatch() {
+    let mismatch = tally.mismatch();
+    if let Some(iterations) = mismatch {
         lock(shared).observer.handle_mismatch(at);
         tally.handle_diagnosis(experiments::diagnose(
             spawner,
@@ -124,9 +134,42 @@ fn run(
             iterations,
         ));
     }
+    let is_wanted = if plan.simulates_passes {
+        tally.agreed_text().is_some()
+    } else {
+        lock(shared).observer.differs_from_lock(at, &tally)
+    };
+    let iterations = match mismatch {
+        Some([base, other]) => {
+            Some((base, (0..SIMULATED_AFTER_MISMATCH).map(|index| other.wrapping_add(index)).collect()))
+        }
+        None => sample(&plan.variations).filter(|_| is_wanted),
+    };
+    if let Some((base, others)) = iterations {
+        let simulation = if let Simulator::Missing(why) = spawner.simulator() {
+            Simulation::Unavailable { why: (*why).to_owned() }
+        } else {
+            lock(shared).observer.handle_simulation(at);
+            let native = tally.agreed_text();
+            experiments::simulate(spawner, &plan.capabilities, (lane.name(), seed), base, &others, native)
+        };
+        tally.handle_simulation(simulation);
+    }
     lock(shared).observer.handle_lane(at, tally);
     interrupt::check()
 }
+
+/// The base iteration of the simulated runs and the others, after the native runs of `variations` have agreed.
+fn sample(variations: &[u32]) -> Option<(u32, Vec<u32>)> {
+    let (base, others) = variations.split_first()?;
+    let count = others.len().div_ceil(NATIVE_PER_SIMULATED);
+    (count > 0).then(|| (*base, others[..count].to_vec()))
+}
+
+/// A simulated run takes a few times as long as a native one.
+const NATIVE_PER_SIMULATED: usize = 12;
+/// A race may show in few orders of threads.
+const SIMULATED_AFTER_MISMATCH: u32 = 16;
 
 impl Shared<'_> {
     /// Counts a run. Returns the tally of its lane if that has finished.

@@ -25,6 +25,7 @@ use crate::run::directory::RunDirectory;
 use crate::run::environment::{self, Directories};
 use crate::run::interrupt;
 use crate::run::reaper::Reaper;
+use crate::run::simulator::{NODE_KEY, NodeRequest, Simulator};
 use crate::run::worker::{
     BEGIN, OUTPUT_FILE, RunVerdict, SCRATCH_DIR, TRANSCRIPT_FILE, VERDICT_FILE, WORKSPACE_KEY,
 };
@@ -42,6 +43,7 @@ pub(crate) struct Spawner {
     timeout: Duration,
     print: Print,
     reaper: Arc<Reaper>,
+    simulator: Simulator,
 }
 
 /// A command that starts workers of another program.
@@ -103,7 +105,8 @@ impl Spawner {
         let program = if link.exists() { link.to_owned() } else { program };
         let reaper = Arc::new(Reaper::start(&program)?);
         let variables = vec![(WORKSPACE_KEY, workspace_root(&std::env::current_dir()?).into())];
-        Ok(Self { program, name, first_args: Vec::new(), variables, timeout, print, reaper })
+        let simulator = Simulator::find();
+        Ok(Self { program, name, first_args: Vec::new(), variables, timeout, print, reaper, simulator })
     }
 
     /// Workers run another program, given with its first arguments: another build, or an emulator.
@@ -112,6 +115,14 @@ impl Spawner {
         self.name = OsString::from(&worker.program);
         self.first_args.clone_from(&worker.args);
         self
+    }
+
+    pub(crate) fn with_simulator(self, simulator: Simulator) -> Self {
+        Self { simulator, ..self }
+    }
+
+    pub(crate) fn simulator(&self) -> &Simulator {
+        &self.simulator
     }
 
     /// Sets an environment variable of all workers.
@@ -151,7 +162,9 @@ impl Spawner {
         kill_group(&mut child);
         // The number of the process group may soon be reused.
         self.reaper.handle_dir(root);
-        read_outcome(&results, ended?, self.timeout)
+        let outcome = read_outcome(&results, ended?, self.timeout)?;
+        let refusal = variation.node().and_then(|_| NodeRequest::read_refusal(root));
+        Ok(refusal.map_or(outcome, |what| Outcome::Failed(RunFailure { what, output_tail: String::new() })))
     }
 
     fn spawn(
@@ -162,6 +175,7 @@ impl Spawner {
         root: &Path,
         results: &Path,
     ) -> io::Result<Child> {
+        let mut command = self.command(variation, root)?;
         let directories = Directories {
             current: root.join(variation.current_directory()),
             home: root.join(variation.home_name()),
@@ -178,10 +192,8 @@ impl Spawner {
         };
         // A further argument would change the heap of the worker.
         let overrides = variation.overrides().iter().filter(|other| other.factor.is_set_by_worker());
-        let mut command = Command::new(&self.program);
         environment::apply(&mut command, variation, &directories)?;
         command
-            .arg0(&self.name)
             .args(&self.first_args)
             .args(["worker", "--lane", lane])
             .args(["--seed", &seed.to_string()])
@@ -200,6 +212,29 @@ impl Spawner {
                 let program = Path::new(&self.name).display();
                 io::Error::new(error.kind(), format!("cannot start the worker {program}: {error}"))
             })
+    }
+
+    /// The worker's command without its arguments. `root` is still empty.
+    fn command(&self, variation: &Variation, root: &Path) -> io::Result<Command> {
+        let mut command = Command::new(&self.program);
+        command.arg0(&self.name);
+        let Some(node) = variation.node() else { return Ok(command) };
+        let request = NodeRequest::new(node, root)?;
+        match &self.simulator {
+            Simulator::Commands => {
+                command.env(NODE_KEY, request.render());
+                Ok(command)
+            }
+            Simulator::Workers(simulator) => {
+                let input = root.join("begin");
+                fs::write(&input, BEGIN)?;
+                let request = NodeRequest { input: Some(input.into()), ..request };
+                let mut command = request.command(simulator, &self.name);
+                command.env(NODE_KEY, "");
+                Ok(command)
+            }
+            Simulator::Missing(why) => Err(io::Error::other(format!("there are no simulated runs: {why}"))),
+        }
     }
 }
 

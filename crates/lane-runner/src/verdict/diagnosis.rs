@@ -41,6 +41,16 @@ pub(crate) enum Cause {
     Unknown { why: String },
 }
 
+impl Cause {
+    /// The factors that are blamed.
+    pub(crate) fn factors(&self) -> &[Factor] {
+        match self {
+            Self::Each { factors } | Self::Together { factors } => factors,
+            _ => &[],
+        }
+    }
+}
+
 /// Runs experiments, one at a time.
 pub(crate) trait Experiments {
     /// Runs the base iteration with `factors` from the other one. Fails with the reason if there is no transcript.
@@ -171,7 +181,7 @@ mod tests {
     }
 
     fn cause_of(output: impl FnMut(&[Factor], u8) -> u8) -> Cause {
-        diagnose(&Factor::all().collect::<Vec<_>>(), &mut Model { output, seconds: 0 }).0
+        diagnose(&Factor::native().collect::<Vec<_>>(), &mut Model { output, seconds: 0 }).0
     }
 
     fn blames_nothing(cause: &Cause) -> bool {
@@ -180,10 +190,10 @@ mod tests {
 
     #[test]
     fn each_factor_and_each_pair_is_found() {
-        for first in Factor::all() {
+        for first in Factor::native() {
             let cause = cause_of(|changed, _| changed.contains(&first).into());
             assert_eq!(cause, Cause::Each { factors: vec![first] });
-            for second in Factor::all().filter(|second| *second > first) {
+            for second in Factor::native().filter(|second| *second > first) {
                 let cause =
                     cause_of(|changed, _| (changed.contains(&first) && changed.contains(&second)).into());
                 assert_eq!(cause, Cause::Together { factors: vec![first, second] });

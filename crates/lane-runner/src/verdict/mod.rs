@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::files::lock::Entry;
 use crate::verdict::compare::{Difference, first_difference};
 use crate::verdict::diagnosis::Diagnosis;
+use crate::verdict::simulation::Simulation;
 
 /// The result of one run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +48,8 @@ pub(crate) struct Tally {
     /// Lines about the binary file in which the runs differ.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     inspection: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    simulation: Option<Simulation>,
 }
 
 /// One run, without its transcript.
@@ -99,7 +102,14 @@ pub(crate) struct Group {
 
 impl Tally {
     pub(crate) fn new(expectation: Expectation) -> Self {
-        Self { expectation, runs: Vec::new(), texts: Vec::new(), diagnosis: None, inspection: None }
+        Self {
+            expectation,
+            runs: Vec::new(),
+            texts: Vec::new(),
+            diagnosis: None,
+            inspection: None,
+            simulation: None,
+        }
     }
 
     /// Counts the run of `variation`, which took `busy`. Runs may come in any order.
@@ -133,6 +143,20 @@ impl Tally {
         self.diagnosis = Some(diagnosis);
     }
 
+    /// The transcript of all runs, if they agree and the lane must be deterministic.
+    pub(crate) fn agreed_text(&self) -> Option<&str> {
+        let verdict = self.judge(Seed::new(0), Locked::Blessing, Skips::Allowed);
+        matches!(verdict, Verdict::Passed { .. }).then(|| self.texts[0].text.as_str())
+    }
+
+    pub(crate) fn handle_simulation(&mut self, simulation: Simulation) {
+        self.simulation = Some(simulation);
+    }
+
+    pub(crate) fn simulation(&self) -> Option<&Simulation> {
+        self.simulation.as_ref()
+    }
+
     /// Records the explanation of the mismatch that the verdict will show, if it shows one.
     pub(crate) fn inspect(&mut self, explain: impl FnOnce(&Divergence) -> Option<String>) {
         if self.mismatch().is_some() {
@@ -142,8 +166,15 @@ impl Tally {
 
     /// Adds runs of the same lane from another record.
     pub(crate) fn absorb(&mut self, other: Self) {
+        // The inspection belongs to the pair of runs that is shown.
+        if self.simulated_cause().is_none()
+            && (other.simulated_cause().is_some() || self.inspection.is_none())
+        {
+            self.inspection = other.inspection;
+        }
         self.diagnosis = self.diagnosis.take().or(other.diagnosis);
-        self.inspection = self.inspection.take().or(other.inspection);
+        self.simulation =
+            self.simulation.take().into_iter().chain(other.simulation).reduce(Simulation::merge);
         for Written { variation, text, .. } in other.texts {
             if let End::Failed(failure) = self.handle_transcript(variation, text) {
                 self.insert(Run { variation, time_ns: 0, end: End::Failed(failure), command_failure: None });
@@ -246,6 +277,7 @@ impl Tally {
         self.runs.is_sorted_by_key(|run| run.variation)
             && self.texts.iter().map(|text| text.digest).eq(self.digests().into_iter().take(TEXTS_MAX))
             && self.texts.iter().all(is_written)
+            && !matches!(&self.simulation, Some(Simulation::Differed { transcripts: [a, b], .. }) if a == b)
     }
 
     /// Judges the lane after all runs. `seed` is the seed of the runs, and `locked` the state of the lock file.
@@ -292,7 +324,9 @@ impl Tally {
                 Verdict::Failed(Finding::CanaryAgreed { run_count: self.run_count() })
             }
             (Expectation::Differ, transcript_count) => Verdict::Caught { transcript_count },
-            (Expectation::Same, 1) => judge_agreed(&self.groups()[0], seed, locked),
+            (Expectation::Same, 1) if self.simulated_cause().is_none() => {
+                judge_agreed(&self.groups()[0], seed, locked)
+            }
             (Expectation::Same, _) => Verdict::Failed(Finding::Diverged(Box::new(self.divergence()))),
         }
     }
@@ -312,19 +346,42 @@ impl Tally {
         self.texts.iter().map(group).collect()
     }
 
+    /// The diagnosis and the transcripts of the simulated runs, if they blame a factor that the native runs do not.
+    fn simulated_cause(&self) -> Option<(&Diagnosis, &[String; 2])> {
+        let Some(Simulation::Differed { diagnosis, transcripts }) = &self.simulation else { return None };
+        let known = self.diagnosis.as_ref().map_or(&[][..], |native| native.cause.factors());
+        diagnosis
+            .cause
+            .factors()
+            .iter()
+            .any(|factor| !known.contains(factor))
+            .then_some((diagnosis, transcripts))
+    }
+
     fn divergence(&self) -> Divergence {
-        let mut groups = self.groups().into_iter();
-        let pair = groups.next().zip(groups.next());
-        let (first, second) = pair.expect("the first two different transcripts must be kept");
+        let simulated = self.simulated_cause();
+        let (first, second, rest_count) = if let Some((diagnosis, [first, second])) = simulated {
+            let group = |variation, text: &String| Group { variation, run_count: 1, text: text.clone() };
+            (group(diagnosis.base, first), group(diagnosis.other, second), 0)
+        } else {
+            let mut groups = self.groups().into_iter();
+            let pair = groups.next().zip(groups.next());
+            let (first, second) = pair.expect("the first two different transcripts must be kept");
+            let rest_count = self.run_count() - first.run_count - second.run_count;
+            (first, second, rest_count)
+        };
         let difference =
             first_difference(&first.text, &second.text).expect("texts with different digests must differ");
-        let rest_count = self.run_count() - first.run_count - second.run_count;
+        let is_shown = |simulation: &Simulation| {
+            simulated.is_some() || !matches!(simulation, Simulation::Differed { .. })
+        };
         Divergence {
             first,
             second,
             difference,
             rest_count,
             diagnosis: self.diagnosis.clone(),
+            simulation: self.simulation.clone().filter(is_shown),
             inspection: self.inspection.clone(),
         }
     }
@@ -431,6 +488,18 @@ pub(crate) struct Divergence {
     pub(crate) diagnosis: Option<Diagnosis>,
     /// Lines about the binary file in which the runs differ.
     pub(crate) inspection: Option<String>,
+    /// If the simulated runs differ, `first` and `second` are those runs. `diagnosis` is always about native runs.
+    pub(crate) simulation: Option<Simulation>,
+}
+
+impl Divergence {
+    /// The diagnosis of `first` and `second`, if they are simulated runs.
+    pub(crate) fn simulated(&self) -> Option<&Diagnosis> {
+        match &self.simulation {
+            Some(Simulation::Differed { diagnosis, .. }) => Some(diagnosis),
+            _ => None,
+        }
+    }
 }
 
 /// Number of different transcripts to keep per lane. Two are shown; for the others the digests are enough.
@@ -438,5 +507,6 @@ const TEXTS_MAX: usize = 8;
 
 pub(crate) mod compare;
 pub(crate) mod diagnosis;
+pub(crate) mod simulation;
 #[cfg(test)]
 mod tests;

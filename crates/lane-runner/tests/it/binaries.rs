@@ -37,7 +37,7 @@ fn diffoscope_gets_both_versions() {
 }
 
 #[test]
-#[cfg(all(feature = "archives", target_os = "linux"))]
+#[cfg(all(feature = "check", target_os = "linux"))]
 fn tar_member_is_named() {
     let tar = "tar --mtime=@0 -c";
     for (script, line) in [
@@ -52,12 +52,12 @@ fn tar_member_is_named() {
         compare(&Project::after(&format!("touch x y; {script}"))).check(1, &[line]);
     }
     Project::after("touch x; chmod 644 x")
-        .check(&format!("-- {tar}f - x"))
+        .check(&format!("--native -- {tar}f - x"))
         .check(1, &["  stdout differs", "member x: mode 644 / 640\n"]);
 }
 
 #[test]
-#[cfg(feature = "archives")]
+#[cfg(feature = "check")]
 fn zip_member_is_named() {
     let project = Project::repository("echo 1 >x; echo 1 >y");
     let archive = "git archive --format=zip HEAD";
@@ -67,7 +67,7 @@ fn zip_member_is_named() {
 }
 
 #[test]
-#[cfg(all(feature = "archives", target_os = "linux"))]
+#[cfg(all(feature = "check", target_os = "linux"))]
 fn elf_section_is_named() {
     let project = Project::after(
         r##"for name in a b; do

@@ -11,7 +11,7 @@ const NOTHING: &str = "nothing varied: hash order, threads, a clock or randomnes
 #[track_caller]
 fn check_cause(setup: &str, script: &str, cause: &str) {
     let project = Project::after("touch -t 202001010000 a b c");
-    let ran = project.shell(&format!("{setup}\nsamestep-check --iterations 2 -- sh -c '{script}'"));
+    let ran = project.shell(&format!("{setup}\nsamestep-check --iterations 2 --native -- sh -c '{script}'"));
     ran.check(1, &["the first line that differs is line 2:", &format!("  cause: differs with {cause}\n")]);
     let commands = ran.stdout.lines().filter(|line| line.starts_with("    samestep-check --show "));
     let shown: Vec<Ran> = commands.map(|line| project.shell(&format!("{setup}\n{line}"))).collect();
@@ -109,7 +109,7 @@ fn mismatch_that_happens_once_blames_no_variation() {
 
 #[test]
 fn clock_is_not_taken_for_the_time_zone() {
-    Project::new().check("-- date").check(1, &[&format!("cause: differs with {NOTHING}\n")]);
+    Project::new().check("--native -- date").check(1, &[&format!("cause: differs with {NOTHING}\n")]);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Runs the fixture program in its own directory.
 
+use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -51,6 +52,7 @@ impl Workspace {
             .args(words)
             .env_remove("SAMESTEP_REQUIRE")
             .env_remove("CARGO_TARGET_DIR")
+            .env("PATH", path_without_simulator())
             .env("SAMESTEP_COMMAND", "lanes")
             .envs(environment.iter().copied())
             .current_dir(self.path())
@@ -101,6 +103,15 @@ impl std::fmt::Display for Ran {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "exit code {:?}\n-- stdout\n{}\n-- stderr\n{}", self.code, self.stdout, self.stderr)
     }
+}
+
+/// An installed `samestep-check` would change the diagnoses.
+#[expect(clippy::disallowed_methods, reason = "the lanes need the tools of the machine")]
+fn path_without_simulator() -> OsString {
+    let inherited = std::env::var_os("PATH").unwrap();
+    let paths =
+        std::env::split_paths(&inherited).filter(|directory| !directory.join("samestep-check").exists());
+    std::env::join_paths(paths).unwrap()
 }
 
 /// No variable names the path of an example, but its directory is next to that of the tests.

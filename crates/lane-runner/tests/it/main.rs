@@ -12,6 +12,8 @@ mod planted;
 mod products;
 mod project;
 mod reports;
+#[cfg(all(feature = "check", target_os = "linux"))]
+mod simulated;
 mod soak;
 mod subjects;
 mod unruly;

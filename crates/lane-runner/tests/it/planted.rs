@@ -63,7 +63,7 @@ fn hash_map_order_is_caught() {
 
 #[test]
 fn address_order_is_caught() {
-    check_caught("planted/address-order", "node|number=", "the heap layout (the order of addresses)\n");
+    check_caught("planted/address-order", "nodes|numbers=", "the heap layout (the order of addresses)\n");
 }
 
 #[test]

@@ -22,8 +22,9 @@ fn failure_in_every_run_is_no_success() {
 fn archive_is_caught_unless_it_is_reproducible() {
     let project = Project::after("mkdir src; echo 1 >src/a; echo 2 >src/b");
     project.check("--output a.tar -- tar cf a.tar src").check(1, &["the modification times of files"]);
+    let tar = "tar --sort=name --mtime=@0 --mode=go=rX --owner=0 --group=0 -cf - src";
     project
-        .shell("samestep-check --iterations 6 -- tar --sort=name --mtime=@0 --mode=go=rX -cf - src")
+        .shell(&format!("samestep-check --iterations 6 -- {tar}"))
         .check(0, &["canary/hash-order  2 runs", "  6 runs"]);
 }
 

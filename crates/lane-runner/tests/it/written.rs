@@ -31,7 +31,7 @@ fn pass_names_the_things_that_it_left_out() {
         &[
             "\ncompared: exit code, standard output, standard error; page\n",
             "\nnot compared: __pycache__, log, which",
-            "\nnot varied: the date, the host name",
+            "\nnot varied: PATH, the installed programs",
             "\nnot varied: data, untracked",
         ],
     );

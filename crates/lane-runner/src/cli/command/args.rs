@@ -22,7 +22,10 @@ use crate::suite::is_lane_name;
 /// times and modes, heap contents, environment, CPU affinity and thread count. The exit code, standard output, standard
 /// error and the written files must be equal in all runs.
 ///
-/// Not varied: the date, the host name, the kernel, PATH, the user of `whoami` and the number of installed CPUs.
+/// On Linux x86-64, further runs on simulated nodes vary the date, the host name, the kernel release, the user, the
+/// number of CPUs, the order of directory entries, inode numbers, addresses, random bytes and the order of threads.
+///
+/// Not varied: PATH, the installed programs and the CPU model.
 #[derive(Debug, Parser)]
 #[command(
     name = "samestep-check",
@@ -122,6 +125,12 @@ pub(super) struct Runs {
     /// With --show: take one condition from iteration K, as in `time-zone=1`. May be repeated
     #[arg(long = "vary", value_name = "NAME=K", requires = "show")]
     overrides: Vec<Override>,
+    /// With --show: make the run on a simulated node
+    #[arg(long, requires = "show")]
+    simulated: bool,
+    /// Make no simulated runs, so that the date, the host name and the kernel's other answers are not varied
+    #[arg(long, conflicts_with = "simulated")]
+    pub(super) native: bool,
     /// The name in reports and in the lock file, such as `site/build` [default: derived from the command]
     #[arg(long, value_name = "NAME", value_parser = parse_name)]
     pub(super) name: Option<String>,
@@ -180,6 +189,8 @@ impl From<Runs> for RunArgs {
             variations,
             show,
             overrides,
+            simulated,
+            native: _,
             name: _,
             lock,
             bless,
@@ -193,6 +204,7 @@ impl From<Runs> for RunArgs {
             variations,
             show,
             overrides,
+            simulated,
             timeout,
             lock,
             bless,

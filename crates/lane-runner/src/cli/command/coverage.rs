@@ -10,6 +10,7 @@ use crate::command::guard::Guard;
 use crate::command::job::{Compare, Job};
 use crate::command::written::Written;
 use crate::record::Coverage;
+use crate::verdict::simulation::Simulation;
 
 /// The facts of a check that are known before its runs.
 pub(super) struct Scope<'a> {
@@ -37,7 +38,7 @@ pub(super) fn record(journal: &Path, written: &Written) -> io::Result<()> {
 
 impl Scope<'_> {
     /// The coverage of the runs in `journal`.
-    pub(super) fn coverage(&self, journal: &Path) -> Coverage {
+    pub(super) fn coverage(&self, journal: &Path, simulation: Option<&Simulation>) -> Coverage {
         let mut written = Written::default();
         for line in fs::read_to_string(journal).unwrap_or_default().lines() {
             let [compared, not_compared]: [Vec<OsString>; 2] = serde_json::from_str(line).unwrap_or_default();
@@ -47,7 +48,14 @@ impl Scope<'_> {
         Coverage {
             compared: self.compared(&written),
             not_compared: self.not_compared(&written),
-            not_varied: self.not_varied(&written),
+            not_varied: [not_simulated(simulation), self.not_varied(&written)].concat(),
+            simulated: match simulation {
+                Some(Simulation::Agreed { run_count, .. }) => Some(format!(
+                    "{run_count} runs agree, with other dates, host names, kernel releases, users, numbers of CPUs, \
+                     directory orders, inode numbers, addresses, random bytes and thread orders"
+                )),
+                _ => None,
+            },
         }
     }
 
@@ -78,10 +86,7 @@ impl Scope<'_> {
     }
 
     fn not_varied(&self, written: &Written) -> Vec<String> {
-        let mut lines = vec![
-            "the date, the host name, the kernel and PATH".to_owned(),
-            "the user of `whoami` and the number of installed CPUs: only USER, LOGNAME and the CPU affinity vary".to_owned(),
-        ];
+        let mut lines = vec!["PATH, the installed programs and the CPU model".to_owned()];
         if !self.guard.shows_copy() {
             lines.push(
                 "files that the command reads at the original's path: that needs a mount namespace"
@@ -101,6 +106,30 @@ impl Scope<'_> {
         }
         lines
     }
+}
+
+/// The things that lack a variation because of the result of the simulated runs.
+fn not_simulated(simulation: Option<&Simulation>) -> Vec<String> {
+    let why = match simulation {
+        Some(Simulation::Differed { .. } | Simulation::Agreed { deviating_line: None, .. }) => {
+            return Vec::new();
+        }
+        Some(Simulation::Agreed { deviating_line: Some(line), .. }) => {
+            return vec![format!(
+                "perhaps a part of the command: its simulated runs differ from the native ones in line {line}, as \
+                 `--show 0 --simulated` shows"
+            )];
+        }
+        Some(Simulation::Unavailable { why }) => Some(why),
+        None => None,
+    };
+    let factors =
+        "the date, the host name, the kernel release, the user of `whoami` and the number of installed CPUs";
+    // Shards can have different reasons, and a merged report has only their common lines.
+    [factors.to_owned()]
+        .into_iter()
+        .chain(why.map(|why| format!("these need simulated runs, but {why}")))
+        .collect()
 }
 
 /// The first few of `paths` in one line.

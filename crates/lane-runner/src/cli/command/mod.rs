@@ -33,6 +33,7 @@ use crate::command::scan::Listing;
 use crate::command::transcribe::Masks;
 use crate::report::ReportFile;
 use crate::run::process::{Print, Spawner};
+use crate::run::simulator::Simulator;
 use crate::run::{interrupt, reaper, worker};
 use crate::stdout::{escape_controls, try_print};
 use crate::suite::Suite;
@@ -58,6 +59,8 @@ pub(crate) fn main() -> Result<ExitCode, Box<dyn Error>> {
 
 fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, Box<dyn Error>> {
     let given_name = runs.name.take();
+    let simulator =
+        if runs.native { Simulator::Missing("`--native` turns them off") } else { Simulator::Commands };
     let args = RunArgs::from(runs);
     if args.bless && subject.compare == Compare::Files && subject.outputs.is_empty() {
         return Err("the lock file would cover only the exit code: name the files with `--output`".into());
@@ -78,7 +81,7 @@ fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, B
     };
 
     interrupt::catch()?;
-    let spawner = Spawner::new(args.timeout.unwrap_or(TIMEOUT), Print::Kept)?;
+    let spawner = Spawner::new(args.timeout.unwrap_or(TIMEOUT), Print::Kept)?.with_simulator(simulator);
     let directory = spawner.create_directory(None)?;
     let (command, typed) = (command_of(&args, given_name.as_deref()), subject.render());
     let name = given_name.unwrap_or_else(|| name_of(subject, &project, bytes));

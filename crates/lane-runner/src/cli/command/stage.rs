@@ -24,6 +24,8 @@ use crate::plan::variation::Variation;
 use crate::record::Coverage;
 use crate::run::environment::create_private;
 use crate::run::process::Spawner;
+use crate::run::simulator::NodeRequest;
+use crate::verdict::simulation::Simulation;
 use crate::verdict::{Divergence, Outcome};
 
 /// The lane of `samestep-check`.
@@ -140,6 +142,7 @@ impl Lane for StagedLane {
         let mut tree = scan_copy(&self.path(SNAPSHOT))?;
         self.products.iter().for_each(|name| tree.remove(name.as_ref()));
         let uncopied: Vec<PathBuf> = self.uncopied.iter().map(Into::into).collect();
+        let node = NodeRequest::of_worker();
         let run = Run {
             job: &self.job,
             project: &project,
@@ -148,6 +151,7 @@ impl Lane for StagedLane {
             guard: self.guard,
             stage: Some(self.stage.as_ref()),
             input: input.as_deref(),
+            node: node.as_ref(),
         };
         let made = run.make(transcript)?;
         if self.is_trial {
@@ -157,7 +161,7 @@ impl Lane for StagedLane {
         } else {
             coverage::record(&self.path(JOURNAL), &made.written)?;
             // Without a sample, a report only lacks some details.
-            let _ = samples::keep(&self.path(SAMPLES), transcript.text(), &made.contents);
+            let _ = samples::keep(&self.path(SAMPLES), transcript.text(), &made.contents, node.is_some());
         }
         made.result()
     }
@@ -174,8 +178,8 @@ impl Inspector for StageInspector<'_> {
         inspect::explain(&self.lane.path(SAMPLES), divergence)
     }
 
-    fn coverage(&self) -> Coverage {
-        self.scope.coverage(&self.lane.path(JOURNAL))
+    fn coverage(&self, simulation: Option<&Simulation>) -> Coverage {
+        self.scope.coverage(&self.lane.path(JOURNAL), simulation)
     }
 }
 

@@ -43,7 +43,6 @@ fn a_hundred_runs_see_every_value() {
     expect_test::expect![[r#"
         CPUs: 4
         age added to a command's files: 5
-        creation order of a command's files: 3
         current directory: 100
         extra environment: 94
         file system of temporary files: 2
@@ -52,11 +51,12 @@ fn a_hundred_runs_see_every_value() {
         home directory (HOME, XDG_*): 100
         locale (LANG, LC_ALL): 5
         modes of a command's files: 5
+        order of a command's files: 3
         temporary directory (TMPDIR): 100
         thread counts (RAYON_NUM_THREADS, ..): 5
         time zone (TZ): 8
         umask: 4
-        user (USER, LOGNAME): 3"#]]
+        user: 3"#]]
     .assert_eq(&counts.join("\n"));
 }
 

@@ -14,10 +14,16 @@ pub(crate) fn write_sides(divergence: &Divergence, lane: &str, page: &mut String
     let line_count = sides.iter().map(Vec::len).max().unwrap_or_default();
     let marked = difference.line_number;
     let start = marked.saturating_sub(LINES_BEFORE).max(1);
+    let is_simulated = divergence.simulated().is_some();
+    let rest = if is_simulated {
+        String::new()
+    } else {
+        format!(" {rest_count} more runs match neither transcript.")
+    };
     let end = line_count.max(marked).min(marked + LINES_AFTER);
     write!(
         page,
-        "<p>The first difference is in line {marked}. {rest_count} more runs match neither transcript.</p>\n\
+        "<p>The first difference is in line {marked}.{rest}</p>\n\
          <div class=\"scroll tall\" tabindex=\"0\" role=\"region\" aria-label=\"both transcripts of {}\">\n\
          <table class=\"sides\">\n<colgroup><col class=\"at\"><col><col></colgroup>\n<thead><tr>\
          <th scope=\"col\">Line</th>",
@@ -25,8 +31,8 @@ pub(crate) fn write_sides(divergence: &Divergence, lane: &str, page: &mut String
     )
     .expect(WRITES);
     for group in [first, second] {
-        write!(page, "<th scope=\"col\">Iteration {} ({} runs)</th>", group.variation, group.run_count)
-            .expect(WRITES);
+        let runs = if is_simulated { "simulated".to_owned() } else { format!("{} runs", group.run_count) };
+        write!(page, "<th scope=\"col\">Iteration {} ({runs})</th>", group.variation).expect(WRITES);
     }
     page.push_str("</tr></thead>\n<tbody>\n");
     write_gap(start - 1, "equal lines above", page);

@@ -98,7 +98,7 @@ fn divergence_is_rendered() {
               differences between the processes (iteration 0 / iteration 2)
                 time zone (TZ): UTC / AoE12
                 locale (LANG, LC_ALL): C / de_DE.UTF-8
-                user (USER, LOGNAME): ann / root
+                user: ann / root
                 umask: 022 / 002
                 heap fill (MALLOC_PERTURB_): 0 / 85
                 heap blocks before the lane: 254 in layout 0 / 868 in layout 2
@@ -108,7 +108,7 @@ fn divergence_is_rendered() {
                 home directory (HOME, XDG_*): home0 / home2xx
                 temporary directory (TMPDIR): t0 / t2xx
                 age added to a command's files: 0 s / 3 s
-                creation order of a command's files: ascending / rotated
+                order of a command's files: ascending / rotated
                 modes of a command's files: as in the original / umask 002
                 and between any two processes: hash seeds, addresses, process ids, directory names, wall time
               reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 2
@@ -195,7 +195,7 @@ fn skipped_lane_is_rendered() {
               differences between the processes (iteration 0 / iteration 1)
                 time zone (TZ): UTC / Asia/Kathmandu
                 locale (LANG, LC_ALL): C / en_US.UTF-8
-                user (USER, LOGNAME): ann / build-user
+                user: ann / build-user
                 umask: 022 / 077
                 heap fill (MALLOC_PERTURB_): 0 / 255
                 heap blocks before the lane: 254 in layout 0 / 121 in layout 1
@@ -206,7 +206,7 @@ fn skipped_lane_is_rendered() {
                 home directory (HOME, XDG_*): home0 / home1x
                 temporary directory (TMPDIR): t0 / t1x
                 age added to a command's files: 0 s / 34560007 s
-                creation order of a command's files: ascending / descending
+                order of a command's files: ascending / descending
                 modes of a command's files: as in the original / umask 027
                 and between any two processes: hash seeds, addresses, process ids, directory names, wall time
               reproduce: cargo xtask determinism --lane a/b --seed 1 --variation 0 --variation 1

@@ -1,9 +1,9 @@
 //! Explains the difference between two versions of a binary file, which a transcript shows only as escaped bytes.
 
 mod diffoscope;
-#[cfg(feature = "archives")]
+#[cfg(feature = "check")]
 mod formats;
-#[cfg(feature = "archives")]
+#[cfg(feature = "check")]
 mod members;
 pub(super) mod samples;
 
@@ -28,7 +28,7 @@ pub(super) fn explain(samples: &Path, divergence: &Divergence) -> Option<String>
         let mut text =
             format!("  {label} differs from offset {offset} on (iteration {first} / iteration {second})\n");
         let mut details = Vec::new();
-        #[cfg(feature = "archives")]
+        #[cfg(feature = "check")]
         details.extend(members::differences(&left, &right));
         details.extend(diffoscope::run(&paths, samples).unwrap_or_default());
         for line in details {

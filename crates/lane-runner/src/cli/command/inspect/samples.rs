@@ -7,12 +7,18 @@ use std::path::{Path, PathBuf};
 use xxhash_rust::xxh3::xxh3_128;
 
 use crate::command::transcribe::Content;
+use crate::plan::factor::Factor;
 
 /// Copies the binary ones of `contents` into the directory `samples`, unless it has those of an equal `transcript`.
-pub(crate) fn keep(samples: &Path, transcript: &str, contents: &[(String, Content)]) -> io::Result<()> {
+pub(crate) fn keep(
+    samples: &Path,
+    transcript: &str,
+    contents: &[(String, Content)],
+    is_simulated: bool,
+) -> io::Result<()> {
     fs::create_dir_all(samples)?;
-    if fs::read_dir(samples)?.count() >= TRANSCRIPTS_MAX
-        || fs::create_dir(samples.join(name(transcript))).is_err()
+    let count_max = TRANSCRIPTS_MAX + if is_simulated { SIMULATED_TRANSCRIPTS_MAX } else { 0 };
+    if fs::read_dir(samples)?.count() >= count_max || fs::create_dir(samples.join(name(transcript))).is_err()
     {
         return Ok(());
     }
@@ -50,6 +56,8 @@ fn is_binary(content: impl io::Read) -> io::Result<bool> {
 
 /// A report shows the first two transcripts, but parallel runs end in any order.
 const TRANSCRIPTS_MAX: usize = 4;
+/// The base run, one with all factors, one with each, and one with those of the cause.
+const SIMULATED_TRANSCRIPTS_MAX: usize = Factor::SIMULATED.len() + 3;
 const RUN_BYTES_MAX: u64 = 256 << 20;
 /// The length of the start in which a binary file has a zero byte.
 const START_BYTES: u64 = 4096;

@@ -1,0 +1,27 @@
+//! `samestep-check`: checks a command or a test for determinism.
+//!
+//! Only this program links the simulator. The library starts it as a process, so no lane binary links it.
+
+#![forbid(unsafe_code)]
+
+#[cfg(all(feature = "check", target_os = "linux"))]
+mod node;
+
+use std::env;
+use std::process::ExitCode;
+
+#[cfg(all(feature = "check", target_os = "linux"))]
+use node::run;
+use samestep_lane_runner::NodeRequest;
+
+fn main() -> ExitCode {
+    let Some((request, words)) = NodeRequest::parse(env::args_os().skip(1)) else {
+        return samestep_lane_runner::check_main();
+    };
+    request.answer(run(&request, &words))
+}
+
+#[cfg(not(all(feature = "check", target_os = "linux")))]
+fn run(_: &NodeRequest, _: &[std::ffi::OsString]) -> Result<u8, String> {
+    Err("they need Linux, and `samestep-check` with its default features".to_owned())
+}
