@@ -34,6 +34,8 @@ impl Simulator {
 }
 
 /// The settings of one simulated run. It is the first argument of the subcommand, as JSON. The command follows.
+///
+/// It is public only for the program of this package, and no part of the API.
 #[doc(hidden)]
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeRequest {

@@ -83,9 +83,13 @@ impl Search<'_, '_> {
         failure: Option<String>,
         native: Option<&str>,
     ) -> Result<Simulation, String> {
-        // A command that fails on any node would agree with itself.
-        for other in if failure.is_none() { others } else { &[] } {
-            if self.differs(*other, &Factor::SIMULATED)? {
+        for other in others {
+            let run = self.run(*other, &Factor::SIMULATED)?;
+            // Two failures suggest that the command cannot run on any node.
+            if failure.is_some() && run.failure.is_some() {
+                break;
+            }
+            if run.text != self.text {
                 self.check_base()?;
                 let (other, cause) = self.narrow(*other)?;
                 return self.confirm(other, cause);

@@ -32,6 +32,8 @@ fn each_variation_is_named_alone() {
         ("test $(date +%Y) -lt 2033 || echo expired", "the date"),
         ("uname -n", "the host name"),
         ("getent hosts $(uname -n) | grep -c laptop; true", "the host name"),
+        // Only the base run fails.
+        ("test $(uname -r)$(uname -n) != 6.1.0laptop", "the host name, and also with the kernel release"),
         ("uname -r", "the kernel release"),
         ("whoami", "the user name"),
         ("stat -c %u a", "the user name"),
