@@ -2,6 +2,7 @@
 //!
 //! An unpark passes the state of the process to the next thread, so the running thread needs no lock for it.
 
+use std::hint::black_box;
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use crate::linux::kernel::ThreadId;
@@ -27,17 +28,42 @@ impl<T> Parker<T> {
     }
 
     pub(super) fn unpark(&self, wake_reason: WakeReason, state: T) {
-        *self.token.lock().unwrap_or_else(PoisonError::into_inner) = Some((wake_reason, state));
-        self.has_token.notify_one();
+        without_traces(|| {
+            *self.token.lock().unwrap_or_else(PoisonError::into_inner) = Some((wake_reason, state));
+            self.has_token.notify_one();
+        });
     }
 
     pub(super) fn park(&self) -> (WakeReason, T) {
-        let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
-        loop {
-            if let Some(token) = token.take() {
-                return token;
+        without_traces(|| {
+            let mut token = self.token.lock().unwrap_or_else(PoisonError::into_inner);
+            loop {
+                if let Some(token) = token.take() {
+                    return token;
+                }
+                token = self.has_token.wait(token).unwrap_or_else(PoisonError::into_inner);
             }
-            token = self.has_token.wait(token).unwrap_or_else(PoisonError::into_inner);
-        }
+        })
     }
 }
+
+/// Calls `f`, and then overwrites the frames that it has left on the stack.
+///
+/// The machine's timing decides whether a lock waits, and so the contents of those frames. They would reappear in the
+/// unused slots of the program's frames, which the detection of spin loops compares.
+fn without_traces<R>(f: impl FnOnce() -> R) -> R {
+    #[inline(never)]
+    fn call<R>(f: impl FnOnce() -> R) -> R {
+        f()
+    }
+    #[inline(never)]
+    fn overwrite() {
+        black_box(&mut [0_u8; FRAMES_BYTES_MAX]);
+    }
+    let result = call(f);
+    overwrite();
+    result
+}
+
+/// More than the unoptimized frames of a lock and a wait.
+const FRAMES_BYTES_MAX: usize = 2048;

@@ -109,8 +109,23 @@ pub(super) fn in_kernel_without_call<R>(f: impl FnOnce() -> R) -> R {
     let result = f();
     // SAFETY: as above.
     unsafe { errno.write(saved) };
+    clear_scratch_registers();
     select(IN_PROGRAM);
     result
+}
+
+/// The machine's timing decides the values that a wait leaves in these. The detection of spin loops must not see them.
+#[inline]
+fn clear_scratch_registers() {
+    // SAFETY: there is no instruction. The compiler only loads the registers.
+    unsafe {
+        std::arch::asm!(
+            "",
+            in("rax") 0_u64, in("rcx") 0_u64, in("rdx") 0_u64, in("rsi") 0_u64, in("rdi") 0_u64,
+            in("r8") 0_u64, in("r9") 0_u64, in("r10") 0_u64, in("r11") 0_u64,
+            options(nomem, nostack, preserves_flags),
+        );
+    }
 }
 
 /// Answers a system call that the program makes by a function of ours, as the C library returns it: -1 with an error
