@@ -120,5 +120,10 @@ const ASSEMBLED: &[(&str, &str)] = &[
 ];
 
 /// Crates that are a part of one focused crate, but useful alone. No other focused crate may depend on them.
-const LOWER_LAYERS: &[(&str, &str)] =
-    &[("lmdb-replay", "lmdb-log"), ("lmdb-replay", "noun"), ("sim", "oracle"), ("uring-rt", "local-sync")];
+const LOWER_LAYERS: &[(&str, &str)] = &[
+    ("guest", "guest-kernel"),
+    ("lmdb-replay", "lmdb-log"),
+    ("lmdb-replay", "noun"),
+    ("sim", "oracle"),
+    ("uring-rt", "local-sync"),
+];

@@ -15,11 +15,12 @@ use samestep_provider_traits::simulator;
 
 use crate::error::Unsupported;
 use crate::linux::affinity::SharedProcessor;
+use crate::linux::link::Link;
 use crate::linux::patch::Table;
 use crate::linux::sys::{
     CANNOT_MAP_CODE, REQUEST_BYTES, Request, SERVER_ARGUMENT, SERVER_VARIABLE, SUPPORTED, layout,
 };
-use crate::linux::wire::{Link, Reply, Start, Turn};
+use crate::linux::wire::{Reply, Start, Turn};
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.

@@ -1,12 +1,13 @@
 //! Programs on Linux, x86-64 and glibc. Each run has two sides, which take turns over [`wire`].
 
-mod wire;
+use samestep_guest_kernel::{kernel, wire};
+
+mod link;
 
 // The instructions that a program must not run unobserved. The test finds them, and the program patches them.
 mod patch;
 
-// In the program's process, from the bottom up: a kernel without I/O, the threads that share it, and all unsafe code.
-mod kernel;
+// In the program's process, from the bottom up: the threads that share the kernel, and all unsafe code.
 mod process;
 mod sys;
 

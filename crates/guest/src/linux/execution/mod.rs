@@ -101,7 +101,7 @@ pub(crate) async fn execute<P: Providers>(
                     table.inspect(|table| table.add_thread_sites());
                 }
                 Reply::Decisions(decision.make(
-                    &providers,
+                    |kind, bound| providers.decide(kind, bound),
                     &mut rarity,
                     DECISIONS_AHEAD[usize::from(inspected.is_some())],
                 ))

@@ -67,7 +67,11 @@ pub(super) async fn prepare<P: Providers>(
             identity,
             address: host.address,
             has_chaos: host.has_chaos,
-            work_unit: if host.has_chaos { Decision::work_unit(providers) } else { Duration::ZERO },
+            work_unit: if host.has_chaos {
+                Decision::work_unit(|kind, bound| providers.decide(kind, bound))
+            } else {
+                Duration::ZERO
+            },
             published: settings.published.clone(),
             has_linux_keep_alive: settings.has_linux_keep_alive,
             shares: shares.into_iter().map(|share| share.into_os_string().into_vec()).collect(),

@@ -15,8 +15,9 @@ use std::mem::take;
 use std::sync::Arc;
 
 use crate::linux::kernel::{self, Effect, Files, Kernel, SIGPIPE, SignalAction, ThreadId};
+use crate::linux::link::Link;
 use crate::linux::wire::{
-    BlockedThread, Decision, ExitReason, Link, Reply, Report, Stack, Start, Step, Stream, Turn,
+    BlockedThread, Decision, ExitReason, Reply, Report, Stack, Start, Step, Stream, Turn,
 };
 pub(crate) use page_cache::{PAGE_BYTES, PageCache, PageCaches};
 use parker::{Parker, WakeReason};

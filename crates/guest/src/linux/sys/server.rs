@@ -20,7 +20,7 @@ use rustix::process::{
 
 use super::functions::host_vdso;
 use super::{auxv, dispatch, image, startup};
-use crate::linux::wire::PipeEnds;
+use crate::linux::link::PipeEnds;
 
 /// A message to the server. The reply is an `i32`, and a `u64` with the CPU microseconds of the processes that it reaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,9 +13,10 @@ use super::functions::{reports, threads};
 use super::server::Constructor;
 use super::{auxv, calls, dispatch, executable, functions, heap, sites, stack, watchdog};
 use crate::linux::kernel::STACK_BYTES;
+use crate::linux::link::{Link, PipeEnds};
 use crate::linux::patch::Group;
 use crate::linux::process::{self, Machine, Threads};
-use crate::linux::wire::{Code, Link, PipeEnds, Start};
+use crate::linux::wire::{Code, Start};
 
 unsafe extern "C" {
     static environ: *mut *mut c_char;

@@ -13,9 +13,10 @@ use super::machine::memory::{self, Request};
 use super::machine::{context, hosts, vdso};
 use super::{calls, heap, image, sites};
 use crate::linux::kernel::{Next, ThreadId};
+use crate::linux::link::Link;
 use crate::linux::patch::{EXECUTABLE_TABLE, Group, TABLE_BYTES};
 use crate::linux::process::{self, Machine, Threads, with_kernel};
-use crate::linux::wire::{Code, ExitReason, Link, Start};
+use crate::linux::wire::{Code, ExitReason, Start};
 
 /// The state that all processes share, besides the kernel.
 struct Program {

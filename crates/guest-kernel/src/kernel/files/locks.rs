@@ -1,0 +1,182 @@
+//! Locks on files of the disk: those of flock(2) on whole files, and those of fcntl(2) on ranges of bytes.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use super::event::EventCounter;
+use super::{FileId, Files, Kind};
+use crate::wire::Errno;
+
+/// The holder of a lock on a range.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LockOwner {
+    /// A process, for `F_SETLK`.
+    Process(u32),
+    /// An open file, for `F_OFD_SETLK` and flock(2).
+    File(FileId),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lock {
+    pub owner: LockOwner,
+    /// Bytes. `u64::MAX` is the end of every file.
+    pub range: Range<u64>,
+    pub is_exclusive: bool,
+}
+
+/// Locks by inode number.
+#[derive(Debug, Default)]
+pub(super) struct LockTable {
+    files: BTreeMap<u64, Vec<Lock>>,
+}
+
+impl Files {
+    /// Takes or changes the lock of flock(2), which belongs to the open file. `None` releases it.
+    pub fn flock(&mut self, id: FileId, is_exclusive: Option<bool>) -> Result<(), Errno> {
+        let (inode, owner) = (self.stat(id).inode, LockOwner::File(id));
+        // Like Linux, releases the old lock before it takes the new one.
+        if self.whole_locks.release(inode, owner, &ALL_BYTES) {
+            self.wake_sleepers();
+        }
+        let lock = is_exclusive.map(|is_exclusive| Lock { owner, range: ALL_BYTES, is_exclusive });
+        lock.map_or(Ok(()), |lock| self.whole_locks.take(inode, lock))
+    }
+
+    /// Takes a lock on a range, or changes one there. `EAGAIN` if another owner has one that forbids it.
+    pub fn lock_range(&mut self, id: FileId, lock: Lock) -> Result<(), Errno> {
+        self.range_locks.take(self.stat(id).inode, lock)?;
+        // An exclusive lock may have become a shared one.
+        self.wake_sleepers();
+        Ok(())
+    }
+
+    pub fn release_range(&mut self, id: FileId, owner: LockOwner, range: &Range<u64>) {
+        if self.range_locks.release(self.stat(id).inode, owner, range) {
+            self.wake_sleepers();
+        }
+    }
+
+    /// The first lock that forbids this one.
+    pub fn conflicting_lock(&self, id: FileId, lock: &Lock) -> Option<Lock> {
+        self.range_locks.conflict(self.stat(id).inode, lock).cloned()
+    }
+
+    /// A file without a descriptor, which is ready when a lock is released or a FIFO is opened. The caller releases it.
+    pub fn add_sleeper(&mut self) -> FileId {
+        let sleeper = self.add(Kind::Event(EventCounter::default()));
+        self.sleepers.push(sleeper);
+        sleeper
+    }
+
+    /// Releases the locks that end with an open file.
+    pub(super) fn release_locks_of(&mut self, inode: u64, id: FileId) {
+        self.whole_locks.release(inode, LockOwner::File(id), &ALL_BYTES);
+        self.range_locks.release(inode, LockOwner::File(id), &ALL_BYTES);
+        self.wake_sleepers();
+    }
+
+    /// Releases a process's locks on a file. Linux does so when the process closes any of its descriptors.
+    pub fn release_locks_of_process(&mut self, id: FileId, process: u32) {
+        self.release_range(id, LockOwner::Process(process), &ALL_BYTES);
+    }
+
+    pub(super) fn wake_sleepers(&mut self) {
+        for sleeper in std::mem::take(&mut self.sleepers) {
+            if let Some(Kind::Event(event)) = self.open.get_mut(&sleeper).map(|file| &mut file.kind) {
+                event.add(1);
+            }
+            self.touch(sleeper);
+        }
+    }
+}
+
+impl LockTable {
+    fn conflict(&self, file: u64, lock: &Lock) -> Option<&Lock> {
+        self.files.get(&file)?.iter().find(|held| held.forbids(lock))
+    }
+
+    fn take(&mut self, file: u64, lock: Lock) -> Result<(), Errno> {
+        if self.conflict(file, &lock).is_some() {
+            return Err(libc::EAGAIN);
+        }
+        self.release(file, lock.owner, &lock.range);
+        self.files.entry(file).or_default().push(lock);
+        Ok(())
+    }
+
+    /// Releases the parts of an owner's locks that are in the range. Returns whether the owner had any lock.
+    fn release(&mut self, file: u64, owner: LockOwner, range: &Range<u64>) -> bool {
+        let Some(held) = self.files.remove(&file) else { return false };
+        let had_lock = held.iter().any(|lock| lock.owner == owner);
+        let mut left = Vec::new();
+        for lock in held {
+            if lock.owner != owner {
+                left.push(lock);
+                continue;
+            }
+            let parts = [
+                lock.range.start..lock.range.end.min(range.start),
+                lock.range.start.max(range.end)..lock.range.end,
+            ];
+            let parts = parts.into_iter().filter(|part| !part.is_empty());
+            left.extend(parts.map(|range| Lock { range, ..lock }));
+        }
+        if !left.is_empty() {
+            self.files.insert(file, left);
+        }
+        had_lock
+    }
+}
+
+impl Lock {
+    fn forbids(&self, other: &Self) -> bool {
+        self.owner != other.owner
+            && (self.is_exclusive || other.is_exclusive)
+            && self.range.start < other.range.end
+            && other.range.start < self.range.end
+    }
+}
+
+const ALL_BYTES: Range<u64> = 0..u64::MAX;
+
+#[cfg(test)]
+mod tests {
+    use super::{FileId, Lock, LockOwner, LockTable};
+
+    const ONE: LockOwner = LockOwner::File(FileId(1));
+    const TWO: LockOwner = LockOwner::File(FileId(2));
+
+    fn lock(owner: LockOwner, range: std::ops::Range<u64>, is_exclusive: bool) -> Lock {
+        Lock { owner, range, is_exclusive }
+    }
+
+    #[test]
+    fn overlapping_ranges_of_two_owners_conflict() {
+        let mut table = LockTable::default();
+        assert_eq!(table.take(7, lock(ONE, 10..20, true)), Ok(()));
+        assert_eq!(table.take(7, lock(TWO, 19..30, false)), Err(libc::EAGAIN));
+        assert_eq!(table.take(7, lock(TWO, 20..30, true)), Ok(()));
+        assert_eq!(table.take(8, lock(TWO, 10..20, true)), Ok(()));
+        assert_eq!(table.take(7, lock(ONE, 0..u64::MAX, true)), Err(libc::EAGAIN));
+    }
+
+    #[test]
+    fn a_release_in_the_middle_leaves_both_ends() {
+        let mut table = LockTable::default();
+        assert_eq!(table.take(7, lock(ONE, 0..30, true)), Ok(()));
+        table.release(7, ONE, &(10..20));
+        assert_eq!(table.take(7, lock(TWO, 10..20, true)), Ok(()));
+        assert_eq!(table.take(7, lock(TWO, 9..10, true)), Err(libc::EAGAIN));
+        assert_eq!(table.take(7, lock(TWO, 20..21, true)), Err(libc::EAGAIN));
+    }
+
+    #[test]
+    fn an_owner_changes_its_lock() {
+        let mut table = LockTable::default();
+        assert_eq!(table.take(7, lock(ONE, 0..30, true)), Ok(()));
+        assert_eq!(table.take(7, lock(ONE, 0..10, false)), Ok(()));
+        assert_eq!(table.take(7, lock(TWO, 0..10, false)), Ok(()));
+        assert_eq!(table.take(7, lock(TWO, 0..11, false)), Err(libc::EAGAIN));
+        assert_eq!(table.take(7, lock(ONE, 0..10, true)), Err(libc::EAGAIN));
+    }
+}

@@ -1,0 +1,368 @@
+//! The open files of a node. Processes name them by descriptors.
+//!
+//! No call here waits. If a call cannot proceed, it returns `EAGAIN`, and the caller waits until the file is
+//! [ready](Files::is_ready).
+
+mod epoll;
+mod event;
+mod inotify;
+mod locks;
+mod named;
+mod pending;
+mod pidfd;
+mod pipe;
+mod requests;
+mod signal;
+mod sockets;
+mod timer;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::time::Duration;
+
+use crate::wire::{Errno, Event, FileType, Handle, NodeConfig, Operation, Outcome, Stat, Stream};
+use epoll::Epoll;
+use event::EventCounter;
+use inotify::Inotify;
+use locks::LockTable;
+pub use locks::{Lock, LockOwner};
+pub use named::{Contents, Entries, NamedFile};
+use pending::Pending;
+use pipe::{Pipe, PipeEnd};
+use requests::{Owner, Requests};
+use signal::{Notification, SignalFile};
+pub(super) use sockets::NAME_SERVER;
+pub use sockets::{Address, Family, Interface, Received, Target, UnixKey};
+use sockets::{Network, Socket};
+pub use timer::Timer;
+
+/// An open file. Several descriptors may refer to it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FileId(pub(super) u64);
+
+/// Conditions of a file, by the bits of poll(2) and epoll(7).
+pub mod ready {
+    pub const IN: u32 = 0x1;
+    pub const OUT: u32 = 0x4;
+    pub const ERR: u32 = 0x8;
+    pub const HUP: u32 = 0x10;
+    pub const RDHUP: u32 = 0x2000;
+    /// Always reported, even if not requested.
+    pub const ALWAYS: u32 = ERR | HUP;
+
+    /// The conditions if `holds`, else none.
+    pub fn when(holds: bool, conditions: u32) -> u32 {
+        if holds { conditions } else { 0 }
+    }
+}
+
+/// A character device.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Device {
+    Null,
+    Zero,
+    Full,
+    Random,
+    Output(Stream),
+}
+
+#[derive(Debug)]
+pub struct Files {
+    open: BTreeMap<FileId, OpenFile>,
+    opened: u64,
+    requests: Requests,
+    network: Network,
+    /// The timers that are set, by their next expiration.
+    timers: BTreeSet<(Duration, FileId)>,
+    /// Pipes and FIFOs by inode number.
+    pipes: BTreeMap<u64, Pipe>,
+    inotify_instances: BTreeSet<FileId>,
+    /// The signalfds, with their processes.
+    signalfds: BTreeSet<(u32, FileId)>,
+    /// The files with `O_ASYNC` that may have become ready.
+    notifying: BTreeSet<FileId>,
+    /// Locks of flock(2).
+    whole_locks: LockTable,
+    /// Locks of fcntl(2).
+    range_locks: LockTable,
+    /// Files that become ready when a lock is released or a FIFO is opened.
+    sleepers: Vec<FileId>,
+    /// Whether a file may have become ready since the last [`take_changes`](Self::take_changes).
+    has_changed: bool,
+}
+
+#[derive(Debug)]
+struct OpenFile {
+    kind: Kind,
+    /// Descriptors, mappings and calls that use the file. At none it is closed.
+    references: u32,
+    is_nonblocking: bool,
+    notification: Notification,
+    /// Epoll instances with an interest in this file.
+    watchers: BTreeSet<FileId>,
+}
+
+#[derive(Debug)]
+enum Kind {
+    /// With the access mode of open(2).
+    Device(Device, i32),
+    Named(NamedFile),
+    Pipe(PipeEnd),
+    Socket(Box<Socket>),
+    Event(EventCounter),
+    Timer(Timer),
+    Epoll(Epoll),
+    Inotify(Inotify),
+    Signals(SignalFile),
+    Process {
+        process: u32,
+        has_ended: bool,
+    },
+    /// Has no descriptor.
+    Pending(Pending),
+}
+
+impl Files {
+    pub(super) fn new(config: &NodeConfig) -> Self {
+        Self {
+            open: BTreeMap::new(),
+            opened: 0,
+            requests: Requests::default(),
+            network: Network::new(config),
+            timers: BTreeSet::new(),
+            pipes: BTreeMap::new(),
+            inotify_instances: BTreeSet::new(),
+            signalfds: BTreeSet::new(),
+            notifying: BTreeSet::new(),
+            whole_locks: LockTable::default(),
+            range_locks: LockTable::default(),
+            sleepers: Vec::new(),
+            has_changed: false,
+        }
+    }
+
+    pub fn open_device(&mut self, device: Device, flags: i32) -> FileId {
+        self.add(Kind::Device(device, flags & libc::O_ACCMODE))
+    }
+
+    pub fn device(&self, id: FileId) -> Option<Device> {
+        if let Kind::Device(device, _) = self.open.get(&id)?.kind { Some(device) } else { None }
+    }
+
+    /// Reads from a file that is neither a device nor [named](Self::named).
+    pub fn read(&mut self, id: FileId, buffer: &mut [u8]) -> Result<usize, Errno> {
+        match &mut self.file(id).kind {
+            Kind::Socket(_) => {
+                let Received { count, files, .. } = self.receive(id, buffer, false)?;
+                for file in files {
+                    self.release(file);
+                }
+                Ok(count)
+            }
+            Kind::Pipe(_) => self.read_pipe(id, buffer),
+            Kind::Event(counter) => counter.read(buffer).inspect(|_| self.touch(id)),
+            Kind::Timer(timer) => timer.read(buffer),
+            Kind::Inotify(inotify) => inotify.read(buffer),
+            _ => Err(libc::EINVAL),
+        }
+    }
+
+    /// Writes from the front of `bytes` to a file that is neither a device nor [named](Self::named).
+    pub fn write(&mut self, id: FileId, bytes: &[u8]) -> Result<usize, Errno> {
+        match &mut self.file(id).kind {
+            Kind::Socket(_) => self.send(id, bytes, None, None),
+            Kind::Pipe(_) => self.write_pipe(id, bytes),
+            Kind::Event(counter) => counter.write(bytes).inspect(|_| self.touch(id)),
+            _ => Err(libc::EINVAL),
+        }
+    }
+
+    /// Bytes that a read returns at once.
+    pub fn available(&self, id: FileId) -> Result<usize, Errno> {
+        match &self.open[&id].kind {
+            Kind::Socket(socket) => socket.available(),
+            Kind::Pipe(end) => Ok(self.pipes[&end.inode].available()),
+            Kind::Inotify(inotify) => Ok(inotify.available()),
+            _ => Err(libc::ENOTTY),
+        }
+    }
+
+    /// The status of a file. That of a named file is from the time when it was opened.
+    pub fn stat(&self, id: FileId) -> Stat {
+        let (file_type, mode, inode) = match &self.open[&id].kind {
+            Kind::Named(file) => return file.stat,
+            Kind::Pipe(end) => (FileType::Fifo, 0o600, end.inode),
+            Kind::Device(Device::Output(_), _) => (FileType::Fifo, 0o600, id.inode()),
+            Kind::Device(..) => (FileType::Device, 0o666, id.inode()),
+            Kind::Socket(_) => (FileType::Socket, 0o777, id.inode()),
+            _ => (FileType::Anonymous, 0o600, id.inode()),
+        };
+        Stat { file_type, inode, mode, links: 1, ..Stat::default() }
+    }
+
+    /// The flags of `F_GETFL`.
+    pub fn status_flags(&self, id: FileId) -> i32 {
+        let file = &self.open[&id];
+        let flags = match &file.kind {
+            Kind::Named(file) => file.flags,
+            Kind::Pipe(end) => end.access,
+            Kind::Device(_, access) => *access,
+            Kind::Inotify(_) => libc::O_RDONLY,
+            _ => libc::O_RDWR,
+        };
+        flags
+            | if file.is_nonblocking { libc::O_NONBLOCK } else { 0 }
+            | if file.notification.is_on { libc::O_ASYNC } else { 0 }
+    }
+
+    pub fn is_nonblocking(&self, id: FileId) -> bool {
+        self.open[&id].is_nonblocking
+    }
+
+    pub fn set_nonblocking(&mut self, id: FileId, is_nonblocking: bool) {
+        self.file(id).is_nonblocking = is_nonblocking;
+    }
+
+    /// Keeps a file open until [`Self::release`].
+    pub fn retain(&mut self, id: FileId) {
+        self.file(id).references += 1;
+    }
+
+    /// Gives up a reference, and closes the file after the last one.
+    pub fn release(&mut self, id: FileId) {
+        let file = self.file(id);
+        file.references -= 1;
+        if file.references > 0 {
+            return;
+        }
+        let Some(file) = self.open.remove(&id) else { return };
+        for epoll in file.watchers {
+            self.forget_interests(epoll, id);
+        }
+        match file.kind {
+            Kind::Named(file) => self.close_named(id, &file),
+            Kind::Pipe(end) => self.close_pipe(id, &end),
+            Kind::Socket(socket) => self.close_socket(id, *socket),
+            Kind::Timer(timer) => self.forget_timer(id, timer),
+            Kind::Inotify(_) => drop(self.inotify_instances.remove(&id)),
+            Kind::Signals(file) => self.close_signal_file(id, file),
+            Kind::Device(..) | Kind::Event(_) | Kind::Epoll(_) | Kind::Process { .. } | Kind::Pending(_) => {}
+        }
+    }
+
+    /// The conditions of a file, as poll(2) has them.
+    pub fn readiness(&self, id: FileId) -> u32 {
+        let Some(file) = self.open.get(&id) else { return 0 };
+        match &file.kind {
+            Kind::Device(Device::Output(_), _) => ready::OUT,
+            Kind::Device(..) | Kind::Named(_) => ready::IN | ready::OUT,
+            Kind::Pipe(end) => self.pipes[&end.inode].readiness(end),
+            Kind::Socket(socket) => self.socket_readiness(socket),
+            Kind::Event(counter) => counter.readiness(),
+            Kind::Timer(timer) => timer.readiness(),
+            Kind::Epoll(epoll) => ready::when(self.has_epoll_events(epoll), ready::IN),
+            Kind::Inotify(inotify) => ready::when(inotify.has_events(), ready::IN),
+            Kind::Signals(file) => file.readiness(),
+            Kind::Process { has_ended, .. } => ready::when(*has_ended, ready::IN),
+            Kind::Pending(pending) => ready::when(pending.outcome.is_some(), ready::IN),
+        }
+    }
+
+    /// Whether one of the files has one of its conditions.
+    pub(super) fn is_ready(&self, files: &[(FileId, u32)]) -> bool {
+        files.iter().any(|(file, conditions)| self.readiness(*file) & conditions != 0)
+    }
+
+    /// Whether a file may have become ready since the last call.
+    pub(super) fn take_changes(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed)
+    }
+
+    /// The operations since the last call, for the node.
+    pub fn take_operations(&mut self) -> Vec<(Handle, Operation)> {
+        self.requests.take()
+    }
+
+    pub(super) fn handle_event(&mut self, Event { handle, outcome }: Event) {
+        match self.requests.owner(handle) {
+            Some(Owner::File(id)) => {
+                match &mut self.file(id).kind {
+                    Kind::Pending(pending) => pending.outcome = Some(outcome),
+                    _ => self.handle_stream_outcome(id, handle, outcome),
+                }
+                self.touch(id);
+            }
+            Some(Owner::Port(port)) => self.handle_port_outcome(port, handle, outcome),
+            Some(Owner::NameServer) => {
+                if let Outcome::Addresses(addresses) = outcome {
+                    self.answer_query(handle, addresses);
+                }
+            }
+            // A connection whose socket was closed in the meantime.
+            None if matches!(outcome, Outcome::Connected(Ok(_))) => self.requests.close(handle),
+            None => {}
+        }
+    }
+
+    /// Whether the node has an operation whose outcome may make a file ready.
+    pub(super) fn awaits_node(&self) -> bool {
+        self.network.awaits_node()
+            || self.open.values().any(|file| match &file.kind {
+                Kind::Socket(socket) => socket.awaits_node(),
+                Kind::Pending(pending) => pending.outcome.is_none(),
+                _ => false,
+            })
+    }
+
+    /// Adds a file with one reference.
+    fn add(&mut self, kind: Kind) -> FileId {
+        let id = FileId(self.opened);
+        self.opened += 1;
+        let (notification, watchers) = (Notification::default(), BTreeSet::new());
+        self.open.insert(id, OpenFile { kind, references: 1, is_nonblocking: false, notification, watchers });
+        id
+    }
+
+    fn file(&mut self, id: FileId) -> &mut OpenFile {
+        self.open.get_mut(&id).expect("a file must stay open while it has a reference")
+    }
+
+    /// Notes that a file may have become ready.
+    fn touch(&mut self, id: FileId) {
+        let Some(file) = self.open.get(&id) else { return };
+        self.has_changed = true;
+        if file.notification.is_on {
+            self.notifying.insert(id);
+        }
+        let mut next = file.watchers.first().copied();
+        while let Some(epoll) = next {
+            self.add_candidates(epoll, id);
+            self.touch(epoll);
+            next = self.open[&id].watchers.range(FileId(epoll.0 + 1)..).next().copied();
+        }
+    }
+}
+
+const ANONYMOUS_INODES: u64 = 1 << 48;
+
+impl FileId {
+    /// An inode number that no file of a disk has.
+    fn inode(self) -> u64 {
+        self.0 | ANONYMOUS_INODES
+    }
+}
+
+/// Moves bytes from the front of a queue, or copies them if `is_peek`.
+fn take_bytes(queue: &mut VecDeque<u8>, buffer: &mut [u8], is_peek: bool) -> usize {
+    let count = buffer.len().min(queue.len());
+    let (front, back) = queue.as_slices();
+    let in_front = count.min(front.len());
+    buffer[..in_front].copy_from_slice(&front[..in_front]);
+    buffer[in_front..count].copy_from_slice(&back[..count - in_front]);
+    if !is_peek {
+        queue.drain(..count);
+    }
+    count
+}

@@ -1,0 +1,283 @@
+//! UDP and Unix datagrams.
+
+use std::collections::{BTreeSet, VecDeque};
+use std::mem::take;
+use std::net::{IpAddr, SocketAddr};
+
+use super::{Address, NAME_SERVER, Received, State, Target, netlink};
+use crate::kernel::files::{FileId, Files, ready};
+use crate::wire::{Errno, Handle, Operation};
+
+#[derive(Debug, Default)]
+pub(super) struct Datagrams {
+    /// Datagrams go to this peer, and only its own are received.
+    peer: Option<Peer>,
+    queue: VecDeque<Datagram>,
+    /// The memory that Linux would count for the queue.
+    queued_bytes: usize,
+    /// Whether the full queue of a Unix socket refused the last send.
+    is_blocked: bool,
+    /// The Unix sockets whose sends this queue has refused.
+    pub(super) blocked_senders: BTreeSet<FileId>,
+    is_read_shut: bool,
+    is_write_shut: bool,
+}
+
+#[derive(Clone, Debug)]
+enum Peer {
+    Internet(SocketAddr),
+    Unix(FileId, Address),
+}
+
+#[derive(Debug)]
+struct Datagram {
+    source: Address,
+    header: Option<(IpAddr, u8)>,
+    bytes: Vec<u8>,
+}
+
+impl Datagrams {
+    pub(super) fn paired(peer: FileId) -> Self {
+        Self { peer: Some(Peer::Unix(peer, Address::Unix(Vec::new()))), ..Self::default() }
+    }
+
+    pub(super) fn peer_address(&self) -> Option<Address> {
+        self.peer.clone().map(|peer| match peer {
+            Peer::Internet(address) => Address::Internet(address),
+            Peer::Unix(_, address) => address,
+        })
+    }
+
+    pub(super) fn next_length(&self) -> usize {
+        self.queue.front().map_or(0, |datagram| datagram.bytes.len())
+    }
+
+    /// Whether to take another datagram from the node, which holds the others.
+    pub(super) fn wants_remote(&self) -> bool {
+        self.queue.len() < REMOTE_DATAGRAMS_MAX
+    }
+
+    pub(super) fn shut_down(&mut self, reading: bool, writing: bool) {
+        self.is_read_shut |= reading;
+        self.is_write_shut |= writing;
+    }
+
+    fn push(&mut self, datagram: Datagram) {
+        self.queued_bytes += datagram.bytes.len() + OVERHEAD_BYTES;
+        self.queue.push_back(datagram);
+    }
+}
+
+impl Files {
+    /// Sets the peer of a datagram socket. `None` removes it.
+    pub fn connect_datagrams(&mut self, id: FileId, target: Option<&Target>) -> Result<(), Errno> {
+        let peer = target.map(|target| self.find_peer(id, target)).transpose()?;
+        self.datagrams(id)?.peer = peer;
+        Ok(())
+    }
+
+    pub(super) fn send_datagram(
+        &mut self,
+        id: FileId,
+        bytes: &[u8],
+        target: Option<&Target>,
+        class: Option<u8>,
+    ) -> Result<usize, Errno> {
+        let socket = self.existing_socket(id);
+        socket.error.take().map_or(Ok(()), Err)?;
+        if let Some(Address::Netlink(port)) = socket.local {
+            for bytes in netlink::respond(bytes, port, &self.interfaces()) {
+                self.datagrams(id)?.push(Datagram { source: Address::Netlink(0), header: None, bytes });
+            }
+            self.touch(id);
+            return Ok(bytes.len());
+        }
+        let no_peer = if socket.internet_address().is_some() { libc::EDESTADDRREQ } else { libc::ENOTCONN };
+        let own = self.datagrams(id)?;
+        if own.is_write_shut {
+            return Err(libc::EPIPE);
+        }
+        let connected = own.peer.clone();
+        let hears_refusals = connected.is_some() || self.existing_socket(id).options.receives_errors();
+        match target.map(|target| self.find_peer(id, target)).transpose()?.or(connected).ok_or(no_peer)? {
+            Peer::Internet(target) => self.send_internet(id, bytes, target, class, hears_refusals)?,
+            Peer::Unix(receiver, _) => self.send_unix(id, bytes, receiver)?,
+        }
+        Ok(bytes.len())
+    }
+
+    pub(super) fn receive_datagram(
+        &mut self,
+        id: FileId,
+        buffer: &mut [u8],
+        is_peek: bool,
+    ) -> Result<Received, Errno> {
+        let socket = self.existing_socket(id);
+        let port = socket.port;
+        socket.error.take().map_or(Ok(()), Err)?;
+        let is_nonblocking = self.is_nonblocking(id);
+        let own = self.datagrams(id)?;
+        let Some(Datagram { source, header, bytes }) = own.queue.front() else {
+            return if own.is_read_shut && !is_nonblocking {
+                Ok(Received::default())
+            } else {
+                Err(libc::EAGAIN)
+            };
+        };
+        let count = buffer.len().min(bytes.len());
+        buffer[..count].copy_from_slice(&bytes[..count]);
+        let source = Some(source.clone()).filter(|source| *source != Address::Unix(Vec::new()));
+        let received = Received { count, length: bytes.len(), source, header: *header, files: Vec::new() };
+        if !is_peek {
+            own.queue.pop_front();
+            own.queued_bytes -= received.length + OVERHEAD_BYTES;
+            let senders = take(&mut own.blocked_senders);
+            self.wake_senders(senders);
+            if let Some(port) = port {
+                self.request_arrival(port);
+            }
+        }
+        Ok(received)
+    }
+
+    /// Queues a datagram at the socket of `port` that takes it. Returns whether there is one.
+    pub(super) fn deliver_datagram(
+        &mut self,
+        port: Handle,
+        source: SocketAddr,
+        header: (IpAddr, u8),
+        bytes: Vec<u8>,
+    ) -> bool {
+        let peer = |state: &State| if let State::Datagrams(own) = state { own.peer_address() } else { None };
+        let connected =
+            self.choose_socket(port, source, |state| peer(state) == Some(Address::Internet(source)));
+        let Some(id) = connected.or_else(|| self.choose_socket(port, source, |state| peer(state).is_none()))
+        else {
+            return false;
+        };
+        self.push_datagram(id, source, header, bytes);
+        true
+    }
+
+    /// Queues a datagram at a socket, if that is still open.
+    pub(super) fn push_datagram(
+        &mut self,
+        id: FileId,
+        source: SocketAddr,
+        header: (IpAddr, u8),
+        bytes: Vec<u8>,
+    ) {
+        let is_remote = !self.network.is_local(source.ip());
+        let capacity = self.find_socket(id).map_or(0, |socket| socket.options.receive_bytes());
+        // A full queue drops the datagram. The node has done so for those that come from it.
+        if let Ok(own) = self.datagrams(id)
+            && (is_remote || own.queued_bytes < capacity)
+        {
+            own.push(Datagram { source: Address::Internet(source), header: Some(header), bytes });
+            self.touch(id);
+        }
+    }
+
+    pub(super) fn wake_senders(&mut self, senders: BTreeSet<FileId>) {
+        for sender in senders {
+            if let Ok(own) = self.datagrams(sender) {
+                own.is_blocked = false;
+                self.touch(sender);
+            }
+        }
+    }
+
+    pub(super) fn datagram_readiness(datagrams: &Datagrams) -> u32 {
+        ready::when(!datagrams.queue.is_empty(), ready::IN)
+            | ready::when(datagrams.is_read_shut, ready::IN | ready::RDHUP)
+            | ready::when(datagrams.is_read_shut && datagrams.is_write_shut, ready::HUP)
+            | ready::when(!datagrams.is_blocked, ready::OUT)
+    }
+
+    fn send_internet(
+        &mut self,
+        id: FileId,
+        bytes: &[u8],
+        target: SocketAddr,
+        class: Option<u8>,
+        hears_refusals: bool,
+    ) -> Result<(), Errno> {
+        let socket = self.existing_socket(id);
+        if bytes.len() > DATAGRAM_BYTES_MAX {
+            return Err(libc::EMSGSIZE);
+        }
+        if matches!(target.ip(), IpAddr::V4(ip) if ip.is_broadcast()) {
+            if !socket.options.may_broadcast() {
+                return Err(libc::EACCES);
+            }
+            self.network.warnings.push(BROADCAST_WARNING);
+            return Ok(());
+        }
+        let (Some(bound), Some(own_port)) = (socket.internet_address(), socket.port) else {
+            return Err(libc::EINVAL);
+        };
+        let class = class.unwrap_or_else(|| socket.options.traffic_class(target.is_ipv4()));
+        let is_local = self.network.is_local(target.ip());
+        if let Some(port) = self.network.ports.find(target, false).filter(|_| is_local) {
+            let source = SocketAddr::new(self.network.source(bound.ip(), target.ip()), bound.port());
+            if !self.deliver_datagram(port, source, (target.ip(), class), bytes.to_vec()) && hears_refusals {
+                self.existing_socket(id).error = Some(libc::ECONNREFUSED);
+                self.touch(id);
+            }
+        } else if target == NAME_SERVER {
+            self.send_query(id, bytes);
+        } else {
+            let (detects_refusal, bytes) = (is_local && hears_refusals, bytes.to_vec());
+            self.requests.push(own_port, Operation::SendDatagram { target, detects_refusal, bytes });
+        }
+        Ok(())
+    }
+
+    fn send_unix(&mut self, id: FileId, bytes: &[u8], receiver: FileId) -> Result<(), Errno> {
+        let socket = self.existing_socket(id);
+        let (source, capacity) = (socket.address(), socket.options.send_bytes());
+        if bytes.len() > capacity {
+            return Err(libc::EMSGSIZE);
+        }
+        let Ok(other) = self.datagrams(receiver) else {
+            // As on Linux, the error comes once, and the socket is no longer connected.
+            self.datagrams(id)?.peer = None;
+            return Err(libc::ECONNREFUSED);
+        };
+        if matches!(other.peer, Some(Peer::Unix(peer, _)) if peer != id) {
+            return Err(libc::EPERM);
+        }
+        if other.is_read_shut {
+            return Err(libc::EPIPE);
+        }
+        if other.queued_bytes >= capacity {
+            other.blocked_senders.insert(id);
+            self.datagrams(id)?.is_blocked = true;
+            return Err(libc::EAGAIN);
+        }
+        other.push(Datagram { source, header: None, bytes: bytes.to_vec() });
+        self.touch(receiver);
+        Ok(())
+    }
+
+    fn find_peer(&mut self, id: FileId, target: &Target) -> Result<Peer, Errno> {
+        match target {
+            Target::Internet(target) => self.socket(id)?.route(*target).map(Peer::Internet),
+            Target::Unix(key) => {
+                let peer = self.find_unix(key, false)?;
+                Ok(Peer::Unix(peer, self.existing_socket(peer).address()))
+            }
+        }
+    }
+
+    fn datagrams(&mut self, id: FileId) -> Result<&mut Datagrams, Errno> {
+        if let State::Datagrams(own) = &mut self.socket(id)?.state { Ok(own) } else { Err(libc::EOPNOTSUPP) }
+    }
+}
+
+const DATAGRAM_BYTES_MAX: usize = 65_507;
+/// Roughly the memory that Linux needs for a datagram beside its bytes.
+const OVERHEAD_BYTES: usize = 768;
+const REMOTE_DATAGRAMS_MAX: usize = 64;
+const BROADCAST_WARNING: &str =
+    "a datagram to the broadcast address was dropped: the network has no broadcast";

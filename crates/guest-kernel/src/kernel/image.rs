@@ -1,0 +1,156 @@
+//! The files that a container has before its program writes any: `/dev`, `/etc`, time zones, the program's binary,
+//! those of [`procfs`](super::procfs), and the machine's files that executables see.
+//!
+//! Their paths begin with a slash, unlike those of the disk. Only `/dev/shm` can be changed.
+
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::files::NAME_SERVER;
+use super::process::BINARY;
+use super::{Device, Kernel, MemoryFile, Node};
+use crate::wire::{Identity, Stat, inode_by_name};
+
+#[derive(Debug)]
+pub enum Entry {
+    Directory(Vec<String>),
+    File(Vec<u8>),
+    Device(Device),
+    Symlink(Vec<u8>),
+    /// Another name for the open file of this descriptor.
+    Descriptor(i32),
+    /// A file or directory of the machine.
+    Machine(PathBuf),
+    /// The same, after a look at the machine for an executable, which sees links and times as they are.
+    Shared(PathBuf, Stat),
+    Memory(Arc<MemoryFile>),
+}
+
+/// The directories that are never on the disk.
+const MOUNTS: [&str; 3] = ["dev", "proc", "sys"];
+pub const SHARED_MEMORY: &[u8] = b"/dev/shm/";
+const TIME_ZONES: &str = "/usr/share/zoneinfo";
+
+impl Entry {
+    pub(super) fn directory<T: ToString>(names: impl IntoIterator<Item = T>) -> Self {
+        Self::Directory(names.into_iter().map(|name| name.to_string()).collect())
+    }
+
+    pub(super) fn text(text: impl Into<String>) -> Self {
+        Self::File(text.into().into_bytes())
+    }
+}
+
+impl Node {
+    pub fn runs_executables(&self) -> bool {
+        !self.shares.is_empty()
+    }
+
+    /// Whether the image begins at this path of the disk.
+    pub fn is_mount(&self, path: &[u8]) -> bool {
+        MOUNTS.iter().any(|mount| mount.as_bytes() == path) || self.shares.iter().any(|it| it[1..] == *path)
+    }
+
+    /// Whether executables see the machine's file at an absolute path.
+    pub fn is_shared(&self, path: &[u8]) -> bool {
+        self.shares.iter().any(|share| is_within(path, share))
+    }
+
+    /// The next components of the shares below an absolute path.
+    pub fn shares_below(&self, path: &[u8]) -> impl Iterator<Item = &[u8]> {
+        let rests = self.shares.iter().filter_map(move |share| share.strip_prefix(path)?.strip_prefix(b"/"));
+        rests.filter_map(|rest| rest.split(|byte| *byte == b'/').next())
+    }
+}
+
+impl Kernel {
+    /// The entry at a path that has neither `.`, `..` nor a symbolic link inside.
+    pub fn image_entry(&mut self, path: &[u8]) -> Option<Entry> {
+        if is_within(path, TIME_ZONES.as_bytes()) || self.node.is_shared(path) {
+            return Some(Entry::Machine(OsStr::from_bytes(path).into()));
+        }
+        if path.starts_with(SHARED_MEMORY) {
+            return self.node.shared_memory.files.get(path).cloned().map(Entry::Memory);
+        }
+        let below: Vec<_> =
+            self.node.shares_below(path).map(String::from_utf8_lossy).map(String::from).collect();
+        let mut names = match self.synthetic_entry(path) {
+            Some(Entry::Directory(names)) => names,
+            None if !below.is_empty() => Vec::new(),
+            other => return other,
+        };
+        names.extend(below);
+        Some(Entry::Directory(names))
+    }
+
+    fn synthetic_entry(&mut self, path: &[u8]) -> Option<Entry> {
+        let name = &self.node.name;
+        let Identity { user_name, user_id, .. } = &self.node.identity;
+        Some(match str::from_utf8(path).ok()? {
+            "/dev" => Entry::directory([
+                "fd", "full", "null", "random", "shm", "stderr", "stdin", "stdout", "urandom", "zero",
+            ]),
+            "/dev/shm" => {
+                let paths = self.node.shared_memory.files.keys();
+                Entry::directory(paths.map(|path| String::from_utf8_lossy(&path[SHARED_MEMORY.len()..])))
+            }
+            "/dev/null" => Entry::Device(Device::Null),
+            "/dev/zero" => Entry::Device(Device::Zero),
+            "/dev/full" => Entry::Device(Device::Full),
+            "/dev/random" | "/dev/urandom" => Entry::Device(Device::Random),
+            "/dev/fd" => Entry::Symlink(b"/proc/self/fd".into()),
+            "/dev/stdin" => Entry::Symlink(b"/proc/self/fd/0".into()),
+            "/dev/stdout" => Entry::Symlink(b"/proc/self/fd/1".into()),
+            "/dev/stderr" => Entry::Symlink(b"/proc/self/fd/2".into()),
+            "/etc" => Entry::directory([
+                "group",
+                "hostname",
+                "hosts",
+                "localtime",
+                "machine-id",
+                "nsswitch.conf",
+                "os-release",
+                "passwd",
+                "resolv.conf",
+                "timezone",
+            ]),
+            "/etc/group" => Entry::text(format!("root:x:0:\n{user_name}:x:{user_id}:\n")),
+            "/etc/passwd" => Entry::text(format!(
+                "root:x:0:0::/root:/bin/sh\n{user_name}:x:{user_id}:{user_id}::/:/bin/sh\n"
+            )),
+            "/etc/hostname" => Entry::text(format!("{name}\n")),
+            "/etc/hosts" => {
+                // Without a network, the name still resolves, as on Debian.
+                let address = self.node.address.unwrap_or([127, 0, 1, 1].into());
+                Entry::text(format!("127.0.0.1\tlocalhost\n::1\tlocalhost\n{address}\t{name}\n"))
+            }
+            "/etc/machine-id" => Entry::text(format!("{:032x}\n", inode_by_name(name.as_bytes()))),
+            "/etc/nsswitch.conf" => Entry::text("passwd: files\ngroup: files\nhosts: files dns\n"),
+            "/etc/os-release" => {
+                Entry::text("NAME=\"Linux\"\nID=linux\nVERSION_ID=\"1\"\nPRETTY_NAME=\"Linux\"\n")
+            }
+            "/etc/resolv.conf" => Entry::text(format!("nameserver {}\n", NAME_SERVER.ip())),
+            "/etc/timezone" => Entry::text("UTC\n"),
+            "/etc/localtime" => Entry::File(utc()),
+            "/usr" => Entry::directory(["bin", "share"]),
+            "/usr/bin" => Entry::directory(["program"]),
+            "/usr/share" => Entry::directory(["zoneinfo"]),
+            BINARY => Entry::Machine("/proc/self/exe".into()),
+            path => return self.procfs_entry(path),
+        })
+    }
+}
+
+fn is_within(path: &[u8], top: &[u8]) -> bool {
+    path.strip_prefix(top).is_some_and(|rest| matches!(rest, [] | [b'/', ..]))
+}
+
+/// UTC as a TZif file (RFC 8536): a header and a block for each of versions 1 and 2, and the rule.
+fn utc() -> Vec<u8> {
+    // No transitions, one type, four bytes of names.
+    let counts = [0_u32, 0, 0, 0, 1, 4].map(u32::to_be_bytes).concat();
+    let block = [&b"TZif2"[..], &[0; 15], &counts, &[0; 6], b"UTC\0"].concat();
+    [&block[..], &block, b"\nUTC0\n"].concat()
+}

@@ -1,0 +1,383 @@
+//! The simulated kernel, as a state machine: calls enter, and it decides which thread runs next.
+//!
+//! Its state has three owners: the [`Node`], each [`Process`] and each [`Thread`]. One thread runs at a time. When it
+//! waits, ends, or is preempted, [`Kernel::choose`] picks the next one by the decisions of the node.
+
+mod clock;
+mod files;
+mod idle;
+mod ids;
+pub mod image;
+mod preemption;
+mod process;
+mod procfs;
+mod rng;
+mod schedule;
+mod shared_memory;
+mod strategy;
+mod threads;
+mod time_stamp;
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::ops::Range;
+use std::time::Duration;
+
+use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Stream};
+use clock::Clock;
+pub use files::{
+    Address, Contents, Device, Entries, Family, FileId, Files, Interface, Lock, LockOwner, NamedFile,
+    Received, Target, Timer, UnixKey, ready,
+};
+use idle::IdleCalls;
+pub use ids::{PROCESS_ID, ThreadId};
+pub use process::{
+    AddressSpace, Alarm, Change, CpuTimer, Effect, Exit, Mapping, Memory, Origin, Process, Region, SIGPIPE,
+    STACK_BYTES, Selector, SignalAction, Source, bit,
+};
+pub use procfs::{MEMORY_BYTES, UPTIME_AT_START};
+use rng::Rng;
+use schedule::Schedule;
+use shared_memory::SharedMemory;
+pub use shared_memory::{MemoryFile, Segment};
+use strategy::Strategies;
+pub use strategy::{Plan, Preemption, Visit};
+use threads::Threads;
+pub use threads::{FutexWord, Thread, Wait, Wakeup};
+use time_stamp::TimeStamp;
+
+/// The next step of a process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Next {
+    /// This thread runs.
+    Run(ThreadId),
+    /// No thread can run before this time, or before an event of the node.
+    Sleep { deadline: Option<Duration> },
+    /// All threads wait for each other.
+    Deadlock,
+}
+
+/// All state of a program that is neither memory nor code.
+#[derive(Debug)]
+pub struct Kernel {
+    pub node: Node,
+    /// The process of the running thread.
+    pub process: Process,
+    others: BTreeMap<u32, Process>,
+    /// By process.
+    alarms: BTreeMap<u32, Alarm>,
+    /// By process and signal.
+    cpu_timers: BTreeMap<(u32, u8), CpuTimer>,
+    /// The monotonic time up to which they are charged.
+    cpu_timers_advanced: Duration,
+    threads: Threads,
+    schedule: Schedule,
+    strategies: Strategies,
+    idle: IdleCalls,
+    /// Whether the node may send signals.
+    expects_signals: bool,
+}
+
+/// The state that all processes share.
+#[derive(Debug)]
+pub struct Node {
+    pub name: String,
+    pub identity: Identity,
+    pub clock: Clock,
+    pub files: Files,
+    pub shared_memory: SharedMemory,
+    /// The paths of the machine that executables see. Empty for a function.
+    pub shares: Vec<Vec<u8>>,
+    /// The unsupported calls and options that were reported.
+    pub unsupported_calls: BTreeSet<String>,
+    address: Option<IpAddr>,
+    seed: u64,
+    entropy: Rng,
+    /// A stream of its own, because programs use `rdrand` only on some machines.
+    cpu_generator: Rng,
+    time_stamp: TimeStamp,
+}
+
+impl Node {
+    /// Fills `bytes` from the seed.
+    pub fn fill_random(&mut self, bytes: &mut [u8]) {
+        for chunk in bytes.chunks_mut(8) {
+            chunk.copy_from_slice(&self.entropy.next_u64().to_le_bytes()[..chunk.len()]);
+        }
+    }
+
+    pub fn read_cpu_generator(&mut self) -> u64 {
+        self.cpu_generator.next_u64()
+    }
+
+    /// The bytes of `AT_RANDOM`.
+    pub fn start_bytes(&self) -> [u8; 16] {
+        let mut rng = Rng::new(self.seed.rotate_left(32));
+        (u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_le_bytes()
+    }
+
+    /// The CPU's time stamp counter when the program's monotonic clock shows `now`.
+    pub fn read_time_stamp(&mut self, now: Duration) -> u64 {
+        self.time_stamp.read(now, &mut self.entropy)
+    }
+}
+
+impl Kernel {
+    /// A process with the three standard streams, and without threads.
+    pub fn new(config: &NodeConfig, process: Process) -> Self {
+        let node = Node {
+            name: config.name.clone(),
+            identity: config.identity.clone(),
+            clock: Clock::new(config.clocks, config.work_unit),
+            files: Files::new(config),
+            shared_memory: SharedMemory::default(),
+            shares: config.shares.clone(),
+            unsupported_calls: BTreeSet::new(),
+            address: config.address,
+            seed: config.seed,
+            entropy: Rng::new(config.seed),
+            cpu_generator: Rng::new(config.seed.rotate_left(16)),
+            time_stamp: TimeStamp::default(),
+        };
+        let (threads, schedule, idle) = (Threads::default(), Schedule::default(), IdleCalls::default());
+        let strategies = Strategies::new(!config.seed, config.has_chaos);
+        let (others, alarms) = (BTreeMap::new(), BTreeMap::new());
+        let mut kernel = Self {
+            node,
+            process,
+            others,
+            alarms,
+            cpu_timers: BTreeMap::new(),
+            cpu_timers_advanced: Duration::ZERO,
+            threads,
+            schedule,
+            strategies,
+            idle,
+            expects_signals: false,
+        };
+        for device in [Device::Null, Device::Output(Stream::Stdout), Device::Output(Stream::Stderr)] {
+            let access = if device == Device::Null { libc::O_RDWR } else { libc::O_WRONLY };
+            let file = kernel.node.files.open_device(device, access);
+            kernel.install(file, 0).expect("a new process must have capacity for three descriptors");
+        }
+        kernel
+    }
+
+    /// The node may send signals from now on, so that threads may wait for nothing else.
+    pub fn expect_signals(&mut self) {
+        self.expects_signals = true;
+    }
+
+    pub fn clocks(&self) -> Clocks {
+        self.node.clock.now()
+    }
+
+    /// Takes over the clocks and the events of the node, and wakes the threads that waited for them.
+    pub fn handle_answer(&mut self, answer: Answer) {
+        self.node.clock.set(answer.clocks, self.threads.are_all_waiting());
+        self.expire();
+        let (ready, mut is_network) = (self.threads.ready().len(), false);
+        for event in answer.events {
+            is_network |= !matches!(event.outcome, Outcome::Disk(_));
+            self.node.files.handle_event(event);
+        }
+        self.wake_for_files();
+        if is_network {
+            self.strategies.stalls.note_network_wakeups(&self.threads.ready()[ready..]);
+        }
+    }
+
+    /// Wakes the threads whose files have become ready.
+    pub fn wake_for_files(&mut self) {
+        if self.node.files.take_changes() {
+            for owner in self.node.files.take_notified() {
+                self.signal_process(owner, process::SIGIO, None, Some(Origin::KERNEL));
+            }
+            self.threads.wake_for_files(&self.node.files);
+        }
+    }
+
+    /// Counts a unit of work, and the `skipped` allocations before it. Returns a time if the node must have a turn
+    /// until then, although a thread can run.
+    pub fn work(&mut self, skipped: u32) -> Option<Duration> {
+        if self.threads.has_ready() {
+            self.schedule.count_skipped(skipped);
+        }
+        let until = self.node.clock.work(skipped + 1)?;
+        Some(self.next_deadline().map_or(until, |deadline| deadline.min(until)))
+    }
+
+    fn expire(&mut self) {
+        let now = self.clocks().monotonic;
+        self.advance_cpu_timers();
+        self.threads.wake_due(now);
+        self.node.files.expire_timers(now);
+        self.expire_alarms(now);
+    }
+
+    fn next_deadline(&self) -> Option<Duration> {
+        let alarms = self.alarms.values().map(|alarm| alarm.deadline).chain(self.cpu_deadlines());
+        alarms.chain(self.threads.next_deadline()).chain(self.node.files.next_deadline()).min()
+    }
+
+    /// The number that the next thread gets. `None` if `RLIMIT_NPROC` allows no other.
+    pub fn next_thread_number(&self) -> Option<u32> {
+        let limit = self.process.limit(libc::RLIMIT_NPROC)[0];
+        let limit = if self.node.runs_executables() { limit.min(EXECUTABLE_THREADS_MAX) } else { limit };
+        ((self.threads.count() as u64) < limit).then(|| self.threads.next_id().number())
+    }
+
+    /// Adds a thread that can run.
+    pub fn add_thread(&mut self, creator: Option<ThreadId>) -> ThreadId {
+        self.threads.add(creator, self.node.identity.all_cpus())
+    }
+
+    pub fn thread(&mut self, thread: ThreadId) -> &mut Thread {
+        self.threads.thread(thread)
+    }
+
+    pub fn thread_name(&self, thread: ThreadId) -> &str {
+        self.threads.name(thread)
+    }
+
+    /// The thread with this number, see [`ThreadId::number`].
+    pub fn thread_with_number(&self, number: u32) -> Option<ThreadId> {
+        self.threads.ids().find(|thread| thread.number() == number)
+    }
+
+    /// Ends a thread, and wakes the threads that join it. The C library joins by a futex in the thread's `descriptor`.
+    pub fn end_thread(&mut self, thread: ThreadId, descriptor: &Range<u64>) {
+        self.threads.end(thread);
+        self.schedule.remove(thread);
+        self.strategies.remove(thread);
+        self.wake_spinners();
+        self.threads.wake_joiners(descriptor);
+        self.wake_family_waiters();
+    }
+
+    fn wake_family_waiters(&mut self) {
+        self.threads.wake_all(|wait| *wait == Wait::Family);
+    }
+
+    /// The running thread waits. It runs again after a wake-up, or when the monotonic clock shows `deadline`. A signal
+    /// that it has not handled yet interrupts the wait at once.
+    pub fn wait(&mut self, thread: ThreadId, wait: Wait, deadline: Option<Duration>) {
+        self.idle.reset();
+        self.advance_cpu_timers();
+        self.thread(thread).is_blocked = true;
+        self.thread(thread).has_slept = wait == Wait::Time;
+        self.threads.wait(thread, wait, deadline);
+        self.strategies.stalls.note_wait(thread);
+        self.wake_spinners();
+        if self.thread(thread).signals.next().is_some() {
+            self.threads.interrupt(thread);
+        }
+        self.expire();
+        self.threads.wake_for_files(&self.node.files);
+    }
+
+    /// The length of a sleep for which a thread asks.
+    ///
+    /// A thread that sleeps very briefly again and again polls, as the monitor of Go's runtime does. Each of its sleeps
+    /// would cost the node a turn, so in an executable they last a millisecond.
+    pub fn sleep_time(&mut self, thread: ThreadId, time: Duration) -> Duration {
+        let polls = time < clock::SHORT_SLEEP && !time.is_zero() && self.thread(thread).has_slept;
+        if polls && self.node.runs_executables() { Duration::from_millis(1) } else { time }
+    }
+
+    /// The running thread sleeps, although it has not asked for that.
+    pub fn pause(&mut self, thread: ThreadId, deadline: Duration) {
+        self.threads.wait(thread, Wait::Time, Some(deadline));
+        self.wake_spinners();
+    }
+
+    /// The running thread lets others run.
+    pub fn preempt(&mut self, thread: ThreadId) {
+        self.preempt_for(thread, None);
+    }
+
+    /// Whether another thread can run.
+    pub fn has_ready(&self) -> bool {
+        self.threads.has_ready()
+    }
+
+    /// Whether another thread takes over at this system call, if another can run.
+    pub fn is_preempted(&mut self) -> bool {
+        self.threads.has_ready() && self.schedule.preempts()
+    }
+
+    /// Number of next allocations at which the running thread cannot be preempted.
+    pub fn skipped_allocations_max(&self) -> u32 {
+        self.schedule.skipped_allocations_max(self.threads.has_ready())
+    }
+
+    /// The kind of decision that the node must make before the next call of [`Self::is_preempted`], [`Self::choose`] or
+    /// [`Self::wake_futex`].
+    pub fn missing_decision(&self) -> Option<Decision> {
+        self.schedule.missing().filter(|_| self.threads.are_several())
+    }
+
+    /// Counts a call that makes no progress by itself: a clock read or a yield. After many in a row the thread must
+    /// sleep for the returned time, so that a loop around such a call ends.
+    pub fn note_idle_call(&mut self) -> Option<Duration> {
+        self.idle.note()
+    }
+
+    /// Wakes up to `count` threads that wait for the futex at `word` with a common bit in `bits`. The node decides
+    /// which is first.
+    pub fn wake_futex(&mut self, word: FutexWord, bits: u32, count: u32) -> u32 {
+        self.idle.reset();
+        self.threads.wake_futex(word, bits, count, &mut self.schedule)
+    }
+
+    /// The thread that runs next, or the time to wait for.
+    pub fn choose(&mut self) -> Next {
+        while self.node.runs_executables()
+            && !self.threads.has_ready()
+            && self.next_deadline().is_some_and(|deadline| self.node.clock.skip_to(deadline))
+        {
+            self.expire();
+            self.wake_for_files();
+        }
+        if let Some(thread) = self.threads.choose(&mut self.schedule) {
+            self.enter_process_of(thread);
+            return Next::Run(thread);
+        }
+        let deadline = self.next_deadline();
+        let awaits_signal = || self.expects_signals && self.handles_end();
+        let awaits_node = || self.threads.has_waiters_for_files() && self.node.files.awaits_node();
+        if deadline.is_none() && !awaits_signal() && !awaits_node() && !self.threads.are_idle() {
+            return Next::Deadlock;
+        }
+        Next::Sleep { deadline }
+    }
+
+    /// Whether the first process would continue after a signal that asks it to end.
+    fn handles_end(&self) -> bool {
+        self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_end())
+            || self.node.files.has_signal_files(PROCESS_ID)
+            || self.threads.await_signals()
+    }
+
+    /// Whether any signal from outside of the node would make the first process continue.
+    pub fn accepts_signals(&self) -> bool {
+        self.handles_end()
+            || self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_external())
+    }
+
+    /// How the last wait of a thread ended.
+    pub fn wakeup(&self, thread: ThreadId) -> Wakeup {
+        self.threads.wakeup(thread)
+    }
+
+    /// All threads that wait, with their futexes.
+    pub fn waiting(&self) -> Vec<(ThreadId, u64)> {
+        self.threads.waiting()
+    }
+}
+
+/// Like the `pids.max` of a container, this keeps a fork bomb from exhausting the machine.
+const EXECUTABLE_THREADS_MAX: u64 = 4096;

@@ -1,0 +1,253 @@
+//! The life of processes: fork(2), execve(2), their end, and wait(2).
+
+use std::mem::{replace, take};
+
+use super::signals::{Origin, SIGCHLD, SIGCONT};
+use super::{Memory, Process, SignalAction};
+use crate::kernel::{FileId, Kernel, PROCESS_ID, ThreadId};
+use crate::wire::{Errno, ExitReason};
+
+/// The way in which a process ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Exit {
+    Code(u8),
+    Signal(u8),
+}
+
+/// A change of a process for which its parent can wait.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Change {
+    Ended(Exit),
+    Stopped(u8),
+    Continued,
+}
+
+impl Change {
+    /// The status of wait(2).
+    pub fn status(self) -> i32 {
+        match self {
+            Self::Ended(Exit::Code(code)) => i32::from(code) << 8,
+            Self::Ended(Exit::Signal(signal)) => signal.into(),
+            Self::Stopped(signal) => i32::from(signal) << 8 | 0x7F,
+            Self::Continued => 0xFFFF,
+        }
+    }
+
+    /// The origin of the SIGCHLD about this change.
+    pub fn origin(self, sender: u32) -> Origin {
+        let (code, status) = match self {
+            Self::Ended(Exit::Code(code)) => (libc::CLD_EXITED, code),
+            Self::Ended(Exit::Signal(signal)) => (libc::CLD_KILLED, signal),
+            Self::Stopped(signal) => (libc::CLD_STOPPED, signal),
+            Self::Continued => (libc::CLD_CONTINUED, SIGCONT),
+        };
+        Origin { code, sender, status }
+    }
+
+    /// The option of waitid(2) that asks for it.
+    fn option(self) -> i32 {
+        match self {
+            Self::Ended(_) => libc::WEXITED,
+            Self::Stopped(_) => libc::WSTOPPED,
+            Self::Continued => libc::WCONTINUED,
+        }
+    }
+}
+
+impl From<Exit> for ExitReason {
+    fn from(exit: Exit) -> Self {
+        match exit {
+            Exit::Code(code) => Self::Exited(code),
+            Exit::Signal(signal) => Self::Signal(signal),
+        }
+    }
+}
+
+/// The processes that a call such as kill(2) or wait(2) means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Selector {
+    Any,
+    Process(u32),
+    Group(u32),
+}
+
+impl Selector {
+    /// The meaning of a call's argument `pid`, for a caller of this group.
+    pub fn new(number: i32, own_group: u32) -> Self {
+        match number {
+            -1 => Self::Any,
+            0 => Self::Group(own_group),
+            ..0 => Self::Group(number.unsigned_abs()),
+            1.. => Self::Process(number.unsigned_abs()),
+        }
+    }
+
+    pub fn matches(self, process: &Process) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Process(id) => process.id == id,
+            Self::Group(id) => process.group == id,
+        }
+    }
+}
+
+impl Kernel {
+    /// All processes, zombies included. The running one is first.
+    pub fn processes(&self) -> impl Iterator<Item = &Process> {
+        [&self.process].into_iter().chain(self.others.values())
+    }
+
+    pub fn find_process(&mut self, id: u32) -> Option<&mut Process> {
+        if id == self.process.id { Some(&mut self.process) } else { self.others.get_mut(&id) }
+    }
+
+    pub(super) fn existing_process(&mut self, id: u32) -> &mut Process {
+        self.find_process(id).expect("a process must exist until its parent has waited for it")
+    }
+
+    /// Makes the process of a thread the running one.
+    pub(in crate::kernel) fn enter_process_of(&mut self, thread: ThreadId) {
+        let id = self.thread(thread).process;
+        if let Some(next) = self.others.remove(&id) {
+            let last = replace(&mut self.process, next);
+            if !(last.is_zombie && last.parent == OUTSIDE) {
+                self.others.insert(last.id, last);
+            }
+        }
+    }
+
+    /// Adds a child of the running process, and returns its thread. The child of a vfork(2) borrows the memory.
+    pub fn fork(&mut self, creator: ThreadId, is_vfork: bool) -> ThreadId {
+        let thread = self.add_thread(Some(creator));
+        let stack = self.thread(creator).signals.stack.clone();
+        let new = self.thread(thread);
+        (new.process, new.signals.stack) = (thread.number(), stack);
+        let parent = &self.process;
+        let child = Process {
+            id: thread.number(),
+            parent: parent.id,
+            memory: if is_vfork { parent.memory.clone() } else { parent.memory.as_ref().map(Memory::copy) },
+            mappings: if is_vfork { <_>::default() } else { parent.mappings.clone() },
+            lender: is_vfork.then_some(creator),
+            signals: parent.signals.inherited(),
+            executable: parent.executable.clone(),
+            arguments: parent.arguments.clone(),
+            environment: parent.environment.clone(),
+            directory: parent.directory.clone(),
+            descriptors: parent.descriptors.clone(),
+            limits: parent.limits.clone(),
+            death_signal: 0,
+            exit: None,
+            change: None,
+            ..*parent
+        };
+        for file in child.descriptors.files().chain(child.mappings.files()) {
+            self.node.files.retain(file);
+        }
+        self.others.insert(child.id, child);
+        thread
+    }
+
+    /// Whether a child still uses the memory of this thread's process.
+    pub fn is_lending(&self, thread: ThreadId) -> bool {
+        self.others.values().any(|process| process.lender == Some(thread))
+    }
+
+    /// Whether any process has a mapping of this open file.
+    pub fn is_mapped(&self, file: FileId) -> bool {
+        self.processes().any(|process| process.mappings.has(file))
+    }
+
+    /// Makes all other threads of the running process end. Returns whether there are any.
+    pub fn kill_other_threads(&mut self, survivor: ThreadId) -> bool {
+        let others: Vec<_> = self.threads.of_process(self.process.id).filter(|it| *it != survivor).collect();
+        for thread in &others {
+            self.kill_thread(*thread);
+        }
+        !others.is_empty()
+    }
+
+    /// Resets the state that execve(2) does not keep, except for the memory.
+    pub fn begin_executable(&mut self, thread: ThreadId) {
+        for descriptor in self.process.descriptors.closing_on_exec() {
+            self.close(descriptor).expect("a listed descriptor must be open");
+        }
+        self.process.signals.remove_handlers();
+        self.process.lender = None;
+        let thread = self.thread(thread);
+        (thread.signals.stack, thread.cleared_word, thread.robust_list) = (0..0, 0, 0);
+        self.wake_family_waiters();
+    }
+
+    /// Makes all threads of a process end. The first cause counts.
+    pub fn kill_process(&mut self, id: u32, exit: Exit) {
+        self.existing_process(id).exit.get_or_insert(exit);
+        for thread in self.threads.of_process(id).collect::<Vec<_>>() {
+            self.kill_thread(thread);
+        }
+    }
+
+    /// Whether the running process has no other thread than the running one.
+    pub fn is_single_threaded(&self) -> bool {
+        self.threads.of_process(self.process.id).count() == 1
+    }
+
+    /// Makes the running process a zombie, before its last thread ends. It is not the first process.
+    pub fn end_process(&mut self, exit: Exit) {
+        for descriptor in self.process.descriptors.numbers().collect::<Vec<_>>() {
+            self.close(descriptor).expect("a listed descriptor must be open");
+        }
+        self.set_alarm(None);
+        self.cpu_timers.retain(|(id, _), _| *id != self.process.id);
+        self.node.files.note_end_of_process(self.process.id);
+        let process = &mut self.process;
+        (process.exit, process.is_zombie, process.lender, process.memory) = (Some(exit), true, None, None);
+        process.change = Some(Change::Ended(exit));
+        let (id, parent) = (process.id, process.parent);
+        self.others.retain(|_, child| child.parent != id || !child.is_zombie);
+        for child in self.others.values().filter(|it| it.parent == id).map(|it| it.id).collect::<Vec<_>>() {
+            let orphan = self.existing_process(child);
+            orphan.parent = OUTSIDE;
+            if let signal @ 1.. = take(&mut orphan.death_signal) {
+                self.signal_process(child, signal, None, Some(Origin { sender: id, ..Origin::default() }));
+            }
+        }
+        if let Some(action) = self.find_process(parent).map(|parent| parent.signals.action(SIGCHLD)) {
+            if action.handler == SignalAction::IGNORE || action.has(libc::SA_NOCLDWAIT) {
+                self.process.parent = OUTSIDE;
+            }
+            // A wait for this child returns its status, and is not interrupted by the signal.
+            self.wake_family_waiters();
+            self.signal_process(parent, SIGCHLD, None, Some(Change::Ended(exit).origin(id)));
+        }
+        self.wake_family_waiters();
+    }
+
+    /// A change of a child of the running process. `options` are those of waitid(2).
+    pub fn reap(&mut self, selector: Selector, options: i32) -> Result<Option<(u32, Change)>, Errno> {
+        let is_meant = |child: &&Process| child.parent == self.process.id && selector.matches(child);
+        let mut children = self.others.values().filter(is_meant).peekable();
+        children.peek().ok_or(libc::ECHILD)?;
+        let is_wanted = |change: &Change| options & change.option() != 0;
+        let found = children.find_map(|child| Some((child.id, child.change.filter(is_wanted)?)));
+        match found.filter(|_| options & libc::WNOWAIT == 0) {
+            Some((id, Change::Ended(_))) => drop(self.others.remove(&id)),
+            Some((id, _)) => self.existing_process(id).change = None,
+            None => {}
+        }
+        Ok(found)
+    }
+
+    /// The cause of the first process's end, once there is one.
+    pub fn first_exit(&self) -> Option<Exit> {
+        self.process.exit.filter(|_| self.process.id == PROCESS_ID)
+    }
+
+    fn kill_thread(&mut self, thread: ThreadId) {
+        self.thread(thread).signals.is_killed = true;
+        self.threads.interrupt(thread);
+    }
+}
+
+/// The parent of the first process and of orphans. Like the init process of a container, it waits for them at once.
+pub(super) const OUTSIDE: u32 = 1;

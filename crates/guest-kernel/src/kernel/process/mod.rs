@@ -1,0 +1,158 @@
+//! The state that the threads of one process share.
+
+mod address_space;
+mod cpu_timers;
+mod descriptors;
+mod directories;
+mod family;
+mod mappings;
+mod signals;
+mod stops;
+
+use std::collections::BTreeMap;
+
+use super::{FileId, Kernel, PROCESS_ID, ThreadId};
+use crate::wire::Errno;
+pub use address_space::{AddressSpace, Memory, Region, Source};
+pub use cpu_timers::CpuTimer;
+use descriptors::{DESCRIPTORS_MAX, Descriptor, Descriptors};
+pub use family::{Change, Exit, Selector};
+pub use mappings::Mapping;
+use mappings::Mappings;
+pub(super) use signals::SIGIO;
+use signals::Signals;
+pub(super) use signals::ThreadSignals;
+pub use signals::{Alarm, Effect, Origin, SIGPIPE, SignalAction, bit};
+
+#[derive(Debug, Default)]
+pub struct Process {
+    pub id: u32,
+    pub parent: u32,
+    pub group: u32,
+    pub session: u32,
+    /// The signal for the end of the parent. 0 is none.
+    pub death_signal: u8,
+    /// Set when the threads begin to end.
+    pub exit: Option<Exit>,
+    pub is_zombie: bool,
+    /// The change for which the parent has not waited yet.
+    change: Option<Change>,
+    /// `None` for a function, which uses the machine's addresses.
+    pub memory: Option<Memory>,
+    /// The thread that waits in vfork(2) while this process uses its memory.
+    pub lender: Option<ThreadId>,
+    /// The path of the executable.
+    pub executable: Vec<u8>,
+    pub arguments: Vec<Vec<u8>>,
+    /// Each is `NAME=value`, as at the start.
+    pub environment: Vec<Vec<u8>>,
+    /// The working directory.
+    pub directory: Vec<u8>,
+    pub is_directory_removed: bool,
+    pub umask: u32,
+    pub descriptors: Descriptors,
+    pub mappings: Mappings,
+    pub signals: Signals,
+    /// The soft and hard limits that the program has set.
+    limits: BTreeMap<u32, [u64; 2]>,
+}
+
+impl Process {
+    /// The first process of a node.
+    pub fn new(arguments: Vec<Vec<u8>>, environment: Vec<Vec<u8>>, directory: Vec<u8>) -> Self {
+        Self {
+            id: PROCESS_ID,
+            parent: family::OUTSIDE,
+            group: PROCESS_ID,
+            session: PROCESS_ID,
+            executable: BINARY.into(),
+            arguments,
+            environment,
+            directory,
+            umask: 0o022,
+            ..Self::default()
+        }
+    }
+
+    /// The file name of the executable.
+    pub fn name(&self) -> String {
+        String::from_utf8_lossy(self.executable.rsplit(|byte| *byte == b'/').next().unwrap_or_default())
+            .into()
+    }
+
+    /// The soft and the hard limit of a resource.
+    pub fn limit(&self, resource: u32) -> [u64; 2] {
+        self.limits.get(&resource).copied().unwrap_or(match resource {
+            libc::RLIMIT_STACK => [STACK_BYTES as u64; 2],
+            libc::RLIMIT_NOFILE => [DESCRIPTORS_MAX as u64; 2],
+            _ => [libc::RLIM_INFINITY; 2],
+        })
+    }
+
+    /// Sets the limits of a resource. As for any user but root, the hard limit can only fall.
+    pub fn set_limit(&mut self, resource: u32, [soft, hard]: [u64; 2]) -> Result<(), Errno> {
+        if soft > hard {
+            return Err(libc::EINVAL);
+        }
+        if hard > self.limit(resource)[1] {
+            return Err(libc::EPERM);
+        }
+        if resource == libc::RLIMIT_NOFILE {
+            self.descriptors.limit = i32::try_from(soft).unwrap_or(DESCRIPTORS_MAX);
+        }
+        self.limits.insert(resource, [soft, hard]);
+        Ok(())
+    }
+}
+
+impl Kernel {
+    /// The open file of a descriptor.
+    pub fn file(&self, descriptor: i32) -> Result<FileId, Errno> {
+        Ok(self.process.descriptors.get(descriptor)?.file)
+    }
+
+    /// Gives a new file the lowest free descriptor, or closes it. `flags` may have `O_NONBLOCK` and `O_CLOEXEC`, whose
+    /// values the flags of sockets, eventfds and the like share.
+    pub fn install(&mut self, file: FileId, flags: i32) -> Result<i32, Errno> {
+        self.node.files.set_nonblocking(file, flags & libc::O_NONBLOCK != 0);
+        self.add_descriptor(file, flags & libc::O_CLOEXEC != 0)
+    }
+
+    /// Passes a reference to a file on to the lowest free descriptor, or releases it.
+    pub fn add_descriptor(&mut self, file: FileId, closes_on_exec: bool) -> Result<i32, Errno> {
+        let added = self.process.descriptors.add(Descriptor { file, closes_on_exec }, 0);
+        added.map_err(|_| libc::EMFILE).inspect_err(|_| self.node.files.release(file))
+    }
+
+    pub fn close(&mut self, descriptor: i32) -> Result<(), Errno> {
+        let file = self.process.descriptors.remove(descriptor)?.file;
+        self.node.files.release_locks_of_process(file, self.process.id);
+        self.node.files.release(file);
+        Ok(())
+    }
+
+    /// A second descriptor for the file: the lowest free one from `at_least`.
+    pub fn duplicate(&mut self, descriptor: i32, at_least: i32, closes_on_exec: bool) -> Result<i32, Errno> {
+        let file = self.file(descriptor)?;
+        let added = self.process.descriptors.add(Descriptor { file, closes_on_exec }, at_least)?;
+        self.node.files.retain(file);
+        Ok(added)
+    }
+
+    /// Makes `target` a second descriptor for the file. If `target` is open, it is closed first.
+    pub fn duplicate_to(&mut self, descriptor: i32, target: i32, closes_on_exec: bool) -> Result<i32, Errno> {
+        let file = self.file(descriptor)?;
+        if target != descriptor {
+            // Fails if it was not open.
+            let _closed = self.close(target);
+            self.process.descriptors.put(Descriptor { file, closes_on_exec }, target)?;
+            self.node.files.retain(file);
+        }
+        Ok(target)
+    }
+}
+
+/// The path at which a function finds its binary.
+pub(super) const BINARY: &str = "/usr/bin/program";
+/// The usual stack size of a program's first thread.
+pub const STACK_BYTES: usize = 8 << 20;

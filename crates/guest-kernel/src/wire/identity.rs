@@ -1,0 +1,62 @@
+//! The facts that a program can find out about its machine and its user.
+
+use serde::{Deserialize, Serialize};
+
+use super::inode_by_name;
+
+/// The defaults are constants, so that a seed has the same run on every host.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Identity {
+    /// The name of the user and of the group of every program and file.
+    pub user_name: String,
+    pub user_id: u32,
+    /// Whether the files of shared directories belong to root instead.
+    pub root_owns_shares: bool,
+    /// From 1 to [`Self::CPUS_MAX`].
+    pub cpu_count: u32,
+    pub kernel_release: String,
+    /// See `Program::directory_order`.
+    pub directory_order: u64,
+    /// See `Program::address_layout`.
+    pub address_layout: u64,
+}
+
+impl Default for Identity {
+    fn default() -> Self {
+        Self {
+            user_name: "user".to_owned(),
+            user_id: 1000,
+            root_owns_shares: false,
+            cpu_count: 2,
+            kernel_release: "6.1.0".to_owned(),
+            directory_order: 0,
+            address_layout: 0,
+        }
+    }
+}
+
+impl Identity {
+    /// An affinity mask has one word.
+    pub const CPUS_MAX: u32 = u64::BITS;
+
+    /// The affinity mask with all CPUs.
+    pub fn all_cpus(&self) -> u64 {
+        u64::MAX >> (Self::CPUS_MAX - self.cpu_count)
+    }
+
+    /// The distance by which the parts of an executable move: whole pages, below 64 GiB. It is 0 for the seed 0.
+    pub fn address_gap(&self) -> u64 {
+        (self.address_layout.wrapping_mul(0x9E37_79B9_7F4A_7C15) >> 40) << 12
+    }
+
+    /// Puts the sorted entries of a directory into the order of this machine.
+    pub fn arrange<T>(&self, entries: &mut [(Vec<u8>, T)]) {
+        match self.directory_order {
+            0 => {}
+            1 => entries.reverse(),
+            // As in ext4, a new entry does not change the order of the others.
+            seed => entries
+                .sort_by_cached_key(|(name, _)| inode_by_name(&[&name[..], &seed.to_le_bytes()].concat())),
+        }
+    }
+}

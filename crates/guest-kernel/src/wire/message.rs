@@ -1,0 +1,267 @@
+//! The start of a process, its turns, and the node's replies.
+
+use std::net::IpAddr;
+use std::ops::Range;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::{Decision, Errno, Handle, Identity, Operation, Outcome, WriteBack};
+
+/// The first message to a process.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
+pub struct Start {
+    pub code: Code,
+    pub arguments: Vec<Vec<u8>>,
+    pub environment: Vec<(Vec<u8>, Vec<u8>)>,
+    /// The working directory, as a path of the disk.
+    pub directory: Vec<u8>,
+    pub node: NodeConfig,
+    /// CPU time that the program may use between two system calls.
+    pub compute_limit: Duration,
+    /// Whether the node may ask the program to stop.
+    pub may_be_stopped: bool,
+    /// Whether the test may send any signal.
+    pub may_be_signalled: bool,
+    /// Whether the process reports where its threads are preempted, and where they wait in a deadlock.
+    pub records_stacks: bool,
+    /// Whether the process reports each system call.
+    pub traces_calls: bool,
+}
+
+/// The code that a program runs.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Code {
+    Function {
+        /// The program's two functions, as offsets in the binary.
+        entry: [u64; 2],
+        /// The function that sends the simulator's checks to a sink, as an offset in the binary.
+        forward_checks: Option<u64>,
+    },
+    Executable {
+        path: Vec<u8>,
+    },
+}
+
+/// The node as its kernel sees it.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct NodeConfig {
+    pub seed: u64,
+    pub clocks: Clocks,
+    pub name: String,
+    pub identity: Identity,
+    pub address: Option<IpAddr>,
+    /// The time that each unit of work takes.
+    pub work_unit: Duration,
+    pub has_chaos: bool,
+    /// Ports at which a socket on loopback is reachable from other nodes.
+    pub published: Vec<u16>,
+    /// Whether only sockets with `SO_KEEPALIVE` notice that an idle peer is gone.
+    pub has_linux_keep_alive: bool,
+    /// The absolute paths of the machine that executables see. None is below another.
+    pub shares: Vec<Vec<u8>>,
+}
+
+/// The clocks of the node.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Clocks {
+    /// Time since the node's providers started.
+    pub monotonic: Duration,
+    /// Time since 1970, as the wall clock shows it.
+    pub wall: Duration,
+}
+
+/// The end of a stretch in which the process ran.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Turn {
+    /// The monotonic time before which nothing of this turn has happened, if the process has slept without the node.
+    pub not_before: Option<Duration>,
+    pub reports: Vec<Report>,
+    /// Changes of mapped files. The node writes them before it starts the operations.
+    pub write_back: Vec<WriteBack>,
+    pub operations: Vec<(Handle, Operation)>,
+    pub step: Step,
+}
+
+/// The next event that the process waits for.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Step {
+    /// The process waits for an event, or until the monotonic clock shows `deadline`. The reply is an answer.
+    Wait {
+        deadline: Option<Duration>,
+        /// Whether a thread may wait for sent bytes to leave, so that the end of a send is an event.
+        awaits_sends: bool,
+        /// Whether only a signal of the test can wake a thread. Without one, the program has a deadlock.
+        needs_signal: bool,
+    },
+    /// The answer to [`Reply::Describe`]: the threads that wait. The process still waits for an [`Answer`].
+    Describe(Vec<BlockedThread>),
+    /// The process needs decisions about threads. Time does not advance meanwhile.
+    Decide(Decision),
+    /// The process maps this file of the machine as code for the first time. Time does not advance meanwhile.
+    Load(Vec<u8>),
+    /// The program has ended.
+    End(ExitReason),
+}
+
+/// The way in which a program ended.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum ExitReason {
+    Exited(u8),
+    /// This signal ended the program: one that it sent itself, or a crash.
+    Signal(u8),
+    /// All threads wait, and nothing can wake them.
+    Deadlock(Vec<BlockedThread>),
+    /// The program made a system call that the kernel does not have.
+    NotImplemented {
+        call: String,
+        stack: Stack,
+    },
+    /// The program started a child process.
+    ChildProcess {
+        call: String,
+        stack: Stack,
+    },
+    /// The program's executable could not be started, for this reason.
+    NotExecutable(String),
+    /// The program exceeded [`Start::compute_limit`].
+    Stuck {
+        stack: Stack,
+    },
+}
+
+/// The stack of a thread. The node finds its source lines.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub enum Stack {
+    #[default]
+    Unknown,
+    /// Return addresses from the innermost frame on, as offsets in the binary. Frames of shared libraries are `None`.
+    Offsets(Vec<Option<u64>>),
+    Copy(StackCopy),
+}
+
+/// The state of an executable's thread, from which the node can unwind it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct StackCopy {
+    pub instruction_pointer: u64,
+    pub stack_pointer: u64,
+    pub frame_pointer: u64,
+    /// The memory from the stack pointer on.
+    pub bytes: ByteBuf,
+    pub code: Vec<MappedCode>,
+}
+
+/// Executable memory that shows a file of the machine.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct MappedCode {
+    pub memory: Range<u64>,
+    /// The address that offset 0 of the file would have.
+    pub base: u64,
+    pub path: Vec<u8>,
+}
+
+/// A thread that waits.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BlockedThread {
+    pub thread: String,
+    /// Unknown without [`Start::records_stacks`].
+    pub stack: Stack,
+    /// The address of the lock that the thread waits for. 0 if it waits for something else.
+    pub lock: u64,
+}
+
+/// Something that happened in a turn, for the test's output and verdict.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Report {
+    Output {
+        stream: Stream,
+        #[serde(with = "serde_bytes")]
+        bytes: Vec<u8>,
+    },
+    /// A system call in the form of strace(1).
+    Call(String),
+    Preempted {
+        thread: String,
+        stack: Stack,
+    },
+    /// A thread began to unwind. [`Self::Panicked`] follows, unless the program has replaced the panic hook.
+    Unwinding {
+        id: u32,
+        thread: String,
+        stack: Stack,
+    },
+    Panicked {
+        id: u32,
+        thread: String,
+        location: String,
+        message: String,
+    },
+    /// A check of the simulator, in the simulator's own encoding.
+    Check(Vec<u8>),
+    /// A check that failed, in a program whose checks no simulator takes.
+    FalseCheck {
+        thread: String,
+        location: String,
+        message: String,
+    },
+    /// The node differs from Linux in a way that this call can notice.
+    Warning {
+        message: String,
+        stack: Stack,
+    },
+    /// An executable has used a call or an option that nodes lack, and has got this error.
+    Unsupported {
+        call: String,
+        errno: Errno,
+        stack: Stack,
+    },
+    /// A process has crashed. Unless it is the first one, the program continues.
+    Crashed {
+        process: String,
+        is_first: bool,
+        signal: u8,
+        stack: Stack,
+    },
+    OpenFailed {
+        path: String,
+        errno: Errno,
+    },
+}
+
+/// The standard stream that a program wrote to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Stream {
+    Stdout,
+    Stderr,
+}
+
+/// The reply to a [`Turn`].
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Reply {
+    /// The reply to [`Step::Wait`].
+    Answer(Answer),
+    /// The reply to [`Step::Wait`], with a signal for the process.
+    Signal(u8, Answer),
+    /// A question after [`Step::Wait`], before the answer: where do the threads wait?
+    Describe,
+    /// The reply to [`Step::Decide`].
+    Decisions(Vec<u64>),
+    /// The reply to [`Step::Load`]: the offsets of its instructions `rdrand` and `rdseed`.
+    Offsets(Vec<u64>),
+}
+
+/// The events that a process waited for.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Answer {
+    pub clocks: Clocks,
+    pub events: Vec<Event>,
+}
+
+/// The outcome of an operation.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Event {
+    pub handle: Handle,
+    pub outcome: Outcome,
+}

@@ -1,0 +1,28 @@
+//! The messages between a program's process and the node that answers it.
+//!
+//! They alternate. The process runs its threads until none can continue, and sends a [`Turn`]. The node performs the
+//! turn's operations, waits until its deadline or event, and sends a [`Reply`]. Both sides are the same binary, so the
+//! encoding has no version.
+
+mod decision;
+mod identity;
+mod message;
+mod network;
+mod storage;
+mod strategy;
+
+pub use decision::Decision;
+pub use identity::Identity;
+pub use message::{
+    Answer, BlockedThread, Clocks, Code, Event, ExitReason, MappedCode, NodeConfig, Reply, Report, Stack,
+    StackCopy, Start, Step, Stream, Turn,
+};
+pub use network::{Ends, Handle, Operation, Outcome};
+pub use storage::{
+    Attributes, DiskReply, DiskRequest, FileRequest, FileType, NewEntry, OpenFlags, SeekFrom, Stat,
+    WriteBack, inode_by_name,
+};
+pub use strategy::{Odds, Strategy};
+
+/// An error number of Linux.
+pub type Errno = i32;

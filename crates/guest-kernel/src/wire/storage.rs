@@ -1,0 +1,201 @@
+//! Requests of a process to its node's disk, and their replies.
+//!
+//! Paths begin at the root of the disk, without a slash, and have neither `.` nor `..`. The disk follows no symbolic
+//! link: one inside a path is `ENOTDIR`.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+use super::Handle;
+
+/// A request with a path. Unless it names a reply, that is [`DiskReply::Done`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum DiskRequest {
+    /// The reply is [`DiskReply::Stat`]. A regular file is then open, with the handle of this request.
+    Open {
+        path: Vec<u8>,
+        flags: OpenFlags,
+    },
+    /// The reply is [`DiskReply::Stat`].
+    Stat {
+        path: Vec<u8>,
+    },
+    /// The reply is [`DiskReply::Entries`].
+    List {
+        path: Vec<u8>,
+    },
+    /// The reply is [`DiskReply::Bytes`].
+    ReadLink {
+        path: Vec<u8>,
+    },
+    /// Add a durable file, as if the disk had always had it. An entry at the path stays.
+    Preload {
+        path: Vec<u8>,
+        bytes: Vec<u8>,
+    },
+    Create {
+        path: Vec<u8>,
+        entry: NewEntry,
+    },
+    SetAttributes {
+        path: Vec<u8>,
+        attributes: Attributes,
+    },
+    Rename {
+        from: Vec<u8>,
+        to: Vec<u8>,
+        replaces: bool,
+    },
+    Exchange {
+        one: Vec<u8>,
+        other: Vec<u8>,
+    },
+    Unlink {
+        path: Vec<u8>,
+    },
+    RemoveDirectory {
+        path: Vec<u8>,
+    },
+    SyncDirectory {
+        path: Vec<u8>,
+    },
+    /// Make all files and directories durable.
+    SyncAll,
+    /// The reply is [`DiskReply::Space`].
+    Space,
+}
+
+/// A request to an open file. Without an offset it is at the file's position, which moves on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FileRequest {
+    /// The reply is [`DiskReply::Bytes`], which are fewer only at the end of the file or before an error.
+    Read {
+        offset: Option<u64>,
+        length: usize,
+    },
+    /// The reply is [`DiskReply::Written`]. No other append comes between the bytes of an append.
+    Write {
+        offset: Option<u64>,
+        appends: bool,
+        syncs: bool,
+        bytes: ByteBuf,
+    },
+    /// The reply is [`DiskReply::Position`].
+    Seek {
+        from: SeekFrom,
+        distance: i64,
+    },
+    Sync {
+        is_data_only: bool,
+    },
+    SetLength {
+        length: u64,
+    },
+    /// Make the file at least this long.
+    Allocate {
+        length: u64,
+    },
+    /// The reply is [`DiskReply::Stat`].
+    Stat,
+    SetAttributes(Attributes),
+    /// Open the file again with the same access, and with the handle of this request.
+    Reopen {
+        truncates: bool,
+    },
+}
+
+/// Bytes that a program changed in a shared mapping.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct WriteBack {
+    /// An open file that can be written.
+    pub file: Handle,
+    pub offset: u64,
+    pub bytes: ByteBuf,
+}
+
+/// The flags of open(2) that concern the disk, and the mode of a new file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "each field is a flag of open(2)")]
+pub struct OpenFlags {
+    pub writes: bool,
+    pub creates: bool,
+    pub is_exclusive: bool,
+    pub truncates: bool,
+    pub appends: bool,
+    pub mode: u32,
+}
+
+/// A directory entry that is not a new regular file.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum NewEntry {
+    Directory { mode: u32 },
+    HardLink { original: Vec<u8> },
+    Symlink { target: Vec<u8> },
+    Fifo { mode: u32 },
+    Socket { mode: u32 },
+}
+
+/// The attributes to change. Times count from 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attributes {
+    pub mode: Option<u32>,
+    pub accessed: Option<Duration>,
+    pub modified: Option<Duration>,
+}
+
+/// The offset from which a position is counted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SeekFrom {
+    Start,
+    Position,
+    End,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub enum DiskReply {
+    Done,
+    Stat(Stat),
+    Entries(Vec<(Vec<u8>, FileType)>),
+    Bytes(ByteBuf),
+    Written { offset: u64, count: usize },
+    Position(u64),
+    Space { total: u64, available: u64 },
+}
+
+/// The fields of stat(2) that differ between files. Times count from 1970.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stat {
+    pub file_type: FileType,
+    pub inode: u64,
+    pub length: u64,
+    pub mode: u32,
+    pub links: u64,
+    pub accessed: Duration,
+    pub modified: Duration,
+    pub created: Duration,
+    /// Whether the file is in a shared directory of the machine.
+    pub is_shared: bool,
+}
+
+/// The type of a file, as the bits of `S_IFMT`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[repr(u32)]
+pub enum FileType {
+    /// An eventfd, an epoll instance or the like.
+    #[default]
+    Anonymous = 0,
+    Fifo = libc::S_IFIFO,
+    Device = libc::S_IFCHR,
+    Directory = libc::S_IFDIR,
+    Regular = libc::S_IFREG,
+    Symlink = libc::S_IFLNK,
+    Socket = libc::S_IFSOCK,
+}
+
+/// An inode number for a file that is known by its name alone: the hash by FNV-1a.
+pub fn inode_by_name(name: &[u8]) -> u64 {
+    let step = |hash: u64, byte: &u8| (hash ^ u64::from(*byte)).wrapping_mul(0x0000_0100_0000_01B3);
+    name.iter().fold(0xCBF2_9CE4_8422_2325, step).max(1)
+}
