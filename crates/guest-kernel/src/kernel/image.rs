@@ -44,10 +44,6 @@ impl Entry {
 }
 
 impl Node {
-    pub fn runs_executables(&self) -> bool {
-        !self.shares.is_empty()
-    }
-
     /// Whether the image begins at this path of the disk.
     pub fn is_mount(&self, path: &[u8]) -> bool {
         MOUNTS.iter().any(|mount| mount.as_bytes() == path) || self.shares.iter().any(|it| it[1..] == *path)

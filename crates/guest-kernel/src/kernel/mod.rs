@@ -26,7 +26,7 @@ use std::net::IpAddr;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Stream};
+use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Personality, Stream};
 use clock::Clock;
 pub use files::{
     Address, Contents, Device, Entries, Family, FileId, Files, Interface, Lock, LockOwner, NamedFile,
@@ -84,6 +84,7 @@ pub struct Kernel {
 /// The state that all processes share.
 #[derive(Debug)]
 pub struct Node {
+    personality: Personality,
     pub name: String,
     pub identity: Identity,
     pub clock: Clock,
@@ -129,6 +130,7 @@ impl Kernel {
     /// A process with the three standard streams, and without threads.
     pub fn new(config: &NodeConfig, process: Process) -> Self {
         let node = Node {
+            personality: config.personality,
             name: config.name.clone(),
             identity: config.identity.clone(),
             clock: Clock::new(config.clocks, config.work_unit),
@@ -226,7 +228,8 @@ impl Kernel {
     /// The number that the next thread gets. `None` if `RLIMIT_NPROC` allows no other.
     pub fn next_thread_number(&self) -> Option<u32> {
         let limit = self.process.limit(libc::RLIMIT_NPROC)[0];
-        let limit = if self.node.runs_executables() { limit.min(EXECUTABLE_THREADS_MAX) } else { limit };
+        let limit =
+            if self.node.personality.has_processes { limit.min(EXECUTABLE_THREADS_MAX) } else { limit };
         ((self.threads.count() as u64) < limit).then(|| self.threads.next_id().number())
     }
 
@@ -285,7 +288,7 @@ impl Kernel {
     /// would cost the node a turn, so in an executable they last a millisecond.
     pub fn sleep_time(&mut self, thread: ThreadId, time: Duration) -> Duration {
         let polls = time < clock::SHORT_SLEEP && !time.is_zero() && self.thread(thread).has_slept;
-        if polls && self.node.runs_executables() { Duration::from_millis(1) } else { time }
+        if polls && self.node.personality.skips_time { Duration::from_millis(1) } else { time }
     }
 
     /// The running thread sleeps, although it has not asked for that.
@@ -335,7 +338,7 @@ impl Kernel {
 
     /// The thread that runs next, or the time to wait for.
     pub fn choose(&mut self) -> Next {
-        while self.node.runs_executables()
+        while self.node.personality.skips_time
             && !self.threads.has_ready()
             && self.next_deadline().is_some_and(|deadline| self.node.clock.skip_to(deadline))
         {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{Decision, Errno, Handle, Identity, Operation, Outcome, WriteBack};
+use super::{Decision, Errno, Handle, Identity, Operation, Outcome, Personality, WriteBack};
 
 /// The first message to a process.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,6 +48,7 @@ pub enum Code {
 /// The node as its kernel sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct NodeConfig {
+    pub personality: Personality,
     pub seed: u64,
     pub clocks: Clocks,
     pub name: String,

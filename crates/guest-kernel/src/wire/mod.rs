@@ -8,6 +8,7 @@ mod decision;
 mod identity;
 mod message;
 mod network;
+mod personality;
 mod storage;
 mod strategy;
 
@@ -18,6 +19,7 @@ pub use message::{
     StackCopy, Start, Step, Stream, Turn,
 };
 pub use network::{Ends, Handle, Operation, Outcome};
+pub use personality::Personality;
 pub use storage::{
     Attributes, DiskReply, DiskRequest, FileRequest, FileType, NewEntry, OpenFlags, SeekFrom, Stat,
     WriteBack, inode_by_name,

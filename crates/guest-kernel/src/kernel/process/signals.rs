@@ -211,7 +211,7 @@ impl Kernel {
         match handler {
             SignalAction::IGNORE => return Effect::None,
             SignalAction::DEFAULT if is_harmless => return Effect::None,
-            SignalAction::DEFAULT if is_stop(signal) && self.node.runs_executables() => {
+            SignalAction::DEFAULT if is_stop(signal) && self.node.personality.has_processes => {
                 self.stop_process(id, signal);
                 return Effect::None;
             }

@@ -103,7 +103,7 @@ pub(crate) async fn execute<P: Providers>(
                 Reply::Decisions(decision.make(
                     |kind, bound| providers.decide(kind, bound),
                     &mut rarity,
-                    DECISIONS_AHEAD[usize::from(inspected.is_some())],
+                    start.node.personality.decisions_ahead,
                 ))
             }
             Step::Load(path) => Reply::Offsets(reporter.note_input(path).contents().random.offsets.clone()),
@@ -152,5 +152,3 @@ fn describe(process: &mut Process) -> Vec<BlockedThread> {
 const SIGTERM: u8 = 15;
 /// Time for the node's tasks to pass a program's last bytes to the sockets, before its end takes the node down.
 const FLUSH_TIME: Duration = Duration::from_nanos(1);
-/// Decisions for each request, of a function and of an executable. Saved replay lines depend on the first number.
-const DECISIONS_AHEAD: [usize; 2] = [16, 64];

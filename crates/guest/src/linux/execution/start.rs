@@ -13,7 +13,7 @@ use crate::linux::launcher::check_support;
 use crate::linux::node::{Date, Node, prepare_disk};
 use crate::linux::sys::Entry;
 use crate::linux::sys::offset_of;
-use crate::linux::wire::{Code, Decision, Identity, NodeConfig, Start};
+use crate::linux::wire::{Code, Decision, Identity, NodeConfig, Personality, Start};
 use crate::settings::{Main, Settings};
 
 /// Sets up the node, and returns it with the first message to the process.
@@ -36,20 +36,24 @@ pub(super) async fn prepare<P: Providers>(
     let bytes = |text: &OsString| text.as_bytes().to_vec();
     let mut environment: Vec<_> =
         settings.environment.iter().map(|(name, value)| (bytes(name), bytes(value))).collect();
-    let (code, shares) = match main {
+    let (code, personality, shares) = match main {
         Main::Function(_) if !settings.shares.is_empty() => {
             let source = io::Error::other("only executables see the machine's files: use `Program::copy`");
             return Err(RunError::Setup { path: settings.shares[0].clone(), source });
         }
         Main::Function(entry) => {
             let forward_checks = host.forward_checks.map(|function| offset_of(function as usize));
-            (Code::Function { entry: entry.offsets(), forward_checks }, Vec::new())
+            (Code::Function { entry: entry.offsets(), forward_checks }, Personality::FUNCTION, Vec::new())
         }
         Main::Executable(name) => {
             let executable = Executable::find(name)?;
             environment = executable.complete(environment);
             let shares = executable.shares(&settings.shares)?;
-            (Code::Executable { path: executable.path.into_os_string().into_vec() }, shares)
+            (
+                Code::Executable { path: executable.path.into_os_string().into_vec() },
+                Personality::EXECUTABLE,
+                shares,
+            )
         }
     };
     let directory = prepare_disk(providers.storage(), &settings.directory, &settings.copies, &shares).await?;
@@ -61,6 +65,7 @@ pub(super) async fn prepare<P: Providers>(
         environment,
         directory: directory.into_os_string().into_vec(),
         node: NodeConfig {
+            personality,
             seed: providers.random().next_u64(),
             clocks: node.clocks(),
             name: settings.host_name.clone().unwrap_or(host.name),

@@ -11,7 +11,7 @@ use samestep_provider_traits::simulator;
 use super::entry::{Entry, address_of};
 use super::functions::{reports, threads};
 use super::server::Constructor;
-use super::{auxv, calls, dispatch, executable, functions, heap, sites, stack, watchdog};
+use super::{auxv, calls, dispatch, executable, functions, heap, machine, sites, stack, watchdog};
 use crate::linux::kernel::STACK_BYTES;
 use crate::linux::link::{Link, PipeEnds};
 use crate::linux::patch::Group;
@@ -33,6 +33,7 @@ pub(super) fn run(ends: PipeEnds, table: Option<OwnedFd>, constructors: &'static
     unsafe { libc::sigprocmask(libc::SIG_SETMASK, &raw const none, ptr::null_mut()) };
     let mut link = Link::new(ends);
     let Ok(start) = link.receive::<Start>() else { std::process::exit(1) };
+    machine::PERSONALITY.get_or_init(|| start.node.personality);
     calls::TRACES.store(start.traces_calls, Ordering::Relaxed);
     let Code::Function { entry, forward_checks } = start.code else { executable::run(link, &start, table) };
     replace_environment(&start.environment);

@@ -1,16 +1,21 @@
 //! The types of the arguments of system calls, and the program's memory that they point to.
 //!
 //! A pointer comes only from a register of a call, or from a structure that such a pointer leads to. The program has
-//! guaranteed that it is valid for that call, and no other thread runs while the kernel uses it. A bad pointer of an
-//! executable gets `EFAULT`. So does a null pointer of a function, and another bad one ends it with SIGSEGV.
+//! guaranteed that it is valid for that call. A bad pointer of an executable gets `EFAULT`. So does a null pointer of a
+//! function, and another bad one ends it with SIGSEGV.
+//!
+//! Other threads run while a call waits, and may change or unmap the memory. So a reference to it lives only in a
+//! closure that does not wait.
 
+use std::arch::asm;
+use std::borrow::Cow;
 use std::fmt;
 use std::marker::PhantomData;
 use std::time::Duration;
 
 use crate::linux::kernel::FileId;
 use crate::linux::process;
-use crate::linux::sys::machine::{memory, runs_executable};
+use crate::linux::sys::machine::{memory, personality};
 use crate::linux::wire::Errno;
 
 /// A type that a register holds. Its `Debug` form is that of an strace line.
@@ -117,7 +122,7 @@ impl<T: Plain> Ptr<T> {
 
     /// A pointer of an executable, each use of which is checked.
     pub(crate) fn checked(address: u64) -> Self {
-        assert!(runs_executable(), "the pointers of a function cannot be checked");
+        assert!(personality().manages_memory, "the pointers of a function cannot be checked");
         Self(address, PhantomData)
     }
 
@@ -167,15 +172,18 @@ impl<T: Plain> Ptr<T> {
     fn raw(self, count: usize, protection: i32) -> Result<*mut T, Errno> {
         let bytes = count * size_of::<T>();
         if memory::accessible(self.0, bytes, protection) < bytes {
-            Err(libc::EFAULT)
-        } else {
-            Ok(std::ptr::with_exposed_provenance_mut(self.0 as usize))
+            return Err(libc::EFAULT);
         }
+        let address = std::ptr::with_exposed_provenance_mut::<T>(self.0 as usize);
+        // A function may pass bytes that it has not initialized. The compiler must assume that this block writes them.
+        // SAFETY: there is no instruction.
+        unsafe { asm!("/* {0} */", in(reg) address, options(nostack, preserves_flags)) };
+        Ok(address)
     }
 }
 
 impl Ptr<u8> {
-    /// Calls `f` with a buffer that the call reads.
+    /// Calls `f`, which must not wait, with a buffer that the call reads.
     pub(crate) fn with_bytes<R>(
         self,
         length: usize,
@@ -185,12 +193,11 @@ impl Ptr<u8> {
             return f(&[]);
         }
         let length = length.min(TRANSFER_BYTES_MAX);
-        // SAFETY: see the module's documentation. A thread that changes the bytes while `f` waits has a race of its
-        // own.
+        // SAFETY: see the module's documentation.
         f(unsafe { std::slice::from_raw_parts(self.raw(length, libc::PROT_READ)?, length) })
     }
 
-    /// Calls `f` with a buffer that the call fills.
+    /// Calls `f`, which must not wait, with a buffer that the call fills.
     pub(crate) fn with_buffer<R>(
         self,
         length: usize,
@@ -200,7 +207,7 @@ impl Ptr<u8> {
             return f(&mut []);
         }
         let length = length.min(TRANSFER_BYTES_MAX);
-        // SAFETY: as in `with_bytes`. Bytes that the program did not initialise are only written.
+        // SAFETY: as in `with_bytes`.
         f(unsafe { std::slice::from_raw_parts_mut(self.raw(length, libc::PROT_WRITE)?, length) })
     }
 
@@ -261,12 +268,44 @@ impl Ptr<IoVec> {
     }
 }
 
+/// The bytes that a call writes. The call may wait while it has them.
+pub(crate) enum Bytes<'a> {
+    /// An address and a length.
+    Program(Ptr<u8>, usize),
+    Kernel(Cow<'a, [u8]>),
+}
+
+impl Bytes<'_> {
+    pub(crate) fn length(&self) -> usize {
+        match self {
+            Self::Program(_, length) => *length,
+            Self::Kernel(bytes) => bytes.len(),
+        }
+    }
+
+    /// Calls `f`, which must not wait, with the bytes from the index `start` on.
+    pub(crate) fn with<R>(
+        &self,
+        start: usize,
+        f: impl FnOnce(&[u8]) -> Result<R, Errno>,
+    ) -> Result<R, Errno> {
+        match self {
+            Self::Program(base, length) => base.at(start).with_bytes(length - start, f),
+            Self::Kernel(bytes) => f(&bytes[start..]),
+        }
+    }
+
+    pub(crate) fn copy(&self) -> Result<Vec<u8>, Errno> {
+        self.with(0, |bytes| Ok(bytes.to_vec()))
+    }
+}
+
 /// The buffers of a call, used as if they were one.
 pub(crate) trait Buffers {
     fn length(&self) -> usize;
 
-    /// Calls `f` with all bytes.
-    fn gather<R>(&self, f: impl FnOnce(&[u8]) -> Result<R, Errno>) -> Result<R, Errno>;
+    /// All bytes. Those of several buffers are copied.
+    fn gather(&self) -> Result<Bytes<'static>, Errno>;
 
     /// Fills the buffers from the front, and returns the number of bytes that fit.
     fn scatter(&self, bytes: &[u8]) -> Result<usize, Errno>;
@@ -280,9 +319,9 @@ impl Buffers for [IoVec] {
         self.iter().fold(0, |sum: usize, part| sum.saturating_add(part.length)).min(TRANSFER_BYTES_MAX)
     }
 
-    fn gather<R>(&self, f: impl FnOnce(&[u8]) -> Result<R, Errno>) -> Result<R, Errno> {
+    fn gather(&self) -> Result<Bytes<'static>, Errno> {
         if let [only] = self {
-            return only.base.with_bytes(only.length, f);
+            return only.base.with_bytes(only.length, |all| Ok(Bytes::Program(only.base, all.len())));
         }
         let mut all = Vec::with_capacity(self.length());
         for part in self {
@@ -291,7 +330,7 @@ impl Buffers for [IoVec] {
                 Ok(())
             })?;
         }
-        f(&all)
+        Ok(Bytes::Kernel(all.into()))
     }
 
     fn scatter(&self, bytes: &[u8]) -> Result<usize, Errno> {

@@ -9,7 +9,7 @@ use super::waiting::{OnSignal, holding, until_ready};
 use super::{COMMON_FLAGS, install, install_pair, unsupported};
 use crate::linux::kernel::{Contents, FileId, Files, ready};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::Errno;
 
 pub(super) fn close(fd: Fd) -> Result<(), Errno> {
@@ -130,7 +130,7 @@ pub(super) fn ioctl(fd: Fd, request: Flags, value: Ptr<i32>) -> Result<(), Errno
 fn unknown_ioctl(request: u64) -> Errno {
     /// The types of the requests for terminals, block devices and Btrfs. No file of a node is one of these.
     const ABSENT: [u8; 3] = [b'T', 0x12, 0x94];
-    if !runs_executable() || ABSENT.contains(&request.to_le_bytes()[1]) {
+    if !personality().is_installed || ABSENT.contains(&request.to_le_bytes()[1]) {
         return libc::ENOTTY;
     }
     unsupported(format!("ioctl with request {request:#x}"), libc::ENOTTY)

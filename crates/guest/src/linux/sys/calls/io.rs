@@ -2,13 +2,13 @@
 
 #![forbid(unsafe_code)]
 
-use super::arguments::{Buffers, Fd, Flags, IoVec, Ptr};
+use super::arguments::{Buffers, Bytes, Fd, Flags, IoVec, Ptr};
 use super::fs::contents;
 use super::signals::read_signals;
 use super::waiting::{holding, receive, send};
 use crate::linux::kernel::{Device, FileId};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::Errno;
 
 pub(super) fn read(fd: Fd, buffer: Ptr<u8>, length: usize) -> Result<usize, Errno> {
@@ -73,7 +73,7 @@ pub(super) fn pwritev2(
 /// Sends a file to a socket or a pipe. Programs copy to other files themselves, and so do all functions.
 pub(super) fn sendfile(target: Fd, source: Fd, offset: Ptr<u64>, length: usize) -> Result<usize, Errno> {
     const CHUNK_BYTES: usize = 256 << 10;
-    if !runs_executable() {
+    if !personality().is_installed {
         return Err(libc::ENOSYS);
     }
     let ((target, Class::Stream), (source, Class::Named)) =
@@ -83,7 +83,7 @@ pub(super) fn sendfile(target: Fd, source: Fd, offset: Ptr<u64>, length: usize) 
     };
     let send_chunk = || {
         let start = offset.read_optional()?.map_or_else(|| contents::seek(source, 0, libc::SEEK_CUR), Ok)?;
-        let bytes = contents::read_at(source, start, length.min(CHUNK_BYTES))?;
+        let bytes = Bytes::Kernel(contents::read_at(source, start, length.min(CHUNK_BYTES))?.into());
         let count = send(target, Flags::default(), &bytes, |files, rest| files.write(target, rest))?;
         match offset.optional() {
             Some(offset) => offset.write(start + count as u64)?,
@@ -153,13 +153,14 @@ fn write_from(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Re
         (file, Class::Device(_)) if access_mode(file) == libc::O_RDONLY => Err(libc::EBADF),
         (_, Class::Signals(_)) => Err(libc::EINVAL),
         (_, Class::Device(Device::Full)) => Err(libc::ENOSPC),
-        (_, Class::Device(Device::Output(stream))) => buffers.gather(|bytes| {
-            process::write(stream, bytes);
+        (_, Class::Device(Device::Output(stream))) => {
+            let bytes = buffers.gather()?.copy()?;
+            process::write(stream, &bytes);
             Ok(bytes.len())
-        }),
+        }
         (_, Class::Device(_)) => Ok(buffers.length()),
         (file, Class::Stream) => {
-            buffers.gather(|bytes| send(file, Flags::default(), bytes, |files, rest| files.write(file, rest)))
+            send(file, Flags::default(), &buffers.gather()?, |files, rest| files.write(file, rest))
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
 use crate::linux::patch::random::{RandomSites, UD1};
 use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::machine::memory::{self as machine, Request, forward_to_host, pages};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::{Errno, Handle};
 
 pub(super) fn brk(end: Ptr<u8>) -> Result<u64, Errno> {
@@ -155,7 +155,8 @@ pub(super) fn membarrier(command: i32) -> Result<i32, Errno> {
 
 /// Maps memory for the program. `file` is set if the memory is the page cache of that file.
 pub(super) fn map(request: Request, source: Option<Source>, file: Option<FileId>) -> Result<u64, Errno> {
-    let is_code = request.protection & libc::PROT_EXEC != 0 && request.descriptor >= 0 && runs_executable();
+    let is_code =
+        request.protection & libc::PROT_EXEC != 0 && request.descriptor >= 0 && personality().manages_memory;
     let is_shared = request.flags & libc::MAP_TYPE != libc::MAP_PRIVATE;
     let random_sites = match &source {
         Some(source) if is_code && source.is_on_machine => process::load(&source.name),

@@ -117,7 +117,7 @@ fn unsupported(call: String, errno: Errno) -> Errno {
 
 /// Ends a function that makes a call which only the C library of an executable needs.
 fn require_executable(call: &str) {
-    if !super::machine::runs_executable() {
+    if !super::machine::personality().is_installed {
         process::end_not_implemented(call.to_owned());
     }
 }

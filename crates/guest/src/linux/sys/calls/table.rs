@@ -7,7 +7,7 @@ use super::handler::{Answer, Handler};
 use super::net::{messages, sockets};
 use super::processes::{clone, exec, exit, groups, pidfd, segments};
 use super::{descriptors, identity, io, memory, poll, signals, threads, time};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 
 macro_rules! table {
     ($(mod $module:ident { $($number:ident => $handler:ident,)* })* $(const $errno:ident $(if $condition:ident)? { $($absent:ident,)* })*) => {
@@ -20,7 +20,7 @@ macro_rules! table {
             Some(match number {
                 // SAFETY: the caller guarantees this, and each line names the handler of its call.
                 $($(libc::$number => unsafe { Handler::call($module::$handler, registers, line) },)*)*
-                $($(libc::$absent)|* $(if $condition())? => Err(libc::$errno),)*
+                $($(libc::$absent)|* $(if personality().$condition)? => Err(libc::$errno),)*
                 _ => return None,
             })
         }
@@ -292,11 +292,11 @@ table! {
         SYS_landlock_create_ruleset, SYS_keyctl,
     }
     // A function that makes one of the next calls is refused, so that its author notices. A server has a fallback.
-    const ENOSYS if runs_executable {
+    const ENOSYS if is_installed {
         SYS_timer_create, SYS_mincore, SYS_fchmodat2,
     }
     // These need privileges.
-    const EPERM if runs_executable {
+    const EPERM if is_installed {
         SYS_setgroups, SYS_capset, SYS_chroot, SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
         SYS_clock_settime, SYS_mlockall, SYS_ptrace, SYS_acct, SYS_delete_module,
         SYS_finit_module, SYS_fsmount, SYS_fsopen, SYS_fspick, SYS_init_module, SYS_ioperm, SYS_iopl,

@@ -7,7 +7,7 @@ use super::time::{after, to_monotonic};
 use super::unsupported;
 use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
-use crate::linux::sys::machine::{memory, runs_executable};
+use crate::linux::sys::machine::{memory, personality};
 use crate::linux::wire::Errno;
 
 pub(super) fn futex(
@@ -61,7 +61,7 @@ pub(super) fn wake(word: Ptr<u32>, bits: u32, count: u32) -> u32 {
 fn identify(word: Ptr<u32>) -> FutexWord {
     const PRIVATE: u64 = 1 << 63;
     let address = word.address();
-    if !runs_executable() {
+    if !personality().manages_memory {
         return address.into();
     }
     let shared = memory::with(|space| {
@@ -117,7 +117,7 @@ pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
         // Common libraries probe these, and expect the error of a kernel without the option.
         libc::PR_SET_VMA | PR_GET_AUXV => Err(libc::EINVAL),
         libc::PR_CAPBSET_READ | libc::PR_CAP_AMBIENT | libc::PR_GET_SECUREBITS | libc::PR_GET_THP_DISABLE
-            if runs_executable() =>
+            if personality().is_installed =>
         {
             Err(libc::EINVAL)
         }

@@ -8,7 +8,7 @@ use super::arguments::{Fd, Flags, Plain, Ptr, timespec, timeval};
 use super::{COMMON_FLAGS, install};
 use crate::linux::kernel::{Alarm, CpuTimer, Timer, UPTIME_AT_START, Wait, Wakeup};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::Errno;
 
 pub(super) fn clock_gettime(clock: i32, time: Ptr<libc::timespec>) -> Result<(), Errno> {
@@ -95,7 +95,7 @@ pub(super) fn setitimer(
     let (signal, timer) =
         (cpu_signal(which)?, (!first.is_zero()).then_some(CpuTimer { left: first, interval }));
     // The watchdog of a function has SIGPROF.
-    if timer.is_some() && !runs_executable() {
+    if timer.is_some() && !personality().owns_signals {
         process::end_not_implemented("setitimer with a timer of CPU time".into());
     }
     old.write_optional(cpu_itimerval(with_kernel(|kernel| kernel.set_cpu_timer(signal, timer))))

@@ -5,10 +5,10 @@
 use std::time::Duration;
 
 use super::RESTART;
-use super::arguments::Flags;
+use super::arguments::{Bytes, Flags};
 use crate::linux::kernel::{FileId, Files, Kernel, SIGPIPE, Wait, Wakeup, ready};
 use crate::linux::process::{self, Resumption, with_files, with_kernel};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::{Errno, Handle, Operation, Outcome};
 
 /// The effect of a signal handler on a wait.
@@ -26,7 +26,7 @@ pub(super) enum OnSignal {
 pub(super) fn wait(wait: Wait, deadline: Option<Duration>, on_signal: OnSignal) -> Result<Wakeup, Errno> {
     // The handlers of an executable cannot run within a call, so they are held back until its end.
     let hold = |is_held| {
-        if on_signal == OnSignal::Continues && runs_executable() {
+        if on_signal == OnSignal::Continues && personality().owns_signals {
             with_kernel(|kernel| kernel.thread(process::current()).signals.is_held = is_held);
         }
     };
@@ -129,19 +129,18 @@ pub(super) fn receive<R>(
 pub(super) fn send(
     file: FileId,
     flags: Flags,
-    bytes: &[u8],
+    bytes: &Bytes<'_>,
     mut attempt: impl FnMut(&mut Files, &[u8]) -> Result<usize, Errno>,
 ) -> Result<usize, Errno> {
     let deadline = deadline(file, flags, false);
     let mut sent = 0;
     holding_until(file, deadline, || {
         loop {
-            let rest = &bytes[sent..];
             match until_ready(
                 &[(file, ready::OUT | ready::ALWAYS)],
                 deadline,
                 OnSignal::MayRestart,
-                |kernel| attempt(&mut kernel.node.files, rest),
+                |kernel| bytes.with(sent, |rest| attempt(&mut kernel.node.files, rest)),
             ) {
                 Ok(count) => sent += count,
                 Err(errno) if sent == 0 => {
@@ -154,7 +153,7 @@ pub(super) fn send(
                 }
                 Err(_) => return Ok(sent),
             }
-            if deadline == Some(Duration::ZERO) || sent >= bytes.len() {
+            if deadline == Some(Duration::ZERO) || sent >= bytes.length() {
                 return Ok(sent);
             }
         }

@@ -55,7 +55,7 @@ pub(in crate::linux::sys) unsafe fn manage(memory: &Memory) {
 }
 
 #[inline]
-pub(super) fn is_managed() -> bool {
+fn is_managed() -> bool {
     IS_MANAGED.get()
 }
 

@@ -10,8 +10,14 @@ pub(super) mod hosts;
 pub(super) mod memory;
 pub(super) mod vdso;
 
-/// Whether this process runs an executable, and no function of the test binary.
+use std::sync::OnceLock;
+
+use crate::linux::wire::Personality;
+
+/// Set before the program's first call.
+pub(super) static PERSONALITY: OnceLock<Personality> = OnceLock::new();
+
 #[inline]
-pub(super) fn runs_executable() -> bool {
-    memory::is_managed()
+pub(super) fn personality() -> &'static Personality {
+    PERSONALITY.get().unwrap_or(&Personality::FUNCTION)
 }

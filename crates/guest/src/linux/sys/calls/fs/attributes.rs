@@ -1,7 +1,5 @@
 //! Calls that read and change the attributes of files and of the file system.
 
-#![forbid(unsafe_code)]
-
 use std::time::Duration;
 
 use super::contents::{self, SECTOR_BYTES};

@@ -1,7 +1,5 @@
 //! The bytes, the position and the length of files that were opened by a path.
 
-#![forbid(unsafe_code)]
-
 use std::os::fd::RawFd;
 use std::os::unix::fs::FileExt;
 
@@ -76,24 +74,23 @@ pub(crate) fn write(
     if let Some(memory) = writable_memory(&named) {
         let end = || shared::stat(memory).map(|stat| stat.length);
         let start = if named.flags & libc::O_APPEND == 0 { offset.unwrap_or(named.position) } else { end()? };
-        let count = buffers.gather(|bytes| memory.file.write_at(bytes, start).map_err(errno))?;
+        let count = buffers.gather()?.with(0, |bytes| memory.file.write_at(bytes, start).map_err(errno))?;
         return set_position(file, offset.map_or(start + count as u64, |_| named.position)).map(|()| count);
     }
     let handle = writable(&named).map_err(|_| libc::EBADF)?;
     check_alignment(&named, buffers, offset)?;
     // `O_SYNC` has the bit of `O_DSYNC`, too.
     let [appends, syncs] = [libc::O_APPEND, libc::O_DSYNC].map(|flag| (named.flags | status) & flag != 0);
-    buffers.gather(|bytes| {
-        if bytes.is_empty() {
-            return Ok(0);
-        }
-        let version = with_cache(&named, |cache| Ok(cache.version()))?.flatten();
-        let request = FileRequest::Write { offset, appends, syncs, bytes: bytes.to_vec().into() };
-        let DiskReply::Written { offset, count } = ask_file(handle, request)? else { return Err(libc::EIO) };
-        with_cache(&named, |cache| cache.written(offset, &bytes[..count], version))?;
-        with_files(|files| files.notify(&named.path, named.stat, libc::IN_MODIFY, 0));
-        Ok(count)
-    })
+    let bytes = buffers.gather()?;
+    if bytes.length() == 0 {
+        return Ok(0);
+    }
+    let version = with_cache(&named, |cache| Ok(cache.version()))?.flatten();
+    let request = FileRequest::Write { offset, appends, syncs, bytes: bytes.copy()?.into() };
+    let DiskReply::Written { offset, count } = ask_file(handle, request)? else { return Err(libc::EIO) };
+    bytes.with(0, |bytes| with_cache(&named, |cache| cache.written(offset, &bytes[..count], version)))?;
+    with_files(|files| files.notify(&named.path, named.stat, libc::IN_MODIFY, 0));
+    Ok(count)
 }
 
 pub(crate) fn seek(file: FileId, distance: i64, whence: i32) -> Result<u64, Errno> {

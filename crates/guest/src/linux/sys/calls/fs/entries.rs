@@ -1,7 +1,5 @@
 //! Calls that make, move and remove directory entries.
 
-#![forbid(unsafe_code)]
-
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::path::{Follow, Path, Resolved, resolve_all};

@@ -1,7 +1,5 @@
 //! Locks on files: flock(2), and those of fcntl(2).
 
-#![forbid(unsafe_code)]
-
 use std::ops::Range;
 
 use super::contents;

@@ -1,5 +1,7 @@
 //! Calls on the file system: the node's disk, with the kernel's image of a container above it.
 
+#![forbid(unsafe_code)]
+
 pub(super) mod attributes;
 pub(super) mod contents;
 pub(super) mod entries;

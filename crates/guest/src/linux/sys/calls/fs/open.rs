@@ -1,7 +1,5 @@
 //! open(2), and the calls on directories.
 
-#![forbid(unsafe_code)]
-
 use std::fs::File;
 use std::sync::Arc;
 use std::thread;

@@ -3,8 +3,6 @@
 //! Most paths have no symbolic link, so a call first takes its path as written. The disk refuses a path with a link,
 //! and only then is each component looked up.
 
-#![forbid(unsafe_code)]
-
 use std::collections::VecDeque;
 use std::ffi::OsStr;
 use std::fs;
@@ -18,7 +16,7 @@ use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileType, Report, Stack, Stat, inode_by_name};
 
 /// A path as the program wrote it, and the directory at which it begins.
@@ -109,7 +107,7 @@ impl Path {
     }
 
     fn begin(&self) -> Resolved {
-        Resolved { path: self.start.clone(), is_absolute: self.text[0] == b'/' || runs_executable() }
+        Resolved { path: self.start.clone(), is_absolute: self.text[0] == b'/' || personality().sees_machine }
     }
 
     /// The path on the disk if it has no link. `None` if it needs a walk in any case.
@@ -213,7 +211,7 @@ impl Resolved {
         let path = self.absolute();
         let entry = with_kernel(|kernel| kernel.image_entry(&path)).ok_or(libc::ENOENT)?;
         let entry = match entry {
-            Entry::Machine(on_machine) if runs_executable() => shared_entry(on_machine, &path)?,
+            Entry::Machine(on_machine) if personality().sees_machine => shared_entry(on_machine, &path)?,
             entry => entry,
         };
         Ok((entry, Self { path, is_absolute: true }))
@@ -270,7 +268,8 @@ impl Resolved {
 
     /// Whether the machine's files begin somewhere below this path. It is then a directory, whatever the disk has.
     fn is_above_share(&self) -> bool {
-        runs_executable() && with_kernel(|kernel| kernel.node.shares_below(&self.absolute()).next().is_some())
+        personality().sees_machine
+            && with_kernel(|kernel| kernel.node.shares_below(&self.absolute()).next().is_some())
     }
 
     fn push(&mut self, name: &[u8]) {

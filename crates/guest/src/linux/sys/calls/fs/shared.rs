@@ -1,7 +1,5 @@
 //! Files in memory: those of `/dev/shm`, and those of memfd_create(2). A crash of the node loses them.
 
-#![forbid(unsafe_code)]
-
 use std::sync::Arc;
 
 use rustix::fs::MemfdFlags;

@@ -1,7 +1,5 @@
 //! Calls about the durability and the length of files.
 
-#![forbid(unsafe_code)]
-
 use super::path::Path;
 use super::{ask, contents, open};
 use crate::linux::process::with_files;

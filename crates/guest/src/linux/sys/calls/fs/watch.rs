@@ -1,7 +1,5 @@
 //! The calls of inotify(7).
 
-#![forbid(unsafe_code)]
-
 use super::path::{Follow, Path};
 use crate::linux::kernel::Files;
 use crate::linux::process::{with_files, with_kernel};

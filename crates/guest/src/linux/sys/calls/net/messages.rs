@@ -8,7 +8,7 @@ use super::addresses;
 use super::sockets::{bind_if_needed, with_socket};
 use crate::linux::kernel::{Family, FileId, Files, Received};
 use crate::linux::process::{with_files, with_kernel};
-use crate::linux::sys::calls::arguments::{Buffers, Fd, Flags, IoVec, Plain, Ptr};
+use crate::linux::sys::calls::arguments::{Buffers, Bytes, Fd, Flags, IoVec, Plain, Ptr};
 use crate::linux::sys::calls::{time, unsupported, waiting};
 use crate::linux::wire::Errno;
 
@@ -182,7 +182,7 @@ fn send(
                 }
                 Ok(count)
             };
-            return buffers.gather(|bytes| waiting::send(file, flags, bytes, &mut write));
+            return waiting::send(file, flags, &buffers.gather()?, &mut write);
         }
         let address = to.0.optional().map(|address| addresses::read(address, to.1, family)).transpose()?;
         // A netlink socket can only send to the kernel.
@@ -191,14 +191,15 @@ fn send(
         let default = || with_files(|files| files.int_option(file, (libc::SOL_UDP, libc::UDP_SEGMENT)));
         let segment_bytes = control.segment_bytes.unwrap_or_else(|| default().cast_unsigned() as usize);
         let send = |bytes: &[u8]| {
-            waiting::send(file, flags, bytes, |files, bytes| {
+            waiting::send(file, flags, &Bytes::Kernel(bytes.into()), |files, bytes| {
                 files.send(file, bytes, target.as_ref(), control.class)
             })
         };
-        buffers.gather(|bytes| match segment_bytes {
+        let bytes = buffers.gather()?.copy()?;
+        match segment_bytes {
             1.. if !bytes.is_empty() => bytes.chunks(segment_bytes).map(send).sum(),
-            _ => send(bytes),
-        })
+            _ => send(&bytes),
+        }
     })
 }
 

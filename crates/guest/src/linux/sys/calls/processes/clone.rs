@@ -12,7 +12,7 @@ use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::calls::arguments::{Flags, Ptr};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{require_executable, unsupported};
-use crate::linux::sys::machine::{context, fibers, runs_executable};
+use crate::linux::sys::machine::{context, fibers, personality};
 use crate::linux::wire::Errno;
 
 pub(crate) fn fork() -> Result<u32, Errno> {
@@ -128,7 +128,7 @@ pub(crate) fn arch_prctl(option: Flags, address: Ptr<u64>) -> Result<(), Errno> 
 }
 
 fn refuse_in_function(call: &str) {
-    if !runs_executable() {
+    if !personality().has_processes {
         process::end_child_process(call.to_owned());
     }
 }

@@ -9,11 +9,11 @@ use crate::linux::sys::calls::arguments::{Fd, Flags, Plain, Ptr};
 use crate::linux::sys::calls::signals::SignalInfo;
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{memory, threads};
-use crate::linux::sys::machine::{fibers, runs_executable};
+use crate::linux::sys::machine::{fibers, personality};
 use crate::linux::wire::Errno;
 
 pub(crate) fn exit(code: i32) -> Result<(), Errno> {
-    if runs_executable() { end_thread(code) } else { threads::end_native_thread() }
+    if personality().has_processes { end_thread(code) } else { threads::end_native_thread() }
 }
 
 pub(crate) fn exit_group(code: i32) -> Result<(), Errno> {

@@ -6,11 +6,11 @@ use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Ptr};
 use crate::linux::sys::calls::fs::contents;
 use crate::linux::sys::calls::{install, signals, unsupported};
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::Errno;
 
 pub(crate) fn pidfd_open(id: i32, flags: Flags) -> Result<i32, Errno> {
-    if !runs_executable() {
+    if !personality().has_processes {
         return Err(libc::ENOSYS);
     }
     let flags = flags.only(libc::O_NONBLOCK)?;

@@ -15,7 +15,7 @@ use crate::linux::kernel::{
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::machine::context::{self, SignalStack};
 use crate::linux::sys::machine::memory::forward_to_host;
-use crate::linux::sys::machine::runs_executable;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::{Errno, ExitReason, Report};
 pub(in crate::linux::sys) use delivery::deliver_fault;
 pub(super) use delivery::{SIGSEGV, crash, deliver_signals, rt_sigreturn};
@@ -25,7 +25,7 @@ pub(super) fn rt_sigaction(signal: i32, new: Ptr<SignalAction>, old: Ptr<SignalA
     let number = number(signal)?;
     match signal {
         libc::SIGKILL | libc::SIGSTOP if new.optional().is_some() => return Err(libc::EINVAL),
-        _ if runs_executable() => {}
+        _ if personality().owns_signals => {}
         // A handler of the function would replace the one that answers its calls, or the watchdog's.
         libc::SIGSYS | libc::SIGPROF => return Ok(()),
         // Linux sends them, at the instruction that is wrong. SIGILL has a handler of ours that calls the program's.
@@ -115,7 +115,7 @@ pub(super) fn read_signals(file: FileId, set: u64, buffers: &[IoVec]) -> Result<
 }
 
 pub(super) fn sigaltstack(new: Ptr<SignalStack>, old: Ptr<SignalStack>) -> Result<(), Errno> {
-    if !runs_executable() {
+    if !personality().owns_signals {
         // Handlers of crashes run on the kernel's own signal stack, which Linux restores when this call returns.
         // SAFETY: the program made this call for itself.
         return unsafe { forward_to_host(libc::SYS_sigaltstack, &[new.address(), old.address()]) }.map(drop);
@@ -140,7 +140,7 @@ pub(super) fn sigaltstack(new: Ptr<SignalStack>, old: Ptr<SignalStack>) -> Resul
 
 /// With a handler, a process may have missed its signal. Without one, it only waits to be killed.
 pub(super) fn pause() -> Result<(), Errno> {
-    let is_idle = runs_executable() && !with_kernel(|kernel| kernel.process.signals.has_handlers());
+    let is_idle = personality().is_installed && !with_kernel(|kernel| kernel.process.signals.has_handlers());
     await_signal(if is_idle { Wait::Forever } else { Wait::Time })
 }
 
@@ -178,7 +178,7 @@ pub(super) fn with_mask<R>(mask: Ptr<u64>, wait: impl FnOnce() -> Result<R, Errn
     let before = process::signal_mask();
     process::set_signal_mask(mask);
     let result = wait();
-    if matches!(result, Err(libc::EINTR)) && runs_executable() {
+    if matches!(result, Err(libc::EINTR)) && personality().owns_signals {
         with_kernel(|kernel| kernel.thread(process::current()).signals.saved_mask = Some(before));
     } else {
         process::set_signal_mask(before);
@@ -207,7 +207,7 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
             was_alive && kernel.process.exit == Some(Exit::Signal(signal)) && bit(signal) & CRASHES != 0;
         (effect, has_crashed.then(|| kernel.process.name()))
     });
-    if let Some(process) = crash.filter(|_| runs_executable()) {
+    if let Some(process) = crash.filter(|_| personality().has_processes) {
         process::report(Report::Crashed {
             process,
             is_first: effect == Effect::Ends,
