@@ -3,12 +3,14 @@
 //! A simulator [installs](install) its handle for the whole process, so a wrapper around its providers cannot drop the
 //! handle. [`Simulator`] has no provided methods, so a simulator cannot omit a part of the protocol.
 
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::OnceLock;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::Host;
+pub use crate::storage::inodes::{Contents, Inodes, Owner, User};
 
 /// A simulator, as the programs of one node see it. A method with the name of a method of
 /// [`Providers`](crate::Providers) has the same contract.
@@ -47,6 +49,10 @@ pub trait Simulator {
     fn poll_signal(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<Option<u8>>;
     /// Adds the CPU time of a program's processes to that of the run. Destructors may call this.
     fn add_cpu_time(&self, time: Duration);
+    /// Whether the simulator wants calls of [`Self::note_file`].
+    fn wants_files(&self) -> bool;
+    /// Notes that the run has looked at this path of the machine.
+    fn note_file(&self, path: &Path);
     /// Whether the test can still send a signal.
     fn may_signal(&self) -> bool;
     /// Whether the test has sent a signal to this node, in any boot.

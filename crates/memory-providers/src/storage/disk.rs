@@ -3,9 +3,11 @@
 use std::cell::RefCell;
 use std::fmt;
 use std::io;
+use std::path::Path;
 use std::rc::Rc;
 
-use samestep_provider_traits::{Space, TimeProvider};
+use samestep_provider_traits::simulator::{Contents, Inodes, User};
+use samestep_provider_traits::{Attributes, DirEntry, Metadata, Space, TimeProvider};
 
 use super::tree::{NodeId, Tree};
 use crate::MemoryTimeProvider;
@@ -36,6 +38,7 @@ pub struct MemoryDisk {
     state: Rc<RefCell<State>>,
     /// The clock of the world that uses this handle, for time stamps.
     clock: Option<MemoryTimeProvider>,
+    user: Option<Rc<User>>,
 }
 
 struct State {
@@ -59,11 +62,19 @@ impl MemoryDisk {
     }
 
     fn from_tree(tree: Tree) -> Self {
-        Self { state: Rc::new(RefCell::new(State { tree, plan: None, change_count: 0 })), clock: None }
+        Self {
+            state: Rc::new(RefCell::new(State { tree, plan: None, change_count: 0 })),
+            clock: None,
+            user: None,
+        }
     }
 
     pub(crate) fn with_clock(self, clock: MemoryTimeProvider) -> Self {
         Self { clock: Some(clock), ..self }
+    }
+
+    pub(super) fn with_user(&self, user: User) -> Self {
+        Self { user: Some(Rc::new(user)), ..self.clone() }
     }
 
     /// Sets the capacity for file contents, in bytes. Stored data is kept, even if it exceeds the new capacity.
@@ -95,6 +106,7 @@ impl MemoryDisk {
     pub(super) fn inspect<T>(&self, operate: impl FnOnce(&mut Tree) -> io::Result<T>) -> io::Result<T> {
         let tree = &mut self.state.borrow_mut().tree;
         tree.now = self.clock.as_ref().map_or(tree.now, TimeProvider::wall_clock);
+        tree.user.clone_from(&self.user);
         operate(tree)
     }
 
@@ -128,6 +140,27 @@ impl MemoryDisk {
 
     pub(super) fn close(&self, node: NodeId) {
         self.state.borrow_mut().tree.close(node);
+    }
+}
+
+/// A handle whose user is root.
+pub(super) struct DirectDisk(pub(super) MemoryDisk);
+
+impl Inodes for DirectDisk {
+    fn disk_id(&self) -> u128 {
+        Rc::as_ptr(&self.0.state).addr() as u128
+    }
+
+    fn metadata(&self, path: &Path) -> Option<Metadata> {
+        self.0.inspect(|tree| Ok(tree.metadata(tree.find(path)?))).ok()
+    }
+
+    fn list(&self, path: &Path) -> Vec<DirEntry> {
+        self.0.inspect(|tree| tree.list(path)).unwrap_or_default()
+    }
+
+    fn preload(&self, path: &Path, contents: Contents<'_>, attributes: Attributes) -> io::Result<()> {
+        self.0.inspect(|tree| tree.preload(path, contents, attributes))
     }
 }
 

@@ -8,7 +8,9 @@ use std::fmt;
 use std::future::{Future, ready};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
+use samestep_provider_traits::simulator::{Contents, Inodes, User};
 use samestep_provider_traits::{
     Attributes, DirEntry, Metadata, NewEntry, OpenOptions, Space, StorageProvider, relative_path,
 };
@@ -137,7 +139,20 @@ impl StorageProvider for MemoryStorageProvider {
         contents: Option<Vec<u8>>,
         mode: u32,
     ) -> impl Future<Output = io::Result<()>> + use<> {
-        self.at(path, move |disk, path| disk.inspect(|tree| tree.preload(path, contents.as_deref(), mode)))
+        let mut attributes = Attributes::default();
+        attributes.mode = Some(mode);
+        self.at(path, move |disk, path| {
+            let contents = contents.as_deref().map_or(Contents::Directory, Contents::File);
+            disk.inspect(|tree| tree.preload(path, contents, attributes))
+        })
+    }
+
+    fn inodes(&self) -> Option<Rc<dyn Inodes>> {
+        Some(Rc::new(disk::DirectDisk(self.disk.with_user(User::root()))))
+    }
+
+    fn as_user(&self, user: &User) -> Self {
+        Self::new(self.disk.with_user(user.clone()))
     }
 }
 

@@ -5,6 +5,8 @@ use std::hash::{Hash, Hasher};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
+use super::inodes::Owner;
+
 /// One entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct DirEntry {
@@ -58,12 +60,25 @@ pub struct Metadata {
     pub id: Option<u64>,
     /// The number of hard links, as in `st_nlink`. `None` if the implementation does not count them.
     pub links: Option<u64>,
+    /// Only for samestep-guest.
+    #[doc(hidden)]
+    pub owner: Option<Owner>,
 }
 
 impl Metadata {
     /// Metadata with this kind and length in bytes, without times and permissions.
     pub const fn new(kind: FileKind, len: u64) -> Self {
-        Self { kind, len, modified: None, accessed: None, created: None, mode: None, id: None, links: None }
+        Self {
+            kind,
+            len,
+            modified: None,
+            accessed: None,
+            created: None,
+            mode: None,
+            id: None,
+            links: None,
+            owner: None,
+        }
     }
 }
 
@@ -91,6 +106,9 @@ pub struct Attributes {
     pub modified: Option<SystemTime>,
     /// The value for [`Metadata::accessed`].
     pub accessed: Option<SystemTime>,
+    /// Only for samestep-guest.
+    #[doc(hidden)]
+    pub owner: Option<Owner>,
 }
 
 /// An entry for [`create_entry`](super::StorageProvider::create_entry).

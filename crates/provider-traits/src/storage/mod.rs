@@ -1,10 +1,12 @@
 //! Files and directories.
 
 mod entry;
+pub(crate) mod inodes;
 
 use std::future::{Future, Ready, ready};
 use std::io;
 use std::path::{Component, Path, PathBuf};
+use std::rc::Rc;
 
 use crate::BufResult;
 use crate::io_buf::{IoBuf, IoBufMut};
@@ -180,6 +182,18 @@ pub trait StorageProvider: Clone + 'static {
             }
             Ok(())
         }
+    }
+
+    /// Direct access to a simulated disk, for samestep-guest. It is not part of the public interface.
+    #[doc(hidden)]
+    fn inodes(&self) -> Option<Rc<dyn inodes::Inodes>> {
+        None
+    }
+
+    /// A handle whose operations `user` performs. It has an effect only if there are [`Self::inodes`].
+    #[doc(hidden)]
+    fn as_user(&self, _user: &inodes::User) -> Self {
+        self.clone()
     }
 }
 

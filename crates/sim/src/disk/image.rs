@@ -3,14 +3,14 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::Disks;
 use super::tree::Tree;
 use super::tree::copy::ImageEntry;
+use super::{Disks, StoredTree};
 use crate::kernel::NodeId;
 
 /// The files of a disk, from which the servers of many runs start: see [`Node::disk`](crate::Node::disk).
 ///
-/// An image has directories, files, links and modes, but no times. All runs share its bytes, and a run copies only the
+/// An image has directories, files, links, modes and owners, but no times. All runs share its bytes, and a run copies only the
 /// parts that it writes. Clones are cheap.
 #[derive(Clone)]
 pub struct DiskImage {
@@ -23,6 +23,17 @@ impl DiskImage {
     /// All directory entries. Each directory comes before its children.
     pub(crate) fn entries(&self) -> impl Iterator<Item = ImageEntry> {
         self.tree.image_entries()
+    }
+
+    /// Appends the contents of all files to `bytes`, and returns the rest of the image.
+    pub(crate) fn store(&self, bytes: &mut Vec<u8>) -> StoredTree {
+        self.tree.store(bytes)
+    }
+
+    /// The inverse of [`Self::store`].
+    pub(crate) fn load(stored: StoredTree, bytes: &[u8]) -> Self {
+        let tree = Tree::load(stored, bytes);
+        Self { digest: tree.digest(), tree: Arc::new(tree) }
     }
 }
 

@@ -1,8 +1,8 @@
 //! The journal of ext4 with its default options.
 //!
 //! The source is the kernel's `Documentation/admin-guide/ext4.rst` and `Documentation/filesystems/ext4/journal.rst`:
-//! - All metadata goes through one journal: directory entries, modes, truncations and preallocations. A power cut keeps
-//!   these changes up to some point, and loses the later ones.
+//! - All metadata goes through one journal: directory entries, modes, owners, truncations and preallocations. A power
+//!   cut keeps these changes up to some point, and loses the later ones.
 //! - A write that extends a file, or needs a new block, enters the journal at some later time (delayed allocation). So
 //!   it survives only with all earlier metadata, but later metadata can survive without it.
 //! - A commit makes all metadata durable. It happens at the latest after 5 s (`commit=5`), and in the sync of any
@@ -26,7 +26,7 @@ use super::contents::Undo;
 use super::crash::CrashKind;
 use super::fault_budget::CorruptionMap;
 use super::operation::Request;
-use super::tree::InodeId;
+use super::tree::{InodeId, Permissions};
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::{Happened, Undone};
@@ -60,8 +60,8 @@ struct Record {
     entry_count: usize,
     /// The files that this change resized, and those that writes extended before the next record.
     sizes: BTreeMap<InodeId, Undo>,
-    /// The mode before the change.
-    mode: Option<(InodeId, u32)>,
+    /// The mode and the owner before the change.
+    permissions: Option<(InodeId, Permissions)>,
 }
 
 /// The work of the journal after an operation.
@@ -72,8 +72,8 @@ pub(super) enum JournalAction {
     Commit(InodeId),
     Write(InodeId, Undo),
     Resize(InodeId, Undo),
-    /// The inode has this mode before its attributes are set.
-    Attributes(InodeId, Option<u32>),
+    /// The inode has these permissions before they are set.
+    Attributes(InodeId, Option<Permissions>),
     /// The file replaces another one.
     Replace(InodeId),
 }
@@ -88,7 +88,8 @@ impl Disk {
         let size = |inode, len_min| self.tree.file(inode).contents.before_change(len_min);
         let resize = |inode, len_min| JournalAction::Resize(inode, size(inode, len_min));
         let attributes = |inode, new: &Attributes| {
-            JournalAction::Attributes(inode, new.mode.and(self.tree.metadata(inode).mode))
+            let sets_permissions = new.mode.is_some() || new.owner.is_some();
+            JournalAction::Attributes(inode, sets_permissions.then(|| self.tree.permissions(inode)))
         };
         let file_at = |path| self.tree.find(path).ok().filter(|inode| self.tree.has_file(*inode));
         match request {
@@ -160,10 +161,10 @@ impl Disk {
                     journal.open(now).push_size(inode, before);
                 }
             }
-            JournalAction::Attributes(inode, mode) => {
+            JournalAction::Attributes(inode, before) => {
                 journal.open(now).touched.insert(inode);
-                if let Some(mode) = mode {
-                    journal.open(now).push().mode = Some((inode, mode));
+                if let Some(before) = before {
+                    journal.open(now).push().permissions = Some((inode, before));
                 }
             }
             JournalAction::Replace(inode) => self.write_back_in_order(kernel, corruption, inode),
@@ -213,8 +214,8 @@ impl Disk {
                 self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
             }
         }
-        if let Some((inode, mode)) = record.mode
-            && self.tree.restore_mode(inode, mode)
+        if let Some((inode, before)) = record.permissions
+            && self.tree.restore_permissions(inode, before)
         {
             kernel.fault(FaultFamily::LostName, Some(self.node), || {
                 format!("mode of {}", self.tree.path_of(inode).display())

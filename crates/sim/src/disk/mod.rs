@@ -19,6 +19,7 @@ mod device;
 pub(crate) mod fault_budget;
 mod faults;
 mod image;
+mod inodes;
 mod journal;
 pub(crate) mod medium;
 mod operation;
@@ -31,11 +32,10 @@ mod tree;
 mod write;
 
 use std::io::{self, ErrorKind};
-use std::path::Path;
 use std::sync::Arc;
 use std::task::{Poll, Waker};
-use std::time::SystemTime;
 
+use samestep_provider_traits::simulator::User;
 use samestep_provider_traits::{Access, Alignment, OpenOptions};
 
 use crate::kernel::Down;
@@ -55,9 +55,11 @@ pub(crate) use crash::CrashKind;
 pub use fault_budget::{DamageExtent, FaultBudget};
 pub use faults::DiskFault;
 pub use image::DiskImage;
+pub(crate) use inodes::UserId;
 pub(crate) use operation::{Completion, OperationId, Request, Response};
 use operation::{Operation, Operations, State};
 pub(crate) use tree::copy::{ImageEntry, ImageKind};
+pub(crate) use tree::stored::StoredTree;
 
 /// The disks of all nodes, and the operations in flight.
 ///
@@ -117,6 +119,7 @@ struct Disk {
     journal: Option<Journal>,
     /// The files that a new or wiped disk has.
     image: Option<Arc<Tree>>,
+    users: Vec<Arc<User>>,
 }
 
 /// An open file.
@@ -169,6 +172,7 @@ impl Disks {
             next_crash: None,
             journal: self.are_ext4.then(Journal::default),
             image: None,
+            users: Vec::new(),
         });
     }
 
@@ -239,12 +243,14 @@ impl Disks {
         kernel: &mut Kernel<E>,
         home: (NodeId, u32),
         request: Request,
+        user: Option<UserId>,
         bytes: &[u8],
     ) -> OperationId {
         let (node, boot) = home;
         let disk = &mut self.nodes[node.0 as usize];
         let buffer = self.operations.take_buffer(bytes);
         let mut operation = Operation::new(node, kernel.task, request, buffer);
+        operation.user = user;
         let is_alive = disk.is_up && disk.boot == boot;
         let begun = if is_alive { disk.begin(kernel, &mut operation) } else { Err(is_gone()) };
         match begun {
@@ -317,23 +323,6 @@ impl Disks {
         } else {
             self.operations.put_back(due.0, operation);
         }
-    }
-
-    /// Adds a durable file or directory at the wall-clock time `now`, without an operation.
-    pub(crate) fn preload(
-        &mut self,
-        (node, boot): (NodeId, u32),
-        now: SystemTime,
-        path: &Path,
-        contents: Option<&[u8]>,
-        mode: u32,
-    ) -> io::Result<()> {
-        let disk = &mut self.nodes[node.0 as usize];
-        if !disk.is_up || disk.boot != boot {
-            return Err(is_gone());
-        }
-        (disk.tree.now, disk.free_bytes_min) = (now, 0);
-        disk.tree.preload(path, contents, mode)
     }
 
     /// Takes back a buffer from [`Self::poll`], for reuse.

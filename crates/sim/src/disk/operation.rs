@@ -7,7 +7,7 @@ use std::task::Waker;
 use samestep_provider_traits::{Attributes, DirEntry, Metadata, NewEntry, OpenOptions, Space};
 
 use super::tree::InodeId;
-use super::{FileId, LockId};
+use super::{FileId, LockId, UserId};
 use crate::kernel::event_queue::EventId;
 use crate::kernel::trace::{DiskOperation, NO_FILE, TaskId};
 use crate::kernel::{NodeId, Wait};
@@ -71,6 +71,7 @@ pub(super) struct Operation {
     pub(super) node: NodeId,
     pub(super) task: Option<TaskId>,
     pub(super) request: Request,
+    pub(super) user: Option<UserId>,
     /// The open file that the operation uses, if any.
     pub(super) inode: Option<InodeId>,
     /// The bytes to write, or the bytes that were read.
@@ -182,6 +183,7 @@ impl Operation {
             node,
             task,
             request,
+            user: None,
             inode: None,
             buffer,
             write_number: 0,

@@ -3,6 +3,7 @@
 use std::io::{self, ErrorKind};
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use samestep_provider_traits::{Access, Creation, OpenOptions, Space};
 use xxhash_rust::xxh3::xxh3_64;
@@ -27,8 +28,10 @@ impl Disk {
         corruption: &mut CorruptionMap,
         operation: &mut Operation,
     ) -> io::Result<Response> {
+        self.tree.user = operation.user.map(|user| Arc::clone(&self.users[user.0 as usize]));
         let action = self.journal_before(kernel.now, &operation.request);
         let outcome = self.operate(kernel, corruption, operation);
+        self.tree.user = None;
         self.journal_after(kernel, corruption, &operation.request, action, outcome.is_ok());
         record(kernel, operation, &outcome);
         if let Some(file) = operation.request.file() {

@@ -20,6 +20,7 @@ pub use network::{SimNetworkProvider, SimTcpListener, SimTcpStream, SimUdpSocket
 pub use network_control::SimNetwork;
 pub use random::SimRandomProvider;
 pub(crate) use simulator::node_of_decision;
+pub(crate) use simulator::recording_files;
 pub use storage::{SimFile, SimLock, SimStorageProvider};
 pub use task::SimTaskProvider;
 pub use time::SimTimeProvider;

@@ -1,5 +1,8 @@
 //! The simulator's side of the private protocol with samestep-guest.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::task::{Context, Poll};
 use std::time::Duration;
@@ -21,6 +24,16 @@ use crate::world::{enter, registry, try_enter};
 pub(super) struct NodeHandle {
     pub(super) world: WorldId,
     pub(super) node: Option<NodeId>,
+}
+
+thread_local! {
+    static FILES: RefCell<Option<BTreeSet<PathBuf>>> = const { RefCell::new(None) };
+}
+
+/// Calls `run`, and also returns the paths of the machine at which its programs have looked.
+pub(crate) fn recording_files<R>(run: impl FnOnce() -> R) -> (R, BTreeSet<PathBuf>) {
+    FILES.set(Some(BTreeSet::new()));
+    (run(), FILES.take().unwrap_or_default())
 }
 
 /// Makes the handle of the current task available to all providers.
@@ -133,6 +146,14 @@ impl Simulator for NodeHandle {
 
     fn add_cpu_time(&self, time: Duration) {
         try_enter(self.world, |core| core.diagnostics.cpu_time += time);
+    }
+
+    fn wants_files(&self) -> bool {
+        FILES.with_borrow(Option::is_some)
+    }
+
+    fn note_file(&self, path: &Path) {
+        FILES.with_borrow_mut(|files| files.as_mut().map(|files| files.insert(path.to_owned())));
     }
 
     fn may_signal(&self) -> bool {

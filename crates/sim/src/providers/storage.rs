@@ -8,12 +8,13 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
+use samestep_provider_traits::simulator::{Contents, Inodes, User};
 use samestep_provider_traits::{
     Alignment, Attributes, BufResult, DirEntry, File, IoBuf, IoBufMut, Metadata, NewEntry, OpenOptions,
     Space, StorageProvider, relative_path,
 };
 
-use crate::disk::{Completion, DiskImage, FileId, LockId, OperationId, Request, Response};
+use crate::disk::{Completion, DiskImage, FileId, LockId, OperationId, Request, Response, UserId};
 use crate::world::registry::{BootId, enter, try_enter};
 
 /// Access to the files on a node's simulated disk, from one boot until the node goes down. [`StorageConfiguration`]
@@ -27,6 +28,7 @@ use crate::world::registry::{BootId, enter, try_enter};
 #[derive(Clone, Copy, Debug)]
 pub struct SimStorageProvider {
     boot_id: BootId,
+    user: Option<UserId>,
 }
 
 /// An open file of a [`SimStorageProvider`]. Clones are handles to the same open file.
@@ -50,7 +52,7 @@ struct OpenFile {
 
 impl SimStorageProvider {
     pub(crate) const fn of(boot_id: BootId) -> Self {
-        Self { boot_id }
+        Self { boot_id, user: None }
     }
 
     /// The files of this node, synced or not.
@@ -61,7 +63,11 @@ impl SimStorageProvider {
 
     /// Checks `path`, and makes a call with a request for it.
     fn at(&self, path: &Path, request: impl FnOnce(PathBuf) -> Request) -> io::Result<Call> {
-        relative_path(path).map(|path| Call::new(self.boot_id, request(path)))
+        relative_path(path).map(|path| Call {
+            boot_id: self.boot_id,
+            user: self.user,
+            stage: Stage::New(request(path)),
+        })
     }
 }
 
@@ -165,14 +171,49 @@ impl StorageProvider for SimStorageProvider {
         contents: Option<Vec<u8>>,
         mode: u32,
     ) -> impl Future<Output = io::Result<()>> + use<> {
-        let (BootId { world, node, boot, .. }, path) = (self.boot_id, relative_path(path));
+        let (disk, path) = (DirectDisk(self.boot_id), path.to_owned());
         async move {
-            let (node, path) = (node.ok_or_else(no_disk)?, path?);
-            enter(world, |core| {
-                let now = core.clocks.peek(core.kernel.now, node);
-                core.disks.preload((node, boot), now, &path, contents.as_deref(), mode)
-            })
+            let mut attributes = Attributes::default();
+            attributes.mode = Some(mode);
+            disk.preload(&path, contents.as_deref().map_or(Contents::Directory, Contents::File), attributes)
         }
+    }
+
+    fn inodes(&self) -> Option<Rc<dyn Inodes>> {
+        // In the runs of old replay lines, the programs of a node shared no kernel and no lock.
+        let is_legacy = enter(self.boot_id.world, |core| core.programs.is_legacy);
+        self.boot_id.node.filter(|_| !is_legacy).map(|_| Rc::new(DirectDisk(self.boot_id)) as _)
+    }
+
+    fn as_user(&self, user: &User) -> Self {
+        let BootId { world, node, .. } = self.boot_id;
+        Self { user: node.map(|node| enter(world, |core| core.disks.user_id(node, user))), ..*self }
+    }
+}
+
+struct DirectDisk(BootId);
+
+impl Inodes for DirectDisk {
+    fn disk_id(&self) -> u128 {
+        let BootId { world, node, boot, .. } = self.0;
+        u128::from(world.number()) << 64 | u128::from(node.map_or(0, |node| node.0)) << 32 | u128::from(boot)
+    }
+
+    fn metadata(&self, path: &Path) -> Option<Metadata> {
+        enter(self.0.world, |core| core.disks.metadata(self.0.node?, path))
+    }
+
+    fn list(&self, path: &Path) -> Vec<DirEntry> {
+        self.0.node.map(|node| enter(self.0.world, |core| core.disks.list(node, path))).unwrap_or_default()
+    }
+
+    fn preload(&self, path: &Path, contents: Contents<'_>, attributes: Attributes) -> io::Result<()> {
+        let BootId { world, node, boot, .. } = self.0;
+        let (node, path) = (node.ok_or_else(no_disk)?, relative_path(path)?);
+        enter(world, |core| {
+            let now = core.clocks.peek(core.kernel.now, node);
+            core.disks.preload((node, boot), now, &path, contents, attributes)
+        })
     }
 }
 
@@ -322,6 +363,7 @@ async fn metadata(call: io::Result<Call>) -> io::Result<Metadata> {
 /// A disk operation. It starts at the first poll, and continues on its own if it is dropped.
 struct Call {
     boot_id: BootId,
+    user: Option<UserId>,
     stage: Stage,
 }
 
@@ -333,7 +375,7 @@ enum Stage {
 
 impl Call {
     fn new(boot_id: BootId, request: Request) -> Self {
-        Self { boot_id, stage: Stage::New(request) }
+        Self { boot_id, user: None, stage: Stage::New(request) }
     }
 
     fn poll_with(&mut self, bytes: &[u8], cx: &Context<'_>) -> Poll<Completion> {
@@ -344,7 +386,9 @@ impl Call {
         let (boot, waker) = (self.boot_id.boot, cx.waker().clone());
         let (polled, id) = enter(self.boot_id.world, |core| {
             let id = match stage {
-                Stage::New(request) => core.disks.submit(&mut core.kernel, (node, boot), request, bytes),
+                Stage::New(request) => {
+                    core.disks.submit(&mut core.kernel, (node, boot), request, self.user, bytes)
+                }
                 Stage::InFlight(id) => id,
                 Stage::Over => panic!("the future of a disk operation was polled after it was ready"),
             };

@@ -52,8 +52,13 @@ impl Tree {
 
     /// The tree as a power cut would leave it.
     pub(in crate::storage) fn durable(&self) -> Self {
-        let mut left =
-            Self { nodes: BTreeMap::new(), moves: Vec::new(), preloaded: self.preloaded.clone(), ..*self };
+        let mut left = Self {
+            nodes: BTreeMap::new(),
+            moves: Vec::new(),
+            preloaded: self.preloaded.clone(),
+            user: None,
+            ..*self
+        };
         let mut entries = Vec::new();
         for id in self.durable_nodes() {
             left.nodes.extend([id, self.resolve(id)].map(|id| (id, self.nodes[&id].durable())));

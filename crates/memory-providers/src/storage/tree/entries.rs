@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use samestep_provider_traits::NewEntry;
+use samestep_provider_traits::{Attributes, NewEntry, simulator};
 
 use super::durability::Move;
 use super::node::{Kind, Node, SEARCH, WRITE};
@@ -47,12 +47,12 @@ impl Tree {
         self.entries(directory).map(|_| ())
     }
 
-    /// Adds a durable file, or without `bytes` a directory, as if it had been there before the first boot.
+    /// Adds a durable entry, as if it had been there before the first boot.
     pub(in crate::storage) fn preload(
         &mut self,
         path: &Path,
-        bytes: Option<&[u8]>,
-        mode: u32,
+        contents: simulator::Contents<'_>,
+        attributes: Attributes,
     ) -> io::Result<()> {
         if self.preloaded.contains(path) {
             return Ok(());
@@ -68,11 +68,19 @@ impl Tree {
             if self.durable_mut(directory).contains_key(&name.1) {
                 break;
             }
-            let id = self.allocate(match (names.peek(), bytes) {
-                (Some(_), _) => Node::directory(DIRECTORY_MODE, self.now),
-                (None, None) => Node::directory(mode, self.now),
-                (None, Some(bytes)) => Node::file(Kind::Regular, bytes.to_vec(), mode, self.now),
+            let is_last = names.peek().is_none();
+            let id = self.allocate(match contents {
+                simulator::Contents::File(bytes) if is_last => {
+                    Node::file(Kind::Regular, bytes.to_vec(), FILE_MODE, self.now)
+                }
+                simulator::Contents::Symlink(target) if is_last => {
+                    self.new_file(Kind::Symlink(target.into()), 0o777)
+                }
+                _ => Node::directory(DIRECTORY_MODE, self.now),
             });
+            if is_last {
+                self.set_attributes(id, attributes);
+            }
             self.durable_mut(directory).insert(name.1.clone(), id);
             self.entries_mut(directory).insert(name.1, id);
             self.count_link(directory, id, 1);
@@ -205,6 +213,9 @@ impl Tree {
 
     fn add(&mut self, name: &Name, node: Node) -> NodeId {
         let id = self.allocate(node);
+        if let Some(user) = &self.user {
+            self.set_attributes(id, user.new_entry(&self.metadata(id), &self.metadata(name.0)));
+        }
         self.set_entry(name, Some(id));
         id
     }
@@ -221,3 +232,5 @@ impl Tree {
         before.inspect(|before| self.count_link(*directory, *before, -1))
     }
 }
+
+const FILE_MODE: u32 = 0o644;

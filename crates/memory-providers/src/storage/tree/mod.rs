@@ -8,8 +8,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::SystemTime;
 
+use samestep_provider_traits::simulator::User;
 use samestep_provider_traits::{Access, Attributes, Creation, DirEntry, Metadata, OpenOptions, Space};
 
 use crate::time::WALL_CLOCK_START;
@@ -31,6 +33,8 @@ pub(super) struct Tree {
     preloaded: BTreeSet<PathBuf>,
     /// The wall clock, for time stamps.
     pub(super) now: SystemTime,
+    /// The user of the current operation.
+    pub(super) user: Option<Rc<User>>,
 }
 
 impl Tree {
@@ -46,6 +50,7 @@ impl Tree {
             moves: Vec::new(),
             preloaded: BTreeSet::new(),
             now,
+            user: None,
         }
     }
 
@@ -209,7 +214,7 @@ impl Tree {
     }
 
     fn permit(&self, node: NodeId, permissions: u32) -> io::Result<()> {
-        self.nodes[&node].stat().permit(permissions)
+        self.nodes[&node].stat().permit(self.user.as_deref(), permissions)
     }
 
     fn touch(&mut self, node: NodeId) {

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
+use samestep_provider_traits::simulator::{Owner, User};
 use samestep_provider_traits::{Attributes, FileKind, Metadata};
 
 use super::NodeId;
@@ -41,6 +42,8 @@ pub(super) enum Kind {
 #[derive(Clone)]
 pub(super) struct Stat {
     mode: u32,
+    /// `None` if it was created without a user.
+    owner: Option<Owner>,
     created: SystemTime,
     pub(super) modified: SystemTime,
     accessed: SystemTime,
@@ -116,10 +119,11 @@ impl Node {
                 Kind::Socket => Metadata::new(FileKind::Socket, 0),
             },
         };
-        let &Stat { mode, created, modified, accessed, links } = self.stat();
+        let &Stat { mode, owner, created, modified, accessed, links } = self.stat();
         (metadata.mode, metadata.links) = (Some(mode), Some(links));
         (metadata.created, metadata.modified) = (Some(created), Some(modified));
         metadata.accessed = Some(accessed);
+        metadata.owner = owner;
         metadata
     }
 }
@@ -135,18 +139,20 @@ impl FileNode {
 
 impl Stat {
     const fn new(mode: u32, now: SystemTime) -> Self {
-        Self { mode: mode & MODE_BITS, created: now, modified: now, accessed: now, links: 0 }
+        Self { mode: mode & MODE_BITS, owner: None, created: now, modified: now, accessed: now, links: 0 }
     }
 
     pub(super) fn set(&mut self, attributes: Attributes) {
         self.mode = attributes.mode.unwrap_or(self.mode) & MODE_BITS;
+        self.owner = attributes.owner.or(self.owner);
         self.modified = attributes.modified.unwrap_or(self.modified);
         self.accessed = attributes.accessed.unwrap_or(self.accessed);
     }
 
-    /// Fails unless the owner has all of `permissions`.
-    pub(super) fn permit(&self, permissions: u32) -> io::Result<()> {
-        if self.mode & permissions == permissions { Ok(()) } else { Err(ErrorKind::PermissionDenied.into()) }
+    /// Fails unless `user`, or without one the owner, has all of `permissions`.
+    pub(super) fn permit(&self, user: Option<&User>, permissions: u32) -> io::Result<()> {
+        let granted = user.map_or(self.mode, |user| user.permissions(self.mode, self.owner));
+        if granted & permissions == permissions { Ok(()) } else { Err(ErrorKind::PermissionDenied.into()) }
     }
 }
 

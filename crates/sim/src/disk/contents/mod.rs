@@ -97,10 +97,33 @@ impl Contents {
 
     /// A file whose `bytes` are on the medium.
     pub(super) fn durable(sector_bytes: usize, bytes: &[u8]) -> Self {
-        let (len, mut media) = (bytes.len() as u64, Media::default());
-        media.write(0, bytes);
-        let empty = Self::new(sector_bytes);
-        Self { media, durable_len: len, len, len_least: len, allocated: len, written_end: len, ..empty }
+        Self::from_parts(sector_bytes, [bytes.len() as u64; 3], [(0, bytes)].into_iter())
+    }
+
+    /// The length, the allocated bytes, and the end of the written ones.
+    pub(super) fn extent(&self) -> [u64; 3] {
+        [self.len, self.allocated, self.written_end]
+    }
+
+    /// A durable file with this [`Self::extent`], and with these bytes at their offsets.
+    pub(super) fn from_parts<'a>(
+        sector_bytes: usize,
+        [len, allocated, written_end]: [u64; 3],
+        parts: impl Iterator<Item = (u64, &'a [u8])>,
+    ) -> Self {
+        let mut media = Media::default();
+        for (offset, bytes) in parts {
+            media.write(offset, bytes);
+        }
+        Self {
+            media,
+            durable_len: len,
+            len,
+            len_least: len,
+            allocated,
+            written_end,
+            ..Self::new(sector_bytes)
+        }
     }
 
     /// A file that has the bytes of this one on the medium. The two share them until one is written.

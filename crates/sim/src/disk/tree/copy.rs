@@ -68,7 +68,7 @@ impl Tree {
         Self { inodes, next_inode, ..Self::new(like.sector_bytes, like.now) }
     }
 
-    /// A hash of all paths with their inode numbers, modes and contents.
+    /// A hash of all paths with their inode numbers, modes, owners and contents.
     pub(in crate::disk) fn digest(&self) -> u64 {
         let mut hash = Xxh3::new();
         let mut add = |number: u64, bytes: &[u8]| {
@@ -81,6 +81,9 @@ impl Tree {
             let metadata = self.metadata(inode);
             add(inode.into(), path.as_os_str().as_encoded_bytes());
             add(metadata.len, &metadata.mode.unwrap_or(0).to_le_bytes());
+            if let Some(owner) = metadata.owner {
+                add(owner.user.into(), &owner.group.to_le_bytes());
+            }
             let Inode::File(file) = &self.inodes[&inode] else { continue };
             if let Kind::Symlink(target) = &file.kind {
                 add(0, target.as_os_str().as_encoded_bytes());

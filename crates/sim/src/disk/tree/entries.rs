@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use samestep_provider_traits::NewEntry;
+use samestep_provider_traits::{Attributes, NewEntry, simulator};
 
 use super::durability::Change;
 use super::inode::{Inode, Kind, SEARCH, WRITE};
@@ -48,12 +48,12 @@ impl Tree {
         self.entries(directory).map(|_| ())
     }
 
-    /// Adds a durable file, or without `bytes` a directory, as if it had been there before the first boot.
+    /// Adds a durable entry, as if it had been there before the first boot.
     pub(in crate::disk) fn preload(
         &mut self,
         path: &Path,
-        bytes: Option<&[u8]>,
-        mode: u32,
+        contents: simulator::Contents<'_>,
+        attributes: Attributes,
     ) -> io::Result<()> {
         if self.preloaded.contains(path) {
             return Ok(());
@@ -69,13 +69,22 @@ impl Tree {
             if self.may_reappear(&name) {
                 break;
             }
-            let id = self.allocate(match (names.peek(), bytes) {
-                (Some(_), _) => Inode::directory(DIRECTORY_MODE, self.now),
-                (None, None) => Inode::directory(mode, self.now),
-                (None, Some(bytes)) => {
-                    Inode::file(Kind::Regular, Contents::durable(self.sector_bytes, bytes), mode, self.now)
+            let is_last = names.peek().is_none();
+            let id = self.allocate(match contents {
+                simulator::Contents::File(bytes) if is_last => Inode::file(
+                    Kind::Regular,
+                    Contents::durable(self.sector_bytes, bytes),
+                    FILE_MODE,
+                    self.now,
+                ),
+                simulator::Contents::Symlink(target) if is_last => {
+                    self.new_file(Kind::Symlink(target.into()), 0o777)
                 }
+                _ => Inode::directory(DIRECTORY_MODE, self.now),
             });
+            if is_last {
+                self.set_attributes(id, attributes);
+            }
             self.durable_mut(directory).insert(name.1.clone(), id);
             self.entries_mut(directory).insert(name.1, id);
             self.count_link(directory, id, 1);
@@ -206,6 +215,9 @@ impl Tree {
 
     fn add(&mut self, name: Name, inode: Inode) -> InodeId {
         let id = self.allocate(inode);
+        if let Some(user) = &self.user {
+            self.set_attributes(id, user.new_entry(&self.metadata(id), &self.metadata(name.0)));
+        }
         self.set_entry(&name, Some(id));
         self.changes.push(Change::new(id, None, Some(name)));
         id
@@ -223,3 +235,5 @@ impl Tree {
         before.inspect(|before| self.count_link(*directory, *before, -1))
     }
 }
+
+const FILE_MODE: u32 = 0o644;

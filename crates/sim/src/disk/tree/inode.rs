@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::time::SystemTime;
 
+use samestep_provider_traits::simulator::{Owner, User};
 use samestep_provider_traits::{Attributes, FileKind, Metadata};
 
 use super::InodeId;
@@ -50,6 +51,8 @@ pub(super) enum Kind {
 #[derive(Debug)]
 pub(super) struct Stat {
     pub(super) mode: u32,
+    /// `None` if it was created without a user.
+    pub(super) owner: Option<Owner>,
     created: SystemTime,
     pub(super) modified: SystemTime,
     accessed: SystemTime,
@@ -77,7 +80,7 @@ impl Inode {
 
     /// A copy in which everything is durable, as if it was created at `now`.
     pub(super) fn durable_copy(&self, sector_bytes: usize, now: SystemTime) -> Self {
-        let &Stat { mode, links, .. } = self.stat();
+        let &Stat { mode, owner, links, .. } = self.stat();
         let mut copy = match self {
             Self::Dir { entries, .. } => {
                 Self::Dir { entries: entries.clone(), durable: entries.clone(), stat: Stat::new(mode, now) }
@@ -87,6 +90,7 @@ impl Inode {
             }
         };
         copy.stat_mut().links = links;
+        copy.stat_mut().owner = owner;
         copy
     }
 
@@ -119,10 +123,11 @@ impl Inode {
                 Kind::Socket => Metadata::new(FileKind::Socket, 0),
             },
         };
-        let &Stat { mode, created, modified, accessed, links } = self.stat();
+        let &Stat { mode, owner, created, modified, accessed, links } = self.stat();
         (metadata.mode, metadata.links) = (Some(mode), Some(links));
         (metadata.created, metadata.modified) = (Some(created), Some(modified));
         metadata.accessed = Some(accessed);
+        metadata.owner = owner;
         metadata
     }
 }
@@ -136,18 +141,20 @@ impl FileInode {
 
 impl Stat {
     const fn new(mode: u32, now: SystemTime) -> Self {
-        Self { mode: mode & MODE_BITS, created: now, modified: now, accessed: now, links: 0 }
+        Self { mode: mode & MODE_BITS, owner: None, created: now, modified: now, accessed: now, links: 0 }
     }
 
     pub(super) fn set(&mut self, attributes: Attributes) {
         self.mode = attributes.mode.unwrap_or(self.mode) & MODE_BITS;
+        self.owner = attributes.owner.or(self.owner);
         self.modified = attributes.modified.unwrap_or(self.modified);
         self.accessed = attributes.accessed.unwrap_or(self.accessed);
     }
 
-    /// Fails unless the owner has all of `permissions`.
-    pub(super) fn permit(&self, permissions: u32) -> io::Result<()> {
-        if self.mode & permissions == permissions { Ok(()) } else { Err(ErrorKind::PermissionDenied.into()) }
+    /// Fails unless `user`, or without one the owner, has all of `permissions`.
+    pub(super) fn permit(&self, user: Option<&User>, permissions: u32) -> io::Result<()> {
+        let granted = user.map_or(self.mode, |user| user.permissions(self.mode, self.owner));
+        if granted & permissions == permissions { Ok(()) } else { Err(ErrorKind::PermissionDenied.into()) }
     }
 }
 

@@ -5,13 +5,16 @@ pub(super) mod copy;
 mod durability;
 mod entries;
 mod inode;
+pub(super) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ffi::{OsStr, OsString};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::SystemTime;
 
+use samestep_provider_traits::simulator::{Owner, User};
 use samestep_provider_traits::{Access, Attributes, Creation, DirEntry, Metadata, OpenOptions};
 
 use durability::Change;
@@ -19,6 +22,9 @@ use inode::{Entries, FileInode, Inode, Kind, READ, SEARCH, Stat, WRITE};
 
 /// Identifies a directory or file, independent of its name.
 pub(super) type InodeId = u32;
+
+/// A mode and an owner.
+pub(super) type Permissions = (u32, Option<Owner>);
 
 /// A directory, and a name in it.
 type Name = (InodeId, OsString);
@@ -36,6 +42,8 @@ pub(super) struct Tree {
     preloaded: BTreeSet<PathBuf>,
     /// The node's wall clock, for time stamps.
     pub(super) now: SystemTime,
+    /// The user of the current operation.
+    pub(super) user: Option<Arc<User>>,
 }
 
 impl Tree {
@@ -52,6 +60,7 @@ impl Tree {
             exchange_count: 0,
             preloaded: BTreeSet::new(),
             now,
+            user: None,
         }
     }
 
@@ -81,10 +90,19 @@ impl Tree {
         self.stat_mut(inode).set(attributes);
     }
 
-    /// Sets the mode of an inode, if it still exists. Returns whether this changed the mode.
-    pub(super) fn restore_mode(&mut self, inode: InodeId, mode: u32) -> bool {
-        let stat = self.inodes.get_mut(&inode).map(Inode::stat_mut);
-        stat.is_some_and(|stat| std::mem::replace(&mut stat.mode, mode) != mode)
+    pub(super) fn permissions(&self, inode: InodeId) -> Permissions {
+        let stat = self.inodes[&inode].stat();
+        (stat.mode, stat.owner)
+    }
+
+    /// Sets the permissions of an inode, if it still exists. Returns whether this changed them.
+    pub(super) fn restore_permissions(&mut self, inode: InodeId, permissions: Permissions) -> bool {
+        let is_changed = self.inodes.contains_key(&inode) && self.permissions(inode) != permissions;
+        if is_changed {
+            let stat = self.stat_mut(inode);
+            (stat.mode, stat.owner) = permissions;
+        }
+        is_changed
     }
 
     /// Updates the modification time.
@@ -219,7 +237,7 @@ impl Tree {
     }
 
     fn permit(&self, inode: InodeId, permissions: u32) -> io::Result<()> {
-        self.inodes[&inode].stat().permit(permissions)
+        self.inodes[&inode].stat().permit(self.user.as_deref(), permissions)
     }
 
     fn stat_mut(&mut self, inode: InodeId) -> &mut Stat {

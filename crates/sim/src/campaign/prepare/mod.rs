@@ -1,16 +1,22 @@
 //! The run that fills a [`DiskImage`].
 
+mod cache;
+
+use std::collections::BTreeSet;
 use std::error::Error;
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use crate::disk::DiskImage;
+use crate::providers::recording_files;
 use crate::run::fresh_thread::on_fresh_thread;
 use crate::run::phases::run_test;
 use crate::run::request::Request;
 use crate::scenario::Test;
 use crate::scenario::context::SimContext;
+use cache::Cache;
 
 impl DiskImage {
     /// Runs `fill` on a node with an empty disk, and returns its files, synced or not.
@@ -43,6 +49,41 @@ impl DiskImage {
         F: Fn(SimContext) -> R + Send + Sync + 'static,
         R: Future<Output = Result<(), Box<dyn Error>>> + 'static,
     {
+        Self::fill(fill).0
+    }
+
+    /// Does the same as [`Self::prepare`], but keeps the image for later processes of this test binary.
+    ///
+    /// The image is prepared again if the binary has changed, or a file of the machine that a program of
+    /// `samestep-guest` has run, read or copied. `key` must contain all other values that `fill` depends on, such as
+    /// captured paths and environment variables. Each call site and key has a file in `samestep-disks`, beside the
+    /// binary. You can delete that directory at any time.
+    ///
+    /// # Panics
+    ///
+    /// As for [`Self::prepare`].
+    #[track_caller]
+    pub fn prepare_cached<F, R>(key: &str, fill: F) -> Self
+    where
+        F: Fn(SimContext) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<(), Box<dyn Error>>> + 'static,
+    {
+        let key = format!("{} {} {key}", std::panic::Location::caller(), std::any::type_name::<F>());
+        let Ok(cache) = Cache::new(&key) else { return Self::prepare(fill) };
+        if let Some(image) = cache.load() {
+            return image;
+        }
+        let (image, inputs) = Self::fill(fill);
+        cache.store(&image, inputs)
+    }
+
+    /// Returns the image, and the paths of the machine that it depends on.
+    #[track_caller]
+    fn fill<F, R>(fill: F) -> (Self, BTreeSet<PathBuf>)
+    where
+        F: Fn(SimContext) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<(), Box<dyn Error>>> + 'static,
+    {
         let (fill, image) = (Arc::new(fill), Arc::new(OnceLock::new()));
         let define = |test: &mut Test| {
             let (fill, image) = (Arc::clone(&fill), Arc::clone(&image));
@@ -58,10 +99,11 @@ impl DiskImage {
             });
         };
         let run = || run_test(&define, &Request::of_seed(SEED)).failure().map(ToString::to_string);
-        if let Some(failure) = on_fresh_thread(SEED, run) {
+        let (failure, inputs) = on_fresh_thread(SEED, || recording_files(run));
+        if let Some(failure) = failure {
             panic!("cannot prepare the disk image: {failure}");
         }
-        image.get().expect("a run passes only if its client has ended").clone()
+        (image.get().expect("a run passes only if its client has ended").clone(), inputs)
     }
 }
 

@@ -1,0 +1,62 @@
+//! Users of a disk, and access to its tree without an operation. Containers need both.
+
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
+
+use samestep_provider_traits::simulator::{Contents, User};
+use samestep_provider_traits::{Attributes, DirEntry, Metadata};
+
+use super::tree::Tree;
+use super::{Disks, is_gone};
+use crate::kernel::NodeId;
+
+/// An index into the users of a disk.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UserId(pub(super) u32);
+
+impl Disks {
+    /// Returns the same id for equal users.
+    pub(crate) fn user_id(&mut self, node: NodeId, user: &User) -> UserId {
+        let users = &mut self.nodes[node.0 as usize].users;
+        let index = users.iter().position(|known| **known == *user).unwrap_or_else(|| {
+            users.push(Arc::new(user.clone()));
+            users.len() - 1
+        });
+        UserId(u32::try_from(index).expect("a disk must have fewer than 2^32 users"))
+    }
+
+    pub(crate) fn metadata(&mut self, node: NodeId, path: &Path) -> Option<Metadata> {
+        self.as_root(node, |tree| tree.find(path).ok().map(|inode| tree.metadata(inode)))
+    }
+
+    pub(crate) fn list(&mut self, node: NodeId, path: &Path) -> Vec<DirEntry> {
+        self.as_root(node, |tree| tree.list(path).unwrap_or_default())
+    }
+
+    /// Adds a durable entry at the wall-clock time `now`.
+    pub(crate) fn preload(
+        &mut self,
+        (node, boot): (NodeId, u32),
+        now: SystemTime,
+        path: &Path,
+        contents: Contents<'_>,
+        attributes: Attributes,
+    ) -> io::Result<()> {
+        let disk = &mut self.nodes[node.0 as usize];
+        if !disk.is_up || disk.boot != boot {
+            return Err(is_gone());
+        }
+        (disk.tree.now, disk.free_bytes_min) = (now, 0);
+        disk.tree.preload(path, contents, attributes)
+    }
+
+    fn as_root<R>(&mut self, node: NodeId, read: impl FnOnce(&Tree) -> R) -> R {
+        let tree = &mut self.nodes[node.0 as usize].tree;
+        tree.user = Some(Arc::new(User::root()));
+        let result = read(tree);
+        tree.user = None;
+        result
+    }
+}
