@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`Program::new`], [`run`] | run a function of the test binary |
 //! | [`Program::executable`] | runs an executable |
+//! | [`Container`] | runs commands on the node of an executable |
 //! | [`request`], [`Program::on_request`] | let a function ask its test |
 //! | [`check_support`] | checks whether this host can run programs |
 //!
@@ -11,7 +12,9 @@
 //!
 #![doc = include_str!("../README.md")]
 
+mod container;
 mod error;
+mod jobs;
 mod program;
 mod settings;
 
@@ -23,6 +26,7 @@ use linux as platform;
 #[path = "unsupported.rs"]
 mod platform;
 
+pub use container::Container;
 pub use error::{RunError, Unsupported, WaitingThread};
 pub use platform::check_support;
 pub use program::{Program, request, run};

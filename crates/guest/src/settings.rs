@@ -8,7 +8,7 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 /// The code of a program. `F` describes a function of the test binary.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Main<F> {
     Function(F),
     Executable(PathBuf),
@@ -20,6 +20,7 @@ pub(crate) struct Settings {
     pub(crate) environment: Vec<(OsString, OsString)>,
     pub(crate) copies: Vec<(PathBuf, PathBuf)>,
     pub(crate) shares: Vec<PathBuf>,
+    pub(crate) root: Option<PathBuf>,
     pub(crate) directory: PathBuf,
     pub(crate) start_date: Option<SystemTime>,
     pub(crate) host_name: Option<String>,
@@ -36,6 +37,29 @@ pub(crate) struct Settings {
     pub(crate) compute_limit: Duration,
     pub(crate) grace: Duration,
     pub(crate) on_request: Option<OnRequest>,
+    /// Set for a command.
+    pub(crate) inherited: Option<Inherited>,
+}
+
+/// The settings that a program passes on to the commands in its container.
+#[derive(Clone, Default)]
+pub(crate) struct Inherited {
+    pub(crate) environment: Vec<(OsString, OsString)>,
+    pub(crate) directory: PathBuf,
+    pub(crate) user: Option<(String, u32)>,
+}
+
+impl Settings {
+    /// The inherited settings, overridden by the program's own.
+    pub(crate) fn with_inherited(&self) -> Inherited {
+        let Inherited { mut environment, directory, user } = self.inherited.clone().unwrap_or_default();
+        environment.extend_from_slice(&self.environment);
+        Inherited {
+            environment,
+            directory: directory.join(&self.directory),
+            user: self.user.clone().or(user),
+        }
+    }
 }
 
 /// The receivers of a program's output.

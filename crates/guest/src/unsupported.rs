@@ -1,11 +1,12 @@
 //! Systems without simulated nodes for programs: all runs fail with the reason.
 
-use std::process::Termination;
+use std::process::{ExitStatus, Termination};
 
 use samestep_provider_traits::Providers;
 
 use crate::error::{RunError, Unsupported};
-use crate::settings::{Main, Output, Settings, Stop};
+use crate::jobs::Job;
+use crate::settings::Main;
 
 /// Checks whether this machine can run programs on simulated nodes. To skip a test on machines that cannot, call this
 /// function first, and return early if it fails.
@@ -32,11 +33,13 @@ pub(crate) fn ask_test(_bytes: &[u8]) -> Option<Vec<u8>> {
 }
 
 pub(crate) async fn execute<P: Providers>(
-    _main: &Main<Entry>,
-    _settings: &Settings,
-    _output: Output,
-    _stop: Option<Stop>,
+    _main: Main<Entry>,
+    _job: Job,
     _providers: P,
 ) -> Result<(), RunError> {
     Ok(check_support()?)
+}
+
+pub(crate) fn exit_status(_status: i32) -> ExitStatus {
+    unreachable!("no command runs on this system")
 }

@@ -51,6 +51,8 @@ capabilities! {
     Nightly = "nightly",
     /// Piers that Vere wrote, in the directory that `SAMESTEP_PIERS` names.
     Piers = "piers",
+    /// The permission to give files to other users, and to become them.
+    Root = "root",
     /// A server or an interpreter that `programs/servers/install` installs.
     Server = "server",
     /// The programs `bash` and `curl`, and `openssl` 3.

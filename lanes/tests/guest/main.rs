@@ -5,6 +5,7 @@
 
 mod container;
 mod executables;
+mod roots;
 mod shop;
 mod supervision;
 mod verdicts;

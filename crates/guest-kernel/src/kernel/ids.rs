@@ -12,4 +12,4 @@ impl ThreadId {
 }
 
 /// The id of the first process. High, so that programs do not treat it specially, like id 1.
-pub const PROCESS_ID: u32 = 1000;
+pub(super) const PROCESS_ID: u32 = 1000;

@@ -3,6 +3,7 @@
 //!
 //! Their paths begin with a slash, unlike those of the disk. Only `/dev/shm` can be changed.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
@@ -10,8 +11,8 @@ use std::sync::Arc;
 
 use super::files::NAME_SERVER;
 use super::process::BINARY;
-use super::{Device, Kernel, MemoryFile, Node};
-use crate::wire::{Identity, Stat, inode_by_name};
+use super::{Device, FileId, Kernel, MemoryFile, Node};
+use crate::wire::{Identity, RootDirectory, Stat, inode_by_name};
 
 #[derive(Debug)]
 pub enum Entry {
@@ -28,8 +29,20 @@ pub enum Entry {
     Memory(Arc<MemoryFile>),
 }
 
+/// The state of a root directory. Its paths have the form of the disk's.
+#[derive(Debug)]
+pub struct Root {
+    pub directory: Arc<RootDirectory>,
+    /// See [`NodeConfig::marks`](crate::wire::NodeConfig::marks).
+    pub marks: BTreeMap<Vec<u8>, bool>,
+    /// The entries that were looked up on the machine.
+    pub entries: BTreeMap<Vec<u8>, Stat>,
+}
+
+/// The files of `/etc` that replace those of a root directory.
+pub const NETWORK_FILES: [&str; 3] = ["hostname", "hosts", "resolv.conf"];
 /// The directories that are never on the disk.
-const MOUNTS: [&str; 3] = ["dev", "proc", "sys"];
+pub const MOUNTS: [&str; 3] = ["dev", "proc", "sys"];
 pub const SHARED_MEMORY: &[u8] = b"/dev/shm/";
 const TIME_ZONES: &str = "/usr/share/zoneinfo";
 
@@ -44,6 +57,14 @@ impl Entry {
 }
 
 impl Node {
+    /// Records that an entry of the root was copied up. Returns the files that are open in the root at this path. The
+    /// caller releases them.
+    pub fn mark_copied(&mut self, path: &[u8], is_directory: bool) -> Vec<FileId> {
+        let root = self.root.as_mut().expect("only a node with a root directory copies entries up");
+        let is_new = root.marks.insert(path.to_vec(), is_directory).is_none();
+        if is_new { self.files.retain_files_of_root(path) } else { Vec::new() }
+    }
+
     /// Whether the image begins at this path of the disk.
     pub fn is_mount(&self, path: &[u8]) -> bool {
         MOUNTS.iter().any(|mount| mount.as_bytes() == path) || self.shares.iter().any(|it| it[1..] == *path)
@@ -64,7 +85,8 @@ impl Node {
 impl Kernel {
     /// The entry at a path that has neither `.`, `..` nor a symbolic link inside.
     pub fn image_entry(&mut self, path: &[u8]) -> Option<Entry> {
-        if is_within(path, TIME_ZONES.as_bytes()) || self.node.is_shared(path) {
+        let has_root = self.node.root.is_some();
+        if (!has_root && is_within(path, TIME_ZONES.as_bytes())) || self.node.is_shared(path) {
             return Some(Entry::Machine(OsStr::from_bytes(path).into()));
         }
         if path.starts_with(SHARED_MEMORY) {
@@ -72,7 +94,8 @@ impl Kernel {
         }
         let below: Vec<_> =
             self.node.shares_below(path).map(String::from_utf8_lossy).map(String::from).collect();
-        let mut names = match self.synthetic_entry(path) {
+        let is_synthetic = !has_root || MOUNTS.iter().any(|it| is_within(&path[1..], it.as_bytes()));
+        let mut names = match is_synthetic.then(|| self.synthetic_entry(path)).flatten() {
             Some(Entry::Directory(names)) => names,
             None if !below.is_empty() => Vec::new(),
             other => return other,
@@ -81,9 +104,17 @@ impl Kernel {
         Some(Entry::Directory(names))
     }
 
+    /// The bytes of a file in `/etc`.
+    pub fn system_file(&mut self, path: &[u8]) -> Option<Vec<u8>> {
+        if let Entry::File(bytes) = self.synthetic_entry(path)? { Some(bytes) } else { None }
+    }
+
     fn synthetic_entry(&mut self, path: &[u8]) -> Option<Entry> {
         let name = &self.node.name;
-        let Identity { user_name, user_id, .. } = &self.node.identity;
+        // If the program starts as root, it can become the default user.
+        let Identity { user_name, owner, .. } =
+            if self.node.identity.owner.user == 0 { &Identity::default() } else { &self.node.identity };
+        let user_id = owner.user;
         Some(match str::from_utf8(path).ok()? {
             "/dev" => Entry::directory([
                 "fd", "full", "null", "random", "shm", "stderr", "stdin", "stdout", "urandom", "zero",

@@ -24,19 +24,23 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Personality, Stream};
+use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Personality, ProgramId};
 use clock::Clock;
 pub use files::{
     Address, Contents, Device, Entries, Family, FileId, Files, Interface, Lock, LockOwner, NamedFile,
     Received, Target, Timer, UnixKey, ready,
 };
 use idle::IdleCalls;
-pub use ids::{PROCESS_ID, ThreadId};
+use ids::PROCESS_ID;
+pub use ids::ThreadId;
+use image::Root;
+use process::Program;
 pub use process::{
-    AddressSpace, Alarm, Change, CpuTimer, Effect, Exit, Mapping, Memory, Origin, Process, Region, SIGPIPE,
-    STACK_BYTES, Selector, SignalAction, Source, bit,
+    AddressSpace, Alarm, Capability, Change, CpuTimer, Credentials, Effect, Exit, Ids, Mapping, Memory,
+    Origin, Process, Region, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source, bit,
 };
 pub use procfs::{MEMORY_BYTES, UPTIME_AT_START};
 use rng::Rng;
@@ -67,6 +71,7 @@ pub struct Kernel {
     /// The process of the running thread.
     pub process: Process,
     others: BTreeMap<u32, Process>,
+    programs: BTreeMap<ProgramId, Program>,
     /// By process.
     alarms: BTreeMap<u32, Alarm>,
     /// By process and signal.
@@ -79,6 +84,8 @@ pub struct Kernel {
     idle: IdleCalls,
     /// Whether the node may send signals.
     expects_signals: bool,
+    /// Whether the node may start commands.
+    expects_commands: bool,
 }
 
 /// The state that all processes share.
@@ -92,6 +99,9 @@ pub struct Node {
     pub shared_memory: SharedMemory,
     /// The paths of the machine that executables see. Empty for a function.
     pub shares: Vec<Vec<u8>>,
+    pub root: Option<Root>,
+    /// The paths of the machine that were reported. `None` if the node wants none.
+    pub reported_files: Option<BTreeSet<Vec<u8>>>,
     /// The unsupported calls and options that were reported.
     pub unsupported_calls: BTreeSet<String>,
     address: Option<IpAddr>,
@@ -103,6 +113,15 @@ pub struct Node {
 }
 
 impl Node {
+    /// Takes over the settings that each further program can extend.
+    fn update(&mut self, config: &NodeConfig) {
+        self.shares.clone_from(&config.shares);
+        self.files.publish(&config.published);
+        if let Some(root) = &mut self.root {
+            root.marks.extend(config.marks.iter().cloned());
+        }
+    }
+
     /// Fills `bytes` from the seed.
     pub fn fill_random(&mut self, bytes: &mut [u8]) {
         for chunk in bytes.chunks_mut(8) {
@@ -128,15 +147,21 @@ impl Node {
 
 impl Kernel {
     /// A process with the three standard streams, and without threads.
-    pub fn new(config: &NodeConfig, process: Process) -> Self {
-        let node = Node {
+    pub fn new(config: &NodeConfig, mut process: Process) -> Self {
+        let mut node = Node {
             personality: config.personality,
             name: config.name.clone(),
             identity: config.identity.clone(),
             clock: Clock::new(config.clocks, config.work_unit),
             files: Files::new(config),
             shared_memory: SharedMemory::default(),
-            shares: config.shares.clone(),
+            shares: Vec::new(),
+            root: config.root.clone().map(|it| Root {
+                directory: Arc::new(it),
+                marks: <_>::default(),
+                entries: <_>::default(),
+            }),
+            reported_files: config.reports_files.then(BTreeSet::new),
             unsupported_calls: BTreeSet::new(),
             address: config.address,
             seed: config.seed,
@@ -144,13 +169,18 @@ impl Kernel {
             cpu_generator: Rng::new(config.seed.rotate_left(16)),
             time_stamp: TimeStamp::default(),
         };
+        node.update(config);
+        node.files.set_foreign_locks(&config.locks);
+        process.open_standard_streams(&mut node.files);
+        let programs = [(process.program, Program::new(process.id, false))].into();
         let (threads, schedule, idle) = (Threads::default(), Schedule::default(), IdleCalls::default());
         let strategies = Strategies::new(!config.seed, config.has_chaos);
         let (others, alarms) = (BTreeMap::new(), BTreeMap::new());
-        let mut kernel = Self {
+        Self {
             node,
             process,
             others,
+            programs,
             alarms,
             cpu_timers: BTreeMap::new(),
             cpu_timers_advanced: Duration::ZERO,
@@ -159,18 +189,8 @@ impl Kernel {
             strategies,
             idle,
             expects_signals: false,
-        };
-        for device in [Device::Null, Device::Output(Stream::Stdout), Device::Output(Stream::Stderr)] {
-            let access = if device == Device::Null { libc::O_RDWR } else { libc::O_WRONLY };
-            let file = kernel.node.files.open_device(device, access);
-            kernel.install(file, 0).expect("a new process must have capacity for three descriptors");
+            expects_commands: false,
         }
-        kernel
-    }
-
-    /// The node may send signals from now on, so that threads may wait for nothing else.
-    pub fn expect_signals(&mut self) {
-        self.expects_signals = true;
     }
 
     pub fn clocks(&self) -> Clocks {
@@ -181,6 +201,9 @@ impl Kernel {
     pub fn handle_answer(&mut self, answer: Answer) {
         self.node.clock.set(answer.clocks, self.threads.are_all_waiting());
         self.expire();
+        if let Some(locks) = &answer.locks {
+            self.node.files.set_foreign_locks(locks);
+        }
         let (ready, mut is_network) = (self.threads.ready().len(), false);
         for event in answer.events {
             is_network |= !matches!(event.outcome, Outcome::Disk(_));
@@ -352,23 +375,33 @@ impl Kernel {
         let deadline = self.next_deadline();
         let awaits_signal = || self.expects_signals && self.handles_end();
         let awaits_node = || self.threads.has_waiters_for_files() && self.node.files.awaits_node();
-        if deadline.is_none() && !awaits_signal() && !awaits_node() && !self.threads.are_idle() {
+        let awaits_command =
+            || self.expects_commands && (self.threads.has_waiters_for_files() || self.accepts_signals());
+        if deadline.is_none()
+            && !awaits_signal()
+            && !awaits_node()
+            && !awaits_command()
+            && !self.threads.are_idle()
+        {
             return Next::Deadlock;
         }
         Next::Sleep { deadline }
     }
 
-    /// Whether the first process would continue after a signal that asks it to end.
+    /// Whether a leader would continue after a signal that asks it to end.
     fn handles_end(&self) -> bool {
-        self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_end())
-            || self.node.files.has_signal_files(PROCESS_ID)
+        self.leaders()
+            .any(|leader| leader.signals.handles_end() || self.node.files.has_signal_files(leader.id))
             || self.threads.await_signals()
     }
 
-    /// Whether any signal from outside of the node would make the first process continue.
+    /// Whether any signal from outside of the node would make a leader continue.
     pub fn accepts_signals(&self) -> bool {
-        self.handles_end()
-            || self.processes().any(|process| process.id == PROCESS_ID && process.signals.handles_external())
+        self.handles_end() || self.leaders().any(|leader| leader.signals.handles_external())
+    }
+
+    fn leaders(&self) -> impl Iterator<Item = &Process> {
+        self.processes().filter(|process| self.is_leader(process.id))
     }
 
     /// How the last wait of a thread ended.

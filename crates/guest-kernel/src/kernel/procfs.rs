@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::image::Entry;
 use super::rng::Rng;
-use super::{Kernel, Process, ThreadId};
+use super::{Credentials, Kernel, Process, ThreadId};
 
 /// Memory of every node, as programs see it. Nothing limits them to it.
 pub const MEMORY_BYTES: u64 = 4 << 30;
@@ -95,7 +95,7 @@ impl Kernel {
                 "task",
             ]),
             ["auxv"] => {
-                let user = self.node.identity.user_id.into();
+                let user = process.credentials.user.real.into();
                 let pairs = [
                     [libc::AT_PAGESZ, 4096],
                     [libc::AT_CLKTCK, 100],
@@ -138,11 +138,18 @@ impl Kernel {
             )),
             ["statm"] => Entry::text(format!("{pages} {pages} 0 0 0 0 0\n")),
             ["status"] => {
-                let user = format!("\t{}", self.node.identity.user_id).repeat(4);
+                let Credentials { user, group, .. } = process.credentials;
+                let [user, group] = [user, group]
+                    .map(|it| format!("\t{}\t{}\t{}\t{}", it.real, it.effective, it.saved, it.file_system));
+                let privileges = if self.node.identity.has_users {
+                    privileges(&process.credentials)
+                } else {
+                    String::new()
+                };
                 Entry::text(format!(
                     "Name:\t{name}\nUmask:\t{:04o}\nState:\t{letter} ({state})\nTgid:\t{id}\nPid:\t{number}\nPPid:\t{parent}\n\
-                     TracerPid:\t0\nUid:{user}\nGid:{user}\nVmSize:\t{RESIDENT_KIB} kB\nVmHWM:\t{RESIDENT_KIB} kB\n\
-                     VmRSS:\t{RESIDENT_KIB} kB\nThreads:\t{threads}\n",
+                     TracerPid:\t0\nUid:{user}\nGid:{group}\nVmSize:\t{RESIDENT_KIB} kB\nVmHWM:\t{RESIDENT_KIB} kB\n\
+                     VmRSS:\t{RESIDENT_KIB} kB\nThreads:\t{threads}\n{privileges}",
                     process.umask
                 ))
             }
@@ -184,6 +191,17 @@ impl Kernel {
         names.dedup();
         (!names.is_empty()).then(|| Entry::directory(names))
     }
+}
+
+fn privileges(Credentials { groups, capabilities: sets, .. }: &Credentials) -> String {
+    let groups: Vec<_> = groups.iter().map(u32::to_string).collect();
+    let sets =
+        [("Inh", sets.inheritable), ("Prm", sets.permitted), ("Eff", sets.effective), ("Bnd", sets.bounding)];
+    format!(
+        "Groups:\t{}\n{}",
+        groups.join(" "),
+        sets.map(|(name, set)| format!("Cap{name}:\t{set:016x}\n")).concat()
+    )
 }
 
 fn per_processor(count: u32, text: impl Fn(u32) -> String) -> String {

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::sync::Arc;
 
+use crate::wire::Owner;
+
 /// A file that exists in memory alone.
 #[derive(Debug)]
 pub struct MemoryFile {
@@ -11,6 +13,7 @@ pub struct MemoryFile {
     pub file: File,
     pub inode: u64,
     pub mode: u32,
+    pub owner: Owner,
 }
 
 /// A segment of shmget(2).

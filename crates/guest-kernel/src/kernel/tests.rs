@@ -4,15 +4,12 @@ use super::{Effect, Kernel, Next, Process, SignalAction, ThreadId, Wait, Wakeup}
 use crate::wire::{Answer, Clocks, Decision, NodeConfig};
 
 fn kernel(seed: u64) -> Kernel {
-    Kernel::new(
-        &NodeConfig { seed, ..NodeConfig::default() },
-        Process::new(Vec::new(), Vec::new(), Vec::new()),
-    )
+    Kernel::new(&NodeConfig { seed, ..NodeConfig::default() }, Process::first())
 }
 
 fn at(seconds: u64) -> Answer {
     let clocks = Clocks { monotonic: Duration::from_secs(seconds), wall: Duration::ZERO };
-    Answer { clocks, events: Vec::new() }
+    Answer { clocks, events: Vec::new(), locks: None }
 }
 
 fn futex(word: u64) -> Wait {
@@ -241,7 +238,7 @@ fn a_wait_for_sigterm_is_no_deadlock() {
     let mut kernel = kernel(1);
     kernel.add_thread(None);
     park_all(&mut kernel);
-    kernel.expect_signals();
+    kernel.expects_signals = true;
     assert_eq!(kernel.choose(), Next::Deadlock, "no thread would handle the signal");
     kernel.process.signals.set_action(TERM, handler(0));
     assert_eq!(kernel.choose(), Next::Sleep { deadline: None });

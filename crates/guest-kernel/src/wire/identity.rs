@@ -2,14 +2,17 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::inode_by_name;
+use super::{Owner, inode_by_name};
 
 /// The defaults are constants, so that a seed has the same run on every host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Identity {
-    /// The name of the user and of the group of every program and file.
+    /// The name of the first program's user and group.
     pub user_name: String,
-    pub user_id: u32,
+    /// Their ids. They own each file that has no other owner.
+    pub owner: Owner,
+    /// Whether processes can have other users, so that the disk stores owners.
+    pub has_users: bool,
     /// Whether the files of shared directories belong to root instead.
     pub root_owns_shares: bool,
     /// From 1 to [`Self::CPUS_MAX`].
@@ -25,7 +28,8 @@ impl Default for Identity {
     fn default() -> Self {
         Self {
             user_name: "user".to_owned(),
-            user_id: 1000,
+            owner: Owner { user: 1000, group: 1000 },
+            has_users: false,
             root_owns_shares: false,
             cpu_count: 2,
             kernel_release: "6.1.0".to_owned(),

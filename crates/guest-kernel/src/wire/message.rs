@@ -7,13 +7,20 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{Decision, Errno, Handle, Identity, Operation, Outcome, Personality, WriteBack};
+use super::{
+    Decision, Errno, Handle, HeldLock, Identity, Operation, Outcome, Personality, RootDirectory, User,
+    WriteBack,
+};
 
-/// The first message to a process.
+/// The start of a program: the first message to a process, or a part of [`Reply::Join`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct Start {
+    pub program: ProgramId,
+    /// Whether the kernel ends without waiting for this program.
+    pub is_command: bool,
     pub code: Code,
+    pub user: User,
     pub arguments: Vec<Vec<u8>>,
     pub environment: Vec<(Vec<u8>, Vec<u8>)>,
     /// The working directory, as a path of the disk.
@@ -27,9 +34,15 @@ pub struct Start {
     pub may_be_signalled: bool,
     /// Whether the process reports where its threads are preempted, and where they wait in a deadlock.
     pub records_stacks: bool,
+    /// Whether the test may start commands.
+    pub may_get_commands: bool,
     /// Whether the process reports each system call.
     pub traces_calls: bool,
 }
+
+/// A program of a kernel. The first one is 0.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ProgramId(pub u32);
 
 /// The code that a program runs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -41,8 +54,19 @@ pub enum Code {
         forward_checks: Option<u64>,
     },
     Executable {
+        /// A name without a slash is looked up in the program's `PATH`.
         path: Vec<u8>,
+        sites: Option<Sites>,
     },
+}
+
+/// The table of an executable's atomic operations.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Sites {
+    /// The machine's path of the executable.
+    pub executable: Vec<u8>,
+    /// The machine's path of the table. The first program gets a descriptor instead.
+    pub table: Vec<u8>,
 }
 
 /// The node as its kernel sees it.
@@ -63,6 +87,13 @@ pub struct NodeConfig {
     pub has_linux_keep_alive: bool,
     /// The absolute paths of the machine that executables see. None is below another.
     pub shares: Vec<Vec<u8>>,
+    pub root: Option<RootDirectory>,
+    /// The paths at which the disk hides the root directory, each with whether both have a directory there.
+    pub marks: Vec<(Vec<u8>, bool)>,
+    /// The locks of the node's other kernels.
+    pub locks: Vec<HeldLock>,
+    /// Whether the node wants [`Report::File`].
+    pub reports_files: bool,
 }
 
 /// The clocks of the node.
@@ -79,7 +110,11 @@ pub struct Clocks {
 pub struct Turn {
     /// The monotonic time before which nothing of this turn has happened, if the process has slept without the node.
     pub not_before: Option<Duration>,
-    pub reports: Vec<Report>,
+    pub reports: Vec<(ProgramId, Report)>,
+    /// The programs that have ended. [`Step::End`] applies to the others.
+    pub ended: Vec<(ProgramId, ExitReason)>,
+    /// The kernel's locks, if they have changed.
+    pub locks: Option<Vec<HeldLock>>,
     /// Changes of mapped files. The node writes them before it starts the operations.
     pub write_back: Vec<WriteBack>,
     pub operations: Vec<(Handle, Operation)>,
@@ -94,6 +129,8 @@ pub enum Step {
         deadline: Option<Duration>,
         /// Whether a thread may wait for sent bytes to leave, so that the end of a send is an event.
         awaits_sends: bool,
+        /// Whether a thread may wait for a lock of another kernel.
+        awaits_locks: bool,
         /// Whether only a signal of the test can wake a thread. Without one, the program has a deadlock.
         needs_signal: bool,
     },
@@ -108,7 +145,7 @@ pub enum Step {
 }
 
 /// The way in which a program ended.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ExitReason {
     Exited(u8),
     /// This signal ended the program: one that it sent itself, or a crash.
@@ -134,7 +171,7 @@ pub enum ExitReason {
 }
 
 /// The stack of a thread. The node finds its source lines.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub enum Stack {
     #[default]
     Unknown,
@@ -144,7 +181,7 @@ pub enum Stack {
 }
 
 /// The state of an executable's thread, from which the node can unwind it.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct StackCopy {
     pub instruction_pointer: u64,
     pub stack_pointer: u64,
@@ -155,7 +192,7 @@ pub struct StackCopy {
 }
 
 /// Executable memory that shows a file of the machine.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct MappedCode {
     pub memory: Range<u64>,
     /// The address that offset 0 of the file would have.
@@ -164,7 +201,7 @@ pub struct MappedCode {
 }
 
 /// A thread that waits.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BlockedThread {
     pub thread: String,
     /// Unknown without [`Start::records_stacks`].
@@ -225,6 +262,8 @@ pub enum Report {
         signal: u8,
         stack: Stack,
     },
+    /// The kernel has looked at this path of the machine.
+    File(Vec<u8>),
     OpenFailed {
         path: String,
         errno: Errno,
@@ -243,8 +282,10 @@ pub enum Stream {
 pub enum Reply {
     /// The reply to [`Step::Wait`].
     Answer(Answer),
-    /// The reply to [`Step::Wait`], with a signal for the process.
-    Signal(u8, Answer),
+    /// The reply to [`Step::Wait`], with a signal for the leader of a program.
+    Signal(ProgramId, u8, Answer),
+    /// The reply to [`Step::Wait`], with another executable to start.
+    Join(Box<Start>, Answer),
     /// A question after [`Step::Wait`], before the answer: where do the threads wait?
     Describe,
     /// The reply to [`Step::Decide`].
@@ -254,10 +295,12 @@ pub enum Reply {
 }
 
 /// The events that a process waited for.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Answer {
     pub clocks: Clocks,
     pub events: Vec<Event>,
+    /// The locks of the node's other kernels, if they have changed.
+    pub locks: Option<Vec<HeldLock>>,
 }
 
 /// The outcome of an operation.

@@ -11,20 +11,22 @@ mod network;
 mod personality;
 mod storage;
 mod strategy;
+mod users;
 
 pub use decision::Decision;
 pub use identity::Identity;
 pub use message::{
-    Answer, BlockedThread, Clocks, Code, Event, ExitReason, MappedCode, NodeConfig, Reply, Report, Stack,
-    StackCopy, Start, Step, Stream, Turn,
+    Answer, BlockedThread, Clocks, Code, Event, ExitReason, MappedCode, NodeConfig, ProgramId, Reply, Report,
+    Sites, Stack, StackCopy, Start, Step, Stream, Turn,
 };
 pub use network::{Ends, Handle, Operation, Outcome};
 pub use personality::Personality;
 pub use storage::{
-    Attributes, DiskReply, DiskRequest, FileRequest, FileType, NewEntry, OpenFlags, SeekFrom, Stat,
-    WriteBack, inode_by_name,
+    Attributes, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, NewEntry, OpenFlags,
+    RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,
 };
 pub use strategy::{Odds, Strategy};
+pub use users::{Owner, User};
 
 /// An error number of Linux.
 pub type Errno = i32;

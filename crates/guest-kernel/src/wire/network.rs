@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::{DiskReply, DiskRequest, Errno, FileRequest};
+use super::{DiskReply, DiskRequest, Errno, FileRequest, User};
 
 /// A socket, an open file or a request at the node. The process gives the numbers, also for connections that it will
 /// accept.
@@ -61,8 +61,8 @@ pub enum Operation {
         #[serde(with = "serde_bytes")]
         bytes: Vec<u8>,
     },
-    /// Ask the disk. The outcome is [`Outcome::Disk`], for `call`.
-    Disk { call: Handle, request: DiskRequest },
+    /// Ask the disk, as `user` if the node has several. The outcome is [`Outcome::Disk`], for `call`.
+    Disk { call: Handle, request: DiskRequest, user: Option<User> },
     /// Ask the open file with this handle. The outcome is [`Outcome::Disk`], for `call`.
     File { call: Handle, request: FileRequest },
 }

@@ -3,12 +3,13 @@
 //! Paths begin at the root of the disk, without a slash, and have neither `.` nor `..`. The disk follows no symbolic
 //! link: one inside a path is `ENOTDIR`.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
-use super::Handle;
+use super::{Handle, Owner};
 
 /// A request with a path. Unless it names a reply, that is [`DiskReply::Done`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,6 +35,12 @@ pub enum DiskRequest {
     Preload {
         path: Vec<u8>,
         bytes: Vec<u8>,
+    },
+    /// Copy up an entry of the root directory, whose parent is on the disk. `bytes` replaces the contents of a file.
+    CopyUp {
+        path: Vec<u8>,
+        stat: Stat,
+        bytes: Option<Vec<u8>>,
     },
     Create {
         path: Vec<u8>,
@@ -141,6 +148,7 @@ pub enum NewEntry {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Attributes {
     pub mode: Option<u32>,
+    pub owner: Option<Owner>,
     pub accessed: Option<Duration>,
     pub modified: Option<Duration>,
 }
@@ -157,7 +165,7 @@ pub enum SeekFrom {
 pub enum DiskReply {
     Done,
     Stat(Stat),
-    Entries(Vec<(Vec<u8>, FileType)>),
+    Entries(Vec<DirectoryEntry>),
     Bytes(ByteBuf),
     Written { offset: u64, count: usize },
     Position(u64),
@@ -175,8 +183,28 @@ pub struct Stat {
     pub accessed: Duration,
     pub modified: Duration,
     pub created: Duration,
-    /// Whether the file is in a shared directory of the machine.
-    pub is_shared: bool,
+    /// `None` is [`Identity::owner`](super::Identity::owner).
+    pub owner: Option<Owner>,
+}
+
+/// A name, with the type and the inode number of its file.
+pub type DirectoryEntry = (Vec<u8>, (FileType, u64));
+
+/// A directory of the machine that is the lower layer of the disk.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RootDirectory {
+    pub path: Vec<u8>,
+    /// Its owner on the machine, who is root on the node.
+    pub owner: Owner,
+}
+
+/// A lock, as the other kernels of the node see it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HeldLock {
+    pub inode: u64,
+    /// `None` for a lock of flock(2).
+    pub range: Option<Range<u64>>,
+    pub is_exclusive: bool,
 }
 
 /// The type of a file, as the bits of `S_IFMT`.

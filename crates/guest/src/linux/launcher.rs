@@ -68,7 +68,7 @@ impl Process {
     }
 
     /// Kills the process, and returns how it ended if it did so before.
-    pub(crate) fn kill(mut self) -> io::Result<ExitStatus> {
+    pub(crate) fn kill(&mut self) -> io::Result<ExitStatus> {
         let status = request(server().map_err(io::Error::other)?, Request::Kill(self.id), &[])?;
         self.id = 0;
         Ok(ExitStatus::from_raw(status))

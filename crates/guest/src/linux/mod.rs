@@ -3,6 +3,7 @@
 use samestep_guest_kernel::{kernel, wire};
 
 mod link;
+mod root;
 
 // The instructions that a program must not run unobserved. The test finds them, and the program patches them.
 mod patch;
@@ -17,6 +18,6 @@ mod execution;
 mod launcher;
 mod node;
 
-pub(crate) use execution::execute;
+pub(crate) use execution::{execute, exit_status};
 pub use launcher::check_support;
 pub(crate) use sys::{Entry, ask_test};

@@ -1,11 +1,12 @@
 //! Locks on files of the disk: those of flock(2) on whole files, and those of fcntl(2) on ranges of bytes.
 
 use std::collections::BTreeMap;
+use std::mem::take;
 use std::ops::Range;
 
 use super::event::EventCounter;
 use super::{FileId, Files, Kind};
-use crate::wire::Errno;
+use crate::wire::{Errno, HeldLock};
 
 /// The holder of a lock on a range.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,6 +15,8 @@ pub enum LockOwner {
     Process(u32),
     /// An open file, for `F_OFD_SETLK` and flock(2).
     File(FileId),
+    /// A program in another kernel of the node.
+    Foreign,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +31,8 @@ pub struct Lock {
 #[derive(Debug, Default)]
 pub(super) struct LockTable {
     files: BTreeMap<u64, Vec<Lock>>,
+    /// Whether a lock was taken or released since [`Files::take_changed_locks`].
+    has_changed: bool,
 }
 
 impl Files {
@@ -80,8 +85,50 @@ impl Files {
         self.release_range(id, LockOwner::Process(process), &ALL_BYTES);
     }
 
+    /// All locks of this kernel on files that others can open, if they may have changed since the last call.
+    pub fn take_changed_locks(&mut self) -> Option<Vec<HeldLock>> {
+        if !(take(&mut self.whole_locks.has_changed) | take(&mut self.range_locks.has_changed)) {
+            return None;
+        }
+        let mut held = Vec::new();
+        for (table, has_ranges) in [(&self.whole_locks, false), (&self.range_locks, true)] {
+            for (&inode, locks) in table.files.iter().filter(|(inode, _)| !is_in_memory(**inode)) {
+                held.extend(locks.iter().filter(|lock| lock.owner != LockOwner::Foreign).map(|lock| {
+                    HeldLock {
+                        inode,
+                        range: has_ranges.then(|| lock.range.clone()),
+                        is_exclusive: lock.is_exclusive,
+                    }
+                }));
+            }
+        }
+        Some(held)
+    }
+
+    /// Replaces the locks of the node's other kernels.
+    pub(in crate::kernel) fn set_foreign_locks(&mut self, locks: &[HeldLock]) {
+        for table in [&mut self.whole_locks, &mut self.range_locks] {
+            table.files.retain(|_, held| {
+                held.retain(|lock| lock.owner != LockOwner::Foreign);
+                !held.is_empty()
+            });
+        }
+        for HeldLock { inode, range, is_exclusive } in locks.iter().cloned() {
+            let table = if range.is_some() { &mut self.range_locks } else { &mut self.whole_locks };
+            let lock = Lock { owner: LockOwner::Foreign, range: range.unwrap_or(ALL_BYTES), is_exclusive };
+            table.files.entry(inode).or_default().push(lock);
+        }
+        self.wake_sleepers();
+    }
+
+    /// Whether a thread may wait for a lock of another kernel.
+    pub fn awaits_foreign_locks(&self) -> bool {
+        let mut locks = self.whole_locks.files.values().chain(self.range_locks.files.values()).flatten();
+        !self.sleepers.is_empty() && locks.any(|lock| lock.owner == LockOwner::Foreign)
+    }
+
     pub(super) fn wake_sleepers(&mut self) {
-        for sleeper in std::mem::take(&mut self.sleepers) {
+        for sleeper in take(&mut self.sleepers) {
             if let Some(Kind::Event(event)) = self.open.get_mut(&sleeper).map(|file| &mut file.kind) {
                 event.add(1);
             }
@@ -101,6 +148,7 @@ impl LockTable {
         }
         self.release(file, lock.owner, &lock.range);
         self.files.entry(file).or_default().push(lock);
+        self.has_changed = true;
         Ok(())
     }
 
@@ -108,6 +156,7 @@ impl LockTable {
     fn release(&mut self, file: u64, owner: LockOwner, range: &Range<u64>) -> bool {
         let Some(held) = self.files.remove(&file) else { return false };
         let had_lock = held.iter().any(|lock| lock.owner == owner);
+        self.has_changed |= had_lock;
         let mut left = Vec::new();
         for lock in held {
             if lock.owner != owner {
@@ -135,6 +184,11 @@ impl Lock {
             && self.range.start < other.range.end
             && other.range.start < self.range.end
     }
+}
+
+/// Pipes and files in memory have these numbers, which each kernel gives out by itself.
+fn is_in_memory(inode: u64) -> bool {
+    matches!(inode >> 32, 0x1_0000 | 0x2_0000)
 }
 
 const ALL_BYTES: Range<u64> = 0..u64::MAX;

@@ -309,6 +309,7 @@ impl Files {
     /// Whether the node has an operation whose outcome may make a file ready.
     pub(super) fn awaits_node(&self) -> bool {
         self.network.awaits_node()
+            || self.awaits_foreign_locks()
             || self.open.values().any(|file| match &file.kind {
                 Kind::Socket(socket) => socket.awaits_node(),
                 Kind::Pending(pending) => pending.outcome.is_none(),

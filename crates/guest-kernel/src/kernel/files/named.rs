@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::{FileId, Files, Kind};
 use crate::kernel::MemoryFile;
-use crate::wire::{Errno, FileType, Handle, Stat};
+use crate::wire::{DirectoryEntry, Errno, FileType, Handle, Stat};
 
 #[derive(Clone, Debug)]
 pub struct NamedFile {
@@ -36,8 +36,7 @@ pub enum Contents {
     None,
 }
 
-/// The names in a directory, with their types.
-pub type Entries = Arc<[(Vec<u8>, FileType)]>;
+pub type Entries = Arc<[DirectoryEntry]>;
 
 impl NamedFile {
     /// Whether this is a directory that was removed. Its path may lead to another one.
@@ -62,6 +61,27 @@ impl Files {
     /// The file, if it was opened by a path and is neither a device nor a FIFO. Otherwise `EINVAL`.
     pub fn named(&mut self, id: FileId) -> Result<&mut NamedFile, Errno> {
         if let Kind::Named(file) = &mut self.file(id).kind { Ok(file) } else { Err(libc::EINVAL) }
+    }
+
+    pub(in crate::kernel) fn retain_files_of_root(&mut self, path: &[u8]) -> Vec<FileId> {
+        let is_it = |file: &NamedFile| {
+            file.path == path && matches!(file.contents, Contents::Machine(_) | Contents::Invented(_))
+        };
+        let found =
+            self.open.iter().filter(|(_, file)| matches!(&file.kind, Kind::Named(file) if is_it(file)));
+        let found: Vec<FileId> = found.map(|(id, _)| *id).collect();
+        for file in &found {
+            self.retain(*file);
+        }
+        found
+    }
+
+    /// Lets a file of the root use `handle` from now on. Closes the handle if it is that of another inode.
+    pub fn move_to_disk(&mut self, id: FileId, handle: Handle, inode: u64) {
+        match self.named(id) {
+            Ok(file) if file.stat.inode == inode => file.contents = Contents::Disk(handle),
+            _ => self.requests.close(handle),
+        }
     }
 
     pub(in crate::kernel) fn directories_at(&self, path: &[u8]) -> Vec<FileId> {

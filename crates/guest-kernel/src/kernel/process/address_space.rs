@@ -35,8 +35,8 @@ pub struct Region {
 pub struct Source {
     /// The path of a file, or a name such as `[stack]`.
     pub name: Arc<[u8]>,
-    /// Whether the name is the path of a file on the machine.
-    pub is_on_machine: bool,
+    /// The machine's path, if it is a file of the machine.
+    pub on_machine: Option<Arc<[u8]>>,
     /// The address that offset 0 of the object would have.
     pub base: u64,
     /// The inode number of the object, if the region is shared.

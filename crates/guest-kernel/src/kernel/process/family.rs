@@ -4,7 +4,7 @@ use std::mem::{replace, take};
 
 use super::signals::{Origin, SIGCHLD, SIGCONT};
 use super::{Memory, Process, SignalAction};
-use crate::kernel::{FileId, Kernel, PROCESS_ID, ThreadId};
+use crate::kernel::{FileId, Kernel, ThreadId};
 use crate::wire::{Errno, ExitReason};
 
 /// The way in which a process ended.
@@ -130,6 +130,7 @@ impl Kernel {
             mappings: if is_vfork { <_>::default() } else { parent.mappings.clone() },
             lender: is_vfork.then_some(creator),
             signals: parent.signals.inherited(),
+            credentials: parent.credentials.clone(),
             executable: parent.executable.clone(),
             arguments: parent.arguments.clone(),
             environment: parent.environment.clone(),
@@ -182,6 +183,7 @@ impl Kernel {
     /// Makes all threads of a process end. The first cause counts.
     pub fn kill_process(&mut self, id: u32, exit: Exit) {
         self.existing_process(id).exit.get_or_insert(exit);
+        self.end_program_of(id, exit.into());
         for thread in self.threads.of_process(id).collect::<Vec<_>>() {
             self.kill_thread(thread);
         }
@@ -192,8 +194,9 @@ impl Kernel {
         self.threads.of_process(self.process.id).count() == 1
     }
 
-    /// Makes the running process a zombie, before its last thread ends. It is not the first process.
+    /// Makes the running process a zombie, before its last thread ends. It is not the last leader.
     pub fn end_process(&mut self, exit: Exit) {
+        self.end_program_of(self.process.id, exit.into());
         for descriptor in self.process.descriptors.numbers().collect::<Vec<_>>() {
             self.close(descriptor).expect("a listed descriptor must be open");
         }
@@ -238,16 +241,11 @@ impl Kernel {
         Ok(found)
     }
 
-    /// The cause of the first process's end, once there is one.
-    pub fn first_exit(&self) -> Option<Exit> {
-        self.process.exit.filter(|_| self.process.id == PROCESS_ID)
-    }
-
     fn kill_thread(&mut self, thread: ThreadId) {
         self.thread(thread).signals.is_killed = true;
         self.threads.interrupt(thread);
     }
 }
 
-/// The parent of the first process and of orphans. Like the init process of a container, it waits for them at once.
+/// The parent of leaders and of orphans. Like the init process of a container, it waits for them at once.
 pub(super) const OUTSIDE: u32 = 1;

@@ -2,23 +2,27 @@
 
 mod address_space;
 mod cpu_timers;
+mod credentials;
 mod descriptors;
 mod directories;
 mod family;
 mod mappings;
+mod programs;
 mod signals;
 mod stops;
 
 use std::collections::BTreeMap;
 
-use super::{FileId, Kernel, PROCESS_ID, ThreadId};
-use crate::wire::Errno;
+use super::{Device, FileId, Files, Kernel, PROCESS_ID, ThreadId};
+use crate::wire::{Errno, ProgramId, Start, Stream};
 pub use address_space::{AddressSpace, Memory, Region, Source};
 pub use cpu_timers::CpuTimer;
+pub use credentials::{Capability, Credentials, Ids};
 use descriptors::{DESCRIPTORS_MAX, Descriptor, Descriptors};
 pub use family::{Change, Exit, Selector};
 pub use mappings::Mapping;
 use mappings::Mappings;
+pub(super) use programs::Program;
 pub(super) use signals::SIGIO;
 use signals::Signals;
 pub(super) use signals::ThreadSignals;
@@ -27,6 +31,8 @@ pub use signals::{Alarm, Effect, Origin, SIGPIPE, SignalAction, bit};
 #[derive(Debug, Default)]
 pub struct Process {
     pub id: u32,
+    pub program: ProgramId,
+    pub credentials: Credentials,
     pub parent: u32,
     pub group: u32,
     pub session: u32,
@@ -58,19 +64,41 @@ pub struct Process {
 }
 
 impl Process {
-    /// The first process of a node.
-    pub fn new(arguments: Vec<Vec<u8>>, environment: Vec<Vec<u8>>, directory: Vec<u8>) -> Self {
+    /// The leader of a node's first program.
+    pub fn new(start: &Start) -> Self {
+        Self {
+            program: start.program,
+            credentials: Credentials::new(&start.user),
+            arguments: start.arguments.clone(),
+            environment: start
+                .environment
+                .iter()
+                .map(|(name, value)| [&name[..], b"=", value].concat())
+                .collect(),
+            directory: start.directory.clone(),
+            ..Self::first()
+        }
+    }
+
+    pub(super) fn first() -> Self {
         Self {
             id: PROCESS_ID,
             parent: family::OUTSIDE,
             group: PROCESS_ID,
             session: PROCESS_ID,
             executable: BINARY.into(),
-            arguments,
-            environment,
-            directory,
             umask: 0o022,
             ..Self::default()
+        }
+    }
+
+    pub(super) fn open_standard_streams(&mut self, files: &mut Files) {
+        for device in [Device::Null, Device::Output(Stream::Stdout), Device::Output(Stream::Stderr)] {
+            let access = if device == Device::Null { libc::O_RDWR } else { libc::O_WRONLY };
+            let descriptor = Descriptor { file: files.open_device(device, access), closes_on_exec: false };
+            self.descriptors
+                .add(descriptor, 0)
+                .expect("a new process must have capacity for three descriptors");
         }
     }
 
@@ -89,7 +117,7 @@ impl Process {
         })
     }
 
-    /// Sets the limits of a resource. As for any user but root, the hard limit can only fall.
+    /// Sets the limits of a resource. As in a container, the hard limit can only fall.
     pub fn set_limit(&mut self, resource: u32, [soft, hard]: [u64; 2]) -> Result<(), Errno> {
         if soft > hard {
             return Err(libc::EINVAL);

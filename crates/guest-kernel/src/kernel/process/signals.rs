@@ -5,7 +5,8 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::Exit;
-use crate::kernel::{Kernel, PROCESS_ID, ThreadId};
+use crate::kernel::{Kernel, ThreadId};
+use crate::wire::ProgramId;
 
 /// `struct sigaction` as programs on x86-64 give it to Linux.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -55,7 +56,7 @@ pub enum Effect {
     None,
     /// This thread handles the signal, or ends with its process.
     Handled(ThreadId),
-    /// The signal ends the first process, and with it the program.
+    /// The signal ends the last leader, and with it the kernel.
     Ends,
 }
 
@@ -164,14 +165,15 @@ impl Kernel {
         self.signal_process(self.process.id, signal, thread, None)
     }
 
-    /// Sends a signal from outside of the node to the first process.
-    pub fn signal_program(&mut self, signal: u8) -> Effect {
-        // The process group of the first process is orphaned, so Linux discards the stop signals of a terminal.
-        let action = self.find_process(PROCESS_ID).map(|process| process.signals.action(signal));
+    /// Sends a signal from outside of the node to the leader of a program.
+    pub fn signal_program(&mut self, program: ProgramId, signal: u8) -> Effect {
+        let Some(leader) = self.leader_of(program) else { return Effect::None };
+        // The process group of a leader is orphaned, so Linux discards the stop signals of a terminal.
+        let action = self.find_process(leader).map(|process| process.signals.action(signal));
         if is_stop(signal) && !action.is_some_and(SignalAction::has_handler) {
             return Effect::None;
         }
-        self.signal_process(PROCESS_ID, signal, None, None)
+        self.signal_process(leader, signal, None, None)
     }
 
     /// Like [`Self::send_signal`], for any process. The thread that gets the signal no longer waits.
@@ -221,7 +223,7 @@ impl Kernel {
                 if signal == SIGKILL {
                     self.threads.resume(id);
                 }
-                if id == PROCESS_ID {
+                if self.is_last_leader(id) {
                     return Effect::Ends;
                 }
             }
@@ -307,7 +309,7 @@ fn lowest(signals: u64) -> Option<u8> {
     (signals != 0).then(|| signals.trailing_zeros().to_le_bytes()[0] + 1)
 }
 
-const SIGKILL: u8 = 9;
+pub(super) const SIGKILL: u8 = 9;
 pub const SIGPIPE: u8 = 13;
 const SIGALRM: u8 = 14;
 pub(super) const SIGCHLD: u8 = 17;

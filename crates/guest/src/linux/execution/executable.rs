@@ -1,12 +1,15 @@
 //! The file of [`Program::executable`](crate::Program::executable), and the parts of the machine that it sees.
 
 use std::collections::BTreeMap;
+use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::{env, fs, io};
 
 use crate::error::RunError;
+
+type Variables = Vec<(Vec<u8>, Vec<u8>)>;
 
 pub(super) struct Executable {
     /// Absolute, and without symbolic links.
@@ -19,7 +22,7 @@ impl Executable {
     /// Finds an executable as a shell would: a name without a slash in the test's `PATH`, and then in the system's.
     pub(super) fn find(name: &Path) -> Result<Self, RunError> {
         let failed = |reason: String| RunError::Executable { path: name.to_owned(), reason };
-        let found = if name.as_os_str().as_bytes().contains(&b'/') {
+        let found = if has_slash(name) {
             name.to_owned()
         } else {
             #[expect(clippy::disallowed_methods, reason = "a replay notices if this finds another file")]
@@ -37,44 +40,58 @@ impl Executable {
         paths.map_err(|error| failed(error.to_string()))
     }
 
-    /// Adds the variables that each container has. Of two with one name, the later stays.
-    pub(super) fn complete(&self, environment: Vec<(Vec<u8>, Vec<u8>)>) -> Vec<(Vec<u8>, Vec<u8>)> {
-        let own = self.prefix().map(|prefix| [prefix.join("bin").as_os_str().as_bytes(), b":"].concat());
-        let path = [&own.unwrap_or_default(), SYSTEM_PATH.as_bytes()].concat();
-        let all = [(b"PATH".into(), path), (b"HOME".into(), b"/".into())].into_iter().chain(environment);
-        all.collect::<BTreeMap<_, _>>().into_iter().collect()
-    }
-
-    /// The absolute paths that the node sees. None is below another.
-    pub(super) fn shares(&self, wanted: &[PathBuf]) -> Result<Vec<PathBuf>, RunError> {
-        let mut all: Vec<PathBuf> = SYSTEM_FILES.iter().map(PathBuf::from).collect();
-        all.extend(
-            [self.path.clone(), self.link.clone()].into_iter().chain(self.prefix().map(Path::to_owned)),
-        );
-        for path in wanted {
-            let failed = |source| RunError::Setup { path: path.clone(), source };
-            let both = [fs::canonicalize(path).map_err(failed)?, absolute(path).map_err(failed)?];
-            let is_own = |path: &PathBuf| {
-                path.parent().is_none() || ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it))
-            };
-            if both.iter().any(is_own) {
-                return Err(failed(io::Error::other(
-                    "the node has its own root, /dev, /proc and /sys: share another directory",
-                )));
-            }
-            all.extend(both);
-        }
-        all.sort();
-        all.dedup_by(|below, above| below.starts_with(above));
-        Ok(all)
-    }
-
     /// The directory in which a package manager has installed the executable, if it is not the system's.
     fn prefix(&self) -> Option<&Path> {
         let directory = self.path.parent().filter(|it| it.ends_with("bin") || it.ends_with("sbin"))?;
         let is_system = |prefix: &Path| ["/", "/usr", "/usr/local"].iter().any(|it| prefix == Path::new(it));
         directory.parent().filter(|prefix| !is_system(prefix) && prefix.join("lib").is_dir())
     }
+}
+
+/// Adds the variables that each container has. Of two with one name, the later stays.
+pub(super) fn complete(executable: Option<&Executable>, home: &str, environment: Variables) -> Variables {
+    let own = executable
+        .and_then(Executable::prefix)
+        .map(|it| [it.join("bin").as_os_str().as_bytes(), b":"].concat());
+    let path = [&own.unwrap_or_default(), SYSTEM_PATH.as_bytes()].concat();
+    let all = [(b"PATH".into(), path), (b"HOME".into(), home.into())].into_iter().chain(environment);
+    all.collect::<BTreeMap<_, _>>().into_iter().collect()
+}
+
+/// The absolute paths that a program sees. One in a root directory has no `executable` of the machine.
+pub(super) fn shares(executable: Option<&Executable>, wanted: &[PathBuf]) -> Result<Vec<PathBuf>, RunError> {
+    let mut all = Vec::new();
+    if let Some(executable) = executable {
+        all.extend(SYSTEM_FILES.map(PathBuf::from));
+        all.extend(
+            [&*executable.path, &executable.link].into_iter().chain(executable.prefix()).map(Path::to_owned),
+        );
+    }
+    for path in wanted {
+        let failed = |source| RunError::Setup { path: path.clone(), source };
+        let both = [fs::canonicalize(path).map_err(failed)?, absolute(path).map_err(failed)?];
+        let is_own = |path: &PathBuf| {
+            path.parent().is_none() || ["/dev", "/proc", "/sys"].iter().any(|it| path.starts_with(it))
+        };
+        if both.iter().any(is_own) {
+            return Err(failed(io::Error::other(
+                "the node has its own root, /dev, /proc and /sys: share another directory",
+            )));
+        }
+        all.extend(both);
+    }
+    Ok(all)
+}
+
+/// The absolute paths at which a node with this environment looks for an executable.
+pub(super) fn candidates(name: &Path, environment: &[(Vec<u8>, Vec<u8>)]) -> impl Iterator<Item = PathBuf> {
+    let searched = environment.iter().find(|(variable, _)| variable == b"PATH" && !has_slash(name));
+    let directories = env::split_paths(OsStr::from_bytes(searched.map_or(&[], |(_, value)| value)));
+    directories.map(move |directory| directory.join(name)).filter(|path| path.is_absolute())
+}
+
+fn has_slash(name: &Path) -> bool {
+    name.as_os_str().as_bytes().contains(&b'/')
 }
 
 /// An absolute path without `..`, and with its last symbolic link.

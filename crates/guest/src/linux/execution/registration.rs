@@ -12,7 +12,8 @@ use samestep_provider_traits::simulator::{self, ProgramEnd, ProgramId, Signalled
 use crate::error::RunError;
 use crate::linux::wire::ExitReason;
 
-/// Outside of a simulator, a registration is empty and gets no signal.
+/// Outside of a simulator and for a command, a registration is empty and gets no signal.
+#[derive(Default)]
 pub(super) struct Registration {
     entry: Option<(Rc<dyn Simulator>, ProgramId)>,
     grace: Duration,

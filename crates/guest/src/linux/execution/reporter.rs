@@ -1,7 +1,9 @@
 //! The output, the warnings and the verdict of a run.
 
 use std::collections::{BTreeSet, VecDeque};
+use std::ffi::OsStr;
 use std::io;
+use std::os::unix::ffi::OsStrExt;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -125,6 +127,9 @@ impl<P: Providers> Reporter<P> {
                         self.providers.warn(&text, &format!("{text}. The program went on"));
                     }
                 }
+                Report::File(path) => {
+                    self.simulator.iter().for_each(|it| it.note_file(OsStr::from_bytes(&path).as_ref()));
+                }
                 Report::OpenFailed { path, errno } => {
                     let failed = self.failed_open.insert(FailedOpen { path, errno, is_last_step: true });
                     self.providers.note_error(&failed.describe());
@@ -147,6 +152,17 @@ impl<P: Providers> Reporter<P> {
             panics.into_iter().try_for_each(|panic| self.handle_panic(panic))?;
         }
         Ok(())
+    }
+
+    /// Passes on a report of a process whose program has ended. Only its output is lost.
+    pub(super) fn take_orphaned(&mut self, report: Report) {
+        if matches!(
+            report,
+            Report::File(_) | Report::Warning { .. } | Report::Unsupported { .. } | Report::Crashed { .. }
+        ) {
+            // An error has failed the whole run already.
+            let _error = self.take(vec![report], &Step::Describe(Vec::new()));
+        }
     }
 
     /// Reports the waits that are new since the last time, if the providers want them.

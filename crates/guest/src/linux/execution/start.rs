@@ -1,93 +1,213 @@
 //! The checks and the set-up before a program starts.
 
 use std::ffi::{OsStr, OsString};
-use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::time::Duration;
+use std::{fs, io};
 
-use samestep_provider_traits::{Host, Providers, RandomProvider};
+use samestep_provider_traits::{Host, Providers, RandomProvider, StorageProvider, simulator};
 
-use super::executable::Executable;
+use super::executable::{self, Executable};
+use super::inputs;
+use super::member::Member;
+use super::users::{Account, wants_users};
 use crate::error::RunError;
+use crate::jobs::{Attachment, Inbox};
 use crate::linux::launcher::check_support;
-use crate::linux::node::{Date, Node, prepare_disk};
-use crate::linux::sys::Entry;
-use crate::linux::sys::offset_of;
-use crate::linux::wire::{Code, Decision, Identity, NodeConfig, Personality, Start};
+use crate::linux::node::{Date, Layer, Node};
+use crate::linux::root;
+use crate::linux::sys::{Entry, offset_of};
+use crate::linux::wire::{
+    Code, Decision, Identity, NodeConfig, Owner, Personality, ProgramId, RootDirectory, Sites, Start,
+};
 use crate::settings::{Main, Settings};
 
-/// Sets up the node, and returns it with the first message to the process.
-pub(super) async fn prepare<P: Providers>(
-    main: &Main<Entry>,
-    settings: &Settings,
-    may_be_stopped: bool,
-    may_be_signalled: bool,
-    providers: &P,
+/// The node of a kernel, and the settings that all its programs share.
+pub(super) struct Setup<P: Providers> {
+    pub(super) node: Node<P>,
+    pub(super) personality: Personality,
+    providers: P,
     host: Host,
-) -> Result<(Node<P>, Start), RunError> {
-    check_support()?;
-    let count = settings.arguments.len() - 1;
-    if count > ARGUMENTS_MAX {
-        return Err(RunError::TooManyArguments { count, limit: ARGUMENTS_MAX });
-    }
-    let identity = check_texts(settings)
-        .and_then(|()| identity(settings))
-        .map_err(|message| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, message)))?;
-    let bytes = |text: &OsString| text.as_bytes().to_vec();
-    let mut environment: Vec<_> =
-        settings.environment.iter().map(|(name, value)| (bytes(name), bytes(value))).collect();
-    let (code, personality, shares) = match main {
-        Main::Function(_) if !settings.shares.is_empty() => {
+    identity: Identity,
+    layer: Option<Rc<Layer>>,
+    program_count: u32,
+}
+
+impl<P: Providers> Setup<P> {
+    /// Uses the settings of the first program.
+    pub(super) fn new(
+        main: &Main<Entry>,
+        settings: &Settings,
+        has_container: bool,
+        providers: &P,
+        mut host: Host,
+    ) -> Result<Self, RunError> {
+        check_support()?;
+        let personality =
+            if let Main::Function(_) = main { Personality::FUNCTION } else { Personality::EXECUTABLE };
+        if let Some(path) =
+            settings.shares.iter().chain(&settings.root).next().filter(|_| !personality.sees_machine)
+        {
             let source = io::Error::other("only executables see the machine's files: use `Program::copy`");
-            return Err(RunError::Setup { path: settings.shares[0].clone(), source });
+            return Err(RunError::Setup { path: path.clone(), source });
         }
-        Main::Function(entry) => {
-            let forward_checks = host.forward_checks.map(|function| offset_of(function as usize));
-            (Code::Function { entry: entry.offsets(), forward_checks }, Personality::FUNCTION, Vec::new())
+        if has_container && !personality.has_processes {
+            return Err(invalid(
+                "a function cannot have a `Container`: use `Program::executable`".to_owned(),
+            ));
         }
-        Main::Executable(name) => {
-            let executable = Executable::find(name)?;
-            environment = executable.complete(environment);
-            let shares = executable.shares(&settings.shares)?;
-            (
-                Code::Executable { path: executable.path.into_os_string().into_vec() },
-                Personality::EXECUTABLE,
-                shares,
-            )
+        let inodes = providers.storage().inodes();
+        if wants_users(settings) && inodes.is_none() {
+            return Err(invalid(
+                "this storage provider cannot store owners, which a root directory and the user root need: use that of \
+                 samestep-sim or samestep-memory-providers, without a wrapper"
+                    .to_owned(),
+            ));
         }
-    };
-    let directory = prepare_disk(providers.storage(), &settings.directory, &settings.copies, &shares).await?;
-    let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
-    let node = Node::new(providers.clone(), date, &shares, settings.on_request.clone());
-    let start = Start {
-        code,
-        arguments: settings.arguments.iter().map(bytes).collect(),
-        environment,
-        directory: directory.into_os_string().into_vec(),
-        node: NodeConfig {
-            personality,
-            seed: providers.random().next_u64(),
-            clocks: node.clocks(),
-            name: settings.host_name.clone().unwrap_or(host.name),
-            identity,
+        let has_users = (wants_users(settings) || has_container) && inodes.is_some();
+        let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
+        let root = settings.root.as_deref().map(root_directory).transpose()?;
+        let layer = root.zip(inodes).map(|(root, inodes)| Rc::new(Layer::new(root, inodes, date)));
+        let account = Account::new(settings.user.as_ref(), layer.as_deref()).map_err(invalid)?;
+        let identity = Identity { has_users, ..identity(settings, account).map_err(invalid)? };
+        host.name = settings.host_name.clone().unwrap_or(host.name);
+        let node =
+            Node::new(providers.clone(), date, layer.clone(), identity.owner, settings.on_request.clone());
+        Ok(Self { node, personality, providers: providers.clone(), host, identity, layer, program_count: 0 })
+    }
+
+    /// Prepares the disk for a program, and returns the message that starts it.
+    pub(super) async fn prepare(
+        &mut self,
+        main: &Main<Entry>,
+        settings: &Settings,
+        member: &mut Member<P>,
+        container: Option<&Attachment>,
+        inbox: &Rc<Inbox>,
+    ) -> Result<Start, RunError> {
+        let count = settings.arguments.len() - 1;
+        if count > ARGUMENTS_MAX {
+            return Err(RunError::TooManyArguments { count, limit: ARGUMENTS_MAX });
+        }
+        check_texts(settings).map_err(invalid)?;
+        let own = settings.with_inherited();
+        let account = Account::new(own.user.as_ref(), self.layer.as_deref()).map_err(invalid)?;
+        if !self.identity.has_users && account.user.ids != self.identity.owner {
+            return Err(invalid(
+                "this storage provider cannot store owners, so a command cannot have another user".into(),
+            ));
+        }
+        let bytes = |text: &OsString| text.as_bytes().to_vec();
+        let mut environment: Vec<_> =
+            own.environment.iter().map(|(name, value)| (bytes(name), bytes(value))).collect();
+        let code = match main {
+            Main::Function(entry) => {
+                let forward_checks = self.host.forward_checks.map(|function| offset_of(function as usize));
+                Code::Function { entry: entry.offsets(), forward_checks }
+            }
+            Main::Executable(name) => {
+                let found = self.layer.is_none().then(|| Executable::find(name)).transpose()?;
+                environment = executable::complete(found.as_ref(), &account.home, environment);
+                self.node.share(executable::shares(found.as_ref(), &settings.shares)?);
+                self.executable(found.map_or_else(|| name.clone(), |it| it.path), &environment, member)
+            }
+        };
+        let directory = self.node.prepare_disk(&own.directory, &settings.copies).await?;
+        if container.is_some_and(|container| !container.attach(inbox, own)) {
+            return Err(invalid(
+                "the `Container` belongs to another running node: create one for each node".into(),
+            ));
+        }
+        let node = self.config(settings)?;
+        self.program_count += 1;
+        Ok(Start {
+            program: ProgramId(self.program_count - 1),
+            is_command: member.is_command,
+            code,
+            user: account.user,
+            arguments: settings.arguments.iter().map(bytes).collect(),
+            environment,
+            directory: into_bytes(directory),
+            node,
+            compute_limit: settings.compute_limit,
+            may_be_stopped: member.may_be_stopped(),
+            may_be_signalled: member.registration.may_signal(),
+            may_get_commands: container.is_some(),
+            records_stacks: self.providers.wants_places(),
+            traces_calls: settings.traces_calls,
+        })
+    }
+
+    /// Inspects the executable at a path of the node, if that is a file of the machine.
+    fn executable(&self, path: PathBuf, environment: &[(Vec<u8>, Vec<u8>)], member: &mut Member<P>) -> Code {
+        let on_machine = match &self.layer {
+            Some(layer) if !self.node.shares().iter().any(|share| path.starts_with(share)) => {
+                let found =
+                    executable::candidates(&path, environment).find_map(|path| layer.find_file(&path));
+                found.map(|path| root::on_machine(&layer.root, &path))
+            }
+            _ => fs::canonicalize(&path).ok(),
+        };
+        let sites = on_machine.map(into_bytes).and_then(|executable| {
+            // No process maps a script.
+            member.reporter.note_input(executable.clone());
+            let table = member.inspected.insert(inputs::inspect(&executable)).table()?;
+            let descriptors = fs::canonicalize("/proc/self/fd").unwrap_or_default();
+            Some(Sites {
+                executable,
+                table: into_bytes(descriptors.join(table.file.as_raw_fd().to_string())),
+            })
+        });
+        Code::Executable { path: into_bytes(path), sites }
+    }
+
+    /// A later program draws nothing, because its kernel has a seed already.
+    fn config(&self, settings: &Settings) -> Result<NodeConfig, RunError> {
+        let Self { providers, host, .. } = self;
+        let is_first = self.program_count == 0;
+        let seed = if is_first { providers.random().next_u64() } else { 0 };
+        let clocks = self.node.clocks();
+        let decide = |kind, bound| providers.decide(kind, bound);
+        let marks = self.layer.as_ref().map(|layer| layer.scan()).transpose().map_err(RunError::Process)?;
+        Ok(NodeConfig {
+            personality: self.personality,
+            seed,
+            clocks,
+            name: host.name.clone(),
+            identity: self.identity.clone(),
             address: host.address,
             has_chaos: host.has_chaos,
-            work_unit: if host.has_chaos {
-                Decision::work_unit(|kind, bound| providers.decide(kind, bound))
-            } else {
-                Duration::ZERO
-            },
+            work_unit: if host.has_chaos && is_first { Decision::work_unit(decide) } else { Duration::ZERO },
             published: settings.published.clone(),
             has_linux_keep_alive: settings.has_linux_keep_alive,
-            shares: shares.into_iter().map(|share| share.into_os_string().into_vec()).collect(),
-        },
-        compute_limit: settings.compute_limit,
-        may_be_stopped,
-        may_be_signalled,
-        records_stacks: providers.wants_places(),
-        traces_calls: settings.traces_calls,
-    };
-    Ok((node, start))
+            shares: self.node.shares().into_iter().map(into_bytes).collect(),
+            root: self.layer.as_ref().map(|layer| layer.root.clone()),
+            marks: marks.unwrap_or_default(),
+            locks: Vec::new(),
+            reports_files: simulator::current().is_some_and(|simulator| simulator.wants_files()),
+        })
+    }
+}
+
+fn root_directory(path: &Path) -> Result<RootDirectory, RunError> {
+    let found = fs::canonicalize(path).and_then(|path| {
+        fs::read_dir(&path)?;
+        let top = path.metadata()?;
+        Ok(RootDirectory { path: into_bytes(path), owner: Owner { user: top.uid(), group: top.gid() } })
+    });
+    found.map_err(|source| RunError::Setup { path: path.to_owned(), source })
+}
+
+fn into_bytes(path: PathBuf) -> Vec<u8> {
+    path.into_os_string().into_vec()
+}
+
+fn invalid(message: String) -> RunError {
+    RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, message))
 }
 
 /// Refuses the texts that no process can have, as the standard library does for commands.
@@ -121,22 +241,8 @@ fn check_texts(settings: &Settings) -> Result<(), String> {
     Ok(())
 }
 
-fn identity(settings: &Settings) -> Result<Identity, String> {
+fn identity(settings: &Settings, account: Account) -> Result<Identity, String> {
     let default = Identity::default();
-    let (user_name, user_id) = settings.user.clone().unwrap_or((default.user_name, default.user_id));
-    let is_portable = |letter: char| letter.is_ascii_alphanumeric() || "._-".contains(letter);
-    if !(1..=USER_NAME_BYTES_MAX).contains(&user_name.len()) || !user_name.chars().all(is_portable) {
-        return Err(format!(
-            "{user_name:?} cannot be a user name: use 1 to {USER_NAME_BYTES_MAX} letters, digits, dots, hyphens or \
-             underscores"
-        ));
-    }
-    // System calls take the last id for "no change".
-    if user_name == "root" || !(1..u32::MAX).contains(&user_id) {
-        return Err(format!(
-            "a program cannot run as {user_name} with the id {user_id}: use an ordinary user"
-        ));
-    }
     let cpu_count = settings.cpu_count.unwrap_or(default.cpu_count);
     if !(1..=Identity::CPUS_MAX).contains(&cpu_count) {
         return Err(format!("a node cannot have {cpu_count} CPUs: use 1 to {}", Identity::CPUS_MAX));
@@ -144,8 +250,9 @@ fn identity(settings: &Settings) -> Result<Identity, String> {
     let kernel_release = settings.kernel_release.clone().unwrap_or(default.kernel_release);
     let Settings { directory_order, address_layout, .. } = *settings;
     Ok(Identity {
-        user_name,
-        user_id,
+        user_name: account.name,
+        owner: account.user.ids,
+        has_users: false,
         root_owns_shares: settings.user.is_some(),
         cpu_count,
         kernel_release,
@@ -158,4 +265,3 @@ fn identity(settings: &Settings) -> Result<Identity, String> {
 const ARGUMENTS_MAX: usize = 255;
 /// The length of a field of uname(2).
 const UNAME_BYTES_MAX: usize = 64;
-const USER_NAME_BYTES_MAX: usize = 32;

@@ -5,16 +5,17 @@ use std::io::{self, ErrorKind};
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::path::{Path, PathBuf};
 
+use samestep_provider_traits::simulator;
 use samestep_provider_traits::{
-    self as traits, File, FileKind, Metadata, OpenOptions, Providers, StorageProvider,
+    self as traits, DirEntry, File, FileKind, Metadata, OpenOptions, Providers, StorageProvider,
 };
 
 use super::errors::number;
 use super::tasks::Task;
 use super::{Date, World};
 use crate::linux::wire::{
-    Attributes, DiskReply, DiskRequest, FileType, Handle, NewEntry, OpenFlags, Operation, Outcome, Stat,
-    inode_by_name,
+    Attributes, DiskReply, DiskRequest, FileType, Handle, NewEntry, OpenFlags, Operation, Outcome, Owner,
+    Stat, User, inode_by_name,
 };
 
 impl<P: Providers> World<P> {
@@ -23,8 +24,8 @@ impl<P: Providers> World<P> {
         let world = self.clone();
         self.add(Handle::DISK, |_, requests| {
             let task = async move {
-                while let Operation::Disk { call, request } = requests.next().await {
-                    let reply = world.handle_path(call, request).await;
+                while let Operation::Disk { call, request, user } = requests.next().await {
+                    let reply = world.handle_path(call, request, user).await;
                     world.report(call, Outcome::Disk(reply.map_err(|error| number(&error))));
                 }
             };
@@ -32,24 +33,38 @@ impl<P: Providers> World<P> {
         });
     }
 
-    async fn handle_path(&self, call: Handle, request: DiskRequest) -> io::Result<DiskReply> {
-        let storage = self.providers.storage();
-        for (directory, mode) in needed_directories(&request, &self.shares) {
+    async fn handle_path(
+        &self,
+        call: Handle,
+        request: DiskRequest,
+        user: Option<User>,
+    ) -> io::Result<DiskReply> {
+        // A sync of all files needs no permission.
+        let storage =
+            &self.storage(user.map(|user| if request == DiskRequest::SyncAll { User::ROOT } else { user }));
+        let needed = needed_directories(&request, &self.shares.borrow());
+        for (directory, mode) in needed {
             storage.preload(directory, None, mode).await?;
         }
         match request {
             DiskRequest::Open { path, flags } => {
-                return self.open(call, &path, flags).await.map(DiskReply::Stat);
+                return self.open(storage, call, &path, flags).await.map(DiskReply::Stat);
             }
             DiskRequest::Stat { path } => {
                 let metadata = storage.metadata(as_path(&path)).await?;
-                return Ok(DiskReply::Stat(stat(&metadata, inode_by_name(&path), self.date)));
+                return Ok(DiskReply::Stat(self.stat(&metadata, inode_by_name(&path))));
             }
             DiskRequest::List { path } => {
-                let entries = storage.list(as_path(&path)).await?.into_iter();
-                return Ok(DiskReply::Entries(
-                    entries.map(|it| (it.name.into_vec(), file_type(it.kind))).collect(),
-                ));
+                let (entries, inodes) = (storage.list(as_path(&path)).await?, storage.inodes());
+                let describe = |DirEntry { name, kind }| {
+                    let found = inodes.as_ref().and_then(|disk| disk.metadata(&as_path(&path).join(&name)));
+                    let inode = inode_by_name(name.as_bytes());
+                    (
+                        name.into_vec(),
+                        (file_type(kind), found.map_or(inode, |it| self.stat(&it, inode).inode)),
+                    )
+                };
+                return Ok(DiskReply::Entries(entries.into_iter().map(describe).collect()));
             }
             DiskRequest::ReadLink { path } => {
                 let target = match storage.read_link(as_path(&path)).await {
@@ -66,6 +81,12 @@ impl<P: Providers> World<P> {
             }
             DiskRequest::Preload { path, bytes } => {
                 storage.preload(as_path(&path), Some(bytes), 0o644).await?;
+            }
+            DiskRequest::CopyUp { path, stat, bytes } => {
+                self.layer
+                    .as_ref()
+                    .expect("only a root directory has entries to copy")
+                    .copy_up(&path, stat, bytes)?;
             }
             DiskRequest::Create { path, entry } => create(storage, as_path(&path), entry).await?,
             DiskRequest::SetAttributes { path, attributes: new } => {
@@ -93,9 +114,14 @@ impl<P: Providers> World<P> {
     }
 
     /// Opens a regular file with the handle `call`. Providers open no other type, so of those it only finds the status.
-    async fn open(&self, call: Handle, path: &[u8], flags: OpenFlags) -> io::Result<Stat> {
-        let storage = self.providers.storage();
-        let status = |metadata: Metadata| stat(&metadata, inode_by_name(path), self.date);
+    async fn open(
+        &self,
+        storage: &P::Storage,
+        call: Handle,
+        path: &[u8],
+        flags: OpenFlags,
+    ) -> io::Result<Stat> {
+        let status = |metadata: Metadata| self.stat(&metadata, inode_by_name(path));
         let file = match storage.open(as_path(path), options(flags)).await {
             Ok(file) => file,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::AlreadyExists) => {
@@ -113,6 +139,34 @@ impl<P: Providers> World<P> {
         let stat = status(file.metadata().await?);
         self.serve_file(call, file, stat.inode);
         Ok(stat)
+    }
+
+    /// The status of a file. It has the number `inode` if the provider has none.
+    pub(super) fn stat(&self, metadata: &Metadata, inode: u64) -> Stat {
+        let is_directory = metadata.kind == FileKind::Directory;
+        let time = |time: Option<_>| self.date.to_program(time.unwrap_or(self.date.node));
+        let mut stat = Stat {
+            file_type: file_type(metadata.kind),
+            inode: metadata.id.unwrap_or(inode),
+            length: if is_directory { 0 } else { metadata.len },
+            mode: metadata.mode.unwrap_or(if is_directory { 0o755 } else { 0o644 }),
+            links: metadata.links.unwrap_or(1),
+            accessed: time(metadata.accessed),
+            modified: time(metadata.modified),
+            created: time(metadata.created),
+            owner: metadata.owner.map(|it| Owner { user: it.user, group: it.group }),
+        };
+        if let Some(layer) = &self.layer {
+            layer.adjust(&mut stat);
+        }
+        stat
+    }
+
+    fn storage(&self, user: Option<User>) -> P::Storage {
+        let Some(User { ids, groups, is_privileged }) = user else { return self.providers.storage().clone() };
+        let user =
+            simulator::User { ids: owner(ids), groups, is_privileged, default_owner: owner(self.owner) };
+        self.providers.storage().as_user(&user)
     }
 }
 
@@ -208,29 +262,17 @@ fn options(flags: OpenFlags) -> OpenOptions {
     if flags.writes && flags.appends { options.append() } else { options }.mode(flags.mode)
 }
 
-/// The status of a file. It has the number `inode` if the provider has none.
-pub(super) fn stat(metadata: &Metadata, inode: u64, date: Date) -> Stat {
-    let is_directory = metadata.kind == FileKind::Directory;
-    let time = |time: Option<_>| date.to_program(time.unwrap_or(date.node));
-    Stat {
-        file_type: file_type(metadata.kind),
-        inode: metadata.id.unwrap_or(inode),
-        length: if is_directory { 0 } else { metadata.len },
-        mode: metadata.mode.unwrap_or(if is_directory { 0o755 } else { 0o644 }),
-        links: metadata.links.unwrap_or(1),
-        accessed: time(metadata.accessed),
-        modified: time(metadata.modified),
-        created: time(metadata.created),
-        is_shared: false,
-    }
-}
-
 pub(super) fn attributes(new: Attributes, date: Date) -> traits::Attributes {
     let mut attributes = traits::Attributes::default();
     attributes.mode = new.mode;
+    attributes.owner = new.owner.map(owner);
     attributes.accessed = new.accessed.and_then(|time| date.to_node(time));
     attributes.modified = new.modified.and_then(|time| date.to_node(time));
     attributes
+}
+
+fn owner(Owner { user, group }: Owner) -> simulator::Owner {
+    simulator::Owner { user, group }
 }
 
 /// Like a file system without modes and times, a provider without them accepts their change.
@@ -254,6 +296,6 @@ fn file_type(kind: FileKind) -> FileType {
     }
 }
 
-fn as_path(path: &[u8]) -> &Path {
+pub(super) fn as_path(path: &[u8]) -> &Path {
     OsStr::from_bytes(path).as_ref()
 }

@@ -10,7 +10,7 @@ use std::task::{Poll, Waker};
 use samestep_provider_traits::{File, IoBufMut, Providers, StorageProvider};
 
 use super::World;
-use super::disk::{attributes, stat, unless_unsupported};
+use super::disk::{attributes, unless_unsupported};
 use super::errors::number;
 use super::tasks::Task;
 use crate::linux::wire::{DiskReply, FileRequest, Handle, Operation, Outcome, SeekFrom, WriteBack};
@@ -126,7 +126,7 @@ impl<P: Providers> World<P> {
                 *position = start.checked_add_signed(distance).ok_or(ErrorKind::InvalidInput)?;
                 return Ok(DiskReply::Position(*position));
             }
-            FileRequest::Stat => return Ok(DiskReply::Stat(stat(&file.metadata().await?, inode, self.date))),
+            FileRequest::Stat => return Ok(DiskReply::Stat(self.stat(&file.metadata().await?, inode))),
             FileRequest::Sync { is_data_only } => {
                 if is_data_only { file.sync_data().await } else { file.sync_all().await }?;
                 self.files.errors.borrow_mut().remove(&inode).map_or(Ok(()), Err)?;

@@ -9,6 +9,7 @@ mod date;
 mod disk;
 mod errors;
 mod file;
+mod layer;
 mod queue;
 mod reports;
 mod setup;
@@ -28,14 +29,14 @@ use std::time::Duration;
 
 use samestep_provider_traits::{NetworkProvider, Providers, TcpStream, TimeProvider};
 
-use crate::linux::wire::{Answer, Clocks, Event, Handle, Operation, Outcome, WriteBack};
+use crate::linux::wire::{Answer, Clocks, Event, Handle, Operation, Outcome, Owner, WriteBack};
 use crate::settings::{OnRequest, Response};
 use closing::Closing;
 pub(crate) use date::Date;
 use file::OpenFiles;
+pub(crate) use layer::Layer;
 use queue::Queue;
 use reports::Reports;
-pub(crate) use setup::prepare_disk;
 use tasks::Task;
 
 /// Dropping it ends all tasks at once, as a crash of the program's machine would.
@@ -52,7 +53,11 @@ struct World<P: Providers> {
     closing: Rc<Closing<P>>,
     files: Rc<OpenFiles<P>>,
     date: Date,
-    shares: Rc<[PathBuf]>,
+    /// The paths of the machine that executables see. None is below another.
+    shares: Rc<RefCell<Vec<PathBuf>>>,
+    layer: Option<Rc<Layer>>,
+    /// The owner of each file that has no other.
+    owner: Owner,
 }
 
 /// The tasks of a socket, and their operations.
@@ -69,7 +74,13 @@ struct Socket<P: Providers> {
 }
 
 impl<P: Providers> Node<P> {
-    pub(crate) fn new(providers: P, date: Date, shares: &[PathBuf], on_request: Option<OnRequest>) -> Self {
+    pub(crate) fn new(
+        providers: P,
+        date: Date,
+        layer: Option<Rc<Layer>>,
+        owner: Owner,
+        on_request: Option<OnRequest>,
+    ) -> Self {
         Self {
             on_request,
             world: World {
@@ -79,9 +90,22 @@ impl<P: Providers> Node<P> {
                 closing: Rc::new(Closing::new()),
                 files: Rc::new(OpenFiles::new()),
                 date,
-                shares: shares.into(),
+                shares: Rc::default(),
+                layer,
+                owner,
             },
         }
+    }
+
+    pub(crate) fn share(&self, paths: Vec<PathBuf>) {
+        let mut shares = self.world.shares.borrow_mut();
+        shares.extend(paths);
+        shares.sort();
+        shares.dedup_by(|below, above| below.starts_with(above));
+    }
+
+    pub(crate) fn shares(&self) -> Vec<PathBuf> {
+        self.world.shares.borrow().clone()
     }
 
     pub(crate) fn clocks(&self) -> Clocks {
@@ -145,7 +169,7 @@ impl<P: Providers> Node<P> {
             (Poll::Pending, Poll::Pending) => Poll::Pending,
         })
         .await;
-        Answer { clocks: self.clocks(), events }
+        Answer { clocks: self.clocks(), events, locks: None }
     }
 
     /// Closes all sockets after the program has ended. Bytes that it sent are still on their way.
@@ -245,7 +269,7 @@ impl<P: Providers> World<P> {
 
 impl<P: Providers> Clone for World<P> {
     fn clone(&self) -> Self {
-        let Self { providers, reports, sockets, closing, files, date, shares } = self;
+        let Self { providers, reports, sockets, closing, files, date, shares, layer, owner } = self;
         Self {
             providers: providers.clone(),
             reports: Rc::clone(reports),
@@ -254,6 +278,8 @@ impl<P: Providers> Clone for World<P> {
             files: Rc::clone(files),
             date: *date,
             shares: Rc::clone(shares),
+            layer: layer.clone(),
+            owner: *owner,
         }
     }
 }

@@ -5,42 +5,53 @@ use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use samestep_provider_traits::StorageProvider;
+use samestep_provider_traits::{Providers, StorageProvider, simulator};
 
+use super::Node;
 use crate::error::RunError;
 
-/// Creates the working directory, and copies files of the machine: each from a path to one on the node. Returns the
-/// working directory as a path of the disk, or as an absolute one if it is in one of the `shares`.
-pub(crate) async fn prepare_disk(
-    storage: &impl StorageProvider,
-    directory: &Path,
-    copies: &[(PathBuf, PathBuf)],
-    shares: &[PathBuf],
-) -> Result<PathBuf, RunError> {
-    let failed = |path: &Path| {
-        let path = path.to_owned();
-        move |source| RunError::Setup { path, source }
-    };
-    let directory = on_disk(directory);
-    let on_machine = |path: &Path| {
-        Some(Path::new("/").join(path)).filter(|path| shares.iter().any(|it| path.starts_with(it)))
-    };
-    if !directory.as_os_str().is_empty() && on_machine(&directory).is_none() {
-        storage.preload(&directory, None, DIRECTORY_MODE).await.map_err(failed(&directory))?;
-    }
-    let mut left: Vec<_> =
-        copies.iter().map(|(from, to)| (from.clone(), on_disk(&directory.join(to)))).collect();
-    // A later copy to the same path wins, because the first to be preloaded stays.
-    while let Some((from, to)) = left.pop() {
-        if let Some(hidden) = on_machine(&to) {
-            return Err(failed(&hidden)(io::Error::other(
-                "the machine's own files are there: copy to another directory",
-            )));
+impl<P: Providers> Node<P> {
+    /// Creates the working directory, and copies files of the machine: each from a path to one on the node. Returns the
+    /// working directory as a path of the disk, or as an absolute one if it is in a share.
+    pub(crate) async fn prepare_disk(
+        &self,
+        directory: &Path,
+        copies: &[(PathBuf, PathBuf)],
+    ) -> Result<PathBuf, RunError> {
+        let failed = |path: &Path| {
+            let path = path.to_owned();
+            move |source| RunError::Setup { path, source }
+        };
+        let (storage, shares) = (self.world.providers.storage(), self.shares());
+        let on_machine = |path: &Path| {
+            Some(Path::new("/").join(path)).filter(|path| shares.iter().any(|it| path.starts_with(it)))
+        };
+        let resolve = |path: &Path, is_directory| match &self.world.layer {
+            Some(layer) if on_machine(path).is_none() => {
+                layer.prepare(path, is_directory).map_err(failed(path))
+            }
+            _ => Ok(path.to_owned()),
+        };
+        let directory = resolve(&on_disk(directory), true)?;
+        if !directory.as_os_str().is_empty() && on_machine(&directory).is_none() {
+            storage.preload(&directory, None, DIRECTORY_MODE).await.map_err(failed(&directory))?;
         }
-        let (contents, mode) = read(&from, &to, &mut left).map_err(failed(&from))?;
-        storage.preload(&to, contents, mode).await.map_err(failed(&to))?;
+        let mut left: Vec<_> =
+            copies.iter().map(|(from, to)| (from.clone(), on_disk(&directory.join(to)))).collect();
+        // A later copy to the same path wins, because the first to be preloaded stays.
+        while let Some((from, to)) = left.pop() {
+            if let Some(hidden) = on_machine(&to) {
+                return Err(failed(&hidden)(io::Error::other(
+                    "the machine's own files are there: copy to another directory",
+                )));
+            }
+            simulator::current().inspect(|simulator| simulator.note_file(&from));
+            let (contents, mode) = read(&from, &to, &mut left).map_err(failed(&from))?;
+            let to = resolve(&to, contents.is_none())?;
+            storage.preload(&to, contents, mode).await.map_err(failed(&to))?;
+        }
+        Ok(on_machine(&directory).unwrap_or(directory))
     }
-    Ok(on_machine(&directory).unwrap_or(directory))
 }
 
 /// The contents and the mode for a copy. The entries of a directory go to `left`, in an order that depends on their
@@ -76,4 +87,4 @@ fn on_disk(path: &Path) -> PathBuf {
 }
 
 const DIRECTORY_MODE: u32 = 0o755;
-const FILE_BYTES_MAX: u64 = 1 << 30;
+pub(super) const FILE_BYTES_MAX: u64 = 1 << 30;

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use crate::linux::kernel::{self, Effect, Files, Kernel, SIGPIPE, SignalAction, ThreadId};
 use crate::linux::link::Link;
 use crate::linux::wire::{
-    BlockedThread, Decision, ExitReason, Reply, Report, Stack, Start, Step, Stream, Turn,
+    BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, Stack, Start, Step, Stream, Turn,
 };
 pub(crate) use page_cache::{PAGE_BYTES, PageCache, PageCaches};
 use parker::{Parker, WakeReason};
@@ -43,7 +43,9 @@ struct Process {
     may_be_signalled: bool,
     /// The machine's id of a thread that is about to leave the machine.
     leaving: Option<u32>,
-    reports: Vec<Report>,
+    reports: Vec<(ProgramId, Report)>,
+    /// A program that the node has sent, and that has no thread yet.
+    joining: Option<Box<Start>>,
     /// Bytes of output in `reports`.
     output_bytes: usize,
     records_stacks: bool,
@@ -78,6 +80,8 @@ pub(crate) enum Threads {
     Fibers {
         /// Runs a thread, and returns when the calling one runs again.
         switch: fn(ThreadId),
+        /// Adds the leader of another program.
+        join: fn(Box<Start>),
     },
 }
 
@@ -91,18 +95,14 @@ thread_local! {
 
 /// Begins the process. The calling thread owns it until it calls [`add_first_thread`].
 pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
-    let environment =
-        start.environment.iter().map(|(name, value)| [&name[..], b"=", value].concat()).collect();
-    let mut process = kernel::Process::new(start.arguments.clone(), environment, start.directory.clone());
+    let mut process = kernel::Process::new(start);
     if let Threads::Native { .. } = machine.threads {
         // Rust's runtime does this before it calls `main`.
         let ignore = SignalAction { handler: SignalAction::IGNORE, ..SignalAction::default() };
         process.signals.set_action(SIGPIPE, ignore);
     }
     let mut kernel = Kernel::new(&start.node, process);
-    if start.may_be_stopped {
-        kernel.expect_signals();
-    }
+    kernel.expect(start);
     let process = Process {
         kernel,
         page_caches: PageCaches::default(),
@@ -113,6 +113,7 @@ pub(crate) fn start(link: Link, start: &Start, machine: Machine) {
         may_be_signalled: start.may_be_signalled,
         leaving: None,
         reports: Vec::new(),
+        joining: None,
         output_bytes: 0,
         records_stacks: start.records_stacks,
         stacks_left: if start.records_stacks { STACKS_MAX } else { 0 },
@@ -160,7 +161,7 @@ pub(crate) fn stack() -> Stack {
 
 /// Sends a report to the node with the next turn.
 pub(crate) fn report(report: Report) {
-    with(|process| process.reports.push(report));
+    with(|process| process.reports.push((process.kernel.process.program, report)));
 }
 
 /// Reports a file of the machine as an input of the run. Returns the offsets of its random sites, which the test process
@@ -181,9 +182,12 @@ pub(crate) fn load(path: &[u8]) -> Vec<u64> {
 /// Buffers the program's output. The node gets it at the end of the turn, or earlier if the buffer is full.
 pub(crate) fn write(stream: Stream, more: &[u8]) {
     let flushes = with(|process| {
+        let own = process.kernel.process.program;
         match process.reports.last_mut() {
-            Some(Report::Output { stream: last, bytes }) if *last == stream => bytes.extend_from_slice(more),
-            _ => process.reports.push(Report::Output { stream, bytes: more.to_vec() }),
+            Some((program, Report::Output { stream: last, bytes })) if (*program, *last) == (own, stream) => {
+                bytes.extend_from_slice(more);
+            }
+            _ => process.reports.push((own, Report::Output { stream, bytes: more.to_vec() })),
         }
         process.output_bytes += more.len();
         (process.output_bytes > OUTPUT_BYTES_MAX).then(|| process.kernel.clocks().monotonic)
@@ -226,11 +230,15 @@ impl Process {
     fn handle_reply(&mut self) -> bool {
         match self.receive() {
             Reply::Answer(answer) => self.kernel.handle_answer(answer),
-            Reply::Signal(signal, answer) => {
+            Reply::Signal(program, signal, answer) => {
                 self.kernel.handle_answer(answer);
-                if self.kernel.signal_program(signal) == Effect::Ends {
+                if self.kernel.signal_program(program, signal) == Effect::Ends {
                     self.end(ExitReason::Signal(signal));
                 }
+            }
+            Reply::Join(start, answer) => {
+                self.kernel.handle_answer(answer);
+                self.joining = Some(start);
             }
             Reply::Describe => return false,
             reply @ (Reply::Decisions(_) | Reply::Offsets(_)) => {
@@ -272,6 +280,8 @@ impl Process {
         let mut turn = Turn {
             not_before: None,
             reports: Vec::new(),
+            ended: Vec::new(),
+            locks: None,
             write_back: Vec::new(),
             operations: Vec::new(),
             step,
@@ -280,6 +290,8 @@ impl Process {
             self.output_bytes = 0;
             turn.not_before = self.kernel.node.clock.take_skipped();
             turn.reports = take(&mut self.reports);
+            turn.ended = self.kernel.take_ended_programs(matches!(turn.step, Step::End(_)));
+            turn.locks = self.kernel.node.files.take_changed_locks();
             turn.write_back = self.page_caches.take_changes();
             turn.operations = self.kernel.node.files.take_operations();
         }

@@ -186,11 +186,15 @@ pub(super) fn give_turn(me: ThreadId, deadline: Option<Duration>) {
 fn await_reply(me: ThreadId, deadline: Option<Duration>, needs_signal: bool) {
     with(|process| {
         let awaits_sends = process.kernel.node.files.awaits_sends();
-        process.send(Step::Wait { deadline, awaits_sends, needs_signal });
+        let awaits_locks = process.kernel.node.files.awaits_foreign_locks();
+        process.send(Step::Wait { deadline, awaits_sends, awaits_locks, needs_signal });
     });
     while !with(Process::handle_reply) {
         let blocked = describe_all(me);
         with(|process| process.send(Step::Describe(blocked)));
+    }
+    if let (Some(start), Threads::Fibers { join, .. }) = with(|it| (it.joining.take(), it.machine.threads)) {
+        join(start);
     }
 }
 
@@ -251,7 +255,7 @@ fn park(parker: &Parker<ProcessRef>) -> WakeReason {
 
 /// Wakes another thread, and blocks until the calling one is woken.
 fn switch_to(me: ThreadId, thread: ThreadId, wake_reason: WakeReason) -> WakeReason {
-    if let Threads::Fibers { switch } = with(|process| process.machine.threads) {
+    if let Threads::Fibers { switch, .. } = with(|process| process.machine.threads) {
         with(|process| process.wake_reason = wake_reason);
         switch(thread);
         CURRENT.set(Some(me));

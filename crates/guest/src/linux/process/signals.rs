@@ -39,7 +39,7 @@ pub(crate) fn handle_signals() -> Resumption {
         }
         handle_signal(signal, action);
     }
-    with_kernel(|kernel| kernel.first_exit()).map_or(resumption, |exit| end(exit.into()))
+    with_kernel(|kernel| kernel.final_exit()).map_or(resumption, |exit| end(exit.into()))
 }
 
 /// The signals that the calling thread blocks, a bit for each.

@@ -14,6 +14,7 @@ mod ports;
 mod processes;
 mod signals;
 mod sockets;
+mod users;
 
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -23,7 +24,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use std::{env, fs, thread};
 
-use samestep_test_support::{child, require};
+use samestep_guest::Program;
+use samestep_test_support::{Missing, child, require};
 
 use crate::node::{itself, run};
 
@@ -96,19 +98,23 @@ fn run_on_node(part: Part) {
     fs::remove_dir_all("/tmp/test").unwrap();
 }
 
-/// On Linux, each part has a process of its own, because it may change limits, descriptors and the umask.
 fn assert_same(part: Part, function: Option<fn()>) {
+    compare(part, function.map(Program::new).into_iter().chain([itself()]), || Ok(()));
+}
+
+/// On Linux, each part has a process of its own, because it may change limits, descriptors and the umask.
+fn compare(part: Part, programs: impl Iterator<Item = Program>, can_run: fn() -> Result<(), Missing>) {
     child::enter(|| if env::var_os(ON_NODE).is_some() { run_on_node(part) } else { print_report(part) });
     require!(crate::node::support());
+    require!(can_run());
     let directory = tempfile::tempdir().unwrap();
     let output = child::command().current_dir(&directory).output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let linux = String::from_utf8(output.stdout).unwrap();
     let linux: Vec<_> = linux.lines().filter(|line| line.starts_with(MARK)).collect();
-    for program in function.map(samestep_guest::Program::new).into_iter().chain([itself().env(ON_NODE, "1")])
-    {
+    for program in programs {
         let kind = format!("{program:?}");
-        let (result, mut node) = run(1, program);
+        let (result, mut node) = run(1, program.env(ON_NODE, "1"));
         result.unwrap_or_else(|error| panic!("{kind}: {error}"));
         node.retain(|line| line.starts_with(MARK));
         let differing: Vec<_> = linux.iter().zip(&node).filter(|(linux, node)| linux != node).collect();
@@ -117,7 +123,7 @@ fn assert_same(part: Part, function: Option<fn()>) {
     }
 }
 
-/// Set in the executable.
+/// Set on the node.
 const ON_NODE: &str = "SAMESTEP_GUEST_TEST_NODE";
 const MARK: &str = "= ";
 
@@ -125,7 +131,7 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 12] = [
+    const MODULES: [&[Part]; 13] = [
         attributes::PARTS,
         children::PARTS,
         options::PARTS,
@@ -138,6 +144,7 @@ fn each_call_of_the_table_is_compared_with_linux() {
         processes::PARTS,
         signals::PARTS,
         machine::PARTS,
+        users::PARTS,
     ];
     child::enter(|| MODULES.concat().into_iter().for_each(run_on_node));
     require!(crate::node::support());

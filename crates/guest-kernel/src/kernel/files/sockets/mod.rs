@@ -17,7 +17,7 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use super::{FileId, Files, Kind, ready};
-use crate::wire::{Errno, Handle, NodeConfig};
+use crate::wire::{Errno, Handle, NodeConfig, Owner};
 use connect::{Attempt, Listener};
 use datagram::Datagrams;
 pub use interfaces::Interface;
@@ -77,8 +77,6 @@ pub struct Received {
 pub(super) struct Network {
     address: Option<IpAddr>,
     published: Vec<u16>,
-    /// For `SO_PEERCRED`.
-    user_id: u32,
     has_linux_keep_alive: bool,
     ports: Ports,
     unix_names: BTreeMap<UnixKey, FileId>,
@@ -101,7 +99,7 @@ pub(super) struct Socket {
     port: Option<Handle>,
     unix_key: Option<UnixKey>,
     /// The process of `SO_PEERCRED`: that of the peer, and before a connection the one that listens or connects.
-    credentials: Option<u32>,
+    credentials: Option<(u32, Owner)>,
 }
 
 #[derive(Debug)]
@@ -117,8 +115,7 @@ impl Network {
     pub(super) fn new(config: &NodeConfig) -> Self {
         Self {
             address: config.address,
-            user_id: config.identity.user_id,
-            published: config.published.clone(),
+            published: Vec::new(),
             has_linux_keep_alive: config.has_linux_keep_alive,
             ports: Ports::default(),
             unix_names: BTreeMap::new(),
@@ -147,6 +144,13 @@ impl Network {
 }
 
 impl Files {
+    /// Lets other nodes reach the sockets that are bound to these ports on loopback from now on.
+    pub(in crate::kernel) fn publish(&mut self, ports: &[u16]) {
+        self.network
+            .published
+            .extend(ports.iter().filter(|port| !self.network.published.contains(port)).collect::<Vec<_>>());
+    }
+
     pub fn open_socket(&mut self, family: Family, is_stream: bool) -> FileId {
         let state = if is_stream { State::Idle } else { State::Datagrams(Datagrams::default()) };
         let options = Options::new(family, is_stream);
@@ -166,7 +170,7 @@ impl Files {
     }
 
     /// Two connected Unix sockets of a process.
-    pub fn open_socket_pair(&mut self, is_stream: bool, process: u32) -> [FileId; 2] {
+    pub fn open_socket_pair(&mut self, is_stream: bool, process: (u32, Owner)) -> [FileId; 2] {
         let [one, other] = [(); 2].map(|()| self.open_socket(Family::Unix, is_stream));
         for (id, peer) in [(one, other), (other, one)] {
             let socket = self.existing_socket(id);
@@ -181,7 +185,7 @@ impl Files {
     }
 
     /// Records the process that is about to listen or connect.
-    pub fn set_credentials(&mut self, id: FileId, process: u32) {
+    pub fn set_credentials(&mut self, id: FileId, process: (u32, Owner)) {
         if let Ok(socket @ Socket { family: Family::Unix, state: State::Idle, .. }) = self.socket(id) {
             socket.credentials = Some(process);
         }

@@ -227,7 +227,6 @@ impl Files {
     /// getsockopt(2). `None` if nodes do not have the option.
     pub fn option(&mut self, id: FileId, name: Name) -> Result<Option<Vec<u8>>, Errno> {
         let is_listening = self.is_listening(id);
-        let user_id = self.network.user_id;
         let socket = self.socket(id)?;
         let options = &socket.options;
         options.check_level(name.0)?;
@@ -254,7 +253,8 @@ impl Files {
                 ));
             }
             (SOL_SOCKET, libc::SO_PEERCRED) => {
-                let ids = socket.credentials.map_or([0, u32::MAX, u32::MAX], |it| [it, user_id, user_id]);
+                let ids =
+                    socket.credentials.map_or([0, u32::MAX, u32::MAX], |(id, it)| [id, it.user, it.group]);
                 return Ok(Some(ids.map(u32::to_ne_bytes).concat()));
             }
             (IPPROTO_TCP, libc::TCP_INFO) => return Ok(Some(socket.tcp_info())),

@@ -1,4 +1,4 @@
-//! Calls about the user of a process, its limits and its machine.
+//! Calls about the limits of a process, and its machine.
 
 #![forbid(unsafe_code)]
 
@@ -7,56 +7,6 @@ use super::time::read_clock;
 use crate::linux::kernel::MEMORY_BYTES;
 use crate::linux::process::with_kernel;
 use crate::linux::wire::Errno;
-
-/// The id of the user and of the group.
-pub(super) fn user_id() -> u32 {
-    with_kernel(|kernel| kernel.node.identity.user_id)
-}
-
-/// Whether an argument names the user, or asks for no change.
-pub(super) fn is_own_id(id: u32) -> bool {
-    id == user_id() || id == u32::MAX
-}
-
-pub(super) fn getuid() -> Result<u32, Errno> {
-    Ok(user_id())
-}
-
-pub(super) use {getuid as geteuid, getuid as getgid, getuid as getegid};
-
-pub(super) fn getresuid(real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<(), Errno> {
-    [real, effective, saved].into_iter().try_for_each(|id| id.write(user_id()))
-}
-
-pub(super) fn setuid(id: u32) -> Result<(), Errno> {
-    setresuid(id, id, id)
-}
-
-pub(super) fn setreuid(real: u32, effective: u32) -> Result<(), Errno> {
-    setresuid(real, effective, effective)
-}
-
-/// Only root may become another user.
-pub(super) fn setresuid(real: u32, effective: u32, saved: u32) -> Result<(), Errno> {
-    if [real, effective, saved].into_iter().all(is_own_id) { Ok(()) } else { Err(libc::EPERM) }
-}
-
-pub(super) use {getresuid as getresgid, setresuid as setresgid, setreuid as setregid, setuid as setgid};
-
-/// The user has no capability. `header` begins with the version of the call.
-pub(super) fn capget(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno> {
-    const VERSION: u32 = 0x2008_0522;
-    if header.read()? == VERSION {
-        return sets.write_optional([0; 6]);
-    }
-    header.write(VERSION)?;
-    sets.optional().map_or(Ok(()), |_| Err(libc::EINVAL))
-}
-
-/// The user has no supplementary group.
-pub(super) fn getgroups(capacity: i32, _groups: Ptr<u32>) -> Result<u32, Errno> {
-    if capacity < 0 { Err(libc::EINVAL) } else { Ok(0) }
-}
 
 /// `struct utsname` has six texts: system, host, release, version, processor and domain.
 pub(super) fn uname(names: Ptr<[[u8; 65]; 6]>) -> Result<(), Errno> {

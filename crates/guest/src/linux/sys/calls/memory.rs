@@ -6,8 +6,8 @@ use std::os::fd::AsRawFd;
 use memmap2::Mmap;
 
 use super::arguments::{Fd, Flags, Ptr};
-use super::fs::contents;
 use super::fs::path::Resolved;
+use super::fs::{contents, root};
 use super::unsupported;
 use super::waiting::holding;
 use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
@@ -46,26 +46,24 @@ pub(super) fn mmap(
         return map(Request { flags: flags.0 | libc::MAP_ANONYMOUS, ..request }, source, None);
     };
     let named = contents::snapshot(file).map_err(|_| libc::ENODEV)?;
-    let map_file = |descriptor, is_on_machine, file| {
+    let map_file = |descriptor, on_machine, file| {
         let name = Resolved::of_open_file(named.path.clone()).absolute().into();
-        let source = Source {
-            name,
-            is_on_machine,
-            shared: is_shared.then_some(named.stat.inode),
-            ..Source::default()
-        };
+        let source =
+            Source { name, on_machine, shared: is_shared.then_some(named.stat.inode), ..Source::default() };
         map(Request { descriptor, ..request }, Some(source), file)
     };
     let changes_file = is_shared && protection.has(libc::PROT_WRITE);
     match named.contents {
-        Contents::Machine(ref machine) => map_file(machine.as_raw_fd(), true, None),
+        Contents::Machine(ref machine) => {
+            map_file(machine.as_raw_fd(), Some(root::path_on_machine(&named.path)), None)
+        }
         Contents::Disk(_) if length == 0 || !offset.is_multiple_of(PAGE_BYTES) => Err(libc::EINVAL),
         Contents::Disk(_) | Contents::Memory(_) if !named.can_read() => Err(libc::EACCES),
         Contents::Memory(_) if changes_file && !named.can_write() => Err(libc::EACCES),
-        Contents::Memory(ref memory) => map_file(memory.file.as_raw_fd(), false, None),
+        Contents::Memory(ref memory) => map_file(memory.file.as_raw_fd(), None, None),
         Contents::Disk(handle) => holding(file, || {
             let writer = changes_file.then(|| writer(file, "mmap")).transpose()?;
-            let mapped = contents::load(file, handle).and_then(|cache| map_file(cache, false, Some(file)));
+            let mapped = contents::load(file, handle).and_then(|cache| map_file(cache, None, Some(file)));
             with_page_caches(|caches, kernel| match (mapped, writer) {
                 (Ok(_), Some(handle)) => make_writable(caches, kernel, file, handle),
                 (Err(_), _) if !kernel.is_mapped(file) => caches.close(file, &mut kernel.node.files),
@@ -159,7 +157,7 @@ pub(super) fn map(request: Request, source: Option<Source>, file: Option<FileId>
         request.protection & libc::PROT_EXEC != 0 && request.descriptor >= 0 && personality().manages_memory;
     let is_shared = request.flags & libc::MAP_TYPE != libc::MAP_PRIVATE;
     let random_sites = match &source {
-        Some(source) if is_code && source.is_on_machine => process::load(&source.name),
+        Some(Source { on_machine: Some(path), .. }) if is_code => process::load(path),
         // SAFETY: no other thread of the program runs while the file is read.
         Some(_) if is_code && !is_shared => unsafe { Mmap::map(request.descriptor) }
             .map_or_else(|_| Vec::new(), |file| RandomSites::find(&file).offsets),

@@ -6,7 +6,7 @@ use super::fs::{attributes, entries, locks, open, shared, sync, watch};
 use super::handler::{Answer, Handler};
 use super::net::{messages, sockets};
 use super::processes::{clone, exec, exit, groups, pidfd, segments};
-use super::{descriptors, identity, io, memory, poll, signals, threads, time};
+use super::{descriptors, identity, io, memory, poll, signals, threads, time, users};
 use crate::linux::sys::machine::personality;
 
 macro_rules! table {
@@ -261,7 +261,7 @@ table! {
         SYS_getrusage => getrusage,
         SYS_times => times,
     }
-    mod identity {
+    mod users {
         SYS_getuid => getuid,
         SYS_geteuid => geteuid,
         SYS_getgid => getgid,
@@ -274,8 +274,14 @@ table! {
         SYS_setregid => setregid,
         SYS_setresuid => setresuid,
         SYS_setresgid => setresgid,
-        SYS_capget => capget,
+        SYS_setfsuid => setfsuid,
+        SYS_setfsgid => setfsgid,
         SYS_getgroups => getgroups,
+        SYS_setgroups => setgroups,
+        SYS_capget => capget,
+        SYS_capset => capset,
+    }
+    mod identity {
         SYS_uname => uname,
         SYS_sysinfo => sysinfo,
         SYS_getrandom => getrandom,
@@ -295,9 +301,9 @@ table! {
     const ENOSYS if is_installed {
         SYS_timer_create, SYS_mincore, SYS_fchmodat2,
     }
-    // These need privileges.
+    // These need privileges that even root lacks.
     const EPERM if is_installed {
-        SYS_setgroups, SYS_capset, SYS_chroot, SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
+        SYS_chroot, SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
         SYS_clock_settime, SYS_mlockall, SYS_ptrace, SYS_acct, SYS_delete_module,
         SYS_finit_module, SYS_fsmount, SYS_fsopen, SYS_fspick, SYS_init_module, SYS_ioperm, SYS_iopl,
         SYS_kexec_file_load, SYS_kexec_load, SYS_mount_setattr, SYS_move_mount, SYS_open_by_handle_at,

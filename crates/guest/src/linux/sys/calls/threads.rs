@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::arguments::{Flags, Ptr, Text, timespec};
 use super::time::{after, to_monotonic};
-use super::unsupported;
+use super::{unsupported, users};
 use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, personality};
@@ -88,7 +88,11 @@ pub(super) fn gettid() -> Result<u32, Errno> {
     Ok(process::current().number())
 }
 
-pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
+pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<i32, Errno> {
+    users::control(option, name.address()).unwrap_or_else(|| control(option, name).map(|()| 0))
+}
+
+fn control(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
     const PR_GET_AUXV: i32 = 0x4155_5856;
     match option {
         libc::PR_SET_NAME => {
@@ -109,7 +113,7 @@ pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
         libc::PR_GET_PDEATHSIG => {
             name.cast().write(i32::from(with_kernel(|kernel| kernel.process.death_signal)))
         }
-        // Nodes have no core dumps, huge pages, or executables that change the user. Sleeps may be exact.
+        // Nodes have no core dumps or huge pages, and sleeps may be exact. A single user cannot change.
         libc::PR_SET_DUMPABLE
         | libc::PR_SET_THP_DISABLE
         | libc::PR_SET_NO_NEW_PRIVS

@@ -115,8 +115,12 @@ pub(in crate::linux::sys) fn copy_stack() -> Stack {
     let code = memory::with(|space| {
         let executable = space.regions().filter(|(_, region)| region.protection & libc::PROT_EXEC != 0);
         let describe = |(start, region): (u64, &Region)| {
-            let source = region.source.as_ref().filter(|source| source.is_on_machine)?;
-            Some(MappedCode { memory: start..region.end, base: source.base, path: source.name.to_vec() })
+            let source = region.source.as_ref()?;
+            Some(MappedCode {
+                memory: start..region.end,
+                base: source.base,
+                path: source.on_machine.as_deref()?.to_vec(),
+            })
         };
         executable.filter_map(describe).collect()
     });

@@ -22,8 +22,8 @@ pub(in crate::linux::sys) struct Hooks {
     pub(in crate::linux::sys) begin_host: fn(),
     /// Runs a new thread, whose context is set.
     pub(in crate::linux::sys) begin_thread: fn(ThreadId) -> !,
-    /// Prepares a new executable, which has this path and is loaded at this distance from its stated addresses.
-    pub(in crate::linux::sys) begin_executable: fn(&[u8], u64),
+    /// Prepares a new executable, which may have a path on the machine, and is this far from its stated addresses.
+    pub(in crate::linux::sys) begin_executable: fn(Option<&[u8]>, u64),
     /// Prepares for another thread or process, which the kernel has just added. The flag says that it is a thread.
     pub(in crate::linux::sys) add_thread: fn(ThreadId, bool),
 }

@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use super::contents::{self, SECTOR_BYTES};
 use super::path::{Follow, Path, Resolved};
+use super::users::{check_access, has_users};
 use super::{ask, ask_file};
-use crate::linux::kernel::Contents;
+use crate::linux::kernel::{Capability, Contents, Ids};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Plain, Ptr, Text};
-use crate::linux::sys::calls::identity::is_own_id;
 use crate::linux::sys::calls::waiting::holding;
-use crate::linux::wire::{Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Stat};
+use crate::linux::wire::{Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Owner, Stat};
 
 pub(crate) fn stat(path: Text, status: Ptr<libc::stat>) -> Result<(), Errno> {
     newfstatat(Fd::CWD, path, status, Flags::default())
@@ -35,7 +35,7 @@ pub(crate) fn newfstatat(
     let mut fields = libc::stat::zeroed();
     (fields.st_dev, fields.st_ino, fields.st_nlink) = (libc::makedev(DEVICE, 0), stat.inode, stat.links);
     (fields.st_mode, fields.st_uid, fields.st_gid) =
-        (stat.file_type as u32 | stat.mode, owner(stat), owner(stat));
+        (stat.file_type as u32 | stat.mode, owner(stat).user, owner(stat).group);
     (fields.st_size, fields.st_blocks) = (stat.length.cast_signed(), sectors(stat).cast_signed());
     fields.st_blksize = BLOCK_BYTES.into();
     (fields.st_atime, fields.st_atime_nsec) = time(stat.accessed);
@@ -56,7 +56,7 @@ pub(crate) fn statx(
     fields.stx_mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME | libc::STATX_DIOALIGN;
     (fields.stx_dev_major, fields.stx_ino, fields.stx_nlink) = (DEVICE, stat.inode, stat.links as u32);
     (fields.stx_mode, fields.stx_uid, fields.stx_gid) =
-        ((stat.file_type as u32 | stat.mode) as u16, owner(stat), owner(stat));
+        ((stat.file_type as u32 | stat.mode) as u16, owner(stat).user, owner(stat).group);
     (fields.stx_size, fields.stx_blocks, fields.stx_blksize) = (stat.length, sectors(stat), BLOCK_BYTES);
     (fields.stx_dio_mem_align, fields.stx_dio_offset_align) = (SECTOR_BYTES as u32, SECTOR_BYTES as u32);
     for (field, time) in [
@@ -86,19 +86,22 @@ pub(crate) fn faccessat(directory: Fd, path: Text, wanted: Mode) -> Result<(), E
     faccessat2(directory, path, wanted, Flags::default())
 }
 
-/// The program's user owns all files, so the owner's bits decide.
 pub(crate) fn faccessat2(directory: Fd, path: Text, wanted: Mode, flags: Flags) -> Result<(), Errno> {
     if wanted.0 > 0o7 {
         return Err(libc::EINVAL);
     }
-    let granted = match Subject::new(directory, path, flags)? {
+    let stat = match Subject::new(directory, path, flags)? {
         Subject::Path(path, follow) => match path.stat(follow)? {
             (_, path) if wanted.0 & 0o2 != 0 && path.is_shared() => return Err(libc::EROFS),
-            (stat, _) => stat.mode >> 6,
+            (stat, _) => stat,
         },
-        open @ Subject::Open(_) => open.stat()?.mode >> 6,
+        open @ Subject::Open(_) => open.stat()?,
     };
-    if wanted.0 & !granted == 0 { Ok(()) } else { Err(libc::EACCES) }
+    with_kernel(|kernel| {
+        let own = &kernel.process.credentials;
+        let user = if flags.has(libc::AT_EACCESS) { own.for_files() } else { own.real() };
+        kernel.check_access_of(&user, stat, wanted.0.cast_signed())
+    })
 }
 
 pub(crate) fn chmod(path: Text, mode: Mode) -> Result<(), Errno> {
@@ -106,12 +109,11 @@ pub(crate) fn chmod(path: Text, mode: Mode) -> Result<(), Errno> {
 }
 
 pub(crate) fn fchmod(fd: Fd, mode: Mode) -> Result<(), Errno> {
-    Subject::Open(fd).change(Attributes { mode: Some(mode.0 & 0o7777), ..Attributes::default() })
+    Subject::Open(fd).change_mode(mode)
 }
 
 pub(crate) fn fchmodat(directory: Fd, path: Text, mode: Mode) -> Result<(), Errno> {
-    let subject = Subject::new(directory, path, Flags::default())?;
-    subject.change(Attributes { mode: Some(mode.0 & 0o7777), ..Attributes::default() })
+    Subject::new(directory, path, Flags::default())?.change_mode(mode)
 }
 
 pub(crate) fn chown(path: Text, user: u32, group: u32) -> Result<(), Errno> {
@@ -126,10 +128,30 @@ pub(crate) fn fchown(fd: Fd, user: u32, group: u32) -> Result<(), Errno> {
     fchownat(fd, Text(Ptr::NULL), user, group, Flags(libc::AT_EMPTY_PATH))
 }
 
-/// Only root may give a file away.
+/// Only root may give a file away. Its owner may choose among its own groups.
 pub(crate) fn fchownat(directory: Fd, path: Text, user: u32, group: u32, flags: Flags) -> Result<(), Errno> {
-    Subject::new(directory, path, flags)?.stat()?;
-    if is_own_id(user) && is_own_id(group) { Ok(()) } else { Err(libc::EPERM) }
+    let subject = Subject::new(directory, path, flags)?;
+    let stat = subject.stat()?;
+    let (old, own) = (owner(stat), with_kernel(|kernel| kernel.process.credentials.clone()));
+    let or = |new: u32, old: u32| if new == Ids::UNCHANGED { old } else { new };
+    let new = Owner { user: or(user, old.user), group: or(group, old.group) };
+    let is_owner = own.user.file_system == old.user;
+    let may_choose = is_owner
+        && new.user == old.user
+        && (new.group == old.group || own.for_files().is_in_group(new.group));
+    if [user, group] != [Ids::UNCHANGED; 2] && !may_choose && !own.has(Capability::Chown) {
+        return Err(libc::EPERM);
+    }
+    let set_id_bits = match stat.file_type {
+        FileType::Directory => 0,
+        _ if stat.mode & libc::S_IXGRP == 0 => libc::S_ISUID,
+        _ => libc::S_ISUID | libc::S_ISGID,
+    };
+    let mode = (stat.mode & set_id_bits != 0).then_some(stat.mode & !set_id_bits);
+    if !has_users() || (new == old && mode.is_none()) {
+        return Ok(());
+    }
+    subject.change(Attributes { mode, owner: Some(new), ..Attributes::default() })
 }
 
 /// `times` leads to the time of the last access, and then to that of the last change.
@@ -144,7 +166,8 @@ pub(crate) fn utimensat(
         None | Some(libc::UTIME_NOW) => Ok(Some(with_kernel(|kernel| kernel.clocks()).wall)),
         Some(_) => time.duration().map(Some),
     };
-    let attributes = Attributes { mode: None, accessed: time(times)?, modified: time(times.at(1))? };
+    let attributes =
+        Attributes { accessed: time(times)?, modified: time(times.at(1))?, ..Attributes::default() };
     change_times(directory, path, flags, attributes)
 }
 
@@ -165,7 +188,7 @@ pub(crate) fn futimesat(directory: Fd, path: Text, times: Ptr<libc::timeval>) ->
 
 fn times_or_now(times: Option<[Duration; 2]>) -> Attributes {
     let [accessed, modified] = times.unwrap_or_else(|| [with_kernel(|kernel| kernel.clocks()).wall; 2]);
-    Attributes { mode: None, accessed: Some(accessed), modified: Some(modified) }
+    Attributes { accessed: Some(accessed), modified: Some(modified), ..Attributes::default() }
 }
 
 /// Without a path, `directory` is the file itself.
@@ -175,6 +198,15 @@ fn change_times(directory: Fd, path: Text, flags: Flags, attributes: Attributes)
     } else {
         Subject::Open(directory)
     };
+    let now = Some(with_kernel(|kernel| kernel.clocks()).wall);
+    if let Some(stat) = subject.foreign_stat()? {
+        // Each writer may set both times to the present.
+        match [attributes.accessed, attributes.modified] {
+            [None, None] => return Ok(()),
+            times if times == [now; 2] => check_access(stat, libc::W_OK)?,
+            _ => return Err(libc::EPERM),
+        }
+    }
     subject.change(attributes)
 }
 
@@ -202,9 +234,33 @@ impl Subject {
 
     fn stat(&self) -> Result<Stat, Errno> {
         match self {
-            Self::Open(fd) => contents::stat(fd.file()?),
+            Self::Open(fd) => match contents::snapshot(fd.file()?) {
+                // Another user may have changed the owner since the directory was opened.
+                Ok(named)
+                    if named.stat.file_type == FileType::Directory && named.stat.links > 0 && has_users() =>
+                {
+                    let found = Resolved::of_open_file(named.path).lstat().ok().map(|(stat, _)| stat);
+                    Ok(found.filter(|stat| stat.inode == named.stat.inode).unwrap_or(named.stat))
+                }
+                _ => contents::stat(fd.file()?),
+            },
             Self::Path(path, follow) => Ok(path.stat(*follow)?.0),
         }
+    }
+
+    /// The status, if the running process does not own the file.
+    fn foreign_stat(&self) -> Result<Option<Stat>, Errno> {
+        let may_be_foreign =
+            has_users() && !with_kernel(|kernel| kernel.process.credentials.has(Capability::Fowner));
+        let stat = may_be_foreign.then(|| self.stat()).transpose()?;
+        Ok(stat.filter(|stat| !with_kernel(|kernel| kernel.owns(*stat))))
+    }
+
+    fn change_mode(&self, mode: Mode) -> Result<(), Errno> {
+        if self.foreign_stat()?.is_some() {
+            return Err(libc::EPERM);
+        }
+        self.change(Attributes { mode: Some(mode.0 & 0o7777), ..Attributes::default() })
     }
 
     fn change(&self, attributes: Attributes) -> Result<(), Errno> {
@@ -212,6 +268,9 @@ impl Subject {
         let (stat, path) = match self {
             Self::Path(path, follow) => {
                 let (stat, path) = path.stat(*follow)?;
+                if let Some(fd) = path.descriptor() {
+                    return Self::Open(fd).change(attributes);
+                }
                 by_path(&path)?;
                 (stat, path.path)
             }
@@ -237,6 +296,7 @@ impl Subject {
 
 fn apply(attributes: Attributes, stat: &mut Stat) {
     stat.mode = attributes.mode.unwrap_or(stat.mode);
+    stat.owner = attributes.owner.or(stat.owner);
     stat.accessed = attributes.accessed.unwrap_or(stat.accessed);
     stat.modified = attributes.modified.unwrap_or(stat.modified);
 }
@@ -252,12 +312,8 @@ fn file_system() -> Result<[u64; 15], Errno> {
     Ok([kind, block, all, free, free, all, all, 1, 255, block, FLAGS_ARE_VALID, 0, 0, 0, 0])
 }
 
-/// The user and the group of a file.
-fn owner(stat: Stat) -> u32 {
-    with_kernel(|kernel| {
-        let identity = &kernel.node.identity;
-        if stat.is_shared && identity.root_owns_shares { 0 } else { identity.user_id }
-    })
+fn owner(stat: Stat) -> Owner {
+    with_kernel(|kernel| kernel.owner_of(stat))
 }
 
 fn sectors(stat: Stat) -> u64 {

@@ -148,6 +148,8 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
             }
         }
         Contents::Directory(_) | Contents::Memory(_) => Ok(()),
+        // A file of the root directory.
+        Contents::Machine(_) | Contents::Invented(_) if !named.path.starts_with(b"/") => Ok(()),
         Contents::None => Err(libc::EBADF),
         _ => Err(libc::EINVAL),
     }

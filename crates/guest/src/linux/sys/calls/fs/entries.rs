@@ -3,6 +3,7 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::path::{Follow, Path, Resolved, resolve_all};
+use super::users::check_sticky;
 use super::{ask, open, shared};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
@@ -97,6 +98,7 @@ pub(crate) fn unlinkat(directory: Fd, path: Text, flags: Flags) -> Result<(), Er
         _ => {}
     }
     path.resolve(Follow::No, |resolved| {
+        check_sticky(resolved)?;
         if shared::has(resolved) && !is_directory {
             return shared::unlink(resolved);
         }
@@ -141,6 +143,7 @@ pub(crate) fn renameat2(
     };
     let (from, to) = (Path::at(from_directory, from)?, Path::at(to_directory, to)?);
     resolve_all([(&from, Follow::No), (&to, Follow::No)], |paths| {
+        paths.iter().try_for_each(check_sticky)?;
         let [moved, other] = paths.each_ref().map(stat_if_watching);
         let (from, to) = (paths[0].on_disk()?, paths[1].on_disk()?);
         let renames = [(&from[..], &to[..]), (&to, &from)];

@@ -1,4 +1,5 @@
-//! Calls on the file system: the node's disk, with the kernel's image of a container above it.
+//! Calls on the file system: the node's disk, with the kernel's image of a container above it, and
+//! perhaps a root directory below it.
 
 #![forbid(unsafe_code)]
 
@@ -8,23 +9,44 @@ pub(super) mod entries;
 pub(super) mod locks;
 pub(super) mod open;
 pub(super) mod path;
+pub(super) mod root;
 pub(super) mod shared;
 pub(super) mod sync;
+pub(super) mod users;
 pub(super) mod watch;
 
+use std::os::unix::ffi::OsStrExt;
+
 use super::waiting::ask_node;
-use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileRequest, Handle, Operation, Outcome, Stat};
+use crate::linux::process::{self, with_kernel};
+use crate::linux::wire::{
+    DiskReply, DiskRequest, Errno, FileRequest, Handle, Operation, Outcome, Report, Stat, User,
+};
 
 /// Asks the disk, and waits for the reply. A file that the request opens has the returned handle.
-fn ask_with_handle(request: DiskRequest) -> Result<(DiskReply, Handle), Errno> {
-    match ask_node(|call| (Handle::DISK, Operation::Disk { call, request }))? {
+fn ask_disk(request: DiskRequest, user: Option<User>) -> Result<(DiskReply, Handle), Errno> {
+    match ask_node(|call| (Handle::DISK, Operation::Disk { call, request, user }))? {
         (Outcome::Disk(reply), handle) => Ok((reply?, handle)),
         _ => Err(libc::EIO),
     }
 }
 
+/// Asks the root directory and the disk, as the user of the running process.
 fn ask(request: DiskRequest) -> Result<DiskReply, Errno> {
-    ask_with_handle(request).map(|(reply, _)| reply)
+    match root::answer(&request)? {
+        Some(reply) => Ok(reply),
+        None => ask_disk(request, users::user()).map(|(reply, _)| reply),
+    }
+}
+
+/// Reports a path of the machine that the run depends on, if the node wants those.
+fn note_file(path: &std::path::Path) {
+    let path = path.as_os_str().as_bytes();
+    if with_kernel(|kernel| {
+        kernel.node.reported_files.as_mut().is_some_and(|known| known.insert(path.to_vec()))
+    }) {
+        process::report(Report::File(path.to_vec()));
+    }
 }
 
 /// Asks an open file, and waits for the reply.

@@ -6,7 +6,8 @@ use std::thread;
 
 use super::entries::masked;
 use super::path::{Follow, Path, Resolved, names_of_entry, stat_of_entry};
-use super::{ask, ask_with_handle, contents, into_stat, shared};
+use super::users::{check_access, user};
+use super::{ask, ask_disk, contents, into_stat, root, shared};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, Entries, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
@@ -14,8 +15,8 @@ use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::waiting::{ask_node, holding, until_released};
 use crate::linux::sys::calls::{errno, unsupported};
 use crate::linux::wire::{
-    DiskReply, DiskRequest, Errno, FileRequest, FileType, Handle, OpenFlags, Operation, Outcome, Report,
-    Stat, inode_by_name,
+    DiskReply, DiskRequest, Errno, FileRequest, FileType, OpenFlags, Operation, Outcome, Report, Stat,
+    inode_by_name,
 };
 
 pub(crate) fn open(path: Text, flags: Flags, mode: Mode) -> Result<i32, Errno> {
@@ -44,7 +45,7 @@ pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, capacity: usize) -> Result<usi
         let entries = entries(file)?;
         with_files(|files| {
             let (position, mut records) = (&mut files.named(file)?.position, Vec::new());
-            for (name, file_type) in entries.iter().skip(*position as usize) {
+            for (name, (file_type, inode)) in entries.iter().skip(*position as usize) {
                 let length = (RECORD_HEAD_BYTES + name.len() + 1).next_multiple_of(8);
                 let end = records.len() + length;
                 if end > capacity {
@@ -55,7 +56,7 @@ pub(crate) fn getdents64(fd: Fd, buffer: Ptr<u8>, capacity: usize) -> Result<usi
                     };
                 }
                 *position += 1;
-                records.extend_from_slice(&inode_by_name(name).to_ne_bytes());
+                records.extend_from_slice(&inode.to_ne_bytes());
                 records.extend_from_slice(&position.to_ne_bytes());
                 records.extend_from_slice(&(length as u16).to_ne_bytes());
                 records.push((*file_type as u32 >> 12) as u8);
@@ -136,29 +137,32 @@ fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Err
     // The mode of a new file applies only to later opens.
     let must_know = is_watching || request.mode & READ_WRITE != READ_WRITE;
     let is_new = request.creates && (request.is_exclusive || (must_know && path.lstat().is_err()));
-    let (reply, handle) = ask_with_handle(DiskRequest::Open { path: path.on_disk()?, flags: request })?;
-    let stat = into_stat(reply)?;
+    let (stat, contents) = if let Some(found) = root::open(&path.on_disk()?, request)? {
+        found
+    } else {
+        let (reply, handle) = ask_disk(DiskRequest::Open { path: path.on_disk()?, flags: request }, user())?;
+        (into_stat(reply)?, Contents::Disk(handle))
+    };
     match stat.file_type {
-        FileType::Regular => {}
-        FileType::Directory => return add(path, stat, flags, Contents::Directory(None)),
-        FileType::Symlink => return Err(libc::ELOOP),
-        _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
-        FileType::Fifo => return check_permission(stat, flags).and_then(|()| open_fifo(stat.inode, flags)),
-        _ => return check_permission(stat, flags).and(Err(libc::ENXIO)),
+        FileType::Regular => add_regular(path, stat, flags, contents, is_new),
+        FileType::Directory => add(path, stat, flags, Contents::Directory(None)),
+        FileType::Symlink => Err(libc::ELOOP),
+        _ if flags.has(libc::O_DIRECTORY) => Err(libc::ENOTDIR),
+        FileType::Fifo => check_permission(stat, flags).and_then(|()| open_fifo(stat.inode, flags)),
+        _ => check_permission(stat, flags).and(Err(libc::ENXIO)),
     }
-    add_regular(path, stat, flags, handle, is_new)
 }
 
-/// Adds a file that the disk has opened, and truncated if the flags ask for it.
+/// Adds a file that the disk or the root has opened, and truncated if the flags ask for it.
 fn add_regular(
     path: &Resolved,
     stat: Stat,
     flags: Flags,
-    handle: Handle,
+    contents: Contents,
     is_new: bool,
 ) -> Result<FileId, Errno> {
     with_files(|files| is_new.then(|| files.notify(&path.path, stat, libc::IN_CREATE, 0)));
-    let file = add_checked(path, stat, flags, Contents::Disk(handle), is_new)?;
+    let file = add_checked(path, stat, flags, contents, is_new)?;
     if flags.has(libc::O_TRUNC) {
         let resized = with_page_caches(|caches, _| caches.get(stat.inode).map(|cache| cache.resized(0)));
         resized.transpose().map_err(errno)?;
@@ -232,7 +236,9 @@ fn reopen_unlinked(original: FileId, path: &Resolved, flags: Flags) -> Result<Fi
     }
     let request = FileRequest::Reopen { truncates: flags.has(libc::O_TRUNC) };
     match ask_node(|call| (disk, Operation::File { call, request }))? {
-        (Outcome::Disk(reply), handle) => reply.and_then(|_| add_regular(path, stat, flags, handle, false)),
+        (Outcome::Disk(reply), handle) => {
+            reply.and_then(|_| add_regular(path, stat, flags, Contents::Disk(handle), false))
+        }
         _ => Err(libc::EIO),
     }
 }
@@ -283,14 +289,15 @@ fn add_checked(
     })
 }
 
-/// The program's user owns all files, so the owner's bits decide.
 fn check_permission(stat: Stat, flags: Flags) -> Result<(), Errno> {
-    let needed = match flags.0 & libc::O_ACCMODE {
-        libc::O_RDONLY => libc::S_IRUSR,
-        libc::O_WRONLY => libc::S_IWUSR,
-        _ => READ_WRITE,
-    };
-    if stat.mode & needed == needed { Ok(()) } else { Err(libc::EACCES) }
+    check_access(
+        stat,
+        match flags.0 & libc::O_ACCMODE {
+            libc::O_RDONLY => libc::R_OK,
+            libc::O_WRONLY => libc::W_OK,
+            _ => libc::R_OK | libc::W_OK,
+        },
+    )
 }
 
 /// The entries of an open directory, as they were at its first read.
@@ -304,7 +311,7 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
     let mut listed: Vec<_> = if path.is_in_image() {
         let typed = |name: Vec<u8>| {
             let (stat, _) = Resolved::of_open_file([&path.path[..], b"/", &name].concat()).lstat().ok()?;
-            Some((name, stat.file_type))
+            Some((name, (stat.file_type, stat.inode)))
         };
         names_of_entry(path.image_entry()?.0)?.into_iter().filter_map(typed).collect()
     } else if let DiskReply::Entries(entries) = ask(DiskRequest::List { path: path.path })? {
@@ -313,7 +320,7 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
         return Err(libc::EIO);
     };
     with_kernel(|kernel| kernel.node.identity.arrange(&mut listed));
-    let dots = [".", ".."].map(|name| (name.into(), FileType::Directory));
+    let dots = [".", ".."].map(|name| (name.into(), (FileType::Directory, inode_by_name(name.as_bytes()))));
     let entries: Entries = dots.into_iter().chain(listed).collect();
     with_files(|files| {
         files.named(file).map(|file| file.contents = Contents::Directory(Some(Arc::clone(&entries))))
@@ -325,9 +332,7 @@ fn enter(stat: Stat, path: Vec<u8>) -> Result<(), Errno> {
     if stat.file_type != FileType::Directory {
         return Err(libc::ENOTDIR);
     }
-    if stat.mode & libc::S_IXUSR == 0 {
-        return Err(libc::EACCES);
-    }
+    check_access(stat, libc::X_OK)?;
     with_kernel(|kernel| {
         kernel.process.directory = path;
         kernel.process.is_directory_removed = stat.links == 0;

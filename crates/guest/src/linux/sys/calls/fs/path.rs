@@ -11,13 +11,15 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{ask, into_stat, shared};
+use super::{ask, into_stat, note_file, shared};
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::machine::personality;
-use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileType, Report, Stack, Stat, inode_by_name};
+use crate::linux::wire::{
+    DiskReply, DiskRequest, Errno, FileType, Owner, Report, Stack, Stat, inode_by_name,
+};
 
 /// A path as the program wrote it, and the directory at which it begins.
 pub(crate) struct Path {
@@ -254,7 +256,7 @@ impl Resolved {
     }
 
     /// The descriptor named by this path in `/proc`.
-    fn descriptor(&self) -> Option<Fd> {
+    pub(super) fn descriptor(&self) -> Option<Fd> {
         match self.is_in_image().then(|| self.image_entry())? {
             Ok((Entry::Descriptor(number), _)) => Some(Fd(number)),
             _ => None,
@@ -266,10 +268,13 @@ impl Resolved {
         super::contents::stat(self.descriptor().ok_or(libc::ELOOP)?.file()?)
     }
 
-    /// Whether the machine's files begin somewhere below this path. It is then a directory, whatever the disk has.
+    /// Whether the machine's files begin somewhere below this path. It is then a directory, whatever the disk has. A
+    /// root directory may have a link there.
     fn is_above_share(&self) -> bool {
         personality().sees_machine
-            && with_kernel(|kernel| kernel.node.shares_below(&self.absolute()).next().is_some())
+            && with_kernel(|kernel| {
+                kernel.node.root.is_none() && kernel.node.shares_below(&self.absolute()).next().is_some()
+            })
     }
 
     fn push(&mut self, name: &[u8]) {
@@ -310,6 +315,7 @@ pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
 
 /// A file of the machine as an executable sees it. Devices, sockets and FIFOs would lead out of the node.
 fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
+    note_file(&on_machine);
     let found = fs::symlink_metadata(&on_machine).map_err(errno)?;
     let (file_type, mode, length) = match found.file_type() {
         kind if kind.is_symlink() => {
@@ -325,8 +331,8 @@ fn shared_entry(on_machine: PathBuf, path: &[u8]) -> Result<Entry, Errno> {
     let modified =
         Duration::from_secs(if found.is_file() { found.mtime().try_into().unwrap_or(0) } else { 0 });
     let inode = inode_by_name(path);
-    let stat =
-        Stat { file_type, inode, length, mode, links: 1, modified, is_shared: true, ..Stat::default() };
+    let owner = with_kernel(|kernel| kernel.node.identity.root_owns_shares).then_some(Owner::ROOT);
+    let stat = Stat { file_type, inode, length, mode, links: 1, modified, owner, ..Stat::default() };
     Ok(Entry::Shared(on_machine, stat))
 }
 

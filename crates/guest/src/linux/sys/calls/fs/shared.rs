@@ -34,6 +34,7 @@ pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
         file,
         inode: with_kernel(|kernel| kernel.node.shared_memory.new_inode()),
         mode,
+        owner: with_kernel(|kernel| kernel.process.credentials.for_files().ids),
     }))
 }
 
@@ -60,5 +61,13 @@ pub(super) fn unlink(path: &Resolved) -> Result<(), Errno> {
 
 pub(super) fn stat(memory: &MemoryFile) -> Result<Stat, Errno> {
     let (length, inode, mode) = (memory.file.metadata().map_err(errno)?.len(), memory.inode, memory.mode);
-    Ok(Stat { file_type: FileType::Regular, inode, length, mode, links: 1, ..Stat::default() })
+    Ok(Stat {
+        file_type: FileType::Regular,
+        inode,
+        length,
+        mode,
+        links: 1,
+        owner: Some(memory.owner),
+        ..Stat::default()
+    })
 }

@@ -7,6 +7,7 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV4, SocketAddrV6};
 use crate::linux::kernel::{Address, Family, Target, UnixKey};
 use crate::linux::sys::calls::arguments::{Fd, Ptr};
 use crate::linux::sys::calls::fs::path::{Follow, Path};
+use crate::linux::sys::calls::fs::users::check_access;
 use crate::linux::wire::Errno;
 
 /// The `struct sockaddr` of a call on a socket of this family.
@@ -69,7 +70,7 @@ pub(super) fn unix_key(name: Vec<u8>) -> Result<(UnixKey, bool), Errno> {
         return Ok((UnixKey::Abstract(name), true));
     }
     let (stat, _) = Path::new(Fd::CWD, name)?.stat(Follow::Yes)?;
-    Ok((UnixKey::File(stat.inode), stat.mode & libc::S_IWUSR != 0))
+    Ok((UnixKey::File(stat.inode), check_access(stat, libc::W_OK).is_ok()))
 }
 
 /// An address as a socket of both families shows it.

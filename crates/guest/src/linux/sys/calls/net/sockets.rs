@@ -28,7 +28,7 @@ pub(crate) fn socketpair(family: i32, kind: Flags, protocol: i32, ends: Ptr<[i32
     let (Family::Unix, is_stream) = describe("socketpair", family, kind, protocol)? else {
         return Err(libc::EOPNOTSUPP);
     };
-    let process = with_kernel(|kernel| kernel.process.id);
+    let process = with_kernel(|kernel| (kernel.process.id, kernel.process.credentials.effective()));
     install_pair(ends, kind, |files| {
         let pair = files.open_socket_pair(is_stream, process);
         keep_boundaries(files, &pair, kind);
@@ -174,7 +174,9 @@ fn unsupported_option(call: &str, level: i32, name: i32) -> Errno {
 
 /// Records the calling process for the `SO_PEERCRED` of the socket's future peers.
 fn set_credentials(file: FileId) {
-    with_kernel(|kernel| kernel.node.files.set_credentials(file, kernel.process.id));
+    with_kernel(|kernel| {
+        kernel.node.files.set_credentials(file, (kernel.process.id, kernel.process.credentials.effective()));
+    });
 }
 
 /// Calls `f` with the socket of a descriptor, its family, and whether it is a stream.

@@ -10,14 +10,15 @@ use super::loader::{self, Elf, Launch};
 use crate::linux::kernel::{AddressSpace, Contents, Memory, Source, Wait};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
-use crate::linux::sys::calls::fs::path::{Follow, Path};
+use crate::linux::sys::calls::fs::path::{Follow, Path, Resolved};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
-use crate::linux::sys::calls::fs::{contents, open};
+use crate::linux::sys::calls::fs::users::check_access;
+use crate::linux::sys::calls::fs::{contents, open, root};
 use crate::linux::sys::calls::signals::{SIGSEGV, crash};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{errno, memory, require_executable};
 use crate::linux::sys::machine::{self, context, fibers};
-use crate::linux::wire::{Errno, FileType};
+use crate::linux::wire::{Errno, FileType, Stat};
 
 /// The reason why a file cannot be run: an error number for the program, and words for the test.
 struct Refusal(Errno, String);
@@ -56,14 +57,24 @@ pub(crate) fn execveat(
     execute(Launch { path, arguments, environment }).map_err(|Refusal(errno, _)| errno)
 }
 
-/// Loads the executable of the node's first process.
+/// Loads the executable of a program's leader. A name without a slash is looked up in its `PATH`.
 pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
     let (arguments, environment) =
         with_kernel(|kernel| (kernel.process.arguments.clone(), kernel.process.environment.clone()));
     if arguments.iter().chain(&environment).map(|text| text.len() + 9).sum::<usize>() > TEXTS_BYTES_MAX {
         return Err(format!("its arguments and environment exceed {TEXTS_BYTES_MAX} bytes"));
     }
-    execute(Launch { path: path.to_vec(), arguments, environment }).map_err(|Refusal(_, reason)| reason)
+    let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
+    execute(Launch { path, arguments, environment }).map_err(|Refusal(_, reason)| reason)
+}
+
+fn search(name: &[u8], environment: &[Vec<u8>]) -> Result<Vec<u8>, String> {
+    let directories =
+        environment.iter().find_map(|variable| variable.strip_prefix(b"PATH=")).unwrap_or_default();
+    let mut paths = directories.split(|byte| *byte == b':').map(|directory| [directory, b"/", name].concat());
+    let missing =
+        || "no directory of the node's PATH has it; install it in the root, or give its path".to_owned();
+    paths.find(|path| find_executable(path).is_ok()).ok_or_else(missing)
 }
 
 /// Makes the memory of the running process that of this process of the machine.
@@ -73,9 +84,10 @@ pub(in crate::linux::sys) fn adopt_memory() {
 }
 
 fn execute(mut launch: Launch) -> Result<(), Refusal> {
-    let program = find_program(&mut launch)?;
+    let (program, stat) = find_program(&mut launch)?;
     let linker = program.linker.as_ref().map(|path| {
-        let (file, source) = open_executable(path).map_err(|errno| missing("dynamic linker", path, errno))?;
+        let (file, source, _) =
+            open_executable(path).map_err(|errno| missing("dynamic linker", path, errno))?;
         Elf::parse(file, source)
             .map_err(|reason| Refusal(libc::ELIBBAD, format!("its dynamic linker is invalid: {reason}")))
     });
@@ -98,6 +110,10 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
         (kernel.process.memory, kernel.process.executable) =
             (Some(Memory::with_gap(kernel.node.identity.address_gap())), program.source.name.to_vec());
         kernel.thread(me).name = kernel.process.name();
+        if kernel.node.identity.has_users {
+            let owner = kernel.owner_of(stat);
+            kernel.process.credentials.execute(stat.mode, owner);
+        }
         kernel.begin_executable(me);
     });
     adopt_memory();
@@ -108,7 +124,10 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
     match loader::load(&program, linker.as_ref(), &launch) {
         Ok((entry, stack_pointer)) => {
             context::with(|context| context.reset(entry, stack_pointer));
-            (fibers::hooks().begin_executable)(&program.source.name, program.bias(loader::program_base()));
+            (fibers::hooks().begin_executable)(
+                program.source.on_machine.as_deref(),
+                program.bias(loader::program_base()),
+            );
         }
         Err(_) => crash(SIGSEGV),
     }
@@ -119,13 +138,13 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
 }
 
 /// Opens the ELF file of a launch. If its path is a script, the interpreter's arguments come in front.
-fn find_program(launch: &mut Launch) -> Result<Elf, Refusal> {
-    let (mut path, (mut file, mut source)) = (launch.path.clone(), open_executable(&launch.path)?);
+fn find_program(launch: &mut Launch) -> Result<(Elf, Stat), Refusal> {
+    let (mut path, (mut file, mut source, mut stat)) = (launch.path.clone(), open_executable(&launch.path)?);
     for _ in 0..=SCRIPTS_MAX {
         let mut head = [0; 256];
         let length = file.read_at(&mut head, 0).map_err(errno)?;
         let Some(rest) = head[..length].strip_prefix(b"#!") else {
-            return Elf::parse(file, source).map_err(|reason| Refusal(libc::ENOEXEC, reason));
+            return Ok((Elf::parse(file, source).map_err(|reason| Refusal(libc::ENOEXEC, reason))?, stat));
         };
         let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
@@ -140,25 +159,34 @@ fn find_program(launch: &mut Launch) -> Result<Elf, Refusal> {
             .ok_or(Refusal(libc::ENOEXEC, "its line `#!` names no interpreter".to_owned()))?
             .clone();
         launch.arguments.splice(..launch.arguments.len().min(1), words.into_iter().chain([path]));
-        (file, source) =
+        (file, source, stat) =
             open_executable(&interpreter).map_err(|errno| missing("interpreter", &interpreter, errno))?;
         path = interpreter;
     }
     Err(libc::ELOOP.into())
 }
 
-/// A file of the machine with the contents of an executable, and its description for mappings.
-fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source), Errno> {
+fn find_executable(path: &[u8]) -> Result<(Stat, Resolved), Errno> {
     let (stat, resolved) = Path::new(Fd::CWD, path.to_vec())?.stat(Follow::Yes)?;
-    if stat.file_type != FileType::Regular || stat.mode & libc::S_IXUSR == 0 {
+    if stat.file_type != FileType::Regular {
         return Err(libc::EACCES);
     }
+    check_access(stat, libc::X_OK).map(|()| (stat, resolved))
+}
+
+/// A file of the machine with the contents of an executable, its description for mappings, and its status.
+fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source, Stat), Errno> {
+    let (stat, resolved) = find_executable(path)?;
     let source = Source { name: resolved.absolute().into(), ..Source::default() };
     let opened = open::open_file(&Path::new(Fd::CWD, source.name.to_vec())?, Flags(libc::O_RDONLY), Mode(0))?;
     let result = contents::snapshot(opened).and_then(|named| match named.contents {
         // The path may be that of a descriptor.
         Contents::Machine(file) => {
-            Ok((file, Source { name: named.path.into(), is_on_machine: true, ..source }))
+            let on_machine = Some(root::path_on_machine(&named.path));
+            Ok((
+                file,
+                Source { name: Resolved::of_open_file(named.path).absolute().into(), on_machine, ..source },
+            ))
         }
         Contents::Memory(memory) => Ok((Arc::new(memory.file.try_clone().map_err(errno)?), source)),
         Contents::Disk(_) => {
@@ -169,7 +197,7 @@ fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source), Errno> {
         _ => Err(libc::EACCES),
     });
     with_files(|files| files.release(opened));
-    result
+    result.map(|(file, source)| (file, source, stat))
 }
 
 fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {

@@ -3,7 +3,7 @@
 #![forbid(unsafe_code)]
 
 use super::pidfd::process_of;
-use crate::linux::kernel::{Change, Exit, PROCESS_ID, Selector, Wait};
+use crate::linux::kernel::{Change, Exit, Selector, Wait};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Plain, Ptr};
 use crate::linux::sys::calls::signals::SignalInfo;
@@ -63,12 +63,12 @@ pub(crate) fn waitid(
     usage.write_optional(libc::rusage::zeroed())
 }
 
-/// Ends the running thread of an executable, and with the last one its process. The first process ends the program.
+/// Ends the running thread of an executable, and with the last one its process. The last leader ends the kernel.
 pub(in crate::linux::sys::calls) fn end_thread(code: i32) -> ! {
     let (id, exit, is_last) =
         with_kernel(|kernel| (kernel.process.id, kernel.process.exit, kernel.is_single_threaded()));
     let exit = exit.or(is_last.then_some(Exit::Code(code.to_le_bytes()[0])));
-    if let Some(exit) = exit.filter(|_| id == PROCESS_ID) {
+    if let Some(exit) = exit.filter(|_| with_kernel(|kernel| kernel.is_last_leader(id))) {
         process::end(exit.into());
     }
     release_futexes();

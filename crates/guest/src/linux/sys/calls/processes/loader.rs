@@ -10,10 +10,9 @@ use object::LittleEndian as LE;
 use object::elf::{self, FileHeader64, ProgramHeader64};
 use object::read::elf::{FileHeader, ProgramHeader};
 
-use crate::linux::kernel::{AddressSpace, STACK_BYTES, Source};
+use crate::linux::kernel::{AddressSpace, Credentials, STACK_BYTES, Source};
 use crate::linux::process::{PAGE_BYTES, with_kernel};
 use crate::linux::sys::calls::arguments::Ptr;
-use crate::linux::sys::calls::identity::user_id;
 use crate::linux::sys::calls::{errno, memory};
 use crate::linux::sys::machine::memory::{Request, pages};
 use crate::linux::sys::machine::vdso;
@@ -147,7 +146,7 @@ pub(super) fn load(program: &Elf, linker: Option<&Elf>, launch: &Launch) -> Resu
     for count in [launch.arguments.len(), launch.environment.len()] {
         words.extend(addresses.by_ref().take(count).chain([0]));
     }
-    let user = u64::from(user_id());
+    let Credentials { user, group, .. } = with_kernel(|kernel| kernel.process.credentials.clone());
     let vector = [libc::AT_EXECFN, libc::AT_PLATFORM, libc::AT_RANDOM].into_iter().zip(addresses).chain([
         (libc::AT_PHDR, program.bias(base) + program.headers_address()),
         (libc::AT_PHENT, size_of::<ProgramHeader64<LE>>() as u64),
@@ -157,11 +156,11 @@ pub(super) fn load(program: &Elf, linker: Option<&Elf>, launch: &Launch) -> Resu
         (libc::AT_SYSINFO_EHDR, vdso::ADDRESS),
         (libc::AT_PAGESZ, PAGE_BYTES),
         (libc::AT_CLKTCK, 100),
-        (libc::AT_UID, user),
-        (libc::AT_EUID, user),
-        (libc::AT_GID, user),
-        (libc::AT_EGID, user),
-        (libc::AT_SECURE, 0),
+        (libc::AT_UID, user.real.into()),
+        (libc::AT_EUID, user.effective.into()),
+        (libc::AT_GID, group.real.into()),
+        (libc::AT_EGID, group.effective.into()),
+        (libc::AT_SECURE, (user.real != user.effective || group.real != group.effective).into()),
         (libc::AT_NULL, 0),
     ]);
     words.extend(vector.flat_map(<[u64; 2]>::from));

@@ -9,10 +9,9 @@ use crate::linux::kernel::{Segment, Source};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::{Flags, Plain, Ptr};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
-use crate::linux::sys::calls::identity::user_id;
 use crate::linux::sys::calls::{errno, memory, require_executable, unsupported};
 use crate::linux::sys::machine::{self, memory::Request};
-use crate::linux::wire::Errno;
+use crate::linux::wire::{Errno, Owner};
 
 pub(crate) fn shmget(key: i32, length: u64, flags: Flags) -> Result<i32, Errno> {
     require_executable("shmget");
@@ -61,7 +60,6 @@ pub(crate) fn shmdt(address: Ptr<u8>) -> Result<(), Errno> {
 }
 
 pub(crate) fn shmctl(id: i32, command: i32, status: Ptr<libc::shmid_ds>) -> Result<(), Errno> {
-    let user = user_id();
     match command {
         libc::IPC_RMID => {
             with_segment(id, |segment| (segment.key, segment.is_removed) = (libc::IPC_PRIVATE, true))
@@ -69,7 +67,8 @@ pub(crate) fn shmctl(id: i32, command: i32, status: Ptr<libc::shmid_ds>) -> Resu
         libc::IPC_STAT => status.write(with_segment(id, |segment| {
             let mut fields = libc::shmid_ds::zeroed();
             let owner = &mut fields.shm_perm;
-            (owner.uid, owner.gid, owner.cuid, owner.cgid) = (user, user, user, user);
+            let Owner { user, group } = segment.memory.owner;
+            (owner.uid, owner.gid, owner.cuid, owner.cgid) = (user, group, user, group);
             (owner.__key, owner.mode) = (segment.key, segment.memory.mode as u16);
             (fields.shm_segsz, fields.shm_nattch) = (segment.length as usize, segment.attachments() as u64);
             fields

@@ -3,7 +3,6 @@
 use crate::linux::kernel::Origin;
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::Plain;
-use crate::linux::sys::calls::identity::user_id;
 
 /// `siginfo_t`. For a fault, `process` and `user` together are its address.
 #[derive(Clone, Copy, Default)]
@@ -28,7 +27,7 @@ impl SignalInfo {
             signal: signal.into(),
             code,
             process: sender,
-            user: user(code, user_id()),
+            user: user(code, with_kernel(|kernel| kernel.user_of(sender))),
             status: status.into(),
             ..Self::default()
         }
@@ -44,14 +43,14 @@ impl SignalInfo {
 pub(super) fn record(
     signal: u8,
     Origin { code, sender, status }: Origin,
-    own_user: u32,
+    sender_user: u32,
 ) -> impl Iterator<Item = u8> {
     let mut words = [0; 32];
     (words[0], words[2], words[3], words[4], words[10]) =
-        (signal.into(), code.cast_unsigned(), sender, user(code, own_user), status.into());
+        (signal.into(), code.cast_unsigned(), sender, user(code, sender_user), status.into());
     words.into_iter().flat_map(u32::to_ne_bytes)
 }
 
-fn user(code: i32, own_user: u32) -> u32 {
-    if code == libc::SI_KERNEL { 0 } else { own_user }
+fn user(code: i32, sender_user: u32) -> u32 {
+    if code == libc::SI_KERNEL { 0 } else { sender_user }
 }

@@ -106,10 +106,11 @@ pub(super) fn read_signals(file: FileId, set: u64, buffers: &[IoVec]) -> Result<
         .filter(|capacity| *capacity > 0)
         .ok_or(libc::EINVAL)?;
     receive(file, Flags::default(), |kernel| {
-        let user = kernel.node.identity.user_id;
-        let accepted = std::iter::from_fn(|| kernel.accept_signal(process::current(), set)).take(capacity);
-        let records: Vec<u8> =
-            accepted.flat_map(|(signal, origin)| info::record(signal, origin, user)).collect();
+        let accepted = std::iter::from_fn(|| {
+            let (signal, origin) = kernel.accept_signal(process::current(), set)?;
+            Some(info::record(signal, origin, kernel.user_of(origin.sender)))
+        });
+        let records: Vec<u8> = accepted.take(capacity).flatten().collect();
         if records.is_empty() { Err(libc::EAGAIN) } else { buffers.scatter(&records) }
     })
 }
@@ -160,7 +161,9 @@ pub(super) fn kill(target: i32, signal: i32) -> Result<(), Errno> {
     if receivers.is_empty() {
         return Err(libc::ESRCH);
     }
-    receivers.into_iter().try_for_each(|process| send(process, None, signal))
+    // The call succeeds if any process may get the signal.
+    let results: Vec<_> = receivers.into_iter().map(|process| send(process, None, signal)).collect();
+    if results.contains(&Ok(())) { Ok(()) } else { results[0] }
 }
 
 pub(super) fn tkill(thread: u32, signal: i32) -> Result<(), Errno> {
@@ -195,6 +198,15 @@ fn find_thread(number: u32) -> Result<(u32, ThreadId), Errno> {
 
 /// Sends a signal from the running process. 0 is none.
 fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno> {
+    let is_permitted = with_kernel(|kernel| {
+        kernel
+            .processes()
+            .filter(|it| it.id == process)
+            .all(|it| kernel.process.credentials.may_signal(&it.credentials))
+    });
+    if !is_permitted {
+        return Err(libc::EPERM);
+    }
     if signal == 0 {
         return Ok(());
     }
@@ -210,7 +222,7 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
     if let Some(process) = crash.filter(|_| personality().has_processes) {
         process::report(Report::Crashed {
             process,
-            is_first: effect == Effect::Ends,
+            is_first: with_kernel(|kernel| kernel.is_leader(kernel.process.id)),
             signal,
             stack: process::stack(),
         });

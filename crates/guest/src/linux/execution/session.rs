@@ -1,0 +1,340 @@
+//! The turns of one kernel, from the start of its first program to the end of its last.
+
+use std::collections::BTreeMap;
+use std::future::{pending, poll_fn};
+use std::io;
+use std::os::unix::process::ExitStatusExt;
+use std::pin::pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use samestep_provider_traits::{Providers, TimeProvider};
+
+use super::inputs::Inspected;
+use super::member::{Interruption, Member};
+use super::neighbors::LockTable;
+use super::start::Setup;
+use crate::error::RunError;
+use crate::jobs::{Inbox, Job, Slot};
+use crate::linux::launcher::Process;
+use crate::linux::patch::Table;
+use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
+use crate::linux::wire::{Answer, BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, Step, Turn};
+use crate::settings::Main;
+
+struct Session<P: Providers> {
+    process: Process,
+    setup: Setup<P>,
+    members: BTreeMap<ProgramId, Member<P>>,
+    /// Programs whose runs have ended, and that the kernel must still kill.
+    doomed: Vec<ProgramId>,
+    locks: LockTable,
+    inbox: Rc<Inbox>,
+    providers: P,
+    /// The executable of the first program.
+    inspected: Option<Arc<Inspected>>,
+    rarity: Option<u32>,
+}
+
+/// The event that ends a wait of the kernel.
+enum Event {
+    Answer(Answer),
+    Job(Box<Job>, Rc<Slot>),
+    Interruption(ProgramId, Interruption),
+    /// The grace period of this program is over.
+    Kill(ProgramId),
+}
+
+/// Runs the first job of `inbox`, which has the code `main`, and all that join it.
+pub(super) async fn run<P: Providers>(
+    main: Main<Entry>,
+    inbox: Rc<Inbox>,
+    mut locks: LockTable,
+    providers: P,
+) {
+    let (job, slot) = inbox.take_job().expect("a kernel must have a program");
+    let container = job.container.clone();
+    let (mut member, settings, host) = Member::new(&main, job, slot, &providers);
+    let started = async {
+        let mut setup = Setup::new(&main, &settings, container.is_some(), &providers, host)?;
+        let mut start = setup.prepare(&main, &settings, &mut member, container.as_deref(), &inbox).await?;
+        start.node.locks = locks.take_change().unwrap_or_default();
+        let table = member.inspected.as_ref().and_then(|file| file.table());
+        Ok((Process::start(&start, table).map_err(RunError::Process)?, setup, start.program))
+    };
+    let (process, setup, id) = match started.await {
+        Ok(started) => started,
+        Err(error) => {
+            let error = member.reporter.fail(error);
+            return member.fail(error);
+        }
+    };
+    let inspected = member.inspected.clone();
+    let members = [(id, member)].into();
+    let doomed = Vec::new();
+    Session { process, setup, members, doomed, locks, inbox, providers, inspected, rarity: None }
+        .serve()
+        .await;
+}
+
+impl<P: Providers> Session<P> {
+    /// The programs that remain at the end are commands.
+    async fn serve(mut self) {
+        while self.has_programs() {
+            let Ok(turn) = self.process.receive() else { return self.lose() };
+            if let Some(locks) = turn.locks {
+                self.locks.publish(locks);
+            }
+            if let Some(time) = turn.not_before {
+                self.providers.time().sleep_until(time).await;
+            }
+            self.report(turn.reports, &turn.ended, &turn.step);
+            if !self.has_programs() {
+                break;
+            }
+            if !turn.write_back.is_empty() {
+                self.setup.node.write_back(turn.write_back).await;
+            }
+            for (handle, operation) in turn.operations {
+                self.setup.node.operate(handle, operation);
+            }
+            if let Step::End(exit_reason) = turn.step {
+                return self.finish(turn.ended, &exit_reason);
+            }
+            self.end_programs(turn.ended);
+            if !self.has_programs() {
+                return self.finish(Vec::new(), &ExitReason::Signal(SIGKILL));
+            }
+            let reply = match turn.step {
+                Step::Wait { deadline, awaits_sends, awaits_locks, needs_signal } => {
+                    match self.wait(deadline, awaits_sends, awaits_locks, needs_signal).await {
+                        Ok(reply) => reply,
+                        Err(Some(exit_reason)) => return self.finish(Vec::new(), &exit_reason),
+                        Err(None) => break,
+                    }
+                }
+                Step::Decide(decision) => self.decide(decision),
+                Step::Load(path) => {
+                    let file = self.first_program().reporter.note_input(path);
+                    Reply::Offsets(file.contents().random.offsets.clone())
+                }
+                Step::Describe(_) | Step::End(_) => continue,
+            };
+            if let Err(error) = self.process.send(&reply) {
+                return self.fail_all(&error);
+            }
+        }
+    }
+
+    /// Passes the reports of a turn to their programs. Those of a command's children come too late for it.
+    fn report(&mut self, reports: Vec<(ProgramId, Report)>, ended: &[(ProgramId, ExitReason)], step: &Step) {
+        let mut sorted: BTreeMap<ProgramId, Vec<Report>> =
+            self.members.keys().map(|id| (*id, Vec::new())).collect();
+        for (id, report) in reports {
+            match sorted.get_mut(&id) {
+                Some(own) => own.push(report),
+                None => self.first_program().reporter.take_orphaned(report),
+            }
+        }
+        for (id, reports) in sorted {
+            let end =
+                ended.iter().find(|(other, _)| *other == id).map(|(_, reason)| Step::End(reason.clone()));
+            if let Err(error) = self.member(id).reporter.take(reports, end.as_ref().unwrap_or(step)) {
+                self.doom(id).fail(error);
+            }
+        }
+    }
+
+    /// Waits until there is a reply. The error is the reason for the kernel's end, if it has one.
+    async fn wait(
+        &mut self,
+        deadline: Option<Duration>,
+        awaits_sends: bool,
+        awaits_locks: bool,
+        needs_signal: bool,
+    ) -> Result<Reply, Option<ExitReason>> {
+        loop {
+            let Self { members, process, .. } = self;
+            let first = members.values_mut().find(|member| !member.is_command).ok_or(None)?;
+            if let Some(id) = self.doomed.pop() {
+                return Ok(Reply::Signal(id, SIGKILL, self.answer(Vec::new())));
+            }
+            first.reporter.print_waits(|| describe(process));
+            let is_stalled = needs_signal && !first.registration.was_signalled();
+            first.reporter.set_stalled(is_stalled.then(|| describe(process)));
+            let event = self.next_event(deadline, awaits_sends, awaits_locks, is_stalled).await;
+            self.first_program().reporter.set_stalled(None);
+            match event {
+                Event::Answer(answer) => return Ok(Reply::Answer(self.answer(answer.events))),
+                Event::Job(job, slot) => {
+                    if let Some(reply) = self.join(*job, slot).await {
+                        return Ok(reply);
+                    }
+                }
+                Event::Interruption(id, Interruption::Signal(signal)) => {
+                    return Ok(Reply::Signal(id, signal, self.answer(Vec::new())));
+                }
+                Event::Interruption(id, Interruption::Abandoned) => drop(self.doom(id)),
+                Event::Interruption(_, Interruption::Deadlock) => {
+                    return Err(Some(ExitReason::Deadlock(describe(&mut self.process))));
+                }
+                Event::Kill(id) => {
+                    let mut member = self.doom(id);
+                    let error = RunError::Killed { grace: member.grace, errors: member.reporter.errors() };
+                    member.fail(error);
+                }
+            }
+        }
+    }
+
+    async fn next_event(
+        &mut self,
+        deadline: Option<Duration>,
+        awaits_sends: bool,
+        awaits_locks: bool,
+        is_stalled: bool,
+    ) -> Event {
+        let Self { members, setup, providers, inbox, locks, .. } = self;
+        let next_kill = members.iter().filter_map(|(id, member)| Some((member.kill_time?, *id))).min();
+        let mut answer = pin!(setup.node.wait(deadline, awaits_sends));
+        let mut kill = pin!(async {
+            let Some((time, id)) = next_kill else { return pending().await };
+            providers.time().sleep_until(time).await;
+            Event::Kill(id)
+        });
+        poll_fn(|cx| {
+            if let Some((job, slot)) = inbox.take_job() {
+                return Poll::Ready(Event::Job(Box::new(job), slot));
+            }
+            for (id, member) in &mut *members {
+                if let Poll::Ready(interruption) = member.poll_interruption(is_stalled, cx) {
+                    return Poll::Ready(Event::Interruption(*id, interruption));
+                }
+            }
+            if let Poll::Ready(answer) = answer.as_mut().poll(cx) {
+                return Poll::Ready(Event::Answer(answer));
+            }
+            if awaits_locks && locks.poll_change(cx).is_ready() {
+                return Poll::Ready(Event::Answer(Answer::default()));
+            }
+            kill.as_mut().poll(cx)
+        })
+        .await
+    }
+
+    fn answer(&mut self, events: Vec<crate::linux::wire::Event>) -> Answer {
+        Answer { clocks: self.setup.node.clocks(), events, locks: self.locks.take_change() }
+    }
+
+    /// Prepares another executable. `None` if that fails.
+    async fn join(&mut self, job: Job, slot: Rc<Slot>) -> Option<Reply> {
+        let main = Main::Executable(job.settings.arguments[0].clone().into());
+        let container = job.container.clone();
+        let (mut member, settings, _) = Member::new(&main, job, slot, &self.providers);
+        match self.setup.prepare(&main, &settings, &mut member, container.as_deref(), &self.inbox).await {
+            Ok(start) => {
+                member.inspected.as_ref().and_then(|file| file.table()).inspect(|it| it.add_thread_sites());
+                self.members.insert(start.program, member);
+                Some(Reply::Join(Box::new(start), self.answer(Vec::new())))
+            }
+            Err(error) => {
+                let error = member.reporter.fail(error);
+                member.fail(error);
+                None
+            }
+        }
+    }
+
+    fn decide(&mut self, decision: Decision) -> Reply {
+        let personality = self.setup.personality;
+        if decision == Decision::Strategy {
+            let table = match &self.inspected {
+                Some(executable) => executable.table(),
+                None if personality.manages_memory => None,
+                None => Table::own(sys::layout()).ok(),
+            };
+            table.inspect(|table| table.add_thread_sites());
+        }
+        let decide = |kind, bound| self.providers.decide(kind, bound);
+        Reply::Decisions(decision.make(decide, &mut self.rarity, personality.decisions_ahead))
+    }
+
+    fn end_programs(&mut self, ended: Vec<(ProgramId, ExitReason)>) {
+        for (id, exit_reason) in ended {
+            if let Some(member) = self.members.remove(&id) {
+                member.end(exit_reason);
+            }
+        }
+    }
+
+    /// Ends all runs. `exit_reason` is that of the kernel.
+    fn finish(mut self, ended: Vec<(ProgramId, ExitReason)>, exit_reason: &ExitReason) {
+        self.setup.node.finish();
+        self.end_programs(ended);
+        let has_status = matches!(exit_reason, ExitReason::Exited(_) | ExitReason::Signal(_));
+        for member in self.members.into_values() {
+            let own = if member.is_command && has_status {
+                ExitReason::Signal(SIGKILL)
+            } else {
+                exit_reason.clone()
+            };
+            member.end(own);
+        }
+    }
+
+    /// Ends all runs after the process has ended without a last turn.
+    fn lose(mut self) {
+        let status = match self.process.kill() {
+            Ok(status) => status,
+            Err(error) => return self.fail_all(&error),
+        };
+        let of_child = status.code().map(|code| code - SIGNAL_EXIT_CODES).filter(|signal| *signal > 0);
+        for member in self.members.into_values() {
+            member.lose(status.signal().or(of_child), status.code() == Some(OVERFLOW_EXIT_CODE));
+        }
+    }
+
+    fn fail_all(self, error: &io::Error) {
+        for member in self.members.into_values() {
+            let copy = error.raw_os_error().map_or_else(
+                || io::Error::new(error.kind(), error.to_string()),
+                io::Error::from_raw_os_error,
+            );
+            member.fail(RunError::Process(copy));
+        }
+    }
+
+    /// Removes a member whose processes may still run.
+    fn doom(&mut self, id: ProgramId) -> Member<P> {
+        self.doomed.push(id);
+        self.members.remove(&id).expect("an event must be that of a member")
+    }
+
+    fn has_programs(&self) -> bool {
+        self.members.values().any(|member| !member.is_command)
+    }
+
+    fn member(&mut self, id: ProgramId) -> &mut Member<P> {
+        self.members.get_mut(&id).expect("a report must be that of a member")
+    }
+
+    /// The member that reports for the whole kernel.
+    fn first_program(&mut self) -> &mut Member<P> {
+        self.members
+            .values_mut()
+            .find(|member| !member.is_command)
+            .expect("a running kernel must have a program")
+    }
+}
+
+/// Asks a process that waits where its threads wait.
+fn describe(process: &mut Process) -> Vec<BlockedThread> {
+    match process.send(&Reply::Describe).and_then(|()| process.receive()) {
+        Ok(Turn { step: Step::Describe(threads), .. }) => threads,
+        _ => Vec::new(),
+    }
+}
+
+const SIGKILL: u8 = 9;

@@ -1,0 +1,177 @@
+//! The node's disk as the writable layer over a root directory.
+//!
+//! An entry of the root is *copied up* before its first change. The copy is durable and takes no time, as if the disk
+//! had always had it, so a crash treats the change like any other. A durable *mark* then hides the root's entry for
+//! good. The mark of a directory leaves the root's entries in it visible, until each has its own.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ffi::OsStr;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
+use std::{fs, io};
+
+use samestep_provider_traits::simulator::{Contents, Inodes};
+use samestep_provider_traits::{Attributes, FileKind};
+
+use super::Date;
+use super::disk::{as_path, attributes};
+use super::setup::FILE_BYTES_MAX;
+use crate::linux::root::{self, join};
+use crate::linux::wire::{self, FileType, RootDirectory, Stat};
+
+/// Paths of the root, each with its status.
+type Entries = Vec<(Vec<u8>, Stat)>;
+
+pub(crate) struct Layer {
+    pub(crate) root: RootDirectory,
+    disk: Rc<dyn Inodes>,
+    date: Date,
+    /// The inode numbers that copies had in the root, by those on the disk.
+    inodes: RefCell<BTreeMap<u64, u64>>,
+    /// The paths that [`Self::scan`] has returned, or that were copied since.
+    known: RefCell<BTreeSet<Vec<u8>>>,
+}
+
+impl Layer {
+    pub(crate) fn new(root: RootDirectory, disk: Rc<dyn Inodes>, date: Date) -> Self {
+        Self { root, disk, date, inodes: RefCell::default(), known: RefCell::default() }
+    }
+
+    /// Marks the entries of the root that the disk hides. Returns the marks that the kernel does not know yet, each
+    /// with whether it is that of a directory.
+    pub(crate) fn scan(&self) -> io::Result<Vec<(Vec<u8>, bool)>> {
+        let (mut marks, mut directories) = (Vec::new(), vec![Vec::new()]);
+        while let Some(directory) = directories.pop() {
+            let entries =
+                [self.disk.list(as_path(&directory)), self.disk.list(&mark_of(&directory))].concat();
+            let names: BTreeSet<_> = entries.into_iter().map(|entry| entry.name.into_vec()).collect();
+            for path in names.iter().map(|name| join(&directory, name)) {
+                let Ok(Some(stat)) = root::look_up(&self.root, &path) else { continue };
+                let found =
+                    self.disk.metadata(&mark_of(&path)).or_else(|| self.disk.metadata(as_path(&path)));
+                let is_directory = stat.file_type == FileType::Directory
+                    && found.is_some_and(|it| it.kind == FileKind::Directory);
+                if self.mark(&path, stat, is_directory)? {
+                    marks.push((path.clone(), is_directory));
+                }
+                directories.extend(is_directory.then_some(path));
+            }
+        }
+        Ok(marks)
+    }
+
+    /// Copies up an entry whose parent is on the disk, and marks it. `bytes` replaces the contents of a file.
+    pub(super) fn copy_up(&self, path: &[u8], stat: Stat, bytes: Option<Vec<u8>>) -> io::Result<()> {
+        self.copy(path, stat, bytes)?;
+        self.mark(path, stat, stat.file_type == FileType::Directory).map(drop)
+    }
+
+    /// Resolves the root's links in a path, and copies up its directories. [`Self::scan`] marks them.
+    pub(super) fn prepare(&self, path: &Path, follows_last: bool) -> io::Result<PathBuf> {
+        let (path, entries) = self.resolve(path, follows_last)?;
+        for (directory, stat) in entries.iter().filter(|(_, stat)| stat.file_type == FileType::Directory) {
+            self.copy(directory, *stat, None)?;
+        }
+        Ok(as_path(&path).to_owned())
+    }
+
+    /// The path without links of a regular file of the root.
+    pub(crate) fn find_file(&self, path: &Path) -> Option<Vec<u8>> {
+        let (path, mut entries) = self.resolve(path, true).ok()?;
+        entries
+            .pop()
+            .filter(|(found, stat)| *found == path && stat.file_type == FileType::Regular)
+            .map(|_| path)
+    }
+
+    /// Gives a copy the inode number that it had before, which tools such as `rm -r` check.
+    pub(super) fn adjust(&self, stat: &mut Stat) {
+        if let Some(inode) = self.inodes.borrow().get(&stat.inode) {
+            stat.inode = *inode;
+            // As in overlayfs, a directory of both layers does not count its subdirectories.
+            if stat.file_type == FileType::Directory {
+                stat.links = 1;
+            }
+        }
+    }
+
+    /// Returns the resolved path, and those of its prefixes that the root has.
+    fn resolve(&self, path: &Path, follows_last: bool) -> io::Result<(Vec<u8>, Entries)> {
+        let split = |path: &Path| -> VecDeque<Vec<u8>> {
+            path.iter()
+                .filter(|name| *name != "/" && *name != ".")
+                .map(|name| name.as_bytes().to_vec())
+                .collect()
+        };
+        let (mut left, mut names, mut links) = (split(path), Vec::new(), 0);
+        let mut entries: Entries = Vec::new();
+        while let Some(name) = left.pop_front() {
+            if name == b".." {
+                names.pop();
+                entries.truncate(names.len());
+                continue;
+            }
+            let is_in_root = entries.len() == names.len()
+                && entries.last().is_none_or(|(_, it)| it.file_type == FileType::Directory);
+            names.push(name);
+            let path = names.join(&b'/');
+            let is_replaced =
+                self.disk.metadata(&mark_of(&path)).is_some_and(|it| it.kind != FileKind::Directory);
+            match if is_in_root && !is_replaced { root::look_up(&self.root, &path)? } else { None } {
+                Some(stat) if stat.file_type == FileType::Symlink && (follows_last || !left.is_empty()) => {
+                    links += 1;
+                    if links > LINKS_MAX {
+                        return Err(io::Error::from_raw_os_error(libc::ELOOP));
+                    }
+                    let target = fs::read_link(root::on_machine(&self.root, &path))?;
+                    names.truncate(if target.is_absolute() { 0 } else { names.len() - 1 });
+                    entries.truncate(names.len());
+                    left = split(&target).into_iter().chain(left).collect();
+                }
+                found => entries.extend(found.map(|stat| (path, stat))),
+            }
+        }
+        Ok((names.join(&b'/'), entries))
+    }
+
+    fn copy(&self, path: &[u8], stat: Stat, bytes: Option<Vec<u8>>) -> io::Result<()> {
+        if self.disk.metadata(&mark_of(path)).is_some() {
+            return Ok(());
+        }
+        let new = wire::Attributes {
+            mode: Some(stat.mode),
+            owner: stat.owner,
+            accessed: None,
+            modified: Some(stat.modified),
+        };
+        let put =
+            |contents: Contents<'_>| self.disk.preload(as_path(path), contents, attributes(new, self.date));
+        let source = root::on_machine(&self.root, path);
+        match stat.file_type {
+            FileType::Directory => put(Contents::Directory),
+            FileType::Symlink => put(Contents::Symlink(&fs::read_link(source)?)),
+            _ if stat.length > FILE_BYTES_MAX => Err(io::ErrorKind::FileTooLarge.into()),
+            _ => put(Contents::File(&bytes.map_or_else(|| fs::read(source), Ok)?)),
+        }
+    }
+
+    /// Returns whether the path is new to the kernel.
+    fn mark(&self, path: &[u8], stat: Stat, is_directory: bool) -> io::Result<bool> {
+        let contents = if is_directory { Contents::Directory } else { Contents::File(&[]) };
+        self.disk.preload(&mark_of(path), contents, Attributes::default())?;
+        let is_new = self.known.borrow_mut().insert(path.to_vec());
+        if is_new && let Some(id) = self.disk.metadata(as_path(path)).and_then(|copy| copy.id) {
+            self.inodes.borrow_mut().insert(id, stat.inode);
+        }
+        Ok(is_new)
+    }
+}
+
+/// Programs cannot reach the disk's `proc`.
+fn mark_of(path: &[u8]) -> PathBuf {
+    Path::new("proc/copied-up").join(OsStr::from_bytes(path))
+}
+
+const LINKS_MAX: u32 = 40;
