@@ -30,8 +30,8 @@ use std::time::Duration;
 use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Personality, ProgramId};
 use clock::Clock;
 pub use files::{
-    Address, Contents, Device, Entries, Family, FileId, Files, Interface, Lock, LockOwner, NamedFile,
-    Received, Target, Timer, UnixKey, ready,
+    Address, Contents, Device, Entries, Family, FileId, Files, Header, Interface, Lock, LockOwner, NamedFile,
+    Overrides, Received, Target, Timer, UnixKey, ready,
 };
 use idle::IdleCalls;
 use ids::PROCESS_ID;
@@ -40,7 +40,7 @@ use image::Root;
 use process::Program;
 pub use process::{
     AddressSpace, Alarm, Capability, Change, CpuTimer, Credentials, Effect, Exit, Ids, Mapping, Memory,
-    Origin, Process, Region, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source, bit,
+    OUTSIDE, Origin, Process, Region, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source, bit,
 };
 pub use procfs::{MEMORY_BYTES, UPTIME_AT_START};
 use rng::Rng;

@@ -138,6 +138,7 @@ impl Kernel {
             )),
             ["statm"] => Entry::text(format!("{pages} {pages} 0 0 0 0 0\n")),
             ["status"] => {
+                let [ignored, caught] = process.signals.ignored_and_caught();
                 let Credentials { user, group, .. } = process.credentials;
                 let [user, group] = [user, group]
                     .map(|it| format!("\t{}\t{}\t{}\t{}", it.real, it.effective, it.saved, it.file_system));
@@ -149,7 +150,7 @@ impl Kernel {
                 Entry::text(format!(
                     "Name:\t{name}\nUmask:\t{:04o}\nState:\t{letter} ({state})\nTgid:\t{id}\nPid:\t{number}\nPPid:\t{parent}\n\
                      TracerPid:\t0\nUid:{user}\nGid:{group}\nVmSize:\t{RESIDENT_KIB} kB\nVmHWM:\t{RESIDENT_KIB} kB\n\
-                     VmRSS:\t{RESIDENT_KIB} kB\nThreads:\t{threads}\n{privileges}",
+                     VmRSS:\t{RESIDENT_KIB} kB\nThreads:\t{threads}\nSigIgn:\t{ignored:016x}\nSigCgt:\t{caught:016x}\n{privileges}",
                     process.umask
                 ))
             }

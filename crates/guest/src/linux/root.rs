@@ -20,7 +20,8 @@ pub(crate) fn on_machine(root: &RootDirectory, path: &[u8]) -> PathBuf {
 /// The status of an entry. Devices, sockets and FIFOs would lead out of the node, so they are absent.
 pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<Stat>> {
     let own = |file_type, mode| {
-        let inode = inode_by_name(&[b"/", path].concat());
+        // Disks have lower numbers, and pipes and files in memory have higher ones.
+        let inode = inode_by_name(path) >> 17 | 1 << 47;
         Stat { file_type, inode, mode, links: 1, owner: Some(Owner::ROOT), ..Stat::default() }
     };
     if MOUNTS.iter().any(|mount| mount.as_bytes() == path) {

@@ -22,7 +22,7 @@ fn together(seed: u64, programs: impl IntoIterator<Item = (u64, Program)>) -> Ve
         let start = |(index, (second, program)): (usize, (u64, Program))| {
             let (events, clock) = (Rc::clone(&events), providers.time().clone());
             let note = move |text: &str| {
-                events.borrow_mut().push(format!("{}s {index}: {text}", clock.now().as_secs()))
+                events.borrow_mut().push(format!("{}s {index}: {text}", clock.now().as_secs()));
             };
             let (sleep, run) =
                 (secs(&providers, second), program.on_line(note.clone()).run(providers.clone()));

@@ -34,7 +34,7 @@ use pipe::{Pipe, PipeEnd};
 use requests::{Owner, Requests};
 use signal::{Notification, SignalFile};
 pub(super) use sockets::NAME_SERVER;
-pub use sockets::{Address, Family, Interface, Received, Target, UnixKey};
+pub use sockets::{Address, Family, Header, Interface, Overrides, Received, Target, UnixKey};
 use sockets::{Network, Socket};
 pub use timer::Timer;
 
@@ -172,7 +172,7 @@ impl Files {
     /// Writes from the front of `bytes` to a file that is neither a device nor [named](Self::named).
     pub fn write(&mut self, id: FileId, bytes: &[u8]) -> Result<usize, Errno> {
         match &mut self.file(id).kind {
-            Kind::Socket(_) => self.send(id, bytes, None, None),
+            Kind::Socket(_) => self.send(id, bytes, None, Overrides::default()),
             Kind::Pipe(_) => self.write_pipe(id, bytes),
             Kind::Event(counter) => counter.write(bytes).inspect(|_| self.touch(id)),
             _ => Err(libc::EINVAL),

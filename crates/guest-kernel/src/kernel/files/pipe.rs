@@ -12,6 +12,8 @@ pub(super) struct Pipe {
     writers: BTreeSet<FileId>,
     /// Ends that were ever opened for reading, and for writing.
     opened: [u64; 2],
+    /// `None` is the default.
+    capacity: Option<usize>,
 }
 
 #[derive(Debug)]
@@ -61,7 +63,23 @@ impl Files {
 
     /// The capacity of a pipe, as `F_GETPIPE_SZ` has it.
     pub fn pipe_capacity(&self, id: FileId) -> Result<usize, Errno> {
-        if matches!(self.open[&id].kind, Kind::Pipe(_)) { Ok(PIPE_BYTES) } else { Err(libc::EBADF) }
+        let Kind::Pipe(end) = &self.open[&id].kind else { return Err(libc::EBADF) };
+        Ok(self.pipes[&end.inode].capacity.unwrap_or(PIPE_BYTES))
+    }
+
+    /// Returns the new capacity, which is a power of two and at least a page.
+    pub fn set_pipe_capacity(&mut self, id: FileId, bytes: usize) -> Result<usize, Errno> {
+        self.pipe_capacity(id)?;
+        let (capacity, pipe) = (bytes.max(libc::PIPE_BUF).next_power_of_two(), self.pipe_of(id));
+        if capacity > PIPE_BYTES_MAX {
+            return Err(libc::EPERM);
+        }
+        if capacity < pipe.bytes.len() {
+            return Err(libc::EBUSY);
+        }
+        pipe.capacity = Some(capacity);
+        pipe.writers.clone().into_iter().for_each(|writer| self.touch(writer));
+        Ok(capacity)
     }
 
     pub(super) fn read_pipe(&mut self, id: FileId, buffer: &mut [u8]) -> Result<usize, Errno> {
@@ -140,7 +158,7 @@ impl Pipe {
     }
 
     fn free_space(&self) -> usize {
-        PIPE_BYTES - self.bytes.len()
+        self.capacity.unwrap_or(PIPE_BYTES) - self.bytes.len()
     }
 }
 
@@ -148,3 +166,5 @@ const READERS: usize = 0;
 const WRITERS: usize = 1;
 /// Capacity of a pipe on Linux.
 const PIPE_BYTES: usize = 64 * 1024;
+/// The default of `/proc/sys/fs/pipe-max-size`.
+const PIPE_BYTES_MAX: usize = 1 << 20;

@@ -248,4 +248,4 @@ impl Kernel {
 }
 
 /// The parent of leaders and of orphans. Like the init process of a container, it waits for them at once.
-pub(super) const OUTSIDE: u32 = 1;
+pub const OUTSIDE: u32 = 1;

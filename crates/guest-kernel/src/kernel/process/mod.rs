@@ -19,7 +19,7 @@ pub use address_space::{AddressSpace, Memory, Region, Source};
 pub use cpu_timers::CpuTimer;
 pub use credentials::{Capability, Credentials, Ids};
 use descriptors::{DESCRIPTORS_MAX, Descriptor, Descriptors};
-pub use family::{Change, Exit, Selector};
+pub use family::{Change, Exit, OUTSIDE, Selector};
 pub use mappings::Mapping;
 use mappings::Mappings;
 pub(super) use programs::Program;
@@ -83,7 +83,7 @@ impl Process {
     pub(super) fn first() -> Self {
         Self {
             id: PROCESS_ID,
-            parent: family::OUTSIDE,
+            parent: OUTSIDE,
             group: PROCESS_ID,
             session: PROCESS_ID,
             executable: BINARY.into(),

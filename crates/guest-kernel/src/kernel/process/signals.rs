@@ -115,6 +115,14 @@ impl Signals {
         self.origins.remove(&signal).unwrap_or_default()
     }
 
+    /// The set of the signals that are ignored, and of those that have a handler.
+    pub fn ignored_and_caught(&self) -> [u64; 2] {
+        let set = |is_in: fn(SignalAction) -> bool| {
+            self.actions.iter().filter(|(_, action)| is_in(**action)).map(|(signal, _)| bit(*signal)).sum()
+        };
+        [set(|action| action.handler == SignalAction::IGNORE), set(SignalAction::has_handler)]
+    }
+
     pub fn has_handlers(&self) -> bool {
         self.actions.values().any(|action| action.has_handler())
     }

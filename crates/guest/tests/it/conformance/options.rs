@@ -1,6 +1,6 @@
 //! The facts about sockets and interfaces that servers read.
 
-use std::io::{self, Read};
+use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsRawFd;
 use std::os::unix::net::UnixStream;
@@ -12,7 +12,7 @@ use super::sockets::connection;
 use super::{Report, conformance};
 use crate::raw::{call, fd, output};
 
-conformance!(tcp_info, defaults, interface_requests);
+conformance!(tcp_info, defaults, interface_requests, time_to_live, pipe_capacity);
 
 /// The first words of an option's value.
 pub(super) fn get(socket: &impl AsRawFd, level: i32, name: i32) -> io::Result<[i32; 8]> {
@@ -88,4 +88,27 @@ fn interface_requests(report: &mut Report, _: &Path) {
     report.add("list", call!(SYS_ioctl, fd(&socket), libc::SIOCGIFCONF, &mut list).map(|_| list[0]));
     report.fact("its first record", &records[..24]);
     report.add("no socket", call!(SYS_ioctl, fd(&io::pipe().unwrap().0), libc::SIOCGIFCONF, &mut list));
+}
+
+fn time_to_live(report: &mut Report, _: &Path) {
+    let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
+    socket.connect(socket.local_addr().unwrap()).and_then(|()| socket.set_ttl(9)).unwrap();
+    call!(SYS_setsockopt, fd(&socket), IPPROTO_IP, libc::IP_RECVTTL, &1, 4).unwrap();
+    for capacity in [24, 20, 18, 15] {
+        socket.send(b"x").unwrap();
+        let mut control = [0_u8; 24];
+        let mut message = [0, 0, 0, 0, output(&mut control)[0], capacity, 0];
+        call!(SYS_recvmsg, fd(&socket), &mut message).unwrap();
+        report.fact(&format!("in {capacity} bytes"), (control, &message[5..]));
+    }
+}
+
+fn pipe_capacity(report: &mut Report, _: &Path) {
+    let (_reader, mut writer) = io::pipe().unwrap();
+    for bytes in [1, 9_000] {
+        report.add("set", call!(SYS_fcntl, fd(&writer), libc::F_SETPIPE_SZ, bytes));
+    }
+    call!(SYS_fcntl, fd(&writer), libc::F_SETFL, libc::O_NONBLOCK).unwrap();
+    report.add("write", writer.write(&vec![0; 1 << 20]));
+    report.add("below the contents", call!(SYS_fcntl, fd(&writer), libc::F_SETPIPE_SZ, 1));
 }

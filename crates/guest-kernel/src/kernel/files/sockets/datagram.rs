@@ -32,7 +32,7 @@ enum Peer {
 #[derive(Debug)]
 struct Datagram {
     source: Address,
-    header: Option<(IpAddr, u8)>,
+    header: Option<Header>,
     bytes: Vec<u8>,
 }
 
@@ -68,6 +68,28 @@ impl Datagrams {
     }
 }
 
+/// The fields of an IP header that a receiver can ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Header {
+    pub target: IpAddr,
+    pub class: u8,
+    pub hop_limit: u8,
+}
+
+/// The fields of an IP header that a sender sets for one datagram.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Overrides {
+    pub class: Option<u8>,
+    pub hop_limit: Option<u8>,
+}
+
+impl Header {
+    /// The network carries neither the class nor the hop limit, so both have their defaults.
+    pub(super) fn from_network(target: IpAddr) -> Self {
+        Self { target, class: 0, hop_limit: 64 }
+    }
+}
+
 impl Files {
     /// Sets the peer of a datagram socket. `None` removes it.
     pub fn connect_datagrams(&mut self, id: FileId, target: Option<&Target>) -> Result<(), Errno> {
@@ -81,7 +103,7 @@ impl Files {
         id: FileId,
         bytes: &[u8],
         target: Option<&Target>,
-        class: Option<u8>,
+        overrides: Overrides,
     ) -> Result<usize, Errno> {
         let socket = self.existing_socket(id);
         socket.error.take().map_or(Ok(()), Err)?;
@@ -100,7 +122,7 @@ impl Files {
         let connected = own.peer.clone();
         let hears_refusals = connected.is_some() || self.existing_socket(id).options.receives_errors();
         match target.map(|target| self.find_peer(id, target)).transpose()?.or(connected).ok_or(no_peer)? {
-            Peer::Internet(target) => self.send_internet(id, bytes, target, class, hears_refusals)?,
+            Peer::Internet(target) => self.send_internet(id, bytes, target, overrides, hears_refusals)?,
             Peer::Unix(receiver, _) => self.send_unix(id, bytes, receiver)?,
         }
         Ok(bytes.len())
@@ -145,7 +167,7 @@ impl Files {
         &mut self,
         port: Handle,
         source: SocketAddr,
-        header: (IpAddr, u8),
+        header: Header,
         bytes: Vec<u8>,
     ) -> bool {
         let peer = |state: &State| if let State::Datagrams(own) = state { own.peer_address() } else { None };
@@ -160,13 +182,7 @@ impl Files {
     }
 
     /// Queues a datagram at a socket, if that is still open.
-    pub(super) fn push_datagram(
-        &mut self,
-        id: FileId,
-        source: SocketAddr,
-        header: (IpAddr, u8),
-        bytes: Vec<u8>,
-    ) {
+    pub(super) fn push_datagram(&mut self, id: FileId, source: SocketAddr, header: Header, bytes: Vec<u8>) {
         let is_remote = !self.network.is_local(source.ip());
         let capacity = self.find_socket(id).map_or(0, |socket| socket.options.receive_bytes());
         // A full queue drops the datagram. The node has done so for those that come from it.
@@ -199,7 +215,7 @@ impl Files {
         id: FileId,
         bytes: &[u8],
         target: SocketAddr,
-        class: Option<u8>,
+        overrides: Overrides,
         hears_refusals: bool,
     ) -> Result<(), Errno> {
         let socket = self.existing_socket(id);
@@ -216,11 +232,15 @@ impl Files {
         let (Some(bound), Some(own_port)) = (socket.internet_address(), socket.port) else {
             return Err(libc::EINVAL);
         };
-        let class = class.unwrap_or_else(|| socket.options.traffic_class(target.is_ipv4()));
+        let header = Header {
+            target: target.ip(),
+            class: overrides.class.unwrap_or_else(|| socket.options.traffic_class(target.is_ipv4())),
+            hop_limit: overrides.hop_limit.unwrap_or_else(|| socket.options.hop_limit(target.is_ipv4())),
+        };
         let is_local = self.network.is_local(target.ip());
         if let Some(port) = self.network.ports.find(target, false).filter(|_| is_local) {
             let source = SocketAddr::new(self.network.source(bound.ip(), target.ip()), bound.port());
-            if !self.deliver_datagram(port, source, (target.ip(), class), bytes.to_vec()) && hears_refusals {
+            if !self.deliver_datagram(port, source, header, bytes.to_vec()) && hears_refusals {
                 self.existing_socket(id).error = Some(libc::ECONNREFUSED);
                 self.touch(id);
             }

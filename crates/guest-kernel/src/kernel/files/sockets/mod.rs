@@ -20,6 +20,7 @@ use super::{FileId, Files, Kind, ready};
 use crate::wire::{Errno, Handle, NodeConfig, Owner};
 use connect::{Attempt, Listener};
 use datagram::Datagrams;
+pub use datagram::{Header, Overrides};
 pub use interfaces::Interface;
 use options::Options;
 use ports::Ports;
@@ -66,8 +67,8 @@ pub struct Received {
     /// The length of the whole datagram. The rest beyond `count` is lost.
     pub length: usize,
     pub source: Option<Address>,
-    /// The destination address and the traffic class of an IP datagram.
-    pub header: Option<(IpAddr, u8)>,
+    /// Set for an IP datagram.
+    pub header: Option<Header>,
     /// The files of `SCM_RIGHTS`. The receiver owns a reference to each.
     pub files: Vec<FileId>,
 }
@@ -260,17 +261,17 @@ impl Files {
         socket.error.take().map_or(Ok(()), Err)
     }
 
-    /// Sends one datagram, or the next bytes of a stream. `class` replaces the socket's traffic class.
+    /// Sends one datagram, or the next bytes of a stream.
     pub fn send(
         &mut self,
         id: FileId,
         bytes: &[u8],
         target: Option<&Target>,
-        class: Option<u8>,
+        overrides: Overrides,
     ) -> Result<usize, Errno> {
         let socket = self.socket(id)?;
         match socket.state {
-            State::Datagrams(_) => self.send_datagram(id, bytes, target, class),
+            State::Datagrams(_) => self.send_datagram(id, bytes, target, overrides),
             State::Connected(_) => self.write_stream(id, bytes),
             State::Connecting(_) => Err(libc::EAGAIN),
             _ if socket.family == Family::Unix => Err(libc::ENOTCONN),

@@ -72,12 +72,16 @@ impl Options {
                 SOL_SOCKET,
                 libc::SO_REUSEADDR | libc::SO_REUSEPORT | libc::SO_KEEPALIVE | libc::SO_BROADCAST,
             )
-            | (IPPROTO_IP, libc::IP_PKTINFO | libc::IP_RECVTOS | libc::IP_RECVERR | libc::IP_FREEBIND)
+            | (
+                IPPROTO_IP,
+                libc::IP_PKTINFO | libc::IP_RECVTOS | libc::IP_RECVTTL | libc::IP_RECVERR | libc::IP_FREEBIND,
+            )
             | (
                 IPPROTO_IPV6,
                 libc::IPV6_V6ONLY
                 | libc::IPV6_RECVPKTINFO
                 | libc::IPV6_RECVTCLASS
+                | libc::IPV6_RECVHOPLIMIT
                 | libc::IPV6_RECVERR
                 | libc::IPV6_FREEBIND
                 | libc::IPV6_DONTFRAG,
@@ -130,8 +134,8 @@ impl Options {
                 | libc::SO_TIMESTAMPNS
                 | libc::SO_INCOMING_NAPI_ID,
             )
-            | (IPPROTO_IP, libc::IP_RECVTTL | libc::IP_RECVOPTS | libc::IP_TRANSPARENT)
-            | (IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT | libc::IPV6_TRANSPARENT)
+            | (IPPROTO_IP, libc::IP_RECVOPTS | libc::IP_TRANSPARENT)
+            | (IPPROTO_IPV6, libc::IPV6_TRANSPARENT)
             | (IPPROTO_TCP, libc::TCP_FASTOPEN_CONNECT)
             | (SOL_UDP, libc::UDP_CORK) => (Range::Default, 0),
             _ => return None,
@@ -188,6 +192,11 @@ impl Options {
 
     pub(super) fn traffic_class(&self, is_v4: bool) -> u8 {
         self.count(if is_v4 { (IPPROTO_IP, libc::IP_TOS) } else { (IPPROTO_IPV6, libc::IPV6_TCLASS) })
+            .to_le_bytes()[0]
+    }
+
+    pub(super) fn hop_limit(&self, is_v4: bool) -> u8 {
+        self.count(if is_v4 { (IPPROTO_IP, libc::IP_TTL) } else { (IPPROTO_IPV6, libc::IPV6_UNICAST_HOPS) })
             .to_le_bytes()[0]
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use super::Header;
 use super::{Address, Family, State};
 use crate::kernel::files::requests::Owner;
 use crate::kernel::files::{FileId, Files};
@@ -175,7 +176,7 @@ impl Files {
             Outcome::Datagram(Ok((source, bytes))) => {
                 let own = self.network.ports.all[&port].address.ip();
                 let target = self.network.source(own, source.ip());
-                self.deliver_datagram(port, source, (target, 0), bytes.into_vec());
+                self.deliver_datagram(port, source, Header::from_network(target), bytes.into_vec());
             }
             Outcome::Connected(Err(error)) | Outcome::Datagram(Err(error)) | Outcome::Sent(Err(error)) => {
                 let first = self.network.ports.all[&port].sockets[0];

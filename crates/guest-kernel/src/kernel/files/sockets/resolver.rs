@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use super::Header;
 use crate::kernel::files::requests::Owner;
 use crate::kernel::files::{FileId, Files};
 use crate::wire::{Errno, Handle, Operation};
@@ -33,7 +34,7 @@ impl Files {
             self.push_datagram(
                 id,
                 NAME_SERVER,
-                (Ipv4Addr::LOCALHOST.into(), 0),
+                Header::from_network(Ipv4Addr::LOCALHOST.into()),
                 response(query, addresses.ok()),
             );
         }

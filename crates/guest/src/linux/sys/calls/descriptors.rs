@@ -80,11 +80,9 @@ pub(super) fn fcntl(fd: Fd, command: i32, argument: Ptr<libc::flock>) -> Result<
             with_kernel(|kernel| kernel.duplicate(fd.0, number, command == libc::F_DUPFD_CLOEXEC))
         }
         libc::F_GETPIPE_SZ => with_files(|files| files.pipe_capacity(file)).map(int),
-        // The capacity is also the limit for a user without privileges.
-        libc::F_SETPIPE_SZ => match with_files(|files| files.pipe_capacity(file)).map(int)? {
-            capacity if number <= capacity => Ok(capacity),
-            _ => Err(libc::EPERM),
-        },
+        libc::F_SETPIPE_SZ => {
+            with_files(|files| files.set_pipe_capacity(file, number.cast_unsigned() as usize)).map(int)
+        }
         libc::F_GETOWN => Ok(with_files(|files| files.notification(file).process).cast_signed()),
         libc::F_SETOWN if number >= 0 => {
             with_files(|files| files.notification(file).process = number.cast_unsigned());

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::arguments::{Flags, Ptr, Text, timespec};
 use super::time::{after, to_monotonic};
 use super::{unsupported, users};
-use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
+use crate::linux::kernel::{FutexWord, OUTSIDE, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, personality};
 use crate::linux::wire::Errno;
@@ -160,7 +160,8 @@ pub(super) fn sched_setaffinity(thread: u32, length: usize, mask: Ptr<u8>) -> Re
 }
 
 pub(super) fn sched_getscheduler(thread: u32) -> Result<i32, Errno> {
-    with_thread(thread, |_| libc::SCHED_OTHER)
+    // The parent of a leader has no thread on the node.
+    with_thread(if thread == OUTSIDE { 0 } else { thread }, |_| libc::SCHED_OTHER)
 }
 
 /// Nodes have only the default policy.

@@ -6,7 +6,7 @@ use libc::{IPPROTO_IP, IPPROTO_IPV6};
 
 use super::addresses;
 use super::sockets::{bind_if_needed, with_socket};
-use crate::linux::kernel::{Family, FileId, Files, Received};
+use crate::linux::kernel::{Family, FileId, Files, Header, Overrides, Received};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Buffers, Bytes, Fd, Flags, IoVec, Plain, Ptr};
 use crate::linux::sys::calls::{time, unsupported, waiting};
@@ -44,7 +44,7 @@ unsafe impl Plain for Counted {}
 /// The values of control messages to send.
 #[derive(Default)]
 struct Control {
-    class: Option<u8>,
+    overrides: Overrides,
     segment_bytes: Option<usize>,
     /// The files of `SCM_RIGHTS`.
     files: Vec<FileId>,
@@ -107,12 +107,15 @@ pub(crate) fn recvmsg(fd: Fd, header: Ptr<Message>, flags: Flags) -> Result<usiz
         if !rights.is_empty() {
             control = encode(libc::SOL_SOCKET, libc::SCM_RIGHTS, rights.as_flattened());
         }
-        for next in received.header.map(|header| encode_control(file, header)).unwrap_or_default() {
-            if control.len() + next.len() <= message.control_length {
-                control.extend(next);
-            } else {
+        for (level, kind, data) in received.header.map(|header| describe(file, header)).unwrap_or_default() {
+            // A message is cut to the space that is left, if its head fits.
+            let space = message.control_length.saturating_sub(control.len()).checked_sub(CONTROL_HEAD_BYTES);
+            if space.is_none_or(|space| space < data.len()) {
                 message.flags |= libc::MSG_CTRUNC;
             }
+            control.extend(
+                space.map(|space| encode(level, kind, &data[..space.min(data.len())])).unwrap_or_default(),
+            );
         }
         message.control_length = message.control.write_bytes(&control, message.control_length)?;
         header.write(message)?;
@@ -192,7 +195,7 @@ fn send(
         let segment_bytes = control.segment_bytes.unwrap_or_else(|| default().cast_unsigned() as usize);
         let send = |bytes: &[u8]| {
             waiting::send(file, flags, &Bytes::Kernel(bytes.into()), |files, bytes| {
-                files.send(file, bytes, target.as_ref(), control.class)
+                files.send(file, bytes, target.as_ref(), control.overrides)
             })
         };
         let bytes = buffers.gather()?.copy()?;
@@ -271,7 +274,14 @@ fn decode_control(mut bytes: &[u8]) -> Result<Control, Errno> {
         let data = bytes.get(CONTROL_HEAD_BYTES..length).ok_or(libc::EINVAL)?;
         match (i32::from_ne_bytes(level), i32::from_ne_bytes(kind)) {
             (IPPROTO_IP, libc::IP_TOS) | (IPPROTO_IPV6, libc::IPV6_TCLASS) => {
-                control.class = data.first().copied();
+                control.overrides.class = data.first().copied();
+            }
+            (IPPROTO_IP, libc::IP_TTL) | (IPPROTO_IPV6, libc::IPV6_HOPLIMIT) => {
+                control.overrides.hop_limit =
+                    match i32::from_ne_bytes(data.try_into().map_err(|_| libc::EINVAL)?) {
+                        -1 => None,
+                        limit => Some(limit.try_into().map_err(|_| libc::EINVAL)?),
+                    };
             }
             (libc::SOL_UDP, libc::UDP_SEGMENT) => {
                 control.segment_bytes =
@@ -296,8 +306,9 @@ fn decode_control(mut bytes: &[u8]) -> Result<Control, Errno> {
     Ok(control)
 }
 
-/// The control messages that the options of a socket ask for, about a datagram's destination and traffic class.
-fn encode_control(file: FileId, (target, class): (IpAddr, u8)) -> Vec<Vec<u8>> {
+/// The control messages that the options of a socket ask for, each with its level and its type.
+fn describe(file: FileId, Header { target, class, hop_limit }: Header) -> Vec<(i32, i32, Vec<u8>)> {
+    let hop_limit = i32::from(hop_limit).to_ne_bytes().into();
     let interface = if target.is_loopback() { 1_i32 } else { 2 }.to_ne_bytes();
     let v6_info = [&addresses::as_v6(target).octets()[..], &interface].concat();
     let mut all = vec![(IPPROTO_IPV6, libc::IPV6_RECVPKTINFO, libc::IPV6_PKTINFO, v6_info)];
@@ -308,8 +319,10 @@ fn encode_control(file: FileId, (target, class): (IpAddr, u8)) -> Vec<Vec<u8>> {
             libc::IP_PKTINFO,
             [interface, target.octets(), target.octets()].concat(),
         ));
+        all.push((IPPROTO_IP, libc::IP_RECVTTL, libc::IP_TTL, hop_limit));
         all.push((IPPROTO_IP, libc::IP_RECVTOS, libc::IP_TOS, vec![class]));
     } else {
+        all.push((IPPROTO_IPV6, libc::IPV6_RECVHOPLIMIT, libc::IPV6_HOPLIMIT, hop_limit));
         all.push((
             IPPROTO_IPV6,
             libc::IPV6_RECVTCLASS,
@@ -318,7 +331,7 @@ fn encode_control(file: FileId, (target, class): (IpAddr, u8)) -> Vec<Vec<u8>> {
         ));
     }
     all.retain(|&(level, option, ..)| with_files(|files| files.int_option(file, (level, option))) != 0);
-    all.into_iter().map(|(level, _, kind, data)| encode(level, kind, &data)).collect()
+    all.into_iter().map(|(level, _, kind, data)| (level, kind, data)).collect()
 }
 
 fn encode(level: i32, kind: i32, data: &[u8]) -> Vec<u8> {
