@@ -10,7 +10,7 @@ use samestep_sim::{Chaos, Check, DiskImage};
 fn no_order_is_charged_twice() {
     let postgres = samestep_test_support::require!(programs_servers::find("postgres"));
     let initdb = postgres.with_file_name("initdb");
-    let image = DiskImage::prepare(move |node| {
+    let image = DiskImage::prepare_cached(&initdb.display().to_string(), move |node| {
         let initdb = Program::executable(&initdb).args(["-D", "data", "-U", "shop", "--wal-segsize=1"]);
         async move { Ok(initdb.env("TZ", "UTC").run(node.providers()).await?) }
     });

@@ -1,4 +1,4 @@
-//! The workload of the small HTTP servers, which can only increment a counter. It must never go back.
+//! The workload that increments a counter, by default over HTTP. The counter must never go back.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
@@ -10,14 +10,23 @@ use samestep_sim::{SimContext, Test};
 
 /// Adds two clients of the node `server`.
 pub(crate) fn add_clients(test: &mut Test) {
+    add_clients_with(test, increment);
+}
+
+/// Adds two clients. `increment` returns the counter's new value, or `None` if its request failed.
+pub(crate) fn add_clients_with<R>(test: &mut Test, increment: impl Fn(SimContext) -> R + 'static)
+where
+    R: Future<Output = Option<u64>> + 'static,
+{
+    let increment = Rc::new(increment);
     let confirmed = Rc::new(RefCell::new(BTreeSet::new()));
     test.clients("client", 2, move |node| {
-        let confirmed = Rc::clone(&confirmed);
+        let (confirmed, increment) = (Rc::clone(&confirmed), Rc::clone(&increment));
         async move {
             let mut left = INCREMENTS;
             while left > 0 {
                 let before = confirmed.borrow().last().copied().unwrap_or(0);
-                if let Ok(Some(count)) = node.time().timeout(TIMEOUT, increment(&node)).await {
+                if let Ok(Some(count)) = node.time().timeout(TIMEOUT, increment(node.clone())).await {
                     let is_new = confirmed.borrow_mut().insert(count);
                     assert!(
                         is_new && count > before,
@@ -32,8 +41,14 @@ pub(crate) fn add_clients(test: &mut Test) {
     });
 }
 
-/// Returns the counter's new value, or `None` if the request failed. The client is a task, so it costs no process.
-async fn increment(node: &SimContext) -> Option<u64> {
+/// `None` if the stream ends or fails first.
+pub(crate) async fn read_exactly(stream: &impl TcpStream, length: usize) -> Option<Vec<u8>> {
+    let (result, bytes) = stream.read_exact(Vec::with_capacity(length)).await;
+    result.ok().map(|()| bytes)
+}
+
+/// The client is a task, so it costs no process.
+async fn increment(node: SimContext) -> Option<u64> {
     let stream = node.connect("server:80").await.ok()?;
     stream.write_all(b"POST / HTTP/1.0\r\nContent-Length: 0\r\n\r\n".to_vec()).await.0.ok()?;
     let mut response = Vec::new();

@@ -1,14 +1,14 @@
-//! Programs of our own: in Rust, Go, Java, Python, JavaScript and the shell.
+//! Programs of our own: in Rust, Go, Java, C#, Python, JavaScript and the shell.
 
 use std::path::PathBuf;
 
 use programs_servers::find;
 use programs_support::guest_support;
 use samestep_guest::Program;
-use samestep_test_support::{Missing, require};
+use samestep_test_support::Missing;
 
 use crate::counter;
-use crate::scenario::{Scenario, assert_reproducible};
+use crate::scenario::{Scenario, tests};
 
 /// An HTTP server with a durable counter. An interpreter gets a `script` from the directory `files`.
 fn http_counter(path: PathBuf, script: Option<&'static str>) -> Scenario {
@@ -37,6 +37,10 @@ fn java() -> Result<Scenario, Missing> {
     Ok(http_counter(find("java-counter")?, None))
 }
 
+fn dotnet() -> Result<Scenario, Missing> {
+    Ok(http_counter(find("dotnet-counter")?, None))
+}
+
 fn python() -> Result<Scenario, Missing> {
     Ok(http_counter(find("python3")?, Some("counter.py")))
 }
@@ -62,23 +66,4 @@ fn pipeline() -> Result<Scenario, Missing> {
     Ok(scenario.expect_lines(1, "3 lines, and the largest number is 20000"))
 }
 
-/// Declares a module with both tests for each scenario.
-macro_rules! tests {
-    ($($scenario:ident),*) => {$(
-        mod $scenario {
-            use super::{assert_reproducible, require, $scenario};
-
-            #[test]
-            fn passes() {
-                require!($scenario()).assert_passes();
-            }
-
-            #[test]
-            fn a_seed_is_reproducible() {
-                assert_reproducible($scenario);
-            }
-        }
-    )*};
-}
-
-tests!(dynamic_rust, static_rust, go, java, python, node_js, bun, pipeline);
+tests!(dynamic_rust, static_rust, go, java, dotnet, python, node_js, bun, pipeline);

@@ -62,7 +62,7 @@ fn postgres(
 
 fn initdb(postgres: &Path) -> DiskImage {
     let path = postgres.with_file_name("initdb");
-    DiskImage::prepare(move |node| {
+    DiskImage::prepare_cached(&path.display().to_string(), move |node| {
         let arguments =
             ["-D", "data", "-U", "postgres", "--auth=trust", "--no-locale", "--no-sync", "--wal-segsize=1"];
         Runner::default().run(Program::executable(&path).args(arguments).env("TZ", "UTC"), node)

@@ -131,6 +131,29 @@ pub(crate) fn assert_reproducible(scenario: impl Fn() -> Result<Scenario, Missin
     assert_eq!(digests.len(), 1, "{digests:#?}");
 }
 
+/// Declares a module with both tests for each scenario.
+macro_rules! tests {
+    ($($scenario:ident),*) => {$(
+        mod $scenario {
+            use samestep_test_support::require;
+
+            use super::$scenario;
+            use crate::scenario::assert_reproducible;
+
+            #[test]
+            fn passes() {
+                require!($scenario()).assert_passes();
+            }
+
+            #[test]
+            fn a_seed_is_reproducible() {
+                assert_reproducible($scenario);
+            }
+        }
+    )*};
+}
+pub(crate) use tests;
+
 impl Runner {
     /// Adds servers that run the result of `program`.
     pub(crate) fn servers<'a>(

@@ -1,0 +1,46 @@
+//! Three nodes of ZooKeeper. The numbers of sequential znodes are the counter.
+
+use std::cell::Cell;
+
+use samestep_provider_traits::TcpStream;
+use samestep_sim::SimContext;
+use samestep_test_support::Missing;
+
+use crate::counter::{self, read_exactly};
+use crate::roots::script;
+use crate::scenario::{Scenario, tests};
+
+fn ensemble() -> Result<Scenario, Missing> {
+    const START: &str = "mkdir -p data; echo ${0#zookeeper-} >data/myid; sync; exec java -Xmx64m -XX:+UseSerialGC \
+                         -XX:TieredStopAtLevel=1 -Dzookeeper.preAllocSize=64 -cp /usr/share/java/zookeeper.jar \
+                         org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg";
+    let root = programs_servers::find_root("debian")?;
+    Ok(Scenario::new(move |test, runner| {
+        let (root, attempts) = (root.clone(), Cell::new(0));
+        runner.servers(test, "zookeeper", 3, move |node| script(&root, START).arg(node.name()));
+        counter::add_clients_with(test, move |node| create(node, attempts.replace(attempts.get() + 1) % 3));
+    }))
+}
+
+tests!(ensemble);
+
+/// Opens a session, and creates a znode. The layouts are those of `zookeeper.jute`.
+async fn create(node: SimContext, server: u32) -> Option<u64> {
+    const CREATE: u32 = 1;
+    const ALL_PERMISSIONS: u32 = 31;
+    const PERSISTENT_SEQUENTIAL: u32 = 2;
+    let number = |value: u32| value.to_be_bytes().to_vec();
+    let sized = |bytes: &[u8]| [&number(bytes.len().try_into().unwrap()), bytes].concat();
+    let connect = [vec![0; 12], number(4_000), vec![0; 8], sized(&[0; 16])];
+    let anyone = [number(1), number(ALL_PERMISSIONS), sized(b"world"), sized(b"anyone")].concat();
+    let create = [number(1), number(CREATE), sized(b"/n"), sized(b""), anyone, number(PERSISTENT_SEQUENTIAL)];
+    let stream = node.connect(&format!("zookeeper-{server}:2181")).await.ok()?;
+    let mut reply = Vec::new();
+    for request in [connect.concat(), create.concat()] {
+        stream.write_all(sized(&request)).await.0.ok()?;
+        let length = u32::from_be_bytes(read_exactly(&stream, 4).await?.try_into().unwrap());
+        reply = read_exactly(&stream, length as usize).await?;
+    }
+    // The header has 16 bytes. Only a success has a path after it.
+    Some(str::from_utf8(reply.get(22..)?).ok()?.parse::<u64>().ok()? + 1)
+}
