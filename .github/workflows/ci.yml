@@ -23,7 +23,7 @@ jobs:
       # A skip is a failure, except for steps that have their own job.
       SAMESTEP_REQUIRE: all
       # A hosted runner has no piers or histories, and refuses mounts to an ordinary user.
-      SAMESTEP_OPTIONAL: piers,histories,mount
+      SAMESTEP_OPTIONAL: piers,histories,mount,root
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
@@ -35,6 +35,7 @@ jobs:
       # `.ci/run` installs servers with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: cargo install --locked cargo-nextest
+      - run: mkdir -p programs/target/servers && sudo programs/servers/install-root musl
       - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v7

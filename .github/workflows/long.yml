@@ -26,7 +26,7 @@ jobs:
     timeout-minutes: 180
     env:
       # A hosted runner has no piers or histories, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
-      SAMESTEP_OPTIONAL: piers,histories,mount,nightly
+      SAMESTEP_OPTIONAL: piers,histories,mount,nightly,root
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
@@ -37,6 +37,7 @@ jobs:
       # `.ci/run` installs servers with it.
       - uses: mamba-org/setup-micromamba@v2
       - run: cargo install --locked cargo-nextest
+      - run: mkdir -p programs/target/servers && sudo programs/servers/install-root
       - run: .ci/run
       - if: failure()
         uses: actions/upload-artifact@v7

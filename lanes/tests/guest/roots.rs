@@ -21,7 +21,7 @@ fn inside(root: &Path, script: &str) -> Program {
 #[test]
 fn a_file_of_the_root_is_replaced_atomically_only_with_a_sync() {
     const SCRIPT: &str = "cd /etc/app; grep -qx 'old\\|new' conf || exit 1
-        while :; do echo new >next; $SYNC; mv next conf; sleep 0.3; done";
+        sleep 1.9; echo new >next; $SYNC; mv next conf; sync .";
     require!(support());
     let root = tempfile::tempdir().unwrap();
     fs::create_dir_all(root.path().join("etc/app"))

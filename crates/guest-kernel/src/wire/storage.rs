@@ -194,7 +194,7 @@ pub type DirectoryEntry = (Vec<u8>, (FileType, u64));
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RootDirectory {
     pub path: Vec<u8>,
-    /// Its owner on the machine, who is root on the node.
+    /// Its owner on the machine. The node maps these ids to root.
     pub owner: Owner,
 }
 

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
 
 use programs_servers::find_root;
@@ -23,9 +24,16 @@ const BUSY_THREAD: &str = "test_can_interrupt_tight_loops";
 fn at_most_one_test_in_a_hundred_fails_and_none_by_a_wrong_answer() {
     let root = require!(find_root("debian"));
     let (mut passed, mut failed) = (0, BTreeMap::new());
-    for module in &MODULES[..size(3, MODULES.len())] {
-        let (linux, mut node) =
-            (outcomes(&require!(on_linux(&root, module))), outcomes(&on_node(&root, module)));
+    let modules = &MODULES[..size(3, MODULES.len())];
+    // On Linux, the tests mostly sleep.
+    let start = |module| {
+        let root = root.clone();
+        thread::spawn(move || on_linux(&root, module))
+    };
+    for (module, linux) in modules.iter().zip(modules.iter().copied().map(start).collect::<Vec<_>>()) {
+        let linux = outcomes(&require!(linux.join().unwrap()));
+        let mut node = outcomes(&on_node(&root, module));
+        println!("test_{module} has run");
         let is_counted = |(name, outcome): &(String, String)| outcome == "ok" && !name.contains("pty");
         for (name, _) in linux.into_iter().filter(is_counted) {
             match node.remove(&name).unwrap_or_else(|| "not run".to_owned()) {

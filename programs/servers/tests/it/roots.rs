@@ -87,8 +87,13 @@ fn postgres() -> Result<Scenario, Missing> {
         });
         counter::add_clients_with(test, move |_| {
             // The server takes the user's name from the socket.
-            let psql = Program::executable("su").args(["postgres", "-c"]);
-            let psql = psql.arg("/usr/lib/postgresql/15/bin/psql -qtAc 'UPDATE counter SET count = count + 1 RETURNING count'");
+            let psql = Program::executable("runuser").args([
+                "-u",
+                "postgres",
+                "--",
+                "/usr/lib/postgresql/15/bin/psql",
+            ]);
+            let psql = psql.args(["-qtAc", "UPDATE counter SET count = count + 1 RETURNING count"]);
             let container = container.clone();
             async move { String::from_utf8(container.exec(psql).await.unwrap().stdout).ok()?.trim().parse().ok() }
         });

@@ -7,6 +7,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 use std::{env, fs, io};
 
+use super::inputs::note_file;
 use crate::error::RunError;
 
 type Variables = Vec<(Vec<u8>, Vec<u8>)>;
@@ -36,6 +37,7 @@ impl Executable {
                 failed("no directory of PATH has it; install it, or give its path".to_owned())
             })?
         };
+        note_file(&found);
         let paths = fs::canonicalize(&found).and_then(|path| Ok(Self { path, link: absolute(&found)? }));
         paths.map_err(|error| failed(error.to_string()))
     }

@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::SystemTime;
 
 use object::Object;
 use object::read::elf::ElfFile64;
+use samestep_provider_traits::simulator;
 
 use crate::linux::patch::random::RandomSites;
 use crate::linux::patch::{self, Table};
@@ -27,6 +28,11 @@ pub(super) struct Inspected {
 pub(super) struct Contents {
     pub(super) digest: u64,
     pub(super) random: RandomSites,
+}
+
+/// Notes a path of the machine on which a cached disk would depend.
+pub(super) fn note_file(path: &Path) {
+    simulator::current().inspect(|simulator| simulator.note_file(path));
 }
 
 /// Returns the same value until the file changes.

@@ -194,6 +194,7 @@ impl<P: Providers> Setup<P> {
 }
 
 fn root_directory(path: &Path) -> Result<RootDirectory, RunError> {
+    inputs::note_file(path);
     let found = fs::canonicalize(path).and_then(|path| {
         fs::read_dir(&path)?;
         let top = path.metadata()?;

@@ -1,9 +1,8 @@
 //! The user with which a program starts.
 
-use std::ffi::OsStr;
 use std::fs;
-use std::os::unix::ffi::OsStrExt;
 
+use super::inputs::note_file;
 use crate::linux::node::Layer;
 use crate::linux::root;
 use crate::linux::wire::{Identity, Owner, User};
@@ -29,8 +28,9 @@ impl Account {
         let user = User { ids: Owner { user: id, group: id }, groups: Vec::new(), is_privileged: id == 0 };
         let mut account = Self { name, user, home: "/".to_owned() };
         let read = |path: &str| {
-            let path = layer?.find_file(OsStr::from_bytes(path.as_bytes()).as_ref())?;
-            Some(String::from_utf8_lossy(&fs::read(root::on_machine(&layer?.root, &path)).ok()?).into_owned())
+            let path = root::on_machine(&layer?.root, &layer?.find_file(path.as_ref())?);
+            note_file(&path);
+            Some(String::from_utf8_lossy(&fs::read(path).ok()?).into_owned())
         };
         let [users, groups] = ["/etc/passwd", "/etc/group"].map(|path| read(path).unwrap_or_default());
         let listed = |fields: &Vec<&str>| fields.len() > 5 && fields[2].parse() == Ok(id);

@@ -11,6 +11,7 @@ use samestep_provider_traits::{
 };
 
 use super::errors::number;
+use super::layer::MARKS;
 use super::tasks::Task;
 use super::{Date, World};
 use crate::linux::wire::{
@@ -108,7 +109,7 @@ impl<P: Providers> World<P> {
             DiskRequest::Unlink { path } => storage.remove(as_path(&path)).await?,
             DiskRequest::RemoveDirectory { path } => storage.remove_dir(as_path(&path)).await?,
             DiskRequest::SyncDirectory { path } => storage.sync_dir(as_path(&path)).await?,
-            DiskRequest::SyncAll => sync_all(storage).await?,
+            DiskRequest::SyncAll => sync_all(storage, self.layer.as_ref().map(|_| Path::new(MARKS))).await?,
         }
         Ok(DiskReply::Done)
     }
@@ -234,13 +235,14 @@ async fn check_absent(storage: &impl StorageProvider, path: &Path) -> io::Result
     }
 }
 
-async fn sync_all(storage: &impl StorageProvider) -> io::Result<()> {
+/// Skips the directory `durable`.
+async fn sync_all(storage: &impl StorageProvider, durable: Option<&Path>) -> io::Result<()> {
     let mut directories = vec![PathBuf::new()];
     while let Some(directory) = directories.pop() {
         for entry in storage.list(&directory).await? {
             let path = directory.join(entry.name);
             match entry.kind {
-                FileKind::Directory => directories.push(path),
+                FileKind::Directory if Some(&*path) != durable => directories.push(path),
                 FileKind::File => storage.open(&path, OpenOptions::read_only()).await?.sync_all().await?,
                 _ => {}
             }

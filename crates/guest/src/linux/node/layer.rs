@@ -1,8 +1,8 @@
 //! The node's disk as the writable layer over a root directory.
 //!
 //! An entry of the root is *copied up* before its first change. The copy is durable and takes no time, as if the disk
-//! had always had it, so a crash treats the change like any other. A durable *mark* then hides the root's entry for
-//! good. The mark of a directory leaves the root's entries in it visible, until each has its own.
+//! had always had it, so a crash treats the change like any other. A durable *mark* then hides the root's
+//! entry permanently. The mark of a directory leaves the root's entries in it visible, until each has its own.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -169,9 +169,10 @@ impl Layer {
     }
 }
 
-/// Programs cannot reach the disk's `proc`.
 fn mark_of(path: &[u8]) -> PathBuf {
-    Path::new("proc/copied-up").join(OsStr::from_bytes(path))
+    Path::new(MARKS).join(OsStr::from_bytes(path))
 }
 
+/// Executables cannot reach the disk's `proc`.
+pub(super) const MARKS: &str = "proc/copied-up";
 const LINKS_MAX: u32 = 40;

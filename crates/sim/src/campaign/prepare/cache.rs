@@ -10,6 +10,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 use std::{env, fs, io, process};
 
 use serde::{Deserialize, Serialize};
@@ -21,6 +22,7 @@ use crate::disk::{DiskImage, StoredTree};
 pub(super) struct Cache {
     binary: PathBuf,
     path: PathBuf,
+    opened: SystemTime,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -36,7 +38,7 @@ impl Cache {
         // Programs are found in `PATH`, and copied files in the working directory.
         let key = format!("{key:?} {:?}", (&binary, env::var_os("PATH"), env::current_dir()?));
         let name = format!("{:016x}", xxh3_64(key.as_bytes()));
-        Ok(Self { path: binary.with_file_name(DIRECTORY).join(name), binary })
+        Ok(Self { path: binary.with_file_name(DIRECTORY).join(name), binary, opened: SystemTime::now() })
     }
 
     /// `None` if the file is missing or corrupt, or an input has changed.
@@ -49,14 +51,22 @@ impl Cache {
 
     /// Returns the image as a later [`Self::load`] would, also if the file cannot be written.
     pub(super) fn store(&self, image: &DiskImage, inputs: BTreeSet<PathBuf>) -> DiskImage {
+        // The run may have read the older version of such a file.
+        let since_opened = self.opened..SystemTime::now();
+        let is_stale = inputs
+            .iter()
+            .filter_map(|path| changed(&path.metadata().ok()?))
+            .any(|it| since_opened.contains(&it));
         let inputs = inputs.into_iter().chain([self.binary.clone()]);
         let inputs = inputs.map(|path| (path.as_os_str().to_owned(), version(&path))).collect();
         let mut bytes = Vec::new();
         let header = Header { inputs, tree: image.store(&mut bytes) };
         let json = serde_json::to_vec(&header).expect("a header must have a form in JSON");
         let body = [&(json.len() as u64).to_le_bytes()[..], &json, &bytes].concat();
-        // The next process then prepares the image again.
-        let _is_written = self.replace(&[&xxh3_64(&body).to_le_bytes()[..], &body].concat());
+        if !is_stale {
+            // Without the file, the next process prepares the image again.
+            let _is_written = self.replace(&[&xxh3_64(&body).to_le_bytes()[..], &body].concat());
+        }
         DiskImage::load(header.tree, &bytes)
     }
 
@@ -79,17 +89,21 @@ fn decode(file: &[u8]) -> Option<(Header, &[u8])> {
 
 /// A text that changes with the entry at `path`, and with the target of a link there.
 fn version(path: &Path) -> String {
-    let describe = |found: fs::Metadata| {
-        #[cfg(unix)]
-        let changed = {
-            use std::os::unix::fs::MetadataExt;
-            (found.ino(), found.ctime(), found.ctime_nsec())
-        };
-        #[cfg(not(unix))]
-        let changed = found.modified().ok();
-        (found.len(), changed)
-    };
+    let describe = |found: fs::Metadata| (found.len(), changed(&found));
     format!("{:?}", [fs::symlink_metadata(path), fs::metadata(path)].map(|found| found.ok().map(describe)))
+}
+
+/// The time of the last change. Unlike the modification time, no tool can set it on Unix.
+fn changed(found: &fs::Metadata) -> Option<SystemTime> {
+    #[cfg(unix)]
+    {
+        use std::os::unix::fs::MetadataExt;
+        let time =
+            std::time::Duration::new(found.ctime().try_into().ok()?, found.ctime_nsec().try_into().ok()?);
+        SystemTime::UNIX_EPOCH.checked_add(time)
+    }
+    #[cfg(not(unix))]
+    found.modified().ok()
 }
 
 const DIRECTORY: &str = "samestep-disks";

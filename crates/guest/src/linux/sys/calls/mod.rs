@@ -19,7 +19,6 @@ mod processes;
 mod signals;
 mod threads;
 mod time;
-mod users;
 
 use std::io::Error;
 use std::sync::atomic::{AtomicBool, Ordering};

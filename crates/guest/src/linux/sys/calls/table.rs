@@ -4,9 +4,10 @@
 
 use super::fs::{attributes, entries, locks, open, shared, sync, watch};
 use super::handler::{Answer, Handler};
+use super::identity::users;
 use super::net::{messages, sockets};
 use super::processes::{clone, exec, exit, groups, pidfd, segments};
-use super::{descriptors, identity, io, memory, poll, signals, threads, time, users};
+use super::{descriptors, identity, io, memory, poll, signals, threads, time};
 use crate::linux::sys::machine::personality;
 
 macro_rules! table {

@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use super::arguments::{Flags, Ptr, Text, timespec};
+use super::identity::users;
 use super::time::{after, to_monotonic};
-use super::{unsupported, users};
+use super::unsupported;
 use crate::linux::kernel::{FutexWord, OUTSIDE, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, personality};

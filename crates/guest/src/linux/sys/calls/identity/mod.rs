@@ -1,6 +1,8 @@
-//! Calls about the limits of a process, and its machine.
+//! Calls about the user of a process, its limits and its machine.
 
 #![forbid(unsafe_code)]
+
+pub(super) mod users;
 
 use super::arguments::{Flags, Plain, Ptr};
 use super::time::read_clock;

@@ -1,43 +1,41 @@
 //! Calls about the ids and the capabilities of a process.
 
-#![forbid(unsafe_code)]
-
-use super::arguments::Ptr;
 use crate::linux::kernel::{Capability, Credentials, Ids};
 use crate::linux::process::with_kernel;
+use crate::linux::sys::calls::arguments::Ptr;
 use crate::linux::wire::Errno;
 
 /// Defines the calls for the user ids, or for the group ids.
 macro_rules! calls {
     ($kind:expr, $real:ident, $effective:ident, $get_all:ident, $set:ident, $set_two:ident, $set_all:ident, $set_fs:ident) => {
-        pub(super) fn $real() -> Result<u32, Errno> {
+        pub(crate) fn $real() -> Result<u32, Errno> {
             Ok($kind.ids().real)
         }
 
-        pub(super) fn $effective() -> Result<u32, Errno> {
+        pub(crate) fn $effective() -> Result<u32, Errno> {
             Ok($kind.ids().effective)
         }
 
-        pub(super) fn $get_all(real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<(), Errno> {
+        pub(crate) fn $get_all(real: Ptr<u32>, effective: Ptr<u32>, saved: Ptr<u32>) -> Result<(), Errno> {
             let ids = $kind.ids();
             real.write(ids.real)?;
             effective.write(ids.effective)?;
             saved.write(ids.saved)
         }
 
-        pub(super) fn $set(id: u32) -> Result<(), Errno> {
+        pub(crate) fn $set(id: u32) -> Result<(), Errno> {
             $kind.set(id)
         }
 
-        pub(super) fn $set_two(real: u32, effective: u32) -> Result<(), Errno> {
+        pub(crate) fn $set_two(real: u32, effective: u32) -> Result<(), Errno> {
             $kind.set_two(real, effective)
         }
 
-        pub(super) fn $set_all(real: u32, effective: u32, saved: u32) -> Result<(), Errno> {
+        pub(crate) fn $set_all(real: u32, effective: u32, saved: u32) -> Result<(), Errno> {
             $kind.set_all(real, effective, saved)
         }
 
-        pub(super) fn $set_fs(id: u32) -> Result<u32, Errno> {
+        pub(crate) fn $set_fs(id: u32) -> Result<u32, Errno> {
             Ok($kind.set_file_system(id))
         }
     };
@@ -45,7 +43,7 @@ macro_rules! calls {
 calls!(Kind::User, getuid, geteuid, getresuid, setuid, setreuid, setresuid, setfsuid);
 calls!(Kind::Group, getgid, getegid, getresgid, setgid, setregid, setresgid, setfsgid);
 
-pub(super) fn getgroups(capacity: i32, groups: Ptr<u32>) -> Result<usize, Errno> {
+pub(crate) fn getgroups(capacity: i32, groups: Ptr<u32>) -> Result<usize, Errno> {
     let own = with_credentials(|own| own.groups.clone());
     match usize::try_from(capacity) {
         Ok(0) => {}
@@ -57,7 +55,7 @@ pub(super) fn getgroups(capacity: i32, groups: Ptr<u32>) -> Result<usize, Errno>
     Ok(own.len())
 }
 
-pub(super) fn setgroups(count: u32, groups: Ptr<u32>) -> Result<(), Errno> {
+pub(crate) fn setgroups(count: u32, groups: Ptr<u32>) -> Result<(), Errno> {
     if !Kind::Group.is_privileged() {
         return Err(libc::EPERM);
     }
@@ -71,7 +69,7 @@ pub(super) fn setgroups(count: u32, groups: Ptr<u32>) -> Result<(), Errno> {
 }
 
 /// `header` has the version of the call, and a process. `sets` has the low halves of three sets, and then the high ones.
-pub(super) fn capget(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno> {
+pub(crate) fn capget(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno> {
     if let Err(errno) = check_version(header) {
         return sets.optional().map_or(Ok(()), |_| Err(errno));
     }
@@ -86,7 +84,7 @@ pub(super) fn capget(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno>
     sets.write([own.effective as u32, own.permitted as u32, own.inheritable as u32, 0, 0, 0])
 }
 
-pub(super) fn capset(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno> {
+pub(crate) fn capset(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno> {
     check_version(header)?;
     let words = sets.read()?;
     let [effective, permitted, inheritable] =
@@ -106,7 +104,7 @@ pub(super) fn capset(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno>
 }
 
 /// Answers the options of prctl(2) about capabilities, on a node with several users.
-pub(super) fn control(option: i32, value: u64) -> Option<Result<i32, Errno>> {
+pub(crate) fn control(option: i32, value: u64) -> Option<Result<i32, Errno>> {
     with_kernel(|kernel| kernel.node.identity.has_users).then_some(())?;
     with_credentials(|own| {
         let may_drop = own.has(Capability::SetPcap);

@@ -1,4 +1,6 @@
-//! Users of a disk, and access to its tree without an operation. Containers need both.
+//! Access to the tree of a disk without an operation, and the users of operations.
+
+pub(super) mod image;
 
 use std::io;
 use std::path::Path;

@@ -3,9 +3,9 @@
 use std::fmt;
 use std::sync::Arc;
 
-use super::tree::Tree;
-use super::tree::copy::ImageEntry;
-use super::{Disks, StoredTree};
+use crate::disk::tree::Tree;
+use crate::disk::tree::copy::ImageEntry;
+use crate::disk::{Disks, StoredTree};
 use crate::kernel::NodeId;
 
 /// The files of a disk, from which the servers of many runs start: see [`Node::disk`](crate::Node::disk).
