@@ -43,14 +43,15 @@ impl Container {
     ///
     /// The command shares the processes, locks, sockets and files of that program, and inherits its environment, user
     /// and working directory. It can override these three, and ignores its settings for the node, such as the root.
-    /// Its children outlive it.
+    /// Its [copies](Program::copy), [shares](Program::share) and children stay on the node.
     ///
     /// If the node crashes or its last program ends, the status is that of SIGKILL. Dropping the future kills the
     /// command.
     ///
     /// # Errors
     ///
-    /// [`RunError`] if the command cannot start, or fails in another way than by an exit code or a signal.
+    /// [`RunError`] if the command cannot start, or fails in another way than by an exit code or a signal. In
+    /// `samestep-sim`, a command that cannot start also fails the run.
     pub async fn exec(&self, command: Program) -> Result<Output, RunError> {
         check_support()?;
         let mut job = command.into_command()?;

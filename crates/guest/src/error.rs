@@ -116,7 +116,8 @@ pub enum RunError {
         /// The reason.
         source: io::Error,
     },
-    /// The file of [`Program::executable`](crate::Program::executable) is missing, or cannot be run.
+    /// The file of [`Program::executable`](crate::Program::executable) is missing or cannot be run, or the program
+    /// has a setting that its node cannot have.
     #[error("{path:?} cannot be run on a simulated node: {reason}")]
     Executable {
         /// The path or name that the test gave.

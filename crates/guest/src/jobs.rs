@@ -11,6 +11,8 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use samestep_provider_traits::simulator;
+
 use crate::error::RunError;
 use crate::settings::{Inherited, Output, Settings, Stop};
 
@@ -152,6 +154,11 @@ impl Attachment {
 
     /// Waits until a kernel runs.
     pub(crate) async fn kernel(&self) -> (Rc<Inbox>, Inherited) {
+        if self.running().is_none()
+            && let Some(simulator) = simulator::current()
+        {
+            simulator.note_error("`Container::exec` waits until a program with `Program::container` runs");
+        }
         poll_fn(|cx| {
             let Some(kernel) = self.running() else {
                 let mut waiters = self.waiters.borrow_mut();

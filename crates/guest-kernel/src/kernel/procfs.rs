@@ -64,8 +64,7 @@ impl Kernel {
     fn process_entry(&self, process: &Process, parts: &[&str], thread: Option<ThreadId>) -> Option<Entry> {
         let Process { id, parent, group, session, .. } = *process;
         let number = thread.map_or(id, ThreadId::number);
-        let name = thread.map(|thread| self.thread_name(thread)).filter(|name| !name.is_empty());
-        let name = name.map_or_else(|| process.name(), str::to_owned);
+        let name = self.command_name(process, thread);
         let (threads, pages) = (self.threads.of_process(id).count(), RESIDENT_KIB / 4);
         let (letter, state) = match process {
             Process { is_zombie: true, .. } => ('Z', "zombie"),
@@ -161,6 +160,16 @@ impl Kernel {
             }
             _ => return None,
         })
+    }
+
+    /// The name of a thread, or else of the process's first thread. Linux keeps 15 bytes of it.
+    fn command_name(&self, process: &Process, thread: Option<ThreadId>) -> String {
+        let first =
+            || self.threads.of_process(process.id).next().filter(|_| self.node.personality.has_processes);
+        let name =
+            thread.or_else(first).map(|thread| self.thread_name(thread)).filter(|name| !name.is_empty());
+        let name = name.map_or_else(|| process.name(), str::to_owned);
+        String::from_utf8_lossy(&name.as_bytes()[..name.len().min(15)]).into_owned()
     }
 
     /// A file with one value, or a directory above such files.

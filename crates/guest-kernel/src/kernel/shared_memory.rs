@@ -2,18 +2,17 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::wire::Owner;
+use crate::wire::Stat;
 
 /// A file that exists in memory alone.
 #[derive(Debug)]
 pub struct MemoryFile {
     /// A memfd of the machine.
     pub file: File,
-    pub inode: u64,
-    pub mode: u32,
-    pub owner: Owner,
+    /// Its length is not current.
+    pub status: Mutex<Stat>,
 }
 
 /// A segment of shmget(2).
@@ -33,6 +32,12 @@ pub struct SharedMemory {
     segments: BTreeMap<i32, Segment>,
     /// Number of objects that were ever created.
     created: u32,
+}
+
+impl MemoryFile {
+    pub fn status(&self) -> MutexGuard<'_, Stat> {
+        self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 impl Segment {

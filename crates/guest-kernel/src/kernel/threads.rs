@@ -49,10 +49,13 @@ pub enum Wakeup {
 
 /// The state that belongs to one thread.
 #[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent of each other")]
 pub struct Thread {
     pub process: u32,
     pub name: String,
     pub signals: ThreadSignals,
+    /// Whether the kernel accesses a file for itself, so that no permission applies.
+    pub is_privileged: bool,
     /// The processors that it may use, a bit for each. Only one thread runs at a time in any case.
     pub affinity: u64,
     pub nice: i32,
@@ -111,6 +114,7 @@ impl Threads {
             nice,
             cleared_word: 0,
             robust_list: 0,
+            is_privileged: false,
             has_slept: false,
             is_blocked: false,
             has_run: false,

@@ -22,8 +22,8 @@ pub use message::{
 pub use network::{Ends, Handle, Operation, Outcome};
 pub use personality::Personality;
 pub use storage::{
-    Attributes, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, NewEntry, OpenFlags,
-    RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,
+    Attributes, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, Mount, NewEntry,
+    OpenFlags, RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,
 };
 pub use strategy::{Odds, Strategy};
 pub use users::{Owner, User};

@@ -175,6 +175,7 @@ pub enum DiskReply {
 /// The fields of stat(2) that differ between files. Times count from 1970.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stat {
+    pub mount: Mount,
     pub file_type: FileType,
     pub inode: u64,
     pub length: u64,
@@ -185,6 +186,18 @@ pub struct Stat {
     pub created: Duration,
     /// `None` is [`Identity::owner`](super::Identity::owner).
     pub owner: Option<Owner>,
+}
+
+/// The file system of a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mount {
+    /// With the root directory, and the files of the machine.
+    #[default]
+    Disk,
+    /// `/dev`, `/proc` and `/sys`.
+    Kernel,
+    /// `/dev/shm`. Programs compare devices to find out whether a file needs a sync.
+    Memory,
 }
 
 /// A name, with the type and the inode number of its file.

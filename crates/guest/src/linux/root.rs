@@ -36,17 +36,17 @@ pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<St
         }
         found => found?,
     };
-    let (file_type, length, modified) = match found.file_type() {
-        kind if kind.is_dir() => (FileType::Directory, 0, 0),
-        kind if kind.is_symlink() => (FileType::Symlink, found.len(), 0),
-        kind if kind.is_file() => (FileType::Regular, found.len(), found.mtime().try_into().unwrap_or(0)),
+    let (file_type, length) = match found.file_type() {
+        kind if kind.is_dir() => (FileType::Directory, 0),
+        kind if kind.is_symlink() => (FileType::Symlink, found.len()),
+        kind if kind.is_file() => (FileType::Regular, found.len()),
         _ => return Ok(None),
     };
     // An ordinary user who unpacks an image owns all of its files.
     let mapped = |id: u32, top: u32| if id == top { 0 } else { id };
     let owner =
         Owner { user: mapped(found.uid(), root.owner.user), group: mapped(found.gid(), root.owner.group) };
-    let modified = Duration::from_secs(modified);
+    let modified = Duration::from_secs(found.mtime().try_into().unwrap_or(0));
     Ok(Some(Stat { length, modified, owner: Some(owner), ..own(file_type, found.mode() & 0o7777) }))
 }
 

@@ -71,15 +71,15 @@ fn output_reaches_its_writers_unchanged() {
 #[test]
 fn impossible_settings_are_refused() {
     require!(support());
-    let settings: [fn(Program) -> Program; 6] = [
+    let settings: [fn(Program) -> Program; 5] = [
         |program| program.cpus(0),
         |program| program.cpus(65),
         |program| program.user("a:b", 1),
         |program| program.user("ann", 0),
         |program| program.user("root", 1),
-        |program| program.kernel_release("6\n"),
     ];
     for set in settings {
-        assert!(failure(set(shell("true"))).contains("could not be started"));
+        assert!(failure(set(shell("true"))).contains("cannot be run on a simulated node"));
     }
+    assert!(failure(shell("true").kernel_release("6\n")).contains("could not be started"));
 }

@@ -4,6 +4,7 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use samestep_guest::{Program, RunError};
@@ -172,4 +173,31 @@ fn data_that_looks_like_rdrand_is_not_patched() {
     require!(support());
     let directory = tempfile::tempdir().unwrap();
     output(1, Program::executable(compile(directory.path(), "table", SOURCE, &[])));
+}
+
+#[test]
+fn a_process_has_the_name_by_which_it_was_started() {
+    require!(support());
+    let script = "ln -s /bin/sleep a-daemon-with-a-long-name; ./a-daemon-with-a-long-name 9 & sleep 1; cat /proc/$!/comm";
+    assert_eq!(output(1, shell(script)), ["a-daemon-with-a"]);
+}
+
+#[test]
+fn files_in_memory_can_be_touched_and_moved() {
+    require!(support());
+    let script = "set -e; cd /dev/shm; touch -d @7 a; chmod 640 a; chown 70 a; mv a b; stat -c '%n %Y %a %u' *; mv b /tmp";
+    assert_eq!(output(1, shell(script).user("root", 0)), ["b 7 640 70"]);
+}
+
+#[test]
+fn a_loop_of_calls_that_never_wait_lets_other_threads_run() {
+    child::enter(|| {
+        static IS_SET: AtomicBool = AtomicBool::new(false);
+        std::thread::spawn(|| IS_SET.store(true, Ordering::Relaxed));
+        assert!((0..300_000).any(|_| call!(SYS_getppid).is_ok() && IS_SET.load(Ordering::Relaxed)));
+    });
+    require!(support());
+    for seed in 0..2 {
+        output(seed, itself());
+    }
 }

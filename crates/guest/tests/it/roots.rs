@@ -154,7 +154,7 @@ fn an_ordinary_user_has_the_permissions_and_groups_of_the_root() {
     let lines = output(1, inside(&root_with(FILES), SCRIPT).user("app", 70).current_dir("/srv"));
     assert_eq!(lines, ["71 80", "/home/app", "0", "70", "70"]);
     let error = failure(inside(&root_with(FILES), "true").user("app", 72));
-    assert!(format!("{error:?}").contains("process"), "{error}");
+    assert!(error.contains("gives app the id 70, not 72"), "{error}");
 }
 
 #[test]
@@ -203,4 +203,17 @@ fn the_executable_is_found_on_the_node() {
     assert_eq!(output(1, program("tool").share("/usr").env("PATH", "/nowhere:/app")), ["/app/tool"]);
     assert!(failure(program("tool")).contains("no directory of the node's PATH has it"));
     assert!(failure(shell("true").root(root.path().join("app/tool"))).contains("app/tool"));
+}
+
+#[test]
+fn a_copy_or_a_working_directory_that_cannot_be_there_is_refused() {
+    require!(support());
+    let root = root_with("mkdir directory; touch file");
+    let program = || inside(&root, "true");
+    let copy = |to: &str| program().copy(root.path().join("file"), to);
+    for program in
+        [copy("/directory"), copy("/file/below"), copy("/dev/shm/file"), program().current_dir("/file")]
+    {
+        assert!(failure(program).contains("could not be set up"));
+    }
 }

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use samestep_provider_traits::simulator::{Contents, Inodes, User};
-use samestep_provider_traits::{Attributes, DirEntry, Metadata, Space, TimeProvider};
+use samestep_provider_traits::{Attributes, DirEntry, FileKind, Metadata, Space, TimeProvider};
 
 use super::tree::{NodeId, Tree};
 use crate::MemoryTimeProvider;
@@ -157,6 +157,15 @@ impl Inodes for DirectDisk {
 
     fn list(&self, path: &Path) -> Vec<DirEntry> {
         self.0.inspect(|tree| tree.list(path)).unwrap_or_default()
+    }
+
+    fn has_bytes(&self, path: &Path, bytes: &[u8]) -> bool {
+        let has = |tree: &Tree, node| tree.metadata(node).kind == FileKind::File && tree.bytes(node) == bytes;
+        self.0.inspect(|tree| Ok(has(tree, tree.find(path)?))).unwrap_or(false)
+    }
+
+    fn was_preloaded(&self, path: &Path) -> bool {
+        self.0.state.borrow().tree.preloaded.contains(path)
     }
 
     fn preload(&self, path: &Path, contents: Contents<'_>, attributes: Attributes) -> io::Result<()> {

@@ -13,6 +13,10 @@ pub trait Inodes {
     fn metadata(&self, path: &Path) -> Option<Metadata>;
     /// The entries of the directory at `path`, if there is one.
     fn list(&self, path: &Path) -> Vec<DirEntry>;
+    /// Whether `path` is a regular file with these bytes.
+    fn has_bytes(&self, path: &Path, bytes: &[u8]) -> bool;
+    /// Whether `path` was preloaded since the disk was new or wiped.
+    fn was_preloaded(&self, path: &Path) -> bool;
     /// Has the contract of [`preload`](crate::StorageProvider::preload).
     fn preload(&self, path: &Path, contents: Contents<'_>, attributes: Attributes) -> io::Result<()>;
 }

@@ -207,6 +207,14 @@ impl Inodes for DirectDisk {
         self.0.node.map(|node| enter(self.0.world, |core| core.disks.list(node, path))).unwrap_or_default()
     }
 
+    fn has_bytes(&self, path: &Path, bytes: &[u8]) -> bool {
+        self.0.node.is_some_and(|node| enter(self.0.world, |core| core.disks.has_bytes(node, path, bytes)))
+    }
+
+    fn was_preloaded(&self, path: &Path) -> bool {
+        self.0.node.is_some_and(|node| enter(self.0.world, |core| core.disks.was_preloaded(node, path)))
+    }
+
     fn preload(&self, path: &Path, contents: Contents<'_>, attributes: Attributes) -> io::Result<()> {
         let BootId { world, node, boot, .. } = self.0;
         let (node, path) = (node.ok_or_else(no_disk)?, relative_path(path)?);

@@ -22,7 +22,7 @@ mod tests;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use crate::wire::{Errno, Event, FileType, Handle, NodeConfig, Operation, Outcome, Stat, Stream};
+use crate::wire::{Errno, Event, FileType, Handle, Mount, NodeConfig, Operation, Outcome, Stat, Stream};
 use epoll::Epoll;
 use event::EventCounter;
 use inotify::Inotify;
@@ -199,7 +199,7 @@ impl Files {
             Kind::Socket(_) => (FileType::Socket, 0o777, id.inode()),
             _ => (FileType::Anonymous, 0o600, id.inode()),
         };
-        Stat { file_type, inode, mode, links: 1, ..Stat::default() }
+        Stat { mount: Mount::Kernel, file_type, inode, mode, links: 1, ..Stat::default() }
     }
 
     /// The flags of `F_GETFL`.

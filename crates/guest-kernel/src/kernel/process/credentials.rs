@@ -40,6 +40,7 @@ pub enum Capability {
     Chown = 0,
     DacOverride = 1,
     Fowner = 3,
+    Fsetid = 4,
     Kill = 5,
     SetGid = 6,
     SetUid = 7,

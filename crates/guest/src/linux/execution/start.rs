@@ -56,13 +56,14 @@ impl<P: Providers> Setup<P> {
             return Err(RunError::Setup { path: path.clone(), source });
         }
         if has_container && !personality.has_processes {
-            return Err(invalid(
+            return Err(refused(
+                settings,
                 "a function cannot have a `Container`: use `Program::executable`".to_owned(),
             ));
         }
         let inodes = providers.storage().inodes();
         if wants_users(settings) && inodes.is_none() {
-            return Err(invalid(
+            return Err(refused(settings,
                 "this storage provider cannot store owners, which a root directory and the user root need: use that of \
                  samestep-sim or samestep-memory-providers, without a wrapper"
                     .to_owned(),
@@ -72,8 +73,10 @@ impl<P: Providers> Setup<P> {
         let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
         let root = settings.root.as_deref().map(root_directory).transpose()?;
         let layer = root.zip(inodes).map(|(root, inodes)| Rc::new(Layer::new(root, inodes, date)));
-        let account = Account::new(settings.user.as_ref(), layer.as_deref()).map_err(invalid)?;
-        let identity = Identity { has_users, ..identity(settings, account).map_err(invalid)? };
+        let account =
+            Account::new(settings.user.as_ref(), layer.as_deref()).map_err(|it| refused(settings, it))?;
+        let identity =
+            Identity { has_users, ..identity(settings, account).map_err(|it| refused(settings, it))? };
         host.name = settings.host_name.clone().unwrap_or(host.name);
         let node =
             Node::new(providers.clone(), date, layer.clone(), identity.owner, settings.on_request.clone());
@@ -93,11 +96,14 @@ impl<P: Providers> Setup<P> {
         if count > ARGUMENTS_MAX {
             return Err(RunError::TooManyArguments { count, limit: ARGUMENTS_MAX });
         }
-        check_texts(settings).map_err(invalid)?;
+        check_texts(settings)
+            .map_err(|it| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, it)))?;
         let own = settings.with_inherited();
-        let account = Account::new(own.user.as_ref(), self.layer.as_deref()).map_err(invalid)?;
+        let account =
+            Account::new(own.user.as_ref(), self.layer.as_deref()).map_err(|it| refused(settings, it))?;
         if !self.identity.has_users && account.user.ids != self.identity.owner {
-            return Err(invalid(
+            return Err(refused(
+                settings,
                 "this storage provider cannot store owners, so a command cannot have another user".into(),
             ));
         }
@@ -116,9 +122,10 @@ impl<P: Providers> Setup<P> {
                 self.executable(found.map_or_else(|| name.clone(), |it| it.path), &environment, member)
             }
         };
-        let directory = self.node.prepare_disk(&own.directory, &settings.copies).await?;
+        let directory = self.node.prepare_disk(&own.directory, &settings.copies, member.is_command).await?;
         if container.is_some_and(|container| !container.attach(inbox, own)) {
-            return Err(invalid(
+            return Err(refused(
+                settings,
                 "the `Container` belongs to another running node: create one for each node".into(),
             ));
         }
@@ -200,15 +207,19 @@ fn root_directory(path: &Path) -> Result<RootDirectory, RunError> {
         let top = path.metadata()?;
         Ok(RootDirectory { path: into_bytes(path), owner: Owner { user: top.uid(), group: top.gid() } })
     });
-    found.map_err(|source| RunError::Setup { path: path.to_owned(), source })
+    found.map_err(|error| {
+        let source =
+            io::Error::new(error.kind(), format!("`Program::root` needs a readable directory: {error}"));
+        RunError::Setup { path: path.to_owned(), source }
+    })
 }
 
 fn into_bytes(path: PathBuf) -> Vec<u8> {
     path.into_os_string().into_vec()
 }
 
-fn invalid(message: String) -> RunError {
-    RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, message))
+fn refused(settings: &Settings, reason: String) -> RunError {
+    RunError::Executable { path: settings.arguments[0].clone().into(), reason }
 }
 
 /// Refuses the texts that no process can have, as the standard library does for commands.

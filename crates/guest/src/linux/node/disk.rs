@@ -15,8 +15,8 @@ use super::layer::MARKS;
 use super::tasks::Task;
 use super::{Date, World};
 use crate::linux::wire::{
-    Attributes, DiskReply, DiskRequest, FileType, Handle, NewEntry, OpenFlags, Operation, Outcome, Owner,
-    Stat, User, inode_by_name,
+    Attributes, DiskReply, DiskRequest, FileType, Handle, Mount, NewEntry, OpenFlags, Operation, Outcome,
+    Owner, Stat, User, inode_by_name,
 };
 
 impl<P: Providers> World<P> {
@@ -147,6 +147,7 @@ impl<P: Providers> World<P> {
         let is_directory = metadata.kind == FileKind::Directory;
         let time = |time: Option<_>| self.date.to_program(time.unwrap_or(self.date.node));
         let mut stat = Stat {
+            mount: Mount::Disk,
             file_type: file_type(metadata.kind),
             inode: metadata.id.unwrap_or(inode),
             length: if is_directory { 0 } else { metadata.len },

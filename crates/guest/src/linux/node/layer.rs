@@ -69,8 +69,15 @@ impl Layer {
     }
 
     /// Resolves the root's links in a path, and copies up its directories. [`Self::scan`] marks them.
-    pub(super) fn prepare(&self, path: &Path, follows_last: bool) -> io::Result<PathBuf> {
-        let (path, entries) = self.resolve(path, follows_last)?;
+    pub(super) fn prepare(&self, path: &Path, is_directory: bool) -> io::Result<PathBuf> {
+        let (path, entries) = self.resolve(path, is_directory)?;
+        if let Some((last, stat)) = entries.last() {
+            match (is_directory || *last != path, stat.file_type == FileType::Directory) {
+                (true, false) => return Err(io::Error::from_raw_os_error(libc::ENOTDIR)),
+                (false, true) => return Err(io::Error::from_raw_os_error(libc::EISDIR)),
+                _ => {}
+            }
+        }
         for (directory, stat) in entries.iter().filter(|(_, stat)| stat.file_type == FileType::Directory) {
             self.copy(directory, *stat, None)?;
         }

@@ -1,14 +1,16 @@
 //! The files that are on the disk before the program's first start.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Component, Path, PathBuf};
 
-use samestep_provider_traits::{Providers, StorageProvider, simulator};
+use samestep_provider_traits::{FileKind, Providers, StorageProvider, simulator};
 
 use super::Node;
 use crate::error::RunError;
+use crate::linux::kernel::image::MOUNTS;
 
 impl<P: Providers> Node<P> {
     /// Creates the working directory, and copies files of the machine: each from a path to one on the node. Returns the
@@ -17,12 +19,17 @@ impl<P: Providers> Node<P> {
         &self,
         directory: &Path,
         copies: &[(PathBuf, PathBuf)],
+        is_command: bool,
     ) -> Result<PathBuf, RunError> {
         let failed = |path: &Path| {
             let path = path.to_owned();
             move |source| RunError::Setup { path, source }
         };
-        let (storage, shares) = (self.world.providers.storage(), self.shares());
+        let mut shares = self.shares();
+        // Only executables have shares or a root directory, and they cannot reach these paths of the disk.
+        if !shares.is_empty() || self.world.layer.is_some() {
+            shares.extend(MOUNTS.map(|mount| Path::new("/").join(mount)));
+        }
         let on_machine = |path: &Path| {
             Some(Path::new("/").join(path)).filter(|path| shares.iter().any(|it| path.starts_with(it)))
         };
@@ -34,23 +41,54 @@ impl<P: Providers> Node<P> {
         };
         let directory = resolve(&on_disk(directory), true)?;
         if !directory.as_os_str().is_empty() && on_machine(&directory).is_none() {
-            storage.preload(&directory, None, DIRECTORY_MODE).await.map_err(failed(&directory))?;
+            self.preload(&directory, None, DIRECTORY_MODE, is_command).await.map_err(failed(&directory))?;
         }
         let mut left: Vec<_> =
             copies.iter().map(|(from, to)| (from.clone(), on_disk(&directory.join(to)))).collect();
-        // A later copy to the same path wins, because the first to be preloaded stays.
+        // A later copy to the same path wins.
+        let mut done = BTreeSet::new();
         while let Some((from, to)) = left.pop() {
             if let Some(hidden) = on_machine(&to) {
                 return Err(failed(&hidden)(io::Error::other(
-                    "the machine's own files are there: copy to another directory",
+                    "the files of the machine or of the kernel are there: copy to another directory",
                 )));
             }
             simulator::current().inspect(|simulator| simulator.note_file(&from));
             let (contents, mode) = read(&from, &to, &mut left).map_err(failed(&from))?;
             let to = resolve(&to, contents.is_none())?;
-            storage.preload(&to, contents, mode).await.map_err(failed(&to))?;
+            if done.insert(to.clone()) {
+                self.preload(&to, contents, mode, is_command).await.map_err(failed(&to))?;
+            }
         }
         Ok(on_machine(&directory).unwrap_or(directory))
+    }
+
+    /// If the disk keeps another entry, a command fails. A program gets a warning, unless the entry is its own change.
+    async fn preload(
+        &self,
+        path: &Path,
+        contents: Option<Vec<u8>>,
+        mode: u32,
+        is_command: bool,
+    ) -> io::Result<()> {
+        let storage = self.world.providers.storage();
+        let Some(disk) = storage.inodes().filter(|disk| is_command || !disk.was_preloaded(path)) else {
+            return storage.preload(path, contents, mode).await;
+        };
+        storage.preload(path, contents.clone(), mode).await?;
+        let is_there = match contents {
+            Some(bytes) => disk.has_bytes(path, &bytes),
+            None => disk.metadata(path).is_some_and(|found| found.kind != FileKind::File),
+        };
+        let text = "the node has another entry at this path, or has removed one there: choose another path";
+        if is_command && !is_there {
+            return Err(io::Error::other(text));
+        }
+        if !is_there {
+            let text = format!("the test did not add /{}, because {text}", path.display());
+            self.world.providers.warn(&text, &text);
+        }
+        Ok(())
     }
 }
 

@@ -22,6 +22,8 @@ thread_local! {
     pub(super) static SKIPS_LEFT: Cell<u32> = const { Cell::new(0) };
     /// Skipped allocations that the clock has not counted yet.
     static SKIPPED: Cell<u32> = const { Cell::new(0) };
+    /// System calls of the running thread since another one could last have taken over.
+    static UNINTERRUPTED_CALLS: Cell<u32> = const { Cell::new(0) };
 }
 
 /// Allocations of a single thread that the clock has not counted yet.
@@ -121,13 +123,21 @@ pub(crate) fn end_call() {
     if let Some(until) = until {
         pass_time(until);
     }
-    if until.is_some() || signal.is_some() {
+    // A loop around calls that are no preemption points must not starve the other threads.
+    UNINTERRUPTED_CALLS.set(UNINTERRUPTED_CALLS.get().saturating_add(1));
+    let is_overdue =
+        UNINTERRUPTED_CALLS.get() >= UNINTERRUPTED_CALLS_MAX && with_kernel(|kernel| kernel.has_ready());
+    if is_overdue {
+        preempt();
+    }
+    if until.is_some() || signal.is_some() || is_overdue {
         handle_signals();
     }
 }
 
 /// Counts a unit of work, and lets another thread run if the seed preempts the calling one here.
 pub(crate) fn maybe_preempt() {
+    UNINTERRUPTED_CALLS.set(0);
     let (until, is_preempted, may_give_way) = with(|process| {
         let until = process.work();
         let kernel = process.decided_kernel();
@@ -228,6 +238,7 @@ pub(super) fn switch(me: ThreadId) {
 
 /// The next thread to run. The node waits if none can.
 fn choose(me: ThreadId) -> ThreadId {
+    UNINTERRUPTED_CALLS.set(0);
     loop {
         match with(|process| process.decided_kernel().choose()) {
             Next::Run(thread) => return thread,
@@ -325,3 +336,5 @@ impl Process {
         until
     }
 }
+
+const UNINTERRUPTED_CALLS_MAX: u32 = 100_000;

@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use libc::{MAP_PRIVATE, MAP_SHARED, PROT_READ, PROT_WRITE};
@@ -10,7 +10,7 @@ use libc::{MAP_PRIVATE, MAP_SHARED, PROT_READ, PROT_WRITE};
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with, peek, poke};
 
-conformance!(read_only, writable, growing, anonymous);
+conformance!(read_only, writable, growing, anonymous, persistent_memory);
 
 fn map(file: &File, length: i64, protection: i32, flags: i32) -> io::Result<i64> {
     call!(SYS_mmap, 0, length, protection, flags, fd(file), 0)
@@ -95,4 +95,12 @@ fn anonymous(report: &mut Report, _: &Path) {
         "barriers",
         call!(SYS_membarrier, 0).map(|all| all & i64::from(libc::MEMBARRIER_CMD_PRIVATE_EXPEDITED)),
     );
+}
+
+/// A database that gets such a mapping, or finds its log on the device of `/dev/shm`, skips its syncs.
+fn persistent_memory(report: &mut Report, _: &Path) {
+    let file = file_with("log", &[0; 4096]);
+    report.add("MAP_SYNC", map(&file, 4096, PROT_READ, libc::MAP_SHARED_VALIDATE | libc::MAP_SYNC));
+    let device = |path| fs::metadata(path).unwrap().dev();
+    report.fact("devices", ["/dev/shm", "/proc"].map(|path| device(path) == device("log")));
 }

@@ -80,7 +80,7 @@ fn permissions_follow_the_owner_the_group_and_the_sticky_bit() {
             for (user, groups) in [(0, &[][..]), (70, &[81]), (71, &[80, 81]), (71, &[])] {
                 for (name, operation) in OPERATIONS {
                     fs::create_dir("d").and_then(|()| fs::write("d/f", "")).unwrap();
-                    give("d/f", 70, 80, if name == "truncate" { file & 0o777 } else { file });
+                    give("d/f", 70, 80, file);
                     give("d", 70, 80, directory);
                     let case = format!("{name} by {user} in {groups:?} with {directory:o} and {file:o}");
                     report.add(&case, acting_as(user, user, groups, operation));
@@ -153,7 +153,7 @@ fn signals_sockets_and_execve_check_the_user() {
         report.fact("peer", &peer[1..]);
 
         fs::copy("/usr/bin/id", "id").unwrap();
-        give("id", 70, 80, 0o750);
+        give("id", 70, 80, 0o710);
         for group in [80, 81] {
             report.add(
                 "execute",

@@ -30,7 +30,7 @@ pub(super) struct Tree {
     capacity_bytes: u64,
     /// Renames between two directories, neither of which was synced since.
     moves: Vec<Move>,
-    preloaded: BTreeSet<PathBuf>,
+    pub(super) preloaded: BTreeSet<PathBuf>,
     /// The wall clock, for time stamps.
     pub(super) now: SystemTime,
     /// The user of the current operation.

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use samestep_provider_traits::simulator::{Contents, User};
-use samestep_provider_traits::{Attributes, DirEntry, Metadata};
+use samestep_provider_traits::{Attributes, DirEntry, FileKind, Metadata};
 
 use super::tree::Tree;
 use super::{Disks, is_gone};
@@ -35,6 +35,22 @@ impl Disks {
 
     pub(crate) fn list(&mut self, node: NodeId, path: &Path) -> Vec<DirEntry> {
         self.as_root(node, |tree| tree.list(path).unwrap_or_default())
+    }
+
+    pub(crate) fn has_bytes(&mut self, node: NodeId, path: &Path, bytes: &[u8]) -> bool {
+        self.as_root(node, |tree| {
+            let is_candidate =
+                |found: Metadata| found.kind == FileKind::File && found.len == bytes.len() as u64;
+            tree.find(path).ok().filter(|inode| is_candidate(tree.metadata(*inode))).is_some_and(|inode| {
+                let mut found = vec![0; bytes.len()];
+                tree.file(inode).contents.read(0, &mut found);
+                found == bytes
+            })
+        })
+    }
+
+    pub(crate) fn was_preloaded(&self, node: NodeId, path: &Path) -> bool {
+        self.nodes[node.0 as usize].tree.preloaded.contains(path)
     }
 
     /// Adds a durable entry at the wall-clock time `now`.

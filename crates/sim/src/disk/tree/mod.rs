@@ -39,7 +39,7 @@ pub(super) struct Tree {
     /// Whether a removed directory is still kept.
     has_removed_dirs: bool,
     exchange_count: u64,
-    preloaded: BTreeSet<PathBuf>,
+    pub(super) preloaded: BTreeSet<PathBuf>,
     /// The node's wall clock, for time stamps.
     pub(super) now: SystemTime,
     /// The user of the current operation.

@@ -46,6 +46,10 @@ pub(super) fn mmap(
         return map(Request { flags: flags.0 | libc::MAP_ANONYMOUS, ..request }, source, None);
     };
     let named = contents::snapshot(file).map_err(|_| libc::ENODEV)?;
+    // With this flag, a store is durable without msync(2). Only persistent memory has that.
+    if flags.has(libc::MAP_SYNC) {
+        return Err(libc::EOPNOTSUPP);
+    }
     let map_file = |descriptor, on_machine, file| {
         let name = Resolved::of_open_file(named.path.clone()).absolute().into();
         let source =

@@ -4,13 +4,15 @@ use std::time::Duration;
 
 use super::contents::{self, SECTOR_BYTES};
 use super::path::{Follow, Path, Resolved};
-use super::users::{check_access, has_users};
-use super::{ask, ask_file};
+use super::users::{check_access, has_users, without_set_id_bits};
+use super::{ask, ask_file, shared};
 use crate::linux::kernel::{Capability, Contents, Ids};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Plain, Ptr, Text};
 use crate::linux::sys::calls::waiting::holding;
-use crate::linux::wire::{Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Owner, Stat};
+use crate::linux::wire::{
+    Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Mount, Owner, Stat,
+};
 
 pub(crate) fn stat(path: Text, status: Ptr<libc::stat>) -> Result<(), Errno> {
     newfstatat(Fd::CWD, path, status, Flags::default())
@@ -33,7 +35,7 @@ pub(crate) fn newfstatat(
     let stat = Subject::new(directory, path, flags)?.stat()?;
     let time = |time: Duration| (time.as_secs().cast_signed(), time.subsec_nanos().into());
     let mut fields = libc::stat::zeroed();
-    (fields.st_dev, fields.st_ino, fields.st_nlink) = (libc::makedev(DEVICE, 0), stat.inode, stat.links);
+    (fields.st_dev, fields.st_ino, fields.st_nlink) = (device(stat), stat.inode, stat.links);
     (fields.st_mode, fields.st_uid, fields.st_gid) =
         (stat.file_type as u32 | stat.mode, owner(stat).user, owner(stat).group);
     (fields.st_size, fields.st_blocks) = (stat.length.cast_signed(), sectors(stat).cast_signed());
@@ -54,7 +56,8 @@ pub(crate) fn statx(
     let stat = Subject::new(directory, path, flags)?.stat()?;
     let mut fields = libc::statx::zeroed();
     fields.stx_mask = libc::STATX_BASIC_STATS | libc::STATX_BTIME | libc::STATX_DIOALIGN;
-    (fields.stx_dev_major, fields.stx_ino, fields.stx_nlink) = (DEVICE, stat.inode, stat.links as u32);
+    (fields.stx_dev_major, fields.stx_dev_minor) = (libc::major(device(stat)), libc::minor(device(stat)));
+    (fields.stx_ino, fields.stx_nlink) = (stat.inode, stat.links as u32);
     (fields.stx_mode, fields.stx_uid, fields.stx_gid) =
         ((stat.file_type as u32 | stat.mode) as u16, owner(stat).user, owner(stat).group);
     (fields.stx_size, fields.stx_blocks, fields.stx_blksize) = (stat.length, sectors(stat), BLOCK_BYTES);
@@ -142,12 +145,7 @@ pub(crate) fn fchownat(directory: Fd, path: Text, user: u32, group: u32, flags: 
     if [user, group] != [Ids::UNCHANGED; 2] && !may_choose && !own.has(Capability::Chown) {
         return Err(libc::EPERM);
     }
-    let set_id_bits = match stat.file_type {
-        FileType::Directory => 0,
-        _ if stat.mode & libc::S_IXGRP == 0 => libc::S_ISUID,
-        _ => libc::S_ISUID | libc::S_ISGID,
-    };
-    let mode = (stat.mode & set_id_bits != 0).then_some(stat.mode & !set_id_bits);
+    let mode = without_set_id_bits(stat);
     if !has_users() || (new == old && mode.is_none()) {
         return Ok(());
     }
@@ -271,7 +269,10 @@ impl Subject {
                 if let Some(fd) = path.descriptor() {
                     return Self::Open(fd).change(attributes);
                 }
-                by_path(&path)?;
+                match shared::find(&path) {
+                    Ok(memory) => apply(attributes, &mut memory.status()),
+                    Err(_) => _ = by_path(&path)?,
+                }
                 (stat, path.path)
             }
             Self::Open(fd) => {
@@ -281,6 +282,10 @@ impl Subject {
                 holding(file, || {
                     match named.contents {
                         Contents::Disk(handle) => ask_file(handle, FileRequest::SetAttributes(attributes))?,
+                        Contents::Memory(ref memory) => {
+                            apply(attributes, &mut memory.status());
+                            DiskReply::Done
+                        }
                         _ if named.is_removed_directory() => DiskReply::Done,
                         _ => by_path(&Resolved::of_open_file(named.path.clone()))?,
                     };
@@ -316,10 +321,17 @@ fn owner(stat: Stat) -> Owner {
     with_kernel(|kernel| kernel.owner_of(stat))
 }
 
+/// The numbers are those of `/proc/self/mountinfo`.
+fn device(stat: Stat) -> libc::dev_t {
+    match stat.mount {
+        Mount::Disk => libc::makedev(254, 0),
+        Mount::Kernel => libc::makedev(0, 1),
+        Mount::Memory => libc::makedev(0, 2),
+    }
+}
+
 fn sectors(stat: Stat) -> u64 {
     if stat.file_type == FileType::Regular { stat.length.div_ceil(SECTOR_BYTES) } else { 0 }
 }
 
 const BLOCK_BYTES: u32 = 4096;
-/// The major number of the disk, as in `/proc/self/mountinfo`.
-const DEVICE: u32 = 254;

@@ -4,14 +4,14 @@ use std::os::fd::RawFd;
 use std::os::unix::fs::FileExt;
 
 use super::path::Resolved;
-use super::{ask, ask_file, into_stat, shared};
+use super::{ask, ask_file, into_stat, shared, users};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, FileId, MemoryFile, NamedFile};
 use crate::linux::process::{PageCache, with_files, with_page_caches};
 use crate::linux::sys::calls::arguments::{Buffers, IoVec};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::calls::waiting::holding;
-use crate::linux::wire::{DiskReply, DiskRequest, Errno, FileRequest, Handle, SeekFrom, Stat};
+use crate::linux::wire::{Attributes, DiskReply, DiskRequest, Errno, FileRequest, Handle, SeekFrom, Stat};
 
 pub(crate) fn read(file: FileId, buffers: &[IoVec], offset: Option<u64>) -> Result<usize, Errno> {
     let named = snapshot(file)?;
@@ -84,6 +84,11 @@ pub(crate) fn write(
     let bytes = buffers.gather()?;
     if bytes.length() == 0 {
         return Ok(0);
+    }
+    if let Some(mode) = users::mode_after_change(named.stat) {
+        return holding(file, || {
+            set_mode(file, handle, mode).and_then(|()| write(file, buffers, offset, status))
+        });
     }
     let version = with_cache(&named, |cache| Ok(cache.version()))?.flatten();
     let request = FileRequest::Write { offset, appends, syncs, bytes: bytes.copy()?.into() };
@@ -161,6 +166,9 @@ pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
         return memory.file.set_len(length).map_err(errno);
     }
     let handle = writable(&named)?;
+    if let Some(mode) = users::mode_after_change(named.stat) {
+        return holding(file, || set_mode(file, handle, mode).and_then(|()| truncate(file, length)));
+    }
     let limit = |length| {
         with_page_caches(|caches, _| caches.get(named.stat.inode).map(|cache| cache.set_limit(length)))
     };
@@ -224,6 +232,11 @@ fn writable_memory(file: &NamedFile) -> Option<&MemoryFile> {
         Contents::Memory(memory) if file.can_write() => Some(memory),
         _ => None,
     }
+}
+
+fn set_mode(file: FileId, handle: Handle, mode: u32) -> Result<(), Errno> {
+    ask_file(handle, FileRequest::SetAttributes(Attributes { mode: Some(mode), ..Attributes::default() }))?;
+    with_files(|files| files.named(file).map(|file| file.stat.mode = mode))
 }
 
 fn set_position(file: FileId, position: u64) -> Result<(), Errno> {

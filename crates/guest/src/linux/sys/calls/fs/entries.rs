@@ -7,6 +7,8 @@ use super::users::check_sticky;
 use super::{ask, open, shared};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
+use crate::linux::sys::calls::unsupported;
+use crate::linux::sys::machine::personality;
 use crate::linux::wire::{DiskRequest, Errno, FileType, NewEntry, Stat};
 
 pub(crate) fn mkdir(path: Text, mode: Mode) -> Result<(), Errno> {
@@ -144,6 +146,11 @@ pub(crate) fn renameat2(
     let (from, to) = (Path::at(from_directory, from)?, Path::at(to_directory, to)?);
     resolve_all([(&from, Follow::No), (&to, Follow::No)], |paths| {
         paths.iter().try_for_each(check_sticky)?;
+        match paths.each_ref().map(shared::has) {
+            [true, true] if !exchanges => return shared::rename(&paths[0], &paths[1], replaces),
+            [true, false] | [false, true] => return Err(libc::EXDEV),
+            _ => {}
+        }
         let [moved, other] = paths.each_ref().map(stat_if_watching);
         let (from, to) = (paths[0].on_disk()?, paths[1].on_disk()?);
         let renames = [(&from[..], &to[..]), (&to, &from)];
@@ -174,6 +181,9 @@ pub(crate) fn renameat2(
 
 pub(crate) fn create(path: &Path, entry: &NewEntry) -> Result<(), Errno> {
     path.resolve(Follow::No, |resolved| {
+        if shared::has(resolved) && shared::find(resolved).is_err() && personality().is_installed {
+            return Err(unsupported("entries in /dev/shm other than regular files".to_owned(), libc::EROFS));
+        }
         let path = resolved
             .on_disk()
             .map_err(|errno| if resolved.lstat().is_ok() { libc::EEXIST } else { errno })?;

@@ -18,7 +18,7 @@ use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::machine::personality;
 use crate::linux::wire::{
-    DiskReply, DiskRequest, Errno, FileType, Owner, Report, Stack, Stat, inode_by_name,
+    DiskReply, DiskRequest, Errno, FileType, Mount, Owner, Report, Stack, Stat, inode_by_name,
 };
 
 /// A path as the program wrote it, and the directory at which it begins.
@@ -310,7 +310,12 @@ pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
             found => (FileType::Regular, 0o444, found.len()),
         },
     };
-    Ok(Stat { file_type, inode: inode_by_name(path), length, mode, links: 1, ..Stat::default() })
+    let mount = match path.split(|byte| *byte == b'/').nth(1) {
+        _ if path == b"/dev/shm" => Mount::Memory,
+        Some(b"dev" | b"proc" | b"sys") => Mount::Kernel,
+        _ => Mount::Disk,
+    };
+    Ok(Stat { mount, file_type, inode: inode_by_name(path), length, mode, links: 1, ..Stat::default() })
 }
 
 /// A file of the machine as an executable sees it. Devices, sockets and FIFOs would lead out of the node.

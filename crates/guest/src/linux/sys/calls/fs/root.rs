@@ -150,7 +150,9 @@ impl Root {
         let mut all = BTreeMap::new();
         let is_on_disk = self.find(path)?.is_none();
         // The root comes first, because another thread may copy an entry up while the disk answers.
-        all.extend(self.visible_entries(path).into_iter().map(|(name, it)| (name, (it.file_type, it.inode))));
+        all.extend(
+            self.visible_entries(path)?.into_iter().map(|(name, it)| (name, (it.file_type, it.inode))),
+        );
         if is_on_disk
             && let DiskReply::Entries(entries) =
                 ask_disk(DiskRequest::List { path: path.to_vec() }, user())?.0
@@ -171,7 +173,7 @@ impl Root {
     }
 
     /// The root's entries in a directory that have no mark. There are none unless the path leads to such a directory.
-    fn visible_entries(&self, path: &[u8]) -> BTreeMap<Vec<u8>, Stat> {
+    fn visible_entries(&self, path: &[u8]) -> Result<BTreeMap<Vec<u8>, Stat>, Errno> {
         let is_directory = |prefix: &[u8]| {
             mark(prefix)
                 .unwrap_or_else(|| self.look_up(prefix).is_some_and(|it| it.file_type == FileType::Directory))
@@ -182,7 +184,7 @@ impl Root {
             let path = join(path, &name);
             Some((name, self.look_up(&path).filter(|_| mark(&path).is_none())?))
         };
-        names.and_then(Result::ok).into_iter().flatten().filter_map(visible).collect()
+        Ok(names.transpose()?.into_iter().flatten().filter_map(visible).collect())
     }
 
     fn prepare_creation(&self, path: &[u8]) -> Result<(), Errno> {
@@ -200,7 +202,7 @@ impl Root {
 
     /// The disk must not take a directory for empty while the root has entries in it.
     fn prepare_removal(&self, path: &[u8]) -> Result<(), Errno> {
-        if self.visible_entries(path).is_empty() { self.copy_up(path) } else { Err(libc::ENOTEMPTY) }
+        if self.visible_entries(path)?.is_empty() { self.copy_up(path) } else { Err(libc::ENOTEMPTY) }
     }
 
     fn copy_up_tree(&self, path: &[u8]) -> Result<(), Errno> {

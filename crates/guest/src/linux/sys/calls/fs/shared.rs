@@ -10,7 +10,7 @@ use crate::linux::kernel::{Contents, MemoryFile, NamedFile};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::{Flags, Text};
 use crate::linux::sys::calls::{errno, install};
-use crate::linux::wire::{Errno, FileType, Stat};
+use crate::linux::wire::{Errno, FileType, Mount, Stat};
 
 pub(crate) fn memfd_create(name: Text, flags: Flags) -> Result<i32, Errno> {
     // The node's Linux cannot seal a file.
@@ -30,12 +30,16 @@ pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
     let file = rustix::fs::memfd_create("shared memory", MemfdFlags::CLOEXEC)
         .map_err(rustix::io::Errno::raw_os_error)?
         .into();
-    Ok(Arc::new(MemoryFile {
-        file,
-        inode: with_kernel(|kernel| kernel.node.shared_memory.new_inode()),
+    let status = with_kernel(|kernel| Stat {
+        mount: Mount::Memory,
+        file_type: FileType::Regular,
+        inode: kernel.node.shared_memory.new_inode(),
         mode,
-        owner: with_kernel(|kernel| kernel.process.credentials.for_files().ids),
-    }))
+        links: 1,
+        owner: Some(kernel.process.credentials.for_files().ids),
+        ..Stat::default()
+    });
+    Ok(Arc::new(MemoryFile { file, status: status.into() }))
 }
 
 /// Whether a path names an entry of `/dev/shm`, which has no subdirectories.
@@ -59,15 +63,16 @@ pub(super) fn unlink(path: &Resolved) -> Result<(), Errno> {
     with_kernel(|kernel| kernel.node.shared_memory.files.remove(&path.path)).map(drop).ok_or(libc::ENOENT)
 }
 
+pub(super) fn rename(from: &Resolved, to: &Resolved, replaces: bool) -> Result<(), Errno> {
+    let memory = find(from)?;
+    if !replaces && find(to).is_ok() {
+        return Err(libc::EEXIST);
+    }
+    unlink(from)?;
+    with_kernel(|kernel| kernel.node.shared_memory.files.insert(to.path.clone(), memory));
+    Ok(())
+}
+
 pub(super) fn stat(memory: &MemoryFile) -> Result<Stat, Errno> {
-    let (length, inode, mode) = (memory.file.metadata().map_err(errno)?.len(), memory.inode, memory.mode);
-    Ok(Stat {
-        file_type: FileType::Regular,
-        inode,
-        length,
-        mode,
-        links: 1,
-        owner: Some(memory.owner),
-        ..Stat::default()
-    })
+    Ok(Stat { length: memory.file.metadata().map_err(errno)?.len(), ..*memory.status() })
 }

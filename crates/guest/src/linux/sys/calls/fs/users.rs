@@ -2,12 +2,22 @@
 
 use super::path::Resolved;
 use crate::linux::kernel::Capability;
-use crate::linux::process::with_kernel;
-use crate::linux::wire::{Errno, Stat, User};
+use crate::linux::process::{self, with_kernel};
+use crate::linux::wire::{Errno, FileType, Stat, User};
 
 /// The user of a request to the disk. `None` if the node has only one.
 pub(super) fn user() -> Option<User> {
-    with_kernel(|kernel| kernel.node.identity.has_users.then(|| kernel.process.credentials.for_files()))
+    has_users().then(own_user)
+}
+
+/// Calls `f` without permission checks in the running thread.
+pub(crate) fn privileged<R>(f: impl FnOnce() -> R) -> R {
+    let set =
+        |is_privileged| with_kernel(|kernel| kernel.thread(process::current()).is_privileged = is_privileged);
+    set(true);
+    let result = f();
+    set(false);
+    result
 }
 
 pub(super) fn has_users() -> bool {
@@ -16,7 +26,25 @@ pub(super) fn has_users() -> bool {
 
 /// `EACCES` unless the running process has the permissions `wanted`, which are those of access(2).
 pub(crate) fn check_access(stat: Stat, wanted: i32) -> Result<(), Errno> {
-    with_kernel(|kernel| kernel.check_access_of(&kernel.process.credentials.for_files(), stat, wanted))
+    let user = own_user();
+    with_kernel(|kernel| kernel.check_access_of(&user, stat, wanted))
+}
+
+/// The mode of a file after a change of its owner, or of its bytes by an ordinary user. `None` if it stays.
+pub(super) fn without_set_id_bits(stat: Stat) -> Option<u32> {
+    let bits = match stat.file_type {
+        FileType::Directory => 0,
+        _ if stat.mode & libc::S_IXGRP == 0 => libc::S_ISUID,
+        _ => libc::S_ISUID | libc::S_ISGID,
+    };
+    (stat.mode & bits != 0).then_some(stat.mode & !bits)
+}
+
+/// The mode that a file gets if the running process changes its bytes. `None` if it stays.
+pub(super) fn mode_after_change(stat: Stat) -> Option<u32> {
+    let is_ordinary =
+        || has_users() && !with_kernel(|kernel| kernel.process.credentials.has(Capability::Fsetid));
+    without_set_id_bits(stat).filter(|_| is_ordinary())
 }
 
 /// In a sticky directory, only its owner and the entry's may remove or rename an entry.
@@ -30,4 +58,11 @@ pub(super) fn check_sticky(path: &Resolved) -> Result<(), Errno> {
     let is_refused = parent.lstat().is_ok_and(|(stat, _)| stat.mode & libc::S_ISVTX != 0 && is_foreign(stat))
         && path.lstat().is_ok_and(|(stat, _)| is_foreign(stat));
     if is_refused { Err(libc::EPERM) } else { Ok(()) }
+}
+
+fn own_user() -> User {
+    with_kernel(|kernel| {
+        let user = kernel.process.credentials.for_files();
+        User { is_privileged: user.is_privileged || kernel.thread(process::current()).is_privileged, ..user }
+    })
 }

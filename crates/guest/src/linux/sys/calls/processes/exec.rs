@@ -12,7 +12,7 @@ use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::fs::path::{Follow, Path, Resolved};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
-use crate::linux::sys::calls::fs::users::check_access;
+use crate::linux::sys::calls::fs::users::{check_access, privileged};
 use crate::linux::sys::calls::fs::{contents, open, root};
 use crate::linux::sys::calls::signals::{SIGSEGV, crash};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
@@ -65,7 +65,13 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
         return Err(format!("its arguments and environment exceed {TEXTS_BYTES_MAX} bytes"));
     }
     let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
-    execute(Launch { path, arguments, environment }).map_err(|Refusal(_, reason)| reason)
+    let has_root = with_kernel(|kernel| kernel.node.root.is_some());
+    execute(Launch { path, arguments, environment }).map_err(|Refusal(errno, reason)| match errno {
+        libc::ENOENT if has_root => {
+            format!("{reason}; put it into the root directory, or use `Program::share`")
+        }
+        _ => reason,
+    })
 }
 
 fn search(name: &[u8], environment: &[Vec<u8>]) -> Result<Vec<u8>, String> {
@@ -109,7 +115,8 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
     with_kernel(|kernel| {
         (kernel.process.memory, kernel.process.executable) =
             (Some(Memory::with_gap(kernel.node.identity.address_gap())), program.source.name.to_vec());
-        kernel.thread(me).name = kernel.process.name();
+        let file_name = launch.path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
+        kernel.thread(me).name = String::from_utf8_lossy(file_name).into_owned();
         if kernel.node.identity.has_users {
             let owner = kernel.owner_of(stat);
             kernel.process.credentials.execute(stat.mode, owner);
@@ -178,7 +185,9 @@ fn find_executable(path: &[u8]) -> Result<(Stat, Resolved), Errno> {
 fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source, Stat), Errno> {
     let (stat, resolved) = find_executable(path)?;
     let source = Source { name: resolved.absolute().into(), ..Source::default() };
-    let opened = open::open_file(&Path::new(Fd::CWD, source.name.to_vec())?, Flags(libc::O_RDONLY), Mode(0))?;
+    // A user may run a file without the permission to read it.
+    let path = Path::new(Fd::CWD, source.name.to_vec())?;
+    let opened = privileged(|| open::open_file(&path, Flags(libc::O_RDONLY), Mode(0)))?;
     let result = contents::snapshot(opened).and_then(|named| match named.contents {
         // The path may be that of a descriptor.
         Contents::Machine(file) => {

@@ -41,7 +41,8 @@ pub(crate) fn shmat(id: i32, address: Ptr<u8>, flags: Flags) -> Result<u64, Errn
     let flags = libc::MAP_SHARED | address.optional().map_or(0, |_| libc::MAP_FIXED_NOREPLACE);
     let descriptor = file.file.as_raw_fd();
     let request = Request { address: address.address(), length, protection, flags, descriptor, offset: 0 };
-    let source = Source { shared: Some(file.inode), segment: Some(file), ..Source::default() };
+    let shared = Some(file.status().inode);
+    let source = Source { shared, segment: Some(file), ..Source::default() };
     memory::map(request, Some(source), None)
         .map_err(|errno| if errno == libc::EEXIST { libc::EINVAL } else { errno })
 }
@@ -67,9 +68,10 @@ pub(crate) fn shmctl(id: i32, command: i32, status: Ptr<libc::shmid_ds>) -> Resu
         libc::IPC_STAT => status.write(with_segment(id, |segment| {
             let mut fields = libc::shmid_ds::zeroed();
             let owner = &mut fields.shm_perm;
-            let Owner { user, group } = segment.memory.owner;
+            let status = *segment.memory.status();
+            let Owner { user, group } = status.owner.unwrap_or_default();
             (owner.uid, owner.gid, owner.cuid, owner.cgid) = (user, group, user, group);
-            (owner.__key, owner.mode) = (segment.key, segment.memory.mode as u16);
+            (owner.__key, owner.mode) = (segment.key, status.mode as u16);
             (fields.shm_segsz, fields.shm_nattch) = (segment.length as usize, segment.attachments() as u64);
             fields
         })?),
