@@ -1,5 +1,5 @@
 //! The files that a container has before its program writes any: `/dev`, `/etc`, time zones, the program's binary,
-//! those of [`procfs`](super::procfs), and the machine's files that executables see.
+//! those of `procfs`, and the machine's files that executables see.
 //!
 //! Their paths begin with a slash, unlike those of the disk. Only `/dev/shm` can be changed.
 

@@ -295,7 +295,7 @@ pub enum Reply {
 }
 
 /// The events that a process waited for.
-#[derive(Debug, Default, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize)]
 pub struct Answer {
     pub clocks: Clocks,
     pub events: Vec<Event>,

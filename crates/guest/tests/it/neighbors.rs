@@ -4,16 +4,17 @@ use std::cell::RefCell;
 use std::fs::File;
 use std::os::unix::process::ExitStatusExt;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use samestep_guest::{Container, Program, RunError};
 use samestep_memory_providers::{MemoryProviders, MemoryWorld};
 use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
-use samestep_test_support::require;
+use samestep_test_support::{child, require};
 
 use crate::executables::shell;
-use crate::node::support;
+use crate::node::{itself, support};
 
 /// Starts each program in its own task, at its second. Returns the lines and the results, each after its second.
 fn together(seed: u64, programs: impl IntoIterator<Item = (u64, Program)>) -> Vec<String> {
@@ -109,6 +110,19 @@ fn a_program_ends_with_its_own_children_only() {
         assert!(events[0].starts_with("1s 2: ") && events[0].contains("Permission denied"), "{events:?}");
         assert_eq!(events[1..], ["2s 0: the program exited with code 3", "4s 1: ok"]);
     }
+}
+
+#[test]
+fn a_later_executable_is_preempted_at_its_atomic_operations() {
+    static COUNT: AtomicU64 = AtomicU64::new(0);
+    child::enter(|| {
+        let add = || COUNT.store(COUNT.load(Ordering::SeqCst) + 1, Ordering::SeqCst);
+        thread::scope(|scope| _ = [scope.spawn(add), scope.spawn(add)]);
+        println!("count {}", COUNT.load(Ordering::SeqCst));
+    });
+    require!(support());
+    let mut events = (0..200).flat_map(|seed| together(seed, [(0, shell("sleep 2")), (1, itself())]));
+    assert!(events.any(|event| event.ends_with("count 1")));
 }
 
 #[test]

@@ -34,7 +34,7 @@ fn at_most_one_test_in_a_hundred_fails_and_none_by_a_wrong_answer() {
         let linux = outcomes(&require!(linux.join().unwrap()));
         let mut node = outcomes(&on_node(&root, module));
         println!("test_{module} has run");
-        let is_counted = |(name, outcome): &(String, String)| outcome == "ok" && !name.contains("pty");
+        let is_counted = |(name, outcome): &(String, String)| outcome == "ok" && !name.ends_with("openpty");
         for (name, _) in linux.into_iter().filter(is_counted) {
             match node.remove(&name).unwrap_or_else(|| "not run".to_owned()) {
                 outcome if outcome == "ok" => passed += 1,

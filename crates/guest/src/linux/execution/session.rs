@@ -21,7 +21,9 @@ use crate::jobs::{Inbox, Job, Slot};
 use crate::linux::launcher::Process;
 use crate::linux::patch::Table;
 use crate::linux::sys::{self, Entry, OVERFLOW_EXIT_CODE, SIGNAL_EXIT_CODES};
-use crate::linux::wire::{Answer, BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, Step, Turn};
+use crate::linux::wire::{
+    Answer, BlockedThread, Decision, Event, ExitReason, ProgramId, Reply, Report, Step, Turn,
+};
 use crate::settings::Main;
 
 struct Session<P: Providers> {
@@ -38,9 +40,10 @@ struct Session<P: Providers> {
     rarity: Option<u32>,
 }
 
-/// The event that ends a wait of the kernel.
-enum Event {
-    Answer(Answer),
+/// The cause that ends a wait of the kernel.
+enum Wakeup {
+    /// The outcomes of operations. There are none after a deadline, or a change of locks.
+    Events(Vec<Event>),
     Job(Box<Job>, Rc<Slot>),
     Interruption(ProgramId, Interruption),
     /// The grace period of this program is over.
@@ -80,7 +83,7 @@ pub(super) async fn run<P: Providers>(
 }
 
 impl<P: Providers> Session<P> {
-    /// The programs that remain at the end are commands.
+    /// Commands that still run at the end are lost.
     async fn serve(mut self) {
         while self.has_programs() {
             let Ok(turn) = self.process.receive() else { return self.lose() };
@@ -164,23 +167,23 @@ impl<P: Providers> Session<P> {
             first.reporter.print_waits(|| describe(process));
             let is_stalled = needs_signal && !first.registration.was_signalled();
             first.reporter.set_stalled(is_stalled.then(|| describe(process)));
-            let event = self.next_event(deadline, awaits_sends, awaits_locks, is_stalled).await;
+            let wakeup = self.next_wakeup(deadline, awaits_sends, awaits_locks, is_stalled).await;
             self.first_program().reporter.set_stalled(None);
-            match event {
-                Event::Answer(answer) => return Ok(Reply::Answer(self.answer(answer.events))),
-                Event::Job(job, slot) => {
+            match wakeup {
+                Wakeup::Events(events) => return Ok(Reply::Answer(self.answer(events))),
+                Wakeup::Job(job, slot) => {
                     if let Some(reply) = self.join(*job, slot).await {
                         return Ok(reply);
                     }
                 }
-                Event::Interruption(id, Interruption::Signal(signal)) => {
+                Wakeup::Interruption(id, Interruption::Signal(signal)) => {
                     return Ok(Reply::Signal(id, signal, self.answer(Vec::new())));
                 }
-                Event::Interruption(id, Interruption::Abandoned) => drop(self.doom(id)),
-                Event::Interruption(_, Interruption::Deadlock) => {
+                Wakeup::Interruption(id, Interruption::Abandoned) => drop(self.doom(id)),
+                Wakeup::Interruption(_, Interruption::Deadlock) => {
                     return Err(Some(ExitReason::Deadlock(describe(&mut self.process))));
                 }
-                Event::Kill(id) => {
+                Wakeup::Kill(id) => {
                     let mut member = self.doom(id);
                     let error = RunError::Killed { grace: member.grace, errors: member.reporter.errors() };
                     member.fail(error);
@@ -189,42 +192,42 @@ impl<P: Providers> Session<P> {
         }
     }
 
-    async fn next_event(
+    async fn next_wakeup(
         &mut self,
         deadline: Option<Duration>,
         awaits_sends: bool,
         awaits_locks: bool,
         is_stalled: bool,
-    ) -> Event {
+    ) -> Wakeup {
         let Self { members, setup, providers, inbox, locks, .. } = self;
         let next_kill = members.iter().filter_map(|(id, member)| Some((member.kill_time?, *id))).min();
-        let mut answer = pin!(setup.node.wait(deadline, awaits_sends));
+        let mut events = pin!(setup.node.wait(deadline, awaits_sends));
         let mut kill = pin!(async {
             let Some((time, id)) = next_kill else { return pending().await };
             providers.time().sleep_until(time).await;
-            Event::Kill(id)
+            Wakeup::Kill(id)
         });
         poll_fn(|cx| {
             if let Some((job, slot)) = inbox.take_job() {
-                return Poll::Ready(Event::Job(Box::new(job), slot));
+                return Poll::Ready(Wakeup::Job(Box::new(job), slot));
             }
             for (id, member) in &mut *members {
                 if let Poll::Ready(interruption) = member.poll_interruption(is_stalled, cx) {
-                    return Poll::Ready(Event::Interruption(*id, interruption));
+                    return Poll::Ready(Wakeup::Interruption(*id, interruption));
                 }
             }
-            if let Poll::Ready(answer) = answer.as_mut().poll(cx) {
-                return Poll::Ready(Event::Answer(answer));
+            if let Poll::Ready(events) = events.as_mut().poll(cx) {
+                return Poll::Ready(Wakeup::Events(events));
             }
             if awaits_locks && locks.poll_change(cx).is_ready() {
-                return Poll::Ready(Event::Answer(Answer::default()));
+                return Poll::Ready(Wakeup::Events(Vec::new()));
             }
             kill.as_mut().poll(cx)
         })
         .await
     }
 
-    fn answer(&mut self, events: Vec<crate::linux::wire::Event>) -> Answer {
+    fn answer(&mut self, events: Vec<Event>) -> Answer {
         Answer { clocks: self.setup.node.clocks(), events, locks: self.locks.take_change() }
     }
 

@@ -29,7 +29,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{NetworkProvider, Providers, TcpStream, TimeProvider};
 
-use crate::linux::wire::{Answer, Clocks, Event, Handle, Operation, Outcome, Owner, WriteBack};
+use crate::linux::wire::{Clocks, Event, Handle, Operation, Outcome, Owner, WriteBack};
 use crate::settings::{OnRequest, Response};
 use closing::Closing;
 pub(crate) use date::Date;
@@ -153,8 +153,8 @@ impl<P: Providers> Node<P> {
         }
     }
 
-    /// Waits until `deadline`, or until there are events, and answers with them.
-    pub(crate) async fn wait(&self, deadline: Option<Duration>, awaits_sends: bool) -> Answer {
+    /// Waits until `deadline`, or until there are events, and returns them.
+    pub(crate) async fn wait(&self, deadline: Option<Duration>, awaits_sends: bool) -> Vec<Event> {
         self.world.reports.set_awaits_sends(awaits_sends);
         let time = self.world.providers.time();
         let mut sleep = pin!(async {
@@ -163,13 +163,12 @@ impl<P: Providers> Node<P> {
                 None => pending().await,
             }
         });
-        let events = poll_fn(|cx| match (self.world.reports.poll_all(cx), sleep.as_mut().poll(cx)) {
+        poll_fn(|cx| match (self.world.reports.poll_all(cx), sleep.as_mut().poll(cx)) {
             (Poll::Ready(events), _) => Poll::Ready(events),
             (Poll::Pending, Poll::Ready(())) => Poll::Ready(self.world.reports.take_sent()),
             (Poll::Pending, Poll::Pending) => Poll::Pending,
         })
-        .await;
-        Answer { clocks: self.clocks(), events, locks: None }
+        .await
     }
 
     /// Closes all sockets after the program has ended. Bytes that it sent are still on their way.
