@@ -1,20 +1,26 @@
 //! MongoDB. A journaled `findAndModify` increments the counter.
 
-use samestep_guest::Program;
 use samestep_provider_traits::TcpStream;
 use samestep_sim::SimContext;
 use samestep_test_support::Missing;
 
 use crate::counter::{self, read_exactly};
-use crate::scenario::{Scenario, tests};
+use crate::scenario::{Scenario, after_script, tests};
+
+/// WiredTiger's recovery may truncate a log file to its header. After a crash in that recovery, it cannot read the file.
+const PAD_LOGS: &str = "for log in journal/WiredTigerLog.*; do truncate -cs '>256' $log; done";
 
 fn standalone() -> Result<Scenario, Missing> {
     let path = programs_servers::find("mongod")?;
     Ok(Scenario::new(move |test, runner| {
         let path = path.clone();
         runner.servers(test, "server", 1, move |_| {
-            let mongod =
-                Program::executable(&path).args(["--dbpath=.", "--bind_ip_all", "--nounixsocket", "--quiet"]);
+            let mongod = after_script(PAD_LOGS, &path).args([
+                "--dbpath=.",
+                "--bind_ip_all",
+                "--nounixsocket",
+                "--quiet",
+            ]);
             mongod.arg("--wiredTigerEngineConfigString=log=(file_max=1MB)").current_dir("/data")
         });
         counter::add_clients_with(test, increment);
