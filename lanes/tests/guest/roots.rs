@@ -97,7 +97,9 @@ fn a_cached_disk_is_prepared_again_when_an_input_changes() {
         assert!(report.is_ok(), "{}", report.text());
         assert_eq!(FILLS.load(Ordering::Relaxed), fills, "{text}");
     };
-    inputs.iter().for_each(|path| fs::write(path, "a").unwrap());
+    for path in &inputs {
+        fs::write(path, "a").unwrap();
+    }
     expect("aaa", 1);
     expect("aaa", 1);
     for ((path, text), fills) in inputs.iter().zip(["bbaa", "bbbba", "bbbbbb"]).zip(2..) {
