@@ -3,21 +3,33 @@
 use std::cell::Cell;
 
 use samestep_provider_traits::TcpStream;
-use samestep_sim::SimContext;
+use samestep_sim::{DiskImage, SimContext};
 use samestep_test_support::Missing;
 
 use crate::counter::{self, read_exactly};
 use crate::roots::script;
 use crate::scenario::{Scenario, tests};
 
+const JAVA: &str = "java -Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzookeeper.preAllocSize=64 \
+                    -Dzookeeper.admin.enableServer=false -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
+                    -cp /usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar org.apache.zookeeper.server";
+
+/// ZooKeeper does not sync the snapshot of its empty database, and cannot start if a crash tears it. So each boot
+/// restores that file.
+const START: &str = "mkdir -p data/version-2; cp first/version-2/snapshot.0 data/version-2
+                     echo ${0#zookeeper-} >data/myid; sync; exec $JAVA.quorum.QuorumPeerMain zoo.cfg";
+
 fn ensemble() -> Result<Scenario, Missing> {
-    const START: &str = "mkdir -p data; echo ${0#zookeeper-} >data/myid; sync; exec java -Xmx64m -XX:+UseSerialGC \
-                         -XX:TieredStopAtLevel=1 -Dzookeeper.preAllocSize=64 -cp /usr/share/java/zookeeper.jar \
-                         org.apache.zookeeper.server.quorum.QuorumPeerMain zoo.cfg";
     let root = programs_servers::find_root("debian")?;
+    let own = root.clone();
+    let image = DiskImage::prepare_cached(&root.display().to_string(), move |node| {
+        let first = script(&own, "$JAVA.ZooKeeperServerMain 2181 first & sleep 3").env("JAVA", JAVA);
+        async move { Ok(first.run(node.providers()).await?) }
+    });
     Ok(Scenario::new(move |test, runner| {
         let (root, attempts) = (root.clone(), Cell::new(0));
-        runner.servers(test, "zookeeper", 3, move |node| script(&root, START).arg(node.name()));
+        let program = move |node: &SimContext| script(&root, START).arg(node.name()).env("JAVA", JAVA);
+        runner.servers(test, "zookeeper", 3, program).disk(&image);
         counter::add_clients_with(test, move |node| create(node, attempts.replace(attempts.get() + 1) % 3));
     }))
 }
