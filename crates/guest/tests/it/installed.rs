@@ -4,7 +4,6 @@ use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use samestep_guest::{Program, RunError};
@@ -191,13 +190,21 @@ fn files_in_memory_can_be_touched_and_moved() {
 
 #[test]
 fn a_loop_of_calls_that_never_wait_lets_other_threads_run() {
-    child::enter(|| {
-        static IS_SET: AtomicBool = AtomicBool::new(false);
-        std::thread::spawn(|| IS_SET.store(true, Ordering::Relaxed));
-        assert!((0..300_000).any(|_| call!(SYS_getppid).is_ok() && IS_SET.load(Ordering::Relaxed)));
-    });
+    const SOURCE: &str = r"
+        #include <pthread.h>
+        #include <unistd.h>
+        static volatile int is_set;
+        static void *set(void *unused) { is_set = 1; return unused; }
+        int main(void) {
+            pthread_t thread;
+            pthread_create(&thread, 0, set, 0);
+            for (int count = 0; count < 110000 && !is_set; count++) getppid();
+            return !is_set;
+        }";
     require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    let program = compile(directory.path(), "busy", SOURCE, &["-pthread"]);
     for seed in 0..2 {
-        output(seed, itself());
+        output(seed, Program::executable(&program));
     }
 }
