@@ -37,10 +37,11 @@ pub(crate) enum Factor {
 
 impl Factor {
     /// The factors that simulated runs vary, in the order of reports.
-    pub(crate) const SIMULATED: [Self; 10] = [
+    pub(crate) const SIMULATED: [Self; 11] = [
         Self::Date,
         Self::HostName,
         Self::KernelRelease,
+        Self::Locale,
         Self::User,
         Self::Cpus,
         Self::FileOrder,
@@ -138,11 +139,13 @@ impl Factor {
             // Any further allocation moves the later ones.
             Self::Addresses => !matches!(self, Self::Addresses | Self::Date),
             // A node numbers the files in the order in which it sees them.
-            Self::InodeNumbers => matches!(self, Self::FileOrder | Self::RandomBytes | Self::ThreadOrder),
-            // All threads draw from one stream.
-            Self::RandomBytes => self == Self::ThreadOrder,
+            Self::InodeNumbers => {
+                matches!(self, Self::Locale | Self::FileOrder | Self::RandomBytes | Self::ThreadOrder)
+            }
+            // All threads draw from one stream. So does the first allocation, which a locale can cause.
+            Self::RandomBytes => matches!(self, Self::ThreadOrder | Self::Locale),
             // Any further system call shifts the later decisions about threads.
-            Self::ThreadOrder => matches!(self, Self::User | Self::Cpus | Self::FileOrder),
+            Self::ThreadOrder => matches!(self, Self::Locale | Self::User | Self::Cpus | Self::FileOrder),
             _ => false,
         }
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use samestep_replay_traits::Seed;
 
-use crate::plan::capabilities::Capabilities;
+use crate::plan::capabilities::{Capabilities, Locale};
 use crate::plan::factor::{Factor, Override};
 use crate::plan::node::{Node, cycle};
 
@@ -18,7 +18,9 @@ pub(crate) struct Variation {
     number: u32,
     overrides: Vec<Override>,
     time_zone: &'static str,
-    locale: &'static str,
+    locale: Locale,
+    /// It replaces `locale` in a simulated run.
+    node_locale: Option<Locale>,
     user: &'static str,
     umask: u32,
     /// The file system for the run's directory, if not that of temporary files.
@@ -62,13 +64,13 @@ impl Variation {
         let at = |factor| iteration_of(factor, number, overrides);
         let available = capabilities.cpu_count.max(1);
         let skipped = at(Factor::Cpus) as usize % available;
-        let locale = cycle(&LOCALES, at(Factor::Locale));
-        let is_missing = capabilities.missing_locales.iter().any(|missing| missing == locale);
+        let locale_of = |names: &[&'static str]| capabilities.locale(cycle(names, at(Factor::Locale)));
         Self {
             number,
             overrides: overrides.to_vec(),
             time_zone: cycle(&TIME_ZONES, at(Factor::TimeZone)),
-            locale: if is_missing { LOCALES[0] } else { locale },
+            locale: locale_of(&LOCALES),
+            node_locale: capabilities.locale_stand_ins.is_some().then(|| locale_of(&NODE_LOCALES)),
             user: cycle(&USERS, at(Factor::User)),
             umask: cycle(&UMASKS, at(Factor::Umask)),
             other_file_system: capabilities
@@ -86,8 +88,9 @@ impl Variation {
 
     /// The same variation on a simulated node.
     pub(crate) fn simulated(self) -> Self {
+        let locale = self.node_locale.clone().unwrap_or_else(|| self.locale.clone());
         let node = Node::new(|factor| self.iteration(factor));
-        Self { user: node.user_name, node: Some(node), ..self }
+        Self { locale, user: node.user_name, node: Some(node), ..self }
     }
 
     pub(crate) fn node(&self) -> Option<Node> {
@@ -108,8 +111,21 @@ impl Variation {
         self.user
     }
 
-    pub(crate) fn locale(&self) -> &'static str {
-        self.locale
+    pub(crate) fn locale(&self) -> &str {
+        match &self.locale {
+            Locale::Installed(name) => name,
+            Locale::StandIn(name) => name,
+        }
+    }
+
+    /// The name of the locale, if it is a stand-in.
+    pub(crate) fn stand_in(&self) -> Option<&str> {
+        matches!(self.locale, Locale::StandIn(_)).then(|| self.locale())
+    }
+
+    /// The same variation in the locale `C`.
+    pub(crate) fn without_locale(&self) -> Self {
+        Self { locale: Locale::C, ..self.clone() }
     }
 
     /// The CPUs that the worker binds itself to.
@@ -137,8 +153,8 @@ impl Variation {
         let set = |key: &str, value: &str| (key.to_owned(), value.to_owned());
         let mut environment = vec![
             set("TZ", self.time_zone),
-            set("LANG", self.locale),
-            set("LC_ALL", self.locale),
+            set("LANG", self.locale()),
+            set("LC_ALL", self.locale()),
             set("USER", self.user),
             set("LOGNAME", self.user),
             // glibc fills new blocks with the complement of this byte, and freed blocks with the byte.
@@ -194,7 +210,7 @@ impl Variation {
         }
         match factor {
             Factor::TimeZone => self.time_zone.to_owned(),
-            Factor::Locale => self.locale.to_owned(),
+            Factor::Locale => self.locale().to_owned(),
             Factor::User => self.user.to_owned(),
             Factor::Umask => format!("{:03o}", self.umask),
             Factor::FileSystem => {
@@ -320,6 +336,9 @@ const TIME_ZONES: [&str; 8] = [
 
 /// Locales that differ in decimal separators, sort order and capital letters.
 pub(crate) const LOCALES: [&str; 5] = ["C", "en_US.UTF-8", "de_DE.UTF-8", "tr_TR.UTF-8", "C.UTF-8"];
+
+/// The locales of simulated runs. They sort even ASCII differently: `z` before `t`, `aa` last, and `ch` after `h`.
+pub(crate) const NODE_LOCALES: [&str; 4] = ["C", "et_EE.UTF-8", "da_DK.UTF-8", "cs_CZ.UTF-8"];
 
 /// User names: the lane runs as the same user, with another name in its environment.
 const USERS: [&str; 3] = ["ann", "build-user", "root"];

@@ -7,14 +7,17 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use crate::plan::capabilities::{Capabilities, OTHER_FILE_SYSTEM_KEY};
-use crate::plan::variation::LOCALES;
+use crate::plan::variation::{LOCALES, NODE_LOCALES};
+use crate::run::locales;
 use crate::run::worker::cpu_count;
 
 /// The things that this machine can vary.
 pub(crate) fn capabilities() -> Capabilities {
+    let missing = missing_locales();
     Capabilities {
         cpu_count: cpu_count(),
-        missing_locales: missing_locales(),
+        missing_locales: missing.iter().filter(|name| LOCALES.contains(&name.as_str())).cloned().collect(),
+        locale_stand_ins: locales::source().map(|_| missing),
         fills_heap: cfg!(any(target_env = "gnu", target_os = "macos")),
         other_file_system: other_file_system(),
     }
@@ -27,7 +30,7 @@ fn missing_locales() -> Vec<String> {
     // The tool prints `en_US.utf8` for the locale `en_US.UTF-8`.
     let bare = |name: &str| name.to_lowercase().replace('-', "");
     let is_there = |name: &str| name == "C" || list.lines().any(|line| bare(line.trim()) == bare(name));
-    LOCALES.iter().filter(|name| !is_there(name)).map(ToString::to_string).collect()
+    LOCALES.iter().chain(&NODE_LOCALES).filter(|name| !is_there(name)).map(ToString::to_string).collect()
 }
 
 fn other_file_system() -> Option<PathBuf> {

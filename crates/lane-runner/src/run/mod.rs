@@ -6,6 +6,7 @@ pub(crate) mod directory;
 pub(crate) mod environment;
 mod experiments;
 pub(crate) mod interrupt;
+mod locales;
 pub(crate) mod machine;
 pub(crate) mod process;
 pub(crate) mod reaper;

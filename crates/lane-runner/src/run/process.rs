@@ -24,6 +24,7 @@ use crate::run::descendants::kill_descendants;
 use crate::run::directory::RunDirectory;
 use crate::run::environment::{self, Directories};
 use crate::run::interrupt;
+use crate::run::locales::{self, StandIns};
 use crate::run::reaper::Reaper;
 use crate::run::simulator::{NODE_KEY, NodeRequest, Simulator};
 use crate::run::worker::{
@@ -44,6 +45,7 @@ pub(crate) struct Spawner {
     print: Print,
     reaper: Arc<Reaper>,
     simulator: Simulator,
+    stand_ins: StandIns,
 }
 
 /// A command that starts workers of another program.
@@ -106,7 +108,17 @@ impl Spawner {
         let reaper = Arc::new(Reaper::start(&program)?);
         let variables = vec![(WORKSPACE_KEY, workspace_root(&std::env::current_dir()?).into())];
         let simulator = Simulator::find();
-        Ok(Self { program, name, first_args: Vec::new(), variables, timeout, print, reaper, simulator })
+        Ok(Self {
+            program,
+            name,
+            first_args: Vec::new(),
+            variables,
+            timeout,
+            print,
+            reaper,
+            simulator,
+            stand_ins: StandIns::default(),
+        })
     }
 
     /// Workers run another program, given with its first arguments: another build, or an emulator.
@@ -163,6 +175,10 @@ impl Spawner {
         // The number of the process group may soon be reused.
         self.reaper.handle_dir(root);
         let outcome = read_outcome(&results, ended?, self.timeout)?;
+        if variation.stand_in().is_some_and(|name| locales::was_rejected(name, &outcome)) {
+            directory.clear()?;
+            return self.run_in(directory, lane, seed, &variation.without_locale());
+        }
         let refusal = variation.node().and_then(|_| NodeRequest::read_refusal(root));
         Ok(refusal.map_or(outcome, |what| Outcome::Failed(RunFailure { what, output_tail: String::new() })))
     }
@@ -193,6 +209,12 @@ impl Spawner {
         // A further argument would change the heap of the worker.
         let overrides = variation.overrides().iter().filter(|other| other.factor.is_set_by_worker());
         environment::apply(&mut command, variation, &directories)?;
+        if let Some(name) = variation.stand_in() {
+            command.env(locales::PATH_KEY, self.stand_ins.create(name, root, &self.reaper)?);
+        } else if std::env::var_os(locales::PATH_KEY).is_none() {
+            // The number of variables must not follow the locale.
+            command.env("SAMESTEP_NO_LOCPATH", "");
+        }
         command
             .args(&self.first_args)
             .args(["worker", "--lane", lane])

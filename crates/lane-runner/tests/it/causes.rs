@@ -6,6 +6,7 @@ use crate::command::{Ran, Workspace};
 use crate::project::Project;
 
 const NOTHING: &str = "nothing varied: hash order, threads, a clock or randomness";
+const NO_LOCALES: &str = "mkdir -p ../bin; echo '#!/bin/sh' >../bin/locale; chmod +x ../bin/locale";
 
 /// Checks the diagnosis of `script`, and that the two printed commands have different output.
 #[track_caller]
@@ -58,6 +59,29 @@ fn locale_is_named() {
     let setup =
         "mkdir -p ../bin; printf '#!/bin/sh\\necho en_US.utf8' >../bin/locale; chmod +x ../bin/locale";
     check_cause(setup, "exec 2>/dev/null; echo $LC_ALL", "the locale");
+}
+
+/// As ICU does, the script reads only the name.
+#[test]
+#[cfg(target_env = "gnu")]
+fn a_locale_that_is_not_installed_is_named() {
+    check_cause(NO_LOCALES, "echo ${LC_ALL%.*}", "the locale");
+    check_cause(NO_LOCALES, "bash -c \"echo ${LC_ALL%.*}\"", "the locale");
+}
+
+#[test]
+fn a_locale_that_is_not_installed_raises_no_false_alarm() {
+    for script in [
+        "bash -c :; perl -e 1",
+        "LC_ALL=en_US.UTF-8 /usr/bin/locale charmap; true",
+        "LC_ALL=en_US.UTF-8 bash -c :",
+        "env -u LOCPATH bash -c :",
+        "env -u LOCPATH perl -e 1",
+    ] {
+        Project::new()
+            .shell(&format!("{NO_LOCALES}\nsamestep-check --iterations 5 -- sh -c '{script}'"))
+            .check(0, &[]);
+    }
 }
 
 /// The order of a directory on tmpfs follows from the order of creation.

@@ -35,6 +35,7 @@ fn each_variation_is_named_alone() {
         // Only the base run fails.
         ("test $(uname -r)$(uname -n) != 6.1.0laptop", "the host name, and also with the kernel release"),
         ("uname -r", "the kernel release"),
+        ("bash -c :; case $LC_ALL in et_EE*) echo z t;; esac", "the locale"),
         ("whoami", "the user name"),
         ("stat -c %u a", "the user name"),
         ("getconf _NPROCESSORS_CONF", "the number of CPUs"),
