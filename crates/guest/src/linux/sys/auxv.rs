@@ -1,19 +1,21 @@
 //! The auxiliary vector, see getauxval(3). Linux passes the vDSO and 16 random bytes in it.
 //!
-//! The vDSO reads the machine's clocks without a system call. New kernels refuse to unmap it, so the server hides it.
+//! The vDSO reads the machine's clocks without a system call. New kernels refuse to unmap it, so the server
+//! redirects it.
 
 use std::ffi::{c_char, c_int, c_void};
 use std::mem::MaybeUninit;
 use std::{ptr, slice};
 
+use super::functions::host_vdso;
 use super::registers::PAGE_BYTES;
 
-/// Makes the C library and all readers of the vector use system calls instead of the vDSO.
+/// Makes the C library use system calls instead of the vDSO. Readers of the vector get the redirected one.
 ///
 /// # Safety
 ///
 /// `environment` is the array that Linux put on the first stack, and the process has one thread.
-pub(super) unsafe fn hide_vdso(environment: *mut *mut c_char) {
+pub(super) unsafe fn replace_vdso(environment: *mut *mut c_char) {
     // SAFETY: getauxval(3) has no conditions.
     let vdso = unsafe { libc::getauxval(libc::AT_SYSINFO_EHDR) };
     if vdso == 0 {
@@ -23,10 +25,21 @@ pub(super) unsafe fn hide_vdso(environment: *mut *mut c_char) {
     let mut words = (0..).map(|index| environment.cast::<u64>().wrapping_add(index));
     // SAFETY: the search ends at the entry of the vDSO, within the vector.
     let value = words.find(|word| unsafe { word.read() } == vdso).expect("the iterator is endless");
+    // SAFETY: the process has one thread.
+    unsafe { forget_functions(vdso) };
+    // SAFETY: the process has one thread.
+    let redirected = unsafe { host_vdso::redirect() };
+    let entry = redirected.map_or([libc::AT_IGNORE, 0], |address| [libc::AT_SYSINFO_EHDR, address as u64]);
     // SAFETY: the type of the entry precedes its value.
-    unsafe { value.wrapping_sub(1).cast::<[u64; 2]>().write([libc::AT_IGNORE, 0]) };
+    unsafe { value.wrapping_sub(1).cast::<[u64; 2]>().write(entry) };
+}
 
-    // The dynamic linker has stored the addresses of the vDSO's functions. Without one, glibc makes the system call.
+/// The dynamic linker has stored the addresses of the vDSO's functions. Without one, glibc makes the system call.
+///
+/// # Safety
+///
+/// The process has one thread.
+unsafe fn forget_functions(vdso: u64) {
     let Some(words) = linker_variables() else { return };
     let start = words.as_ptr().addr() / PAGE_BYTES * PAGE_BYTES;
     let length = words.as_ptr_range().end.addr() - start;

@@ -18,7 +18,6 @@ use rustix::process::{
     waitpid,
 };
 
-use super::functions::host_vdso;
 use super::{auxv, dispatch, image, startup};
 use crate::linux::link::PipeEnds;
 
@@ -83,9 +82,7 @@ extern "C" fn before_main(_: c_int, _: *mut *mut c_char, environment: *mut *mut 
         restart_without_randomized_addresses();
     }
     // SAFETY: the C library passes the environment that Linux made, and no thread has started yet.
-    unsafe { auxv::hide_vdso(environment) };
-    // SAFETY: as above.
-    unsafe { host_vdso::redirect() };
+    unsafe { auxv::replace_vdso(environment) };
     serve();
     std::process::exit(0);
 }

@@ -84,9 +84,8 @@ fn the_c_library_reads_no_clock_from_the_vdso() {
     require!(support());
     let main = || {
         let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
-        // SAFETY: the structure is writable, and getauxval(3) has no conditions.
-        let results = unsafe { (timespec_get(&raw mut time, 1), libc::getauxval(libc::AT_SYSINFO_EHDR)) };
-        assert_eq!(results, (1, 0));
+        // SAFETY: the structure is writable.
+        assert_eq!(unsafe { timespec_get(&raw mut time, 1) }, 1);
         assert_eq!(time.tv_sec.cast_unsigned(), SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs());
     };
     run(1, main).unwrap();

@@ -9,16 +9,16 @@ use std::ptr;
 
 use crate::linux::sys::registers::PAGE_BYTES;
 
-/// Makes each function of the vDSO that reads the machine jump to its system call.
+/// Makes each function of the vDSO that reads the machine jump to its system call. Returns the vDSO's new address.
 ///
 /// # Safety
 ///
 /// The process has one thread.
-pub(in crate::linux::sys) unsafe fn redirect() {
+pub(in crate::linux::sys) unsafe fn redirect() -> Option<usize> {
     // SAFETY: the name ends with a zero byte, and the flags load nothing.
     let library = unsafe { libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_LAZY | libc::RTLD_NOLOAD) };
     if library.is_null() {
-        return;
+        return None;
     }
     // A handle of glibc is a `struct link_map`, which begins with the address of the object.
     let load_address = library.cast::<usize>();
@@ -56,6 +56,7 @@ pub(in crate::linux::sys) unsafe fn redirect() {
     }
     // SAFETY: the pages are the code that was just changed.
     let _unless_refused = unsafe { libc::mprotect(code, bytes, libc::PROT_READ | libc::PROT_EXEC) };
+    Some(code.expose_provenance())
 }
 
 /// `movabs rax, target; jmp rax`
@@ -166,6 +167,17 @@ mod tests {
         run(1, main).unwrap();
     }
 
+    #[test]
+    fn the_address_of_the_vdso_is_in_the_auxiliary_vector() {
+        fn offset() -> Option<usize> {
+            // SAFETY: getauxval(3) has no conditions.
+            let start = unsafe { libc::getauxval(libc::AT_SYSINFO_EHDR) };
+            find(c"__vdso_clock_gettime").map(|function| function as usize - start as usize)
+        }
+        require!(support());
+        assert_eq!(run(1, || println!("{:?}", offset())).unwrap().trim(), format!("{:?}", offset()));
+    }
+
     fn print_bytes_of_system_call() {
         let mut bytes = [0_u8; 16];
         // SAFETY: the buffer has this length.
@@ -215,6 +227,6 @@ mod tests {
             Command::new(std::env::current_exe().unwrap()).arg("_of_the_vdso_").output().unwrap()
         });
         let output = child.join().unwrap();
-        assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 2 passed"), "{output:?}");
+        assert!(String::from_utf8_lossy(&output.stdout).contains("ok. 3 passed"), "{output:?}");
     }
 }
