@@ -30,6 +30,11 @@ impl Kernel {
         self.schedule.is_outranked(thread, self.threads.ready())
     }
 
+    /// Whether another thread of the running process is ready, or would be after this time.
+    pub fn has_sibling_due_within(&self, time: Duration) -> bool {
+        self.threads.has_due(self.process.id, self.clocks().monotonic + time)
+    }
+
     /// Makes the running thread ready if a thread of higher priority is. Returns whether it did.
     pub fn yield_if_outranked(&mut self, thread: ThreadId) -> bool {
         let is_outranked = self.is_outranked(thread);

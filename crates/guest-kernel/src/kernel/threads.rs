@@ -209,6 +209,15 @@ impl Threads {
         !self.ready.is_empty()
     }
 
+    /// Whether a thread of a process is ready, or has a deadline up to `time`.
+    pub(super) fn has_due(&self, process: u32, time: Duration) -> bool {
+        self.of_process(process).any(|id| match self.all[&id].state {
+            State::Ready => true,
+            State::Waiting { deadline, .. } => deadline.is_some_and(|deadline| deadline <= time),
+            State::Running | State::Stopped => false,
+        })
+    }
+
     pub(super) fn wake_due(&mut self, now: Duration) {
         while let Some(&(deadline, id)) = self.deadlines.first()
             && deadline <= now

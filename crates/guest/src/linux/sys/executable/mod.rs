@@ -1,5 +1,6 @@
 //! The start of a kernel for executables, and of its programs.
 
+mod counting;
 mod spin;
 mod trap;
 

@@ -3,8 +3,11 @@
 //! A timer of the machine makes the thread take single steps. If its registers and all memory that it writes return
 //! to an earlier state, it would never leave the loop. It then runs on to the least state of that cycle, and sleeps
 //! there. So the moment of the timer makes no difference. A thread that computes has no cycle, and notices nothing.
+//!
+//! If a thread has kept another one from running for long, the same steps show whether it is only [`counting`].
 
 use std::cell::Cell;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -13,7 +16,8 @@ use std::{io, ptr, slice};
 use iced_x86::{Decoder, DecoderOptions, InstructionInfoFactory, Mnemonic, OpAccess, Register};
 use rustix::time::{ClockId, clock_gettime};
 
-use crate::linux::process;
+use super::counting::{self, Position, Step};
+use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::dispatch;
 use crate::linux::sys::machine::context::{self, Context};
 use crate::linux::sys::machine::memory;
@@ -31,6 +35,10 @@ struct Search {
     /// The state at which the thread sleeps.
     least: Option<u64>,
     steps: u32,
+    /// The steps so far, if another thread is overdue.
+    trace: Option<Vec<Step>>,
+    /// The position at which a counting thread is stuck, so that each run names the same function.
+    end: Option<Position>,
 }
 
 /// The progress of this process of the machine.
@@ -103,13 +111,19 @@ pub(super) fn tick(was_stepping: bool) {
         if PATIENCE.get() < PATIENCE_MAX && TICK * 32 * PATIENCE.get() < LIMIT.get() {
             PATIENCE.set(2 * PATIENCE.get());
         }
-        continue_search(Box::default());
+        let elapsed = cpu_time().saturating_sub(now.since);
+        let is_overdue = elapsed >= LIMIT.get() / COUNTING_DIVISOR
+            && with_kernel(|kernel| kernel.has_sibling_due_within(elapsed));
+        continue_search(Box::new(Search { trace: is_overdue.then(Vec::new), ..Search::default() }));
     }
 }
 
 /// Handles the trap after a single step. Returns `false` if the thread has slept.
 pub(super) fn step() -> bool {
     let Some(mut search) = take_search() else { return true };
+    if search.end == Some(context::with(|context| position(context))) {
+        process::end_stuck();
+    }
     let state = context::with(|context| search.state(context));
     if search.least == Some(state) {
         PATIENCE.set(1);
@@ -130,8 +144,6 @@ pub(super) fn step() -> bool {
 
 impl Search {
     fn state(&self, context: &Context) -> u64 {
-        /// The offsets of `xmm0` to `xmm15`.
-        const VECTORS: std::ops::Range<usize> = 160..416;
         let (mut hasher, registers) = (DefaultHasher::new(), &context.user.registers);
         (registers.general(), registers.get(libc::REG_EFL) & STATUS_FLAGS).hash(&mut hasher);
         context.vectors().get(VECTORS).hash(&mut hasher);
@@ -164,17 +176,47 @@ impl Search {
             _ if register.is_segment_register() => Some(0),
             _ => register.is_gpr().then(|| registers.get(NUMBERED[register.full_register().number()])),
         };
+        let mut step = Step::default();
         for used in InstructionInfoFactory::new().info(&instruction).used_memory() {
-            if !matches!(used.access(), OpAccess::Read | OpAccess::CondRead | OpAccess::NoMemAccess) {
-                let length = Some(used.memory_size().size()).filter(|length| *length > 0)?;
-                if self.written.insert((used.virtual_address(0, value)?, length)) {
-                    self.states.clear();
+            let address = used.virtual_address(0, value);
+            match used.access() {
+                OpAccess::NoMemAccess => {}
+                OpAccess::Read | OpAccess::CondRead => step.reads.extend(address),
+                _ => {
+                    let length = Some(used.memory_size().size()).filter(|length| *length > 0)?;
+                    step.writes.extend(address);
+                    if self.written.insert((address?, length)) {
+                        self.states.clear();
+                    }
                 }
             }
         }
         self.steps += 1;
-        (self.steps < STEPS_MAX && self.written.len() <= WRITES_MAX).then_some(())
+        self.record(step, context);
+        (self.steps < STEPS_MAX && (self.written.len() <= WRITES_MAX || self.trace.is_some())).then_some(())
     }
+
+    /// Adds a step with the accesses of `step` to the trace. After the last, a counting loop gets more steps to its end.
+    fn record(&mut self, step: Step, context: &Context) {
+        let Some(trace) = self.trace.as_mut().filter(|_| self.end.is_none()) else { return };
+        trace.push(Step {
+            position: position(context),
+            registers: context.user.registers.general().to_vec(),
+            vectors: context.vectors().get(VECTORS).unwrap_or_default().to_vec(),
+            ..step
+        });
+        if self.steps == STEPS_MAX
+            && let Some(end) = counting::find_loop(trace)
+        {
+            self.end = Some(end);
+            self.steps = 0;
+        }
+    }
+}
+
+fn position(context: &Context) -> Position {
+    let registers = &context.user.registers;
+    (Reverse(registers.stack_pointer()), registers.instruction_pointer())
 }
 
 fn continue_search(mut search: Box<Search>) {
@@ -210,6 +252,10 @@ fn bytes<'a>(address: u64, length: usize) -> &'a [u8] {
 
 const TICK: Duration = Duration::from_millis(4);
 const PATIENCE_MAX: u32 = 32;
+/// A counting loop is stuck after this part of the limit. Typical counts expire after a few seconds.
+const COUNTING_DIVISOR: u32 = 20;
+/// The offsets of `xmm0` to `xmm15`.
+const VECTORS: std::ops::Range<usize> = 160..416;
 const TRAP_FLAG: u64 = 0x100;
 const STATUS_FLAGS: u64 = 0xCD5;
 /// Enough to go through a cycle of 500 instructions five times.
