@@ -90,7 +90,7 @@ impl Kernel {
             return Some(Entry::Machine(OsStr::from_bytes(path).into()));
         }
         if path.starts_with(SHARED_MEMORY) {
-            return self.node.shared_memory.files.get(path).cloned().map(Entry::Memory);
+            return self.node.shared_memory.entry(path);
         }
         let below: Vec<_> =
             self.node.shares_below(path).map(String::from_utf8_lossy).map(String::from).collect();
@@ -119,10 +119,8 @@ impl Kernel {
             "/dev" => Entry::directory([
                 "fd", "full", "null", "random", "shm", "stderr", "stdin", "stdout", "urandom", "zero",
             ]),
-            "/dev/shm" => {
-                let paths = self.node.shared_memory.files.keys();
-                Entry::directory(paths.map(|path| String::from_utf8_lossy(&path[SHARED_MEMORY.len()..])))
-            }
+            // `SharedMemory::names` lists it.
+            "/dev/shm" => Entry::Directory(Vec::new()),
             "/dev/null" => Entry::Device(Device::Null),
             "/dev/zero" => Entry::Device(Device::Zero),
             "/dev/full" => Entry::Device(Device::Full),

@@ -40,7 +40,7 @@ use image::Root;
 use process::Program;
 pub use process::{
     AddressSpace, Alarm, Capability, Change, CpuTimer, Credentials, Effect, Exit, Ids, Mapping, Memory,
-    OUTSIDE, Origin, Process, Region, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source, bit,
+    OUTSIDE, Origin, Process, Region, RunningFile, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source, bit,
 };
 pub use procfs::{MEMORY_BYTES, UPTIME_AT_START};
 use rng::Rng;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::image::Entry;
 use super::rng::Rng;
-use super::{Credentials, Kernel, Process, ThreadId};
+use super::{Credentials, Kernel, Process, RunningFile, ThreadId};
 
 /// Memory of every node, as programs see it. Nothing limits them to it.
 pub const MEMORY_BYTES: u64 = 4 << 30;
@@ -111,7 +111,8 @@ impl Kernel {
                 let directory = &process.directory;
                 Entry::Symlink([b"/", directory.strip_prefix(b"/").unwrap_or(directory)].concat())
             }
-            ["exe"] => Entry::Symlink(process.executable.clone()),
+            ["exe"] => Entry::Symlink(process.executable_link()),
+            [RunningFile::REMOVED] => Entry::Memory(process.running.clone().filter(|it| it.is_removed)?.file),
             ["maps"] => Entry::text(process.memory.as_ref()?.lock().describe()),
             ["root"] => Entry::Symlink(b"/".into()),
             ["fd"] => Entry::directory(process.descriptors.numbers()),
@@ -205,8 +206,13 @@ impl Kernel {
 
 fn privileges(Credentials { groups, capabilities: sets, .. }: &Credentials) -> String {
     let groups: Vec<_> = groups.iter().map(u32::to_string).collect();
-    let sets =
-        [("Inh", sets.inheritable), ("Prm", sets.permitted), ("Eff", sets.effective), ("Bnd", sets.bounding)];
+    let sets = [
+        ("Inh", sets.inheritable),
+        ("Prm", sets.permitted),
+        ("Eff", sets.effective),
+        ("Bnd", sets.bounding),
+        ("Amb", sets.ambient),
+    ];
     format!(
         "Groups:\t{}\n{}",
         groups.join(" "),

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
+use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::wire::Stat;
+use super::image::Entry;
+use crate::wire::{Errno, FileType, Stat};
 
 /// A file that exists in memory alone.
 #[derive(Debug)]
@@ -27,7 +29,7 @@ pub struct Segment {
 
 #[derive(Debug, Default)]
 pub struct SharedMemory {
-    /// The files of `/dev/shm`, by their paths.
+    /// The entries below `/dev/shm`, by their paths. The bytes of a symbolic link are its target.
     pub files: BTreeMap<Vec<u8>, Arc<MemoryFile>>,
     segments: BTreeMap<i32, Segment>,
     /// Number of objects that were ever created.
@@ -51,6 +53,52 @@ impl SharedMemory {
     pub fn new_inode(&mut self) -> u64 {
         self.created += 1;
         u64::from(self.created) | 1 << 49
+    }
+
+    /// Removes an entry below `/dev/shm`.
+    pub fn remove(&mut self, path: &[u8]) -> Result<(), Errno> {
+        if self.below(path).next().is_some() {
+            return Err(libc::ENOTEMPTY);
+        }
+        self.files.remove(path).ok_or(libc::ENOENT)?.status().links -= 1;
+        Ok(())
+    }
+
+    /// Swaps two entries, with everything below them. One may be absent.
+    pub fn exchange(&mut self, one: &[u8], other: &[u8]) {
+        let mut moved = Vec::new();
+        for (from, to) in [(one, other), (other, one)] {
+            let paths: Vec<_> = self.below(from).chain([from]).map(<[u8]>::to_vec).collect();
+            for path in paths {
+                moved.extend(self.files.remove(&path).map(|file| ([to, &path[from.len()..]].concat(), file)));
+            }
+        }
+        self.files.extend(moved);
+    }
+
+    pub(super) fn entry(&self, path: &[u8]) -> Option<Entry> {
+        let memory = self.files.get(path)?;
+        Some(match memory.status().file_type {
+            // Each path through a directory looks it up, so only `Self::names` lists it.
+            FileType::Directory => Entry::Directory(Vec::new()),
+            FileType::Symlink => {
+                let mut target = vec![0; libc::PATH_MAX as usize];
+                let length = memory.file.read_at(&mut target, 0).ok()?;
+                Entry::Symlink(target[..length].to_vec())
+            }
+            _ => Entry::Memory(Arc::clone(memory)),
+        })
+    }
+
+    /// The sorted names in `/dev/shm`, or in a directory below it.
+    pub fn names(&self, directory: &[u8]) -> Vec<Vec<u8>> {
+        let rests = self.below(directory).map(|path| &path[directory.len() + 1..]);
+        rests.filter(|rest| !rest.contains(&b'/')).map(<[u8]>::to_vec).collect()
+    }
+
+    fn below<'a>(&'a self, directory: &[u8]) -> impl Iterator<Item = &'a [u8]> + use<'a> {
+        // In ASCII, the digit follows the slash.
+        self.files.range([directory, b"/"].concat()..[directory, b"0"].concat()).map(|(path, _)| &path[..])
     }
 
     /// Returns the id of the new segment.

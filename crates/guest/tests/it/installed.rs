@@ -16,7 +16,7 @@ use crate::node::{itself, run, support};
 use crate::raw::{call, fd};
 
 /// The warnings of the function that the calling test has passed to [`child::enter`].
-fn warnings() -> Vec<String> {
+pub(crate) fn warnings() -> Vec<String> {
     let output = child::command().output().unwrap();
     let errors = String::from_utf8(output.stderr).unwrap();
     assert!(output.status.success(), "{errors}");
@@ -206,5 +206,62 @@ fn a_loop_of_calls_that_never_wait_lets_other_threads_run() {
     let program = compile(directory.path(), "busy", SOURCE, &["-pthread"]);
     for seed in 0..2 {
         output(seed, Program::executable(&program));
+    }
+}
+
+/// No CPU reaches this count within a tenth of the limit.
+#[test]
+fn a_loop_that_counts_while_another_thread_is_due_is_stuck_before_its_count_expires() {
+    const SOURCE: &str = r"
+        #include <pthread.h>
+        #include <unistd.h>
+        static volatile int is_set;
+        static void *set(void *unused) { usleep(5000); is_set = 1; return unused; }
+        __attribute__((noinline)) void await_flag(void) { for (long left = 2000000000; left && !is_set; left--); }
+        int main(void) {
+            pthread_t thread;
+            pthread_create(&thread, 0, set, 0);
+            usleep(1000);
+            await_flag();
+            return !is_set;
+        }";
+    require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    let program = Program::executable(compile(directory.path(), "count", SOURCE, &["-pthread"]));
+    let ended = run(1, program.compute_limit(Duration::from_secs(2))).0;
+    assert!(
+        matches!(&ended, Err(RunError::Stuck { caller, .. }) if caller.contains("await_flag")),
+        "{ended:?}"
+    );
+}
+
+/// This is no conformance test, because Linux 6.11 lacks the rule.
+#[test]
+fn no_file_is_run_and_written_at_once() {
+    const SCRIPT: &str = r#"
+        try() { sh -c "$1" 2>&1 | grep -q 'Text file busy' && echo busy || echo free; }
+        cp /bin/sleep sleep; try 'exec 3>>sleep; ./sleep 0'
+        ./sleep 9 & sleep 1
+        try ': >sleep'; mv sleep moved; try ': >>moved'; try ': >sleep'
+        ln moved link; rm moved; try 'truncate -s 0 link'; try ": >/proc/$!/exe"; try ': >moved'
+        cmp link /bin/sleep; kill $!; wait; try ': >link'"#;
+    require!(support());
+    for directory in ["/tmp", "/dev/shm"] {
+        let lines = output(1, shell(&format!("cd {directory}; {SCRIPT}")));
+        assert_eq!(lines.join(" "), "busy busy busy free busy busy free free", "{directory}");
+    }
+}
+
+/// This is no conformance test, because a machine can turn `fs.protected_hardlinks` off.
+#[test]
+fn a_hard_link_to_the_file_of_another_user_needs_access_to_it() {
+    const SCRIPT: &str = "
+        mkdir -m 777 from to; cd from; mkfifo -m 666 fifo; touch own; chown 70 own; chmod 0 own
+        for mode in 644 622 666 4666 2666 2676; do touch $mode; chmod $mode $mode; done
+        setpriv --reuid 70 --regid 70 --clear-groups ln * ../to 2>&1 | grep -c 'not permitted'; ls ../to";
+    require!(support());
+    for directory in ["/tmp", "/dev/shm"] {
+        let lines = output(1, shell(&format!("cd {directory}; {SCRIPT}")).user("root", 0));
+        assert_eq!(lines, ["5", "2666", "666", "own"], "{directory}");
     }
 }

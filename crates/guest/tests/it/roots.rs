@@ -9,10 +9,11 @@ use std::process::Command;
 use samestep_guest::Program;
 use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::{RandomProvider, SeededRandom};
-use samestep_test_support::{require, size};
+use samestep_test_support::{child, require, size};
 use tempfile::TempDir;
 
 use crate::executables::{failure, output, shell};
+use crate::installed::warnings;
 use crate::node::{run_in, support};
 
 /// Runs `script` on the machine, in `directory`, and returns its lines.
@@ -216,4 +217,19 @@ fn a_copy_or_a_working_directory_that_cannot_be_there_is_refused() {
     {
         assert!(failure(program).contains("could not be set up"));
     }
+}
+
+#[test]
+fn a_disk_from_another_root_gives_a_warning() {
+    child::enter(|| {
+        let world = MemoryWorld::new(1);
+        let [first, copy, second] = ["echo 1 >file", "echo 1 >file", "echo 22 >file"].map(root_with);
+        as_root(&world, &first, "rm /file");
+        as_root(&world, &copy, "true");
+        eprintln!("warning: none so far");
+        as_root(&world, &second, "true");
+    });
+    require!(support());
+    let all = warnings();
+    assert!(matches!(&all[..], [_, last] if last.contains("another root directory")), "{all:?}");
 }

@@ -10,6 +10,8 @@ pub struct Credentials {
     /// The supplementary groups.
     pub groups: Vec<u32>,
     pub capabilities: Capabilities,
+    /// Whether its memory may have secrets of another user. See `PR_SET_DUMPABLE`.
+    pub is_undumpable: bool,
 }
 
 /// The user ids or the group ids of a process.
@@ -28,8 +30,8 @@ pub struct Capabilities {
     pub permitted: u64,
     pub inheritable: u64,
     pub bounding: u64,
-    /// `PR_SET_KEEPCAPS`.
-    pub outlast_root: bool,
+    pub ambient: u64,
+    pub securebits: i32,
     /// `PR_SET_NO_NEW_PRIVS`.
     pub ignore_set_id_bits: bool,
 }
@@ -55,6 +57,10 @@ impl Ids {
         Self { real: id, effective: id, saved: id, file_system: id }
     }
 
+    fn acts_like(self, other: Self) -> bool {
+        (self.effective, self.file_system) == (other.effective, other.file_system)
+    }
+
     /// Whether a process without privileges may switch to `id`.
     pub fn has(self, id: u32) -> bool {
         [self.real, self.effective, self.saved].contains(&id)
@@ -68,6 +74,7 @@ impl Credentials {
             user: Ids::all(user.ids.user),
             group: Ids::all(user.ids.group),
             groups: user.groups.clone(),
+            is_undumpable: false,
             capabilities: Capabilities {
                 effective: all,
                 permitted: all,
@@ -97,11 +104,23 @@ impl Credentials {
         Owner { user: self.user.effective, group: self.group.effective }
     }
 
+    pub fn set_group(&mut self, new: Ids) {
+        self.is_undumpable |= !new.acts_like(self.group);
+        self.group = new;
+    }
+
     /// Sets the user ids. A process that leaves root loses its capabilities.
     pub fn set_user(&mut self, new: Ids) {
         let (old, capabilities) = (std::mem::replace(&mut self.user, new), &mut self.capabilities);
-        if old.has(0) && !new.has(0) && !capabilities.outlast_root {
-            capabilities.permitted = 0;
+        self.is_undumpable |= !new.acts_like(old);
+        if capabilities.is_secured(libc::SECBIT_NO_SETUID_FIXUP) {
+            return;
+        }
+        if old.has(0) && !new.has(0) {
+            capabilities.ambient = 0;
+            if !capabilities.is_secured(libc::SECBIT_KEEP_CAPS) {
+                capabilities.permitted = 0;
+            }
         }
         for (old, new, affected) in
             [(old.effective, new.effective, u64::MAX), (old.file_system, new.file_system, FILE_CAPABILITIES)]
@@ -124,10 +143,18 @@ impl Credentials {
         ] {
             *ids = Ids { real: ids.real, ..Ids::all(if mode & bits == bits { id } else { ids.effective }) };
         }
-        let capabilities = &mut self.capabilities;
-        capabilities.permitted = if self.user.has(0) { capabilities.bounding } else { 0 };
-        capabilities.effective = if self.user.effective == 0 { capabilities.permitted } else { 0 };
-        capabilities.outlast_root = false;
+        let is_set_id = [self.user, self.group].iter().any(|ids| ids.effective != ids.real);
+        self.is_undumpable = is_set_id;
+        let sets = &mut self.capabilities;
+        if is_set_id {
+            sets.ambient = 0;
+        }
+        let is_root = self.user.has(0) && !sets.is_secured(libc::SECBIT_NOROOT);
+        let granted = if is_root { sets.bounding | sets.inheritable } else { 0 };
+        sets.permitted =
+            sets.ambient | if sets.ignore_set_id_bits { granted & sets.permitted } else { granted };
+        sets.effective = if self.user.effective == 0 { sets.permitted } else { sets.ambient };
+        sets.securebits &= !libc::SECBIT_KEEP_CAPS;
     }
 
     pub fn may_signal(&self, receiver: &Self) -> bool {

@@ -46,6 +46,7 @@ impl Kernel {
         };
         update(&mut self.process.directory);
         self.others.values_mut().for_each(|process| update(&mut process.directory));
+        self.running_files_mut().filter(|file| !file.is_removed).for_each(|file| update(&mut file.path));
         self.node.files.change_paths(update);
     }
 }

@@ -132,6 +132,7 @@ impl Kernel {
             signals: parent.signals.inherited(),
             credentials: parent.credentials.clone(),
             executable: parent.executable.clone(),
+            running: parent.running.clone(),
             arguments: parent.arguments.clone(),
             environment: parent.environment.clone(),
             directory: parent.directory.clone(),
@@ -205,6 +206,7 @@ impl Kernel {
         self.node.files.note_end_of_process(self.process.id);
         let process = &mut self.process;
         (process.exit, process.is_zombie, process.lender, process.memory) = (Some(exit), true, None, None);
+        process.running = None;
         process.change = Some(Change::Ended(exit));
         let (id, parent) = (process.id, process.parent);
         self.others.retain(|_, child| child.parent != id || !child.is_zombie);

@@ -1,13 +1,16 @@
 //! The state that the threads of one process share.
 
 mod address_space;
+mod capabilities;
 mod cpu_timers;
 mod credentials;
 mod descriptors;
 mod directories;
 mod family;
+mod inspection;
 mod mappings;
 mod programs;
+mod running;
 mod signals;
 mod stops;
 
@@ -23,6 +26,7 @@ pub use family::{Change, Exit, OUTSIDE, Selector};
 pub use mappings::Mapping;
 use mappings::Mappings;
 pub(super) use programs::Program;
+pub use running::RunningFile;
 pub(super) use signals::SIGIO;
 use signals::Signals;
 pub(super) use signals::ThreadSignals;
@@ -49,6 +53,7 @@ pub struct Process {
     pub lender: Option<ThreadId>,
     /// The path of the executable.
     pub executable: Vec<u8>,
+    pub running: Option<RunningFile>,
     pub arguments: Vec<Vec<u8>>,
     /// Each is `NAME=value`, as at the start.
     pub environment: Vec<Vec<u8>>,

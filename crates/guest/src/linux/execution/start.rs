@@ -73,6 +73,11 @@ impl<P: Providers> Setup<P> {
         let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
         let root = settings.root.as_deref().map(root_directory).transpose()?;
         let layer = root.zip(inodes).map(|(root, inodes)| Rc::new(Layer::new(root, inodes, date)));
+        if let Some(layer) = &layer
+            && layer.adopt_disk().map_err(RunError::Process)?
+        {
+            providers.warn(OTHER_ROOT, OTHER_ROOT);
+        }
         let account =
             Account::new(settings.user.as_ref(), layer.as_deref()).map_err(|it| refused(settings, it))?;
         let identity =
@@ -277,3 +282,6 @@ fn identity(settings: &Settings, account: Account) -> Result<Identity, String> {
 const ARGUMENTS_MAX: usize = 255;
 /// The length of a field of uname(2).
 const UNAME_BYTES_MAX: usize = 64;
+
+const OTHER_ROOT: &str = "the node's disk was written in another root directory, so its copies and removals hide files \
+                          of this one: prepare the disk image with the same `Program::root`";

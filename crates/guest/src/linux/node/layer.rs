@@ -39,6 +39,16 @@ impl Layer {
         Self { root, disk, date, inodes: RefCell::default(), known: RefCell::default() }
     }
 
+    /// Records the root's fingerprint on the disk. Returns whether the disk has so far been the layer of other roots only.
+    pub(crate) fn adopt_disk(&self) -> io::Result<bool> {
+        // The root's `proc` is hidden, so it needs no mark.
+        let roots = mark_of(b"proc");
+        let own = roots.join(format!("{:016x}", self.fingerprint()));
+        let is_foreign = self.disk.metadata(&roots).is_some() && self.disk.metadata(&own).is_none();
+        self.disk.preload(&own, Contents::File(&[]), Attributes::default())?;
+        Ok(is_foreign)
+    }
+
     /// Marks the entries of the root that the disk hides. Returns the marks that the kernel does not know yet, each
     /// with whether it is that of a directory.
     pub(crate) fn scan(&self) -> io::Result<Vec<(Vec<u8>, bool)>> {
@@ -102,6 +112,26 @@ impl Layer {
                 stat.links = 1;
             }
         }
+    }
+
+    /// A hash of the paths and lengths of the root's uppermost entries. The root's own path or its times would make disk
+    /// images, and so replay lines, differ between checkouts.
+    fn fingerprint(&self) -> u64 {
+        let mut description = Vec::new();
+        let mut left = VecDeque::from([Vec::new()]);
+        for _ in 0..FINGERPRINT_ENTRIES {
+            let Some(path) = left.pop_front() else { break };
+            let Ok(Some(stat)) = root::look_up(&self.root, &path) else { continue };
+            description.extend(path.iter().chain(&stat.length.to_be_bytes()));
+            // Not every user of the machine can list a private directory.
+            let is_listed =
+                stat.file_type == FileType::Directory && (path.is_empty() || stat.mode & libc::S_IROTH != 0);
+            if is_listed && left.len() < FINGERPRINT_ENTRIES {
+                let names = BTreeSet::from_iter(root::names(&self.root, &path).unwrap_or_default());
+                left.extend(names.iter().map(|name| join(&path, name)));
+            }
+        }
+        wire::inode_by_name(&description)
     }
 
     /// Returns the resolved path, and those of its prefixes that the root has.
@@ -183,3 +213,5 @@ fn mark_of(path: &[u8]) -> PathBuf {
 /// Executables cannot reach the disk's `proc`.
 pub(super) const MARKS: &str = "proc/copied-up";
 const LINKS_MAX: u32 = 40;
+/// Enough for the first two levels of a distribution.
+const FINGERPRINT_ENTRIES: usize = 512;

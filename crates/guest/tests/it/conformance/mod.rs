@@ -11,9 +11,11 @@ mod machine;
 mod mappings;
 mod options;
 mod ports;
+mod privileges;
 mod processes;
 mod signals;
 mod sockets;
+mod tmpfs;
 mod users;
 
 use std::collections::BTreeSet;
@@ -131,7 +133,7 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 13] = [
+    const MODULES: [&[Part]; 15] = [
         attributes::PARTS,
         children::PARTS,
         options::PARTS,
@@ -145,6 +147,8 @@ fn each_call_of_the_table_is_compared_with_linux() {
         signals::PARTS,
         machine::PARTS,
         users::PARTS,
+        tmpfs::PARTS,
+        privileges::PARTS,
     ];
     child::enter(|| MODULES.concat().into_iter().for_each(run_on_node));
     require!(crate::node::support());

@@ -25,7 +25,7 @@ fn unchanged_ids(report: &mut Report, _: &Path) {
 }
 
 /// Compares a part that starts as root.
-fn assert_same_for_root(part: Part) {
+pub(super) fn assert_same_for_root(part: Part) {
     compare(part, [itself().user("root", 0)].into_iter(), || {
         chown(tempfile::tempdir().unwrap(), Some(70), Some(70))
             .map_err(|error| Capability::Root.missing(error))
@@ -33,7 +33,7 @@ fn assert_same_for_root(part: Part) {
 }
 
 /// Calls `f` with these effective ids and groups, and then becomes root again.
-fn acting_as<R>(user: u32, group: u32, groups: &[u32], f: impl FnOnce() -> R) -> R {
+pub(super) fn acting_as<R>(user: u32, group: u32, groups: &[u32], f: impl FnOnce() -> R) -> R {
     call!(SYS_setgroups, groups.len(), groups).unwrap();
     call!(SYS_setresgid, -1, group, -1).and_then(|_| call!(SYS_setresuid, -1, user, -1)).unwrap();
     let result = f();
@@ -41,7 +41,7 @@ fn acting_as<R>(user: u32, group: u32, groups: &[u32], f: impl FnOnce() -> R) ->
     result
 }
 
-fn give(path: &str, user: u32, group: u32, mode: u32) {
+pub(super) fn give(path: &str, user: u32, group: u32, mode: u32) {
     chown(path, Some(user), Some(group))
         .and_then(|()| fs::set_permissions(path, Permissions::from_mode(mode)))
         .unwrap();
@@ -53,6 +53,15 @@ fn describe(path: &str) -> io::Result<String> {
 
 #[test]
 fn permissions_follow_the_owner_the_group_and_the_sticky_bit() {
+    assert_same_for_root(|report, _| try_permissions(report));
+}
+
+#[test]
+fn permissions_apply_in_memory_too() {
+    assert_same_for_root(|report, _| super::tmpfs::in_memory(|| try_permissions(report)));
+}
+
+fn try_permissions(report: &mut Report) {
     type Operation = fn() -> io::Result<()>;
     const OPERATIONS: [(&str, Operation); 17] = [
         ("stat", || fs::metadata("d/f").map(drop)),
@@ -73,23 +82,21 @@ fn permissions_follow_the_owner_the_group_and_the_sticky_bit() {
         ("set a time", || File::open("d/f")?.set_modified(SystemTime::UNIX_EPOCH)),
         ("bind", || UnixListener::bind("d/new").map(drop)),
     ];
-    assert_same_for_root(|report, _| {
-        call!(SYS_umask, 0o022).unwrap();
-        give(".", 0, 0, 0o755);
-        for (directory, file) in [(0o750, 0o640), (0o711, 0o066), (0o1777, 0o604), (0o2777, 0o4771), (0, 0)] {
-            for (user, groups) in [(0, &[][..]), (70, &[81]), (71, &[80, 81]), (71, &[])] {
-                for (name, operation) in OPERATIONS {
-                    fs::create_dir("d").and_then(|()| fs::write("d/f", "")).unwrap();
-                    give("d/f", 70, 80, file);
-                    give("d", 70, 80, directory);
-                    let case = format!("{name} by {user} in {groups:?} with {directory:o} and {file:o}");
-                    report.add(&case, acting_as(user, user, groups, operation));
-                    report.fact(&case, ["d/f", "d/new"].map(|path| describe(path).ok()));
-                    fs::remove_dir_all("d").unwrap();
-                }
+    call!(SYS_umask, 0o022).unwrap();
+    give(".", 0, 0, 0o755);
+    for (directory, file) in [(0o750, 0o640), (0o711, 0o066), (0o1777, 0o604), (0o2777, 0o4771), (0, 0)] {
+        for (user, groups) in [(0, &[][..]), (70, &[81]), (71, &[80, 81]), (71, &[])] {
+            for (name, operation) in OPERATIONS {
+                fs::create_dir("d").and_then(|()| fs::write("d/f", "")).unwrap();
+                give("d/f", 70, 80, file);
+                give("d", 70, 80, directory);
+                let case = format!("{name} by {user} in {groups:?} with {directory:o} and {file:o}");
+                report.add(&case, acting_as(user, user, groups, operation));
+                report.fact(&case, ["d/f", "d/new"].map(|path| describe(path).ok()));
+                fs::remove_dir_all("d").unwrap();
             }
         }
-    });
+    }
 }
 
 #[test]

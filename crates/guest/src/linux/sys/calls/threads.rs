@@ -89,8 +89,8 @@ pub(super) fn gettid() -> Result<u32, Errno> {
     Ok(process::current().number())
 }
 
-pub(super) fn prctl(option: i32, name: Ptr<u8>) -> Result<i32, Errno> {
-    users::control(option, name.address()).unwrap_or_else(|| control(option, name).map(|()| 0))
+pub(super) fn prctl(option: i32, name: Ptr<u8>, value: usize) -> Result<i32, Errno> {
+    users::control(option, name.address(), value as u64).unwrap_or_else(|| control(option, name).map(|()| 0))
 }
 
 fn control(option: i32, name: Ptr<u8>) -> Result<(), Errno> {

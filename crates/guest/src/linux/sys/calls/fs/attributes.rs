@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::contents::{self, SECTOR_BYTES};
 use super::path::{Follow, Path, Resolved};
 use super::users::{check_access, has_users, without_set_id_bits};
-use super::{ask, ask_file, shared};
+use super::{ask, ask_file, tmpfs};
 use crate::linux::kernel::{Capability, Contents, Ids};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Plain, Ptr, Text};
@@ -262,17 +262,20 @@ impl Subject {
     }
 
     fn change(&self, attributes: Attributes) -> Result<(), Errno> {
-        let by_path = |path: &Resolved| ask(DiskRequest::SetAttributes { path: path.on_disk()?, attributes });
+        let by_path = |path: &Resolved| match tmpfs::find(&path.path) {
+            Ok(memory) => {
+                apply(attributes, &mut memory.status());
+                Ok(DiskReply::Done)
+            }
+            Err(_) => ask(DiskRequest::SetAttributes { path: path.on_disk()?, attributes }),
+        };
         let (stat, path) = match self {
             Self::Path(path, follow) => {
                 let (stat, path) = path.stat(*follow)?;
                 if let Some(fd) = path.descriptor() {
                     return Self::Open(fd).change(attributes);
                 }
-                match shared::find(&path) {
-                    Ok(memory) => apply(attributes, &mut memory.status()),
-                    Err(_) => _ = by_path(&path)?,
-                }
+                by_path(&path)?;
                 (stat, path.path)
             }
             Self::Open(fd) => {

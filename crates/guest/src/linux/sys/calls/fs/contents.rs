@@ -72,6 +72,7 @@ pub(crate) fn write(
 ) -> Result<usize, Errno> {
     let named = snapshot(file)?;
     if let Some(memory) = writable_memory(&named) {
+        shared::note_change(memory);
         let end = || shared::stat(memory).map(|stat| stat.length);
         let start = if named.flags & libc::O_APPEND == 0 { offset.unwrap_or(named.position) } else { end()? };
         let count = buffers.gather()?.with(0, |bytes| memory.file.write_at(bytes, start).map_err(errno))?;
@@ -163,6 +164,7 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
 pub(super) fn truncate(file: FileId, length: u64) -> Result<(), Errno> {
     let named = snapshot(file)?;
     if let Some(memory) = writable_memory(&named) {
+        shared::note_change(memory);
         return memory.file.set_len(length).map_err(errno);
     }
     let handle = writable(&named)?;

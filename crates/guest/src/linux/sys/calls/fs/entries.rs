@@ -3,12 +3,10 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::path::{Follow, Path, Resolved, resolve_all};
-use super::users::check_sticky;
-use super::{ask, open, shared};
+use super::users::{check_sticky, may_link};
+use super::{ask, open, tmpfs};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
-use crate::linux::sys::calls::unsupported;
-use crate::linux::sys::machine::personality;
 use crate::linux::wire::{DiskRequest, Errno, FileType, NewEntry, Stat};
 
 pub(crate) fn mkdir(path: Text, mode: Mode) -> Result<(), Errno> {
@@ -44,18 +42,17 @@ pub(crate) fn link(original: Text, path: Text) -> Result<(), Errno> {
 pub(crate) fn linkat(from: Fd, original: Text, directory: Fd, path: Text, flags: Flags) -> Result<(), Errno> {
     let follows = flags.only(libc::AT_SYMLINK_FOLLOW | libc::AT_EMPTY_PATH)?.has(libc::AT_SYMLINK_FOLLOW);
     let (stat, original) = Path::at(from, original)?.stat(Follow::unless(!follows))?;
-    if let Ok(memory) = shared::find(&original) {
-        let link = |path: &Resolved| {
-            if shared::has(path) { shared::link(path, memory.clone()) } else { Err(libc::EXDEV) }
-        };
-        return Path::at(directory, path)?.resolve(Follow::No, link);
+    let original = original.changeable().map_err(|_| libc::EXDEV)?;
+    let path = Path::at(directory, path)?;
+    if !may_link(stat) {
+        return Err(if path.stat(Follow::No).is_ok() { libc::EEXIST } else { libc::EPERM });
     }
-    let original = original.on_disk().map_err(|_| libc::EXDEV)?;
     // Links to directories are not permitted.
     let refusal = |errno| {
         if errno == libc::EACCES && stat.file_type == FileType::Directory { libc::EPERM } else { errno }
     };
-    create(&Path::at(directory, path)?, &NewEntry::HardLink { original }).map_err(refusal)?;
+    create(&path, &NewEntry::HardLink { original }).map_err(refusal)?;
+    with_kernel(|kernel| kernel.note_link(stat));
     with_files(|files| files.notify_file(stat, libc::IN_ATTRIB));
     Ok(())
 }
@@ -101,16 +98,14 @@ pub(crate) fn unlinkat(directory: Fd, path: Text, flags: Flags) -> Result<(), Er
     }
     path.resolve(Follow::No, |resolved| {
         check_sticky(resolved)?;
-        if shared::has(resolved) && !is_directory {
-            return shared::unlink(resolved);
-        }
-        let (path, watched) = (resolved.on_disk()?, stat_if_watching(resolved));
+        let (path, watched) = (resolved.changeable()?, stat_if_watching(resolved));
         if is_directory {
             let users = with_kernel(|kernel| kernel.users_of_directory(&path));
             ask(DiskRequest::RemoveDirectory { path })?;
             with_kernel(|kernel| kernel.remove_directory(&users));
         } else {
             ask(DiskRequest::Unlink { path })?;
+            with_kernel(|kernel| kernel.note_unlink(&resolved.path));
         }
         if let Some(stat) = watched {
             with_files(|files| {
@@ -146,13 +141,9 @@ pub(crate) fn renameat2(
     let (from, to) = (Path::at(from_directory, from)?, Path::at(to_directory, to)?);
     resolve_all([(&from, Follow::No), (&to, Follow::No)], |paths| {
         paths.iter().try_for_each(check_sticky)?;
-        match paths.each_ref().map(shared::has) {
-            [true, true] if !exchanges => return shared::rename(&paths[0], &paths[1], replaces),
-            [true, false] | [false, true] => return Err(libc::EXDEV),
-            _ => {}
-        }
+        check_same_mount(&paths[0].path, &paths[1].path)?;
         let [moved, other] = paths.each_ref().map(stat_if_watching);
-        let (from, to) = (paths[0].on_disk()?, paths[1].on_disk()?);
+        let (from, to) = (paths[0].changeable()?, paths[1].changeable()?);
         let renames = [(&from[..], &to[..]), (&to, &from)];
         if exchanges {
             ask(DiskRequest::Exchange { one: from.clone(), other: to.clone() })?;
@@ -160,6 +151,7 @@ pub(crate) fn renameat2(
             let users = with_kernel(|kernel| kernel.users_of_directory(&to));
             ask(DiskRequest::Rename { from: from.clone(), to: to.clone(), replaces })?;
             if from != to {
+                with_kernel(|kernel| kernel.note_unlink(&to));
                 with_kernel(|kernel| kernel.remove_directory(&users));
             }
         }
@@ -181,11 +173,11 @@ pub(crate) fn renameat2(
 
 pub(crate) fn create(path: &Path, entry: &NewEntry) -> Result<(), Errno> {
     path.resolve(Follow::No, |resolved| {
-        if shared::has(resolved) && shared::find(resolved).is_err() && personality().is_installed {
-            return Err(unsupported("entries in /dev/shm other than regular files".to_owned(), libc::EROFS));
+        if let NewEntry::HardLink { original } = entry {
+            check_same_mount(original, &resolved.path)?;
         }
         let path = resolved
-            .on_disk()
+            .changeable()
             .map_err(|errno| if resolved.lstat().is_ok() { libc::EEXIST } else { errno })?;
         ask(DiskRequest::Create { path, entry: entry.clone() })?;
         if let Some(stat) = stat_if_watching(resolved) {
@@ -198,6 +190,10 @@ pub(crate) fn create(path: &Path, entry: &NewEntry) -> Result<(), Errno> {
 /// The permissions of a new file.
 pub(crate) fn masked(mode: Mode) -> u32 {
     mode.0 & 0o7777 & !with_kernel(|kernel| kernel.process.umask)
+}
+
+fn check_same_mount(one: &[u8], other: &[u8]) -> Result<(), Errno> {
+    if tmpfs::has(one) == tmpfs::has(other) { Ok(()) } else { Err(libc::EXDEV) }
 }
 
 fn stat_if_watching(path: &Resolved) -> Option<Stat> {

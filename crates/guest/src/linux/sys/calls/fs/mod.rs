@@ -10,8 +10,10 @@ pub(super) mod locks;
 pub(super) mod open;
 pub(super) mod path;
 pub(super) mod root;
+pub(super) mod running;
 pub(super) mod shared;
 pub(super) mod sync;
+mod tmpfs;
 pub(super) mod users;
 pub(super) mod watch;
 
@@ -31,8 +33,11 @@ fn ask_disk(request: DiskRequest, user: Option<User>) -> Result<(DiskReply, Hand
     }
 }
 
-/// Asks the root directory and the disk, as the user of the running process.
+/// Asks `/dev/shm`, or the root directory and the disk, as the user of the running process.
 fn ask(request: DiskRequest) -> Result<DiskReply, Errno> {
+    if let Some(result) = tmpfs::answer(&request) {
+        return result.map(|()| DiskReply::Done);
+    }
     match root::answer(&request)? {
         Some(reply) => Ok(reply),
         None => ask_disk(request, users::user()).map(|(reply, _)| reply),

@@ -7,7 +7,7 @@ use std::thread;
 use super::entries::masked;
 use super::path::{Follow, Path, Resolved, names_of_entry, stat_of_entry};
 use super::users::{check_access, user};
-use super::{ask, ask_disk, contents, into_stat, root, shared};
+use super::{ask, ask_disk, contents, into_stat, root, running, shared, tmpfs};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, Entries, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
@@ -102,9 +102,11 @@ pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId,
     }
     path.resolve(follow, |path| match path.on_disk().and_then(|_| open_on_disk(path, flags, mode)) {
         Err(libc::ENOENT) => open_in_image(path, flags),
-        Err(libc::EROFS) if flags.has(libc::O_CREAT) && shared::has(path) && shared::find(path).is_err() => {
-            shared::link(path, shared::create_memory_file(masked(mode))?)?;
-            open_in_image(path, Flags(flags.0 & !libc::O_EXCL))
+        Err(libc::EROFS)
+            if flags.has(libc::O_CREAT) && tmpfs::has(&path.path) && tmpfs::find(&path.path).is_err() =>
+        {
+            let memory = tmpfs::create(&path.path, FileType::Regular, masked(mode))?;
+            add_regular(path, shared::stat(&memory)?, flags, Contents::Memory(memory), true)
         }
         Err(libc::EROFS) if path.is_in_image() => open_in_image(path, flags),
         opened => opened,
@@ -112,6 +114,7 @@ pub(crate) fn open_file(path: &Path, flags: Flags, mode: Mode) -> Result<FileId,
 }
 
 fn open_on_disk(path: &Resolved, flags: Flags, mode: Mode) -> Result<FileId, Errno> {
+    running::check_open(path, flags)?;
     let (umask, is_watching) = with_kernel(|kernel| (kernel.process.umask, kernel.node.files.is_watching()));
     let request = OpenFlags {
         writes: flags.has(libc::O_ACCMODE),
@@ -173,12 +176,9 @@ fn add_regular(
 
 fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
     let is_created = flags.has(libc::O_CREAT) && path.is_in_image() && !path.path.starts_with(b"/proc/");
-    let (entry, path) = path.image_entry().map_err(|errno| if is_created { libc::EROFS } else { errno })?;
-    if let Entry::Memory(memory) = &entry
-        && flags.0 & (libc::O_TRUNC | libc::O_EXCL) == libc::O_TRUNC
-    {
-        memory.file.set_len(0).map_err(errno)?;
-    }
+    let refusal = |errno| if is_created && errno != libc::EACCES { libc::EROFS } else { errno };
+    let (entry, path) = path.image_entry().map_err(refusal)?;
+    with_kernel(|kernel| kernel.check_inspection(&path.path))?;
     let stat = stat_of_entry(&entry, &path.path)?;
     let contents = match entry {
         _ if flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL) => return Err(libc::EEXIST),
@@ -187,7 +187,18 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
         Entry::Descriptor(number) => return reopen(Fd(number), flags),
         _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
         Entry::Device(device) => return Ok(with_files(|files| files.open_device(device, flags.0))),
-        Entry::Memory(memory) => Contents::Memory(memory),
+        Entry::Memory(_) if stat.file_type == FileType::Fifo => {
+            return check_permission(stat, flags).and_then(|()| open_fifo(stat.inode, flags));
+        }
+        Entry::Memory(_) if stat.file_type == FileType::Socket => return Err(libc::ENXIO),
+        Entry::Memory(memory) => {
+            running::check_open(&path, flags)?;
+            if flags.has(libc::O_TRUNC) {
+                check_permission(stat, flags).and_then(|()| check_access(stat, libc::W_OK))?;
+                memory.file.set_len(0).map_err(errno)?;
+            }
+            Contents::Memory(memory)
+        }
         _ if flags.has(libc::O_ACCMODE) => return Err(libc::EACCES),
         Entry::File(bytes) => Contents::Invented(bytes.into()),
         Entry::Machine(path) | Entry::Shared(path, _) => {
@@ -313,7 +324,7 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
             let (stat, _) = Resolved::of_open_file([&path.path[..], b"/", &name].concat()).lstat().ok()?;
             Some((name, (stat.file_type, stat.inode)))
         };
-        names_of_entry(path.image_entry()?.0)?.into_iter().filter_map(typed).collect()
+        names_of_entry(path.image_entry()?.0, &path.path)?.into_iter().filter_map(typed).collect()
     } else if let DiskReply::Entries(entries) = ask(DiskRequest::List { path: path.path })? {
         entries
     } else {

@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::{ask, into_stat, note_file, shared};
+use super::{ask, into_stat, note_file, shared, tmpfs};
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Text};
@@ -152,7 +152,8 @@ impl Path {
                     if links > LINKS_MAX {
                         return Err(libc::ELOOP);
                     }
-                    let target = path.read_link()?;
+                    let text = path.read_link()?;
+                    let target = with_kernel(|kernel| kernel.target_of_removed(&path.path)).unwrap_or(text);
                     last_link = Some(path.clone());
                     path.pop();
                     if target.starts_with(b"/") {
@@ -196,6 +197,11 @@ impl Resolved {
         if self.is_in_image() { Err(libc::EROFS) } else { Ok(self.path.clone()) }
     }
 
+    /// The path for a request that changes an entry of the disk or of `/dev/shm`.
+    pub(super) fn changeable(&self) -> Result<Vec<u8>, Errno> {
+        if tmpfs::has(&self.path) { Ok(self.path.clone()) } else { self.on_disk() }
+    }
+
     pub(super) fn is_in_image(&self) -> bool {
         self.path.starts_with(b"/")
     }
@@ -211,6 +217,7 @@ impl Resolved {
             return Err(libc::ENOENT);
         }
         let path = self.absolute();
+        tmpfs::check_search(&path)?;
         let entry = with_kernel(|kernel| kernel.image_entry(&path)).ok_or(libc::ENOENT)?;
         let entry = match entry {
             Entry::Machine(on_machine) if personality().sees_machine => shared_entry(on_machine, &path)?,
@@ -242,7 +249,9 @@ impl Resolved {
             Ok(DiskReply::Bytes(target)) => Ok(target.into_vec()),
             Ok(_) => Err(libc::EIO),
             Err(libc::ENOENT | libc::EROFS) => match self.image_entry()? {
-                (Entry::Symlink(target), _) => Ok(target),
+                (Entry::Symlink(target), path) => {
+                    with_kernel(|kernel| kernel.check_inspection(&path.path)).map(|()| target)
+                }
                 (Entry::Descriptor(number), _) => Ok(describe(Fd(number))?),
                 (entry, path) => stat_of_entry(&entry, &path.path).and(Err(libc::EINVAL)),
             },
@@ -297,6 +306,9 @@ impl Resolved {
 
 /// The status of an entry of the image. Links of the machine are followed, and its times stay hidden.
 pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
+    if let Ok(memory) = tmpfs::find(path) {
+        return shared::stat(&memory);
+    }
     let (file_type, mode, length) = match entry {
         Entry::Directory(_) if path == b"/dev/shm" => (FileType::Directory, 0o1777, 0),
         Entry::Directory(_) => (FileType::Directory, 0o555, 0),
@@ -315,7 +327,9 @@ pub(super) fn stat_of_entry(entry: &Entry, path: &[u8]) -> Result<Stat, Errno> {
         Some(b"dev" | b"proc" | b"sys") => Mount::Kernel,
         _ => Mount::Disk,
     };
-    Ok(Stat { mount, file_type, inode: inode_by_name(path), length, mode, links: 1, ..Stat::default() })
+    let stat =
+        Stat { mount, file_type, inode: inode_by_name(path), length, mode, links: 1, ..Stat::default() };
+    Ok(with_kernel(|kernel| kernel.with_permissions(path, stat)))
 }
 
 /// A file of the machine as an executable sees it. Devices, sockets and FIFOs would lead out of the node.
@@ -361,7 +375,7 @@ fn warn_if_hidden(link: &Resolved) {
 }
 
 /// The sorted names in a directory of the image.
-pub(super) fn names_of_entry(entry: Entry) -> Result<Vec<Vec<u8>>, Errno> {
+pub(super) fn names_of_entry(entry: Entry, path: &[u8]) -> Result<Vec<Vec<u8>>, Errno> {
     let mut names: Vec<Vec<u8>> = match entry {
         Entry::Directory(names) => names.into_iter().map(String::into_bytes).collect(),
         Entry::Machine(path) | Entry::Shared(path, _) => {
@@ -372,6 +386,7 @@ pub(super) fn names_of_entry(entry: Entry) -> Result<Vec<Vec<u8>>, Errno> {
         }
         _ => return Err(libc::ENOTDIR),
     };
+    names.extend(with_kernel(|kernel| kernel.node.shared_memory.names(path)));
     names.sort_unstable();
     names.dedup();
     Ok(names)

@@ -4,8 +4,7 @@ use std::sync::Arc;
 
 use rustix::fs::MemfdFlags;
 
-use super::path::Resolved;
-use crate::linux::kernel::image::SHARED_MEMORY;
+use super::users;
 use crate::linux::kernel::{Contents, MemoryFile, NamedFile};
 use crate::linux::process::with_kernel;
 use crate::linux::sys::calls::arguments::{Flags, Text};
@@ -42,35 +41,10 @@ pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
     Ok(Arc::new(MemoryFile { file, status: status.into() }))
 }
 
-/// Whether a path names an entry of `/dev/shm`, which has no subdirectories.
-pub(super) fn has(path: &Resolved) -> bool {
-    path.path.strip_prefix(SHARED_MEMORY).is_some_and(|name| !name.contains(&b'/'))
-}
-
-pub(super) fn find(path: &Resolved) -> Result<Arc<MemoryFile>, Errno> {
-    with_kernel(|kernel| kernel.node.shared_memory.files.get(&path.path).cloned()).ok_or(libc::ENOENT)
-}
-
-pub(super) fn link(path: &Resolved, memory: Arc<MemoryFile>) -> Result<(), Errno> {
-    if find(path).is_ok() {
-        return Err(libc::EEXIST);
-    }
-    with_kernel(|kernel| kernel.node.shared_memory.files.insert(path.path.clone(), memory));
-    Ok(())
-}
-
-pub(super) fn unlink(path: &Resolved) -> Result<(), Errno> {
-    with_kernel(|kernel| kernel.node.shared_memory.files.remove(&path.path)).map(drop).ok_or(libc::ENOENT)
-}
-
-pub(super) fn rename(from: &Resolved, to: &Resolved, replaces: bool) -> Result<(), Errno> {
-    let memory = find(from)?;
-    if !replaces && find(to).is_ok() {
-        return Err(libc::EEXIST);
-    }
-    unlink(from)?;
-    with_kernel(|kernel| kernel.node.shared_memory.files.insert(to.path.clone(), memory));
-    Ok(())
+/// Clears the set-id bits that a change of the bytes by the running process clears.
+pub(super) fn note_change(memory: &MemoryFile) {
+    let mut status = memory.status();
+    status.mode = users::mode_after_change(*status).unwrap_or(status.mode);
 }
 
 pub(super) fn stat(memory: &MemoryFile) -> Result<Stat, Errno> {

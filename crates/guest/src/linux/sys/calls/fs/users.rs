@@ -47,6 +47,14 @@ pub(super) fn mode_after_change(stat: Stat) -> Option<u32> {
     without_set_id_bits(stat).filter(|_| is_ordinary())
 }
 
+/// Whether the running process may make a hard link to a file. Distributions set `fs.protected_hardlinks`.
+pub(super) fn may_link(stat: Stat) -> bool {
+    let is_harmless = stat.file_type == FileType::Regular && without_set_id_bits(stat).is_none();
+    !has_users()
+        || with_kernel(|kernel| kernel.owns(stat))
+        || (is_harmless && check_access(stat, libc::R_OK | libc::W_OK).is_ok())
+}
+
 /// In a sticky directory, only its owner and the entry's may remove or rename an entry.
 pub(super) fn check_sticky(path: &Resolved) -> Result<(), Errno> {
     if !has_users() || with_kernel(|kernel| kernel.process.credentials.has(Capability::Fowner)) {

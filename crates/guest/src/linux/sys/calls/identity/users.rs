@@ -99,32 +99,15 @@ pub(crate) fn capset(header: Ptr<u32>, sets: Ptr<[u32; 6]>) -> Result<(), Errno>
         own.effective = effective;
         own.permitted = permitted;
         own.inheritable = inheritable;
+        own.ambient &= permitted & inheritable;
         Ok(())
     })
 }
 
 /// Answers the options of prctl(2) about capabilities, on a node with several users.
-pub(crate) fn control(option: i32, value: u64) -> Option<Result<i32, Errno>> {
+pub(crate) fn control(option: i32, first: u64, second: u64) -> Option<Result<i32, Errno>> {
     with_kernel(|kernel| kernel.node.identity.has_users).then_some(())?;
-    with_credentials(|own| {
-        let may_drop = own.has(Capability::SetPcap);
-        let own = &mut own.capabilities;
-        match option {
-            libc::PR_CAPBSET_READ | libc::PR_CAPBSET_DROP if value > CAPABILITY_MAX => {
-                return Some(Err(libc::EINVAL));
-            }
-            libc::PR_CAPBSET_READ => return Some(Ok((own.bounding & 1 << value != 0).into())),
-            libc::PR_CAPBSET_DROP if !may_drop => return Some(Err(libc::EPERM)),
-            libc::PR_CAPBSET_DROP => own.bounding &= !(1 << value),
-            libc::PR_GET_KEEPCAPS => return Some(Ok(own.outlast_root.into())),
-            libc::PR_SET_KEEPCAPS => own.outlast_root = value != 0,
-            libc::PR_GET_SECUREBITS => return Some(Ok(i32::from(own.outlast_root) * libc::SECBIT_KEEP_CAPS)),
-            libc::PR_GET_NO_NEW_PRIVS => return Some(Ok(own.ignore_set_id_bits.into())),
-            libc::PR_SET_NO_NEW_PRIVS => own.ignore_set_id_bits = true,
-            _ => return None,
-        }
-        Some(Ok(0))
-    })
+    with_credentials(|own| own.control(option, first, second))
 }
 
 #[derive(Clone, Copy)]
@@ -151,7 +134,7 @@ impl Kind {
     fn store(self, ids: Ids) {
         with_credentials(|own| match self {
             Self::User => own.set_user(ids),
-            Self::Group => own.group = ids,
+            Self::Group => own.set_group(ids),
         });
     }
 
@@ -210,6 +193,5 @@ fn with_credentials<R>(f: impl FnOnce(&mut Credentials) -> R) -> R {
     with_kernel(|kernel| f(&mut kernel.process.credentials))
 }
 
-/// `NGROUPS_MAX` and `CAP_LAST_CAP` of Linux.
+/// `NGROUPS_MAX` of Linux.
 const GROUPS_MAX: u32 = 65_536;
-const CAPABILITY_MAX: u64 = 40;

@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use super::exit::release_futexes;
 use super::loader::{self, Elf, Launch};
-use crate::linux::kernel::{AddressSpace, Contents, Memory, Source, Wait};
+use crate::linux::kernel::{AddressSpace, Contents, Memory, RunningFile, Source, Wait};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::fs::path::{Follow, Path, Resolved};
 use crate::linux::sys::calls::fs::shared::create_memory_file;
 use crate::linux::sys::calls::fs::users::{check_access, privileged};
-use crate::linux::sys::calls::fs::{contents, open, root};
+use crate::linux::sys::calls::fs::{contents, open, root, running};
 use crate::linux::sys::calls::signals::{SIGSEGV, crash};
 use crate::linux::sys::calls::waiting::{OnSignal, wait};
 use crate::linux::sys::calls::{errno, memory, require_executable};
@@ -22,6 +22,16 @@ use crate::linux::wire::{Errno, FileType, Stat};
 
 /// The reason why a file cannot be run: an error number for the program, and words for the test.
 struct Refusal(Errno, String);
+
+/// A file that is about to run.
+struct Executable {
+    /// A file of the machine with its contents.
+    file: Arc<File>,
+    /// Its description for mappings.
+    source: Source,
+    stat: Stat,
+    running: Option<RunningFile>,
+}
 
 impl From<Errno> for Refusal {
     fn from(errno: Errno) -> Self {
@@ -90,9 +100,10 @@ pub(in crate::linux::sys) fn adopt_memory() {
 }
 
 fn execute(mut launch: Launch) -> Result<(), Refusal> {
-    let (program, stat) = find_program(&mut launch)?;
+    let Executable { file, source, stat, running } = find_program(&mut launch)?;
+    let program = Elf::parse(file, source).map_err(|reason| Refusal(libc::ENOEXEC, reason))?;
     let linker = program.linker.as_ref().map(|path| {
-        let (file, source, _) =
+        let Executable { file, source, .. } =
             open_executable(path).map_err(|errno| missing("dynamic linker", path, errno))?;
         Elf::parse(file, source)
             .map_err(|reason| Refusal(libc::ELIBBAD, format!("its dynamic linker is invalid: {reason}")))
@@ -115,6 +126,7 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
     with_kernel(|kernel| {
         (kernel.process.memory, kernel.process.executable) =
             (Some(Memory::with_gap(kernel.node.identity.address_gap())), program.source.name.to_vec());
+        kernel.process.running = running;
         let file_name = launch.path.rsplit(|byte| *byte == b'/').next().unwrap_or_default();
         kernel.thread(me).name = String::from_utf8_lossy(file_name).into_owned();
         if kernel.node.identity.has_users {
@@ -145,13 +157,14 @@ fn execute(mut launch: Launch) -> Result<(), Refusal> {
 }
 
 /// Opens the ELF file of a launch. If its path is a script, the interpreter's arguments come in front.
-fn find_program(launch: &mut Launch) -> Result<(Elf, Stat), Refusal> {
-    let (mut path, (mut file, mut source, mut stat)) = (launch.path.clone(), open_executable(&launch.path)?);
+fn find_program(launch: &mut Launch) -> Result<Executable, Refusal> {
+    let mut path = launch.path.clone();
+    let mut executable = open_executable(&path)?;
     for _ in 0..=SCRIPTS_MAX {
         let mut head = [0; 256];
-        let length = file.read_at(&mut head, 0).map_err(errno)?;
+        let length = executable.file.read_at(&mut head, 0).map_err(errno)?;
         let Some(rest) = head[..length].strip_prefix(b"#!") else {
-            return Ok((Elf::parse(file, source).map_err(|reason| Refusal(libc::ENOEXEC, reason))?, stat));
+            return Ok(executable);
         };
         let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
         let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
@@ -166,7 +179,7 @@ fn find_program(launch: &mut Launch) -> Result<(Elf, Stat), Refusal> {
             .ok_or(Refusal(libc::ENOEXEC, "its line `#!` names no interpreter".to_owned()))?
             .clone();
         launch.arguments.splice(..launch.arguments.len().min(1), words.into_iter().chain([path]));
-        (file, source, stat) =
+        executable =
             open_executable(&interpreter).map_err(|errno| missing("interpreter", &interpreter, errno))?;
         path = interpreter;
     }
@@ -181,8 +194,7 @@ fn find_executable(path: &[u8]) -> Result<(Stat, Resolved), Errno> {
     check_access(stat, libc::X_OK).map(|()| (stat, resolved))
 }
 
-/// A file of the machine with the contents of an executable, its description for mappings, and its status.
-fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source, Stat), Errno> {
+fn open_executable(path: &[u8]) -> Result<Executable, Errno> {
     let (stat, resolved) = find_executable(path)?;
     let source = Source { name: resolved.absolute().into(), ..Source::default() };
     // A user may run a file without the permission to read it.
@@ -205,8 +217,10 @@ fn open_executable(path: &[u8]) -> Result<(Arc<File>, Source, Stat), Errno> {
         }
         _ => Err(libc::EACCES),
     });
+    let named = contents::snapshot(opened);
     with_files(|files| files.release(opened));
-    result.map(|(file, source)| (file, source, stat))
+    let (file, source) = result?;
+    Ok(Executable { running: running::prepare(&named?, &file, stat)?, file, source, stat })
 }
 
 fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {

@@ -1,0 +1,146 @@
+//! The tree below `/dev/shm`. It answers the same requests about entries as the disk.
+
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use super::path::Resolved;
+use super::shared::create_memory_file;
+use super::users::check_access;
+use crate::linux::kernel::MemoryFile;
+use crate::linux::kernel::image::SHARED_MEMORY;
+use crate::linux::process::with_kernel;
+use crate::linux::sys::calls::errno;
+use crate::linux::wire::{DiskRequest, Errno, FileType, NewEntry, Stat};
+
+/// Whether a resolved path is below `/dev/shm`.
+pub(super) fn has(path: &[u8]) -> bool {
+    path.starts_with(SHARED_MEMORY) && !with_kernel(|kernel| kernel.node.is_shared(path))
+}
+
+pub(super) fn find(path: &[u8]) -> Result<Arc<MemoryFile>, Errno> {
+    with_kernel(|kernel| kernel.node.shared_memory.files.get(path).cloned()).ok_or(libc::ENOENT)
+}
+
+/// `EACCES` if `path` is in a directory of this tree that the running process may not search.
+pub(super) fn check_search(path: &[u8]) -> Result<(), Errno> {
+    find(parent(path)).map_or(Ok(()), |directory| check_access(*directory.status(), libc::X_OK))
+}
+
+/// Performs a request, unless it is for the disk. Of two paths, both or neither are in this tree.
+pub(super) fn answer(request: &DiskRequest) -> Option<Result<(), Errno>> {
+    Some(match request {
+        DiskRequest::Create { path, entry } if has(path) => create_entry(path, entry),
+        DiskRequest::Unlink { path } if has(path) => remove(path, false),
+        DiskRequest::RemoveDirectory { path } if has(path) => remove(path, true),
+        DiskRequest::Rename { from, to, replaces } if has(from) => rename(from, to, *replaces),
+        DiskRequest::Exchange { one, other } if has(one) => exchange(one, other),
+        _ => return None,
+    })
+}
+
+pub(super) fn create(path: &[u8], file_type: FileType, mode: u32) -> Result<Arc<MemoryFile>, Errno> {
+    let directory = check_creation(path)?;
+    let memory = create_memory_file(mode)?;
+    let mut status = Stat { file_type, ..*memory.status() };
+    if directory.mode & libc::S_ISGID != 0
+        && let (Some(own), Some(inherited)) = (&mut status.owner, directory.owner)
+    {
+        own.group = inherited.group;
+        status.mode |= if file_type == FileType::Directory { libc::S_ISGID } else { 0 };
+    }
+    *memory.status() = status;
+    insert(path, Arc::clone(&memory));
+    Ok(memory)
+}
+
+fn create_entry(path: &[u8], entry: &NewEntry) -> Result<(), Errno> {
+    match entry {
+        NewEntry::Directory { mode } => create(path, FileType::Directory, mode & 0o1777).map(drop),
+        NewEntry::Fifo { mode } => create(path, FileType::Fifo, *mode).map(drop),
+        NewEntry::Socket { mode } => create(path, FileType::Socket, *mode).map(drop),
+        NewEntry::Symlink { target } => {
+            create(path, FileType::Symlink, 0o777)?.file.write_all_at(target, 0).map_err(errno)
+        }
+        NewEntry::HardLink { original } => {
+            check_creation(path)?;
+            let memory = Some(find(original)?).filter(|it| !is_directory(it)).ok_or(libc::EPERM)?;
+            memory.status().links += 1;
+            insert(path, memory);
+            Ok(())
+        }
+    }
+}
+
+fn insert(path: &[u8], memory: Arc<MemoryFile>) {
+    with_kernel(|kernel| kernel.node.shared_memory.files.insert(path.to_vec(), memory));
+}
+
+fn remove(path: &[u8], expects_directory: bool) -> Result<(), Errno> {
+    check_search(path)?;
+    let memory = find(path)?;
+    check_parent(path)?;
+    match (expects_directory, is_directory(&memory)) {
+        (true, false) => Err(libc::ENOTDIR),
+        (false, true) => Err(libc::EISDIR),
+        _ => with_kernel(|kernel| kernel.node.shared_memory.remove(path)),
+    }
+}
+
+fn rename(from: &[u8], to: &[u8], replaces: bool) -> Result<(), Errno> {
+    let moved = find(from)?;
+    match find(to) {
+        Ok(_) if !replaces => return Err(libc::EEXIST),
+        Ok(replaced) if Arc::ptr_eq(&moved, &replaced) => return Ok(()),
+        Ok(_) if is_below(from, to) => return Err(libc::ENOTEMPTY),
+        Ok(_) => check_move(from, to).and_then(|()| remove(to, is_directory(&moved)))?,
+        Err(_) => check_move(from, to)?,
+    }
+    with_kernel(|kernel| kernel.node.shared_memory.exchange(from, to));
+    Ok(())
+}
+
+fn exchange(one: &[u8], other: &[u8]) -> Result<(), Errno> {
+    find(other)?;
+    check_move(one, other)?;
+    check_move(other, one)?;
+    with_kernel(|kernel| kernel.node.shared_memory.exchange(one, other));
+    Ok(())
+}
+
+fn check_move(from: &[u8], to: &[u8]) -> Result<(), Errno> {
+    let moved = find(from)?;
+    if is_below(to, from) {
+        return Err(libc::EINVAL);
+    }
+    check_parent(from)?;
+    check_parent(to)?;
+    // The move changes the entry `..` of a directory.
+    if is_directory(&moved) && parent(from) != parent(to) {
+        check_access(*moved.status(), libc::W_OK)?;
+    }
+    Ok(())
+}
+
+/// Like [`check_parent`], for a new entry.
+fn check_creation(path: &[u8]) -> Result<Stat, Errno> {
+    check_search(path)?;
+    if find(path).is_ok() { Err(libc::EEXIST) } else { check_parent(path) }
+}
+
+/// The status of the directory of `path`, if the running process may change its entries.
+fn check_parent(path: &[u8]) -> Result<Stat, Errno> {
+    let (stat, _) = Resolved::of_open_file(parent(path).to_vec()).lstat()?;
+    check_access(stat, libc::W_OK | libc::X_OK).map(|()| stat)
+}
+
+fn is_directory(memory: &MemoryFile) -> bool {
+    memory.status().file_type == FileType::Directory
+}
+
+fn is_below(path: &[u8], directory: &[u8]) -> bool {
+    path.strip_prefix(directory).is_some_and(|rest| rest.starts_with(b"/"))
+}
+
+fn parent(path: &[u8]) -> &[u8] {
+    &path[..path.iter().rposition(|byte| *byte == b'/').unwrap_or(0)]
+}
