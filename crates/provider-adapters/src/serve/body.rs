@@ -2,8 +2,8 @@
 
 use std::io::IoSlice;
 use std::pin::Pin;
-use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::task::{Context, Poll, Waker, ready};
 
 use hyper::body::{Body, Buf, Bytes, Frame, Incoming, SizeHint};
 
@@ -21,23 +21,29 @@ pub struct RequestBody {
 
 pub(super) struct ResponseBody<B: Body> {
     body: Pin<Box<B>>,
-    /// The end of a long part. While hyper waits for room for it, the stream's task runs and can time out.
-    tail: Option<Box<B::Data>>,
+    /// The number of bytes so far, if this is an HTTP/2 stream with a timeout.
+    stream_bytes: usize,
+    /// After the end of a body, hyper ends the stream's task, and no timeout can reset the stream. So the end of a long
+    /// body waits until this part is written. That costs a further write, which short bodies are spared.
+    last_part: Weak<Unwritten>,
+    has_ended: bool,
+    trailers: Option<Box<Frame<B::Data>>>,
     in_flight: Guard,
     working: Option<Guard>,
 }
 
+type BodyResult<B> = Result<Frame<<B as Body>::Data>, <B as Body>::Error>;
+
 /// A part of a response. HTTP/2 drops a body while its last part is still in a queue.
 pub(super) struct Part<D> {
-    data: Data<D>,
+    data: D,
     in_flight: Guard,
+    _unwritten: Option<Arc<Unwritten>>,
 }
 
-enum Data<D> {
-    Original(D),
-    /// The bytes before a [`ResponseBody::tail`].
-    Head(Bytes),
-}
+/// Wakes the task of a body when its part is dropped.
+#[derive(Default)]
+struct Unwritten(Mutex<Option<Waker>>);
 
 impl RequestBody {
     pub(super) fn new(incoming: Incoming, activity: Arc<Activity>) -> Self {
@@ -79,19 +85,55 @@ impl Body for RequestBody {
 
 impl<B: Body> ResponseBody<B> {
     pub(super) fn new(body: B, in_flight: Guard) -> Self {
-        Self { body: Box::pin(body), tail: None, in_flight, working: None }
+        Self {
+            body: Box::pin(body),
+            stream_bytes: 0,
+            last_part: Weak::new(),
+            has_ended: false,
+            trailers: None,
+            in_flight,
+            working: None,
+        }
     }
 
-    fn part(&mut self, mut data: B::Data) -> Part<B::Data> {
+    fn part(&mut self, data: B::Data) -> Part<B::Data> {
         let activity = self.in_flight.activity();
-        let data = if activity.is_stream() && data.remaining() > 2 * FRAME_BYTES {
-            let head = data.copy_to_bytes(data.remaining() - FRAME_BYTES);
-            self.tail = Some(Box::new(data));
-            Data::Head(head)
+        if activity.is_stream() {
+            self.stream_bytes = self.stream_bytes.saturating_add(data.remaining());
+        }
+        let unwritten = (self.stream_bytes > FRAME_BYTES).then(Arc::default);
+        if let Some(unwritten) = &unwritten {
+            self.last_part = Arc::downgrade(unwritten);
+            self.has_ended = self.body.is_end_stream();
+        }
+        Part { data, in_flight: activity.enter(State::InFlight), _unwritten: unwritten }
+    }
+
+    fn poll_body(&mut self, cx: &mut Context<'_>) -> Poll<Option<BodyResult<B>>> {
+        let polled = self.body.as_mut().poll_frame(cx);
+        if polled.is_pending() {
+            self.working.get_or_insert_with(|| self.in_flight.activity().enter(State::Working));
         } else {
-            Data::Original(data)
+            self.working = None;
+        }
+        polled
+    }
+
+    /// Like [`Self::poll_body`], but the end and the trailers wait for [`Self::last_part`].
+    fn poll_delayed(&mut self, cx: &mut Context<'_>) -> Poll<Option<BodyResult<B>>> {
+        if !self.has_ended {
+            let frame = ready!(self.poll_body(cx)?);
+            if self.last_part.strong_count() == 0 || frame.as_ref().is_some_and(Frame::is_data) {
+                return Poll::Ready(frame.map(Ok));
+            }
+            self.has_ended = true;
+            self.trailers = frame.map(Box::new);
+        }
+        let Some(unwritten) = self.last_part.upgrade() else {
+            return Poll::Ready(self.trailers.take().map(|frame| Ok(*frame)));
         };
-        Part { data, in_flight: activity.enter(State::InFlight) }
+        *unwritten.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(cx.waker().clone());
+        Poll::Pending
     }
 }
 
@@ -104,20 +146,11 @@ impl<B: Body> Body for ResponseBody<B> {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Self::Data>, Self::Error>>> {
         let this = self.get_mut();
-        let polled = match this.tail.take() {
-            Some(tail) => Poll::Ready(Some(Ok(Frame::data(*tail)))),
-            None => this.body.as_mut().poll_frame(cx),
-        };
-        if polled.is_pending() {
-            this.working.get_or_insert_with(|| this.in_flight.activity().enter(State::Working));
-        } else {
-            this.working = None;
-        }
-        polled.map_ok(|frame| frame.map_data(|data| this.part(data)))
+        this.poll_delayed(cx).map_ok(|frame| frame.map_data(|data| this.part(data)))
     }
 
     fn is_end_stream(&self) -> bool {
-        self.tail.is_none() && self.body.is_end_stream()
+        !self.has_ended && self.body.is_end_stream()
     }
 
     /// hyper asks before the first frame.
@@ -126,33 +159,29 @@ impl<B: Body> Body for ResponseBody<B> {
     }
 }
 
-impl<D: Buf> Part<D> {
-    fn bytes(&self) -> &dyn Buf {
-        match &self.data {
-            Data::Original(data) => data,
-            Data::Head(head) => head,
+impl Drop for Unwritten {
+    fn drop(&mut self) {
+        if let Some(waker) = self.0.get_mut().unwrap_or_else(PoisonError::into_inner).take() {
+            waker.wake();
         }
     }
 }
 
 impl<D: Buf> Buf for Part<D> {
     fn remaining(&self) -> usize {
-        self.bytes().remaining()
+        self.data.remaining()
     }
 
     fn chunk(&self) -> &[u8] {
-        self.bytes().chunk()
+        self.data.chunk()
     }
 
     fn chunks_vectored<'a>(&'a self, slices: &mut [IoSlice<'a>]) -> usize {
-        self.bytes().chunks_vectored(slices)
+        self.data.chunks_vectored(slices)
     }
 
     fn advance(&mut self, count: usize) {
-        match &mut self.data {
-            Data::Original(data) => data.advance(count),
-            Data::Head(head) => head.advance(count),
-        }
+        self.data.advance(count);
         self.in_flight.activity().note_response_bytes(count);
     }
 }

@@ -112,8 +112,8 @@ impl ServeOptions {
     /// takes none of the waiting bytes for that time.
     ///
     /// If an HTTP/2 stream stalls on a connection that is spared, the server resets that stream alone, a quarter later.
-    /// The stream stays while the others move 16 KiB per timeout, because it may be waiting for its turn. The last
-    /// 32 KiB of a response may stay until the connection ends.
+    /// The stream stays while the others move 16 KiB per timeout, because it may be waiting for its turn. A response
+    /// of at most 16 KiB is handed to HTTP/2 as a whole, and may wait there until the connection ends.
     ///
     /// The kernel takes more of a response only when the client has read a part of its buffer, which may be 2 MB.
     /// So a timeout of 60 s may also end a download that is slower than 35 kB/s.

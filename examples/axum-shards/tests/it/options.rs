@@ -8,6 +8,8 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::routing::{get, post};
 use http_body_util::Channel;
+use hyper::HeaderMap;
+use hyper::body::Frame;
 use samestep_provider_adapters::ServeOptions;
 use samestep_test_support::wait_until;
 
@@ -141,6 +143,37 @@ fn the_idle_timeout_resets_a_stalled_http2_stream_alone() {
         gate.release();
         while read_frame(&mut stream) != (DATA, 3, "done".len()) {}
     });
+}
+
+/// The client's window takes all but the last byte.
+#[test]
+fn the_idle_timeout_resets_an_http2_stream_that_stalls_at_its_end() {
+    fn streamed(trailers: Option<HeaderMap>) -> Body {
+        let (mut sender, body) = Channel::<Bytes>::new(2);
+        sender.try_send(Frame::data(vec![7; 20_001].into())).unwrap();
+        if let Some(trailers) = trailers {
+            sender.try_send(Frame::trailers(trailers)).unwrap();
+        }
+        Body::new(body)
+    }
+    let bodies: [fn() -> Body; 3] =
+        [|| vec![7; 20_001].into(), || streamed(None), || streamed(Some(HeaderMap::new()))];
+    for body in bodies {
+        let gate = Gate::new();
+        let router = gate.router().route("/", get(move || async move { body() }));
+        check(&router, Some(&patient().idle_timeout(SHORT * 5)), |server| {
+            let mut stream = http2_request(server.address, 20_000);
+            stream.write_all(&get_frame(3, "/gate")).unwrap();
+            gate.wait_for_handler();
+            while read_frame(&mut stream) != (RST_STREAM, 1, 4) {}
+            gate.release();
+            while read_frame(&mut stream) != (DATA, 3, "done".len()) {}
+
+            let mut client = Http2::connect(server.address);
+            let reply = client.get("/");
+            assert_eq!(client.body(reply).unwrap().len(), 20_001);
+        });
+    }
 }
 
 /// For two timeouts, the client reads so slowly that most streams get no turn.
