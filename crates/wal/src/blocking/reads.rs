@@ -148,6 +148,9 @@ impl<D: Disk> Follower<D> {
                 self.follow.handle_memory(&op, file)?;
                 continue;
             }
+            if load_sidecar(self.follow.cursor_mut(), &mut self.disk, &op)? {
+                continue;
+            }
             let outcome = self.disk.perform(&mut op);
             self.follow.handle_completion(op, outcome)?;
         }
@@ -160,8 +163,28 @@ pub(crate) fn perform(cursor: &mut Cursor, disk: &mut impl Disk, mut op: Op) -> 
     if let Some(file) = in_memory(disk, &op) {
         return cursor.handle_memory(&op, file);
     }
+    if load_sidecar(cursor, disk, &op)? {
+        return Ok(());
+    }
     let outcome = disk.perform(&mut op);
     cursor.handle_completion(op, outcome)
+}
+
+/// If `op` opens a sidecar that is needed as a whole, loads it or waits for the thread that does. Returns whether that
+/// has replaced `op`.
+fn load_sidecar(cursor: &mut Cursor, disk: &mut impl Disk, op: &Op) -> Result<bool, ReadError> {
+    let Some(cache) = cursor.loading_for().filter(|_| matches!(op, Op::Open { .. })).cloned() else {
+        return Ok(false);
+    };
+    let _loading = cache.lock_loading();
+    cursor.restart_loading();
+    while cursor.loading_for().is_some()
+        && let Some(mut op) = cursor.seek()?
+    {
+        let outcome = disk.perform(&mut op);
+        cursor.handle_completion(op, outcome)?;
+    }
+    Ok(true)
 }
 
 /// Reads and verifies every frame of a segment, including truncated entries and state records.

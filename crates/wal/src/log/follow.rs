@@ -113,6 +113,11 @@ impl Follow {
         self.next
     }
 
+    /// The cursor that needs the operations of [`Self::seek`].
+    pub(crate) fn cursor_mut(&mut self) -> &mut Cursor {
+        &mut self.cursor
+    }
+
     fn check_truncations(&mut self, log: &Log) -> Result<(), FollowError> {
         let truncations = log.truncations();
         if truncations.count() == self.seen {

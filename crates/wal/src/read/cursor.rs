@@ -16,6 +16,7 @@ use crate::read::scan::{CHUNK_BYTES, Part, Peek, Scan};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::sidecar;
 use crate::read::span::{CHEAP_SCAN_BYTES, Span, Spans};
+use crate::read::view_cache::ViewCache;
 use crate::record::{Entry, EntryRef};
 
 /// Reads the entries of a log in order, over several segments. Skips truncated and pruned entries.
@@ -264,6 +265,20 @@ impl Cursor {
                 yielding.scan.cut();
             }
         }
+    }
+
+    /// The cache for which the cursor is loading a whole sidecar, if it is.
+    pub(crate) fn loading_for(&self) -> Option<&ViewCache> {
+        let CursorState::Sidecar(span, _) = &self.state else { return None };
+        (span.is_cached() && span.segment.truncates).then_some(&span.views)
+    }
+
+    /// Withdraws the operation that opens a sidecar. The next seek repeats it, unless the cache has the view by now.
+    pub(crate) fn restart_loading(&mut self) {
+        self.state = match std::mem::replace(&mut self.state, CursorState::Between) {
+            CursorState::Sidecar(span, SidecarStep::Open) => enter(span),
+            other => other,
+        };
     }
 
     /// The segment whose file the cursor has open, if any.

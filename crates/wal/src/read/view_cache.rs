@@ -13,7 +13,13 @@ use crate::read::span::Sealed;
 /// If a segment has truncations, a seek needs its whole sidecar. If it has no valid sidecar, a seek needs a scan. The
 /// readers of a log share the result, so that only the first one pays for it.
 #[derive(Clone, Default)]
-pub(crate) struct ViewCache(Arc<Mutex<Views>>);
+pub(crate) struct ViewCache(Arc<Shared>);
+
+#[derive(Default)]
+struct Shared {
+    views: Mutex<Views>,
+    loading: Mutex<()>,
+}
 
 /// The least recently used view comes first.
 type Views = VecDeque<(Key, Arc<SegmentIndex>)>;
@@ -48,9 +54,14 @@ impl ViewCache {
         self.views().retain(|((id, ..), _)| *id >= lowest);
     }
 
+    /// Waits until no other thread loads a whole sidecar. A future must not hold the guard, because it may never be polled.
+    pub(crate) fn lock_loading(&self) -> MutexGuard<'_, ()> {
+        self.0.loading.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     fn views(&self) -> MutexGuard<'_, Views> {
         // Each element is valid alone, so a panic leaves nothing inconsistent.
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.views.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,8 +1,10 @@
 //! The number of bytes that short reads take from large segments.
 
 use std::ops::Range;
+use std::sync::Barrier;
+use std::{io, thread};
 
-use samestep_wal::{CommitPolicy, FileName, Index, NewRecord, Op, SegmentId, Wal};
+use samestep_wal::{CommitPolicy, Disk, FileName, Index, NewRecord, Op, SegmentId, Wal};
 
 use crate::model::options;
 use crate::support::disk::{Image, SimDisk};
@@ -101,6 +103,47 @@ fn only_the_first_read_of_a_segment_pays_for_its_offsets() {
         read_forty(&wal, 2);
         assert_reads_are_short(&wal, &disk);
     }
+}
+
+/// Lets other threads run before each operation.
+struct YieldingDisk(SimDisk);
+
+impl Disk for YieldingDisk {
+    fn perform(&mut self, op: &mut Op) -> io::Result<u64> {
+        (0..8).for_each(|_| thread::yield_now());
+        self.0.perform(op)
+    }
+
+    fn reader(&self) -> Self {
+        Self(self.0.reader())
+    }
+}
+
+#[test]
+fn concurrent_first_reads_share_one_read_of_the_sidecar() {
+    let (wal, disk) = log(|wal| append_dead(wal, 1, || {}));
+    wal.close().unwrap();
+    let disk = SimDisk::from_image(&disk.image());
+    let (wal, _) = Wal::open_on(YieldingDisk(disk.clone()), options(CommitPolicy::StrictSync, None)).unwrap();
+    let from = Index::new(6000);
+    let reads: [&(dyn Fn() -> Index + Sync); 4] = [
+        &|| wal.entries(from..Index::new(LAST), 320).unwrap()[0].index,
+        &|| wal.read(from).unwrap().index,
+        &|| wal.reader(from).unwrap().next_entry().unwrap().unwrap().index,
+        &|| wal.follow(from).next_entry(&wal).unwrap().unwrap().index,
+    ];
+    let start = &Barrier::new(4 * reads.len());
+    disk.take_trace();
+    thread::scope(|scope| {
+        for read in reads.repeat(4) {
+            scope.spawn(move || {
+                start.wait();
+                assert_eq!(read(), from);
+            });
+        }
+    });
+    let is_of_sidecar = |op: &Op| matches!(op, Op::ReadAt { file: FileName::Sidecar(_), .. });
+    assert_eq!(disk.take_trace().into_iter().filter(is_of_sidecar).count(), 1);
 }
 
 /// The dead copy of entry 6,001 is far from the live one, but the live entry 6,000 lies between them.
