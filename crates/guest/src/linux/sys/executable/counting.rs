@@ -57,10 +57,10 @@ mod tests {
     fn find(change: fn(&mut Step, u8)) -> Option<Position> {
         let round = |number: u8| {
             let registers = vec![-i64::from(number)];
-            let caller = Step { position: (Reverse(80), 7), registers, ..Step::default() };
-            let mut callee = Step { position: (Reverse(72), 3), reads: vec![16], ..caller.clone() };
-            change(&mut callee, number);
-            [callee, caller]
+            let outer = Step { position: (Reverse(80), 7), registers, ..Step::default() };
+            let mut inner = Step { position: (Reverse(72), 3), reads: vec![16], ..outer.clone() };
+            change(&mut inner, number);
+            [inner, outer]
         };
         find_loop(&(0..30).flat_map(round).collect::<Vec<_>>())
     }

@@ -124,6 +124,10 @@ pub(super) fn step() -> bool {
     if search.end == Some(context::with(|context| position(context))) {
         process::end_stuck();
     }
+    if !search.may_find_cycle() {
+        continue_search(search);
+        return true;
+    }
     let state = context::with(|context| search.state(context));
     if search.least == Some(state) {
         PATIENCE.set(1);
@@ -193,7 +197,13 @@ impl Search {
         }
         self.steps += 1;
         self.record(step, context);
-        (self.steps < STEPS_MAX && (self.written.len() <= WRITES_MAX || self.trace.is_some())).then_some(())
+        let is_tracing =
+            self.trace.is_some() && self.steps < TRACE_STEPS && self.written.len() <= TRACE_WRITES_MAX;
+        (is_tracing || self.may_find_cycle()).then_some(())
+    }
+
+    fn may_find_cycle(&self) -> bool {
+        self.steps < STEPS_MAX && self.written.len() <= WRITES_MAX
     }
 
     /// Adds a step with the accesses of `step` to the trace. After the last, a counting loop gets more steps to its end.
@@ -205,7 +215,7 @@ impl Search {
             vectors: context.vectors().get(VECTORS).unwrap_or_default().to_vec(),
             ..step
         });
-        if self.steps == STEPS_MAX
+        if self.steps == TRACE_STEPS
             && let Some(end) = counting::find_loop(trace)
         {
             self.end = Some(end);
@@ -261,6 +271,9 @@ const STATUS_FLAGS: u64 = 0xCD5;
 /// Enough to go through a cycle of 500 instructions five times.
 const STEPS_MAX: u32 = 2500;
 const WRITES_MAX: usize = 64;
+/// Enough for rounds of 4,000 instructions. A countdown in CPython 3.11 has 1,108.
+const TRACE_STEPS: u32 = 12_000;
+const TRACE_WRITES_MAX: usize = 512;
 const STALL_MIN: Duration = Duration::from_millis(1);
 /// The stalls double, up to hours.
 const CYCLES_MAX: u32 = 24;

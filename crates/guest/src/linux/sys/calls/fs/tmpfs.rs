@@ -90,7 +90,7 @@ fn rename(from: &[u8], to: &[u8], replaces: bool) -> Result<(), Errno> {
     let moved = find(from)?;
     match find(to) {
         Ok(_) if !replaces => return Err(libc::EEXIST),
-        Ok(replaced) if Arc::ptr_eq(&moved, &replaced) => return Ok(()),
+        Ok(old) if Arc::ptr_eq(&moved, &old) => return Ok(()),
         Ok(_) if is_below(from, to) => return Err(libc::ENOTEMPTY),
         Ok(_) => check_move(from, to).and_then(|()| remove(to, is_directory(&moved)))?,
         Err(_) => check_move(from, to)?,
