@@ -51,8 +51,8 @@ impl Scope<'_> {
             not_varied: [not_simulated(simulation), self.not_varied(&written)].concat(),
             simulated: match simulation {
                 Some(Simulation::Agreed { run_count, .. }) => Some(format!(
-                    "{run_count} runs agree, with other dates, host names, kernel releases, users, numbers of CPUs, \
-                     directory orders, inode numbers, addresses, random bytes and thread orders"
+                    "{run_count} runs agree, with other dates, host names, kernel releases, locales, users, numbers of \
+                     CPUs, directory orders, inode numbers, addresses, random bytes and thread orders"
                 )),
                 _ => None,
             },
