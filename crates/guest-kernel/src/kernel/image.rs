@@ -6,13 +6,14 @@
 use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::files::NAME_SERVER;
 use super::process::BINARY;
 use super::{Device, FileId, Kernel, MemoryFile, Node};
-use crate::wire::{Identity, RootDirectory, Stat, inode_by_name};
+use crate::wire::{FileType, Identity, RootDirectory, Stat, inode_by_name};
 
 #[derive(Debug)]
 pub enum Entry {
@@ -49,6 +50,19 @@ const TIME_ZONES: &str = "/usr/share/zoneinfo";
 impl Entry {
     pub(super) fn directory<T: ToString>(names: impl IntoIterator<Item = T>) -> Self {
         Self::Directory(names.into_iter().map(|name| name.to_string()).collect())
+    }
+
+    fn in_memory(memory: &Arc<MemoryFile>) -> Option<Self> {
+        Some(match memory.status().file_type {
+            // Each path through a directory looks it up, so only `SharedMemory::names` lists it.
+            FileType::Directory => Self::Directory(Vec::new()),
+            FileType::Symlink => {
+                let mut target = vec![0; libc::PATH_MAX as usize];
+                let length = memory.file.read_at(&mut target, 0).ok()?;
+                Self::Symlink(target[..length].to_vec())
+            }
+            _ => Self::Memory(Arc::clone(memory)),
+        })
     }
 
     pub(super) fn text(text: impl Into<String>) -> Self {
@@ -90,7 +104,7 @@ impl Kernel {
             return Some(Entry::Machine(OsStr::from_bytes(path).into()));
         }
         if path.starts_with(SHARED_MEMORY) {
-            return self.node.shared_memory.entry(path);
+            return Entry::in_memory(self.node.shared_memory.files.get(path)?);
         }
         let below: Vec<_> =
             self.node.shares_below(path).map(String::from_utf8_lossy).map(String::from).collect();

@@ -2,11 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::os::unix::fs::FileExt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::image::Entry;
-use crate::wire::{Errno, FileType, Stat};
+use crate::wire::{Errno, Stat};
 
 /// A file that exists in memory alone.
 #[derive(Debug)]
@@ -74,20 +72,6 @@ impl SharedMemory {
             }
         }
         self.files.extend(moved);
-    }
-
-    pub(super) fn entry(&self, path: &[u8]) -> Option<Entry> {
-        let memory = self.files.get(path)?;
-        Some(match memory.status().file_type {
-            // Each path through a directory looks it up, so only `Self::names` lists it.
-            FileType::Directory => Entry::Directory(Vec::new()),
-            FileType::Symlink => {
-                let mut target = vec![0; libc::PATH_MAX as usize];
-                let length = memory.file.read_at(&mut target, 0).ok()?;
-                Entry::Symlink(target[..length].to_vec())
-            }
-            _ => Entry::Memory(Arc::clone(memory)),
-        })
     }
 
     /// The sorted names in `/dev/shm`, or in a directory below it.
