@@ -57,6 +57,42 @@ pub trait Simulator {
     fn may_signal(&self) -> bool;
     /// Whether the test has sent a signal to this node, in any boot.
     fn was_signalled(&self) -> bool;
+
+    /// Handles one JSON message of an executable, such as an assertion of an Antithesis SDK.
+    fn apply_message(&self, bytes: &[u8]);
+    /// Returns a random choice for such an SDK.
+    fn draw_random(&self) -> u64;
+    /// Heals all faults, and injects none for this time.
+    fn stop_faults(&self, time: Duration);
+    /// Returns a new number for [`Writer::kernel`].
+    fn add_kernel(&self) -> u64;
+    /// Appends a line to the history of the run.
+    fn add_to_history(&self, writer: Writer, text: &[u8]);
+    /// Returns the history so far. A run that has a history fails without a call of this method.
+    fn judge_history(&self) -> Vec<HistoryLine>;
+}
+
+/// Maximum length of a message, and of a line of a history.
+pub const MESSAGE_BYTES_MAX: usize = 16 << 20;
+
+/// A line that an executable has written to the file in `$SAMESTEP_HISTORY`.
+#[derive(Clone, Debug)]
+pub struct HistoryLine {
+    /// The process that wrote the line.
+    pub writer: Writer,
+    /// The simulated time of the write.
+    pub time: Duration,
+    /// The line, without its end.
+    pub text: Vec<u8>,
+}
+
+/// Identifies a process in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Writer {
+    /// Differs between nodes, and between their boots.
+    pub kernel: u64,
+    /// The process id.
+    pub process: u32,
 }
 
 /// Identifies a program in a run.

@@ -158,7 +158,7 @@ pub mod storage {
 }
 
 // The entry points. Only these are documented at the root.
-pub use assertions::mark_progress;
+pub use assertions::{mark_progress, setup_complete};
 pub use campaign::check::{Check, check};
 pub use scenario::Test;
 pub use scenario::context::SimContext;

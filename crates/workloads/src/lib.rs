@@ -5,6 +5,7 @@
 //! | [`Workload`] | adds the clients and the check to a test |
 //! | [`Client`] | the adapter to a blocking client library, or to an embedded store |
 //! | [`AsyncClient`] | the adapter for a client that is a task of the simulator |
+//! | [`Checker`] | judges the history that clients in any language record |
 //!
 #![doc = include_str!("../README.md")]
 #![forbid(unsafe_code)]
@@ -13,6 +14,7 @@
 mod client;
 mod connector;
 mod generators;
+mod history;
 
 mod driver;
 mod guest;
@@ -21,6 +23,7 @@ mod workload;
 
 pub use client::{AsyncClient, Client, Fallible};
 pub use generators::Model;
+pub use history::{Checker, ParseCheckerError};
 /// The checkers, with their operations and outcomes.
 #[doc(no_inline)]
 pub use samestep_oracle as oracle;

@@ -30,8 +30,8 @@ use std::time::Duration;
 use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig, Outcome, Personality, ProgramId};
 use clock::Clock;
 pub use files::{
-    Address, Contents, Device, Entries, Family, FileId, Files, Header, Interface, Lock, LockOwner, NamedFile,
-    Overrides, Received, Target, Timer, UnixKey, ready,
+    Address, Capture, Contents, Device, Entries, Family, FileId, Files, Header, Interface, Lock, LockOwner,
+    NamedFile, Overrides, Received, Target, Timer, UnixKey, ready,
 };
 use idle::IdleCalls;
 use ids::PROCESS_ID;
@@ -93,6 +93,8 @@ pub struct Kernel {
 pub struct Node {
     personality: Personality,
     pub name: String,
+    /// See [`NodeConfig::has_sdk`].
+    pub has_sdk: bool,
     pub identity: Identity,
     pub clock: Clock,
     pub files: Files,
@@ -151,6 +153,7 @@ impl Kernel {
         let mut node = Node {
             personality: config.personality,
             name: config.name.clone(),
+            has_sdk: config.has_sdk,
             identity: config.identity.clone(),
             clock: Clock::new(config.clocks, config.work_unit),
             files: Files::new(config),

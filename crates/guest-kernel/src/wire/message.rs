@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 use serde_bytes::ByteBuf;
 
 use super::{
-    Decision, Errno, Handle, HeldLock, Identity, Operation, Outcome, Personality, RootDirectory, User,
-    WriteBack,
+    Decision, Errno, Handle, HeldLock, Identity, Operation, Outcome, Personality, RootDirectory, SdkReport,
+    User, WriteBack,
 };
 
 /// The start of a program: the first message to a process, or a part of [`Reply::Join`].
@@ -71,6 +71,7 @@ pub struct Sites {
 
 /// The node as its kernel sees it.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct NodeConfig {
     pub personality: Personality,
     pub seed: u64,
@@ -81,6 +82,8 @@ pub struct NodeConfig {
     /// The time that each unit of work takes.
     pub work_unit: Duration,
     pub has_chaos: bool,
+    /// Whether the node takes [`Report::Sdk`] and [`Step::Random`].
+    pub has_sdk: bool,
     /// Ports at which a socket on loopback is reachable from other nodes.
     pub published: Vec<u16>,
     /// Whether only sockets with `SO_KEEPALIVE` notice that an idle peer is gone.
@@ -138,6 +141,8 @@ pub enum Step {
     Describe(Vec<BlockedThread>),
     /// The process needs decisions about threads. Time does not advance meanwhile.
     Decide(Decision),
+    /// The process needs one random choice for an SDK. Time does not advance meanwhile.
+    Random,
     /// The process maps this file of the machine as code for the first time. Time does not advance meanwhile.
     Load(Vec<u8>),
     /// The program has ended.
@@ -238,6 +243,7 @@ pub enum Report {
     },
     /// A check of the simulator, in the simulator's own encoding.
     Check(Vec<u8>),
+    Sdk(SdkReport),
     /// A check that failed, in a program whose checks no simulator takes.
     FalseCheck {
         thread: String,
@@ -288,7 +294,7 @@ pub enum Reply {
     Join(Box<Start>, Answer),
     /// A question after [`Step::Wait`], before the answer: where do the threads wait?
     Describe,
-    /// The reply to [`Step::Decide`].
+    /// The reply to [`Step::Decide`] and [`Step::Random`].
     Decisions(Vec<u64>),
     /// The reply to [`Step::Load`]: the offsets of its instructions `rdrand` and `rdseed`.
     Offsets(Vec<u64>),

@@ -9,6 +9,7 @@ mod identity;
 mod message;
 mod network;
 mod personality;
+mod sdk;
 mod storage;
 mod strategy;
 mod users;
@@ -21,6 +22,7 @@ pub use message::{
 };
 pub use network::{Ends, Handle, Operation, Outcome};
 pub use personality::Personality;
+pub use sdk::{Channel, SdkReport, SdkVariable};
 pub use storage::{
     Attributes, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, Mount, NewEntry,
     OpenFlags, RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,

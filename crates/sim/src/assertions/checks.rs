@@ -46,6 +46,8 @@ impl fmt::Display for CheckFailure {
 pub(crate) struct Checks {
     /// Tallies by site index, up to the highest index that was executed.
     tallies: Vec<Tally>,
+    /// The checks that executables have declared, by id and kind.
+    external: BTreeMap<(u64, SiteKind), (&'static Site, Tally)>,
     failures: Vec<CheckFailure>,
     failure_count: u64,
     pub(crate) buggify: Buggify,
@@ -58,11 +60,22 @@ impl Checks {
     }
 
     pub(crate) fn tally(&mut self, site: &'static Site) -> &mut Tally {
+        if let Some(id) = site.external_id {
+            let (shown, tally) =
+                self.external.entry((id, site.kind())).or_insert_with(|| (site, Tally::default()));
+            // The location in a report must not depend on the order of the runs.
+            *shown = site.min(shown);
+            return tally;
+        }
         let index = site.index();
         if index >= self.tallies.len() {
             self.tallies.resize_with(index + 1, Tally::default);
         }
         &mut self.tallies[index]
+    }
+
+    pub(super) fn external_count(&self) -> usize {
+        self.external.len()
     }
 
     /// Records a failure. After the first hundred, failures are only counted.
@@ -81,6 +94,9 @@ impl Checks {
         for (mine, other) in self.tallies.iter_mut().zip(&other.tallies) {
             mine.absorb(other);
         }
+        for (site, tally) in other.external.values() {
+            self.tally(site).absorb(tally);
+        }
         self.failure_count += other.failure_count;
         let capacity = FAILURES_KEPT_MAX.saturating_sub(self.failures.len());
         self.failures.extend(other.failures.iter().take(capacity).cloned());
@@ -89,6 +105,7 @@ impl Checks {
     /// Deletes all results, and keeps the `buggify` settings.
     pub(crate) fn reset(&mut self) {
         self.tallies.clear();
+        self.external.clear();
         self.failures.clear();
         self.failure_count = 0;
     }
@@ -114,21 +131,28 @@ impl Checks {
 
     /// All sites with their tallies, if they have any.
     pub(crate) fn seen(&self) -> impl Iterator<Item = (&'static Site, Option<&Tally>)> {
-        sites().iter().map(|&site| (site, self.tallies.get(site.index())))
+        let mut external: Vec<_> = self.external.values().map(|(site, tally)| (*site, Some(tally))).collect();
+        external.sort_by_key(|(site, _)| *site);
+        sites().iter().map(|&site| (site, self.tallies.get(site.index()))).chain(external)
     }
 
     /// Number of sites at which a check passed or `buggify` fired, plus the number of value combinations that were
     /// seen.
     pub(crate) fn reached(&self) -> usize {
-        let passed = self.tallies.iter().filter(|tally| tally.stats.successes > 0).count();
-        passed + self.tallies.iter().map(|tally| tally.stats.buckets.len()).sum::<usize>()
+        let tallies = self.tallies.iter().chain(self.external.values().map(|(_, tally)| tally));
+        tallies.map(|tally| usize::from(tally.stats.successes > 0) + tally.stats.buckets.len()).sum()
     }
 
-    /// Statistics by name. Checks with the same name are added up. Checks that were never executed are left out.
+    /// Statistics by name. Checks with the same name are added up. Checks that were never executed are left out,
+    /// unless an executable has declared that a run should reach them.
     pub(crate) fn results(&self) -> BTreeMap<String, AssertionStats> {
         let mut results = BTreeMap::<String, AssertionStats>::new();
         for (site, tally) in self.seen() {
-            let Some(tally) = tally.filter(|tally| tally.stats.total_checks > 0) else { continue };
+            let is_expected = site.external_id.is_some()
+                && !matches!(site.kind(), SiteKind::AlwaysOrUnreachable | SiteKind::Unreachable);
+            let Some(tally) = tally.filter(|tally| tally.stats.total_checks > 0 || is_expected) else {
+                continue;
+            };
             if site.kind() != SiteKind::Buggify {
                 results.entry(site.name().to_owned()).or_default().absorb(&tally.stats);
             }

@@ -16,7 +16,8 @@ use crate::assertions::tally::AssertionStats;
 /// [`reset_assertion_results`](crate::reset_assertion_results), without single runs: see
 /// [`get_assertion_results`](crate::get_assertion_results).
 ///
-/// A check that was never executed is reported only if another check of the same module was executed.
+/// A check that was never executed is reported only if another check of the same module was executed, or if an
+/// executable has declared it.
 pub fn validate_assertion_contracts() -> Vec<String> {
     current::with(|checks| violations(checks)).iter().map(ToString::to_string).collect()
 }
@@ -115,5 +116,6 @@ pub(crate) fn all_sometimes_reached(checks: &Checks) -> bool {
 
 fn modules_under_test(checks: &Checks) -> BTreeSet<&'static str> {
     let executed = checks.seen().filter(|(_, tally)| tally.is_some_and(|tally| tally.stats.total_checks > 0));
-    executed.map(|(site, _)| site.module()).collect()
+    // The sites of executables have no module, and are all under test.
+    executed.map(|(site, _)| site.module()).chain([""]).collect()
 }

@@ -8,6 +8,7 @@ mod buggify;
 mod checks;
 mod contracts;
 mod current;
+mod external;
 mod features;
 mod forward;
 mod invariant;
@@ -20,6 +21,7 @@ mod tally;
 pub use buggify::{BuggifySite, KnobValue, buggify, buggify_init, buggify_reset, buggify_sites, knob};
 pub use checks::CheckFailure;
 pub use contracts::{ContractViolation, validate_assertion_contracts};
+pub use external::setup_complete;
 pub use invariant::{Invariant, InvariantCheck, InvariantView, invariant_fn};
 pub use macros::{
     Number, check, check_all, check_each, check_numeric, get_assertion_results, reset_assertion_results,
@@ -33,6 +35,7 @@ pub(crate) use buggify::{Buggify, disable_buggify, listing as buggify_listing};
 pub(crate) use checks::Checks;
 pub(crate) use contracts::{all_sometimes_reached, violations as contract_violations};
 pub(crate) use current::{Scope, publish as publish_checks};
+pub(crate) use external::apply_message;
 pub(crate) use forward::{apply_check, forward_checks};
 pub(crate) use invariant::{Invariants, JsonInvariant};
 

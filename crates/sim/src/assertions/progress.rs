@@ -10,7 +10,7 @@ use crate::world::{registry::current, try_enter};
 /// tenth. After a burst of faults, the search also waits for the next mark, so that the system recovers before it is
 /// hit again.
 ///
-/// Call this function from a task, or from a function that runs as a guest. Outside of a run, it does nothing. A test
+/// Call this function from a task, or from a program that runs as a guest. Outside of a run, it does nothing. A test
 /// can use 16 names. Further names are not counted, and cause a warning.
 ///
 /// ```

@@ -18,6 +18,8 @@ pub struct Site {
     line: u32,
     column: u32,
     index: AtomicU32,
+    /// Identifies a check of an executable across processes. Such a site has no index.
+    pub(super) external_id: Option<u64>,
 }
 
 impl Site {
@@ -29,7 +31,11 @@ impl Site {
         module: &'static str,
         (file, line, column): (&'static str, u32, u32),
     ) -> Self {
-        Self { kind, name, module, file, line, column, index: AtomicU32::new(UNKNOWN) }
+        Self { kind, name, module, file, line, column, index: AtomicU32::new(UNKNOWN), external_id: None }
+    }
+
+    pub(super) fn with_external_id(self, id: u64) -> Self {
+        Self { external_id: Some(id), ..self }
     }
 
     /// The kind of check or fault.
@@ -42,7 +48,7 @@ impl Site {
         self.name
     }
 
-    /// The path of the module that contains the site.
+    /// The path of the module that contains the site. Empty for a site of an executable.
     pub const fn module(&self) -> &'static str {
         self.module
     }

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::campaign::run_twice::run_twice;
 use crate::failure::Failure;
 use crate::failure::cause::DIVERGENCE;
-use crate::random::choice::{ChoiceFamily, ChoiceKey, SECTION_DECISIONS, Tape};
+use crate::random::choice::{ChoiceFamily, ChoiceKey, FIRST_SDK_SITE, SECTION_DECISIONS, Tape};
 use crate::random::stream::Stream;
 use crate::run::RunReport;
 use crate::run::request::{Outcome, Request, Scenario};
@@ -357,7 +357,7 @@ impl Search<'_> {
 
 /// Whether the decision is made before the world exists.
 fn is_setup(key: &ChoiceKey) -> bool {
-    matches!(key.family, ChoiceFamily::Setup | ChoiceFamily::Test)
+    key.family == ChoiceFamily::Setup || (key.family == ChoiceFamily::Test && key.place < FIRST_SDK_SITE)
 }
 
 fn is_fault(key: &ChoiceKey) -> bool {

@@ -155,8 +155,8 @@ impl Network {
 
     /// Clogs all links from and to `node` until the given time, as a step of a swizzle. Does nothing if faults have
     /// ended since the swizzle began. A fault is counted only when it delays a message.
-    pub(super) fn clog_node<E>(&mut self, _kernel: &mut Kernel<E>, node: NodeId, until: SimTime) {
-        if self.settings.rates.gaps[Arrival::Swizzle as usize] == 0 {
+    pub(super) fn clog_node<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, until: SimTime) {
+        if self.settings.rates.gaps[Arrival::Swizzle as usize] == 0 || kernel.choices.are_faults_stopped() {
             return;
         }
         self.is_undisturbed = false;

@@ -8,9 +8,9 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use samestep_provider_traits::Host;
-use samestep_provider_traits::simulator::{self, ProgramEnd, ProgramId, Simulator};
+use samestep_provider_traits::simulator::{self, HistoryLine, ProgramEnd, ProgramId, Simulator, Writer};
 
-use crate::assertions::{apply_check, forward_checks};
+use crate::assertions::{apply_check, apply_message, forward_checks};
 use crate::failure::Failure;
 use crate::kernel::NodeId;
 use crate::kernel::task_waker::WorldId;
@@ -163,6 +163,45 @@ impl Simulator for NodeHandle {
     fn was_signalled(&self) -> bool {
         self.node.is_some_and(|node| enter(self.world, |core| core.programs.signalled.contains(&node)))
     }
+
+    fn apply_message(&self, bytes: &[u8]) {
+        apply_message(bytes);
+    }
+
+    fn draw_random(&self) -> u64 {
+        enter(self.world, |core| {
+            let value = core.programs.sdk.draw_random(&mut core.kernel.choices, self.node);
+            core.kernel.record_draw(value);
+            value
+        })
+    }
+
+    fn stop_faults(&self, time: Duration) {
+        if let Some(stop) = enter(self.world, |core| core.programs.sdk.stop_faults.as_ref()?.upgrade()) {
+            stop(time);
+        }
+    }
+
+    fn add_kernel(&self) -> u64 {
+        enter(self.world, |core| {
+            core.programs.sdk.kernel_count += 1;
+            core.programs.sdk.kernel_count
+        })
+    }
+
+    fn add_to_history(&self, writer: Writer, text: &[u8]) {
+        registry::note("history", &String::from_utf8_lossy(&text[..text.len().min(NOTE_BYTES_MAX)]));
+        enter(self.world, |core| {
+            let line = HistoryLine { writer, time: core.kernel.now.since_start(), text: text.to_vec() };
+            if let Some(failure) = core.programs.sdk.history.push(line) {
+                core.fail(failure);
+            }
+        });
+    }
+
+    fn judge_history(&self) -> Vec<HistoryLine> {
+        enter(self.world, |core| core.programs.sdk.history.judge())
+    }
 }
 
 /// The node whose program makes the scheduling decisions at `site`. `None` for those of the simulator.
@@ -173,3 +212,5 @@ pub(crate) fn node_of_decision(site: u32) -> Option<NodeId> {
 /// First site of programs' choices, after those of the world's own tasks.
 const PROGRAMS: u32 = 8;
 const KINDS: u32 = 8;
+/// The part of a line of the history that the timeline shows.
+const NOTE_BYTES_MAX: usize = 1_000;

@@ -145,6 +145,8 @@ pub(crate) struct Choices {
     redrawn: Option<ChoiceFamily>,
     /// One bit per family. If it is set, [`Self::happens`] returns `false` for the family.
     muted: u16,
+    /// Like `muted`, while a program has stopped the faults.
+    stopped: u16,
     /// The lowest number of further decisions on the tape: see [`Self::begin_section`].
     number_min: u64,
     /// The entries of the tape that the run has used, if they are kept.
@@ -206,6 +208,26 @@ impl Choices {
         self.muted = families.iter().fold(0, |muted, family| muted | 1 << *family as u16);
     }
 
+    /// Sets whether no fault [happens](Self::happens). This is independent of [`Self::mute`].
+    pub(crate) fn stop_faults(&mut self, are_stopped: bool) {
+        use ChoiceFamily::{Clock, Disk, Event, Latency, Network, Node};
+        let families = [Latency, Network, Disk, Clock, Node, Event];
+        self.stopped =
+            families.iter().fold(0, |bits, family| bits | u16::from(are_stopped) << *family as u16);
+    }
+
+    pub(crate) const fn are_faults_stopped(&self) -> bool {
+        self.stopped != 0
+    }
+
+    /// Like [`Self::pick`], for a site whose decisions keep their numbers if they move to another section.
+    pub(crate) fn pick_across_sections(&mut self, family: ChoiceFamily, site: u32, bound: u64) -> u64 {
+        let number_min = std::mem::take(&mut self.number_min);
+        let value = self.pick(family, site, bound);
+        self.number_min = number_min;
+        value
+    }
+
     /// Numbers the further decisions of all sites from `section` times [`SECTION_DECISIONS`]. Their entries on a tape then
     /// stay valid if shrinking changes the number of earlier decisions.
     pub(crate) fn begin_section(&mut self, section: u64) {
@@ -226,6 +248,7 @@ impl Choices {
             salt: 0,
             redrawn: None,
             muted: 0,
+            stopped: 0,
             number_min: 0,
             used: None,
         }
@@ -254,7 +277,7 @@ impl Choices {
     #[inline]
     pub(crate) fn happens(&mut self, family: ChoiceFamily, site: u32, chance: Chance) -> bool {
         !chance.is_never()
-            && self.muted & 1 << family as u16 == 0
+            && (self.muted | self.stopped) & 1 << family as u16 == 0
             && self.decide(family, site, |value| u64::from((value >> 32) < chance.0)) != 0
     }
 
@@ -376,6 +399,8 @@ enum Source {
     Taped(Tape),
 }
 
+/// The first site in [`ChoiceFamily::Test`] of the random choices of SDKs.
+pub(crate) const FIRST_SDK_SITE: u32 = 16;
 /// The numbers that a section has for each site. A site that needs more goes on with those of the next section.
 pub(crate) const SECTION_DECISIONS: u32 = 10_000;
 /// Later sections share the upper half of the numbers.

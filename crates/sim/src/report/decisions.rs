@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::assertions::buggify_listing;
 use crate::kernel::NodeId;
 use crate::providers::node_of_decision;
-use crate::random::choice::{ChoiceFamily, Tape};
+use crate::random::choice::{ChoiceFamily, FIRST_SDK_SITE, Tape};
 use crate::report::words::{counted, list, node_name};
 use crate::run::request::Outcome;
 
@@ -43,13 +43,17 @@ pub(super) fn decisions(outcome: &Outcome) -> Vec<String> {
 fn picks(tape: &Tape) -> Vec<String> {
     let mut sites = BTreeMap::<u32, Vec<(u64, u64)>>::new();
     for (key, value) in tape.iter().filter(|(key, _)| key.family == ChoiceFamily::Test) {
-        sites.entry(key.place).or_default().push((u64::from(key.number) + 1, *value));
+        sites.entry(key.place.min(FIRST_SDK_SITE)).or_default().push((u64::from(key.number) + 1, *value));
     }
     let sentence = |(site, draws): (u32, Vec<(u64, u64)>)| {
         let values = || list(draws.iter().map(|(call, value)| format!("{value} in call {call}")).collect());
         match site {
             0 => format!("`Test::pick` or `Test::within` adds to its minimum: {}", values()),
             1 => format!("`FaultContext::pick` returns {}", values()),
+            FIRST_SDK_SITE => format!(
+                "the random numbers of SDKs are changed by {}",
+                counted(draws.len(), "decision", "decisions")
+            ),
             _ => format!(
                 "`Test::some_of` leaves out item {}",
                 list(draws.iter().map(|(item, _)| item.to_string()).collect())

@@ -9,7 +9,7 @@ use std::time::Duration;
 use samestep_provider_traits::workload::{Role, Shutdown};
 use samestep_provider_traits::{JoinHandle, TimeProvider};
 
-use crate::assertions::{Checks, InvariantView, Invariants, Scope, disable_buggify};
+use crate::assertions::{Checks, InvariantView, Invariants, Scope, disable_buggify, setup_complete};
 use crate::disk::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
 use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
@@ -24,7 +24,7 @@ use crate::run::run_one;
 use crate::scenario::Finishers;
 use crate::scenario::attrition::Limits;
 use crate::scenario::bursts::Bursts;
-use crate::scenario::cluster::{Cluster, Ending, with_causes};
+use crate::scenario::cluster::{Cluster, Ending, FaultStop, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
@@ -57,7 +57,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let parts = Parts {
         has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
-        has_setup: !test.setups.is_empty(),
+        has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
     };
     let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version, parts);
     let families_on = faults.families();
@@ -106,6 +106,8 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
         let phases = Phases {
+            fault_stop: FaultStop::new(world, &cluster),
+            awaits_setup_complete: test.awaits_setup_complete,
             cluster,
             duration,
             ready,
@@ -140,7 +142,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
 
 /// The simulated time after which a run is abandoned, although no phase has exceeded its own limit.
 fn time_limit(test: &Test, chaos_time: Option<Duration>, crash_point: &CrashPoint) -> Duration {
-    let phases = if test.setups.is_empty() { 4 } else { 5 };
+    let phases = if test.setups.is_empty() && !test.awaits_setup_complete { 4 } else { 5 };
     let recovery = if crash_point.call > 0 { 2 * RECOVERY_TIME } else { Duration::ZERO };
     chaos_time
         .unwrap_or_default()
@@ -208,8 +210,11 @@ impl Watch {
     }
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 struct Phases {
     cluster: Cluster,
+    fault_stop: FaultStop,
+    awaits_setup_complete: bool,
     duration: Option<Duration>,
     /// The signal that the test's setup has ended, if it has one.
     ready: Option<Shutdown>,
@@ -265,15 +270,24 @@ impl Phases {
         }
         self.cluster.start_all(Role::Server);
         self.cluster.start_all(Role::Client);
-        let Some(ready) = self.ready.as_ref().filter(|_| !self.is_early) else { return };
+        let has_setup = self.ready.is_some() || self.awaits_setup_complete;
+        enter(world.shared.id, |core| {
+            core.programs.sdk.has_faults_from_start = self.duration.is_some() && !has_setup
+        });
+        if !has_setup || self.is_early {
+            return;
+        }
         let (id, time) = (world.shared.id, SimTimeProvider::new(&world));
         drop(world);
         enter(id, |core| core.kernel.choices.mute(FAULT_FAMILIES));
-        if let Either::Second(()) = race(ready.requested(), time.sleep(self.liveness_limit)).await {
+        if let Either::Second(()) = race(self.until_ready(), time.sleep(self.liveness_limit)).await {
             let Some(world) = self.cluster.world() else { return };
             let (limit, dump) = (self.liveness_limit, world.task_dump());
+            let is_missing =
+                self.awaits_setup_complete && !enter(id, |core| core.programs.sdk.setup.is_requested());
+            let cause = if is_missing { ": no process has called `setup_complete`" } else { "" };
             let message = format!(
-                "the system is not ready after {limit:?} without faults; these tasks are there:\n{dump}"
+                "the system is not ready after {limit:?} without faults{cause}; these tasks are there:\n{dump}"
             );
             world.fail(Failure::Check { name: SETUP.to_owned(), message });
         }
@@ -281,6 +295,15 @@ impl Phases {
             core.kernel.choices.mute(&[]);
             core.kernel.progress.start_counting(core.kernel.now);
         });
+    }
+
+    async fn until_ready(&self) {
+        if let Some(ready) = &self.ready {
+            ready.requested().await;
+        }
+        if self.awaits_setup_complete {
+            setup_complete().await;
+        }
     }
 
     fn count_work(&self) {
@@ -301,9 +324,8 @@ impl Phases {
         if let Some(events) = self.events.take() {
             events.start(&world, &self.cluster);
         }
-        if let Some(latency) = &self.latency {
-            let core = &mut *world.shared.core.borrow_mut();
-            core.network.slow_down(&mut core.kernel, latency, "faults are healed");
+        if let Some(latency) = self.latency.take() {
+            self.fault_stop.slow_down(&world, latency);
         }
         for (name, injector) in self.injectors.drain(..) {
             let injected = injector(FaultContext::new(self.cluster.clone()));
@@ -414,6 +436,9 @@ impl Phases {
             if let Err(message) = holds(&view) {
                 world.fail(Failure::Check { name, message });
             }
+        }
+        if let Some(failure) = enter(world.shared.id, |core| core.programs.sdk.history.close()) {
+            world.fail(failure);
         }
     }
 }

@@ -152,14 +152,18 @@ impl Limits {
         let is_within_limit =
             (down_max > 0 || is_pause) && down + together.len() <= down_max.max(together.len());
         let is_spared = !is_pause && together.iter().any(|index| self.spares(cluster, *index));
-        (is_within_limit && !is_spared && cluster.is_running(index)).then_some(together)
+        (is_within_limit && !is_spared && cluster.is_running(index) && !cluster.are_faults_stopped())
+            .then_some(together)
     }
 
     /// Whether an outage may take down the server at `index`. Only a `down_max` that the test has set limits it.
     pub(super) fn allows_outage(&self, cluster: &Cluster, index: usize) -> bool {
         let (down, _) = cluster.group_of(index);
         let is_within_limit = self.attrition.down_max.is_none_or(|down_max| down < down_max);
-        is_within_limit && cluster.is_up(index) && !self.spares(cluster, index)
+        is_within_limit
+            && cluster.is_up(index)
+            && !self.spares(cluster, index)
+            && !cluster.are_faults_stopped()
     }
 
     fn spares(&self, cluster: &Cluster, index: usize) -> bool {

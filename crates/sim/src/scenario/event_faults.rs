@@ -107,7 +107,7 @@ impl EventFaults {
         if draw.happens(Chance::one_in(1, 4))? {
             cluster.faults_go_on_after(draw.duration(&DELAY)?).await;
         }
-        if cluster.is_healed() {
+        if cluster.refuses_faults() {
             return None;
         }
         match family {

@@ -94,7 +94,7 @@ impl FaultContext {
     pub async fn kill(&self, name: &str, how: Down) {
         let index = self.index(name);
         match how {
-            _ if self.cluster.is_healed() => {}
+            _ if self.cluster.refuses_faults() => {}
             Down::Graceful => self.cluster.shut_down_until_healed(index, DEFAULT_GRACE).await,
             Down::Crash | Down::CrashAndWipe => self.cluster.take_down(index, how),
         }
@@ -108,7 +108,7 @@ impl FaultContext {
     /// down, nothing happens.
     pub fn kill_process(&self, name: &str) {
         let index = self.index(name);
-        if !self.cluster.is_healed() {
+        if !self.cluster.refuses_faults() {
             self.cluster.end_process(index, Some(FaultFamily::Crash));
         }
     }
@@ -136,7 +136,7 @@ impl FaultContext {
         let Ok(signal @ 1..=SIGNAL_MAX) = u8::try_from(number) else {
             panic!("cannot send signal {number} to {name}: use a number from 1 to {SIGNAL_MAX}");
         };
-        if !self.cluster.is_healed() {
+        if !self.cluster.refuses_faults() {
             self.cluster.signal(index, signal);
         }
     }
@@ -156,7 +156,7 @@ impl FaultContext {
     /// Pauses a member: its tasks do not run until [`Self::resume`] is called.
     pub fn pause(&self, name: &str) {
         let node = self.cluster.node(self.index(name));
-        if !self.cluster.is_healed() {
+        if !self.cluster.refuses_faults() {
             self.world().pause(node);
         }
     }
@@ -186,7 +186,7 @@ impl FaultContext {
 
     /// Starts `partition`, or an empty partition after faults are healed.
     fn close(&self, partition: Partition) -> PartitionId {
-        let partition = if self.cluster.is_healed() { Partition::Side(Vec::new()) } else { partition };
+        let partition = if self.cluster.refuses_faults() { Partition::Side(Vec::new()) } else { partition };
         self.world().network().partition(&partition)
     }
 

@@ -63,6 +63,7 @@ pub struct Test {
     groups: usize,
     /// The indices of the members that prepare the system.
     pub(crate) setups: BTreeSet<usize>,
+    pub(crate) awaits_setup_complete: bool,
     pub(crate) chaos: Option<Chaos>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     pub(crate) injectors: Vec<(Name, Injector)>,
@@ -140,6 +141,7 @@ impl Test {
             members: Vec::new(),
             groups: 0,
             setups: BTreeSet::new(),
+            awaits_setup_complete: false,
             chaos: None,
             invariants: Vec::new(),
             injectors: Vec::new(),
@@ -228,6 +230,15 @@ impl Test {
         self.describe("setup");
         self.setups.insert(self.members.len());
         self.client(name, run);
+    }
+
+    /// Holds back faults in every run until a process has called `setup_complete` of an Antithesis SDK, and each
+    /// [setup](Self::setup) has ended. Clients do not wait for the call, so one of them can make it.
+    ///
+    /// The run fails if no process makes the call within the [liveness limit](Self::liveness_limit).
+    pub fn faults_after_setup_complete(&mut self) {
+        self.describe("setup_complete");
+        self.awaits_setup_complete = true;
     }
 
     /// Sets the faults of the test. Default: none.

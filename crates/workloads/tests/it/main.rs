@@ -3,6 +3,7 @@
 #![expect(clippy::disallowed_methods, reason = "the adapters are ordinary programs")]
 
 mod embedded;
+mod executables;
 mod memory;
 mod models;
 mod phases;

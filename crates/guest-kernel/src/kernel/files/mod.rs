@@ -3,6 +3,7 @@
 //! No call here waits. If a call cannot proceed, it returns `EAGAIN`, and the caller waits until the file is
 //! [ready](Files::is_ready).
 
+mod captured;
 mod epoll;
 mod event;
 mod inotify;
@@ -23,6 +24,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
 use crate::wire::{Errno, Event, FileType, Handle, Mount, NodeConfig, Operation, Outcome, Stat, Stream};
+pub use captured::Capture;
 use epoll::Epoll;
 use event::EventCounter;
 use inotify::Inotify;
@@ -72,6 +74,7 @@ pub enum Device {
 pub struct Files {
     open: BTreeMap<FileId, OpenFile>,
     opened: u64,
+    captured: BTreeMap<FileId, Capture>,
     requests: Requests,
     network: Network,
     /// The timers that are set, by their next expiration.
@@ -129,6 +132,7 @@ impl Files {
         Self {
             open: BTreeMap::new(),
             opened: 0,
+            captured: BTreeMap::new(),
             requests: Requests::default(),
             network: Network::new(config),
             timers: BTreeSet::new(),

@@ -57,7 +57,9 @@ pub(super) fn complete(executable: Option<&Executable>, home: &str, environment:
         .map(|it| [it.join("bin").as_os_str().as_bytes(), b":"].concat());
     let path = [&own.unwrap_or_default(), SYSTEM_PATH.as_bytes()].concat();
     let all = [(b"PATH".into(), path), (b"HOME".into(), home.into())].into_iter().chain(environment);
-    all.collect::<BTreeMap<_, _>>().into_iter().collect()
+    let mut all: BTreeMap<_, _> = all.collect();
+    super::sdk::add_variables(&mut all);
+    all.into_iter().collect()
 }
 
 /// The absolute paths that a program sees. One in a root directory has no `executable` of the machine.

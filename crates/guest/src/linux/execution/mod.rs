@@ -7,6 +7,7 @@ mod member;
 mod neighbors;
 mod registration;
 mod reporter;
+mod sdk;
 mod session;
 mod start;
 mod symbols;

@@ -104,6 +104,7 @@ impl<P: Providers> Reporter<P> {
                     |providers| providers.apply_check(&bytes),
                     |simulator| simulator.apply_check(&bytes),
                 ),
+                Report::Sdk(_) => unreachable!("the session must take the reports of SDKs"),
                 Report::FalseCheck { thread, location, message } => {
                     let thread = name(&thread).to_owned();
                     return Err(self.fail(RunError::Panicked { thread, location, message }));

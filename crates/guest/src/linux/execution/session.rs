@@ -15,6 +15,7 @@ use samestep_provider_traits::{Providers, TimeProvider};
 use super::inputs::Inspected;
 use super::member::{Interruption, Member};
 use super::neighbors::LockTable;
+use super::sdk::Receiver;
 use super::start::Setup;
 use crate::error::RunError;
 use crate::jobs::{Inbox, Job, Slot};
@@ -38,6 +39,7 @@ struct Session<P: Providers> {
     /// The executable of the first program.
     inspected: Option<Arc<Inspected>>,
     rarity: Option<u32>,
+    sdk: Option<Receiver>,
 }
 
 /// The cause that ends a wait of the kernel.
@@ -77,7 +79,8 @@ pub(super) async fn run<P: Providers>(
     let inspected = member.inspected.clone();
     let members = [(id, member)].into();
     let doomed = Vec::new();
-    Session { process, setup, members, doomed, locks, inbox, providers, inspected, rarity: None }
+    let sdk = Receiver::new();
+    Session { process, setup, members, doomed, locks, inbox, providers, inspected, rarity: None, sdk }
         .serve()
         .await;
 }
@@ -119,6 +122,7 @@ impl<P: Providers> Session<P> {
                     }
                 }
                 Step::Decide(decision) => self.decide(decision),
+                Step::Random => Reply::Decisions(vec![self.sdk().draw_random()]),
                 Step::Load(path) => {
                     let file = self.first_program().reporter.note_input(path);
                     Reply::Offsets(file.contents().random.offsets.clone())
@@ -136,9 +140,10 @@ impl<P: Providers> Session<P> {
         let mut sorted: BTreeMap<ProgramId, Vec<Report>> =
             self.members.keys().map(|id| (*id, Vec::new())).collect();
         for (id, report) in reports {
-            match sorted.get_mut(&id) {
-                Some(own) => own.push(report),
-                None => self.first_program().reporter.take_orphaned(report),
+            match (report, sorted.get_mut(&id)) {
+                (Report::Sdk(report), _) => self.sdk().handle(report),
+                (report, Some(own)) => own.push(report),
+                (report, None) => self.first_program().reporter.take_orphaned(report),
             }
         }
         for (id, reports) in sorted {
@@ -313,6 +318,10 @@ impl<P: Providers> Session<P> {
     fn doom(&mut self, id: ProgramId) -> Member<P> {
         self.doomed.push(id);
         self.members.remove(&id).expect("an event must be that of a member")
+    }
+
+    fn sdk(&mut self) -> &mut Receiver {
+        self.sdk.as_mut().expect("only a kernel in a simulator must serve SDKs")
     }
 
     fn has_programs(&self) -> bool {

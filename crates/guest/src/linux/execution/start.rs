@@ -193,6 +193,7 @@ impl<P: Providers> Setup<P> {
             identity: self.identity.clone(),
             address: host.address,
             has_chaos: host.has_chaos,
+            has_sdk: self.personality.is_installed && simulator::current().is_some(),
             work_unit: if host.has_chaos && is_first { Decision::work_unit(decide) } else { Duration::ZERO },
             published: settings.published.clone(),
             has_linux_keep_alive: settings.has_linux_keep_alive,

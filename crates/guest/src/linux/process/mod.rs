@@ -164,6 +164,27 @@ pub(crate) fn report(report: Report) {
     with(|process| process.reports.push((process.kernel.process.program, report)));
 }
 
+/// Like [`report`], for one with `count` bytes of the program. The node gets its turn at once if the buffer is full.
+pub(crate) fn report_bytes(count: usize, bytes: Report) {
+    report(bytes);
+    count_output(count);
+}
+
+/// Gets a random choice from the simulator.
+pub(crate) fn draw_random() -> u64 {
+    // The search branches at a message, so the simulator must get it before the choices that follow it.
+    if with(|process| process.reports.iter().any(|(_, report)| matches!(report, Report::Sdk(_)))) {
+        scheduler::give_turn(current(), Some(with(|process| process.kernel.clocks().monotonic)));
+    }
+    with(|process| {
+        process.send(Step::Random);
+        match process.receive() {
+            Reply::Decisions(values) => values[0],
+            reply => unreachable!("the node must answer with a number, not with {reply:?}"),
+        }
+    })
+}
+
 /// Reports a file of the machine as an input of the run. Returns the offsets of its random sites, which the test process
 /// finds once for all runs.
 pub(crate) fn load(path: &[u8]) -> Vec<u64> {
@@ -181,7 +202,7 @@ pub(crate) fn load(path: &[u8]) -> Vec<u64> {
 
 /// Buffers the program's output. The node gets it at the end of the turn, or earlier if the buffer is full.
 pub(crate) fn write(stream: Stream, more: &[u8]) {
-    let flushes = with(|process| {
+    with(|process| {
         let own = process.kernel.process.program;
         match process.reports.last_mut() {
             Some((program, Report::Output { stream: last, bytes })) if (*program, *last) == (own, stream) => {
@@ -189,13 +210,19 @@ pub(crate) fn write(stream: Stream, more: &[u8]) {
             }
             _ => process.reports.push((own, Report::Output { stream, bytes: more.to_vec() })),
         }
-        process.output_bytes += more.len();
+    });
+    count_output(more.len());
+    maybe_preempt();
+}
+
+fn count_output(bytes: usize) {
+    let flushes = with(|process| {
+        process.output_bytes += bytes;
         (process.output_bytes > OUTPUT_BYTES_MAX).then(|| process.kernel.clocks().monotonic)
     });
     if flushes.is_some() {
         scheduler::give_turn(current(), flushes);
     }
-    maybe_preempt();
 }
 
 /// Ends the program.

@@ -269,7 +269,9 @@ impl Driver {
     fn open(&self) -> Option<()> {
         self.with_state(|core| {
             core.kernel.spared = Spared::default();
-            if let Some(latency) = &self.bursts.latency {
+            if let Some(latency) = &self.bursts.latency
+                && !core.kernel.choices.are_faults_stopped()
+            {
                 core.network.slow_down(&mut core.kernel, latency, "this burst of faults ends");
             }
         })

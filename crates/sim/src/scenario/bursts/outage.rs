@@ -44,7 +44,7 @@ impl Outages {
         let servers = self.limits.servers(cluster);
         let allowed = KINDS.into_iter().filter(|(_, family)| self.families.contains(family));
         let kinds: Vec<Kind> = allowed.map(|(kind, _)| kind).collect();
-        if servers.is_empty() || kinds.is_empty() || cluster.is_healed() {
+        if servers.is_empty() || kinds.is_empty() || cluster.refuses_faults() {
             return Some(());
         }
         let kind = kinds[decider.index(kinds.len())?];

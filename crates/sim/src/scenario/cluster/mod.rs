@@ -2,6 +2,7 @@
 
 mod boots;
 mod ending;
+mod fault_stop;
 mod signals;
 mod supervision;
 
@@ -34,6 +35,7 @@ use crate::world::{SimJoinHandle, SimWorld, WeakSimWorld, enter};
 use boots::Boots;
 
 pub(crate) use ending::Ending;
+pub(crate) use fault_stop::FaultStop;
 
 /// The work of a member during one boot.
 pub(crate) type Body = Rc<dyn Fn(SimContext) -> ProcessFuture>;
@@ -304,7 +306,7 @@ impl Cluster {
             time.sleep((grace / 20).max(Duration::from_micros(1))).await;
         }
         // Healing has booted the members again.
-        for index in indices.iter().filter(|index| self.is_leaving(**index) && !self.is_healed()) {
+        for index in indices.iter().filter(|index| self.is_leaving(**index) && !self.refuses_faults()) {
             self.take_down(*index, Down::Graceful);
         }
     }
@@ -355,13 +357,18 @@ impl Cluster {
         self.shared.healed.is_requested()
     }
 
-    /// Boots all members that are down or shutting down, and resumes those that are paused.
+    /// Ends the faults of members for good.
     pub(crate) fn heal(&self) {
         self.shared.healed.request();
         if let Some(world) = self.world() {
             self.shared.healed_at.set(Some(world.now()));
             enter(world.shared.id, |core| core.programs.end_signals(&mut core.kernel));
         }
+        self.restore_members();
+    }
+
+    /// Boots all members that are down or shutting down, and resumes those that are paused.
+    fn restore_members(&self) {
         for index in 0..self.len() {
             self.bring_up(index);
             if let Ok(world) = self.shared.world.upgrade() {

@@ -97,7 +97,7 @@ impl Cluster {
             SignalledEnd::Killed => self.end_process(index, Some(FaultFamily::Crash)),
             SignalledEnd::Exited | SignalledEnd::Failed(_) => self.take_down(index, Down::Graceful),
         }
-        if self.is_healed() {
+        if self.refuses_faults() {
             self.bring_up(index);
         }
     }

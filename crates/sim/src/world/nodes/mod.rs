@@ -1,6 +1,7 @@
 //! The nodes of a world: whether they are up, paused or slow, and how often each has booted.
 
 pub(crate) mod programs;
+mod sdk;
 
 use crate::kernel::Down;
 use std::net::IpAddr;

@@ -4,6 +4,7 @@
 
 use super::arguments::{Buffers, Bytes, Fd, Flags, IoVec, Ptr};
 use super::fs::contents;
+use super::fs::sdk::capture;
 use super::signals::read_signals;
 use super::waiting::{holding, receive, send};
 use crate::linux::kernel::{Device, FileId};
@@ -148,6 +149,10 @@ fn read_into(fd: Fd, buffers: &[IoVec], offset: Option<i64>) -> Result<usize, Er
 
 /// Writes all buffers as one piece. `status` has flags of open(2) that hold for this call alone.
 fn write_from(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Result<usize, Errno> {
+    capture::write(fd, buffers, || store(fd, buffers, offset, status))
+}
+
+fn store(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Result<usize, Errno> {
     match classify(fd, offset)? {
         (file, Class::Named) => contents::write(file, buffers, offset.map(i64::cast_unsigned), status),
         (file, Class::Device(_)) if access_mode(file) == libc::O_RDONLY => Err(libc::EBADF),

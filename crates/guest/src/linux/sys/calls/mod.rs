@@ -49,6 +49,7 @@ pub(super) unsafe fn answer(number: i64, registers: &[u64; 6]) -> i64 {
     let mut line = TRACES.load(Ordering::Relaxed).then(String::new);
     // SAFETY: the caller guarantees this.
     let answer = unsafe { table::answer(number, registers, line.as_mut()) };
+    let answer = answer.or_else(|| fs::sdk::answer(number, registers));
     let answer = answer.unwrap_or_else(|| Err(unsupported(names::of_call(number), libc::ENOSYS)));
     if let Some(arguments) = line {
         let result = match answer {

@@ -11,6 +11,7 @@ pub(super) mod open;
 pub(super) mod path;
 pub(super) mod root;
 pub(super) mod running;
+pub(super) mod sdk;
 pub(super) mod shared;
 pub(super) mod sync;
 mod tmpfs;

@@ -75,7 +75,20 @@ impl Path {
         if is_removed && components(&text).next() != Some(b"..") {
             return Err(libc::ENOENT);
         }
-        Ok(Self { start, text })
+        Ok(Self { start, text: super::sdk::redirect(text) })
+    }
+
+    /// The absolute path without `.` and `..`, as if it had no link.
+    pub(super) fn normalized(&self) -> Vec<u8> {
+        let mut names = Vec::new();
+        for name in components(&self.start).chain(components(&self.text)) {
+            if name == b".." {
+                names.pop();
+            } else {
+                names.push(name);
+            }
+        }
+        [b"/", &names.join(&b'/')[..]].concat()
     }
 
     /// Calls `call` with the resolved path, perhaps twice. If it meets a link that it should follow, it must fail with
@@ -218,6 +231,9 @@ impl Resolved {
         }
         let path = self.absolute();
         tmpfs::check_search(&path)?;
+        if let Some(entry) = super::sdk::entry(&path) {
+            return Ok((entry?, Self { path, is_absolute: true }));
+        }
         let entry = with_kernel(|kernel| kernel.image_entry(&path)).ok_or(libc::ENOENT)?;
         let entry = match entry {
             Entry::Machine(on_machine) if personality().sees_machine => shared_entry(on_machine, &path)?,
