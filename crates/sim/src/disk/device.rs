@@ -99,6 +99,15 @@ impl Device {
         self.slots.fill(now);
     }
 
+    /// Ends a stall and a throttle for further operations.
+    pub(super) fn end_delays(&mut self, now: SimTime) {
+        if now < self.stalled_until.max(self.throttled_until) {
+            self.stalled_until = now;
+            self.throttled_until = now;
+            self.forget_queue(now);
+        }
+    }
+
     /// The earliest time at which the device works, after a stall.
     fn stall<E>(&mut self, kernel: &mut Kernel<E>) -> SimTime {
         let site = ChoiceSite::Stall.of(self.node);

@@ -188,6 +188,13 @@ impl Disks {
         (disk.capacity_bytes, disk.free_bytes_min) = (configuration.capacity_bytes, 0);
     }
 
+    /// Ends the stalls and throttles of all disks. Operations in flight keep their times.
+    pub(crate) fn end_delays(&mut self, now: SimTime) {
+        for disk in &mut self.nodes {
+            disk.device.end_delays(now);
+        }
+    }
+
     /// Records that the node is up again, with boot number `boot`.
     pub(crate) fn node_booted(&mut self, node: NodeId, boot: u32) {
         let disk = &mut self.nodes[node.0 as usize];

@@ -272,7 +272,7 @@ impl Phases {
         self.cluster.start_all(Role::Client);
         let has_setup = self.ready.is_some() || self.awaits_setup_complete;
         enter(world.shared.id, |core| {
-            core.programs.sdk.has_faults_from_start = self.duration.is_some() && !has_setup
+            core.programs.sdk.has_faults_from_start = self.duration.is_some() && !has_setup;
         });
         if !has_setup || self.is_early {
             return;

@@ -74,7 +74,7 @@ impl Receiver {
             SdkReport::Message(bytes) => self.simulator.apply_message(&bytes),
             SdkReport::StopFaults(time) => self.simulator.stop_faults(time),
             SdkReport::Written { channel, file, process, bytes } => {
-                self.append(channel, file, process, &bytes)
+                self.append(channel, file, process, &bytes);
             }
             SdkReport::Closed { file } => {
                 if let Some(fragment) = self.open.remove(&file)

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 use std::fs::File;
 use std::io::Write;
+use std::path::Path;
 use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
@@ -49,7 +50,9 @@ impl Link {
 
     /// The path is fixed, so a child with an empty environment finds it too.
     fn open() -> Option<Self> {
-        let link = Self(File::options().append(true).open("/dev/samestep/sdk.jsonl").ok()?);
+        // A node would note a failed open(2) in the error of its program.
+        let path = Some(Path::new("/dev/samestep/sdk.jsonl")).filter(|path| path.exists())?;
+        let link = Self(File::options().append(true).open(path).ok()?);
         for site in sites().iter().filter(|site| KINDS.contains(&site.kind())) {
             link.send_check(site, None);
         }

@@ -46,6 +46,7 @@ impl State {
         self.until.set(self.until.get().max(world.now() + time));
         enter(world.shared.id, |core| {
             core.kernel.choices.stop_faults(true);
+            core.disks.end_delays(core.kernel.now);
             core.network.end_slow_down();
             core.network.heal_all(&mut core.kernel);
         });
@@ -66,7 +67,7 @@ impl State {
     fn slow_down(&self, world: &SimWorld) {
         if let Some(latency) = self.latency.get().filter(|_| !self.cluster.refuses_faults()) {
             enter(world.shared.id, |core| {
-                core.network.slow_down(&mut core.kernel, latency, "faults are healed")
+                core.network.slow_down(&mut core.kernel, latency, "faults are healed");
             });
         }
     }

@@ -357,7 +357,7 @@ impl Cluster {
         self.shared.healed.is_requested()
     }
 
-    /// Ends the faults of members for good.
+    /// Ends the faults of members for the rest of the run.
     pub(crate) fn heal(&self) {
         self.shared.healed.request();
         if let Some(world) = self.world() {

@@ -5,8 +5,10 @@ use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
 
-use samestep_provider_traits::{TcpListener, TimeProvider};
-use samestep_sim::{Chaos, Down, Test, assert_always, assert_sometimes, setup_complete};
+use samestep_provider_traits::{StorageProvider, TaskProvider, TcpListener, TimeProvider};
+use samestep_sim::{
+    Chaos, Down, StorageConfiguration, Test, assert_always, assert_sometimes, setup_complete,
+};
 use samestep_test_support::require;
 
 use super::{add_client, shell};
@@ -98,6 +100,26 @@ fn overlapping_stops_of_faults_merge() {
                 faults.isolate("server");
                 faults.kill("server", Down::Crash).await;
             }
+            Ok(())
+        });
+    });
+}
+
+#[test]
+fn a_stop_of_faults_ends_the_stall_of_a_disk() {
+    require!(guest_support());
+    let mut storage = StorageConfiguration::default();
+    storage.rates.stalls_per_second = 1.0;
+    storage.stall_duration = Duration::from_secs(50)..Duration::from_secs(51);
+    assert_passes(1, |test| {
+        test.chaos(Chaos::none().storage(storage.clone()).for_secs(100));
+        add_client(test, "stop", || shell("sleep 20; $ANTITHESIS_STOP_FAULTS 9"));
+        test.client("writer", |node| async move {
+            node.sleep(Duration::from_secs(15)).await;
+            let _stalled = node.task().spawn("stalled", shell("echo >a").run(node.providers()));
+            node.sleep(Duration::from_secs(6)).await;
+            node.storage().sync_dir(".".as_ref()).await?;
+            assert_eq!(node.time().now().as_secs(), 21);
             Ok(())
         });
     });

@@ -28,7 +28,8 @@ fn each_way_to_write_is_captured() {
         r#"f=$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; printf %s "${FALSE%%:*}:" >>$f; echo "${FALSE#*:}" >>$f"#,
         r#"f=$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; (printf '{"killed":' >>$f); echo "$FALSE" >>$f"#,
         r#"ANTITHESIS_OUTPUT_DIR=/out; mkdir /out; echo "$FALSE" >/out/sdk.jsonl"#,
-        r#"ANTITHESIS_SDK_LOCAL_OUTPUT=own sh -c 'echo "$FALSE" >own'"#,
+        r#"ANTITHESIS_SDK_LOCAL_OUTPUT=own; echo "$FALSE" >own"#,
+        r#"ANTITHESIS_SDK_LOCAL_OUTPUT=no/own sh -c 'echo "$FALSE" >no/own'"#,
     ] {
         assert_finds(1, FAILED, |test| add_client(test, "client", move || shell(script)));
     }
@@ -115,8 +116,10 @@ fn a_malformed_message_fails_or_warns() {
     {
         assert!(assert_passes(1, sending(line.to_owned())).contains(warning));
     }
-    let script = "head -c 17000000 /dev/zero >$ANTITHESIS_SDK_LOCAL_OUTPUT";
-    assert_finds(1, "exceeds the limit", |test| add_client(test, "client", move || shell(script)));
+    if samestep_test_support::is_long() {
+        let script = "head -c 17000000 /dev/zero >$ANTITHESIS_SDK_LOCAL_OUTPUT";
+        assert_finds(1, "exceeds the limit", |test| add_client(test, "client", move || shell(script)));
+    }
 }
 
 #[test]

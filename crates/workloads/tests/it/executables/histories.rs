@@ -72,7 +72,7 @@ fn a_history_without_a_verdict_is_no_pass() {
     assert_finds(1, "has an open call", judged("event invoke add 1; add 2"));
     assert_finds(1, r#"The line is "text""#, judged("add 1; see [1]; echo text >>$SAMESTEP_HISTORY"));
     assert_finds(1, "no checker judges it", |test| {
-        add_client(test, "client", || recording("add 1; see [1]"))
+        add_client(test, "client", || recording("add 1; see [1]"));
     });
 }
 

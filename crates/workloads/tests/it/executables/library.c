@@ -12,6 +12,8 @@ int main(int count, char **arguments) {
     _Bool (*notify)(size_t) = dlsym(library, "notify_coverage");
     if (notify(7)) return 1;
 
+    static char large[(16 << 20) + 1];
+    if (!strcmp(arguments[1], "large")) return send(large, sizeof large), 0;
     if (!strcmp(arguments[1], "sample")) {
         // This loop needs numbers that vary, in a shrunk run too.
         while (draw() < UINT64_MAX - UINT64_MAX / 200) {}

@@ -39,6 +39,13 @@ fn rejection_sampling_ends_after_all_choices_are_shrunk() {
 }
 
 #[test]
+fn a_message_above_the_limit_fails() {
+    require!(guest_support());
+    let directory = tempfile::tempdir().unwrap();
+    assert_finds(1, "exceeds the limit", running(&compile(directory.path()), "large"));
+}
+
+#[test]
 fn guidance_leads_to_a_rare_failure() {
     require!(guest_support());
     let directory = tempfile::tempdir().unwrap();

@@ -3,7 +3,7 @@
 //! SDKs ignore the errors of their file. So neither a missing directory nor a fault of the disk may lose a message.
 
 use super::{DIRECTORY, LIBRARY, is_present};
-use crate::linux::kernel::{Contents, FileId, NamedFile};
+use crate::linux::kernel::{Capture, Contents, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Buffers, Fd, Flags, IoVec, Mode};
 use crate::linux::sys::calls::fs::open::open_file;
@@ -32,9 +32,7 @@ pub(crate) fn open(path: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errn
         _ => open_file(path, flags, mode).ok(),
     };
     let file = stored.map_or_else(|| open_empty(absolute, flags), Ok)?;
-    for file in with_files(|files| files.begin_capture(file, channel, stored.is_some())) {
-        process::report(Report::Sdk(SdkReport::Closed { file }));
-    }
+    begin(file, channel, stored.is_some());
     Ok(file)
 }
 
@@ -44,8 +42,8 @@ pub(crate) fn write(
     buffers: &[IoVec],
     store: impl Fn() -> Result<usize, Errno>,
 ) -> Result<usize, Errno> {
-    let find = || with_kernel(|it| Some((it.node.files.capture(it.file(fd.0).ok()?)?, it.process.id)));
-    let Some((capture, process)) = personality().is_installed.then(find).flatten() else { return store() };
+    let Some(capture) = find(fd, buffers) else { return store() };
+    let process = with_kernel(|kernel| kernel.process.id);
     let mut bytes = buffers.gather()?.copy()?;
     let (channel, file) = (capture.channel, capture.number);
     if channel == Channel::Mixed {
@@ -63,6 +61,27 @@ pub(crate) fn write(
     Ok(count)
 }
 
+fn begin(file: FileId, channel: Channel, is_stored: bool) {
+    for file in with_files(|files| files.begin_capture(file, channel, is_stored)) {
+        process::report(Report::Sdk(SdkReport::Closed { file }));
+    }
+}
+
+/// The kernel does not see a variable that a process has set for itself. So it also knows a file by its first message.
+fn find(fd: Fd, buffers: &[IoVec]) -> Option<Capture> {
+    let file = (personality().is_installed && is_present()).then(|| fd.file())?.ok()?;
+    let is_message = |part: &IoVec| {
+        part.base.with_bytes(part.length.min(MESSAGE_START.len()), |start| Ok(start == MESSAGE_START))
+            == Ok(true)
+    };
+    if with_files(|files| files.capture(file).is_none() && files.named(file).is_ok())
+        && buffers.iter().find(|part| part.length > 0).is_some_and(is_message)
+    {
+        begin(file, Channel::Mixed, true);
+    }
+    with_files(|files| files.capture(file))
+}
+
 fn channel_of(path: &[u8]) -> Option<Channel> {
     if is_named_by(SdkVariable::HISTORY, b"", path) {
         Some(Channel::History)
@@ -72,7 +91,6 @@ fn channel_of(path: &[u8]) -> Option<Channel> {
         let is_stream = STREAMS.iter().any(|start| path.starts_with(start.as_bytes()));
         Some(if is_stream { Channel::Mixed } else { Channel::Assertions })
     } else {
-        // The kernel does not see a variable that a script has set for itself.
         path.ends_with(OUTPUT_FILE).then_some(Channel::Mixed)
     }
 }
@@ -102,6 +120,7 @@ fn open_empty(path: Vec<u8>, flags: Flags) -> Result<FileId, Errno> {
     Ok(with_files(|files| files.open_named(file)))
 }
 
+const MESSAGE_START: &[u8] = b"{\"antithesis_";
 const OUTPUT_FILE: &[u8] = b"/sdk.jsonl";
 /// The beginnings of the paths to which programs write other text too.
 const STREAMS: [&str; 4] = ["/dev/std", "/dev/null", "/dev/fd/", "/proc/"];
