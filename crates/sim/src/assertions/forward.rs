@@ -4,7 +4,7 @@ use std::sync::OnceLock;
 
 use serde::{Deserialize, Serialize};
 
-use crate::assertions::external::own::Link;
+use crate::assertions::link::Link;
 use crate::assertions::macros::{check, check_all, check_each, check_numeric};
 use crate::assertions::progress::mark_progress;
 use crate::assertions::site::{Site, sites};

@@ -12,6 +12,7 @@ mod external;
 mod features;
 mod forward;
 mod invariant;
+mod link;
 mod macros;
 mod progress;
 mod site;

@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use programs_servers::{find, find_root};
 use programs_support::{guest_support, require};
@@ -13,7 +14,13 @@ const FILES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/files");
 const TEMPORARY: &str = env!("CARGO_TARGET_TMPDIR");
 
 fn search(seeds: usize) -> Check {
-    Check::new().seeds(seeds).ignore_environment().without_regressions().without_process().shrink_runs_max(25)
+    Check::new()
+        .seeds(seeds)
+        .ignore_environment()
+        .without_regressions()
+        .without_process()
+        .shrink_runs_max(25)
+        .shrink_time_max(Duration::from_secs(3_600))
 }
 
 fn add_client(test: &mut Test, program: impl Fn() -> Program + 'static) {

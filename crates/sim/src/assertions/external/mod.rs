@@ -4,7 +4,7 @@ mod assertion;
 mod catalog;
 mod guidance;
 mod json;
-pub(super) mod own;
+mod own;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,6 +13,7 @@ use samestep_provider_traits::simulator::MESSAGE_BYTES_MAX;
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
+use crate::assertions::link;
 use crate::assertions::macros::fail;
 use crate::assertions::progress::mark_progress;
 use crate::world::{WorldState, enter, registry};
@@ -58,8 +59,8 @@ fn apply_object(text: &str) -> Result<(), String> {
             "antithesis_sdk" => {}
             "antithesis_error" => return Err("the SDK reports an error".to_owned()),
             "antithesis_warning" => warn(&key, &format!("an SDK warns: {}", brief(value.get()))),
-            own::CHECK => own::apply(parse(value)?)?,
-            own::PROGRESS => mark_progress(&parse::<String>(value)?),
+            link::CHECK => own::apply(parse(value)?)?,
+            link::PROGRESS => mark_progress(&parse::<String>(value)?),
             _ if key.starts_with("antithesis_") => {
                 let key = brief(&key);
                 warn(&key, &format!("the message {key:?} is unknown, and has no effect: check its spelling"));

@@ -118,7 +118,7 @@ fn a_stop_of_faults_ends_the_stall_of_a_disk() {
             node.sleep(Duration::from_secs(15)).await;
             let _stalled = node.task().spawn("stalled", shell("echo >a").run(node.providers()));
             node.sleep(Duration::from_secs(6)).await;
-            node.storage().sync_dir(".".as_ref()).await?;
+            node.storage().create_dir_all("b".as_ref()).await?;
             assert_eq!(node.time().now().as_secs(), 21);
             Ok(())
         });

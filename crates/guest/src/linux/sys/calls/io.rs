@@ -3,8 +3,8 @@
 #![forbid(unsafe_code)]
 
 use super::arguments::{Buffers, Bytes, Fd, Flags, IoVec, Ptr};
+use super::fs::capture;
 use super::fs::contents;
-use super::fs::sdk::capture;
 use super::signals::read_signals;
 use super::waiting::{holding, receive, send};
 use crate::linux::kernel::{Device, FileId};

@@ -4,6 +4,7 @@
 #![forbid(unsafe_code)]
 
 pub(super) mod attributes;
+pub(super) mod capture;
 pub(super) mod contents;
 pub(super) mod entries;
 pub(super) mod locks;
@@ -16,6 +17,7 @@ pub(super) mod shared;
 pub(super) mod sync;
 mod tmpfs;
 pub(super) mod users;
+mod voidstar;
 pub(super) mod watch;
 
 use std::os::unix::ffi::OsStrExt;

@@ -34,8 +34,7 @@ pub(crate) fn openat(directory: Fd, path: Text, flags: Flags, mode: Mode) -> Res
     }
     let path = Path::at(directory, path)?;
     with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
-    let file =
-        super::sdk::capture::open(&path, flags, mode).inspect_err(|errno| report_failure(&path, *errno))?;
+    let file = super::capture::open(&path, flags, mode).inspect_err(|errno| report_failure(&path, *errno))?;
     with_kernel(|kernel| kernel.install(file, flags.0))
 }
 

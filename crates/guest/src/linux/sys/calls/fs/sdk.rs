@@ -2,15 +2,13 @@
 //!
 //! Only executables in a simulator have it.
 
-pub(crate) mod capture;
-mod elf;
-
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::MESSAGE_BYTES_MAX;
 
 use super::shared::create_memory_file;
+use super::voidstar;
 use crate::linux::kernel::Device;
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_kernel};
@@ -47,7 +45,7 @@ pub(super) fn entry(path: &[u8]) -> Option<Result<Entry, Errno>> {
 /// Each lookup gets its own copy, so that no program can change the file for others.
 fn code(path: &[u8]) -> Result<Entry, Errno> {
     let memory = create_memory_file(0o755)?;
-    memory.file.write_all_at(&elf::build(), 0).map_err(errno)?;
+    memory.file.write_all_at(&voidstar::build(), 0).map_err(errno)?;
     memory.status().inode = inode_by_name(path);
     Ok(Entry::Memory(memory))
 }
@@ -74,15 +72,15 @@ fn stop_faults(argument: Text) -> i64 {
     0
 }
 
-fn is_present() -> bool {
+pub(super) fn is_present() -> bool {
     with_kernel(|kernel| kernel.node.has_sdk)
 }
 
-const DIRECTORY: &[u8] = b"/dev/samestep";
+pub(super) const DIRECTORY: &[u8] = b"/dev/samestep";
 const NAMES: [&str; 4] = ["history.jsonl", "libvoidstar.so", "sdk.jsonl", "stop-faults"];
-const LIBRARY: &[u8] = b"/dev/samestep/libvoidstar.so";
+pub(super) const LIBRARY: &[u8] = b"/dev/samestep/libvoidstar.so";
 
 // Linux has no calls near these numbers.
-const MESSAGE_CALL: i64 = 0x5_A000;
-const RANDOM_CALL: i64 = 0x5_A001;
-const STOP_FAULTS_CALL: i64 = 0x5_A002;
+pub(super) const MESSAGE_CALL: i64 = 0x5_A000;
+pub(super) const RANDOM_CALL: i64 = 0x5_A001;
+pub(super) const STOP_FAULTS_CALL: i64 = 0x5_A002;

@@ -2,13 +2,13 @@
 //!
 //! SDKs ignore the errors of their file. So neither a missing directory nor a fault of the disk may lose a message.
 
-use super::{DIRECTORY, LIBRARY, is_present};
+use super::open::open_file;
+use super::path::{Follow, Path};
+use super::sdk::{DIRECTORY, LIBRARY, is_present};
+use super::shared;
 use crate::linux::kernel::{Capture, Contents, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Buffers, Fd, Flags, IoVec, Mode};
-use crate::linux::sys::calls::fs::open::open_file;
-use crate::linux::sys::calls::fs::path::{Follow, Path};
-use crate::linux::sys::calls::fs::shared;
 use crate::linux::sys::machine::personality;
 use crate::linux::wire::{Channel, Errno, Report, SdkReport, SdkVariable};
 
