@@ -126,6 +126,17 @@ pub mod runner {
     pub use crate::{Chaos, Check, SimContext, Test, check};
 }
 
+/// The interface for samestep-compose and samestep-cli, which pin this crate's version. It is not public.
+#[doc(hidden)]
+pub mod command {
+    pub use crate::campaign::command::{
+        CheckResult, ExplainedRun, Findings, Output, Search, inspect, replay,
+    };
+    pub use crate::campaign::environment::new_seed;
+    pub use crate::run::inspection::Inspection;
+    pub use crate::scenario::services::Service;
+}
+
 /// The simulation engine: worlds, simulated time, events and traces.
 pub mod sim {
     #[doc(no_inline)]

@@ -14,7 +14,7 @@ use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line};
-use crate::campaign::run_report::{replay_command, request_with_events, run_single};
+use crate::campaign::run_report::{request_with_events, run_single};
 use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl};
 use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
@@ -159,11 +159,11 @@ impl Check {
             crash_point_seeds: 0,
             jobs: None,
             regressions: Regressions::OfTest,
-            shrink_runs_max: 6_000,
+            shrink_runs_max: SHRINK_RUNS_MAX,
             shrink_time_max: SHRINK_TIME_MAX,
             stops_at_first_failure: false,
             fails_on_starvation: false,
-            compare_every: 16,
+            compare_every: COMPARE_EVERY,
             reads_environment: true,
             uses_process: true,
         }
@@ -277,7 +277,7 @@ impl Check {
             one_run(&scenario, &replay, &environment, process.as_ref());
             return;
         }
-        let report = self.campaign(&environment, &test, &scenario, process, Some(test.command()));
+        let report = self.campaign(&environment, &test, &scenario, process, Some(test.clone()));
         publish_checks(&report.checks);
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let directory = environment.failure_directory(&test);
@@ -336,7 +336,7 @@ impl Check {
         test: &TestName,
         scenario: &dyn Scenario,
         process: Option<FreshProcess>,
-        reproduce_command: Option<String>,
+        announces_as: Option<TestName>,
     ) -> CampaignReport {
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let (master_seed, control) = environment.search(&name, self.master_seed, self.control);
@@ -348,7 +348,7 @@ impl Check {
             branches: true,
             has_baseline: true,
             crash_point_seeds: self.crash_point_seeds,
-            lists_runs: reproduce_command.is_none(),
+            lists_runs: announces_as.is_none(),
             jobs: environment.jobs.or(self.jobs).unwrap_or_else(jobs_of_machine),
             regressions: match &self.regressions {
                 Regressions::OfTest => test.regressions(),
@@ -357,7 +357,8 @@ impl Check {
             },
             shrink_runs_max: self.shrink_runs_max,
             shrink_time_max: environment.shrink_time_max.unwrap_or(self.shrink_time_max),
-            reproduce_command,
+            announces_as,
+            needs_setup: false,
             stops_at_first_failure: self.stops_at_first_failure,
             check_every: environment.check_every.unwrap_or(self.compare_every),
             process,
@@ -532,7 +533,7 @@ pub(crate) fn show_run(
     if let Some(directory) = directory.filter(|_| outcome.failure().is_some()) {
         let replay = Replay { config: replay.config.or(Some(outcome.config)), ..replay.clone() };
         let line = format!("{replay}{}", Inputs::of_run(&report.diagnostics));
-        let command = replay_command(&TestName::current(), &line);
+        let command = TestName::current().replay_command(&line);
         let _ = writeln!(output, "  reproduce with: {command}");
         output += &directory.write(&explanation.files(&output, &line, &command));
     }
@@ -552,7 +553,7 @@ pub(crate) fn show_run(
 }
 
 /// Says that a replay line did not fail. That shows a fix only if the line still describes the same run.
-fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
+pub(super) fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
     let tape = replay.tape.iter().filter(|tape| !is_branched(tape)).flatten();
     let unused = tape.filter(|(key, _)| !outcome.report.tape.contains_key(key)).count();
     let hint = match unused {
@@ -572,6 +573,8 @@ fn write_timeline(path: &Path, timeline: &Timeline) -> String {
     }
 }
 
+pub(super) const SHRINK_RUNS_MAX: u32 = 6_000;
+pub(super) const COMPARE_EVERY: u64 = 16;
 const EVENTS_SHOWN_MAX: usize = 20;
 
 #[cfg(test)]

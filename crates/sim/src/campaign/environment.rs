@@ -162,7 +162,7 @@ impl Environment {
             }
             (None, None) => control,
         };
-        (if number == 1 { master_seed } else { combine(master_seed, number) }, control)
+        (seed_of_shard(master_seed, number), control)
     }
 
     /// The single run that is selected, if its details are requested.
@@ -208,6 +208,8 @@ pub(crate) struct TestName {
     manifest_dir: Option<PathBuf>,
     /// Whether the test harness also runs tests that are ignored by default. This may be one of them.
     includes_ignored: bool,
+    /// The command that takes a replay line as its last argument, if no test harness runs the test.
+    replayer: Option<String>,
 }
 
 impl TestName {
@@ -220,11 +222,30 @@ impl TestName {
             manifest_dir: std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from),
             includes_ignored: std::env::args_os()
                 .any(|argument| argument == "--ignored" || argument == "--include-ignored"),
+            replayer: None,
+        }
+    }
+
+    pub(crate) const fn of_command(replayer: String) -> Self {
+        Self {
+            test: None,
+            package: None,
+            manifest_dir: None,
+            includes_ignored: false,
+            replayer: Some(replayer),
+        }
+    }
+
+    /// The command that reproduces the run of a replay line.
+    pub(crate) fn replay_command(&self, line: &str) -> String {
+        match &self.replayer {
+            Some(replayer) => format!("{replayer} '{line}'"),
+            None => format!("SIM_REPLAY='{line}' {}", self.command()),
         }
     }
 
     /// The command that runs only this test.
-    pub(crate) fn command(&self) -> String {
+    fn command(&self) -> String {
         match (&self.package, &self.test) {
             (Some(package), Some(test)) => {
                 let option = if self.includes_ignored { " --include-ignored" } else { "" };
@@ -241,9 +262,14 @@ impl TestName {
     }
 }
 
+/// The master seed of the shard with this `number`, from 1.
+pub(super) fn seed_of_shard(master_seed: u64, number: u64) -> u64 {
+    if number == 1 { master_seed } else { combine(master_seed, number) }
+}
+
 /// A seed that differs from call to call.
 #[expect(clippy::disallowed_types, reason = "a long search must not repeat the one of the night before")]
-fn new_seed() -> u64 {
+pub fn new_seed() -> u64 {
     std::hash::RandomState::new().hash_one(())
 }
 
@@ -355,7 +381,7 @@ mod tests {
     fn the_command_also_reproduces_an_ignored_test() {
         let command = |includes_ignored| {
             let (test, package) = (Some("a::b".to_owned()), Some("p".to_owned()));
-            TestName { test, package, manifest_dir: None, includes_ignored }.command()
+            TestName { test, package, manifest_dir: None, includes_ignored, replayer: None }.command()
         };
         assert_eq!(command(false), "cargo test -p p -- --exact a::b");
         assert_eq!(command(true), "cargo test -p p -- --exact a::b --include-ignored");

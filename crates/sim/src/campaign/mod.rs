@@ -1,6 +1,7 @@
 //! Campaigns: many runs of one scenario, with the seeds, the end condition and the treatment of failures.
 
 pub(crate) mod check;
+pub(crate) mod command;
 pub(crate) mod determinism;
 pub(crate) mod environment;
 pub(crate) mod failure_text;
@@ -20,6 +21,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::assertions::{AssertionStats, Checks, ContractViolation, contract_violations};
+use crate::campaign::environment::TestName;
 use crate::campaign::fresh_process::FreshProcess;
 use crate::campaign::replay_line::Replay;
 use crate::campaign::replay_line::inputs::Inputs;
@@ -78,8 +80,10 @@ pub(crate) struct CampaignPlan {
     pub(crate) shrink_runs_max: u32,
     /// Maximum real time to shrink all failures together.
     pub(crate) shrink_time_max: Duration,
-    /// The command that reproduces a run. If set, failures are also printed as soon as they happen.
-    pub(crate) reproduce_command: Option<String>,
+    /// If set, failures are also printed as soon as they happen, with the command of this test.
+    pub(crate) announces_as: Option<TestName>,
+    /// Whether the search ends at once if its first run fails in the setup.
+    pub(crate) needs_setup: bool,
     pub(crate) stops_at_first_failure: bool,
     /// One in this many seeds is run twice. 0 turns it off.
     pub(crate) check_every: u64,
@@ -99,6 +103,8 @@ pub(crate) struct CampaignReport {
     pub(crate) failed: Vec<FailedRun>,
     /// Number of failed runs per cause.
     pub(crate) causes: BTreeMap<String, usize>,
+    /// Whether any run has got beyond its setup.
+    pub(crate) was_ready: bool,
     pub(crate) reach: Reach,
     pub(crate) work: WorkSummary,
     /// Number of crash points that were tried, if the plan asks for them.

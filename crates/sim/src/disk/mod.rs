@@ -24,6 +24,7 @@ pub(crate) mod medium;
 mod operation;
 mod perform;
 mod read;
+mod shared;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -73,6 +74,7 @@ pub(crate) struct Disks {
     corruption: CorruptionMap,
     /// Whether the disks of nodes that are added have a [`Journal`].
     pub(crate) are_ext4: bool,
+    shared: Option<shared::SharedDisk>,
 }
 
 /// The event that completes an operation.
@@ -225,7 +227,11 @@ impl Disks {
         disk.names_busy_until = kernel.now;
         match down {
             Down::Graceful => disk.close_all(kernel, &mut self.corruption),
-            Down::Crash => disk.crash(kernel, &mut self.corruption),
+            Down::Crash => {
+                let kind = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
+                disk.crash(kernel, &mut self.corruption, kind);
+                self.crash_shared_files(kernel, clocks, node, kind);
+            }
             Down::CrashAndWipe => {
                 disk.wipe();
                 self.corruption.wiped(node);
@@ -264,8 +270,9 @@ impl Disks {
                 let id = self.operations.next_id();
                 let due = kernel.events.put(over, DiskDue(id).into());
                 operation.state = State::InFlight { due };
+                let caller = self.note_caller(id, &operation, kernel.node);
                 if crash::is_crash_point(&operation.request) {
-                    kernel.disk_call(node, operation.request.kind());
+                    kernel.disk_call(caller, operation.request.kind());
                 }
             }
             Err(error) => operation.state = State::Over(Err(error)),
@@ -312,13 +319,14 @@ impl Disks {
     /// Completes an operation, and wakes the task that waits for it.
     pub(crate) fn handle_due<E>(&mut self, kernel: &mut Kernel<E>, clocks: &Clocks, due: DiskDue) {
         let Some(mut operation) = self.operations.take(due.0) else { return };
+        let caller = self.take_caller(due.0).unwrap_or(operation.node);
         let disk = &mut self.nodes[operation.node.0 as usize];
         disk.tree.now = clocks.peek(kernel.now, operation.node);
         let before = (kernel.node.replace(operation.node), kernel.task);
         kernel.task = operation.task;
         let outcome = disk.perform(kernel, &mut self.corruption, &mut operation);
         if matches!(operation.request, Request::Sync { .. }) {
-            kernel.progress.sync_ended(operation.node);
+            kernel.progress.sync_ended(caller);
         }
         (kernel.node, kernel.task) = before;
         operation.state = State::Over(outcome);

@@ -39,7 +39,7 @@ pub(crate) struct Progress {
     /// The result of [`Self::stop_counting`].
     pub(crate) measured: Option<Work>,
     /// Whether the test has a setup that has not ended.
-    is_in_setup: bool,
+    pub(crate) is_in_setup: bool,
     /// The server that answered a client last. It is often the leader.
     pub(crate) last_answerer: Option<NodeId>,
     pub(crate) last_mark: Option<SimTime>,

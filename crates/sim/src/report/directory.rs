@@ -48,7 +48,8 @@ impl FailureDirectory {
         }
     }
 
-    fn try_write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
+    /// Returns the directory of the failure.
+    pub(crate) fn try_write(&self, files: &[(String, String)]) -> io::Result<PathBuf> {
         let path = self.create_next()?;
         let mut manifest = File::create_new(path.join(MANIFEST))?;
         for (name, contents) in files {

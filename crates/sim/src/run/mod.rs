@@ -34,6 +34,8 @@ pub(crate) struct RunPlan {
     pub(crate) events_max: u64,
     /// If set, ends the run without a failure after the instant in which this many events have happened.
     pub(crate) stop_at_event: Option<u64>,
+    /// If set, ends the run without a failure at this time.
+    pub(crate) stop_at_time: Option<Duration>,
     /// Whether `after_instant` is called after each instant, or only after the first and those in which a task ended or
     /// anything failed.
     pub(crate) is_watched: bool,
@@ -65,6 +67,8 @@ pub(crate) struct RunReport {
     pub(crate) work: Option<Work>,
     /// See [`Progress::has_first_start_crash`](crate::kernel::progress::Progress::has_first_start_crash).
     pub(crate) has_first_start_crash: bool,
+    /// Whether the run ended before its system was ready.
+    pub(crate) is_in_setup: bool,
     /// Whether the test sent a signal.
     pub(crate) has_signals: bool,
     /// The decisions that the run used. Empty unless they were kept.
@@ -110,6 +114,7 @@ impl RunPlan {
             time_limit: TIME_LIMIT,
             events_max: EVENTS_MAX,
             stop_at_event: None,
+            stop_at_time: None,
             is_watched: true,
             keeps_disks: false,
         }
@@ -125,6 +130,16 @@ pub(crate) fn run_one<E: Epilogue>(
     plan: &RunPlan,
     setup: impl FnOnce(&SimWorld) -> Main<E>,
     after_instant: &mut dyn FnMut(&SimWorld),
+) -> RunReport {
+    run_one_then(plan, setup, after_instant, |_, _| ())
+}
+
+/// Like [`run_one`], and calls `after_run` before the world ends.
+pub(crate) fn run_one_then<E: Epilogue>(
+    plan: &RunPlan,
+    setup: impl FnOnce(&SimWorld) -> Main<E>,
+    after_instant: &mut dyn FnMut(&SimWorld),
+    after_run: impl FnOnce(&SimWorld, &Main<E>),
 ) -> RunReport {
     let _quiet = quiet();
     let cpu_time_before = cpu_time::of_thread();
@@ -157,6 +172,7 @@ pub(crate) fn run_one<E: Epilogue>(
                     world.fail(Failure::Check { name: name.to_owned(), message });
                 }
             }
+            after_run(&world, &main);
             drop(main);
         }
         Err(message) => world.fail(Failure::SetupPanic { message }),
@@ -181,7 +197,7 @@ fn run_to_end<E: Epilogue>(
     main: &mut Main<E>,
     after_instant: &mut dyn FnMut(&SimWorld),
 ) -> Option<Failure> {
-    let limit = SimTime::ZERO.after(plan.time_limit);
+    let limit = SimTime::ZERO.after(plan.time_limit.min(plan.stop_at_time.unwrap_or(Duration::MAX)));
     let mut span = Span { limit, events: 0 };
     loop {
         let went_on = world.shared.run_span(span);
@@ -225,6 +241,10 @@ fn run_to_end<E: Epilogue>(
         if !status.has_pending {
             return Some(Failure::Deadlock { at, tasks: tasks() });
         }
+        if !went_on && plan.stop_at_time.is_some() {
+            world.run_until(limit);
+            return None;
+        }
         if !went_on {
             return Some(Failure::Deadline { limit: plan.time_limit, tasks: tasks() });
         }
@@ -249,6 +269,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         disks,
         work: core.kernel.progress.measured.clone(),
         has_first_start_crash: core.kernel.progress.has_first_start_crash,
+        is_in_setup: core.kernel.progress.is_in_setup,
         has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),
         faults: core.kernel.faults.clone(),
@@ -280,6 +301,7 @@ const EVENTS_MAX: u64 = 100_000_000;
 
 mod cpu_time;
 pub(crate) mod fresh_thread;
+pub(crate) mod inspection;
 pub(crate) mod phases;
 pub(crate) mod request;
 #[cfg(test)]

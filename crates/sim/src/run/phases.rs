@@ -19,8 +19,9 @@ use crate::random::choice::{ChoiceFamily, Choices};
 use crate::run::RunPlan;
 use crate::run::RunReport;
 use crate::run::contained;
+use crate::run::inspection::Inspection;
 use crate::run::request::{Outcome, Request};
-use crate::run::run_one;
+use crate::run::run_one_then;
 use crate::scenario::Finishers;
 use crate::scenario::attrition::Limits;
 use crate::scenario::bursts::Bursts;
@@ -39,10 +40,22 @@ use crate::world::{SimJoinHandle, SimWorld, WorldConfig, enter};
 
 /// Runs the test that `define` defines, once.
 pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome {
+    run_inspected(
+        &|test| {
+            define(test);
+            None
+        },
+        request,
+    )
+}
+
+/// Like [`run_test`]. If `define` returns an inspection, it replaces the rest of the run.
+pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, request: &Request) -> Outcome {
     let tape = request.tape.as_ref().or(request.setup.as_ref()).cloned();
     let mut test = Test::new(Choices::of(request.seed, tape, request.keeps_tape).without_branches());
     let _quiet = quiet();
-    let defined = contained(|| define(&mut test));
+    let mut inspection = None;
+    let defined = contained(|| inspection = define(&mut test));
     // Plans of faults run even if the test sets no chaos.
     let mut chaos = test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet));
     let has_plans = !test.injectors.is_empty();
@@ -68,6 +81,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
     let mut plan = RunPlan::new(world_config(request, &faults, &test));
     plan.keeps_disks = request.keeps_disks;
     plan.stop_at_event = request.until_event;
+    plan.stop_at_time = inspection.as_ref().and_then(|inspection| inspection.at);
     plan.is_watched = !test.invariants.is_empty() || request.until_event.is_some();
     plan.time_limit = time_limit(&test, duration, &crash_point);
     let checks = Rc::new(RefCell::new(Checks::new(faults.buggify)));
@@ -79,6 +93,8 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         until_event: request.until_event,
         dump: None,
     };
+    let is_inspected = inspection.is_some();
+    let inspected = RefCell::new(None);
     let scope = Scope::enter(&checks);
     let setup = |world: &SimWorld| {
         if let Err(message) = defined {
@@ -105,9 +121,11 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
+        inspected.replace(inspection.map(|inspection| (inspection, cluster.clone(), faults.storage.clone())));
         let phases = Phases {
             fault_stop: FaultStop::new(world, &cluster),
             awaits_setup_complete: test.awaits_setup_complete,
+            is_inspected,
             cluster,
             duration,
             ready,
@@ -130,7 +148,13 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
         };
         world.spawn(None, "test", phases.run())
     };
-    let mut report = run_one(&plan, setup, &mut |world| watch.look(world));
+    let mut report = run_one_then(&plan, setup, &mut |world| watch.look(world), |world, main| {
+        if let Some((inspection, cluster, storage)) = inspected.take() {
+            main.abort();
+            end_faults(world, &storage);
+            inspection.run(world, &cluster);
+        }
+    });
     drop(scope);
     report.tape.extend(setup_tape);
     // A crash point and a plan of faults are crashes that the test has asked for.
@@ -222,6 +246,8 @@ struct Phases {
     is_early: bool,
     /// See [`Request::is_baseline`].
     is_baseline: bool,
+    /// Whether the servers stay up after the last check.
+    is_inspected: bool,
     bursts: Option<Bursts>,
     attrition: Option<Limits>,
     events: Option<EventFaults>,
@@ -259,7 +285,7 @@ impl Phases {
         self.tear_down().await?;
         self.audit().await?;
         self.check();
-        Ok(Some(self.cluster.end_test()))
+        Ok((!self.is_inspected).then(|| self.cluster.end_test()))
     }
 
     /// Starts the members. If faults wait for the test's setup, holds them back until it has ended.

@@ -10,6 +10,7 @@ pub(crate) mod event_faults;
 pub(crate) mod fault_injector;
 pub(crate) mod fault_plan;
 pub(crate) mod race;
+pub(crate) mod services;
 pub(crate) mod setup;
 mod swarm;
 pub(crate) mod version;
@@ -426,6 +427,8 @@ impl Test {
                 fails_on_shutdown_error: false,
                 is_auditor: false,
                 image: None,
+                aliases: Vec::new(),
+                after_setup: None,
             });
         }
     }

@@ -21,17 +21,21 @@ pub(crate) fn run_first(members: &mut [MemberPlan], setups: &BTreeSet<usize>) ->
         let (body, ready) = (Rc::clone(&member.body), ready.clone());
         if setups.contains(&index) {
             let unfinished = Rc::clone(&unfinished);
+            let after_setup = member.after_setup.take();
             member.body = Rc::new(move |context| {
+                let after_setup = after_setup.clone();
                 let (body, ready, unfinished) = (Rc::clone(&body), ready.clone(), Rc::clone(&unfinished));
                 Box::pin(async move {
                     let world = context.providers().boot_id.world;
-                    body(context).await?;
+                    body(context.clone()).await?;
                     unfinished.borrow_mut().remove(&index);
                     if unfinished.borrow().is_empty() {
                         enter(world, |core| core.kernel.progress.end_setup());
                         ready.request();
                     }
-                    Ok(())
+                    let Some(after_setup) = after_setup else { return Ok(()) };
+                    ready.requested().await;
+                    after_setup(context).await
                 })
             });
         } else if member.peer.role == Role::Client {

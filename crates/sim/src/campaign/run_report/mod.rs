@@ -24,6 +24,23 @@ pub(super) fn run_text(
     run: &FailedRun,
     directory: Option<&FailureDirectory>,
 ) -> String {
+    explain(scenario, run, |mut output, explanation| {
+        let command = test.replay_command(&run.line());
+        let _ = writeln!(output, "  reproduce with: {command}");
+        match directory {
+            Some(directory) => output += &directory.write(&explanation.files(&output, &run.line(), &command)),
+            None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
+        }
+        output
+    })
+}
+
+/// Repeats a run that failed in a search, and calls `finish` with its text and its explanation.
+pub(super) fn explain<R>(
+    scenario: &dyn Scenario,
+    run: &FailedRun,
+    finish: impl FnOnce(String, &Explanation<'_>) -> R,
+) -> R {
     let request = request_with_events(&run.replay);
     let mut outcome = scenario.run(&request);
     let known = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
@@ -40,13 +57,7 @@ pub(super) fn run_text(
     output.push_str(&explanation.text(is_worth_source_lines(&outcome).then_some(&again)));
     let _ = writeln!(output, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
     output.push_str(&ext4_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
-    let command = replay_command(test, &run.line());
-    let _ = writeln!(output, "  reproduce with: {command}");
-    match directory {
-        Some(directory) => output += &directory.write(&explanation.files(&output, &run.line(), &command)),
-        None => _ = writeln!(output, "  view with:      SIM_TIMELINE=run.html {command}"),
-    }
-    output
+    finish(output, &explanation)
 }
 
 fn heading(run: &FailedRun) -> String {
@@ -92,10 +103,6 @@ pub(super) fn run_single(
 /// The request for a run that is explained. Of a run with very many events, only the last ones are kept.
 pub(super) fn request_with_events(replay: &Replay) -> Request {
     Request { keeps_tape: true, keep: Keep::Last(EVENTS_KEPT_MAX), ..replay.request() }
-}
-
-pub(super) fn replay_command(test: &TestName, line: &str) -> String {
-    format!("SIM_REPLAY='{line}' {}", test.command())
 }
 
 /// A run with more events keeps only the last ones when it is explained. All of them could use up the memory.

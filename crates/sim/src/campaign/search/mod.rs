@@ -207,6 +207,7 @@ impl Campaign<'_> {
         let Outcome { report, checks, config, families_on, notes, .. } = outcome;
         self.take_warnings(report.diagnostics.warnings, replay);
         self.report.runs += 1;
+        self.report.was_ready |= !report.is_in_setup;
         self.report.notes.extend(notes);
         self.report.checks.absorb(&checks);
         for family in families_on {
@@ -236,6 +237,13 @@ impl Campaign<'_> {
             is_first: false,
             has_first_start_crash: report.has_first_start_crash,
         };
+        if self.plan.needs_setup && !self.report.was_ready && !is_saved {
+            // This is most likely a mistake in the test, which needs no shrinking and is no regression.
+            let count = self.report.causes.entry(run.cause.clone()).or_default();
+            *count += 1;
+            self.report.failed.push(FailedRun { is_first: *count == 1, ..run });
+            return ControlFlow::Break(());
+        }
         self.take_failure(run, is_saved);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
     }

@@ -32,6 +32,12 @@ impl LookupError {
 }
 
 impl Network {
+    pub(crate) fn add_aliases(&mut self, node: NodeId, aliases: &[String]) {
+        for alias in aliases {
+            self.hosts.by_alias.entry(alias.to_ascii_lowercase()).or_default().insert(node);
+        }
+    }
+
     /// Looks up `host`, and returns at least one address.
     ///
     /// `host` is the name of a node, an address as text, or `localhost` for both loopback addresses. It can also be

@@ -2,7 +2,7 @@
 
 mod lookup;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{IpAddr, SocketAddr};
 use std::ops::{Index, IndexMut};
@@ -43,6 +43,8 @@ pub(super) struct Hosts {
     entries: Vec<Host>,
     by_ip: BTreeMap<IpAddr, NodeId>,
     by_name: BTreeMap<String, NodeId>,
+    /// The keys are in lower case.
+    by_alias: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
 impl Hosts {
@@ -71,8 +73,11 @@ impl Hosts {
     }
 
     /// The address of the host called `name`. Without such a host, those of all hosts called `name`, a hyphen and a
-    /// number.
+    /// number. Aliases come before both.
     fn resolve(&self, name: &str) -> Vec<IpAddr> {
+        if let Some(nodes) = self.by_alias.get(&name.to_ascii_lowercase()) {
+            return nodes.iter().map(|node| self[*node].ip).collect();
+        }
         if let Some(node) = self.by_name.get(name) {
             return vec![self[*node].ip];
         }

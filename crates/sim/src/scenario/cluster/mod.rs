@@ -62,6 +62,10 @@ pub(crate) struct MemberPlan {
     pub(crate) is_auditor: bool,
     /// The files that the disk has before the first boot.
     pub(crate) image: Option<DiskImage>,
+    /// Further names for lookups.
+    pub(crate) aliases: Vec<String>,
+    /// The work of a member of the setup when the system is ready.
+    pub(crate) after_setup: Option<Body>,
 }
 
 impl MemberPlan {
@@ -155,6 +159,7 @@ impl Cluster {
         let clients = plans.iter().filter(|plan| plan.peer.role == Role::Client && !plan.is_auditor).count();
         let member = |plan: MemberPlan| {
             let node = world.add_node(&plan.peer.name, plan.peer.ip);
+            enter(world.shared.id, |core| core.network.add_aliases(node, &plan.aliases));
             if plan.peer.role == Role::Server {
                 enter(world.shared.id, |core| core.kernel.incident(Some(node), || Happened::ServerAdded));
             }

@@ -1,0 +1,74 @@
+//! The members of a test that a Compose file describes. Only samestep-compose uses this interface.
+
+use std::net::IpAddr;
+use std::rc::Rc;
+
+use samestep_provider_traits::workload::Role;
+
+use crate::scenario::cluster::ProcessFuture;
+use crate::scenario::context::SimContext;
+use crate::scenario::{Node, Test};
+use crate::world::enter;
+
+/// A member that has names and an address of its own.
+#[derive(Clone, Debug)]
+pub struct Service {
+    /// Its name in reports and lookups.
+    pub name: String,
+    /// Further names. A lookup ignores their case, and returns all members with the name.
+    pub aliases: Vec<String>,
+    /// Its address, which no other member may have.
+    pub address: IpAddr,
+    /// A client is part of the setup, so it starts at once.
+    pub role: Role,
+    /// An earlier member of the same kind. Faults count majorities per kind.
+    pub sibling: Option<String>,
+}
+
+#[doc(hidden)]
+impl Test {
+    /// Adds one member. `configuration` is part of the hash in replay lines.
+    #[track_caller]
+    pub fn service(
+        &mut self,
+        service: Service,
+        configuration: &str,
+        run: impl Fn(SimContext) -> ProcessFuture + 'static,
+    ) -> Node<'_> {
+        // An alias can depend on the directory of the checkout.
+        self.describe(&(service.role, configuration));
+        let index = self.members.len();
+        let sibling = self.members.iter().find(|member| Some(&member.peer.name) == service.sibling.as_ref());
+        let group = sibling.map(|member| member.group);
+        self.add(&service.name, 1.into(), service.role, run);
+        if service.role == Role::Client {
+            self.setups.insert(index);
+        }
+        let member = &mut self.members[index];
+        member.group = group.unwrap_or(member.group);
+        member.peer.ip = service.address;
+        member.aliases = service.aliases;
+        Node { test: self, first: index }
+    }
+}
+
+#[doc(hidden)]
+impl Node<'_> {
+    /// Lets a client of the setup continue with `run` when the system is ready.
+    pub fn after_setup(self, run: impl Fn(SimContext) -> ProcessFuture + 'static) {
+        self.test.members[self.first].after_setup = Some(Rc::new(run));
+    }
+}
+
+#[doc(hidden)]
+impl SimContext {
+    /// Fails the run, as an error of a member does.
+    pub fn fail(&self, message: String) {
+        enter(self.providers().boot_id.world, |core| core.fail(crate::Failure::Error { message }));
+    }
+
+    /// Lets other members use this member's storage. A power cut of one of them can lose its unsynced writes there.
+    pub fn share_disk(&self) {
+        enter(self.providers().boot_id.world, |core| core.disks.share(self.node()));
+    }
+}
