@@ -46,7 +46,7 @@ impl Container {
     /// Its [copies](Program::copy), [shares](Program::share) and children stay on the node.
     ///
     /// If the node crashes or its last program ends, the status is that of SIGKILL. Dropping the future kills the
-    /// command.
+    /// command and its descendants.
     ///
     /// # Errors
     ///

@@ -16,6 +16,8 @@ mod container;
 mod error;
 mod jobs;
 mod program;
+#[doc(hidden)]
+pub mod service;
 mod settings;
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]

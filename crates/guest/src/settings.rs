@@ -37,6 +37,7 @@ pub(crate) struct Settings {
     pub(crate) compute_limit: Duration,
     pub(crate) grace: Duration,
     pub(crate) on_request: Option<OnRequest>,
+    pub(crate) service: crate::service::Service,
     /// Set for a command.
     pub(crate) inherited: Option<Inherited>,
 }

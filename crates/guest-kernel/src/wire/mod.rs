@@ -24,8 +24,8 @@ pub use network::{Ends, Handle, Operation, Outcome};
 pub use personality::Personality;
 pub use sdk::{Channel, SdkReport, SdkVariable};
 pub use storage::{
-    Attributes, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, Mount, NewEntry,
-    OpenFlags, RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,
+    Attributes, Bind, DirectoryEntry, DiskReply, DiskRequest, FileRequest, FileType, HeldLock, Mount,
+    NewEntry, OpenFlags, RootDirectory, SeekFrom, Stat, WriteBack, inode_by_name,
 };
 pub use strategy::{Odds, Strategy};
 pub use users::{Owner, User};

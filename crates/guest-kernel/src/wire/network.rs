@@ -62,7 +62,7 @@ pub enum Operation {
         bytes: Vec<u8>,
     },
     /// Ask the disk, as `user` if the node has several. The outcome is [`Outcome::Disk`], for `call`.
-    Disk { call: Handle, request: DiskRequest, user: Option<User> },
+    Disk { call: Handle, request: DiskRequest, user: Option<User>, program: super::ProgramId },
     /// Ask the open file with this handle. The outcome is [`Outcome::Disk`], for `call`.
     File { call: Handle, request: FileRequest },
 }

@@ -3,6 +3,7 @@
 //! Paths begin at the root of the disk, without a slash, and have neither `.` nor `..`. The disk follows no symbolic
 //! link: one inside a path is `ENOTDIR`.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -206,9 +207,27 @@ pub type DirectoryEntry = (Vec<u8>, (FileType, u64));
 /// A directory of the machine that is the lower layer of the disk.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct RootDirectory {
+    /// Empty if the root has nothing but its binds.
     pub path: Vec<u8>,
     /// Its owner on the machine. The node maps these ids to root.
     pub owner: Owner,
+    /// The owners and modes of the entries that have others on the machine.
+    pub permissions: BTreeMap<Vec<u8>, (Owner, u32)>,
+    /// The entries that are replaced, with all below them.
+    pub binds: BTreeMap<Vec<u8>, Bind>,
+}
+
+/// A replacement for an entry of a root directory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum Bind {
+    /// A path of the machine. Its entries belong to root, and keep their times.
+    System(Vec<u8>),
+    /// A path of the machine. Its entries belong to the node's user, and have a constant time.
+    Project(Vec<u8>),
+    /// An empty directory of the node's user, with this mode.
+    Empty(u32),
+    /// No entry.
+    Absent,
 }
 
 /// A lock, as the other kernels of the node see it.

@@ -3,6 +3,7 @@
 //! Paths have the form of the disk's. The caller has checked that each parent is a directory of the root, so the
 //! machine follows no link.
 
+use std::collections::BTreeMap;
 use std::ffi::OsStr;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
 use std::os::unix::fs::MetadataExt;
@@ -11,10 +12,53 @@ use std::time::Duration;
 use std::{fs, io};
 
 use crate::linux::kernel::image::{MOUNTS, NETWORK_FILES};
-use crate::linux::wire::{FileType, Owner, RootDirectory, Stat, inode_by_name};
+use crate::linux::wire::{Bind, FileType, Owner, RootDirectory, Stat, inode_by_name};
+use crate::service;
 
+/// Describes the root that consists of `directory` and `binds`.
+pub(crate) fn describe(
+    directory: Option<&Path>,
+    binds: &[(PathBuf, service::Bind)],
+) -> io::Result<RootDirectory> {
+    let bytes = |path: &Path| path.as_os_str().as_bytes().to_vec();
+    let convert = |(target, bind): &(PathBuf, service::Bind)| {
+        let bind = match bind {
+            service::Bind::System(path) => Bind::System(bytes(path)),
+            service::Bind::Project(path) => Bind::Project(bytes(path)),
+            service::Bind::Empty(mode) => Bind::Empty(*mode),
+            service::Bind::Absent => Bind::Absent,
+        };
+        (disk_path(target), bind)
+    };
+    let binds = binds.iter().map(convert).collect();
+    let Some(directory) = directory else {
+        return Ok(RootDirectory {
+            path: Vec::new(),
+            owner: Owner::ROOT,
+            permissions: BTreeMap::new(),
+            binds,
+        });
+    };
+    let path = fs::canonicalize(directory)?;
+    fs::read_dir(&path)?;
+    let top = path.metadata()?;
+    let owner = Owner { user: top.uid(), group: top.gid() };
+    Ok(RootDirectory { path: bytes(&path), owner, permissions: read_permissions(&path)?, binds })
+}
+
+/// An absolute path of the node in the form of the disk's.
+pub(crate) fn disk_path(path: &Path) -> Vec<u8> {
+    path.strip_prefix("/").unwrap_or(path).as_os_str().as_bytes().to_vec()
+}
+
+/// The machine's path of an entry. It is empty if the entry has none.
 pub(crate) fn on_machine(root: &RootDirectory, path: &[u8]) -> PathBuf {
-    Path::new(OsStr::from_bytes(&root.path)).join(OsStr::from_bytes(path))
+    let (top, rest) = match bind_of(root, path) {
+        Some((Bind::System(top) | Bind::Project(top), rest)) => (top, rest),
+        None if !root.path.is_empty() => (&root.path, path),
+        _ => return PathBuf::new(),
+    };
+    if rest.is_empty() { OsStr::from_bytes(top).into() } else { OsStr::from_bytes(&join(top, rest)).into() }
 }
 
 /// The status of an entry. Devices, sockets and FIFOs would lead out of the node, so they are absent.
@@ -27,12 +71,17 @@ pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<St
     if MOUNTS.iter().any(|mount| mount.as_bytes() == path) {
         return Ok(None);
     }
-    if is_network_file(path) {
+    if is_node_file(root, path) {
         return Ok(Some(own(FileType::Regular, 0o644)));
+    }
+    let bind = bind_of(root, path);
+    if let Some((Bind::Empty(mode), [])) = bind {
+        return Ok(Some(Stat { owner: None, ..own(FileType::Directory, *mode) }));
     }
     let found = match fs::symlink_metadata(on_machine(root, path)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            return Ok((path == b"etc").then(|| own(FileType::Directory, 0o755)));
+            let is_implied = path == b"etc" || binds_below(root, path).next().is_some();
+            return Ok(is_implied.then(|| own(FileType::Directory, 0o755)));
         }
         found => found?,
     };
@@ -42,12 +91,22 @@ pub(crate) fn look_up(root: &RootDirectory, path: &[u8]) -> io::Result<Option<St
         kind if kind.is_file() => (FileType::Regular, found.len()),
         _ => return Ok(None),
     };
-    // An ordinary user who unpacks an image owns all of its files.
-    let mapped = |id: u32, top: u32| if id == top { 0 } else { id };
-    let owner =
-        Owner { user: mapped(found.uid(), root.owner.user), group: mapped(found.gid(), root.owner.group) };
     let modified = Duration::from_secs(found.mtime().try_into().unwrap_or(0));
-    Ok(Some(Stat { length, modified, owner: Some(owner), ..own(file_type, found.mode() & 0o7777) }))
+    let stat = Stat { length, modified, ..own(file_type, found.mode() & 0o7777) };
+    Ok(Some(match (bind, root.permissions.get(path)) {
+        (Some((Bind::Project(_), _)), _) => Stat { owner: None, modified: PROJECT_TIME, ..stat },
+        (Some(_), _) => stat,
+        (None, Some(&(owner, mode))) => Stat { owner: Some(owner), mode, ..stat },
+        (None, None) => {
+            // An ordinary user who unpacks an image owns all of its files.
+            let mapped = |id: u32, top: u32| if id == top { 0 } else { id };
+            let owner = Owner {
+                user: mapped(found.uid(), root.owner.user),
+                group: mapped(found.gid(), root.owner.group),
+            };
+            Stat { owner: Some(owner), ..stat }
+        }
+    }))
 }
 
 /// The names in a directory, unsorted. Some may be absent for [`look_up`], or repeated.
@@ -58,17 +117,64 @@ pub(crate) fn names(root: &RootDirectory, path: &[u8]) -> io::Result<Vec<Vec<u8>
     };
     match path {
         b"" => names.push(b"etc".into()),
-        b"etc" => names.extend(NETWORK_FILES.map(Vec::from)),
+        b"etc" => names.extend(node_files(root).map(Vec::from)),
         _ => {}
     }
+    names.extend(binds_below(root, path).map(<[u8]>::to_vec));
     Ok(names)
 }
 
 /// Whether the node has its own version of this file, as a container has.
-pub(crate) fn is_network_file(path: &[u8]) -> bool {
-    path.strip_prefix(b"etc/").is_some_and(|name| NETWORK_FILES.iter().any(|it| it.as_bytes() == name))
+pub(crate) fn is_node_file(root: &RootDirectory, path: &[u8]) -> bool {
+    path.strip_prefix(b"etc/").is_some_and(|name| node_files(root).any(|it| it.as_bytes() == name))
+        && !root.binds.contains_key(path)
 }
 
 pub(crate) fn join(directory: &[u8], name: &[u8]) -> Vec<u8> {
     if directory.is_empty() { name.to_vec() } else { [directory, b"/", name].concat() }
 }
+
+/// The part of `path` below `top`, if it is `top` or below it.
+pub(crate) fn below<'a>(path: &'a [u8], top: &[u8]) -> Option<&'a [u8]> {
+    let rest = path.strip_prefix(top)?;
+    if rest.is_empty() || top.is_empty() { Some(rest) } else { rest.strip_prefix(b"/") }
+}
+
+/// The innermost bind that has `path`, and the rest of the path.
+fn bind_of<'a>(root: &'a RootDirectory, path: &'a [u8]) -> Option<(&'a Bind, &'a [u8])> {
+    root.binds.iter().rev().find_map(|(target, bind)| Some((bind, below(path, target)?)))
+}
+
+/// The names in a directory that lead to a bind.
+fn binds_below<'a>(root: &'a RootDirectory, path: &'a [u8]) -> impl Iterator<Item = &'a [u8]> {
+    let targets = root.binds.iter().filter(|(_, bind)| !matches!(bind, Bind::Absent));
+    let names =
+        targets.filter_map(move |(target, _)| below(target, path)?.split(|byte| *byte == b'/').next());
+    names.filter(|name| !name.is_empty())
+}
+
+fn node_files(root: &RootDirectory) -> impl Iterator<Item = &'static str> {
+    NETWORK_FILES.into_iter().chain(BASIC_FILES.into_iter().filter(|_| root.path.is_empty()))
+}
+
+/// Reads the records `UID GID MODE PATH`, each ended by a zero byte, with which an unpacked image keeps its owners.
+fn read_permissions(directory: &Path) -> io::Result<BTreeMap<Vec<u8>, (Owner, u32)>> {
+    let path = directory.join("proc/owners");
+    let bytes = if path.is_file() { fs::read(&path)? } else { Vec::new() };
+    let parse = |record: &[u8]| {
+        let mut fields = record.splitn(4, |byte| *byte == b' ');
+        let mut number = |radix| u32::from_str_radix(str::from_utf8(fields.next()?).ok()?, radix).ok();
+        let permissions = (Owner { user: number(10)?, group: number(10)? }, number(8)? & 0o7777);
+        Some((fields.next()?.to_vec(), permissions))
+    };
+    let records = bytes.split(|byte| *byte == 0).filter(|record| !record.is_empty());
+    records
+        .map(parse)
+        .collect::<Option<_>>()
+        .ok_or_else(|| io::Error::other(format!("{} is corrupt", path.display())))
+}
+
+/// The further files of `/etc` that the node has if its root has only binds.
+const BASIC_FILES: [&str; 6] = ["group", "localtime", "machine-id", "nsswitch.conf", "os-release", "passwd"];
+/// 1 January 2024, which is before each run.
+const PROJECT_TIME: Duration = Duration::from_secs(1_704_067_200);

@@ -64,10 +64,21 @@ impl Kernel {
         let Some((&id, program)) = found else { return };
         program.end = Some(reason);
         if !program.is_command && !is_last {
-            let others = self.processes().filter(|it| it.program == id && it.id != process);
-            for other in others.map(|it| it.id).collect::<Vec<_>>() {
-                self.signal_process(other, SIGKILL, None, None);
-            }
+            self.kill_descendants(id, process);
+        }
+    }
+
+    /// Prepares a signal of the test. SIGKILL for a command is for its descendants too.
+    pub fn prepare_signal(&mut self, program: ProgramId, signal: u8) {
+        if let Some(command) = self.programs.get(&program).filter(|it| it.is_command && signal == SIGKILL) {
+            self.kill_descendants(program, command.leader);
+        }
+    }
+
+    fn kill_descendants(&mut self, program: ProgramId, leader: u32) {
+        let others = self.processes().filter(|it| it.program == program && it.id != leader);
+        for other in others.map(|it| it.id).collect::<Vec<_>>() {
+            self.signal_process(other, SIGKILL, None, None);
         }
     }
 

@@ -25,6 +25,7 @@ pub(super) struct Member<P: Providers> {
     pub(super) kill_time: Option<Duration>,
     pub(super) grace: Duration,
     stop: Option<Stop>,
+    stop_signal: u8,
     slot: Rc<Slot>,
     providers: P,
     restarts: bool,
@@ -58,6 +59,7 @@ impl<P: Providers> Member<P> {
             kill_time: None,
             grace: settings.grace,
             stop,
+            stop_signal: settings.service.stop_signal.unwrap_or(SIGTERM),
             slot,
             providers: providers.clone(),
             restarts,
@@ -78,7 +80,7 @@ impl<P: Providers> Member<P> {
         if self.stop.as_mut().is_some_and(|stop| stop.as_mut().poll(cx).is_ready()) {
             self.stop = None;
             self.kill_time = Some(self.providers.time().now().saturating_add(self.grace));
-            return Poll::Ready(Interruption::Signal(SIGTERM));
+            return Poll::Ready(Interruption::Signal(self.stop_signal));
         }
         match self.registration.poll_signal(cx) {
             Poll::Ready(Some(signal)) => {
@@ -108,7 +110,8 @@ impl<P: Providers> Member<P> {
     }
 
     async fn judge(self, exit_reason: ExitReason) -> Result<(), RunError> {
-        let is_stopped = self.is_end_by_sigterm(&exit_reason) && self.kill_time.is_some() && !self.is_command;
+        let is_stopped =
+            self.is_end_by_stop_signal(&exit_reason) && self.kill_time.is_some() && !self.is_command;
         let exit_reason = if is_stopped { ExitReason::Exited(0) } else { exit_reason };
         let Self { mut reporter, registration, providers, restarts, .. } = self;
         if let Some(end) =
@@ -129,10 +132,10 @@ impl<P: Providers> Member<P> {
     }
 
     /// Shells and Java pass on an end by a signal as an exit code.
-    fn is_end_by_sigterm(&self, exit_reason: &ExitReason) -> bool {
+    fn is_end_by_stop_signal(&self, exit_reason: &ExitReason) -> bool {
         match exit_reason {
-            ExitReason::Signal(signal) => *signal == SIGTERM,
-            ExitReason::Exited(status) => *status == 128 + SIGTERM && self.is_executable,
+            ExitReason::Signal(signal) => *signal == self.stop_signal,
+            ExitReason::Exited(status) => *status == 128 + self.stop_signal && self.is_executable,
             _ => false,
         }
     }

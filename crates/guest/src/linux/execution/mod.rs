@@ -22,6 +22,7 @@ use samestep_provider_traits::Providers;
 
 use crate::error::RunError;
 use crate::jobs::{Job, Outcome};
+use crate::linux::node::remote_storage;
 use crate::linux::sys::Entry;
 use crate::settings::Main;
 use neighbors::{Kernel, Neighbors, Sharing};
@@ -36,8 +37,9 @@ pub(crate) async fn execute<P: Providers>(
     let sharing = matches!(main, Main::Executable(_)).then(|| Sharing::new::<P>(&job));
     loop {
         let kernel = sharing.as_ref().and_then(|sharing| neighbors.find(sharing)).unwrap_or_else(|| {
+            let remote = remote_storage::<P::Storage>(&job.settings.service).map(Neighbors::of);
             let kernel = Kernel::new(sharing.clone(), |inbox| {
-                session::run(main.clone(), inbox, neighbors.add_lock_table(), providers.clone())
+                session::run(main.clone(), inbox, neighbors.add_lock_table(remote), providers.clone())
             });
             neighbors.add(&kernel);
             kernel

@@ -13,6 +13,7 @@ use samestep_provider_traits::{Providers, StorageProvider};
 
 use super::users::wants_users;
 use crate::jobs::{Inbox, Job};
+use crate::linux::node::is_remote_inode;
 use crate::linux::wire::HeldLock;
 
 #[derive(Default)]
@@ -61,6 +62,8 @@ pub(super) struct LockTable {
     id: u64,
     /// The locks of the others that the kernel knows.
     known: Vec<HeldLock>,
+    /// Its entry in the locks of the disk that has its remote mounts.
+    remote: Option<Box<Self>>,
 }
 
 thread_local! {
@@ -99,9 +102,10 @@ impl Neighbors {
         kernels.push(Rc::downgrade(kernel));
     }
 
-    pub(super) fn add_lock_table(self: &Rc<Self>) -> LockTable {
+    pub(super) fn add_lock_table(self: &Rc<Self>, remote: Option<Rc<Self>>) -> LockTable {
         let id = self.added_tables.replace(self.added_tables.get() + 1);
-        LockTable { neighbors: Rc::clone(self), id, known: Vec::new() }
+        let remote = remote.map(|remote| Box::new(remote.add_lock_table(None)));
+        LockTable { neighbors: Rc::clone(self), id, known: Vec::new(), remote }
     }
 }
 
@@ -152,7 +156,10 @@ impl Sharing {
 
 impl LockTable {
     /// Replaces the kernel's own locks.
-    pub(super) fn publish(&self, locks: Vec<HeldLock>) {
+    pub(super) fn publish(&self, mut locks: Vec<HeldLock>) {
+        if let Some(remote) = &self.remote {
+            remote.publish(locks.extract_if(.., |lock| is_remote_inode(lock.inode)).collect());
+        }
         self.neighbors.locks.borrow_mut().insert(self.id, locks);
         let others = self.neighbors.waiters.take().into_iter().filter(|(id, _)| *id != self.id);
         others.for_each(|(_, waker)| waker.wake());
@@ -171,13 +178,16 @@ impl LockTable {
         if self.others() != self.known {
             return Poll::Ready(());
         }
-        self.neighbors.waiters.borrow_mut().insert(self.id, cx.waker().clone());
+        for table in [self].into_iter().chain(self.remote.as_deref()) {
+            table.neighbors.waiters.borrow_mut().insert(table.id, cx.waker().clone());
+        }
         Poll::Pending
     }
 
     fn others(&self) -> Vec<HeldLock> {
         let all = self.neighbors.locks.borrow();
-        all.iter().filter(|(id, _)| **id != self.id).flat_map(|(_, locks)| locks).cloned().collect()
+        let local = all.iter().filter(|(id, _)| **id != self.id).flat_map(|(_, locks)| locks).cloned();
+        local.chain(self.remote.iter().flat_map(|remote| remote.others())).collect()
     }
 }
 

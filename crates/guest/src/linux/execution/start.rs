@@ -3,8 +3,7 @@
 use std::ffi::{OsStr, OsString};
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::{OsStrExt, OsStringExt};
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
 use std::{fs, io};
@@ -18,11 +17,11 @@ use super::users::{Account, wants_users};
 use crate::error::RunError;
 use crate::jobs::{Attachment, Inbox};
 use crate::linux::launcher::check_support;
-use crate::linux::node::{Date, Layer, Node};
+use crate::linux::node::{Date, Layer, Mounts, Node};
 use crate::linux::root;
 use crate::linux::sys::{Entry, offset_of};
 use crate::linux::wire::{
-    Code, Decision, Identity, NodeConfig, Owner, Personality, ProgramId, RootDirectory, Sites, Start,
+    Code, Decision, Identity, NodeConfig, Personality, ProgramId, RootDirectory, Sites, Start,
 };
 use crate::settings::{Main, Settings};
 
@@ -71,20 +70,27 @@ impl<P: Providers> Setup<P> {
         }
         let has_users = (wants_users(settings) || has_container) && inodes.is_some();
         let date = Date { node: host.epoch, program: settings.start_date.unwrap_or(host.epoch) };
-        let root = settings.root.as_deref().map(root_directory).transpose()?;
+        let root = root_directory(settings)?;
         let layer = root.zip(inodes).map(|(root, inodes)| Rc::new(Layer::new(root, inodes, date)));
         if let Some(layer) = &layer
             && layer.adopt_disk().map_err(RunError::Process)?
         {
             providers.warn(OTHER_ROOT, OTHER_ROOT);
         }
-        let account =
-            Account::new(settings.user.as_ref(), layer.as_deref()).map_err(|it| refused(settings, it))?;
+        let account = Account::new(settings.user.as_ref(), settings.service.group, layer.as_deref())
+            .map_err(|it| refused(settings, it))?;
         let identity =
             Identity { has_users, ..identity(settings, account).map_err(|it| refused(settings, it))? };
         host.name = settings.host_name.clone().unwrap_or(host.name);
-        let node =
-            Node::new(providers.clone(), date, layer.clone(), identity.owner, settings.on_request.clone());
+        let mounts = Mounts::new(&settings.service, layer.as_deref(), identity.owner)?;
+        let node = Node::new(
+            providers.clone(),
+            date,
+            layer.clone(),
+            mounts,
+            identity.owner,
+            settings.on_request.clone(),
+        );
         Ok(Self { node, personality, providers: providers.clone(), host, identity, layer, program_count: 0 })
     }
 
@@ -104,8 +110,8 @@ impl<P: Providers> Setup<P> {
         check_texts(settings)
             .map_err(|it| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, it)))?;
         let own = settings.with_inherited();
-        let account =
-            Account::new(own.user.as_ref(), self.layer.as_deref()).map_err(|it| refused(settings, it))?;
+        let account = Account::new(own.user.as_ref(), settings.service.group, self.layer.as_deref())
+            .map_err(|it| refused(settings, it))?;
         if !self.identity.has_users && account.user.ids != self.identity.owner {
             return Err(refused(
                 settings,
@@ -135,6 +141,9 @@ impl<P: Providers> Setup<P> {
             ));
         }
         let node = self.config(settings)?;
+        if settings.service.syncs_changes {
+            self.node.sync_changes_of(ProgramId(self.program_count));
+        }
         self.program_count += 1;
         Ok(Start {
             program: ProgramId(self.program_count - 1),
@@ -206,17 +215,16 @@ impl<P: Providers> Setup<P> {
     }
 }
 
-fn root_directory(path: &Path) -> Result<RootDirectory, RunError> {
-    inputs::note_file(path);
-    let found = fs::canonicalize(path).and_then(|path| {
-        fs::read_dir(&path)?;
-        let top = path.metadata()?;
-        Ok(RootDirectory { path: into_bytes(path), owner: Owner { user: top.uid(), group: top.gid() } })
-    });
+fn root_directory(settings: &Settings) -> Result<Option<RootDirectory>, RunError> {
+    let path = settings.root.as_deref().inspect(|path| inputs::note_file(path));
+    if path.is_none() && settings.service.binds.is_empty() {
+        return Ok(None);
+    }
+    let found = root::describe(path, &settings.service.binds).map(Some);
     found.map_err(|error| {
         let source =
             io::Error::new(error.kind(), format!("`Program::root` needs a readable directory: {error}"));
-        RunError::Setup { path: path.to_owned(), source }
+        RunError::Setup { path: settings.root.clone().unwrap_or_default(), source }
     })
 }
 

@@ -21,7 +21,11 @@ pub(super) fn wants_users(settings: &Settings) -> bool {
 
 impl Account {
     /// As in Docker, the files of a root directory decide the groups and the home of an id that they list.
-    pub(super) fn new(wanted: Option<&(String, u32)>, layer: Option<&Layer>) -> Result<Self, String> {
+    pub(super) fn new(
+        wanted: Option<&(String, u32)>,
+        group: Option<u32>,
+        layer: Option<&Layer>,
+    ) -> Result<Self, String> {
         let default = Identity::default();
         let (name, id) = wanted.cloned().unwrap_or((default.user_name, default.owner.user));
         check(&name, id)?;
@@ -51,6 +55,10 @@ impl Account {
             account.user.groups =
                 records(&groups).filter(is_member).filter_map(|it| it[2].parse().ok()).collect();
             account.user.groups.sort_unstable();
+        }
+        if let Some(group) = group {
+            account.user.ids.group = group;
+            account.user.groups.clear();
         }
         Ok(account)
     }

@@ -12,11 +12,12 @@ use samestep_provider_traits::{
 
 use super::errors::number;
 use super::layer::MARKS;
+use super::mounts::{Route, changed_paths};
 use super::tasks::Task;
 use super::{Date, World};
 use crate::linux::wire::{
     Attributes, DiskReply, DiskRequest, FileType, Handle, Mount, NewEntry, OpenFlags, Operation, Outcome,
-    Owner, Stat, User, inode_by_name,
+    Owner, ProgramId, Stat, User, inode_by_name,
 };
 
 impl<P: Providers> World<P> {
@@ -25,8 +26,8 @@ impl<P: Providers> World<P> {
         let world = self.clone();
         self.add(Handle::DISK, |_, requests| {
             let task = async move {
-                while let Operation::Disk { call, request, user } = requests.next().await {
-                    let reply = world.handle_path(call, request, user).await;
+                while let Operation::Disk { call, request, user, program } = requests.next().await {
+                    let reply = world.route_path(call, request, user, program).await;
                     world.report(call, Outcome::Disk(reply.map_err(|error| number(&error))));
                 }
             };
@@ -34,26 +35,61 @@ impl<P: Providers> World<P> {
         });
     }
 
+    /// Answers a request on the disk that has its paths.
+    async fn route_path(
+        &self,
+        call: Handle,
+        mut request: DiskRequest,
+        user: Option<User>,
+        program: ProgramId,
+    ) -> io::Result<DiskReply> {
+        let is_refused = changed_paths(&request).iter().any(|path| self.mounts.is_read_only(path));
+        let route =
+            Route { syncs: self.syncing.borrow().contains(&program), ..self.mounts.route(&mut request)? };
+        // A sync of all files needs no permission.
+        let storage = &self
+            .storage(route, user.map(|user| if request == DiskRequest::SyncAll { User::ROOT } else { user }));
+        if is_refused {
+            if let DiskRequest::Create { path, .. } = &request {
+                check_absent(storage, as_path(path)).await?;
+            }
+            return Err(io::Error::from_raw_os_error(libc::EROFS));
+        }
+        if route.is_shared
+            && matches!(
+                request,
+                DiskRequest::Create { entry: NewEntry::Socket { .. } | NewEntry::Fifo { .. }, .. }
+            )
+        {
+            let text = "a Unix socket or a FIFO in a shared volume works only within one service: use TCP between services";
+            self.providers.warn(text, text);
+        }
+        let synced = if route.syncs { changed_paths(&request) } else { Vec::new() };
+        let reply = self.handle_path(call, request, storage, route).await?;
+        for parent in synced.iter().filter_map(|path| as_path(path).parent()) {
+            self.storage(route, Some(User::ROOT)).sync_dir(parent).await?;
+        }
+        Ok(reply)
+    }
+
     async fn handle_path(
         &self,
         call: Handle,
         request: DiskRequest,
-        user: Option<User>,
+        storage: &P::Storage,
+        route: Route,
     ) -> io::Result<DiskReply> {
-        // A sync of all files needs no permission.
-        let storage =
-            &self.storage(user.map(|user| if request == DiskRequest::SyncAll { User::ROOT } else { user }));
         let needed = needed_directories(&request, &self.shares.borrow());
         for (directory, mode) in needed {
             storage.preload(directory, None, mode).await?;
         }
         match request {
             DiskRequest::Open { path, flags } => {
-                return self.open(storage, call, &path, flags).await.map(DiskReply::Stat);
+                return self.open(storage, call, &path, flags, route).await.map(DiskReply::Stat);
             }
             DiskRequest::Stat { path } => {
                 let metadata = storage.metadata(as_path(&path)).await?;
-                return Ok(DiskReply::Stat(self.stat(&metadata, inode_by_name(&path))));
+                return Ok(DiskReply::Stat(self.stat(&metadata, inode_by_name(&path), route)));
             }
             DiskRequest::List { path } => {
                 let (entries, inodes) = (storage.list(as_path(&path)).await?, storage.inodes());
@@ -62,7 +98,7 @@ impl<P: Providers> World<P> {
                     let inode = inode_by_name(name.as_bytes());
                     (
                         name.into_vec(),
-                        (file_type(kind), found.map_or(inode, |it| self.stat(&it, inode).inode)),
+                        (file_type(kind), found.map_or(inode, |it| self.stat(&it, inode, route).inode)),
                     )
                 };
                 return Ok(DiskReply::Entries(entries.into_iter().map(describe).collect()));
@@ -109,9 +145,24 @@ impl<P: Providers> World<P> {
             DiskRequest::Unlink { path } => storage.remove(as_path(&path)).await?,
             DiskRequest::RemoveDirectory { path } => storage.remove_dir(as_path(&path)).await?,
             DiskRequest::SyncDirectory { path } => storage.sync_dir(as_path(&path)).await?,
-            DiskRequest::SyncAll => sync_all(storage, self.layer.as_ref().map(|_| Path::new(MARKS))).await?,
+            DiskRequest::SyncAll => {
+                sync_all(storage, Path::new(""), self.layer.as_ref().map(|_| Path::new(MARKS))).await?;
+                self.sync_remote_mounts().await?;
+            }
         }
         Ok(DiskReply::Done)
+    }
+
+    async fn sync_remote_mounts(&self) -> io::Result<()> {
+        for path in self.mounts.remote_paths() {
+            let storage = self.storage(Route { is_remote: true, ..Route::default() }, Some(User::ROOT));
+            if storage.metadata(path).await?.kind == FileKind::Directory {
+                sync_all(&storage, path, None).await?;
+            } else {
+                storage.open(path, OpenOptions::read_only()).await?.sync_all().await?;
+            }
+        }
+        Ok(())
     }
 
     /// Opens a regular file with the handle `call`. Providers open no other type, so of those it only finds the status.
@@ -121,8 +172,9 @@ impl<P: Providers> World<P> {
         call: Handle,
         path: &[u8],
         flags: OpenFlags,
+        route: Route,
     ) -> io::Result<Stat> {
-        let status = |metadata: Metadata| self.stat(&metadata, inode_by_name(path));
+        let status = |metadata: Metadata| self.stat(&metadata, inode_by_name(path), route);
         let file = match storage.open(as_path(path), options(flags)).await {
             Ok(file) => file,
             Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::AlreadyExists) => {
@@ -137,19 +189,22 @@ impl<P: Providers> World<P> {
         if flags.truncates && !flags.creates {
             file.set_len(0).await?;
         }
+        if route.syncs && flags.truncates {
+            file.sync_all().await?;
+        }
         let stat = status(file.metadata().await?);
-        self.serve_file(call, file, stat.inode);
+        self.serve_file(call, file, stat.inode, route);
         Ok(stat)
     }
 
     /// The status of a file. It has the number `inode` if the provider has none.
-    pub(super) fn stat(&self, metadata: &Metadata, inode: u64) -> Stat {
+    pub(super) fn stat(&self, metadata: &Metadata, inode: u64, route: Route) -> Stat {
         let is_directory = metadata.kind == FileKind::Directory;
         let time = |time: Option<_>| self.date.to_program(time.unwrap_or(self.date.node));
         let mut stat = Stat {
             mount: Mount::Disk,
             file_type: file_type(metadata.kind),
-            inode: metadata.id.unwrap_or(inode),
+            inode: metadata.id.map_or(inode, |id| route.inode(id)),
             length: if is_directory { 0 } else { metadata.len },
             mode: metadata.mode.unwrap_or(if is_directory { 0o755 } else { 0o644 }),
             links: metadata.links.unwrap_or(1),
@@ -164,11 +219,17 @@ impl<P: Providers> World<P> {
         stat
     }
 
-    fn storage(&self, user: Option<User>) -> P::Storage {
-        let Some(User { ids, groups, is_privileged }) = user else { return self.providers.storage().clone() };
+    fn storage(&self, route: Route, user: Option<User>) -> P::Storage {
+        let storage = self
+            .mounts
+            .remote_storage
+            .as_ref()
+            .filter(|_| route.is_remote)
+            .unwrap_or(self.providers.storage());
+        let Some(User { ids, groups, is_privileged }) = user else { return storage.clone() };
         let user =
             simulator::User { ids: owner(ids), groups, is_privileged, default_owner: owner(self.owner) };
-        self.providers.storage().as_user(&user)
+        storage.as_user(&user)
     }
 }
 
@@ -236,9 +297,9 @@ async fn check_absent(storage: &impl StorageProvider, path: &Path) -> io::Result
     }
 }
 
-/// Skips the directory `durable`.
-async fn sync_all(storage: &impl StorageProvider, durable: Option<&Path>) -> io::Result<()> {
-    let mut directories = vec![PathBuf::new()];
+/// Syncs the tree at `top`. Skips the directory `durable`.
+async fn sync_all(storage: &impl StorageProvider, top: &Path, durable: Option<&Path>) -> io::Result<()> {
+    let mut directories = vec![top.to_owned()];
     while let Some(directory) = directories.pop() {
         for entry in storage.list(&directory).await? {
             let path = directory.join(entry.name);

@@ -12,15 +12,17 @@ use samestep_provider_traits::{File, IoBufMut, Providers, StorageProvider};
 use super::World;
 use super::disk::{attributes, unless_unsupported};
 use super::errors::number;
+use super::mounts::Route;
 use super::tasks::Task;
 use crate::linux::wire::{DiskReply, FileRequest, Handle, Operation, Outcome, SeekFrom, WriteBack};
 
 type FileOf<P> = <<P as Providers>::Storage as StorageProvider>::File;
+/// A file with its inode number and its route.
+type OpenFile<P> = (FileOf<P>, u64, Route);
 
 /// The state that the open files of a node share.
 pub(super) struct OpenFiles<P: Providers> {
-    /// Each file with its inode number.
-    open: RefCell<BTreeMap<Handle, (FileOf<P>, u64)>>,
+    open: RefCell<BTreeMap<Handle, OpenFile<P>>>,
     /// The errors of write-backs by inode number. The next sync reports each, as on Linux.
     errors: RefCell<BTreeMap<u64, io::Error>>,
     /// The inodes with an append in flight, and the tasks that wait to append.
@@ -50,10 +52,18 @@ impl<P: Providers> OpenFiles<P> {
         self.open.take();
     }
 
-    pub(super) async fn write_back(&self, changes: Vec<WriteBack>) {
+    pub(super) async fn write_back(&self, changes: Vec<WriteBack>, providers: &P) {
         for WriteBack { file, offset, bytes } in changes {
-            let Some((file, inode)) = self.open.borrow().get(&file).cloned() else { continue };
-            if let (Err(error), _) = file.write_all_at(bytes.into_vec(), offset).await {
+            let Some((file, inode, route)) = self.open.borrow().get(&file).cloned() else { continue };
+            if route.is_shared {
+                let text = "a service changes a file of a shared volume through `mmap`, which the mappings of other services do not show";
+                providers.warn(text, text);
+            }
+            let (mut result, _) = file.write_all_at(bytes.into_vec(), offset).await;
+            if route.syncs && result.is_ok() {
+                result = file.sync_data().await;
+            }
+            if let Err(error) = result {
                 self.errors.borrow_mut().insert(inode, error);
             }
         }
@@ -76,14 +86,14 @@ impl<P: Providers> OpenFiles<P> {
 
 impl<P: Providers> World<P> {
     /// Starts the task that answers the requests to a file, one after the other, until it is closed.
-    pub(super) fn serve_file(&self, handle: Handle, file: FileOf<P>, inode: u64) {
-        self.files.open.borrow_mut().insert(handle, (file.clone(), inode));
+    pub(super) fn serve_file(&self, handle: Handle, file: FileOf<P>, inode: u64, route: Route) {
+        self.files.open.borrow_mut().insert(handle, (file.clone(), inode, route));
         let world = self.clone();
         self.add(handle, |_, requests| {
             let task = async move {
                 let mut position = 0;
                 while let Operation::File { call, request } = requests.next().await {
-                    let reply = world.handle_file(call, &file, inode, &mut position, request).await;
+                    let reply = world.handle_file(call, &file, inode, route, &mut position, request).await;
                     world.report(call, Outcome::Disk(reply.map_err(|error| number(&error))));
                 }
             };
@@ -96,6 +106,7 @@ impl<P: Providers> World<P> {
         call: Handle,
         file: &FileOf<P>,
         inode: u64,
+        route: Route,
         position: &mut u64,
         request: FileRequest,
     ) -> io::Result<DiskReply> {
@@ -112,7 +123,7 @@ impl<P: Providers> World<P> {
                 let count = write(file, start, &bytes).await?;
                 drop(appending);
                 *position = offset.map_or(start + count as u64, |_| *position);
-                if syncs {
+                if syncs || route.syncs {
                     file.sync_data().await?;
                 }
                 return Ok(DiskReply::Written { offset: start, count });
@@ -126,7 +137,9 @@ impl<P: Providers> World<P> {
                 *position = start.checked_add_signed(distance).ok_or(ErrorKind::InvalidInput)?;
                 return Ok(DiskReply::Position(*position));
             }
-            FileRequest::Stat => return Ok(DiskReply::Stat(self.stat(&file.metadata().await?, inode))),
+            FileRequest::Stat => {
+                return Ok(DiskReply::Stat(self.stat(&file.metadata().await?, inode, route)));
+            }
             FileRequest::Sync { is_data_only } => {
                 if is_data_only { file.sync_data().await } else { file.sync_all().await }?;
                 self.files.errors.borrow_mut().remove(&inode).map_or(Ok(()), Err)?;
@@ -140,8 +153,11 @@ impl<P: Providers> World<P> {
                 if truncates {
                     file.set_len(0).await?;
                 }
-                self.serve_file(call, file.clone(), inode);
+                self.serve_file(call, file.clone(), inode, route);
             }
+        }
+        if route.syncs {
+            file.sync_all().await?;
         }
         Ok(DiskReply::Done)
     }

@@ -19,7 +19,7 @@ use super::Date;
 use super::disk::{as_path, attributes};
 use super::setup::FILE_BYTES_MAX;
 use crate::linux::root::{self, join};
-use crate::linux::wire::{self, FileType, RootDirectory, Stat};
+use crate::linux::wire::{self, FileType, Owner, RootDirectory, Stat};
 
 /// Paths of the root, each with its status.
 type Entries = Vec<(Vec<u8>, Stat)>;
@@ -76,6 +76,59 @@ impl Layer {
     pub(super) fn copy_up(&self, path: &[u8], stat: Stat, bytes: Option<Vec<u8>>) -> io::Result<()> {
         self.copy(path, stat, bytes)?;
         self.mark(path, stat, stat.file_type == FileType::Directory).map(drop)
+    }
+
+    /// Moves the tree at `top` to a path of another disk, unless that has it already. Of the other `mounts`, only the
+    /// mount points move. `owner` is the node's user.
+    pub(super) fn export(
+        &self,
+        top: &[u8],
+        mounts: &[&[u8]],
+        (disk, to): (&dyn Inodes, &Path),
+        owner: Owner,
+    ) -> io::Result<()> {
+        let mut left = vec![(top.to_vec(), to.to_owned())];
+        while let Some((path, to)) = left.pop() {
+            // As in Docker, a later service can fill a volume that is still empty.
+            let is_due = !disk.was_preloaded(&to) || (path == top && disk.list(&to).is_empty());
+            let found = root::look_up(&self.root, &path)?.filter(|_| is_due);
+            let Some(stat) = found else { continue };
+            self.copy_to(disk, &to, &path, Stat { owner: stat.owner.or(Some(owner)), ..stat }, None)?;
+            if path == top || !mounts.contains(&&path[..]) {
+                left.extend(
+                    self.names(&path, stat)?.iter().map(|name| (join(&path, name), to.join(as_path(name)))),
+                );
+            }
+        }
+        self.hide(top, mounts)
+    }
+
+    /// Hides the root's tree at `top`. Its mount point, and the `mounts` inside it, are copied to the node's disk first.
+    fn hide(&self, top: &[u8], mounts: &[&[u8]]) -> io::Result<()> {
+        if as_path(top).ancestors().any(|it| self.is_replaced(it.as_os_str().as_bytes())) {
+            return Ok(());
+        }
+        self.prepare(as_path(top).parent().unwrap_or(Path::new("")), true)?;
+        let mut left: Vec<_> =
+            mounts.iter().filter(|it| root::below(it, top).is_some()).map(|it| it.to_vec()).collect();
+        while let Some(path) = left.pop() {
+            let Some(stat) = root::look_up(&self.root, &path)? else { continue };
+            self.copy(&path, stat, None)?;
+            if path != top {
+                left.extend(self.names(&path, stat)?.iter().map(|name| join(&path, name)));
+            }
+        }
+        self.disk.preload(&mark_of(top), Contents::File(&[]), Attributes::default())
+    }
+
+    /// The sorted names in an entry of the root. Only a directory has any.
+    fn names(&self, path: &[u8], stat: Stat) -> io::Result<BTreeSet<Vec<u8>>> {
+        let names = (stat.file_type == FileType::Directory).then(|| root::names(&self.root, path));
+        Ok(names.transpose()?.into_iter().flatten().collect())
+    }
+
+    fn is_replaced(&self, path: &[u8]) -> bool {
+        self.disk.metadata(&mark_of(path)).is_some_and(|it| it.kind != FileKind::Directory)
     }
 
     /// Resolves the root's links in a path, and copies up its directories. [`Self::scan`] marks them.
@@ -154,9 +207,11 @@ impl Layer {
                 && entries.last().is_none_or(|(_, it)| it.file_type == FileType::Directory);
             names.push(name);
             let path = names.join(&b'/');
-            let is_replaced =
-                self.disk.metadata(&mark_of(&path)).is_some_and(|it| it.kind != FileKind::Directory);
-            match if is_in_root && !is_replaced { root::look_up(&self.root, &path)? } else { None } {
+            match if is_in_root && !self.is_replaced(&path) {
+                root::look_up(&self.root, &path)?
+            } else {
+                None
+            } {
                 Some(stat) if stat.file_type == FileType::Symlink && (follows_last || !left.is_empty()) => {
                     links += 1;
                     if links > LINKS_MAX {
@@ -177,14 +232,24 @@ impl Layer {
         if self.disk.metadata(&mark_of(path)).is_some() {
             return Ok(());
         }
+        self.copy_to(&*self.disk, as_path(path), path, stat, bytes)
+    }
+
+    fn copy_to(
+        &self,
+        disk: &dyn Inodes,
+        to: &Path,
+        path: &[u8],
+        stat: Stat,
+        bytes: Option<Vec<u8>>,
+    ) -> io::Result<()> {
         let new = wire::Attributes {
             mode: Some(stat.mode),
             owner: stat.owner,
             accessed: None,
             modified: Some(stat.modified),
         };
-        let put =
-            |contents: Contents<'_>| self.disk.preload(as_path(path), contents, attributes(new, self.date));
+        let put = |contents: Contents<'_>| disk.preload(to, contents, attributes(new, self.date));
         let source = root::on_machine(&self.root, path);
         match stat.file_type {
             FileType::Directory => put(Contents::Directory),

@@ -10,6 +10,7 @@ mod disk;
 mod errors;
 mod file;
 mod layer;
+mod mounts;
 mod queue;
 mod reports;
 mod setup;
@@ -17,7 +18,7 @@ mod streams;
 mod tasks;
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::{Future, pending, poll_fn};
 use std::io;
 use std::net::SocketAddr;
@@ -29,12 +30,13 @@ use std::time::Duration;
 
 use samestep_provider_traits::{NetworkProvider, Providers, TcpStream, TimeProvider};
 
-use crate::linux::wire::{Clocks, Event, Handle, Operation, Outcome, Owner, WriteBack};
+use crate::linux::wire::{Clocks, Event, Handle, Operation, Outcome, Owner, ProgramId, WriteBack};
 use crate::settings::{OnRequest, Response};
 use closing::Closing;
 pub(crate) use date::Date;
 use file::OpenFiles;
 pub(crate) use layer::Layer;
+pub(crate) use mounts::{Mounts, is_remote_inode, remote_storage};
 use queue::Queue;
 use reports::Reports;
 use tasks::Task;
@@ -56,6 +58,9 @@ struct World<P: Providers> {
     /// The paths of the machine that executables see. None is below another.
     shares: Rc<RefCell<Vec<PathBuf>>>,
     layer: Option<Rc<Layer>>,
+    mounts: Rc<Mounts<P::Storage>>,
+    /// The programs whose changes are synced.
+    syncing: Rc<RefCell<BTreeSet<ProgramId>>>,
     /// The owner of each file that has no other.
     owner: Owner,
 }
@@ -78,6 +83,7 @@ impl<P: Providers> Node<P> {
         providers: P,
         date: Date,
         layer: Option<Rc<Layer>>,
+        mounts: Mounts<P::Storage>,
         owner: Owner,
         on_request: Option<OnRequest>,
     ) -> Self {
@@ -92,6 +98,8 @@ impl<P: Providers> Node<P> {
                 date,
                 shares: Rc::default(),
                 layer,
+                mounts: Rc::new(mounts),
+                syncing: Rc::default(),
                 owner,
             },
         }
@@ -102,6 +110,10 @@ impl<P: Providers> Node<P> {
         shares.extend(paths);
         shares.sort();
         shares.dedup_by(|below, above| below.starts_with(above));
+    }
+
+    pub(crate) fn sync_changes_of(&self, program: ProgramId) {
+        self.world.syncing.borrow_mut().insert(program);
     }
 
     pub(crate) fn shares(&self) -> Vec<PathBuf> {
@@ -116,7 +128,7 @@ impl<P: Providers> Node<P> {
 
     /// Writes the changed pages of mapped files.
     pub(crate) async fn write_back(&self, changes: Vec<WriteBack>) {
-        self.world.files.write_back(changes).await;
+        self.world.files.write_back(changes, &self.world.providers).await;
     }
 
     /// Starts an operation.
@@ -268,7 +280,8 @@ impl<P: Providers> World<P> {
 
 impl<P: Providers> Clone for World<P> {
     fn clone(&self) -> Self {
-        let Self { providers, reports, sockets, closing, files, date, shares, layer, owner } = self;
+        let Self { providers, reports, sockets, closing, files, date, shares, layer, mounts, syncing, owner } =
+            self;
         Self {
             providers: providers.clone(),
             reports: Rc::clone(reports),
@@ -278,6 +291,8 @@ impl<P: Providers> Clone for World<P> {
             date: *date,
             shares: Rc::clone(shares),
             layer: layer.clone(),
+            mounts: Rc::clone(mounts),
+            syncing: Rc::clone(syncing),
             owner: *owner,
         }
     }

@@ -259,6 +259,7 @@ impl Process {
             Reply::Answer(answer) => self.kernel.handle_answer(answer),
             Reply::Signal(program, signal, answer) => {
                 self.kernel.handle_answer(answer);
+                self.kernel.prepare_signal(program, signal);
                 if self.kernel.signal_program(program, signal) == Effect::Ends {
                     self.end(ExitReason::Signal(signal));
                 }

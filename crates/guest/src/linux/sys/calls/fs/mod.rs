@@ -30,7 +30,8 @@ use crate::linux::wire::{
 
 /// Asks the disk, and waits for the reply. A file that the request opens has the returned handle.
 fn ask_disk(request: DiskRequest, user: Option<User>) -> Result<(DiskReply, Handle), Errno> {
-    match ask_node(|call| (Handle::DISK, Operation::Disk { call, request, user }))? {
+    let program = with_kernel(|kernel| kernel.process.program);
+    match ask_node(|call| (Handle::DISK, Operation::Disk { call, request, user, program }))? {
         (Outcome::Disk(reply), handle) => Ok((reply?, handle)),
         _ => Err(libc::EIO),
     }

@@ -75,7 +75,7 @@ pub(super) fn open(path: &[u8], flags: OpenFlags) -> Result<Option<(Stat, Conten
     } else if flags.writes || flags.truncates {
         check_access(stat, libc::W_OK)?;
         return root.copy_up(path).map(|()| None);
-    } else if let Some(bytes) = network_file(path) {
+    } else if let Some(bytes) = node_file(path) {
         Contents::Invented(bytes.into())
     } else {
         check_access(stat, libc::R_OK)?;
@@ -130,7 +130,7 @@ impl Root {
         let known = with_kernel(|kernel| kernel.node.root.as_ref()?.entries.get(path).copied());
         known.or_else(|| {
             let mut stat = self.on_machine(path, |_| root::look_up(&self.0, path)).ok()??;
-            stat.length = network_file(path).map_or(stat.length, |bytes| bytes.len() as u64);
+            stat.length = node_file(path).map_or(stat.length, |bytes| bytes.len() as u64);
             with_kernel(|kernel| {
                 kernel.node.root.as_mut().map(|root| root.entries.insert(path.to_vec(), stat))
             });
@@ -228,8 +228,7 @@ impl Root {
                 if !is_directory && prefix != path {
                     return Err(libc::ENOTDIR);
                 }
-                let request =
-                    DiskRequest::CopyUp { path: prefix.to_vec(), stat, bytes: network_file(prefix) };
+                let request = DiskRequest::CopyUp { path: prefix.to_vec(), stat, bytes: node_file(prefix) };
                 ask_disk(request, None).inspect_err(|errno| self.warn_if_unreadable(prefix, *errno))?;
                 for file in with_kernel(|kernel| kernel.node.mark_copied(prefix, is_directory)) {
                     let _keeps_old_contents = move_to_disk(file, prefix);
@@ -292,8 +291,9 @@ fn mark(path: &[u8]) -> Option<bool> {
     with_kernel(|kernel| kernel.node.root.as_ref()?.marks.get(path).copied())
 }
 
-fn network_file(path: &[u8]) -> Option<Vec<u8>> {
-    root::is_network_file(path).then(|| with_kernel(|kernel| kernel.system_file(&[b"/", path].concat())))?
+fn node_file(path: &[u8]) -> Option<Vec<u8>> {
+    root::is_node_file(&Root::get()?.0, path)
+        .then(|| with_kernel(|kernel| kernel.system_file(&[b"/", path].concat())))?
 }
 
 /// The first component of a path, the first two, and so on.

@@ -1,0 +1,141 @@
+//! The parts of a node's files that are read-only, or on the disk of another node.
+
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+
+use samestep_provider_traits::StorageProvider;
+
+use super::Layer;
+use crate::error::RunError;
+use crate::linux::root::{below, disk_path, join};
+use crate::linux::wire::{DiskRequest, NewEntry, Owner};
+use crate::service::{Mount, Service};
+
+pub(crate) struct Mounts<S> {
+    /// With their paths on the disk. An inner mount comes before the outer one.
+    table: Vec<(Vec<u8>, Mount)>,
+    pub(super) remote_storage: Option<S>,
+}
+
+/// The disk of a file, and the way in which it is changed.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Route {
+    pub(super) is_remote: bool,
+    pub(super) is_shared: bool,
+    /// Whether each change is synced.
+    pub(super) syncs: bool,
+}
+
+impl<S: StorageProvider> Mounts<S> {
+    /// Creates the remote files that are missing. `owner` is the node's user.
+    pub(crate) fn new(service: &Service, layer: Option<&Layer>, owner: Owner) -> Result<Self, RunError> {
+        let remote_storage = remote_storage::<S>(service).cloned();
+        let mut table: Vec<_> =
+            service.mounts.iter().map(|mount| (disk_path(&mount.target), mount.clone())).collect();
+        table.sort_by(|(one, _), (other, _)| other.cmp(one));
+        let targets: Vec<&[u8]> = table.iter().map(|(target, _)| &target[..]).collect();
+        for (target, mount) in table.iter().rev() {
+            let Some(remote) = &mount.remote else { continue };
+            let disk = remote_storage.as_ref().and_then(S::inodes);
+            let (layer, disk) =
+                layer.zip(disk).expect("a remote mount must have a root directory and a storage");
+            layer
+                .export(target, &targets, (&*disk, remote), owner)
+                .map_err(|source| RunError::Setup { path: mount.target.clone(), source })?;
+        }
+        Ok(Self { table, remote_storage })
+    }
+
+    /// Checks a request against the mounts of its paths. If they are remote, replaces them with the remote paths.
+    pub(super) fn route(&self, request: &mut DiskRequest) -> io::Result<Route> {
+        let removes = matches!(
+            request,
+            DiskRequest::Rename { .. }
+                | DiskRequest::Exchange { .. }
+                | DiskRequest::Unlink { .. }
+                | DiskRequest::RemoveDirectory { .. }
+        );
+        let mut paths = paths_mut(request);
+        let mounts: Vec<_> = paths.iter().map(|path| self.find(path)).collect();
+        if removes && paths.iter().any(|path| self.table.iter().any(|(target, _)| target == *path)) {
+            return Err(io::Error::from_raw_os_error(libc::EBUSY));
+        }
+        if mounts.first() != mounts.last() {
+            return Err(io::Error::from_raw_os_error(libc::EXDEV));
+        }
+        let Some(Some((target, Mount { remote: Some(remote), is_shared, .. }))) = mounts.first() else {
+            return Ok(Route::default());
+        };
+        let remote = remote.as_os_str().as_bytes();
+        for path in &mut paths {
+            **path = below(path, target)
+                .filter(|rest| !rest.is_empty())
+                .map_or_else(|| remote.to_vec(), |rest| join(remote, rest));
+        }
+        Ok(Route { is_remote: true, is_shared: *is_shared, syncs: false })
+    }
+
+    pub(super) fn is_read_only(&self, path: &[u8]) -> bool {
+        self.find(path).is_some_and(|(_, mount)| mount.is_read_only)
+    }
+
+    /// The paths of the node's mounts on the remote storage.
+    pub(super) fn remote_paths(&self) -> impl Iterator<Item = &std::path::Path> {
+        self.table.iter().filter_map(|(_, mount)| mount.remote.as_deref())
+    }
+
+    fn find(&self, path: &[u8]) -> Option<&(Vec<u8>, Mount)> {
+        self.table.iter().find(|(target, _)| below(path, target).is_some())
+    }
+}
+
+impl Route {
+    /// The inode number that the node sees for one of the file's disk.
+    pub(super) fn inode(self, id: u64) -> u64 {
+        if self.is_remote { id | REMOTE_INODES } else { id }
+    }
+}
+
+pub(crate) fn remote_storage<S: StorageProvider>(service: &Service) -> Option<&S> {
+    service.remote_storage.as_ref()?.downcast_ref()
+}
+
+pub(crate) fn is_remote_inode(inode: u64) -> bool {
+    inode / REMOTE_INODES == 1
+}
+
+/// The paths of the entries that a request of a program changes.
+pub(super) fn changed_paths(request: &DiskRequest) -> Vec<Vec<u8>> {
+    match request {
+        DiskRequest::Open { flags, .. } if !(flags.writes || flags.creates || flags.truncates) => Vec::new(),
+        DiskRequest::Stat { .. }
+        | DiskRequest::List { .. }
+        | DiskRequest::ReadLink { .. }
+        | DiskRequest::SyncDirectory { .. } => Vec::new(),
+        _ => paths_mut(&mut request.clone()).into_iter().map(std::mem::take).collect(),
+    }
+}
+
+fn paths_mut(request: &mut DiskRequest) -> Vec<&mut Vec<u8>> {
+    match request {
+        DiskRequest::Create { path: one, entry: NewEntry::HardLink { original: other } }
+        | DiskRequest::Rename { from: one, to: other, .. }
+        | DiskRequest::Exchange { one, other } => vec![one, other],
+        DiskRequest::Open { path, .. }
+        | DiskRequest::Stat { path }
+        | DiskRequest::List { path }
+        | DiskRequest::ReadLink { path }
+        | DiskRequest::Create { path, .. }
+        | DiskRequest::SetAttributes { path, .. }
+        | DiskRequest::Unlink { path }
+        | DiskRequest::RemoveDirectory { path }
+        | DiskRequest::SyncDirectory { path } => vec![path],
+        DiskRequest::Preload { .. }
+        | DiskRequest::CopyUp { .. }
+        | DiskRequest::SyncAll
+        | DiskRequest::Space => Vec::new(),
+    }
+}
+
+/// The first remote inode number. The node's disk has lower ones, and its root directory has those from twice this.
+const REMOTE_INODES: u64 = 1 << 46;
