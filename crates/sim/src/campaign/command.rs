@@ -179,7 +179,11 @@ pub fn replay(
         ),
         explanation.text(None),
         warnings_text(&report.diagnostics.warnings),
-        if outcome.failure().is_none() { passed_replay_text(&replay, &outcome) } else { String::new() },
+        match (outcome.failure(), replay.config) {
+            (Some(_), _) => String::new(),
+            (None, Some(_)) => passed_replay_text(&replay, &outcome),
+            (None, None) => "this run passes\n".to_owned(),
+        },
     ];
     let mut explained = ExplainedRun::new(outcome.failure(), line.to_owned());
     explained.write(

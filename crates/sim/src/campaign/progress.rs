@@ -7,11 +7,13 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use crate::campaign::stopwatch::WallTimer;
+use crate::failure::escaped;
 
-/// Prints a message at once.
+/// Prints a message at once, with its control characters escaped.
 pub(crate) fn print_now(text: impl fmt::Display) {
+    let lines: Vec<String> = text.to_string().lines().map(escaped).collect();
     // An error means that standard error is closed. The message is then not needed.
-    let _closed = writeln!(io::stderr(), "{text}");
+    let _closed = writeln!(io::stderr(), "{}", lines.join("\n"));
 }
 
 /// Prints the progress of a campaign at intervals.

@@ -24,7 +24,6 @@ pub(crate) mod medium;
 mod operation;
 mod perform;
 mod read;
-mod shared;
 mod sync;
 #[cfg(test)]
 mod tests;
@@ -74,7 +73,7 @@ pub(crate) struct Disks {
     corruption: CorruptionMap,
     /// Whether the disks of nodes that are added have a [`Journal`].
     pub(crate) are_ext4: bool,
-    shared: Option<shared::SharedDisk>,
+    shared: Option<crash::shared::SharedDisk>,
 }
 
 /// The event that completes an operation.

@@ -126,15 +126,7 @@ impl RunPlan {
 /// `setup` fills the world and returns its main task. The run ends when that task ends, when something fails, or when a
 /// limit is reached. `after_instant` is called after each instant, without any borrow, and can end the run with
 /// [`SimWorld::fail`]. Then the world ends. Panics of the test become failures, and do not leave this function.
-pub(crate) fn run_one<E: Epilogue>(
-    plan: &RunPlan,
-    setup: impl FnOnce(&SimWorld) -> Main<E>,
-    after_instant: &mut dyn FnMut(&SimWorld),
-) -> RunReport {
-    run_one_then(plan, setup, after_instant, |_, _| ())
-}
-
-/// Like [`run_one`], and calls `after_run` before the world ends.
+/// `after_run` is called last, before the world ends.
 pub(crate) fn run_one_then<E: Epilogue>(
     plan: &RunPlan,
     setup: impl FnOnce(&SimWorld) -> Main<E>,
@@ -188,6 +180,15 @@ pub(crate) fn run_one_then<E: Epilogue>(
     world.shared.core.borrow_mut().diagnostics.cpu_time +=
         cpu_time::of_thread().saturating_sub(cpu_time_before);
     report(plan, &world, disks)
+}
+
+#[cfg(test)]
+pub(crate) fn run_one<E: Epilogue>(
+    plan: &RunPlan,
+    setup: impl FnOnce(&SimWorld) -> Main<E>,
+    after_instant: &mut dyn FnMut(&SimWorld),
+) -> RunReport {
+    run_one_then(plan, setup, after_instant, |_, _| ())
 }
 
 /// Runs until there is a reason to stop. Returns that reason if it is a failure that is not recorded yet.

@@ -87,17 +87,27 @@ impl Layer {
         (disk, to): (&dyn Inodes, &Path),
         owner: Owner,
     ) -> io::Result<()> {
+        let inner = || {
+            mounts.iter().filter_map(|it| Some((*it, root::below(it, top).filter(|rest| !rest.is_empty())?)))
+        };
+        // Other nodes see the files that the inner mounts cover.
+        let mut root = self.root.clone();
+        root.binds.retain(|target, _| inner().all(|(path, _)| path != target));
+        let uncovered = Self::new(root, Rc::clone(&self.disk), self.date);
         let mut left = vec![(top.to_vec(), to.to_owned())];
         while let Some((path, to)) = left.pop() {
             // As in Docker, a later service can fill a volume that is still empty.
             let is_due = !disk.was_preloaded(&to) || (path == top && disk.list(&to).is_empty());
-            let found = root::look_up(&self.root, &path)?.filter(|_| is_due);
+            let found = root::look_up(&uncovered.root, &path)?.filter(|_| is_due);
             let Some(stat) = found else { continue };
-            self.copy_to(disk, &to, &path, Stat { owner: stat.owner.or(Some(owner)), ..stat }, None)?;
-            if path == top || !mounts.contains(&&path[..]) {
-                left.extend(
-                    self.names(&path, stat)?.iter().map(|name| (join(&path, name), to.join(as_path(name)))),
-                );
+            uncovered.copy_to(disk, &to, &path, Stat { owner: stat.owner.or(Some(owner)), ..stat }, None)?;
+            left.extend(
+                uncovered.names(&path, stat)?.iter().map(|name| (join(&path, name), to.join(as_path(name)))),
+            );
+        }
+        for (path, rest) in inner() {
+            if let Some(stat) = root::look_up(&self.root, path)? {
+                self.copy_to(disk, &to.join(as_path(rest)), path, stat, Some(Vec::new()))?;
             }
         }
         self.hide(top, mounts)

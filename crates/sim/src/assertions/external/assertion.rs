@@ -1,6 +1,7 @@
 //! The message `antithesis_assert`.
 
-use serde::Deserialize;
+use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use serde_json::value::RawValue;
 
 use super::catalog::declare;
@@ -16,6 +17,7 @@ pub(super) struct Assertion<'a> {
     /// `false` in an entry of the catalog.
     hit: bool,
     must_hit: bool,
+    #[serde(default, deserialize_with = "truth")]
     condition: Option<bool>,
     location: Option<Location>,
     #[serde(borrow)]
@@ -56,4 +58,16 @@ pub(super) fn apply(assertion: &Assertion<'_>) -> Result<(), String> {
         check(site, holds.ok_or("the assertion needs a `condition`")?, || brief(details.unwrap_or_default()));
     }
     Ok(())
+}
+
+/// Python's SDK sends any value as the condition, so this follows Python. A script's `"false"` must not count as true.
+fn truth<'a, D: Deserializer<'a>>(deserializer: D) -> Result<Option<bool>, D::Error> {
+    Ok(Some(match Value::deserialize(deserializer)? {
+        Value::Null => false,
+        Value::Bool(value) => value,
+        Value::Number(number) => number.as_f64() != Some(0.0),
+        Value::String(text) => !text.is_empty() && !text.eq_ignore_ascii_case("false"),
+        Value::Array(items) => !items.is_empty(),
+        Value::Object(fields) => !fields.is_empty(),
+    }))
 }

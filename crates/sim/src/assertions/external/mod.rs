@@ -41,7 +41,7 @@ pub(crate) fn apply_message(bytes: &[u8]) {
         apply_object(&quote_non_finite(&text))
     };
     if let Err(reason) = result {
-        fail("the messages of SDKs are valid", format!("{}: {}", brief(&reason), brief(&text)), None);
+        fail("invalid message of an SDK", format!("{}: {}", brief(&reason), brief(&text)), None);
     }
 }
 
@@ -57,8 +57,10 @@ fn apply_object(text: &str) -> Result<(), String> {
             "antithesis_guidance" => guidance::apply(&parse(value)?)?,
             "antithesis_setup" => complete_setup(&parse(value)?),
             "antithesis_sdk" => {}
-            "antithesis_error" => return Err("the SDK reports an error".to_owned()),
-            "antithesis_warning" => warn(&key, &format!("an SDK warns: {}", brief(value.get()))),
+            // After an error, such as details that are not JSON, an SDK still sends the assertion.
+            "antithesis_error" | "antithesis_warning" => {
+                warn(&key, &format!("an SDK warns: {}", brief(value.get())))
+            }
             link::CHECK => own::apply(parse(value)?)?,
             link::PROGRESS => mark_progress(&parse::<String>(value)?),
             _ if key.starts_with("antithesis_") => {

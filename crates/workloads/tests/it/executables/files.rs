@@ -67,6 +67,17 @@ fn the_child_of_a_command_of_another_user_is_captured() {
 }
 
 #[test]
+fn an_error_of_the_sdk_warns_and_a_condition_can_be_any_value() {
+    require!(guest_support());
+    for (value, holds) in [("[1]", true), ("2", true), ("null", false), ("0", false), (r#""false""#, false)] {
+        let line = assertion("always", true, Some(true))
+            .replace(r#""condition":true"#, &format!(r#""condition":{value}"#));
+        let report = search(1).report(sending(format!("{{\"antithesis_error\":\"oops\"}}\n{line}")));
+        assert!(report.is_ok() == holds && report.text().contains("oops"), "{value}: {}", report.text());
+    }
+}
+
+#[test]
 fn each_kind_has_its_rule() {
     require!(guest_support());
     for (kind, must_hit, condition, verdict) in [
@@ -107,7 +118,6 @@ fn a_malformed_message_fails_or_warns() {
         (r#"{"antithesis_assert":{}}"#, "missing field `assert_type`"),
         (r#"{"assert_type":"always","condition":false}"#, "the key `antithesis_assert`"),
         (r#"{"antithesis_setup":{"status":"done"}}"#, "expected `complete`"),
-        (r#"{"antithesis_error":"oops"}"#, "the SDK reports an error"),
     ] {
         assert_finds(1, reason, sending(line.to_owned()));
     }

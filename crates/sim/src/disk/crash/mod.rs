@@ -1,5 +1,7 @@
 //! Decides which unsynced data survives a power cut.
 
+pub(super) mod shared;
+
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::ops::Range;
@@ -153,7 +155,7 @@ impl Disk {
         }
     }
 
-    pub(super) fn crash_file<E>(
+    fn crash_file<E>(
         &mut self,
         kernel: &mut Kernel<E>,
         corruption: &mut CorruptionMap,

@@ -5,14 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use super::operation::{Operation, State};
-use super::tree::InodeId;
-use super::{CrashKind, DiskDue, Disks, OperationId};
+use crate::disk::operation::{Operation, State};
+use crate::disk::tree::InodeId;
+use crate::disk::{CrashKind, DiskDue, Disks, OperationId};
 use crate::kernel::{Kernel, NodeId};
 use crate::wall_clock::Clocks;
 
 #[derive(Debug)]
-pub(super) struct SharedDisk {
+pub(in crate::disk) struct SharedDisk {
     node: NodeId,
     last_writers: BTreeMap<InodeId, NodeId>,
     /// The operations in flight, with the nodes that began them.
@@ -26,7 +26,7 @@ impl Disks {
     }
 
     /// Records the start of an operation by a task of `caller`. Returns the node whose work it is.
-    pub(super) fn note_caller(
+    pub(in crate::disk) fn note_caller(
         &mut self,
         id: OperationId,
         operation: &Operation,
@@ -42,14 +42,14 @@ impl Disks {
     }
 
     /// The node that began an operation on the shared disk, which now ends.
-    pub(super) fn take_caller(&mut self, id: OperationId) -> Option<NodeId> {
+    pub(in crate::disk) fn take_caller(&mut self, id: OperationId) -> Option<NodeId> {
         let in_flight = &mut self.shared.as_mut()?.in_flight;
         let index = in_flight.iter().position(|(other, _)| *other == id)?;
         Some(in_flight.remove(index).1)
     }
 
     /// Applies a crash of `node` to its files on the shared disk.
-    pub(super) fn crash_shared_files<E>(
+    pub(in crate::disk) fn crash_shared_files<E>(
         &mut self,
         kernel: &mut Kernel<E>,
         clocks: &Clocks,
