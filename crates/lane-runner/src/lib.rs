@@ -139,6 +139,13 @@ mod build;
 /// The commands.
 mod cli;
 
+// The simulated runs of `samestep-check`, for a program that embeds it.
+#[cfg(all(feature = "__program", target_os = "linux"))]
+extern crate self as samestep_lane_runner;
+#[cfg(all(feature = "__program", target_os = "linux"))]
+#[path = "bin/samestep-check/node/mod.rs"]
+mod node;
+
 use std::error::Error;
 use std::process::ExitCode;
 
@@ -179,6 +186,19 @@ pub fn check_main() -> ExitCode {
     let code = exit_code(cli::command::main());
     run::interrupt::raise_caught();
     code
+}
+
+/// Runs `samestep-check` if the first argument is `check`, or one with which that program starts itself.
+#[cfg(feature = "__program")]
+#[doc(hidden)]
+pub fn check_subcommand() -> Option<ExitCode> {
+    if let Some((request, words)) = NodeRequest::parse(std::env::args_os().skip(1)) {
+        #[cfg(target_os = "linux")]
+        return Some(request.answer(node::run(&request, &words)));
+        #[cfg(not(target_os = "linux"))]
+        return Some(request.answer(Err(format!("{words:?} needs Linux for them"))));
+    }
+    cli::command::is_addressed().then(check_main)
 }
 
 fn exit_code(result: Result<ExitCode, Box<dyn Error>>) -> ExitCode {

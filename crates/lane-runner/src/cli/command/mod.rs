@@ -41,7 +41,7 @@ use crate::verdict::Locked;
 
 /// Runs the program.
 pub(crate) fn main() -> Result<ExitCode, Box<dyn Error>> {
-    let cli = Cli::parse();
+    let cli = Cli::parse_from(env::args_os().skip(is_subcommand().into()));
     match cli.task {
         None => return check_subject(cli.subject, cli.runs).map(ExitCode::from),
         Some(Task::Merge(args)) => return check::merge(&args).map(ExitCode::from),
@@ -55,6 +55,19 @@ pub(crate) fn main() -> Result<ExitCode, Box<dyn Error>> {
         Some(Task::DescribeTests { program, .. }) => try_print(&cargo_test::describe(&program)?)?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// Whether the arguments of the program `samestep` are for this one.
+#[cfg(feature = "__program")]
+pub(crate) fn is_addressed() -> bool {
+    let command = <Cli as clap::CommandFactory>::command();
+    let first = env::args_os().nth(1).unwrap_or_default();
+    is_subcommand() || command.find_subcommand(first).is_some_and(clap::Command::is_hide_set)
+}
+
+/// Whether the user has typed `samestep check`.
+fn is_subcommand() -> bool {
+    env::args_os().nth(1).is_some_and(|first| first == "check")
 }
 
 fn check_subject(mut subject: Subject, mut runs: Runs) -> Result<CheckOutcome, Box<dyn Error>> {
@@ -219,6 +232,7 @@ fn name_of(subject: Subject, project: &Project, input: Option<&[u8]>) -> String 
 /// The start of the commands that reports print.
 fn command_of(args: &RunArgs, name: Option<&str>) -> String {
     let mut words = vec![shell_word(&env::args_os().next().unwrap_or_else(|| "samestep-check".into()))];
+    words.extend(is_subcommand().then(|| "check".to_owned()));
     words.extend(args.timeout.map(|timeout| format!("--timeout {}", timeout.as_secs_f64())));
     words.extend(args.lock.as_ref().map(|lock| format!("--lock {}", shell_word(lock.as_ref()))));
     words.extend(name.map(|name| format!("--name {name}")));
