@@ -65,7 +65,8 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         (from, to) if is_trait(from) && is_trait(to) => Some("trait crates must not depend on each other"),
         // The adapters are tested on real sockets with the libraries that use them.
         ("provider-adapters", "tokio-providers") if is_dev => None,
-        (_, "outbox" | "workloads") => {
+        (from, to) if ASSEMBLED.contains(&(from, to)) => None,
+        (_, "cli" | "compose" | "outbox" | "workloads") => {
             Some("that crate assembles focused crates, so none of them may depend on it")
         }
         // `interpose` defines functions of the C library, which a program can do only once.
@@ -73,7 +74,7 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         ("lane-runner", _) => Some("lane-runner's library may depend on replay-traits only"),
         (from, "provider-traits") if is_provider(from) => None,
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),
-        (from, to) if LOWER_LAYERS.contains(&(from, to)) || ASSEMBLED.contains(&(from, to)) => None,
+        (from, to) if LOWER_LAYERS.contains(&(from, to)) => None,
         (_, to) if LOWER_LAYERS.iter().any(|(_, lower)| *lower == to) => {
             Some("that crate is the lower layer of another one; use a trait, or move the test to lanes")
         }
@@ -112,6 +113,13 @@ const SIMULATOR: [&str; 3] = ["guest", "memory-providers", "provider-traits"];
 
 /// The only other edges to focused crates.
 const ASSEMBLED: &[(&str, &str)] = &[
+    ("cli", "compose"),
+    ("cli", "guest"),
+    ("cli", "lane-runner"),
+    ("cli", "sim"),
+    ("compose", "guest"),
+    ("compose", "sim"),
+    ("compose", "workloads"),
     ("outbox", "emission"),
     ("outbox", "wal"),
     ("workloads", "guest"),

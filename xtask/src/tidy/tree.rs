@@ -6,7 +6,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use cargo_metadata::{DependencyKind, MetadataCommand, TargetKind};
+use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, TargetKind};
 
 use crate::tidy::Violation;
 use crate::tidy::manifest::Manifest;
@@ -61,12 +61,13 @@ impl Tree {
     /// Reads the workspace at `root`.
     pub(crate) fn read(root: &Path) -> Result<Self, Box<dyn Error>> {
         let root = root.canonicalize()?;
-        let mut metadata = MetadataCommand::new();
-        metadata.manifest_path(root.join("Cargo.toml")).no_deps();
-        let metadata = metadata.exec()?;
+        let read = |manifest: PathBuf| MetadataCommand::new().manifest_path(manifest).no_deps().exec();
+        let main = read(root.join("Cargo.toml"))?;
+        // The published crates of the command `samestep` are a second workspace.
+        let cli = Some(root.join("crates/cli/Cargo.toml")).filter(|it| it.exists()).map(read).transpose()?;
         let below_root = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
         let mut packages = Vec::new();
-        for package in metadata.workspace_packages() {
+        for package in [&main].into_iter().chain(&cli).flat_map(Metadata::workspace_packages) {
             let manifest_path = package.manifest_path.as_std_path();
             let dir = below_root(manifest_path.parent().expect("a manifest is in a directory"));
             let files = fs::read_dir(root.join(&dir))?.map(|entry| Ok(entry?.file_name()));

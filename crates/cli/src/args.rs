@@ -1,0 +1,157 @@
+//! The command line.
+
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::{Args, Parser};
+
+/// Finds bugs in a system of ordinary Linux programs, by deterministic simulation
+///
+/// The services of a Compose file run on simulated machines, with power cuts, partitions, pauses and wrong clocks. A seed
+/// decides everything in a run, so each failure can be shrunk, replayed and inspected. It needs neither Docker nor root.
+#[derive(Debug, Parser)]
+#[command(name = "samestep", version, after_help = EXAMPLES)]
+pub(crate) enum Cli {
+    /// Search for failures of the system in a Compose file
+    #[command(after_help = TEST_HELP)]
+    Test(TestArgs),
+    /// Run a failure again, or run a command inside it
+    #[command(after_help = REPLAY_HELP)]
+    Replay(ReplayArgs),
+    /// Check that the output of a command is reproducible: see `samestep check --help`
+    Check,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct TestArgs {
+    /// Compose files; later ones override earlier ones [default: compose.yaml, and compose.override.yaml if it exists]
+    #[arg(value_name = "FILE")]
+    pub(crate) files: Vec<PathBuf>,
+    /// The same, as `docker compose` takes them
+    #[arg(short, long, value_name = "FILE", conflicts_with = "files")]
+    pub(crate) file: Vec<PathBuf>,
+    /// Start new runs for this real time, such as 90s or 10m, with a new master seed
+    #[arg(long, value_parser = positive_duration, conflicts_with = "runs")]
+    pub(crate) time: Option<Duration>,
+    /// Make this many runs; shards divide them
+    #[arg(long, value_name = "COUNT", default_value = "64")]
+    pub(crate) runs: NonZeroUsize,
+    /// The master seed, from which all runs follow [default: 0, or a new one with --time]
+    #[arg(long)]
+    pub(crate) seed: Option<u64>,
+    /// Run one of several searches with different seeds, such as 2/4; they need no merge
+    #[arg(long, value_name = "K/N", value_parser = shard)]
+    pub(crate) shard: Option<(usize, usize)>,
+    /// Number of runs at a time [default: the number of cores]
+    #[arg(short, long, value_name = "COUNT")]
+    pub(crate) jobs: Option<NonZeroUsize>,
+    /// Real time for shrinking all failures; 0 turns it off
+    #[arg(long, value_name = "TIME", value_parser = duration, default_value = "1m")]
+    pub(crate) shrink: Duration,
+    /// Stop at the first failure
+    #[arg(long)]
+    pub(crate) fail_fast: bool,
+    /// Do not pass if an assertion or a test command was never reached
+    #[arg(long)]
+    pub(crate) strict: bool,
+    /// Also write the result to a .json file, or as JUnit to an .xml file; can be repeated
+    #[arg(long, value_name = "FILE", value_parser = report)]
+    pub(crate) report: Vec<PathBuf>,
+    /// The directory for the files of failures [default: sim-failures beside the Compose file]
+    #[arg(long, visible_alias = "keep", value_name = "DIRECTORY")]
+    pub(crate) output: Option<PathBuf>,
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ReplayArgs {
+    /// The directory of a failure, such as sim-failures/1; or a replay line; or the seed of any run
+    pub(crate) failure: String,
+    /// Compose file; can be repeated [default: those of the failure, or compose.yaml]
+    #[arg(short, long, value_name = "FILE")]
+    pub(crate) file: Vec<PathBuf>,
+    /// Print the whole output of all services, in the order of its times
+    #[arg(long, conflicts_with = "exec")]
+    pub(crate) logs: bool,
+    /// Stop the run, heal all faults, pause the clients, and run COMMAND in this service
+    #[arg(long, value_name = "SERVICE", requires = "command")]
+    pub(crate) exec: Option<String>,
+    /// The time for --exec, as reports print it, such as 7.2s [default: the time of the failure]
+    #[arg(long, value_name = "TIME", value_parser = duration, requires = "exec")]
+    pub(crate) at: Option<Duration>,
+    /// The program for --exec, and its arguments; it has no input
+    #[arg(last = true, requires = "exec")]
+    pub(crate) command: Vec<String>,
+}
+
+fn duration(text: &str) -> Result<Duration, String> {
+    humantime::parse_duration(text)
+        .map_err(|_| "expected a number with a unit, such as 7.2s, 10m or 1h30m".to_owned())
+}
+
+fn positive_duration(text: &str) -> Result<Duration, String> {
+    Some(duration(text)?).filter(|time| !time.is_zero()).ok_or_else(|| "0 would test nothing".to_owned())
+}
+
+fn shard(text: &str) -> Result<(usize, usize), &'static str> {
+    let numbers =
+        text.split_once('/').and_then(|(number, count)| number.parse().ok().zip(count.parse().ok()));
+    numbers.filter(|(number, count)| (1..=*count).contains(number)).ok_or("expected one of 1/N to N/N")
+}
+
+fn report(text: &str) -> Result<PathBuf, &'static str> {
+    let is_known = |path: &PathBuf| path.extension().is_some_and(|it| it == "json" || it == "xml");
+    Some(text.into()).filter(is_known).ok_or("expected a name that ends in .json or .xml")
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  samestep test compose.yaml --time 10m
+  samestep replay sim-failures/1
+  samestep replay sim-failures/1 --at 7.2s --exec db -- psql -c 'table orders'
+
+`samestep test --help` shows a first Compose file.";
+
+const TEST_HELP: &str = "\
+A first file. A service without `image` runs programs of this machine:
+
+  services:
+    db:
+      command: redis-server --appendonly yes --protected-mode no
+    client:
+      command: python3 /app/client.py
+      volumes: [.:/app:ro]
+  x-samestep:
+    clients: [client]
+
+Faults act for 30 simulated seconds. A client should work for that time, retry after errors, then check its data, and \
+exit with 0 if all is well. All other services are servers, which crash. Assertions of the Antithesis SDKs and test \
+templates in /opt/antithesis/test/v1 are checks too.
+
+Keys of x-samestep:
+  clients          the services that run the workload
+  faults           datacenter (default), swarm or none
+  duration         the time with faults (30s)
+  disk             ext4 (default) or posix
+  ready            healthy or setup_complete: the start of the faults
+  timeout          the limit for the start and for the end (5m)
+  checker          judges the history in $SAMESTEP_HISTORY
+  images           archives or OCI layouts, by image name
+  share            paths that services without an image see
+  crash_templates  true: power cuts hit the files of test commands
+
+Failures are saved in sim-regressions/, and run first in the next search.
+
+Exit codes:
+  0  passed
+  1  a run failed
+  2  an error in the arguments, the file or an image
+  3  inconclusive: never ready, no check, or almost no work";
+
+const REPLAY_HELP: &str = "\
+Examples:
+  samestep replay sim-failures/1 --logs
+  samestep replay sim-failures/1 --exec db -- ls -l /data
+  samestep replay sim-failures/1 --at 7.2s --exec db -- redis-cli keys '*'
+
+The exit code is 1 if the run fails, and 0 if it passes. With --exec, it is that of the command.";

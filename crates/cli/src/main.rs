@@ -1,0 +1,39 @@
+//! `samestep`: finds and replays bugs of the system in a Compose file.
+//!
+//! This crate parses arguments and presents results. samestep-compose and samestep-sim do the work.
+
+#![forbid(unsafe_code)]
+
+mod args;
+mod files;
+mod replay;
+mod report;
+mod search;
+mod terminal;
+
+use std::error::Error;
+use std::process::ExitCode;
+
+use clap::Parser;
+
+use crate::args::Cli;
+
+type Result<T> = std::result::Result<T, Box<dyn Error>>;
+
+fn main() -> ExitCode {
+    if let Some(code) = samestep_lane_runner::check_subcommand() {
+        return code;
+    }
+    let result = match Cli::parse() {
+        Cli::Test(args) => search::run(&args),
+        Cli::Replay(args) => replay::run(args),
+        Cli::Check => unreachable!("lane-runner must take this subcommand"),
+    };
+    ExitCode::from(result.unwrap_or_else(|error| {
+        let causes: Vec<String> = std::iter::successors(Some(&*error), |error| (*error).source())
+            .map(ToString::to_string)
+            .collect();
+        terminal::note(&format!("error: {}", causes.join(": ")));
+        2
+    }))
+}

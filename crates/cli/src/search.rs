@@ -1,0 +1,95 @@
+//! `samestep test`.
+
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::Path;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use samestep_sim::IterationControl;
+use samestep_sim::command::{Search, new_seed};
+
+use crate::Result;
+use crate::args::TestArgs;
+use crate::files::Files;
+use crate::report::Report;
+use crate::terminal::{note, print};
+
+/// Returns the exit code.
+pub(crate) fn run(args: &TestArgs) -> Result<u8> {
+    let mut files = Files::find(if args.file.is_empty() { &args.files } else { &args.file })?;
+    let mut directory = args.output.clone().unwrap_or_else(|| files.default_output());
+    for path in args.report.iter().chain(&args.output) {
+        files.hide(path)?;
+    }
+    // A wrong path must not cost a search, and the pass of an earlier search must not outlive an error.
+    args.report.iter().try_for_each(|path| write(path, ""))?;
+    let project = files.load()?;
+    directory.extend(args.shard.map(|(number, _)| format!("shard-{number}")));
+    let output = files.output(directory)?;
+
+    let (shard, shard_count) = args.shard.unwrap_or((1, 1));
+    let runs = args.runs.get().div_ceil(shard_count);
+    let master_seed = args.seed.or_else(|| args.time.map(|_| new_seed())).unwrap_or(0);
+    let length =
+        args.time.map_or_else(|| format!("{runs} runs"), |time| humantime::format_duration(time).to_string());
+    note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
+    project.overview().iter().for_each(|line| note(&format!("  {line}")));
+    let search = Search {
+        name: project.name().to_owned(),
+        control: args.time.map_or(IterationControl::FixedCount(runs), IterationControl::TimeLimit),
+        master_seed,
+        shard: shard as u64,
+        jobs: args.jobs.map(NonZeroUsize::get),
+        regressions: files.regressions(),
+        shrink_time_max: args.shrink,
+        stops_at_first_failure: args.fail_fast,
+    };
+    let findings = thread::scope(|scope| {
+        let (started, starts) = mpsc::channel();
+        scope.spawn(move || report_long_runs(&starts));
+        search.run(&output, &|test| {
+            let _only_progress = started.send(());
+            project.define(test);
+        })
+    })?;
+
+    let report = Report {
+        project: &project,
+        findings,
+        replayer: &output.replayer,
+        master_seed,
+        is_strict: args.strict,
+    };
+    print(&report.text());
+    for path in &args.report {
+        write(
+            path,
+            &if path.extension().is_some_and(|it| it == "xml") { report.junit() } else { report.json() },
+        )?;
+    }
+    Ok(report.verdict().exit_code())
+}
+
+/// The search prints its progress after runs, and one run of a heavy system can take minutes.
+fn report_long_runs(starts: &Receiver<()>) {
+    let mut silence = Duration::ZERO;
+    loop {
+        match starts.recv_timeout(SILENCE_MAX) {
+            Ok(()) => silence = Duration::ZERO,
+            Err(RecvTimeoutError::Timeout) => {
+                silence += SILENCE_MAX;
+                note(&format!("  the current run has taken {silence:?} so far"));
+            }
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+fn write(path: &Path, text: &str) -> Result<()> {
+    let written = path.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::write(path, text));
+    Ok(written.map_err(|error| format!("cannot write the report {}: {error}", path.display()))?)
+}
+
+const SILENCE_MAX: Duration = Duration::from_secs(15);

@@ -1,0 +1,152 @@
+//! Reports, saved failures, replays and inspections.
+
+use std::fs;
+use std::process::{Command, Stdio};
+
+use samestep_test_support::{Capability, is_long, require, size, skip, wait_until};
+use serde_json::Value;
+
+use crate::project::Project;
+
+#[test]
+fn the_loss_in_the_example_is_found_and_its_fix_passes() {
+    for program in ["redis-server", "python3"] {
+        if let Err(error) = Command::new(program).arg("--version").output() {
+            return skip(&Capability::Server.missing(format!("{program}: {error}")));
+        }
+    }
+    let project = require!(Project::copy_of("../../examples/compose-orders"));
+    let shrink = if is_long() { "1m" } else { "0" };
+    let text =
+        project.expect(&format!("test --fail-fast --shrink {shrink}"), 1, "was confirmed, and is lost");
+    let order = text.rsplit_once("code 1: order ").unwrap().1.split(' ').next().unwrap();
+    let ask = format!("replay sim-failures/1 --exec db -- redis-cli sismember orders {order}");
+    assert_eq!(project.expect(&ask, 0, ""), "0\n");
+    project.write(".env", "FSYNC=always");
+    project.expect(&format!("test --runs {}", size(3, 64)), 0, "PASSED");
+}
+
+#[test]
+fn a_failure_is_reported_saved_replayed_and_inspected() {
+    let project = require!(Project::new(
+        "services: {a: {command: /main, volumes: [./main:/main]}}\nx-samestep: {duration: 2s}"
+    ));
+    project.script(
+        "main",
+        r"if test -e /once; then printf 'second <start> & \033]0;x\007\n'; exit 1; fi
+        : >/once; sync; while :; do date +%N | tee -a /log; sleep 1; done",
+    );
+    project.expect("test --fail-fast --report out/r.json --report out/r.xml", 1, "shrunk from");
+    let json: Value = serde_json::from_str(&project.read("out/r.json")).unwrap();
+    assert_eq!(
+        [&json["verdict"], &json["causes"][0]["command"]],
+        ["failed", "samestep replay sim-failures/1"]
+    );
+    let xml = project.read("out/r.xml");
+    let xml = roxmltree::Document::parse(&xml).unwrap();
+    assert!(
+        xml.descendants()
+            .any(|it| it.attribute("message").is_some_and(|text| text.contains("second <start> &")))
+    );
+
+    let line = json["causes"][0]["replay"].as_str().unwrap();
+    let logs = project.expect("replay sim-failures/1 --logs", 1, "second <start>");
+    assert_eq!(project.expect(&format!("replay '{line}' --logs"), 1, ""), logs);
+    assert_eq!(project.read("sim-failures/replay-1/a.log"), project.read("sim-failures/1/a.log"));
+
+    let early = project.expect("replay sim-failures/1 --at 1.5s --exec a -- cat /log", 0, "");
+    assert_eq!(early.lines().map(|line| logs.contains(line)).collect::<Vec<_>>(), [true; 2]);
+    project.expect(
+        "replay sim-failures/1 --exec a -- sh -c 'test -e /once && exit 7'",
+        7,
+        "sees only its files",
+    );
+    project.expect("replay sim-failures/1 --exec b -- true", 2, "use one of a");
+    project.expect("replay sim-failures/1 --at 1s --exec a -- no-such-program", 2, "no-such-program");
+
+    project.expect("test --seed 99 --fail-fast --shrink 0", 1, line);
+    project.write("sim-regressions/compose.txt", "<<<<<<< HEAD");
+    project.expect("test --report out/r.json", 2, "line 1");
+    assert_eq!(project.read("out/r.json"), "");
+}
+
+#[test]
+fn assertions_decide_the_verdict() {
+    let cases = [
+        ("always", "Always", true, 0, "assertions (1)"),
+        ("always", "Always", false, 1, "FAILED"),
+        ("sometimes", "Sometimes", false, 3, "never held"),
+    ];
+    for (kind, display, condition, code, text) in cases {
+        let project = require!(Project::new("services: {a: {command: /main, volumes: [./main:/main]}}"));
+        let message = serde_json::json!({ "antithesis_assert": {
+            "id": "p", "message": "p", "assert_type": kind, "display_type": display, "hit": true, "must_hit": true, "condition": condition,
+        }});
+        project.script(
+            "main",
+            &format!("echo '{message}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep infinity"),
+        );
+        project.expect("test --runs 1", code, text);
+    }
+}
+
+#[test]
+fn shards_divide_the_runs_and_have_their_own_seeds() {
+    let project = require!(Project::new("services: {a: {command: 'false'}}\nx-samestep: {clients: [a]}"));
+    let seeds = [1, 2].map(|shard| {
+        project.expect(&format!("test --runs 4 --shard {shard}/2 --shrink 0 --keep kept"), 1, "2 of 2 runs");
+        fs::remove_dir_all(project.path("sim-regressions")).unwrap();
+        project.expect(&format!("replay kept/shard-{shard}/1"), 1, "").lines().next().unwrap().to_owned()
+    });
+    assert_ne!(seeds[0], seeds[1]);
+}
+
+#[test]
+fn an_interrupted_search_leaves_no_process() {
+    let project = require!(Project::new(
+        "services: {a: {command: sh -c 'sleep 99 & sleep 99 & sleep 1; while true; do i=$$((i + 1)); done'}}"
+    ));
+    let mut search = project.command("test --jobs 1").stderr(Stdio::null()).spawn().unwrap();
+    let mut family = vec![search.id().to_string()];
+    let status = |id: &str| fs::read_to_string(format!("/proc/{id}/status")).unwrap_or_default();
+    wait_until("the start of the programs", || {
+        for id in fs::read_dir("/proc").unwrap().flatten().map(|it| it.file_name().into_string().unwrap()) {
+            let own = status(&id);
+            if !family.contains(&id)
+                && family.iter().any(|parent| own.contains(&format!("PPid:\t{parent}\n")))
+            {
+                family.push(id);
+            }
+        }
+        family.len() >= 5
+    });
+    // SIGKILL, because a test in the background ignores SIGINT. The command handles neither.
+    search.kill().unwrap();
+    search.wait().unwrap();
+    wait_until("the end of the programs", || {
+        family.iter().map(|id| status(id)).all(|it| it.is_empty() || it.contains("zombie"))
+    });
+}
+
+#[test]
+fn check_has_simulated_runs() {
+    let project = require!(Project::new(""));
+    let text = project.expect("check --iterations 2 -- uname -n", 1, "host name");
+    assert!(text.contains("samestep check --"), "{text}");
+}
+
+#[test]
+fn a_linked_compose_file_replays_and_is_never_overwritten() {
+    let project = require!(Project::new(""));
+    project.write(
+        "meta/c.json",
+        "{services: {a: {command: /main, volumes: [./main:/main]}}, x-samestep: {clients: [a]}}",
+    );
+    project.script("main", "exit 9");
+    std::os::unix::fs::symlink("meta/c.json", project.path("link.yaml")).unwrap();
+    project.expect("test link.yaml --report meta/c.json", 2, "is the Compose file");
+    project.expect("test link.yaml --runs 1 --shrink 0", 1, "code 9");
+    project.expect("replay sim-failures/1", 1, "code 9");
+    project.script("main", "exit 8");
+    project.expect("replay sim-failures/1", 1, "the saved failure was another one");
+}

@@ -1,0 +1,8 @@
+//! Runs the command `samestep` on small projects, most of which consist of shell scripts.
+
+mod failures;
+mod images;
+mod project;
+mod services;
+mod templates;
+mod volumes;

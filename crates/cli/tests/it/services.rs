@@ -1,0 +1,143 @@
+//! The start, the names and the ends of services.
+
+use samestep_test_support::require;
+
+use crate::project::Project;
+
+#[test]
+fn services_start_in_order_with_their_names_and_settings() {
+    let project = require!(Project::new(
+        r#"
+services:
+  job: {command: sh -c 'sleep 3; touch /v/job', volumes: [v:/v]}
+  db:
+    command: sh -ec 'test -e /v/job; sleep 5; touch /v/db; exec sleep infinity'
+    container_name: Primary
+    networks: {default: {ipv4_address: 172.20.0.7}}
+    healthcheck: {test: test -e /v/db, interval: 1s, retries: 10}
+    depends_on: {job: {condition: service_completed_successfully}}
+    volumes: [v:/v]
+  web:
+    command: sh -ec 'test -e /v/db; exec sleep infinity'
+    scale: 2
+    depends_on: {db: {condition: service_healthy}}
+    volumes: [v:/v]
+  client:
+    command: ./check
+    user: "70:71"
+    hostname: me
+    working_dir: /app
+    environment: [COLOR]
+    volumes: [.:/app:ro]
+volumes: {v: }
+x-samestep: {clients: [client], faults: none}
+"#
+    ));
+    project.write(".env", "COLOR=red\n");
+    project.script(
+        "check",
+        r#"set -x
+        test "$(id -u):$(id -g) $(uname -n) $COLOR $SAMESTEP_FAULT_SECONDS" = '70:71 me red 30'
+        getent ahostsv4 primary | grep 172.20.0.7
+        test $(getent ahostsv4 web | grep -c STREAM) = 2
+        test ! -e sim-failures"#,
+    );
+    project.expect("test --runs 2", 0, "PASSED: 2 runs checked the exit code of client");
+}
+
+#[test]
+fn a_search_that_has_tested_nothing_is_inconclusive() {
+    let cases = [
+        ("{command: sleep infinity}", "", "nothing was checked"),
+        ("{command: sleep infinity}, b: {command: 'true'}", "clients: [b]", "the first tenth of the faults"),
+        ("{command: no-such-program}", "", "no-such-program"),
+        ("{command: sh -c 'echo bad flag; exit 4'}", "", "a exited with code 4: bad flag"),
+        (
+            "{command: sleep infinity, healthcheck: {test: echo not yet; false}}",
+            "",
+            "a is not healthy: its health check exited with code 1: not yet",
+        ),
+        ("{command: sleep infinity}", "ready: setup_complete", "no program has called `setup_complete`"),
+        (
+            "{command: sleep infinity, healthcheck: {test: sleep 99}}, b: {command: 'true', depends_on: {a: {condition: service_healthy}}}",
+            "",
+            "a is unhealthy after 3 attempts",
+        ),
+        (
+            "{command: sleep infinity}, b: {command: bash -c 'sleep 20; cat </dev/tcp/a/80; true'}",
+            "clients: [b]",
+            "starved",
+        ),
+    ];
+    for (services, settings, text) in cases {
+        let project =
+            require!(Project::new(&format!("services: {{a: {services}}}\nx-samestep: {{{settings}}}")));
+        project.expect("test --runs 2", 3, text);
+        assert!(!project.path("sim-regressions").exists());
+    }
+}
+
+#[test]
+fn a_system_that_does_not_recover_fails() {
+    let once = "command: sh -ec 'mkdir /once; sync; exec sleep infinity'";
+    let sick = "command: sh -c 'mkdir /once || touch /sick; sync; exec sleep infinity', healthcheck: {test: test ! -e /sick}";
+    let cases = [
+        (once.to_owned(), "sleep 30", "a exited with code 1"),
+        (format!("{once}, restart: always"), "sleep 30", "crash loop"),
+        (sick.to_owned(), "sleep 30", "a is not healthy, although all faults are healed"),
+        ("command: sleep infinity".to_owned(), "sleep infinity", "the client b has not ended"),
+    ];
+    for (server, client, text) in cases {
+        let compose = format!(
+            "services: {{a: {{{server}}}, b: {{command: {client}}}}}\nx-samestep: {{clients: [b], timeout: 40s}}"
+        );
+        require!(Project::new(&compose)).expect("test --fail-fast --shrink 0", 1, text);
+    }
+}
+
+#[test]
+fn a_stop_sends_the_signal_of_the_service() {
+    let project = require!(Project::new(
+        r#"
+services:
+  a: {command: sh -c 'trap "echo got it; exit 5" USR1; sleep infinity & wait', stop_signal: SIGUSR1}
+  b: {command: "true"}
+x-samestep: {clients: [b], faults: none}
+"#
+    ));
+    project.expect("test --runs 1", 0, "after a request to stop, a exited with code 5: got it");
+}
+
+#[test]
+fn a_mistake_in_the_file_is_an_error_with_its_line() {
+    let cases = [
+        ("  a: {comand: x}", "compose.yaml:2: unknown key"),
+        ("  a: {command: x, user: no-such-user}", "compose.yaml:2: service a: /etc/passwd has no"),
+        ("  a: {command: x}\nx-samestep: {checker: magic}", "compose.yaml:3: "),
+        (
+            "  a: {command: x}\n  b: {command: x, depends_on: {a: {condition: service_healthy}}}",
+            "`healthcheck`",
+        ),
+    ];
+    for (services, text) in cases {
+        require!(Project::new(&format!("services:\n{services}"))).expect("test", 2, text);
+    }
+}
+
+#[test]
+fn a_rust_test_can_add_faults_to_a_project() {
+    let files = require!(Project::new(
+        "services: {a: {command: sh -ec 'mkdir /once; exec sleep infinity'}}\nx-samestep: {faults: none}"
+    ));
+    let project = samestep_compose::Project::load(files.path("compose.yaml")).unwrap();
+    let check = samestep_sim::Check::new().seeds(1).without_regressions().without_process();
+    assert!(check.report(|test| project.define(test)).is_ok());
+    let report = check.report(|test| {
+        project.define(test);
+        test.inject("kill", |faults| async move {
+            faults.kill_process("a");
+            Ok(())
+        });
+    });
+    assert!(report.text().contains("a exited with code 1"), "{}", report.text());
+}

@@ -1,0 +1,84 @@
+//! Volumes, binds and tmpfs.
+
+use samestep_test_support::require;
+
+use crate::project::Project;
+
+#[test]
+fn services_share_files_and_locks_but_never_change_the_machine() {
+    let project = require!(Project::new(
+        "
+services:
+  writer: {command: /app/writer, scale: 2, volumes: [.:/app:ro, ./data:/data, /data/own, v:/v]}
+  reader:
+    command: /app/reader
+    volumes: [.:/app:ro, v:/other/name:ro]
+    depends_on: {writer: {condition: service_completed_successfully}}
+volumes: {v: }
+x-samestep: {clients: [reader], faults: none}
+"
+    ));
+    project.write("data/own/covered", "");
+    project.write("data/count", "5\n");
+    project.script(
+        "writer",
+        "mkdir /data/own/mine /data/own/covered
+        flock /v/lock sh -c 'count=$(cat /data/count); sleep 1; echo $((count + 1)) >/data/count'
+        echo line >>/v/log
+        ln /v/log /log 2>&1 | grep cross-device
+        mv /v /w 2>&1 | grep busy",
+    );
+    project.script("reader", "set -x
+        test $(cat /app/data/count) = 7
+        test $(ls /app/data/own) = covered
+        test $(wc -l </other/name/log) = 2
+        for path in /app/new /app/reader /app/data/count /other/name/log; do touch $path 2>&1 | grep Read-only; done");
+    project.expect("test --runs 2", 0, "PASSED");
+    assert_eq!(project.read("data/count"), "5\n");
+}
+
+/// The server writes a number, and then confirms it by a directory entry.
+#[test]
+fn a_power_cut_loses_only_the_unsynced_data_of_its_node_in_a_shared_volume() {
+    for (sync, code, text) in [("", 1, "is lost"), ("sync /v/data-$id", 0, "PASSED"), ("sync", 0, "PASSED")] {
+        let project = require!(Project::new(
+            "
+services:
+  server: {command: /app/server, volumes: [.:/app:ro, v:/v]}
+  client: {command: /app/client, volumes: [.:/app:ro, v:/v]}
+volumes: {v: }
+x-samestep: {clients: [client], duration: 5s}
+"
+        ));
+        project.script(
+            "server",
+            &format!(
+                "while :; do id=$(date +%s%N); echo 1 >/v/data-$id; {sync}\n: >/v/done-$id; sleep 1; done"
+            ),
+        );
+        project.script("client", "exec 3>/v/own; echo a >&3; sleep 6; echo b >&3; test $(wc -l </v/own) = 2
+            for file in /v/done-*; do read -r one </v/data-${file#*-} || { echo a write is lost; exit 1; }; done");
+        project.expect("test --runs 6 --shrink 0", code, text);
+    }
+}
+
+#[test]
+fn only_a_tmpfs_is_empty_after_a_restart() {
+    for (key, code, text) in [("tmpfs", 0, "PASSED"), ("volumes", 1, "File exists")] {
+        let compose = format!(
+            "
+services:
+  a: {{command: sh -ec 'mkdir /t/once; sleep 3', restart: always, {key}: [/t]}}
+  b: {{command: 'true'}}
+x-samestep: {{clients: [b], faults: none}}"
+        );
+        require!(Project::new(&compose)).expect("test --runs 1 --shrink 0", code, text);
+    }
+}
+
+#[test]
+fn a_large_shared_directory_is_refused() {
+    let project = require!(Project::new("services: {a: {command: x, scale: 2, volumes: [.:/app]}}"));
+    std::fs::File::create(project.path("large")).unwrap().set_len(65 << 20).unwrap();
+    project.expect("test", 2, "add `:ro`");
+}

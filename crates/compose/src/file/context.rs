@@ -1,0 +1,132 @@
+//! The state of one load: its variables, its warnings, and the budget that bounds its time and memory.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+
+use super::error::{Location, Result, quote, quote_path};
+use super::scalars::clean_path;
+
+pub(super) struct Context {
+    pub(super) variables: BTreeMap<String, String>,
+    expanded_bytes: Cell<usize>,
+    /// Each message, with the first location that caused it.
+    warnings: RefCell<BTreeMap<String, Location>>,
+}
+
+impl Context {
+    pub(super) fn new(variables: BTreeMap<String, String>) -> Self {
+        Self { variables, expanded_bytes: Cell::new(0), warnings: RefCell::default() }
+    }
+
+    pub(super) fn variable(&self, name: &str) -> Option<&str> {
+        self.variables.get(name).map(String::as_str)
+    }
+
+    /// Accounts for `bytes` that are about to be read or copied.
+    pub(super) fn charge(&self, bytes: usize, at: &Location) -> Result<()> {
+        self.expanded_bytes.set(self.expanded_bytes.get() + bytes);
+        if self.expanded_bytes.get() > EXPANDED_BYTES_MAX {
+            return Err(at.error(format!(
+                "the files expand beyond the limit of {} MiB; repeat less through aliases, variables, `extends` \
+                 and `env_file`",
+                EXPANDED_BYTES_MAX >> 20
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn warn(&self, at: &Location, message: impl Into<String>) {
+        self.warnings.borrow_mut().entry(message.into()).or_insert_with(|| at.clone());
+    }
+
+    pub(super) fn into_warnings(self) -> Vec<String> {
+        let mut warnings: Vec<_> = self.warnings.into_inner().into_iter().collect();
+        warnings.sort_by(|left, right| left.1.cmp(&right.1));
+        warnings.into_iter().map(|(message, at)| at.error(message).to_string()).collect()
+    }
+
+    /// Makes a path of the machine absolute.
+    pub(super) fn path(&self, text: &str, at: &Location) -> Result<PathBuf> {
+        if text.is_empty() {
+            return Err(at.error("the path is empty; name a file or a directory"));
+        }
+        let path = match (Path::new(text).strip_prefix("~"), self.variable("HOME")) {
+            (Ok(rest), Some(home)) => at.base.join(home).join(rest),
+            (Ok(_), None) => return Err(at.error(format!("{} needs the variable HOME; set it", quote(text)))),
+            (Err(_), _) => at.base.join(text),
+        };
+        self.charge(path.as_os_str().len(), at)?;
+        Ok(clean_path(&path))
+    }
+
+    pub(super) fn existing_path(&self, text: &str, at: &Location) -> Result<PathBuf> {
+        let path = self.path(text, at)?;
+        path.metadata().map_err(|error| at.error(unreadable(&path, &error)))?;
+        Ok(path)
+    }
+
+    /// Reads the text of `file`, with `\n` as its only line break. `origin` is the line that names the file.
+    pub(super) fn read(&self, file: &Location, origin: &Location) -> Result<String> {
+        let bytes = read_bounded(&file.path).map_err(|error| origin.error(unreadable(&file.path, &error)))?;
+        if bytes.len() > FILE_BYTES_MAX {
+            return Err(
+                file.error(format!("the file exceeds the limit of {} MiB; split it", FILE_BYTES_MAX >> 20))
+            );
+        }
+        self.charge(bytes.len().max(FILE_CHARGE_BYTES_MIN), origin)?;
+
+        let text = decode(&bytes).trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+        let Some((offset, c)) =
+            text.char_indices().find(|&(_, c)| c.is_control() && !matches!(c, '\n' | '\t'))
+        else {
+            return Ok(text);
+        };
+        let at = file.with_line(1 + text[..offset].matches('\n').count());
+        Err(match c {
+            INVALID => at.error("the line is not valid text; save the file as UTF-8"),
+            _ => at.error(format!("the line has the control character {c}; remove it")),
+        })
+    }
+}
+
+fn unreadable(path: &Path, error: &io::Error) -> String {
+    format!("cannot read {}: {error}; check the path", quote_path(path))
+}
+
+fn read_bounded(path: &Path) -> io::Result<Vec<u8>> {
+    // Opening a pipe blocks until it has a writer.
+    if !path.metadata()?.is_file() && path != Path::new("/dev/null") {
+        return Err(io::Error::other("it is not a regular file"));
+    }
+    let mut bytes = Vec::new();
+    std::fs::File::open(path)?.take(FILE_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
+}
+
+/// Decodes UTF-8 or UTF-16, which it detects as section 5.2 of YAML 1.2 does.
+fn decode(bytes: &[u8]) -> String {
+    let unit = match bytes {
+        [0xff, 0xfe, ..] | [_, 0, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] | [0, _, ..] => u16::from_be_bytes,
+        _ => {
+            let mut text = String::new();
+            for chunk in bytes.utf8_chunks() {
+                text.push_str(chunk.valid());
+                text.extend(chunk.invalid().first().map(|_| INVALID));
+            }
+            return text;
+        }
+    };
+    let units = bytes.chunks(2).map(|pair| pair.try_into().map_or(INVALID as u16, unit));
+    char::decode_utf16(units).map(|c| c.unwrap_or(INVALID)).collect()
+}
+
+/// The limit on nested collections, nested variables and chains of `extends`.
+pub(super) const DEPTH_MAX: usize = 64;
+const FILE_BYTES_MAX: usize = 1 << 20;
+const FILE_CHARGE_BYTES_MIN: usize = 1 << 10;
+const EXPANDED_BYTES_MAX: usize = 16 << 20;
+/// Stands for bytes that cannot be decoded. No accepted file contains it.
+const INVALID: char = '\0';

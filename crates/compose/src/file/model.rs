@@ -1,0 +1,133 @@
+//! A Compose file after interpolation and validation. Paths of the machine are absolute.
+
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct File {
+    pub(crate) name: String,
+    pub(crate) directory: PathBuf,
+    /// The enabled services, sorted by name. Their dependencies exist and have no cycle.
+    pub(crate) services: Vec<Service>,
+    pub(crate) settings: Settings,
+    /// Each begins with its location.
+    pub(crate) warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Service {
+    pub(crate) name: String,
+    /// `FILE:LINE`, for messages.
+    pub(crate) location: String,
+    /// With `build` and without `image`, the name that Compose gives the image.
+    pub(crate) image: Option<String>,
+    pub(crate) has_build: bool,
+    pub(crate) replicas: usize,
+    pub(crate) hostname: Option<String>,
+    /// Further DNS names, from `container_name`, `hostname`, `links` and the networks.
+    pub(crate) aliases: Vec<String>,
+    pub(crate) address: Option<Ipv4Addr>,
+    pub(crate) entrypoint: Option<Vec<String>>,
+    pub(crate) command: Option<Vec<String>>,
+    /// `None` removes the image's variable.
+    pub(crate) environment: BTreeMap<String, Option<String>>,
+    pub(crate) working_dir: Option<PathBuf>,
+    /// `USER` or `USER:GROUP`, as names or ids.
+    pub(crate) user: Option<String>,
+    pub(crate) depends_on: BTreeMap<String, Condition>,
+    pub(crate) healthcheck: Healthcheck,
+    /// From `volumes`, `tmpfs`, `configs` and `secrets`.
+    pub(crate) mounts: Vec<Mount>,
+    pub(crate) restart: Restart,
+    pub(crate) stop_signal: Option<u8>,
+    pub(crate) stop_grace_period: Option<Duration>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Condition {
+    Started,
+    Healthy,
+    Completed,
+}
+
+/// A field that is `None` has the image's value, or else Docker's default.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Healthcheck {
+    /// The arguments, with the shell if there is one. Empty if the check is disabled.
+    pub(crate) test: Option<Vec<String>>,
+    pub(crate) interval: Option<Duration>,
+    pub(crate) timeout: Option<Duration>,
+    pub(crate) retries: Option<u32>,
+    pub(crate) start_period: Option<Duration>,
+    pub(crate) start_interval: Option<Duration>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Mount {
+    pub(crate) source: Source,
+    /// Absolute, without `.` and `..`, and not `/`.
+    pub(crate) target: PathBuf,
+    pub(crate) is_read_only: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Source {
+    /// A path of the machine. If it is missing, the mount is an empty directory.
+    Bind(PathBuf),
+    Volume(String),
+    Anonymous,
+    Tmpfs,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Restart {
+    No,
+    OnFailure,
+    Always,
+}
+
+/// The top-level `x-samestep`. Each field has the name of its key.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub(crate) struct Settings {
+    /// Enabled services that run the workload.
+    pub(crate) clients: Option<Vec<String>>,
+    pub(crate) faults: Faults,
+    /// The simulated time with faults in each run, from 1 s to 1 h.
+    pub(crate) duration: Option<Duration>,
+    pub(crate) disk: Disk,
+    pub(crate) ready: Option<Ready>,
+    /// The simulated time for the start, and for the end after the faults. From 1 s to 24 h.
+    pub(crate) timeout: Option<Duration>,
+    /// The name of the history's checker, and its location.
+    pub(crate) checker: Option<(String, String)>,
+    /// Archives or OCI layouts, by the names of their images.
+    pub(crate) images: BTreeMap<String, PathBuf>,
+    /// Existing paths of the machine that services without an image see.
+    pub(crate) share: Vec<PathBuf>,
+    /// Whether power cuts also hit the files of test templates.
+    pub(crate) crash_templates: bool,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Faults {
+    #[default]
+    Datacenter,
+    Swarm,
+    None,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Disk {
+    #[default]
+    Ext4,
+    Posix,
+}
+
+/// The event that starts the faults: `healthy` or `setup_complete`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Ready {
+    Healthy,
+    SetupComplete,
+}

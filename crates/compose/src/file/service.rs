@@ -1,0 +1,159 @@
+//! Converts the keys of a service that do not involve other services.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::context::Context;
+use super::error::{Result, quote};
+use super::mounts::Mounts;
+use super::node::{NODE_BYTES, Node, Value};
+use super::scalars::{check_name, clean_path, split_command};
+use super::{Healthcheck, Restart, Service, dotenv, keys, parse_signal};
+
+/// Returns the service without its dependencies, aliases and address.
+pub(super) fn read(
+    context: &Context,
+    mounts: &Mounts,
+    project: &str,
+    name: &str,
+    node: &Node,
+) -> Result<Service> {
+    keys::SERVICE.check(context, node)?;
+    let has_build = node.get("build").is_some();
+    context.charge(project.len(), &node.at)?;
+    let service = Service {
+        name: check_name(name, &node.at)?,
+        location: node.at.to_string(),
+        image: node
+            .text_of("image")?
+            .map(str::to_owned)
+            .or_else(|| has_build.then(|| format!("{project}-{name}"))),
+        has_build,
+        replicas: replicas(context, node)?,
+        hostname: node.text_of("hostname")?.map(str::to_owned),
+        aliases: Vec::new(),
+        address: None,
+        entrypoint: node.optional("entrypoint", |node| arguments(context, node))?,
+        command: node.optional("command", |node| arguments(context, node))?,
+        environment: dotenv::environment(context, node)?,
+        working_dir: node.optional("working_dir", working_dir)?.flatten(),
+        user: node.text_of("user")?.map(str::to_owned),
+        depends_on: BTreeMap::new(),
+        healthcheck: node.optional("healthcheck", |node| healthcheck(context, node))?.unwrap_or_default(),
+        mounts: mounts.of_service(node)?,
+        restart: restart(context, node)?,
+        stop_signal: node.optional("stop_signal", |node| {
+            parse_signal(node.text()?).ok_or_else(|| node.expected("a signal such as `SIGTERM`"))
+        })?,
+        stop_grace_period: node.optional("stop_grace_period", Node::duration)?,
+    };
+    if service.image.is_none() {
+        // An unset variable must not turn an image into the programs of the machine.
+        if let Some(image) = node.entry("image") {
+            return Err(image.expected("the name of an image"));
+        }
+        if service.entrypoint.iter().chain(&service.command).all(Vec::is_empty) {
+            return Err(node.at.error(format!(
+                "the service {} has nothing to run; add `image`, `build` or `command`",
+                quote(name)
+            )));
+        }
+    }
+    Ok(service)
+}
+
+pub(super) fn replicas(context: &Context, service: &Node) -> Result<usize> {
+    let count = |node: &Node| node.count(NODES_MAX);
+    let mut replicas = service.optional("scale", count)?;
+    if let Some(deploy) = service.get("deploy") {
+        keys::DEPLOY.check(context, deploy)?;
+        if let Some(node) = deploy.get("replicas") {
+            let deployed = count(node)?;
+            if let Some(scale) = replicas.filter(|scale| *scale != deployed) {
+                return Err(node
+                    .at
+                    .error(format!("`replicas` is {deployed}, but `scale` is {scale}; remove one")));
+            }
+            replicas = Some(deployed);
+        }
+    }
+    Ok(replicas.unwrap_or(1) as usize)
+}
+
+fn arguments(context: &Context, node: &Node) -> Result<Vec<String>> {
+    if let Value::List(items) = &node.value {
+        return strings(items);
+    }
+    let text = node.text()?;
+    context.charge(text.split_ascii_whitespace().count() * NODE_BYTES, &node.at)?;
+    split_command(text, &node.at)
+}
+
+fn strings(items: &[Node]) -> Result<Vec<String>> {
+    items.iter().map(|item| item.text().map(str::to_owned)).collect()
+}
+
+fn working_dir(node: &Node) -> Result<Option<PathBuf>> {
+    match node.text()? {
+        "" => Ok(None),
+        text if text.starts_with('/') => Ok(Some(clean_path(Path::new(text)))),
+        _ => Err(node.expected("an absolute path")),
+    }
+}
+
+fn healthcheck(context: &Context, node: &Node) -> Result<Healthcheck> {
+    keys::HEALTHCHECK.check(context, node)?;
+    let test = node.optional("test", health_test)?.flatten();
+    // Docker reads zero as "inherit".
+    let duration = |key| Ok(node.optional(key, Node::duration)?.filter(|duration| !duration.is_zero()));
+    Ok(Healthcheck {
+        test: if node.boolean_of("disable", false)? { Some(Vec::new()) } else { test },
+        interval: duration("interval")?,
+        timeout: duration("timeout")?,
+        retries: node.optional("retries", |node| node.count(u32::MAX))?.filter(|retries| *retries > 0),
+        start_period: duration("start_period")?,
+        start_interval: duration("start_interval")?,
+    })
+}
+
+fn health_test(node: &Node) -> Result<Option<Vec<String>>> {
+    let (has_shell, arguments) = match &node.value {
+        Value::List(items) => {
+            let Some((kind, arguments)) = items.split_first() else { return Ok(None) };
+            match kind.choice(&[("CMD", Some(false)), ("CMD-SHELL", Some(true)), ("NONE", None)])? {
+                Some(has_shell) => (has_shell, strings(arguments)?),
+                None => return Ok(Some(Vec::new())),
+            }
+        }
+        _ => (true, vec![node.text()?.to_owned()]),
+    };
+    if arguments.first().is_none_or(String::is_empty) {
+        return Err(node.at.error("the health check has no command; add one, or write `disable: true`"));
+    }
+    let shell = if has_shell { vec!["/bin/sh".to_owned(), "-c".to_owned()] } else { Vec::new() };
+    Ok(Some([shell, arguments].concat()))
+}
+
+fn restart(context: &Context, service: &Node) -> Result<Restart> {
+    if let Some(policy) = service.get("deploy").and_then(|deploy| deploy.get("restart_policy")) {
+        keys::RESTART_POLICY.check(context, policy)?;
+        return policy.get("condition").map_or(Ok(Restart::Always), |condition| condition.choice(&RESTARTS));
+    }
+    let Some(node) = service.get("restart").filter(|node| !node.is_off()) else { return Ok(Restart::No) };
+    if node.text()?.strip_prefix("on-failure:").is_some_and(|count| count.parse::<u32>().is_ok()) {
+        context.warn(&node.at, "the limit of `on-failure` is ignored: restarts are not counted");
+        return Ok(Restart::OnFailure);
+    }
+    node.choice(&RESTARTS)
+}
+
+/// The limit on the replicas of all enabled services together.
+pub(super) const NODES_MAX: u32 = 256;
+const RESTARTS: [(&str, Restart); 6] = [
+    ("no", Restart::No),
+    ("always", Restart::Always),
+    ("on-failure", Restart::OnFailure),
+    ("unless-stopped", Restart::Always),
+    ("none", Restart::No),
+    ("any", Restart::Always),
+];

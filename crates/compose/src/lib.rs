@@ -1,0 +1,116 @@
+//! Simulates the system that a Compose file describes. [`Project`] is the entry point.
+//!
+#![doc = include_str!("../README.md")]
+#![forbid(unsafe_code)]
+
+// Reads Compose files.
+mod file;
+// Unpacks images.
+mod image;
+// Combines both into containers, once per search.
+mod plan;
+// Runs the containers, once per seed.
+mod run;
+
+use std::error::Error;
+use std::fmt;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use samestep_sim::Test;
+
+use crate::plan::Plan;
+#[doc(hidden)]
+pub use crate::run::inspect::Exec;
+
+/// The services of a Compose file, with their images and test templates.
+#[derive(Clone, Debug)]
+pub struct Project {
+    plan: Arc<Plan>,
+}
+
+/// A Compose file cannot be simulated. The message names the line, if one is at fault, and the next step.
+#[derive(Debug)]
+pub struct LoadError(Box<dyn Error + Send + Sync>);
+
+impl Project {
+    /// Reads a Compose file with the variables of this process, and unpacks the images that are not in the cache yet.
+    /// Warnings and progress go to standard error.
+    ///
+    /// # Errors
+    ///
+    /// If the file is invalid, an image is missing, or this machine cannot run programs on nodes.
+    pub fn load(file: impl AsRef<Path>) -> Result<Self, LoadError> {
+        Self::load_all(&[file.as_ref().to_owned()], &[], &mut |line| {
+            eprintln!("{}", line.replace(char::is_control, " "));
+        })
+    }
+
+    /// Adds the services, the faults and the checks to a test. The test can add clients and checks of its own, and
+    /// replace the [faults](Test::chaos). A test can have only one project.
+    pub fn define(&self, test: &mut Test) {
+        run::define(&self.plan, test);
+    }
+}
+
+// The interface for samestep-cli, which pins this crate's version.
+#[doc(hidden)]
+impl Project {
+    /// Later `files` override earlier ones. No service sees the absolute paths `hidden`, or the default paths of results.
+    pub fn load_all(
+        files: &[PathBuf],
+        hidden: &[PathBuf],
+        print: &mut dyn FnMut(&str),
+    ) -> Result<Self, LoadError> {
+        Plan::load(files, hidden, print).map(|plan| Self { plan: Arc::new(plan) }).map_err(LoadError)
+    }
+
+    pub fn name(&self) -> &str {
+        &self.plan.name
+    }
+
+    /// Lines with the role of each service.
+    pub fn overview(&self) -> Vec<String> {
+        self.plan.overview()
+    }
+
+    /// The checks that the file sets up, as opposed to the assertions of programs.
+    pub fn checks(&self) -> Vec<String> {
+        self.plan.checks()
+    }
+
+    /// The reason why the workload of the runs so far has not tested the system, if there is one.
+    pub fn idle_workload(&self) -> Option<&'static str> {
+        self.plan.idle_workload()
+    }
+
+    /// The commands of templates, each with whether it has run to its end in any run so far.
+    pub fn commands(&self) -> Vec<(String, bool)> {
+        let commands = self.plan.templates.iter().flatten();
+        commands
+            .map(|it| {
+                (
+                    format!("{} in {}", it.name, self.plan.containers[it.container].name),
+                    it.has_ended.get().is_some(),
+                )
+            })
+            .collect()
+    }
+
+    /// Runs a command in the run of a replay line. Returns its exit code.
+    pub fn exec(&self, line: &str, exec: &Exec, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
+        exec.run(&self.plan, line, print)
+    }
+}
+
+impl fmt::Display for LoadError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Error for LoadError {
+    fn source(&self) -> Option<&(dyn Error + 'static)> {
+        self.0.source()
+    }
+}

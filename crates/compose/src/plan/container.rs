@@ -1,0 +1,190 @@
+//! One container: the settings of its service, completed by those of its image.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use samestep_guest::service::Mount;
+
+use super::root::Root;
+use super::{Result, installed};
+use crate::file::{Healthcheck, Service, parse_signal};
+use crate::image::Image;
+
+#[derive(Clone, Debug)]
+pub(crate) struct ContainerPlan {
+    pub(crate) name: String,
+    /// The name that Docker Compose would give it.
+    pub(crate) compose_name: String,
+    pub(crate) address: Ipv4Addr,
+    pub(crate) service: Service,
+    pub(crate) role: Role,
+    /// The program, and its arguments.
+    pub(crate) words: Vec<String>,
+    pub(crate) environment: BTreeMap<String, String>,
+    pub(crate) directory: PathBuf,
+    pub(crate) user: User,
+    pub(crate) stop_signal: Option<u8>,
+    pub(crate) health: Option<Health>,
+    pub(crate) root: Root,
+    /// A remote mount that is not shared is a tmpfs.
+    pub(crate) mounts: Vec<Mount>,
+}
+
+/// Only servers crash and pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Role {
+    Server,
+    /// The run waits for its exit code.
+    Client,
+    /// A client in which the commands of templates run. Its own program need not end.
+    TemplateHost,
+    /// Another service waits until it has ended.
+    Job,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct User {
+    pub(crate) name: String,
+    pub(crate) id: u32,
+    pub(crate) group: Option<u32>,
+}
+
+/// The fields have the meaning of Compose's keys.
+#[derive(Clone, Debug)]
+pub(crate) struct Health {
+    pub(crate) test: Vec<String>,
+    pub(crate) interval: Duration,
+    pub(crate) timeout: Duration,
+    pub(crate) retries: u32,
+    pub(crate) start_period: Duration,
+    pub(crate) start_interval: Duration,
+}
+
+impl ContainerPlan {
+    /// The caller sets the names, the address, the role and the mounts.
+    pub(super) fn new(
+        service: &Service,
+        image: Option<Image>,
+        shares: &[PathBuf],
+        variables: &BTreeMap<String, String>,
+    ) -> Result<Self> {
+        let words = words(service, image.as_ref())?;
+        let health = Health::new(
+            &service.healthcheck,
+            image.as_ref().map_or(&Healthcheck::default(), |it| &it.healthcheck),
+        );
+        let mut root = Root { image, binds: BTreeMap::new() };
+        let mut environment: BTreeMap<_, _> =
+            root.image.iter().flat_map(|it| it.environment.clone()).collect();
+        if root.image.is_none() {
+            let commands = words.iter().chain(health.iter().flat_map(|it| &it.test));
+            let own_path = service.environment.get("PATH").and_then(Option::as_ref);
+            let searched = own_path.or(variables.get("PATH")).map_or("", String::as_str);
+            environment.insert("PATH".to_owned(), installed::bind(&mut root, commands, shares, searched));
+        }
+        for (name, value) in &service.environment {
+            match value {
+                Some(value) => environment.insert(name.clone(), value.clone()),
+                None => environment.remove(name),
+            };
+        }
+        let image = root.image.as_ref();
+        let stop_signal = match (service.stop_signal, image.and_then(|it| it.stop_signal.as_deref())) {
+            (None, Some(name)) => Some(parse_signal(name).ok_or_else(|| {
+                format!("its image has the unknown stop signal {name:?}: set `stop_signal`")
+            })?),
+            (own, _) => own,
+        };
+        Ok(Self {
+            name: String::new(),
+            compose_name: String::new(),
+            address: Ipv4Addr::UNSPECIFIED,
+            service: service.clone(),
+            role: Role::Server,
+            words,
+            environment,
+            directory: service.working_dir.clone().or_else(|| image?.working_dir.clone()).unwrap_or_default(),
+            user: User::new(
+                service.user.as_deref().or_else(|| image?.user.as_deref()).unwrap_or("0"),
+                &root,
+            )?,
+            stop_signal,
+            health,
+            root,
+            mounts: Vec::new(),
+        })
+    }
+
+    /// Whether the two are members of one cluster, as far as the file shows.
+    pub(crate) fn is_sibling_of(&self, other: &Self) -> bool {
+        let stem = |it: &Self| it.name.replace(|letter: char| letter.is_ascii_digit(), "");
+        let has_same_program = self.service.image.is_some()
+            && self.service.image == other.service.image
+            && self.words[0] == other.words[0];
+        self.role == other.role && (has_same_program || stem(self) == stem(other))
+    }
+}
+
+impl Health {
+    fn new(own: &Healthcheck, image: &Healthcheck) -> Option<Self> {
+        // In Docker, zero selects the default too.
+        let time = |field: fn(&Healthcheck) -> Option<Duration>, default| {
+            [own, image]
+                .into_iter()
+                .filter_map(field)
+                .find(|time| !time.is_zero())
+                .unwrap_or(Duration::from_secs(default))
+        };
+        Some(Self {
+            test: own.test.clone().or_else(|| image.test.clone()).filter(|test| !test.is_empty())?,
+            interval: time(|it| it.interval, 30),
+            timeout: time(|it| it.timeout, 30),
+            retries: [own.retries, image.retries].into_iter().flatten().find(|count| *count > 0).unwrap_or(3),
+            start_period: time(|it| it.start_period, 0),
+            start_interval: time(|it| it.start_interval, 5),
+        })
+    }
+}
+
+impl User {
+    /// Parses `USER` or `USER:GROUP`. Without an image, the names are those of the machine.
+    fn new(text: &str, root: &Root) -> Result<Self> {
+        let (user, group) = text.split_once(':').unwrap_or((text, ""));
+        let (name, id) = account(root, "/etc/passwd", if user.is_empty() { "0" } else { user })?;
+        let group = (!group.is_empty()).then(|| account(root, "/etc/group", group)).transpose()?;
+        // Docker gives the group root to an id that the image does not list.
+        let default_group = (name.is_none() && root.image.is_some()).then_some(0);
+        let name = if id == 0 { "root".to_owned() } else { name.unwrap_or_else(|| format!("user{id}")) };
+        Ok(Self { name, id, group: group.map(|(_, id)| id).or(default_group) })
+    }
+}
+
+/// The name and the id for either of them. The name is `None` if the file `list` lacks the id.
+fn account(root: &Root, list: &str, wanted: &str) -> Result<(Option<String>, u32)> {
+    let number = if wanted == "root" { Some(0) } else { wanted.parse().ok() };
+    let path = match root.image {
+        Some(_) => root.on_machine(&root.resolve(Path::new(list))?),
+        None => number.is_none().then(|| list.into()),
+    };
+    let text = path.and_then(|path| fs::read_to_string(path).ok()).unwrap_or_default();
+    let listed = text.lines().find_map(|line| {
+        let mut fields = line.split(':');
+        let name = fields.next()?;
+        let id = fields.nth(1)?.parse().ok()?;
+        (name == wanted || Some(id) == number).then(|| (Some(name.to_owned()), id))
+    });
+    Ok(listed.or(number.map(|id| (None, id))).ok_or_else(|| {
+        format!("{list} has no {wanted:?}: set `user` to a name from there, or to a number")
+    })?)
+}
+
+fn words(service: &Service, image: Option<&Image>) -> Result<Vec<String>> {
+    let image = image.filter(|_| service.entrypoint.is_none());
+    let entrypoint = service.entrypoint.as_ref().or(image.map(|it| &it.entrypoint));
+    let command = service.command.as_ref().or(image.map(|it| &it.command));
+    let words: Vec<String> = entrypoint.into_iter().chain(command).flatten().cloned().collect();
+    if words.is_empty() { Err("it has no program: set `command`".into()) } else { Ok(words) }
+}

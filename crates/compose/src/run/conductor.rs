@@ -1,0 +1,213 @@
+//! The phases of a run: the start, the time with faults, and the final checks.
+
+use std::error::Error;
+use std::future::pending;
+use std::rc::Rc;
+use std::time::Duration;
+
+use samestep_provider_traits::{Providers, TaskProvider, TimeProvider};
+use samestep_sim::{SimContext, setup_complete};
+
+use super::commands::Commands;
+use super::container::Container;
+use super::schedule::Schedule;
+use super::{MOMENT, System, until};
+use crate::file::Ready;
+use crate::plan::Role;
+
+#[derive(Clone)]
+pub(super) struct Conductor {
+    pub(super) system: Rc<System>,
+    pub(super) schedule: Option<Rc<Schedule>>,
+}
+
+impl Conductor {
+    /// Returns when the system is ready.
+    pub(super) async fn set_up(self, context: SimContext) -> Result<(), Box<dyn Error>> {
+        let system = &self.system;
+        context.share_disk();
+        system.conductor.set(context.clone()).expect("no fault may restart the conductor");
+        system.begun.request();
+        for container in system.containers() {
+            drop(context.task().spawn("health check", container.check_first_start()));
+        }
+        self.limit(self.ready(), || format!("the system is not ready: {}", self.obstacle())).await;
+        if let Some(schedule) = &self.schedule {
+            let mut commands = Commands::new(system, schedule);
+            schedule.first.inspect(|index| commands.start(*index));
+            self.wait_for_commands(&commands).await;
+        }
+        context.providers().print_line("the system is ready, and faults begin");
+        system.ready.request();
+        Ok(())
+    }
+
+    /// Runs the workload and the final checks.
+    pub(super) async fn test(self) -> Result<(), Box<dyn Error>> {
+        let system = &self.system;
+        let context = system.conductor();
+        self.warn_of_late_setup().await;
+        let duration = context.chaos_time().unwrap_or_default();
+        let healed = context.time().sleep_until(context.time().now() + duration + MOMENT);
+        if let Some(schedule) = &self.schedule {
+            let mut commands = Commands::new(system, schedule);
+            until(healed, commands.drive()).await;
+            if commands.ends_by_kill() {
+                commands.kill_all().await;
+            }
+            self.wait_for_commands(&commands).await;
+            self.wait_for_services().await;
+            commands.start_last();
+            self.wait_for_commands(&commands).await;
+        } else {
+            self.watch_clients(duration).await;
+            healed.await;
+            self.wait_for_services().await;
+            if self.with_role(Role::Client).next().is_none() {
+                context.sleep(RECOVERY_TIME).await;
+            }
+        }
+        system.finished.request();
+        // A program that fails in its last start must have the time to do so.
+        context.sleep(SETTLE_TIME).await;
+        Ok(())
+    }
+
+    async fn ready(&self) {
+        if self.system.plan.ready() == Ready::SetupComplete {
+            setup_complete().await;
+        }
+        for container in self.system.containers() {
+            if let Some(latch) = self.awaited(&container) {
+                until(container.state().completed.requested(), latch.requested()).await;
+            }
+        }
+        let is_unchecked = |server: Container| server.plan().health.is_none();
+        if self.system.plan.ready() == Ready::Healthy && self.with_role(Role::Server).any(is_unchecked) {
+            self.system.conductor().sleep(SETTLE_TIME).await;
+        }
+    }
+
+    /// The state that a container must reach before faults begin.
+    fn awaited<'a>(&self, container: &'a Container) -> Option<&'a super::Latch> {
+        let (plan, state) = (container.plan(), container.state());
+        match plan.role {
+            Role::Client => None,
+            Role::Job => Some(&state.completed),
+            _ if plan.health.is_some() && self.system.plan.ready() == Ready::Healthy => Some(&state.healthy),
+            _ => Some(&state.started),
+        }
+    }
+
+    /// The reason why the system is not ready.
+    fn obstacle(&self) -> String {
+        let late =
+            self.system.containers().filter(|it| self.awaited(it).is_some_and(|latch| !latch.is_requested()));
+        let describe = |container: Container| {
+            let name = &container.plan().name;
+            match container.plan().role {
+                _ if !container.state().started.is_requested() => {
+                    format!("{name} waits for its `depends_on`")
+                }
+                Role::Job => format!("{name} has not completed"),
+                _ => format!("{name} is not healthy: {}", symptom(&container)),
+            }
+        };
+        let reasons: Vec<String> = late.map(describe).collect();
+        if reasons.is_empty() { NO_SETUP.to_owned() } else { reasons.join("; ") }
+    }
+
+    async fn warn_of_late_setup(&self) {
+        let is_sent = until(async {}, setup_complete()).await.is_some();
+        if !is_sent && self.system.plan.settings.ready.is_none() {
+            let providers = self.system.conductor().providers();
+            drop(self.system.conductor().task().spawn("late setup", async move {
+                setup_complete().await;
+                providers.warn(LATE_SETUP, LATE_SETUP);
+            }));
+        }
+    }
+
+    /// A client that has ended cannot notice the effects of later faults.
+    async fn watch_clients(&self, duration: Duration) {
+        let (context, plan) = (self.system.conductor(), &self.system.plan);
+        context.sleep(duration / 10).await;
+        if self.unfinished_client().is_some() {
+            plan.has_lasting_client.get_or_init(|| ());
+        }
+        context.sleep(duration / 2 - duration / 10).await;
+        if self.unfinished_client().is_none() && plan.needs_lasting_client() {
+            context.providers().warn(EARLY_END, EARLY_END);
+        }
+    }
+
+    fn unfinished_client(&self) -> Option<Container> {
+        self.with_role(Role::Client).find(|client| !client.state().completed.is_requested())
+    }
+
+    /// Waits until the clients have ended, and the servers are healthy again.
+    async fn wait_for_services(&self) {
+        let clients = async {
+            while let Some(client) = self.unfinished_client() {
+                client.state().completed.requested().await;
+            }
+        };
+        let name = || self.unfinished_client().map(|client| client.plan().name.clone()).unwrap_or_default();
+        self.limit(clients, || {
+            format!("the client {} has not ended, although all faults are healed", name())
+        })
+        .await;
+        for server in self.with_role(Role::Server) {
+            let complaint = || {
+                format!(
+                    "{} is not healthy, although all faults are healed: {}",
+                    server.plan().name,
+                    symptom(&server)
+                )
+            };
+            self.limit(server.recovered(), complaint).await;
+        }
+    }
+
+    async fn wait_for_commands(&self, commands: &Commands<'_>) {
+        self.limit(commands.ended(), || {
+            format!("{} has not ended, although no fault acts", commands.oldest())
+        })
+        .await;
+    }
+
+    /// Fails the run if `work` exceeds the project's timeout.
+    async fn limit(&self, work: impl Future<Output = ()>, complaint: impl FnOnce() -> String) {
+        let (context, limit) = (self.system.conductor(), self.system.plan.timeout());
+        if until(context.sleep(limit), work).await.is_none() {
+            context.fail(format!("{} (`x-samestep.timeout` is {limit:?})", complaint()));
+            pending::<()>().await;
+        }
+    }
+
+    fn with_role(&self, role: Role) -> impl Iterator<Item = Container> {
+        self.system.containers().filter(move |container| container.plan().role == role)
+    }
+}
+
+fn symptom(container: &Container) -> String {
+    container
+        .state()
+        .symptom
+        .borrow()
+        .clone()
+        .unwrap_or_else(|| "its health check has no result yet".to_owned())
+}
+
+/// More than the number of steps after the faults, each of which has the project's timeout.
+pub(super) const STEPS_MAX: u32 = 8;
+/// The time for the start of a server that has no health check.
+const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The time in which a system without clients can check itself after the faults.
+const RECOVERY_TIME: Duration = Duration::from_secs(10);
+const NO_SETUP: &str =
+    "no program has called `setup_complete`. If none is meant to, set `x-samestep.ready` to `healthy`";
+const LATE_SETUP: &str =
+    "a program called `setup_complete` after faults had begun: set `x-samestep.ready` to `setup_complete`";
+const EARLY_END: &str = "in some runs, the clients ended in the first half of the faults: let them work for $SAMESTEP_FAULT_SECONDS, \
+    or lower `x-samestep.duration`";

@@ -1,0 +1,177 @@
+//! The life of a container: its start order, its program, its restarts and its exit.
+
+use std::cell::{Cell, RefCell};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::time::Duration;
+
+use samestep_guest::service::Service;
+use samestep_guest::{Program, RunError};
+use samestep_provider_traits::Providers;
+use samestep_sim::SimContext;
+
+use super::{Latch, RESTART_DELAY, System, exit};
+use crate::file::{Condition, Restart};
+use crate::plan::{ContainerPlan, Role};
+
+#[derive(Clone)]
+pub(super) struct Container {
+    pub(super) system: Rc<System>,
+    pub(super) index: usize,
+}
+
+#[derive(Default)]
+pub(super) struct State {
+    pub(super) handle: samestep_guest::Container,
+    /// That of the latest boot.
+    pub(super) context: RefCell<Option<SimContext>>,
+    pub(super) started: Latch,
+    pub(super) healthy: Latch,
+    /// Its program has succeeded, and does not start again.
+    pub(super) completed: Latch,
+    pub(super) is_running: Cell<bool>,
+    /// Number of times that its program has ended or was killed.
+    pub(super) end_count: Cell<u32>,
+    /// The last failure of its health check.
+    pub(super) symptom: RefCell<Option<String>>,
+}
+
+/// Marks a container as running, until its program ends or a crash drops its task.
+struct Running<'a>(&'a State);
+
+impl Container {
+    pub(super) fn plan(&self) -> &ContainerPlan {
+        &self.system.plan.containers[self.index]
+    }
+
+    pub(super) fn state(&self) -> &State {
+        &self.system.states[self.index]
+    }
+
+    /// Runs the container for one boot of its node. An error asks the simulator for a restart.
+    pub(super) async fn boot(self, context: SimContext) -> Result<(), String> {
+        let (plan, state) = (self.plan(), self.state());
+        state.context.replace(Some(context.clone()));
+        self.wait_for_turn().await;
+        while !state.completed.is_requested() {
+            let result = self.run_main(&context).await;
+            if self.system.is_inspected.get() {
+                break;
+            }
+            match (result, plan.role, plan.service.restart) {
+                (result, Role::Server, _) if context.shutdown().is_requested() => {
+                    return self.judge_stop(&context, result);
+                }
+                (Ok(()), Role::Server | Role::TemplateHost, Restart::Always)
+                | (Err(_), Role::Job | Role::TemplateHost, Restart::Always | Restart::OnFailure) => {
+                    context.sleep(RESTART_DELAY).await;
+                }
+                (Ok(()), ..) => state.completed.request(),
+                (Err(error), Role::Server, Restart::Always | Restart::OnFailure) => {
+                    return Err(exit::of_error(&plan.name, &error));
+                }
+                (Err(error), ..) => {
+                    context.fail(exit::of_error(&plan.name, &error));
+                    // A server that returns would get a warning.
+                    return std::future::pending().await;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The first program of the container, with all its settings.
+    pub(super) fn program(&self, words: &[String]) -> Program {
+        let plan = self.plan();
+        let mut mounts = plan.mounts.clone();
+        for tmpfs in
+            mounts.iter_mut().filter(|mount| !mount.is_shared).filter_map(|mount| mount.remote.as_mut())
+        {
+            tmpfs.push(self.state().end_count.get().to_string());
+        }
+        let service = Service {
+            binds: plan.root.binds.clone().into_iter().collect(),
+            mounts,
+            remote_storage: Some(Rc::new(*self.system.conductor().storage())),
+            group: plan.user.group,
+            stop_signal: plan.stop_signal,
+            syncs_changes: false,
+        };
+        let host_name = plan.service.hostname.as_ref().unwrap_or(&plan.name);
+        let mut program = Program::executable(&words[0])
+            .args(&words[1..])
+            .service(service)
+            .host_name(host_name)
+            .env("HOSTNAME", host_name)
+            .env("SAMESTEP_FAULT_SECONDS", self.system.plan.duration().as_secs().to_string())
+            .current_dir(&plan.directory)
+            .user(&plan.user.name, plan.user.id)
+            .compute_limit(COMPUTE_LIMIT)
+            .container(&self.state().handle);
+        if let Some(image) = &plan.root.image {
+            program = program.root(&image.root);
+        }
+        plan.environment.iter().fold(program, |program, (name, value)| program.env(name, value))
+    }
+
+    /// A program that runs beside the first one. If `syncs_changes`, no power cut loses its changes.
+    pub(super) fn command(&self, path: impl Into<PathBuf>, syncs_changes: bool) -> Program {
+        let service = Service { group: self.plan().user.group, syncs_changes, ..Service::default() };
+        Program::executable(path).service(service).compute_limit(COMPUTE_LIMIT)
+    }
+
+    /// As in Docker, the order matters only for the first start.
+    async fn wait_for_turn(&self) {
+        self.system.begun.requested().await;
+        if self.system.plan.starts_when_ready(self.plan()) {
+            self.system.ready.requested().await;
+        }
+        for other in self.system.containers() {
+            match self.plan().service.depends_on.get(&other.plan().service.name) {
+                Some(Condition::Started) if !self.state().started.is_requested() => {
+                    other.state().started.requested().await;
+                    self.system.conductor().sleep(START_TIME).await;
+                }
+                Some(Condition::Healthy) => other.state().healthy.requested().await,
+                Some(Condition::Completed) => other.state().completed.requested().await,
+                _ => {}
+            }
+        }
+    }
+
+    async fn run_main(&self, context: &SimContext) -> Result<(), RunError> {
+        let (plan, state) = (self.plan(), self.state());
+        let mut program = self.program(&plan.words).stop_when(context.shutdown().requested());
+        if let Some(grace) = plan.service.stop_grace_period {
+            program = program.grace(grace);
+        }
+        state.started.request();
+        state.is_running.set(true);
+        let _running = Running(state);
+        program.run(context.providers()).await
+    }
+
+    /// `docker stop` succeeds with any end of the program, so a bad one is only a warning.
+    fn judge_stop(&self, context: &SimContext, result: Result<(), RunError>) -> Result<(), String> {
+        let name = &self.plan().name;
+        match result {
+            Err(error @ (RunError::Exited { .. } | RunError::Signal { .. } | RunError::Killed { .. })) => {
+                let text = format!("after a request to stop, {}", exit::of_error(name, &error));
+                context.providers().warn(&format!("stop of {name}"), &text);
+                Ok(())
+            }
+            result => result.map_err(|error| error.to_string()),
+        }
+    }
+}
+
+impl Drop for Running<'_> {
+    fn drop(&mut self) {
+        self.0.is_running.set(false);
+        self.0.end_count.update(|count| count + 1);
+    }
+}
+
+/// Roughly the time that Docker needs to start the next container.
+const START_TIME: Duration = Duration::from_millis(250);
+const COMPUTE_LIMIT: Duration = Duration::from_secs(60);

@@ -1,0 +1,67 @@
+//! Describes the end of a program in one line. The search groups failures by the words of that line.
+
+use std::os::unix::process::ExitStatusExt;
+use std::process::Output;
+
+use samestep_guest::RunError;
+
+pub(super) fn of_error(subject: &str, error: &RunError) -> String {
+    match error {
+        RunError::Exited { code, errors } => format!("{subject} exited with code {code}{}", reason(errors)),
+        RunError::Signal { signal, errors } => {
+            format!("{subject} was ended by signal {signal}{}", reason(errors))
+        }
+        RunError::Killed { grace, .. } => {
+            format!("{subject} still ran after its `stop_grace_period` of {grace:?}")
+        }
+        other => format!("{subject}: {other}"),
+    }
+}
+
+/// Judges the result of a command.
+pub(super) fn of_command(subject: &str, result: Result<Output, RunError>) -> Result<(), String> {
+    let Output { status, stdout, stderr } = result.map_err(|error| of_error(subject, &error))?;
+    let errors = String::from_utf8_lossy(if stderr.is_empty() { &stdout } else { &stderr }).into_owned();
+    let error = match status.code() {
+        Some(0) => return Ok(()),
+        Some(code) => RunError::Exited { code: code.to_le_bytes()[0], errors },
+        None => RunError::Signal { signal: status.signal().unwrap_or(0), errors },
+    };
+    Err(of_error(subject, &error))
+}
+
+/// A colon and the line of the output that most likely names the cause. Stack traces follow it in most languages.
+fn reason(output: &str) -> String {
+    let lines: Vec<&str> = output.lines().collect();
+    let is_message = |line: &&&str| {
+        line.starts_with(|letter: char| !letter.is_whitespace())
+            && !TRAILERS.iter().any(|it| line.starts_with(it))
+    };
+    let of_rust = lines.windows(2).rfind(|pair| pair[0].contains(" panicked at ")).map(|pair| pair.join(" "));
+    let of_go = lines.iter().rfind(|line| line.starts_with("panic: ") || line.starts_with("fatal error: "));
+    let line = of_rust.or_else(|| of_go.or_else(|| lines.iter().rfind(is_message)).map(ToString::to_string));
+    line.map(|line| ": ".chars().chain(line.chars().take(LETTERS_MAX)).collect()).unwrap_or_default()
+}
+
+const TRAILERS: [&str; 4] = ["note: ", "Node.js v", "}", "exit status "];
+const LETTERS_MAX: usize = 500;
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn the_reason_is_the_message_and_not_the_stack_trace() {
+        let cases = [
+            ("retrying\nTraceback:\n  File a.py\nKeyError: 7\n", ": KeyError: 7"),
+            ("Error: lost\n    at f (a.js:1) {\n  code: 1\n}\n\nNode.js v20.1.0\n", ": Error: lost"),
+            ("panic: lost\n\ngoroutine 1 [running]:\nmain.main()\n\ta.go:1\n", ": panic: lost"),
+            (
+                "thread 'main' panicked at a.rs:1:1:\nlost\nstack backtrace:\n",
+                ": thread 'main' panicked at a.rs:1:1: lost",
+            ),
+            ("", ""),
+        ];
+        for (output, expected) in cases {
+            assert_eq!(super::reason(output), expected);
+        }
+    }
+}
