@@ -131,7 +131,7 @@ impl Search {
             let mut explained = ExplainedRun::new(failures.first(), run.line());
             if index < CAUSES_SHOWN_MAX {
                 explain(&scenario, run, |text, explanation| {
-                    explained.write(text, explanation, output, &directory)
+                    explained.write(text, explanation, output, &directory);
                 });
             }
             (explained, report.causes[&run.cause])
@@ -233,7 +233,7 @@ impl ExplainedRun {
                 self.directory = Some(path);
             }
             Err(error) => {
-                self.text = format!("{text}  cannot write to {}: {error}\n", output.directory.display())
+                self.text = format!("{text}  cannot write to {}: {error}\n", output.directory.display());
             }
         }
     }

@@ -45,6 +45,7 @@ pub(crate) struct RunPlan {
 
 /// The result of a run.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the facts are independent of each other")]
 pub(crate) struct RunReport {
     pub(crate) seed: u64,
     /// Rolling hash of all events, including the end of the world.

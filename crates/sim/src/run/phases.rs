@@ -110,14 +110,7 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
                 core.kernel.choices.redraw(ChoiceFamily::Disk, salt);
             }
         });
-        let ready = setup::run_first(&mut test.members, &test.setups);
-        enter(world.shared.id, |core| {
-            let progress = &mut core.kernel.progress;
-            test.members.iter().for_each(|member| progress.add_member(member.peer.role == Role::Server));
-            if ready.is_some() {
-                progress.begin_setup();
-            }
-        });
+        let ready = prepare_members(world, &mut test);
         let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
@@ -162,6 +155,19 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
         crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
     Outcome { chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
+}
+
+/// Returns the signal that the setup has ended, if the test has one.
+fn prepare_members(world: &SimWorld, test: &mut Test) -> Option<Shutdown> {
+    let ready = setup::run_first(&mut test.members, &test.setups);
+    enter(world.shared.id, |core| {
+        let progress = &mut core.kernel.progress;
+        test.members.iter().for_each(|member| progress.add_member(member.peer.role == Role::Server));
+        if ready.is_some() {
+            progress.begin_setup();
+        }
+    });
+    ready
 }
 
 /// The simulated time after which a run is abandoned, although no phase has exceeded its own limit.

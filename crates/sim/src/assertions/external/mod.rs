@@ -59,7 +59,7 @@ fn apply_object(text: &str) -> Result<(), String> {
             "antithesis_sdk" => {}
             // After an error, such as details that are not JSON, an SDK still sends the assertion.
             "antithesis_error" | "antithesis_warning" => {
-                warn(&key, &format!("an SDK warns: {}", brief(value.get())))
+                warn(&key, &format!("an SDK warns: {}", brief(value.get())));
             }
             link::CHECK => own::apply(parse(value)?)?,
             link::PROGRESS => mark_progress(&parse::<String>(value)?),
