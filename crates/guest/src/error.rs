@@ -87,7 +87,7 @@ pub enum RunError {
     /// The program computed for too long without a system call. Most likely, a loop waits for another thread.
     #[error(
         "the program computed for {limit:?} without a system call, in {caller}; end the loop there, or raise \
-         `Program::compute_limit` (an executable that only counts while another thread is due gets a twentieth of it)"
+         `Program::compute_limit`"
     )]
     Stuck {
         /// Function, file and line that the program was running.

@@ -1,6 +1,6 @@
-"""Usage: cpython.py MODULE [TEST ..]
+"""Usage: cpython.py MODULE
 
-Runs CPython's tests of a module except the named ones, and prints the outcome of each.
+Runs CPython's tests of a module, and prints the outcome of each.
 """
 
 import importlib
@@ -17,7 +17,6 @@ def say(*words):
 
 class Result(unittest.TestResult):
     def startTest(self, test):
-        say(test.id(), "started")
         self.outcome = "ok"
 
     def stopTest(self, test):
@@ -37,18 +36,9 @@ class Result(unittest.TestResult):
         self.outcome = f"skipped {reason!r}"
 
 
-def select(suite):
-    for test in suite:
-        if isinstance(test, unittest.TestSuite):
-            yield from select(test)
-        elif test.id() not in sys.argv[2:]:
-            yield test
-
-
 # As in a plain `python3 -m test`, no test uses an outside network or a large file.
 support.use_resources = []
 support.verbose = 0
 os.chdir("/tmp")
-suite = unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(f"test.test_{sys.argv[1]}"))
-unittest.TestSuite(select(suite)).run(Result())
+unittest.defaultTestLoader.loadTestsFromModule(importlib.import_module(f"test.test_{sys.argv[1]}")).run(Result())
 say("done")

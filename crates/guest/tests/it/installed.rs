@@ -209,15 +209,15 @@ fn a_loop_of_calls_that_never_wait_lets_other_threads_run() {
     }
 }
 
-/// No CPU reaches this count within a tenth of the limit.
+/// No CPU reaches this count, so the limit ends the run.
 #[test]
-fn a_loop_that_counts_while_another_thread_is_due_is_stuck_before_its_count_expires() {
+fn a_loop_that_counts_while_another_thread_is_due_gets_a_warning() {
     const SOURCE: &str = r"
         #include <pthread.h>
         #include <unistd.h>
         static volatile int is_set;
         static void *set(void *unused) { usleep(5000); is_set = 1; return unused; }
-        __attribute__((noinline)) void await_flag(void) { for (long left = 2000000000; left && !is_set; left--); }
+        __attribute__((noinline)) void await_flag(void) { for (long left = 1L << 60; left && !is_set; left--); }
         int main(void) {
             pthread_t thread;
             pthread_create(&thread, 0, set, 0);
@@ -226,13 +226,17 @@ fn a_loop_that_counts_while_another_thread_is_due_is_stuck_before_its_count_expi
             return !is_set;
         }";
     require!(support());
-    let directory = tempfile::tempdir().unwrap();
-    let program = Program::executable(compile(directory.path(), "count", SOURCE, &["-pthread"]));
-    let ended = run(1, program.compute_limit(Duration::from_secs(2))).0;
-    assert!(
-        matches!(&ended, Err(RunError::Stuck { caller, .. }) if caller.contains("await_flag")),
-        "{ended:?}"
-    );
+    child::enter(|| {
+        let directory = tempfile::tempdir().unwrap();
+        let program = Program::executable(compile(directory.path(), "count", SOURCE, &["-pthread"]));
+        let ended = run(1, program.compute_limit(Duration::from_secs(2))).0;
+        assert!(
+            matches!(&ended, Err(RunError::Stuck { caller, .. }) if caller.contains("await_flag")),
+            "{ended:?}"
+        );
+    });
+    let warnings = warnings();
+    assert!(warnings.iter().any(|it| it.contains("counts in a loop")), "{warnings:?}");
 }
 
 /// This is no conformance test, because Linux 6.11 lacks the rule.

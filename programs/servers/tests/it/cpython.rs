@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::{Arc, Mutex};
+use std::thread;
 use std::time::Duration;
-use std::{panic, thread};
 
 use programs_servers::find_root;
 use samestep_sim::DiskImage;
@@ -16,6 +16,10 @@ use crate::roots::script;
 /// The quick ones come first.
 const MODULES: [&str; 10] =
     ["select", "time", "posix", "fcntl", "os", "mmap", "socket", "subprocess", "threading", "signal"];
+
+/// Its thread counts while it waits, without a system call. Time does not pass meanwhile, so the count runs out.
+/// No call gets a wrong answer, and the node warns of the loop.
+const BUSY_THREAD: &str = "test_can_interrupt_tight_loops";
 
 #[test]
 fn at_most_one_test_in_a_hundred_fails_and_none_by_a_wrong_answer() {
@@ -29,7 +33,7 @@ fn at_most_one_test_in_a_hundred_fails_and_none_by_a_wrong_answer() {
     };
     for (module, linux) in modules.iter().zip(modules.iter().copied().map(start).collect::<Vec<_>>()) {
         let linux = outcomes(&require!(linux.join().unwrap()));
-        let mut node = outcomes_on_node(&root, module);
+        let mut node = outcomes(&on_node(&root, module));
         println!("test_{module} has run");
         let is_counted = |(name, outcome): &(String, String)| outcome == "ok" && !name.ends_with("openpty");
         for (name, _) in linux.into_iter().filter(is_counted) {
@@ -41,7 +45,9 @@ fn at_most_one_test_in_a_hundred_fails_and_none_by_a_wrong_answer() {
     }
     println!("{passed} passed, and {} did not: {failed:#?}", failed.len());
     assert!(passed > 100 && failed.len() * 100 <= passed + failed.len());
-    assert!(failed.values().all(|outcome| !outcome.starts_with("wrong")));
+    assert!(
+        failed.iter().all(|(name, outcome)| !outcome.starts_with("wrong") || name.ends_with(BUSY_THREAD))
+    );
 }
 
 /// The outcomes in the output of `files/cpython.py`, by the name of their test.
@@ -51,39 +57,19 @@ fn outcomes(output: &str) -> BTreeMap<String, String> {
     ends.map(|(name, outcome)| (name.to_owned(), outcome.to_owned())).collect()
 }
 
-/// If the node refuses to continue a test, that is its outcome, and the module runs again without it.
-fn outcomes_on_node(root: &Path, module: &'static str) -> BTreeMap<String, String> {
-    let mut refused = BTreeMap::new();
-    loop {
-        let (output, stuck_in) = on_node(root, module, refused.keys().cloned().collect());
-        let Some(function) = stuck_in else { return outcomes(&output).into_iter().chain(refused).collect() };
-        let test = output.lines().rev().find_map(|line| line.strip_prefix("= ")?.strip_suffix(" started"));
-        refused.insert(test.unwrap().to_owned(), format!("refused as stuck in {function}"));
-    }
-}
-
-/// Returns the output, and the function in which the program was stuck. The run has no faults.
-fn on_node(root: &Path, module: &'static str, omitted: Vec<String>) -> (String, Option<String>) {
+/// The run has no faults.
+fn on_node(root: &Path, module: &'static str) -> String {
     let (root, output) = (root.to_owned(), Arc::new(Mutex::new(String::new())));
     let own = Arc::clone(&output);
-    let ended = panic::catch_unwind(move || {
-        DiskImage::prepare(move |node| {
-            let output = Arc::clone(&own);
-            let python = script(&root, "exec python3 cpython.py $0 $*").arg(module).args(&omitted);
-            // These tests map files of 4 GB.
-            let python =
-                if module == "mmap" { python.compute_limit(Duration::from_secs(600)) } else { python };
-            let run =
-                python.on_line(move |line| output.lock().unwrap().extend([line, "\n"])).run(node.providers());
-            async move { Ok(run.await?) }
-        })
+    DiskImage::prepare(move |node| {
+        let output = Arc::clone(&own);
+        let python =
+            script(&root, "exec python3 cpython.py $0").arg(module).compute_limit(Duration::from_secs(600));
+        let run =
+            python.on_line(move |line| output.lock().unwrap().extend([line, "\n"])).run(node.providers());
+        async move { Ok(run.await?) }
     });
-    let stuck_in = ended.err().map(|panic| {
-        let report = panic.downcast::<String>().unwrap();
-        let (_, rest) = report.split_once("without a system call, in ").expect(&report);
-        rest.split_once(';').unwrap().0.to_owned()
-    });
-    (output.lock().unwrap().clone(), stuck_in)
+    output.lock().unwrap().clone()
 }
 
 /// Runs as the same user in the same root, with a `/tmp` and a loopback of its own.

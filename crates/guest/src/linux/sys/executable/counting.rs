@@ -1,7 +1,7 @@
 //! Recognizes a loop that counts while it polls memory.
 //!
-//! Its state never repeats, so there is no reproducible point at which to suspend it. If it ran on, its count would
-//! expire before another thread could answer. The program would then see a timeout that Linux does not cause.
+//! Its state never repeats, so there is no reproducible point at which to suspend it. Its count can expire before
+//! another thread answers, which deserves a warning. It is no failure, because a loop that only burns CPU looks the same.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;

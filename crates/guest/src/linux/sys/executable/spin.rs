@@ -22,6 +22,7 @@ use crate::linux::sys::dispatch;
 use crate::linux::sys::machine::context::{self, Context};
 use crate::linux::sys::machine::memory;
 use crate::linux::sys::registers::NUMBERED;
+use crate::linux::wire::Report;
 
 /// The search for a cycle.
 #[derive(Default)]
@@ -37,7 +38,7 @@ struct Search {
     steps: u32,
     /// The steps so far, if another thread is overdue.
     trace: Option<Vec<Step>>,
-    /// The position at which a counting thread is stuck, so that each run names the same function.
+    /// The position at which a counting thread is reported, so that each run names the same function.
     end: Option<Position>,
 }
 
@@ -122,7 +123,8 @@ pub(super) fn tick(was_stepping: bool) {
 pub(super) fn step() -> bool {
     let Some(mut search) = take_search() else { return true };
     if search.end == Some(context::with(|context| position(context))) {
-        process::end_stuck();
+        process::report(Report::Warning { message: COUNTS.to_owned(), stack: process::stack() });
+        return true;
     }
     if !search.may_find_cycle() {
         continue_search(search);
@@ -277,3 +279,5 @@ const TRACE_WRITES_MAX: usize = 512;
 const STALL_MIN: Duration = Duration::from_millis(1);
 /// The stalls double, up to hours.
 const CYCLES_MAX: u32 = 24;
+const COUNTS: &str = "a thread counts in a loop while another one is due. Nodes cannot preempt such a loop, so a count that \
+    serves as a timeout expires early";
