@@ -264,7 +264,7 @@ fn bytes<'a>(address: u64, length: usize) -> &'a [u8] {
 
 const TICK: Duration = Duration::from_millis(4);
 const PATIENCE_MAX: u32 = 32;
-/// A counting loop is stuck after this part of the limit. Typical counts expire after a few seconds.
+/// A counting loop gets a warning after this part of the limit. Typical counts expire after a few seconds.
 const COUNTING_DIVISOR: u32 = 20;
 /// The offsets of `xmm0` to `xmm15`.
 const VECTORS: std::ops::Range<usize> = 160..416;
