@@ -92,12 +92,12 @@ const LONG_SEARCH: Duration = Duration::from_secs(30);
 const PROFILE_NOTE: &str = "\
 note: the simulator is unoptimized. For faster searches, add these lines to the Cargo.toml of the workspace:
     [profile.dev.package]
-    samestep-sim = { opt-level = 2, debug-assertions = false }
-    xxhash-rust = { opt-level = 2, debug-assertions = false }
+    samestep-sim = { opt-level = 2, codegen-units = 1, debug-assertions = false }
+    xxhash-rust = { opt-level = 2, codegen-units = 1, debug-assertions = false }
     # If the tests use samestep-guest:
-    samestep-guest = { opt-level = 2, debug-assertions = false }
-    samestep-guest-kernel = { opt-level = 2, debug-assertions = false }
-    samestep-guest-sites = { opt-level = 2, debug-assertions = false }";
+    samestep-guest = { opt-level = 2, codegen-units = 1, debug-assertions = false }
+    samestep-guest-kernel = { opt-level = 2, codegen-units = 1, debug-assertions = false }
+    samestep-guest-sites = { opt-level = 2, codegen-units = 1, debug-assertions = false }";
 
 #[cfg(test)]
 mod tests {

@@ -83,7 +83,7 @@ pub(super) fn allocate(bytes: usize, alignment: usize) -> (*mut u8, bool) {
     if range.free != 0 {
         let block = ptr::with_exposed_provenance_mut(range.free);
         // SAFETY: the block is free, and has this size.
-        let next = unsafe { poison::take(block, bytes) };
+        let next = unsafe { poison::take(block, poisoned_bytes(bytes)) };
         range.free = next.unwrap_or_else(|| abort("a heap block was written after it was freed"));
         return (block, false);
     }
@@ -118,8 +118,13 @@ pub(super) unsafe fn free(block: *mut u8) {
     // SAFETY: this is the running thread, and no other runs until the function returns.
     let range = unsafe { &mut (*HEAP).ranges[bytes.trailing_zeros() as usize] };
     // SAFETY: the block is unused, and has this size.
-    unsafe { poison::fill(block, bytes, range.free) };
+    unsafe { poison::fill(block, poisoned_bytes(bytes), range.free) };
     range.free = block.expose_provenance();
+}
+
+/// Poison finds the bugs of programs, so the kernel's own blocks have only their header.
+fn poisoned_bytes(block_bytes: usize) -> usize {
+    if is_shared() { BLOCK_BYTES_MIN } else { block_bytes }
 }
 
 /// Ends the program, as the C library does when it finds its heap corrupt.
