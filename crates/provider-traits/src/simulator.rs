@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use crate::Host;
-pub use crate::storage::inodes::{Contents, Inodes, Owner, User};
+pub use crate::storage::inodes::{Contents, Inodes, Layout, Owner, User};
 
 /// A simulator, as the programs of one node see it. A method with the name of a method of
 /// [`Providers`](crate::Providers) has the same contract.

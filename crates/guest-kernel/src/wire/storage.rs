@@ -3,7 +3,7 @@
 //! Paths begin at the root of the disk, without a slash, and have neither `.` nor `..`. The disk follows no symbolic
 //! link: one inside a path is `ENOTDIR`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
 
@@ -82,6 +82,13 @@ pub enum FileRequest {
     Read {
         offset: Option<u64>,
         length: usize,
+    },
+    /// A read for a page cache. The reply is [`DiskReply::Bytes`], which are fewer only at the end of the file.
+    ReadWindow {
+        offset: u64,
+        length: usize,
+        /// Whether the reply is [`DiskReply::Layout`] instead, if the file has several windows and its holes are known.
+        accepts_layout: bool,
     },
     /// The reply is [`DiskReply::Written`]. No other append comes between the bytes of an append.
     Write {
@@ -170,6 +177,7 @@ pub enum DiskReply {
     Bytes(ByteBuf),
     Written { offset: u64, count: usize },
     Position(u64),
+    Layout { length: u64, windows: BTreeSet<u64> },
     Space { total: u64, available: u64 },
 }
 

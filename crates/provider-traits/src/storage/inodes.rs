@@ -1,5 +1,6 @@
 //! The parts of a simulated disk that a container needs: users, and access without an operation.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
 
@@ -30,6 +31,15 @@ pub enum Contents<'a> {
     File(&'a [u8]),
     /// A symbolic link to this path.
     Symlink(&'a Path),
+}
+
+/// The parts of a file that are not holes.
+#[derive(Clone, Debug)]
+pub struct Layout {
+    /// The length of the file.
+    pub length: u64,
+    /// The offsets of aligned windows. A read of any other window would return zeros.
+    pub windows: BTreeSet<u64>,
 }
 
 /// The owner of a file.

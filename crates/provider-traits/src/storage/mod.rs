@@ -281,6 +281,12 @@ pub trait File: Clone + 'static {
     /// Whether reads and writes bypass the page cache.
     fn is_direct(&self) -> bool;
 
+    /// The layout of a simulated file, for samestep-guest. It is not part of the public interface.
+    #[doc(hidden)]
+    fn simulated_layout(&self, _window_bytes: u64) -> Option<inodes::Layout> {
+        None
+    }
+
     /// Writes all of `buf` at `offset`, with as many writes as needed.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use samestep_provider_traits::simulator::{Contents, Inodes, User};
+use samestep_provider_traits::simulator::{Contents, Inodes, Layout, User};
 use samestep_provider_traits::{
     Alignment, Attributes, BufResult, DirEntry, File, IoBuf, IoBufMut, Metadata, NewEntry, OpenOptions,
     Space, StorageProvider, relative_path,
@@ -326,6 +326,13 @@ impl File for SimFile {
 
     fn is_direct(&self) -> bool {
         self.open.direct.is_some()
+    }
+
+    fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {
+        // The replay lines of earlier versions count a read for each window.
+        enter(self.open.boot_id.world, |core| {
+            if core.programs.is_legacy { None } else { core.disks.layout(self.open.file, window_bytes) }
+        })
     }
 }
 

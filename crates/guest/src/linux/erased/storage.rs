@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 
-use samestep_provider_traits::simulator::{Inodes, User};
+use samestep_provider_traits::simulator::{Inodes, Layout, User};
 use samestep_provider_traits::{
     self as traits, Attributes, BufResult, DirEntry, Metadata, NewEntry, OpenOptions, Slice, Space,
 };
@@ -44,6 +44,7 @@ pub(crate) trait File {
     fn set_len(&self, length: u64) -> BoxFuture<io::Result<()>>;
     fn metadata(&self) -> BoxFuture<io::Result<Metadata>>;
     fn set_attributes(&self, attributes: Attributes) -> BoxFuture<io::Result<()>>;
+    fn simulated_layout(&self, window_bytes: u64) -> Option<Layout>;
 }
 
 impl<T: traits::StorageProvider> Storage for T {
@@ -156,5 +157,9 @@ impl<T: traits::File> File for T {
 
     fn set_attributes(&self, attributes: Attributes) -> BoxFuture<io::Result<()>> {
         Box::pin(self.set_attributes(attributes))
+    }
+
+    fn simulated_layout(&self, window_bytes: u64) -> Option<Layout> {
+        self.simulated_layout(window_bytes)
     }
 }

@@ -9,6 +9,7 @@ use std::rc::Rc;
 use std::task::{Poll, Waker};
 
 use samestep_provider_traits::IoBufMut;
+use samestep_provider_traits::simulator::Layout;
 
 use super::World;
 use super::disk::{attributes, unless_unsupported};
@@ -113,9 +114,16 @@ impl World {
     ) -> io::Result<DiskReply> {
         match request {
             FileRequest::Read { offset, length } => {
-                let bytes = read(&**file, offset.unwrap_or(*position), length).await?;
+                let bytes = read(&**file, offset.unwrap_or(*position), length, OnError::ReturnPart).await?;
                 *position += offset.map_or(bytes.len() as u64, |_| 0);
                 return Ok(DiskReply::Bytes(bytes.into()));
+            }
+            FileRequest::ReadWindow { offset, length, accepts_layout } => {
+                let layout = if accepts_layout { file.simulated_layout(length as u64) } else { None };
+                if let Some(Layout { length, windows }) = layout.filter(|it| it.length > length as u64) {
+                    return Ok(DiskReply::Layout { length, windows });
+                }
+                return Ok(DiskReply::Bytes(read(&**file, offset, length, OnError::Fail).await?.into()));
             }
             FileRequest::Write { offset, appends, syncs, bytes } => {
                 // On Linux, a file that appends does so for writes with an offset, too.
@@ -164,14 +172,21 @@ impl World {
     }
 }
 
+/// The result of a read that meets an error after some bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnError {
+    ReturnPart,
+    Fail,
+}
+
 /// Reads until the end of the file or an error, as Linux does on a local disk. Providers may return less.
-async fn read(file: &dyn File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
+async fn read(file: &dyn File, offset: u64, length: usize, on_error: OnError) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     while bytes.len() < length {
         let (asked, at) = ((length - bytes.len()).min(CALL_BYTES_MAX), offset + bytes.len() as u64);
         let (count, buffer) = file.read_at(Vec::with_capacity(asked).slice_mut(0..asked), at).await;
         let count = match count {
-            Err(error) if bytes.is_empty() => return Err(error),
+            Err(error) if bytes.is_empty() || on_error == OnError::Fail => return Err(error),
             Err(_) | Ok(0) => break,
             Ok(count) => count,
         };

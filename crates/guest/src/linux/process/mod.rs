@@ -20,7 +20,7 @@ use crate::linux::link::Link;
 use crate::linux::wire::{
     BlockedThread, Decision, ExitReason, ProgramId, Reply, Report, Stack, Start, Step, Stream, Turn,
 };
-pub(crate) use dirty::PAGE_BYTES;
+pub(crate) use dirty::{PAGE_BYTES, WINDOW_BYTES};
 pub(crate) use page_cache::{PageCache, PageCaches};
 use parker::{Parker, WakeReason};
 pub(crate) use preemption::{

@@ -3,6 +3,8 @@
 //! Each mapped file has a copy in a memfd, which the program's mappings really map. At the end of each turn, the pages
 //! that the program changed go to the node's disk as writes without a sync. So they survive the end of the process,
 //! and after a power cut the disk's crash model decides which of them it had stored.
+//!
+//! If the disk knows the holes of a file, only the windows that have data and are mapped are read.
 
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,8 +39,13 @@ pub(crate) struct PageCache {
     length: u64,
     /// The open files that are mapped, or are being mapped.
     users: BTreeSet<FileId>,
+    /// The open files through which a call is filling the cache. A file appears once for each call.
+    pinned: Vec<FileId>,
     /// While the file is being read from the disk: the changes that happened since that began.
     loading: Option<Vec<Change>>,
+    /// The windows whose data is only on the disk, by offset. They are holes in `memory`, and no mapping shows them. Once a
+    /// read of one has begun, it has the writes since then.
+    missing: BTreeMap<u64, Option<Vec<Write>>>,
     /// Set by the first shared mapping that can be written.
     writer: Option<Writer>,
 }
@@ -59,6 +66,9 @@ struct Writer {
     protection: Protection,
 }
 
+/// Bytes, with their offset in a window.
+type Write = (usize, Vec<u8>);
+
 #[derive(Debug)]
 enum Change {
     Write(u64, Vec<u8>),
@@ -71,29 +81,24 @@ impl PageCaches {
         self.files.get_mut(&inode)
     }
 
-    /// The cache of a file that is about to be mapped. A new one [must be loaded](PageCache::is_loading).
+    /// The cache of a file that is about to be mapped. A new one [must be loaded](PageCache::is_loading). It stays
+    /// at least until [`PageCache::unpin`].
     pub(crate) fn open(&mut self, inode: u64, user: FileId) -> io::Result<&mut PageCache> {
         let cache = match self.files.entry(inode) {
             Entry::Occupied(cache) => cache.into_mut(),
-            Entry::Vacant(free) => {
-                let memory = memfd_create("page cache", MemfdFlags::CLOEXEC)?.into();
-                free.insert(PageCache {
-                    memory,
-                    length: 0,
-                    users: BTreeSet::new(),
-                    loading: Some(Vec::new()),
-                    writer: None,
-                })
-            }
+            Entry::Vacant(free) => free.insert(PageCache::new()?),
         };
         cache.users.insert(user);
+        cache.pinned.push(user);
         Ok(cache)
     }
 
     /// Notes that an open file is no longer mapped, and drops its cache after the last one.
     pub(crate) fn close(&mut self, user: FileId, files: &mut Files) {
         let inode = files.stat(user).inode;
-        let Some(cache) = self.files.get_mut(&inode) else { return };
+        let Some(cache) = self.files.get_mut(&inode).filter(|cache| !cache.pinned.contains(&user)) else {
+            return;
+        };
         cache.users.remove(&user);
         if cache.users.is_empty() {
             cache.reset_protection();
@@ -141,6 +146,23 @@ impl PageCaches {
 }
 
 impl PageCache {
+    fn new() -> io::Result<Self> {
+        Ok(Self {
+            memory: memfd_create("page cache", MemfdFlags::CLOEXEC)?.into(),
+            length: 0,
+            users: BTreeSet::new(),
+            pinned: Vec::new(),
+            loading: Some(Vec::new()),
+            missing: BTreeMap::new(),
+            writer: None,
+        })
+    }
+
+    pub(crate) fn unpin(&mut self, user: FileId) {
+        let index = self.pinned.iter().position(|pinned| *pinned == user);
+        self.pinned.swap_remove(index.expect("each unpin must follow an open"));
+    }
+
     pub(crate) fn descriptor(&self) -> RawFd {
         self.memory.as_raw_fd()
     }
@@ -154,20 +176,49 @@ impl PageCache {
         if !self.is_loading() {
             return Ok(());
         }
-        for (index, page) in (0..).zip(bytes.chunks(PAGE)).filter(|(_, page)| !is_zero(page)) {
-            self.memory.write_all_at(page, offset + index * PAGE_BYTES)?;
+        self.store_data(offset, bytes)?;
+        if is_last { self.end_loading(offset + bytes.len() as u64, BTreeSet::new()) } else { Ok(()) }
+    }
+
+    /// Takes the length of the file, and the offsets of the windows that have data and were not read.
+    pub(crate) fn end_loading(&mut self, length: u64, missing: BTreeSet<u64>) -> io::Result<()> {
+        let Some(changes) = self.loading.take() else { return Ok(()) };
+        self.missing = missing.into_iter().map(|window| (window, None)).collect();
+        if self.missing.contains_key(&0) {
+            // Another thread may have read the file while it was shorter.
+            self.set_length(0)?;
         }
-        if is_last {
-            self.set_length(offset + bytes.len() as u64)?;
-            for change in self.loading.take().unwrap_or_default() {
-                match change {
-                    Change::Write(offset, bytes) => self.written(offset, &bytes, None)?,
-                    Change::Resize(length) => self.resized(length)?,
-                    Change::Extend(length) => self.extended(length)?,
-                }
-            }
+        self.set_length(length)?;
+        changes.into_iter().try_for_each(|change| match change {
+            Change::Write(offset, bytes) => self.written(offset, &bytes, None),
+            Change::Resize(length) => self.resized(length),
+            Change::Extend(length) => self.extended(length),
+        })
+    }
+
+    /// The offset of a window that the caller must read before it maps this range.
+    pub(crate) fn begin_window(&mut self, range: &Range<u64>) -> Option<u64> {
+        let (window, writes) =
+            self.missing.range_mut(range.start - range.start % WINDOW_BYTES..range.end).next()?;
+        writes.get_or_insert_default();
+        Some(*window)
+    }
+
+    /// Takes the bytes of such a window, unless another thread was faster.
+    pub(crate) fn end_window(&mut self, window: u64, mut bytes: Vec<u8>) -> io::Result<()> {
+        let Some(writes) = self.missing.remove(&window) else { return Ok(()) };
+        bytes.resize(index(WINDOW_BYTES), 0);
+        for (start, written) in writes.expect("the read of a window must have begun") {
+            bytes[start..][..written.len()].copy_from_slice(&written);
         }
-        Ok(())
+        bytes.truncate(index(self.length - window));
+        self.store_data(window, &bytes)
+    }
+
+    /// Stores the pages that are not all zeros.
+    fn store_data(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
+        let mut pages = (offset..).step_by(PAGE).zip(bytes.chunks(PAGE)).filter(|(_, page)| !is_zero(page));
+        pages.try_for_each(|(offset, page)| self.store(offset, page, false))
     }
 
     /// Begins to write changes of the memory back, through this open file.
@@ -201,12 +252,30 @@ impl PageCache {
             changes.push(Change::Write(offset, bytes.to_vec()));
             return Ok(());
         }
-        self.memory.write_all_at(bytes, offset)?;
-        let is_overtaken = self.version() != version;
-        let end = offset + bytes.len() as u64;
-        if !bytes.is_empty() {
-            self.length = self.length.max(end);
+        let (mut offset, mut rest) = (offset, bytes);
+        while !rest.is_empty() {
+            let within = offset % WINDOW_BYTES;
+            let part = &rest[..rest.len().min(index(WINDOW_BYTES - within))];
+            let end = offset + part.len() as u64;
+            if let Some(writes) = self.missing.get_mut(&(offset - within)) {
+                if let Some(writes) = writes {
+                    writes.push((index(within), part.to_vec()));
+                }
+                self.extended(end)?;
+            } else {
+                self.store(offset, part, self.version() != version)?;
+            }
+            offset = end;
+            rest = &rest[part.len()..];
         }
+        Ok(())
+    }
+
+    /// Puts bytes of the disk into the memory.
+    fn store(&mut self, offset: u64, bytes: &[u8], is_overtaken: bool) -> io::Result<()> {
+        self.memory.write_all_at(bytes, offset)?;
+        let end = offset + bytes.len() as u64;
+        self.length = self.length.max(end);
         let Some(writer) = &mut self.writer else { return Ok(()) };
         if is_overtaken {
             writer.protection.mark_dirty(&(offset..end));
@@ -246,6 +315,11 @@ impl PageCache {
         if let Some(changes) = &mut self.loading {
             changes.push(Change::Resize(length));
             return Ok(());
+        }
+        self.missing.split_off(&length);
+        let within = length % WINDOW_BYTES;
+        if let Some(Some(writes)) = self.missing.get_mut(&(length - within)) {
+            writes.push((index(within), vec![0; index(WINDOW_BYTES - within)]));
         }
         if let Some(writer) = &mut self.writer {
             writer.clean.split_off(&length);
@@ -343,3 +417,27 @@ const PAGE: usize = 4096;
 const READ_BYTES: u64 = 16 * PAGE_BYTES;
 /// Up to this length, comparing a file is cheaper than the page faults of write protection.
 const COMPARED_BYTES_MAX: u64 = READ_BYTES;
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt;
+
+    use super::{PageCache, WINDOW_BYTES};
+
+    #[test]
+    fn changes_during_the_read_of_a_window_are_kept() {
+        let window = WINDOW_BYTES;
+        let mut cache = PageCache::new().unwrap();
+        cache.end_loading(4 * window, [0, window, 3 * window].into()).unwrap();
+        assert_eq!(cache.begin_window(&(window + 1..4 * window)), Some(window));
+        cache.written(window - 1, b"ab", None).unwrap();
+        cache.resized(window + 2).unwrap();
+        cache.written(window + 3, b"c", None).unwrap();
+        cache.end_window(window, b"123456".to_vec()).unwrap();
+        cache.end_window(window, b"slower".to_vec()).unwrap();
+        let mut bytes = [9; 6];
+        assert_eq!(cache.memory.read_at(&mut bytes, window).unwrap(), 4);
+        assert_eq!(bytes[..4], *b"b2\0c");
+        assert_eq!(cache.begin_window(&(window..4 * window)), None);
+    }
+}

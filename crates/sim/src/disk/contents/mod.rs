@@ -282,6 +282,19 @@ impl Contents {
         })
     }
 
+    /// The offsets of the aligned windows that may have data or an unreadable sector.
+    pub(super) fn used_windows(&self, window_bytes: u64) -> BTreeSet<u64> {
+        let sector_bytes = self.sector_bytes as u64;
+        assert!(
+            window_bytes.is_multiple_of(CHUNK_BYTES.max(sector_bytes)),
+            "a window must split no chunk or sector"
+        );
+        let file = 0..self.len;
+        let sectors = self.cached.keys().chain(&self.bad).map(|sector| sector * sector_bytes);
+        let offsets = self.media.chunks_in(&file).map(|chunk| chunk * CHUNK_BYTES).chain(sectors);
+        offsets.filter(|offset| file.contains(offset)).map(|offset| offset - offset % window_bytes).collect()
+    }
+
     /// Whether a read of the range would need an unreadable sector.
     pub(super) fn is_bad(&self, range: Range<u64>) -> bool {
         let size = self.sector_bytes as u64;

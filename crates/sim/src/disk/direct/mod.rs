@@ -7,11 +7,11 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
 
-use samestep_provider_traits::simulator::{Contents, User};
+use samestep_provider_traits::simulator::{Contents, Layout, User};
 use samestep_provider_traits::{Attributes, DirEntry, FileKind, Metadata};
 
 use super::tree::Tree;
-use super::{Disks, is_gone};
+use super::{Disks, FileId, is_gone};
 use crate::kernel::NodeId;
 
 /// An index into the users of a disk.
@@ -47,6 +47,14 @@ impl Disks {
                 found == bytes
             })
         })
+    }
+
+    /// `None` if the file's node has gone down.
+    pub(crate) fn layout(&mut self, file: FileId, window_bytes: u64) -> Option<Layout> {
+        let disk = &mut self.nodes[file.node.0 as usize];
+        let inode = disk.handle_mut(file)?.inode;
+        let contents = &disk.tree.file(inode).contents;
+        Some(Layout { length: contents.len(), windows: contents.used_windows(window_bytes) })
     }
 
     pub(crate) fn was_preloaded(&self, node: NodeId, path: &Path) -> bool {

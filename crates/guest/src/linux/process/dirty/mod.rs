@@ -117,8 +117,8 @@ impl Protection {
 }
 
 pub(crate) const PAGE_BYTES: u64 = 4096;
-/// Files are protected in aligned parts of this size, so that holes need no page tables.
-pub(super) const WINDOW_BYTES: u64 = 1 << 20;
+/// Files are read and protected in aligned parts of this size, so that holes need no page tables.
+pub(crate) const WINDOW_BYTES: u64 = 1 << 20;
 /// Each protector takes two descriptors of the machine.
 const PROCESSES_MAX: usize = 16;
 

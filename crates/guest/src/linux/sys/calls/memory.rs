@@ -6,10 +6,10 @@ use std::os::fd::AsRawFd;
 use memmap2::Mmap;
 
 use super::arguments::{Fd, Flags, Ptr};
+use super::fs::mapped::with_loaded;
 use super::fs::path::Resolved;
 use super::fs::{contents, root};
 use super::unsupported;
-use super::waiting::holding;
 use crate::linux::kernel::{Contents, Device, FileId, Kernel, Mapping, Source};
 use crate::linux::patch::random::{RandomSites, UD1};
 use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kernel, with_page_caches};
@@ -65,16 +65,18 @@ pub(super) fn mmap(
         Contents::Disk(_) | Contents::Memory(_) if !named.can_read() => Err(libc::EACCES),
         Contents::Memory(_) if changes_file && !named.can_write() => Err(libc::EACCES),
         Contents::Memory(ref memory) => map_file(memory.file.as_raw_fd(), None, None),
-        Contents::Disk(handle) => holding(file, || {
+        Contents::Disk(_) => {
             let writer = changes_file.then(|| writer(file, "mmap")).transpose()?;
-            let mapped = contents::load(file, handle).and_then(|cache| map_file(cache, None, Some(file)));
-            with_page_caches(|caches, kernel| match (mapped, writer) {
-                (Ok(_), Some(handle)) => make_writable(caches, kernel, file, handle),
-                (Err(_), _) if !kernel.is_mapped(file) => caches.close(file, &mut kernel.node.files),
-                _ => {}
-            });
-            mapped
-        }),
+            // The scan for random instructions needs the headers of a library.
+            let needed = if protection.has(libc::PROT_EXEC) { 0..u64::MAX } else { pages(offset, length) };
+            with_loaded(file, &needed, |cache| {
+                let start = map_file(cache, None, Some(file))?;
+                if let Some(handle) = writer {
+                    with_page_caches(|caches, kernel| make_writable(caches, kernel, file, handle));
+                }
+                Ok(start)
+            })
+        }
         _ => Err(libc::ENODEV),
     }
 }
@@ -93,7 +95,22 @@ pub(super) fn mremap(
     flags: Flags,
     target: Ptr<u8>,
 ) -> Result<u64, Errno> {
-    let (mapping, old) = (mappings(address, 1).pop(), pages(address.address(), length));
+    let call = || remap(address, length, new_length, flags, target);
+    match mappings(address, 1).pop() {
+        Some(old) => with_loaded(old.file, &pages(old.offset_at(address.address()), new_length), |_| call()),
+        None => call(),
+    }
+}
+
+fn remap(
+    address: Ptr<u8>,
+    length: u64,
+    new_length: u64,
+    flags: Flags,
+    target: Ptr<u8>,
+) -> Result<u64, Errno> {
+    let mapping = mappings(address, 1).pop();
+    let old = pages(address.address(), length);
     with_page_caches(|caches, kernel| {
         caches.note_new_mappings(kernel);
         // Linux refuses a range of which only a part is registered for write protection.

@@ -1,6 +1,5 @@
 //! The bytes, the position and the length of files that were opened by a path.
 
-use std::os::fd::RawFd;
 use std::os::unix::fs::FileExt;
 
 use super::path::Resolved;
@@ -193,25 +192,6 @@ pub(super) fn allocate(file: FileId, length: u64) -> Result<(), Errno> {
     with_cache(&named, |cache| cache.extended(length)).map(drop)
 }
 
-/// Fills the page cache of a file that is about to be mapped, and returns the machine's descriptor for it.
-pub(crate) fn load(file: FileId, handle: Handle) -> Result<RawFd, Errno> {
-    let (inode, mut offset, mut bytes) = (with_files(|files| files.stat(file)).inode, 0, None::<Vec<u8>>);
-    loop {
-        let loaded = with_page_caches(|caches, _| {
-            let cache = caches.open(inode, file)?;
-            if let Some(bytes) = &bytes {
-                cache.load(offset, bytes, bytes.len() < LOAD_BYTES)?;
-                offset += bytes.len() as u64;
-            }
-            Ok((!cache.is_loading()).then(|| cache.descriptor()))
-        });
-        if let Some(descriptor) = loaded.map_err(errno)? {
-            return Ok(descriptor);
-        }
-        bytes = Some(read_disk(handle, Some(offset), LOAD_BYTES)?);
-    }
-}
-
 /// The state of an open file, for use while other threads run. `EINVAL` if it was not opened by a path.
 pub(crate) fn snapshot(file: FileId) -> Result<NamedFile, Errno> {
     with_files(|files| files.named(file).cloned())
@@ -262,4 +242,3 @@ fn check_alignment(file: &NamedFile, buffers: &[IoVec], offset: Option<u64>) -> 
 }
 
 pub(super) const SECTOR_BYTES: u64 = 512;
-const LOAD_BYTES: usize = 1 << 20;

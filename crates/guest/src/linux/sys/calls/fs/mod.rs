@@ -8,6 +8,7 @@ pub(super) mod capture;
 pub(super) mod contents;
 pub(super) mod entries;
 pub(super) mod locks;
+pub(super) mod mapped;
 pub(super) mod open;
 pub(super) mod path;
 pub(super) mod root;
