@@ -17,6 +17,7 @@ use crate::op::{FileName, Op};
 use crate::read::segment_index::SegmentIndex;
 use crate::read::span::Sealed;
 use crate::recovery::Newest;
+use crate::recovery::cases::{HeaderDecision, HeaderFacts};
 use crate::recovery::report::{OpenOutcome, RecoveryReport, TailFound};
 use crate::recovery::tail::{Recovered, Stop, Tail, proves_activation, recover};
 
@@ -31,30 +32,11 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
     let mut removals = take_pruned(&mut opening);
     let meta_is_whole = is_meta_whole(&opening);
     let Some((newest, found)) = opening.newest.take() else {
-        if let Some(meta) = opening.meta.best {
-            return Err(Damage::new(meta.highest, DamageKind::Missing).into());
-        }
-        if !opening.options.creates() {
-            return Err(OpenError::NotFound);
-        }
-        let mut report = report(&opening, OpenOutcome::Created, TailFound::Empty);
-        report.discarded_segment = discard;
-        report.is_meta_rebuilt = false;
-        return Ok((fresh(opening.options, log_id, discard, meta_is_whole), report));
+        return create(opening, log_id, discard);
     };
     let headers = check_segments(&opening, newest)?;
     let header = headers.last().expect("the newest segment must have a header");
-    let recorded = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);
-    let (recovered, bytes) = match found {
-        Newest::Closed(recovered) => (Ok(recovered), Vec::new()),
-        Newest::SegmentBytes(SegmentBytes { bytes, nonzero_end }) => {
-            (recover(&bytes, nonzero_end, header, recorded, opening.options.tail), bytes)
-        }
-    };
-    let recovered = recovered.map_err(|stop| match stop {
-        Stop::Corrupt(corruption) => OpenError::Corrupt(corruption),
-        Stop::Ambiguous { offset, bytes } => OpenError::AmbiguousTail { segment: newest, offset, bytes },
-    })?;
+    let (recovered, bytes) = recover_newest(&opening, header, found)?;
     let live_first = live_first(&opening, &headers, &recovered, newest)?;
     let mut sealed = sealed_segments(&headers);
     // If `wal.meta` names the newest segment, that segment's header is never written again.
@@ -100,6 +82,45 @@ pub(super) fn decide(mut opening: Opening) -> Result<(Log, RecoveryReport), Open
         meta_durable: opening.meta.best.filter(|_| !meta_is_stale).map(|meta| meta.durable),
     };
     Ok((Log::new(opening.options, start), report))
+}
+
+/// Starts a new log in a directory without segments, unless `wal.meta` shows that it had some.
+fn create(
+    opening: Opening,
+    log_id: LogId,
+    discard: Option<SegmentId>,
+) -> Result<(Log, RecoveryReport), OpenError> {
+    if let Some(meta) = opening.meta.best {
+        return Err(Damage::new(meta.highest, DamageKind::Missing).into());
+    }
+    if !opening.options.creates() {
+        return Err(OpenError::NotFound);
+    }
+    let mut report = report(&opening, OpenOutcome::Created, TailFound::Empty);
+    report.discarded_segment = discard;
+    report.is_meta_rebuilt = false;
+    let meta_is_whole = is_meta_whole(&opening);
+    Ok((fresh(opening.options, log_id, discard, meta_is_whole), report))
+}
+
+/// The contents of the newest segment, and its bytes unless the log was closed.
+fn recover_newest(
+    opening: &Opening,
+    header: &SegmentHeader,
+    found: Newest,
+) -> Result<(Recovered, Vec<u8>), OpenError> {
+    let SegmentBytes { bytes, nonzero_end } = match found {
+        Newest::Closed(recovered) => return Ok((recovered, Vec::new())),
+        Newest::SegmentBytes(segment) => segment,
+    };
+    let recorded = opening.meta.best.map_or(Lsn::default(), |meta| meta.durable);
+    match recover(&bytes, nonzero_end, header, recorded, opening.options.tail) {
+        Ok(recovered) => Ok((recovered, bytes)),
+        Err(Stop::Corrupt(corruption)) => Err(OpenError::Corrupt(corruption)),
+        Err(Stop::Ambiguous { offset, bytes }) => {
+            Err(OpenError::AmbiguousTail { segment: header.id, offset, bytes })
+        }
+    }
 }
 
 /// The log's identity: from the options, or else from `wal.meta`, or else from the first valid segment header.
@@ -150,19 +171,15 @@ fn check_holds_nothing(opening: &Opening) -> Result<(), OpenError> {
 fn take_leftover(opening: &mut Opening, log_id: LogId) -> Result<Option<SegmentId>, OpenError> {
     let Some((id, SegmentBytes { bytes, nonzero_end })) = opening.leftover.take() else { return Ok(None) };
     let found = opening.found.remove(&id).expect("the leftover segment's header must be read first");
-    let corruption = || OpenError::from(Damage::new(id, DamageKind::SegmentHeader));
-    if is_named(opening, id) {
-        return Err(corruption());
+    let facts = HeaderFacts {
+        is_named: is_named(opening, id),
+        has_later_frame: proves_activation(&bytes, nonzero_end, &FrameKey::new(log_id, id)),
+        has_flip_without_meta: !opening.meta.intact && is_one_bit_from_valid(&found.block),
+    };
+    match facts.decide() {
+        HeaderDecision::Discard => Ok(Some(id)),
+        HeaderDecision::Corrupt => Err(Damage::new(id, DamageKind::SegmentHeader).into()),
     }
-    if proves_activation(&bytes, nonzero_end, &FrameKey::new(log_id, id)) {
-        return Err(corruption());
-    }
-    // No record in a segment is acknowledged before an intact `wal.meta` names the segment. Without an intact
-    // `wal.meta`, a header that is valid except for one bit was certainly in use.
-    if !opening.meta.intact && is_one_bit_from_valid(&found.block) {
-        return Err(corruption());
-    }
-    Ok(Some(id))
 }
 
 /// Drops the segments that are pruned according to `wal.meta`, and returns their files for removal.

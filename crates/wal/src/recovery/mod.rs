@@ -2,7 +2,7 @@
 //! use.
 //!
 //! Nothing in the log is written before all decisions are taken. The resulting writes are the core's first
-//! operations.
+//! operations. `cases` has the tables that tell the trace of a crash from corruption.
 //!
 //! After a failed sync, the page cache shows data that is on no medium. Recovery relies only on the following:
 //!
@@ -38,6 +38,7 @@ use crate::recovery::end_search::EndSearch;
 use crate::recovery::report::RecoveryReport;
 use crate::recovery::tail::Recovered;
 
+mod cases;
 mod closed;
 mod decide;
 mod end_search;

@@ -3,7 +3,7 @@
 //! It never writes. Two positions decide: the end of the valid frames, and the end of the bytes that are *proven* to
 //! have been durable. The proof is a later frame, the segment's header or `wal.meta`. If the proven end is after the
 //! valid end, the log is corrupt and nothing may be dropped. If the valid end is after the proven end, that is the
-//! normal trace of a crash.
+//! normal trace of a crash. This module gathers the facts, and `cases` has the decisions.
 
 use std::collections::BTreeMap;
 
@@ -16,6 +16,8 @@ use crate::format::{BLOCK_END, SECTOR_BYTES, SegmentHeader, is_zero, to_u64, to_
 use crate::id::Lsn;
 use crate::options::TailModel;
 use crate::read::segment_index::{SegmentIndex, SnapshotMark, StateRecord};
+pub(crate) use crate::recovery::cases::Tail;
+use crate::recovery::cases::{SectorFacts, TailDecision, TailFacts};
 
 /// Reads the whole newest segment. Returns its end, the part that is proven durable, and its content.
 ///
@@ -32,18 +34,18 @@ pub(crate) fn recover(
     let recorded = recorded.get().saturating_sub(header.base_lsn.get());
     let proven =
         front.recorded.max(recorded).max(header.head_end).max(look_ahead(bytes, nonzero_end, &front, &key));
-    if proven > front.end {
-        let mut corruption = front.corruption(header);
-        corruption.proven_end = Some(proven);
-        return Err(Stop::Corrupt(corruption));
-    }
+    let facts = tail_facts(bytes, nonzero_end, &front, &key, proven, model);
     let nonzero_end = to_u64(nonzero_end);
-    let tail = classify(bytes, &front, &key, nonzero_end, model).map_err(|kind| match kind {
-        Refusal::BitFlip => Stop::Corrupt(front.corruption(header)),
-        Refusal::Ambiguous => {
-            Stop::Ambiguous { offset: front.end, bytes: nonzero_end.saturating_sub(front.end) }
+    let tail = match facts.decide() {
+        TailDecision::End(tail) => tail,
+        TailDecision::Corrupt => {
+            let proven_end = facts.is_proven.then_some(proven);
+            return Err(Stop::Corrupt(Damage { proven_end, ..front.corruption(header) }));
         }
-    })?;
+        TailDecision::Ambiguous => {
+            return Err(Stop::Ambiguous { offset: front.end, bytes: nonzero_end.saturating_sub(front.end) });
+        }
+    };
     let mut recovered = Recovered::new(header, &front, proven, tail, nonzero_end);
     recovered.read_contents(bytes, header).map_err(Stop::Corrupt)?;
     Ok(recovered)
@@ -171,19 +173,6 @@ impl Recovered {
     }
 }
 
-/// The bytes after the last complete batch.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Tail {
-    /// Only zeros: no write was in progress there.
-    Zero,
-    /// A single set bit in zeros.
-    StrayBit,
-    /// A write that a crash interrupted.
-    Torn,
-    /// Either a write that a crash interrupted, or a complete write that was corrupted later.
-    Unexplained,
-}
-
 /// The result of the first pass, from the front.
 struct ForwardScan {
     /// End of the last complete batch.
@@ -281,42 +270,39 @@ fn payload_of<'a>(bytes: &'a [u8], offset: u64, header: &FrameHeader) -> Option<
     bytes.get(start..)?.get(..to_usize(u64::from(header.payload_bytes)))
 }
 
-enum Refusal {
-    /// The last record was complete, and one of its bits has flipped since.
-    BitFlip,
-    /// A single flipped bit would explain the defect, but a sector of the record holds only zeros.
-    Ambiguous,
-}
-
-/// Classifies the unproven bytes after the last complete batch.
-///
-/// After a crash they can have any content, so they are dropped unless a single bit has flipped. A missing sector can
-/// look like a flipped bit, if only one bit in it should be set. So if the rest of the sector is zero, the sector may
-/// be missing.
-fn classify(
+fn tail_facts(
     bytes: &[u8],
+    nonzero_end: usize,
     front: &ForwardScan,
     key: &FrameKey,
-    nonzero_end: u64,
+    proven: u64,
     model: TailModel,
-) -> Result<Tail, Refusal> {
+) -> TailFacts {
+    let is_proven = proven > front.end;
+    // Unless this is empty, its last byte is not zero.
+    let rest = bytes.get(to_usize(front.defect_at)..nonzero_end).unwrap_or_default();
+    let has_two_bits =
+        rest.split_last().is_some_and(|(last, before)| !last.is_power_of_two() || !is_zero(before));
+    // The search for a flipped bit is slow, so it runs only if a case depends on it.
+    let examines_sectors = model != TailModel::Evidence && has_two_bits && !is_proven;
+    TailFacts {
+        is_proven,
+        has_open_batch: front.end != front.defect_at,
+        has_one_bit: !rest.is_empty(),
+        has_two_bits,
+        sectors: examines_sectors.then(|| sector_facts(bytes, front, key)),
+    }
+}
+
+fn sector_facts(bytes: &[u8], front: &ForwardScan, key: &FrameKey) -> SectorFacts {
     let at = front.defect_at;
-    if nonzero_end <= at {
-        return Ok(if front.end == at { Tail::Zero } else { Tail::Torn });
-    }
-    let last = to_usize(nonzero_end) - 1;
-    if bytes[last].is_power_of_two() && is_zero(&bytes[to_usize(at)..last]) {
-        return Ok(if front.end == at { Tail::StrayBit } else { Tail::Torn });
-    }
-    if model == TailModel::Evidence {
-        return Ok(Tail::Torn);
-    }
     let (start, end, flipped) = match &front.defect {
         Defect::Header => {
             let end = (at + to_u64(FRAME_HEADER_BYTES)).min(to_u64(bytes.len()));
             (at, end, flip_in_header(bytes, at, front.defect_chain, key).map(|byte| at + byte))
         }
-        Defect::Chain => return Ok(Tail::Unexplained),
+        // No checksum has failed, so neither a flip nor a missing sector explains it.
+        Defect::Chain => return SectorFacts::default(),
         Defect::Payload(header) => {
             let start = at + to_u64(FRAME_HEADER_BYTES);
             let payload = &bytes[to_usize(start)..][..to_usize(u64::from(header.payload_bytes))];
@@ -324,12 +310,10 @@ fn classify(
             (start, start + to_u64(payload.len()), byte.map(|byte| start + byte))
         }
     };
-    match (has_zero_sector(bytes, start, end), flipped) {
-        (_, Some(byte)) if is_missing(bytes, at, end, byte) => Ok(Tail::Unexplained),
-        (true, Some(_)) => Err(Refusal::Ambiguous),
-        (false, Some(_)) => Err(Refusal::BitFlip),
-        (true, None) => Ok(Tail::Torn),
-        (false, None) => Ok(Tail::Unexplained),
+    SectorFacts {
+        has_flip: flipped.is_some(),
+        is_flip_in_zeros: flipped.is_some_and(|byte| is_missing(bytes, at, end, byte)),
+        has_zero_sector: has_zero_sector(bytes, start, end),
     }
 }
 
