@@ -70,6 +70,8 @@ impl Node {
     ) -> Result<(StoreThread, Self), Error> {
         Error::check_range("the length of the cluster's secret", secret.len() as u64, 16, 4096)?;
         Error::check_range("the number of founders", founders.len() as u64, 0, MEMBERS_MAX)?;
+
+        // Recover the store and the Raft log, and check that they belong together.
         let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer)
             .await
             .map_err(|error| raft_log::advise(&directory.join("events"), error))?;
@@ -86,15 +88,24 @@ impl Node {
         let backlog =
             store.call(move |store| store.set_digests(&digests).map(|()| store.state())).await?.into();
         let image = progress.applied.map(|_| Image { progress: progress.clone(), backlog });
+
+        // The state machine announces each durable snapshot, and the Raft log purges no entry beyond it.
         let (durable, covered) = watch::channel(progress.applied.map(|id| id.index));
-        let ((applied, outcomes), (stop, stops)) = (mpsc::unbounded_channel(), mpsc::channel(1));
+        // The state machine returns the outcomes of proposals to the proposer, which answers the callers.
+        let (applied, outcomes) = mpsc::unbounded_channel();
+        // A connection passes a fatal error to `supervise`, which stops the node.
+        let (stop, stops) = mpsc::channel(1);
+        // The state machine and the network ask `supervise` for a snapshot.
         let (snapshot_wanted, snapshot_requests) = watch::channel(());
+        // The guard publishes the peers from which corrupt records can be repaired.
+        let (voters_seen, peers) = watch::channel(Members::new());
+
+        // Start openraft with its network, state machine and log.
         let is_empty = guard.clone();
         let is_empty = Arc::new(move || is_empty.eligibility() == Eligibility::New);
         let authenticator =
             Authenticator { id, log: log_id, is_empty, transport, secret, store: store.clone(), stop };
         let followers = Followers::default();
-        let (voters_seen, peers) = watch::channel(Members::new());
         let replicas = Replicas { authenticator: authenticator.clone(), peers };
         let network = Network {
             followers: followers.clone(),
@@ -126,6 +137,8 @@ impl Node {
         });
         let raft =
             Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
+
+        // The server answers peers, and the proposer takes the requests of local callers.
         let server = Server {
             raft: raft.clone(),
             authenticator: authenticator.clone(),
@@ -156,7 +169,8 @@ impl Node {
         tasks.spawn(proposer.run(queue));
         tasks.spawn(supervise(server.clone(), snapshot_requests, stops));
         server.start_founding(founders, waits_for_all_founders, &mut tasks).await;
-        let (tasks, runtime) = (Mutex::new(tasks), runtime::Handle::current());
+        let tasks = Mutex::new(tasks);
+        let runtime = runtime::Handle::current();
         Ok((thread, Self { replicas, server, raft_log, requests, tasks, runtime }))
     }
 

@@ -37,7 +37,9 @@ impl StoreThread {
         is_replica: bool,
         issuer: Issuer,
     ) -> Result<(Self, Vec<u8>), Error> {
-        let ((sender, jobs), (report, opened)) = (mpsc::channel(), oneshot::channel());
+        let (sender, jobs) = mpsc::channel();
+        // The thread opens the store, because that blocks, and reports the result here.
+        let (report, opened) = oneshot::channel();
         let thread = thread::Builder::new().name("samestep-outbox".into()).spawn(move || {
             match Store::open(directory, segment_bytes, is_replica) {
                 Ok((store, metadata)) => {

@@ -54,7 +54,7 @@ pub(crate) fn shrink_best(
 ) -> Option<Shrunk> {
     let mut best = shrink(scenario, failed, cause, limits)?;
     let mut seeds = Stream::from_seed(failed.seed).fork("simpler");
-    for attempt in 0..OTHER_SEEDS_MAX {
+    for attempt in Attempt::all().take(OTHER_SEEDS_MAX) {
         if best.tape.len() <= FEW
             || best.tape.keys().any(is_stall)
             || best.runs >= limits.runs_max
@@ -62,21 +62,7 @@ pub(crate) fn shrink_best(
         {
             break;
         }
-        let other = seeds.next_u64();
-        // The setup keeps the faults that are left. Every second attempt drops some of them, and every third draws new
-        // ones.
-        let dropped = if attempt % 2 == 1 { seeds.next_u64() } else { 0 };
-        let mut setup = best.tape.clone();
-        let mut rotation = 0_u32;
-        setup.retain(|key, _| {
-            rotation += 1;
-            is_setup(key) && dropped.rotate_right(rotation) & 1 == 0
-        });
-        let setup = (attempt % 3 != 2).then_some(setup);
-        // Two of four attempts also use default latencies and schedules. A fault at one moment of such a run is
-        // simpler.
-        let defaulted = if attempt % 4 > 1 { DEFAULTED } else { &[] };
-        let request = Request { setup, defaulted, keeps_tape: true, ..Request::of_seed(other) };
+        let request = attempt.request(&best.tape, &mut seeds);
         let outcome = scenario.run(&request);
         best.runs += 1;
         let is_divergence = cause == DIVERGENCE;
@@ -85,7 +71,7 @@ pub(crate) fn shrink_best(
                 runs_max: limits.runs_max - best.runs,
                 is_late: &|runs, _| (limits.is_late)(best.runs + runs, best.tape.len()),
             };
-            let shrunk = shrink(scenario, &Request::of_tape(other, outcome.report.tape), cause, rest);
+            let shrunk = shrink(scenario, &Request::of_tape(request.seed, outcome.report.tape), cause, rest);
             let Some(mut shrunk) = shrunk else {
                 best.runs += 1;
                 continue;
@@ -99,6 +85,49 @@ pub(crate) fn shrink_best(
         }
     }
     Some(best)
+}
+
+/// A way to run another seed, in search of a simpler run with the same failure.
+struct Attempt {
+    /// Whether the run starts from the faults that the best run still has. Otherwise it draws new ones.
+    keeps_setup: bool,
+    /// Whether a random half of those faults is dropped.
+    thins_setup: bool,
+    /// Whether latencies and schedules have their defaults. A fault at one moment of such a run is simpler.
+    has_default_timing: bool,
+}
+
+impl Attempt {
+    /// The three cycles have different lengths, so twelve attempts cover all combinations.
+    fn all() -> impl Iterator<Item = Self> {
+        let mut keeps_setup = [true, true, false].into_iter().cycle();
+        let mut thins_setup = [false, true].into_iter().cycle();
+        let mut has_default_timing = [false, false, true, true].into_iter().cycle();
+        std::iter::from_fn(move || {
+            Some(Self {
+                keeps_setup: keeps_setup.next()?,
+                thins_setup: thins_setup.next()?,
+                has_default_timing: has_default_timing.next()?,
+            })
+        })
+    }
+
+    fn request(&self, best: &Tape, random: &mut Stream) -> Request {
+        let seed = random.next_u64();
+        // One bit per decision on the tape.
+        let mut dropped = if self.thins_setup { random.next_u64() } else { 0 };
+        let mut setup = best.clone();
+        setup.retain(|key, _| {
+            dropped = dropped.rotate_right(1);
+            is_setup(key) && dropped & 1 == 0
+        });
+        Request {
+            setup: self.keeps_setup.then_some(setup),
+            defaulted: if self.has_default_timing { DEFAULTED } else { &[] },
+            keeps_tape: true,
+            ..Request::of_seed(seed)
+        }
+    }
 }
 
 /// Shrinks the run `failed` within `limits`. Returns `None` if it does not fail with `cause`, which means that the run
@@ -392,7 +421,7 @@ const SHIFT_MAX: u32 = 4;
 const DEFAULTED: &[ChoiceFamily] = &[ChoiceFamily::Latency, ChoiceFamily::Schedule];
 /// A failure with this many decisions is small enough to understand.
 const FEW: usize = 8;
-const OTHER_SEEDS_MAX: u32 = 400;
+const OTHER_SEEDS_MAX: usize = 400;
 /// How often the run to shrink is repeated at first to detect a difference. If none is found, nothing is shrunk. If two
 /// equally likely orders differ, 20 repetitions miss it once in a million cases.
 const FIRST_ATTEMPTS: u32 = 20;

@@ -121,7 +121,9 @@ pub(in crate::linux::sys) unsafe fn unmap(address: u64, length: u64) -> Result<(
     let range = is_managed().then(|| allowed(address, length).map_err(|_| libc::EINVAL)).transpose()?;
     // SAFETY: the caller guarantees this.
     unsafe { forward_to_host(libc::SYS_munmap, &[address, length]) }?;
-    range.inspect(|range| drop(with(|space| space.remove(range))));
+    if let Some(range) = range {
+        with(|space| space.remove(&range));
+    }
     Ok(())
 }
 
