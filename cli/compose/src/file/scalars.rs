@@ -29,7 +29,7 @@ pub(crate) fn parse_signal(text: &str) -> Option<u8> {
         .or_else(|| Some(SIGRTMAX - offset("RTMAX-")?))
 }
 
-/// Parses a sequence of decimal numbers with units, such as `1m2.5s`.
+/// Parses a sequence of decimal numbers with units, such as `1m2.5s`. This is Go's syntax: humantime refuses `.5s`.
 pub(super) fn parse_duration(mut text: &str) -> Option<Duration> {
     if text == "0" {
         return Some(Duration::ZERO);

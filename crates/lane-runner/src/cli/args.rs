@@ -249,17 +249,11 @@ pub(crate) fn parse_seconds(text: &str) -> Result<Duration, String> {
     if duration.is_zero() { Err("expected a number of seconds above 0".to_owned()) } else { Ok(duration) }
 }
 
-/// A number and its unit: `90s`, `30m`, `2h`.
+/// Numbers with units, such as `90s` or `1h30m`, after an optional plus sign.
 fn parse_time(text: &str) -> Result<Duration, String> {
-    let unit = text.chars().last().and_then(|unit| UNITS.iter().find(|(name, _)| *name == unit));
-    let (_, seconds) = unit.ok_or("expected a number and s, m or h, such as 30m")?;
-    let number: u64 =
-        text[..text.len() - 1].parse().map_err(|_| "expected a whole number before the unit")?;
-    let whole = number.checked_mul(*seconds).ok_or("the time is too long: choose a shorter one")?;
-    Ok(Duration::from_secs(whole))
+    humantime::parse_duration(text.strip_prefix('+').unwrap_or(text))
+        .map_err(|error| format!("expected a time such as 90s, 30m or 2h: {error}"))
 }
-
-const UNITS: [(char, u64); 3] = [('s', 1), ('m', 60), ('h', 3600)];
 
 const AFTER_HELP: &str = "\
 Examples:
@@ -382,9 +376,9 @@ mod tests {
     fn times_have_a_unit() {
         let seconds = |text: &str| parse_time(text).map(|time| time.as_secs()).ok();
         assert_eq!([seconds("90s"), seconds("30m"), seconds("2h")], [Some(90), Some(1800), Some(7200)]);
-        for text in
-            ["", "h", "2", "2d", "-1s", "1.5h", "\u{20ac}", "99999999999999999999h", "5124095576030432h"]
-        {
+        assert_eq!(["0s", "+05m", "1h30m"].map(seconds), [Some(0), Some(300), Some(5400)]);
+        assert_eq!(seconds("18446744073709551615s"), Some(u64::MAX));
+        for text in ["", "h", "2", "2x", "-1s", "\u{20ac}", "99999999999999999999h", "5124095576030432h"] {
             assert_eq!(seconds(text), None, "{text}");
         }
     }

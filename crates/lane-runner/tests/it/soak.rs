@@ -86,7 +86,7 @@ fn invalid_soaks_are_refused() {
         assert!(ran.stderr.contains(message), "{ran}");
     };
     refused("soak --for 1s --lane control/", "no chosen lane uses random seeds");
-    refused("soak --for 1d", "expected a number and s, m or h");
+    refused("soak --for 1x", "expected a time such as 90s");
     refused("soak", "--for <TIME>");
     fs::write(workspace.path().join("determinism.seeds"), "# x\nrandom/sound\n").unwrap();
     refused("soak --for 1s", "determinism.seeds is not a valid list of seeds: line 2: expected `lane seed`");

@@ -10,15 +10,15 @@
 )]
 
 use std::cell::Cell;
-use std::fs::{self, OpenOptions};
+use std::fs;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::process::{self, Child, Command, ExitStatus, Stdio};
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tempfile::NamedTempFile;
 
 use crate::campaign::determinism::Witness;
 use crate::campaign::environment::TestName;
@@ -108,13 +108,13 @@ impl FreshProcess {
     /// Makes the run in a fresh process.
     pub(crate) fn run(&self, request: &Request, keep: Keep) -> Result<Witness, FreshProcessError> {
         let run = Replay { seed: request.seed, config: request.config, tape: request.tape.clone() };
-        let file = TempFile::new().map_err(FreshProcessError::Start)?;
+        let file = NamedTempFile::with_prefix("samestep-sim-").map_err(FreshProcessError::Start)?;
         let asked = ChildRequest {
             check: self.number,
             run: run.to_string(),
             keeps_tape: request.keeps_tape,
             keep,
-            file: file.0.clone(),
+            file: file.path().to_owned(),
         };
         let asked = serde_json::to_string(&asked).map_err(|error| FreshProcessError::Start(error.into()))?;
         let child = Command::new(std::env::current_exe().map_err(FreshProcessError::Start)?)
@@ -126,7 +126,7 @@ impl FreshProcess {
             .spawn()
             .map_err(FreshProcessError::Start)?;
         let status = end_of(child)?;
-        file.read()?.ok_or_else(|| {
+        read_result(file.path()).map_err(FreshProcessError::Read)?.ok_or_else(|| {
             let Self { test, number } = self.clone();
             FreshProcessError::Silent { test, number, status }
         })
@@ -165,39 +165,14 @@ fn end_of(mut child: Child) -> Result<ExitStatus, FreshProcessError> {
     }
 }
 
-/// A new file with a unique name. It is removed when dropped.
-struct TempFile(PathBuf);
-
-impl TempFile {
-    fn new() -> io::Result<Self> {
-        static MADE: AtomicU64 = AtomicU64::new(0);
-        let number = MADE.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("samestep-sim-{}-{number}.json", process::id()));
-        OpenOptions::new().write(true).create_new(true).open(&path)?;
-        Ok(Self(path))
+/// The result that a fresh process wrote to `path`, or `None` if the file is empty.
+fn read_result(path: &Path) -> io::Result<Option<Witness>> {
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes)?;
+    if bytes.is_empty() {
+        return Ok(None);
     }
-
-    /// The result in the file, or `None` if the file is empty.
-    fn read(&self) -> Result<Option<Witness>, FreshProcessError> {
-        let mut bytes = Vec::new();
-        let file = fs::File::open(self.path()).map_err(FreshProcessError::Read)?;
-        file.take(ANSWER_BYTES_MAX).read_to_end(&mut bytes).map_err(FreshProcessError::Read)?;
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        serde_json::from_slice(&bytes).map(Some).map_err(|error| FreshProcessError::Read(error.into()))
-    }
-
-    fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        // The file may already be gone, if temporary files were cleaned up.
-        let _gone = fs::remove_file(&self.0);
-    }
+    Ok(Some(serde_json::from_slice(&bytes)?))
 }
 
 thread_local! {

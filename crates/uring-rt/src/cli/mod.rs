@@ -207,20 +207,17 @@ impl CommandError {
     }
 }
 
+/// Whole seconds, or numbers with units such as `1h30m`, after an optional plus sign.
 fn parse_duration(text: &str) -> Result<Duration, String> {
-    let digits = text.trim_end_matches(|unit: char| unit.is_ascii_alphabetic());
-    let unit = match &text[digits.len()..] {
-        "" | "s" => 1,
-        "m" => 60,
-        "h" => 3600,
-        unit => return Err(format!("unknown unit {unit:?}: expected s, m or h")),
+    let duration = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        Err(_) => humantime::parse_duration(text.strip_prefix('+').unwrap_or(text))
+            .map_err(|error| format!("{text:?} is not a duration such as 90s, 5m or 1h: {error}"))?,
     };
-    let number: u64 =
-        digits.parse().map_err(|_| format!("{text:?} is not a duration such as 90s, 5m or 1h"))?;
-    let seconds = number.checked_mul(unit).filter(|seconds| *seconds > 0);
-    seconds
-        .map(Duration::from_secs)
-        .ok_or_else(|| format!("{text:?} is zero or too long: expected at least 1s"))
+    if duration < Duration::from_secs(1) {
+        return Err(format!("{text:?} is too short: expected at least 1s"));
+    }
+    Ok(duration)
 }
 
 #[cfg(test)]
@@ -233,7 +230,8 @@ mod tests {
     fn durations_are_numbers_with_units() {
         let seconds = |text| parse_duration(text).map(|duration: Duration| duration.as_secs());
         assert_eq!(["90", "90s", "5m", "1h"].map(seconds), [Ok(90), Ok(90), Ok(300), Ok(3600)]);
-        for text in ["", "m", "1d", "1.5h", "-1s", "0", "99999999999999999h"] {
+        assert_eq!(["+7", "+05m", "1h30m"].map(seconds), [Ok(7), Ok(300), Ok(5400)]);
+        for text in ["", "m", "1x", "999ms", "-1s", "0", "99999999999999999h"] {
             seconds(text).unwrap_err();
         }
     }

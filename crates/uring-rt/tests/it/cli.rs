@@ -20,7 +20,7 @@ fn info_prints_the_driver_and_each_feature() {
     let stdout = String::from_utf8(output.stdout).unwrap();
     assert!(output.status.success() && stdout.starts_with("driver    threads\nkernel    "), "{stdout}");
     assert_eq!(run(&["unheard-of"]).status.code(), Some(2));
-    assert_eq!(run(&["soak", "--for", "1d"]).status.code(), Some(2));
+    assert_eq!(run(&["soak", "--for", "1x"]).status.code(), Some(2));
     let output = run(&["info"]);
     assert_eq!(output.status.success(), kernel::io_uring().is_ok(), "{output:?}");
     require!(kernel::io_uring());
