@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use super::hosts::Power;
+use super::interfaces::Power;
 use super::link::{Gate, LinkId, Stop};
 use super::{NetDue, Network};
 use crate::kernel::Kernel;
@@ -109,10 +109,10 @@ impl Network {
             self.filter.submit(PendingMessage::Segment(id));
             return false;
         }
-        let host = &self.hosts[node];
+        let interface = &self.interfaces[node];
         let is_unheard = match tcp_state {
-            TcpState::Vanished { boot } => host.power != Power::On || host.boot == boot,
-            TcpState::Absent => host.power == Power::Silent,
+            TcpState::Vanished { boot } => interface.power != Power::On || interface.boot == boot,
+            TcpState::Absent => interface.power == Power::Silent,
             _ => false,
         };
         if is_unheard {

@@ -10,8 +10,8 @@ pub(crate) mod config;
 mod control;
 pub(crate) mod delayed_calls;
 mod deliver;
-mod hosts;
 pub(crate) mod injected_events;
+mod interfaces;
 mod link;
 pub(crate) mod message_rules;
 mod nodes;
@@ -39,7 +39,7 @@ use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
 use config::resolved::Settings;
 use delayed_calls::DelayedCalls;
-use hosts::Hosts;
+use interfaces::Interfaces;
 use link::table::Links;
 use link::{Link, LinkId, link_between};
 use message_rules::MessageFilter;
@@ -85,7 +85,7 @@ pub(crate) enum NetDue {
 /// The network of a world. Each part keeps its own state; the methods here are the steps that span several parts.
 pub(crate) struct Network {
     settings: Settings,
-    hosts: Hosts,
+    interfaces: Interfaces,
     links: Links,
     connections: ConnectionTable,
     listeners: SocketTable<Listener>,
@@ -110,7 +110,7 @@ impl Network {
         Self {
             is_undisturbed: !settings.chaos.is_on,
             settings,
-            hosts: Hosts::default(),
+            interfaces: Interfaces::default(),
             links: Links::new(),
             connections: ConnectionTable::default(),
             listeners: SocketTable::default(),
@@ -158,7 +158,7 @@ impl Network {
 impl std::fmt::Debug for Network {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Network")
-            .field("hosts", &self.hosts.len())
+            .field("interfaces", &self.interfaces.len())
             .field("connections_made", &self.connections.attempts())
             .field("messages_sent", &self.messages_sent)
             .finish_non_exhaustive()

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::hosts::Power;
+use super::interfaces::Power;
 use super::link::{SILENT_CRASH_SITE, link_between};
 use super::{ListenerId, NetDue, Network};
 use crate::kernel::fault_log::FaultFamily;
@@ -24,7 +24,7 @@ pub(crate) enum Leaving {
 impl Network {
     /// Adds a node with this address and name. Nodes are added in the order of their numbers.
     pub(crate) fn node_added<E>(&mut self, kernel: &mut Kernel<E>, node: NodeId, ip: IpAddr, name: &str) {
-        self.hosts.add(node, ip, name);
+        self.interfaces.add(node, ip, name);
         let count = node.0;
         self.links.add_node();
         if self.settings.pair_latency.end > 0 {
@@ -51,7 +51,7 @@ impl Network {
         let chance = self.settings.limits.silent_crash;
         let is_silent = leaving == Leaving::Crashing
             && kernel.choices.happens(ChoiceFamily::Network, SILENT_CRASH_SITE, chance);
-        self.hosts[node].power = if is_silent { Power::Silent } else { Power::Stopped };
+        self.interfaces[node].power = if is_silent { Power::Silent } else { Power::Stopped };
         for (_, slot) in self.listeners.of_node(node).collect::<Vec<_>>() {
             self.forget_listener(kernel, ListenerId(slot));
         }
@@ -74,17 +74,17 @@ impl Network {
 
     /// Handles the start of a node's programs, for the first time or after it was down.
     pub(crate) fn node_booted<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, node: NodeId, boot: u32) {
-        let host = &mut self.hosts[node];
-        host.boot = boot;
-        host.power = Power::On;
-        for other in self.hosts.ids() {
+        let interface = &mut self.interfaces[node];
+        interface.boot = boot;
+        interface.power = Power::On;
+        for other in self.interfaces.ids() {
             self.thaw(kernel, link_between(other, node));
         }
     }
 
     /// Exempts the traffic from `node` to itself from all faults, and raises the backlog of its listeners.
     pub(crate) fn program_started(&mut self, node: NodeId) {
-        self.hosts[node].runs_program = true;
+        self.interfaces[node].runs_program = true;
         let loopback = self.link_mut(link_between(node, node));
         (loopback.is_stable, loopback.slow_until) = (true, SimTime::ZERO);
     }
@@ -99,7 +99,7 @@ impl Network {
         }
         let was_seen = state.tcp_state == TcpState::Open;
         let node = state.node;
-        state.tcp_state = TcpState::Vanished { boot: self.hosts[node].boot };
+        state.tcp_state = TcpState::Vanished { boot: self.interfaces[node].boot };
         state.is_owned = false;
         kernel.wake(state.reader.take());
         kernel.wake(state.writer.take());
@@ -134,12 +134,12 @@ impl Network {
     /// The local address of a new connection from `node` to `peer`. No socket of the node listens at its port, and no
     /// other connection to `peer` has it, unless all ports are in use.
     pub(super) fn local_address(&mut self, node: NodeId, peer: SocketAddr) -> SocketAddr {
-        let first = self.hosts.next_port(node);
-        let mut local = SocketAddr::new(self.hosts.local_ip(node, peer.ip()), first);
+        let first = self.interfaces.next_port(node);
+        let mut local = SocketAddr::new(self.interfaces.local_ip(node, peer.ip()), first);
         while self.connections.uses_port(node, peer, local.port())
             || self.listeners.find(node, local).is_some()
         {
-            local.set_port(self.hosts.next_port(node));
+            local.set_port(self.interfaces.next_port(node));
             if local.port() == first {
                 break;
             }

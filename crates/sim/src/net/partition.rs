@@ -98,7 +98,7 @@ pub enum Partition {
 impl Network {
     /// The links that `partition` closes.
     pub(crate) fn links_of(&self, partition: &Partition) -> Vec<LinkId> {
-        let all = self.hosts.ids();
+        let all = self.interfaces.ids();
         let others = |some: &[NodeId]| -> Vec<NodeId> {
             all.iter().copied().filter(|node| !some.contains(node)).collect()
         };
@@ -121,7 +121,7 @@ impl Network {
         kernel: &mut Kernel<E>,
         strategy: PartitionStrategy,
     ) -> Vec<LinkId> {
-        let mut nodes = self.hosts.ids();
+        let mut nodes = self.interfaces.ids();
         let count = nodes.len();
         if count < 2 {
             return Vec::new();

@@ -142,7 +142,7 @@ impl Network {
     /// Cuts off some nodes one after the other, and reconnects them in another order.
     fn start_swizzle<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>) {
         let (site, time) = (Arrival::Swizzle as u32, self.settings.rates.clog_time);
-        for node in self.hosts.ids() {
+        for node in self.interfaces.ids() {
             if kernel.choices.pick(ChoiceFamily::Network, site, 2) == 0 {
                 continue;
             }
@@ -160,7 +160,7 @@ impl Network {
             return;
         }
         self.is_undisturbed = false;
-        for other in self.hosts.ids() {
+        for other in self.interfaces.ids() {
             if other != node {
                 for id in [link_between(node, other), link_between(other, node)] {
                     let link = self.link_mut(id);
@@ -172,7 +172,7 @@ impl Network {
 
     fn slow_link<E>(&mut self, kernel: &mut Kernel<E>) {
         let site = Arrival::SlowLink as u32;
-        let nodes = self.hosts.len() as u64;
+        let nodes = self.interfaces.len() as u64;
         let mut node = || {
             let number = kernel.choices.pick(ChoiceFamily::Network, site, nodes);
             NodeId(u32::try_from(number).expect("a node's number must fit into a `u32`"))
@@ -181,7 +181,7 @@ impl Network {
         let rates = &self.settings.rates;
         let by = rates.slow_link_delay.pick(&mut kernel.choices, ChoiceFamily::Network, site);
         let time = rates.slow_link_time.pick(&mut kernel.choices, ChoiceFamily::Network, site);
-        if from == to && self.hosts[from].runs_program {
+        if from == to && self.interfaces[from].runs_program {
             return;
         }
         let until = kernel.now.after_nanos(time);

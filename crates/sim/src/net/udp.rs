@@ -162,7 +162,7 @@ impl Network {
         wanted: SocketAddr,
     ) -> Result<(SocketId, SocketAddr), ErrorKind> {
         let address =
-            self.hosts.free_address(node, wanted, |address| self.udp.sockets.is_taken(node, address))?;
+            self.interfaces.free_address(node, wanted, |address| self.udp.sockets.is_taken(node, address))?;
         let (slot, socket) = self.udp.sockets.bind(node, address);
         socket.node = node;
         socket.address = address;
@@ -186,7 +186,7 @@ impl Network {
         if bytes.len() > self.settings.limits.datagram_bytes_max {
             return Err(ErrorKind::InvalidInput);
         }
-        let target = self.hosts.node_of(node, to.ip());
+        let target = self.interfaces.node_of(node, to.ip());
         let message = self.messages_sent;
         self.messages_sent += 1;
         let digest = xxh3_64(bytes);
@@ -204,7 +204,7 @@ impl Network {
             return Ok(bytes.len());
         };
         if from.ip().is_unspecified() {
-            from.set_ip(self.hosts.local_ip(node, to.ip()));
+            from.set_ip(self.interfaces.local_ip(node, to.ip()));
         }
         let link = link_between(node, target);
         let (site, is_stable) = (link.site(LinkFault::Datagram), self.link(link).is_stable);

@@ -20,14 +20,14 @@ impl Network {
             TcpState::Failed(_) => "was reset",
             _ => return None,
         };
-        let host = &self.hosts[peer.node];
-        let name = &host.name;
+        let interface = &self.interfaces[peer.node];
+        let name = &interface.name;
         let subject = match end.side {
-            Side::Near if peer.address.ip() == host.ip => format!("to {name}:{}", peer.address.port()),
+            Side::Near if peer.address.ip() == interface.ip => format!("to {name}:{}", peer.address.port()),
             Side::Near => format!("to {}", peer.address),
             Side::Far => format!("from {name}"),
         };
-        let reason = if !host.is_on() {
+        let reason = if !interface.is_on() {
             format!("; {name} is down")
         } else if [own.link, own.link_in].iter().any(|link| self.link(*link).is_closed()) {
             format!("; a partition cuts off {name}")

@@ -62,7 +62,7 @@ impl Network {
         wanted: SocketAddr,
     ) -> Result<(ListenerId, SocketAddr), ErrorKind> {
         let address =
-            self.hosts.free_address(node, wanted, |address| self.listeners.is_taken(node, address))?;
+            self.interfaces.free_address(node, wanted, |address| self.listeners.is_taken(node, address))?;
         let (slot, listener) = self.listeners.bind(node, address);
         listener.node = node;
         listener.address = address;
@@ -145,7 +145,7 @@ impl Network {
         link: LinkId,
     ) -> bool {
         let Some(state) = self.listeners.get_mut(listener.0) else { return false };
-        let least = if self.hosts[state.node].runs_program { SOMAXCONN } else { 0 };
+        let least = if self.interfaces[state.node].runs_program { SOMAXCONN } else { 0 };
         if state.backlog.len() >= self.settings.limits.backlog.max(least) {
             return false;
         }

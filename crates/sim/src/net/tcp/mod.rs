@@ -36,7 +36,7 @@ impl Network {
         node: NodeId,
         address: SocketAddr,
     ) -> Result<Accepted, ErrorKind> {
-        let to = self.hosts.node_of(node, address.ip());
+        let to = self.interfaces.node_of(node, address.ip());
         let number = self.connections.next_number();
         trace_events::connecting(kernel, number, to);
         let to = to.ok_or(ErrorKind::HostUnreachable)?;

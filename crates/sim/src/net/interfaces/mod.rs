@@ -11,7 +11,7 @@ use crate::kernel::NodeId;
 
 /// A node's state in the network.
 #[derive(Debug)]
-pub(crate) struct Host {
+pub(crate) struct Interface {
     pub(crate) name: String,
     pub(crate) ip: IpAddr,
     pub(crate) boot: u32,
@@ -31,27 +31,27 @@ pub(crate) enum Power {
     Silent,
 }
 
-impl Host {
+impl Interface {
     pub(super) fn is_on(&self) -> bool {
         self.power == Power::On
     }
 }
 
-/// All hosts, by node, address and name.
+/// All interfaces, by node, address and name.
 #[derive(Debug, Default)]
-pub(super) struct Hosts {
-    entries: Vec<Host>,
+pub(super) struct Interfaces {
+    entries: Vec<Interface>,
     by_ip: BTreeMap<IpAddr, NodeId>,
     by_name: BTreeMap<String, NodeId>,
     /// The keys are in lower case.
     by_alias: BTreeMap<String, BTreeSet<NodeId>>,
 }
 
-impl Hosts {
-    /// Adds a host that is powered on. Nodes are added in the order of their numbers.
+impl Interfaces {
+    /// Adds a node that is powered on. Nodes are added in the order of their numbers.
     pub(super) fn add(&mut self, node: NodeId, ip: IpAddr, name: &str) {
         assert_eq!(node.0 as usize, self.len(), "nodes must be added in the order of their numbers");
-        self.entries.push(Host {
+        self.entries.push(Interface {
             name: name.to_owned(),
             ip,
             boot: 0,
@@ -72,7 +72,7 @@ impl Hosts {
         self.entries.iter().zip(0..).map(|(_, number)| NodeId(number)).collect()
     }
 
-    /// The address of the host called `name`. Without such a host, those of all hosts called `name`, a hyphen and a
+    /// The address of the node called `name`. Without such a node, those of all nodes called `name`, a hyphen and a
     /// number. Aliases come before both.
     fn resolve(&self, name: &str) -> Vec<IpAddr> {
         if let Some(nodes) = self.by_alias.get(&name.to_ascii_lowercase()) {
@@ -81,12 +81,12 @@ impl Hosts {
         if let Some(node) = self.by_name.get(name) {
             return vec![self[*node].ip];
         }
-        let is_member = |host: &&Host| {
-            let number = host.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
+        let is_member = |interface: &&Interface| {
+            let number = interface.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
             number
                 .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
         };
-        self.entries.iter().filter(is_member).map(|host| host.ip).collect()
+        self.entries.iter().filter(is_member).map(|interface| interface.ip).collect()
     }
 
     /// The node with the address `ip`, as seen from `from`.
@@ -106,9 +106,9 @@ impl Hosts {
 
     /// The next ephemeral port of a node: 49152 and up, in turn.
     pub(super) fn next_port(&mut self, node: NodeId) -> u16 {
-        let host = &mut self[node];
-        host.last_port = host.last_port.wrapping_add(1).max(FIRST_FREE_PORT);
-        host.last_port
+        let interface = &mut self[node];
+        interface.last_port = interface.last_port.wrapping_add(1).max(FIRST_FREE_PORT);
+        interface.last_port
     }
 
     /// Finds an address for a socket that requested `wanted`. `is_taken` returns whether an address is in use.
@@ -134,16 +134,16 @@ impl Hosts {
     }
 }
 
-impl Index<NodeId> for Hosts {
-    type Output = Host;
+impl Index<NodeId> for Interfaces {
+    type Output = Interface;
 
-    fn index(&self, node: NodeId) -> &Host {
+    fn index(&self, node: NodeId) -> &Interface {
         &self.entries[node.0 as usize]
     }
 }
 
-impl IndexMut<NodeId> for Hosts {
-    fn index_mut(&mut self, node: NodeId) -> &mut Host {
+impl IndexMut<NodeId> for Interfaces {
+    fn index_mut(&mut self, node: NodeId) -> &mut Interface {
         &mut self.entries[node.0 as usize]
     }
 }

@@ -34,7 +34,7 @@ impl LookupError {
 impl Network {
     pub(crate) fn add_aliases(&mut self, node: NodeId, aliases: &[String]) {
         for alias in aliases {
-            self.hosts.by_alias.entry(alias.to_ascii_lowercase()).or_default().insert(node);
+            self.interfaces.by_alias.entry(alias.to_ascii_lowercase()).or_default().insert(node);
         }
     }
 
@@ -66,7 +66,7 @@ impl Network {
             kernel.fault(FaultFamily::LookupFailure, Some(node), || host.to_owned());
             return Err(LookupError::Failed(host.to_owned()));
         }
-        let found = self.hosts.resolve(host);
+        let found = self.interfaces.resolve(host);
         if found.is_empty() {
             kernel.progress.connect_to_unknown(node, Some(host));
             return Err(LookupError::Unknown(host.to_owned()));
