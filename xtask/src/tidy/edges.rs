@@ -25,7 +25,7 @@ fn check_runner_library(tree: &Tree) -> impl Iterator<Item = Violation> {
 fn check_package(package: &Package) -> Vec<Violation> {
     let path = package.manifest.path();
     let Some(from) = Layer::of(&package.dir) else {
-        let what = "this package is not on the map in ARCHITECTURE.md: move it to crates/, examples/, lanes or xtask";
+        let what = "this package is not on the map in ARCHITECTURE.md: move it to crates/, lanes/ or xtask";
         return vec![Violation::new(path, 1, what)];
     };
     let judge = |edge: &Edge| {
@@ -44,9 +44,9 @@ fn forbids(from: Layer<'_>, edge: &Edge) -> Option<&'static str> {
     };
     match (from, to) {
         (Layer::Xtask, _) => Some("xtask must not depend on other crates; run them as programs"),
-        (Layer::Lanes, Layer::Example) | (Layer::Lanes | Layer::Example, Layer::Crate(_)) => None,
-        (_, Layer::Xtask | Layer::Lanes | Layer::Example) => {
-            Some("no crate may depend on lanes, examples or xtask; move the code into a crate")
+        (Layer::Lanes, Layer::Fixture) | (Layer::Lanes | Layer::Fixture, Layer::Crate(_)) => None,
+        (_, Layer::Xtask | Layer::Lanes | Layer::Fixture) => {
+            Some("no crate may depend on lanes or xtask; move the code into a crate")
         }
         (Layer::Crate(from), Layer::Crate(to)) => forbids_crate(from, to, edge.is_dev),
     }
@@ -76,10 +76,10 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
         (from, _) if is_provider(from) => Some("providers may depend on provider-traits only"),
         (from, to) if LOWER_LAYERS.contains(&(from, to)) => None,
         (_, to) if LOWER_LAYERS.iter().any(|(_, lower)| *lower == to) => {
-            Some("that crate is the lower layer of another one; use a trait, or move the test to lanes")
+            Some("that crate is the lower layer of another one; use a trait, or move the test to programs/")
         }
         (_, to) if is_trait(to) => None,
-        _ => Some("focused crates must not depend on each other; use a trait, or move the test to lanes"),
+        _ => Some("focused crates must not depend on each other; use a trait, or move the test to programs/"),
     }
 }
 
@@ -88,9 +88,9 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
 enum Layer<'a> {
     /// `crates/<name>`, `cli` or `cli/compose`.
     Crate(&'a str),
-    /// `examples/*`, which may use every crate.
-    Example,
-    /// `lanes`, which may use every crate and example.
+    /// `lanes/*`: a service that lanes test, which may use every crate.
+    Fixture,
+    /// `lanes`, which may use every crate and fixture.
     Lanes,
     Xtask,
 }
@@ -100,7 +100,7 @@ impl<'a> Layer<'a> {
         let parts: Vec<&str> = dir.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {
             ["crates", name] | [name @ "cli"] | ["cli", name @ "compose"] => Some(Self::Crate(name)),
-            ["examples", _] => Some(Self::Example),
+            ["lanes", _] => Some(Self::Fixture),
             ["lanes"] => Some(Self::Lanes),
             ["xtask"] => Some(Self::Xtask),
             _ => None,

@@ -1,4 +1,4 @@
-//! The nodes on a simulated network and disk, with the server and the client of `examples/replicated-outbox`.
+//! The nodes on a simulated network and disk, with the server and the client of `lanes/replicated-outbox`.
 
 use std::sync::PoisonError;
 
