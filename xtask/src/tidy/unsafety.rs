@@ -99,5 +99,5 @@ const MODULES: &[(&str, &[&str])] = &[
     // Denies system calls to its own process.
     ("crates/uring-rt/tests/denied", &["filter"]),
     // Puts nodes on a stack, like tasks, and counts references to memory that the last one frees.
-    ("models/uring-rt", &["woken", "references"]),
+    ("programs/models/uring-rt", &["woken", "references"]),
 ];

@@ -5,21 +5,21 @@
 #![cfg(target_os = "linux")]
 
 mod channel;
-#[path = "../../crates/uring-rt/src/io_scheduler/device_budget.rs"]
+#[path = "../../../crates/uring-rt/src/io_scheduler/device_budget.rs"]
 mod device_budget;
-#[path = "../../crates/uring-rt/src/sys/wake/doorbell.rs"]
+#[path = "../../../crates/uring-rt/src/sys/wake/doorbell.rs"]
 mod doorbell;
-#[path = "../../crates/uring-rt/src/sys/task/flags.rs"]
+#[path = "../../../crates/uring-rt/src/sys/task/flags.rs"]
 mod flags;
 mod references;
-#[path = "../../crates/uring-rt/src/sys/task/refs.rs"]
+#[path = "../../../crates/uring-rt/src/sys/task/refs.rs"]
 mod refs;
 mod shares;
-#[path = "../../crates/uring-rt/src/sys/wake/sleeper.rs"]
+#[path = "../../../crates/uring-rt/src/sys/wake/sleeper.rs"]
 mod sleeper;
-#[path = "../../crates/uring-rt/src/sys/wake/spsc.rs"]
+#[path = "../../../crates/uring-rt/src/sys/wake/spsc.rs"]
 mod spsc;
-#[path = "../../crates/uring-rt/src/sys/wake/treiber_stack.rs"]
+#[path = "../../../crates/uring-rt/src/sys/wake/treiber_stack.rs"]
 mod treiber_stack;
 mod woken;
 

@@ -1,7 +1,6 @@
 //! `guest` on the nodes of `sim`.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the programs are ordinary ones")]
 
 mod container;
 mod executables;

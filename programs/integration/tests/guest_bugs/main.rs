@@ -3,7 +3,6 @@
 //! the long mode.
 
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
-#![expect(clippy::disallowed_methods, clippy::disallowed_types, reason = "the programs are ordinary ones")]
 
 mod doubled_retry;
 mod lease_after_pause;

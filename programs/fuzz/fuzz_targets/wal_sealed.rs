@@ -4,10 +4,10 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../crates/wal/tests/it/any_files.rs"]
+#[path = "../../../crates/wal/tests/it/any_files.rs"]
 #[expect(dead_code, reason = "the other target takes checksums as they are")]
 mod any_files;
-#[path = "../../crates/wal/tests/support/mod.rs"]
+#[path = "../../../crates/wal/tests/support/mod.rs"]
 mod support;
 
 fuzz_target!(|data: &[u8]| any_files::survive(data, any_files::Checksums::Fixed));

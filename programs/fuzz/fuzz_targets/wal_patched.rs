@@ -5,15 +5,15 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../crates/wal/tests/it/model.rs"]
+#[path = "../../../crates/wal/tests/it/model.rs"]
 #[expect(dead_code, reason = "the tests of crashes use more of it")]
 mod model;
-#[path = "../../crates/wal/tests/it/patched.rs"]
+#[path = "../../../crates/wal/tests/it/patched.rs"]
 mod patched;
-#[path = "../../crates/wal/tests/it/sample.rs"]
+#[path = "../../../crates/wal/tests/it/sample.rs"]
 #[expect(dead_code, reason = "other corruption is tested elsewhere")]
 mod sample;
-#[path = "../../crates/wal/tests/support/mod.rs"]
+#[path = "../../../crates/wal/tests/support/mod.rs"]
 mod support;
 
 fuzz_target!(|data: &[u8]| patched::survive(data));

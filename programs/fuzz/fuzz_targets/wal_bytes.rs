@@ -3,9 +3,9 @@
 
 use libfuzzer_sys::fuzz_target;
 
-#[path = "../../crates/wal/tests/it/any_files.rs"]
+#[path = "../../../crates/wal/tests/it/any_files.rs"]
 mod any_files;
-#[path = "../../crates/wal/tests/support/mod.rs"]
+#[path = "../../../crates/wal/tests/support/mod.rs"]
 mod support;
 
 fuzz_target!(|data: &[u8]| any_files::survive(data, any_files::Checksums::AsTheyAre));

@@ -7,7 +7,7 @@ use libfuzzer_sys::fuzz_target;
 use samestep_lmdb_replay::{DataFile, MetaChoice, structure};
 
 /// 60 events, written by LMDB 0.9.24.
-const WHOLE: &[u8] = include_bytes!("../../crates/lmdb-log/tests/golden/lmdb-0.9.24.mdb");
+const WHOLE: &[u8] = include_bytes!("../../../crates/lmdb-log/tests/golden/lmdb-0.9.24.mdb");
 
 fuzz_target!(|data: &[u8]| {
     let Some((mode, data)) = data.split_first() else { return };

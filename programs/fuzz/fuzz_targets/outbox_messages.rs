@@ -10,10 +10,10 @@ use serde::de::DeserializeOwned;
 
 use types::{Call, Proposal, Reply, decode, encode};
 
-#[path = "../../crates/outbox/src/command.rs"]
+#[path = "../../../crates/outbox/src/command.rs"]
 #[expect(dead_code, reason = "a node uses more of it")]
 mod command;
-#[path = "../../crates/outbox/src/cluster/protocol/types.rs"]
+#[path = "../../../crates/outbox/src/cluster/protocol/types.rs"]
 #[expect(dead_code, reason = "a node uses more of it")]
 mod types;
 
