@@ -1,6 +1,6 @@
 //! Runs rounds of measurements, each in its own process, in alternating order.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Command;
 
 use samestep_bench_harness::counters::{self, Counts};
@@ -169,11 +169,11 @@ enum Program {
 
 impl Program {
     fn path(self) -> PathBuf {
-        let dir = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let own = std::env::current_exe().unwrap_or_default();
         match self {
-            Self::Own => std::env::current_exe().unwrap_or_default(),
-            Self::Peers => dir.join("peers/target/release/samestep-sim-peers"),
-            Self::Madsim => dir.join("madsim/target/release/samestep-sim-madsim"),
+            Self::Own => own,
+            Self::Peers => own.with_file_name("samestep-sim-peers"),
+            Self::Madsim => own.with_file_name("samestep-sim-madsim"),
         }
     }
 
