@@ -4,6 +4,7 @@
 
 mod container;
 mod executables;
+mod mappings;
 mod roots;
 mod shop;
 mod supervision;
