@@ -158,7 +158,8 @@ impl Node {
 fn start_log(level: Level) {
     let others = if level >= Level::DEBUG { LevelFilter::INFO } else { LevelFilter::OFF };
     let filter = Targets::new().with_target("samestep", level).with_default(others);
-    let output = tracing_subscriber::fmt::layer().with_target(false).with_writer(io::stderr);
+    // Another crate of the same build may enable colours, which do not belong in a log file.
+    let output = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
     // A log on a full disk must not stop the server.
     tracing_subscriber::registry().with(output.log_internal_errors(false)).with(filter).init();
 }
