@@ -45,18 +45,6 @@ pub enum Refusal {
         /// Their number.
         number: u64,
     },
-    /// The number was used for other events. `samestep-outbox` detects this; a [`Backlog`](super::Backlog) compares
-    /// only the numbers.
-    #[error(
-        "producer {producer} has used number {number} for other events: give new events a number above its highest \
-         one, or retire the producer"
-    )]
-    Reused {
-        /// The producer of the events.
-        producer: ProducerId,
-        /// Their number.
-        number: u64,
-    },
     /// The subscription does not exist, or was removed.
     #[error("{name} is not subscribed to {topic}: subscribe first")]
     NotSubscribed {
@@ -81,6 +69,18 @@ pub enum Refusal {
         seq: u64,
         /// Sequence number of the newest acknowledged event.
         acknowledged: u64,
+    },
+    /// The number was used for other events. `samestep-outbox` detects this; a [`Backlog`](super::Backlog) compares
+    /// only the numbers.
+    #[error(
+        "producer {producer} has used number {number} for other events: give new events a number above its highest \
+         one, or retire the producer"
+    )]
+    Reused {
+        /// The producer of the events.
+        producer: ProducerId,
+        /// Their number.
+        number: u64,
     },
 }
 

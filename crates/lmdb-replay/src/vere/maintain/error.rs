@@ -49,14 +49,6 @@ pub enum Refusal {
         /// The directory.
         path: PathBuf,
     },
-    /// The destination of a copy is among the files of its source.
-    #[error("{} would be inside {}, which is a part of the source: choose another directory", path.display(), dir.display())]
-    InsideSource {
-        /// The directory that the command would create.
-        path: PathBuf,
-        /// The directory of the source.
-        dir: PathBuf,
-    },
     /// The log is flat, that is, one data file has all events. The command needs epochs.
     #[error("the log has no epochs yet: run `migrate` first")]
     NotEpochs,
@@ -149,6 +141,14 @@ pub enum Refusal {
         number: u64,
         /// The problem with the event.
         what: &'static str,
+    },
+    /// The destination of a copy is among the files of its source.
+    #[error("{} would be inside {}, which is a part of the source: choose another directory", path.display(), dir.display())]
+    InsideSource {
+        /// The directory that the command would create.
+        path: PathBuf,
+        /// The directory of the source.
+        dir: PathBuf,
     },
 }
 
