@@ -3,6 +3,7 @@
 mod assertions;
 mod exits;
 mod failures;
+mod golden;
 mod images;
 mod project;
 mod services;

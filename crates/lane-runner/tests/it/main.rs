@@ -6,6 +6,7 @@ mod causes;
 mod command;
 mod copies;
 mod expected;
+mod golden;
 mod limits;
 mod originals;
 mod planted;

@@ -6,6 +6,7 @@ mod corruption;
 mod crafted_pages;
 mod epochs;
 mod foreign_keys;
+mod golden;
 mod killed_reader;
 mod links;
 mod live_copy;

@@ -317,6 +317,20 @@ mod tests {
     };
 
     #[test]
+    fn a_file_that_the_first_release_tuned_is_read() {
+        let known = IoProperties::parse(include_str!("../../tests/golden/io.properties")).unwrap();
+        let expected = DeviceProperties {
+            read_bytes_per_s: 427_217_092,
+            write_bytes_per_s: 411_233_483,
+            reads_per_s: 16_040,
+            writes_per_s: 14_480,
+            latency_goal: Duration::from_micros(76),
+            part_bytes_max: 32_768,
+        };
+        assert_eq!(known.properties((259, 0)), Some(expected));
+    }
+
+    #[test]
     fn properties_round_trip_through_text() {
         let here = std::path::Path::new(".");
         let slow = DeviceProperties { reads_per_s: 100, ..DISK };

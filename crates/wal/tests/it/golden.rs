@@ -56,8 +56,8 @@ fn write_golden(disk: SimDisk) {
     wal.close().unwrap();
 }
 
-fn golden_files() -> Image {
-    let dir = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/v1");
+pub(crate) fn golden_files(name: &str) -> Image {
+    let dir = format!("{}/tests/golden/{name}", env!("CARGO_MANIFEST_DIR"));
     let files = std::fs::read_dir(dir).unwrap().map(|entry| entry.unwrap().path());
     let logs = files.filter(|path| path.extension().is_none_or(|extension| extension != "txt"));
     logs.map(|path| (path.file_name().unwrap().to_str().unwrap().to_owned(), std::fs::read(&path).unwrap()))
@@ -68,7 +68,7 @@ fn golden_files() -> Image {
 /// without this crate.
 #[test]
 fn files_of_version_1_are_read() {
-    let image = golden_files();
+    let image = golden_files("v1");
     assert!(image.len() > 4, "the files are there");
     let (wal, report) = Wal::open_on(SimDisk::from_image(&image), Options::default()).unwrap();
     assert_eq!(report.outcome, OpenOutcome::Clean);
@@ -96,5 +96,5 @@ fn files_of_version_1_are_written() {
             std::fs::write(format!("{}/tests/golden/v1/{name}", env!("CARGO_MANIFEST_DIR")), bytes).unwrap();
         }
     }
-    assert!(disk.image() == golden_files(), "the bytes of version 1 are frozen");
+    assert!(disk.image() == golden_files("v1"), "the bytes of version 1 are frozen");
 }

@@ -13,6 +13,8 @@ use samestep_memory_providers::MemoryWorld;
 use samestep_provider_traits::Providers;
 use samestep_wal::{AsyncWal, CommitPolicy, Disk, FileName, Op, RaftRsStore, Wal};
 
+use crate::golden::golden_files;
+use crate::support::disk::SimDisk;
 use crate::support::hooked::Hooked;
 use crate::support::small;
 use crate::switch::Switch;
@@ -206,4 +208,16 @@ fn old_entries_are_read_from_the_disk() {
         assert_eq!(store.fetch().await.unwrap().len(), 1);
         assert!(entries(&store, 1, 13, Some(0)).unwrap() == all[..1]);
     });
+}
+
+/// The first release of the store appended 1 to 8, replaced 7 and 8 in term 2, voted, and compacted through 3.
+#[test]
+fn records_of_version_1_are_read() {
+    let (wal, _) = Wal::open_on(SimDisk::from_image(&golden_files("raft-rs-v1")), small()).unwrap();
+    let store = RaftRsStore::<Wal<_>>::open(wal, snapshot(3, 1)).unwrap();
+    let expected = [(4, 1), (5, 1), (6, 1), (7, 2), (8, 2)].map(|(index, term)| entry(index, term, 5));
+    assert_eq!((store.first_index(), store.last_index()), (Ok(4), Ok(8)));
+    assert_eq!(entries(&store, 4, 9, None).unwrap(), expected);
+    let HardState { term, vote, commit, .. } = store.initial_state().unwrap().hard_state;
+    assert_eq!((term, vote, commit), (2, 3, 6));
 }

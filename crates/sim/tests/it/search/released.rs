@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, StorageProvider};
+use samestep_provider_traits::{File, OpenOptions, Providers, StorageProvider};
 use samestep_sim::{Chaos, Test};
 
 use super::{failure_of, search};
@@ -46,4 +46,78 @@ fn lines_with_and_without_decisions_reproduce_their_runs() {
         assert!(report.replays().next().unwrap().1.is_some(), "{}", report.text());
         assert!(!report.text().contains("another test configuration"), "{}", report.text());
     }
+}
+
+#[test]
+fn saved_decisions_of_a_test_fail_again() {
+    rerun(include_str!("../../golden/draws.txt"), "three, and above fifteen", draws);
+}
+
+#[test]
+fn a_saved_branch_fails_again() {
+    rerun(include_str!("../../golden/branch.txt"), "nine sixes", nine_sixes);
+}
+
+#[test]
+fn a_saved_fault_at_an_event_fails_again_and_names_a_changed_input() {
+    for (digest, has_changed) in [(1, false), (2, true)] {
+        let text =
+            rerun(include_str!("../../golden/event.txt"), "the id is empty", |test| first_boot(test, digest));
+        assert_eq!(text.contains("server.bin has changed"), has_changed, "{text}");
+    }
+}
+
+/// Runs only the lines in `saved`, which must fail with `message`. Returns the report.
+fn rerun(saved: &str, message: &str, define: impl Fn(&mut Test) + Send + Sync) -> String {
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("saved.txt");
+    std::fs::write(&path, saved).unwrap();
+    let report = search(0).regressions(&path).shrink_runs_max(0).report(define);
+    let text = report.text();
+    assert!(report.failures().any(|failure| failure.to_string().contains(message)), "{text}");
+    assert!(!text.contains("another test configuration"), "{text}");
+    text.to_owned()
+}
+
+/// Fails only for two of its own decisions together.
+fn draws(test: &mut Test) {
+    let first = test.pick(4);
+    let second = test.within(10..20);
+    test.client("user", move |_| async move {
+        if first == 3 && second > 15 { Err("three, and above fifteen".into()) } else { Ok(()) }
+    });
+    test.inject("by hand", |faults| async move {
+        let _unused = faults.pick(3);
+        Ok(())
+    });
+}
+
+/// Fails after a crash between two disk calls of the first boot. The run depends on a file with this `digest`.
+fn first_boot(test: &mut Test, digest: u64) {
+    let _server = test.node("server", 1, move |node| async move {
+        node.providers().note_input("server.bin", digest);
+        if let Ok(file) = node.storage().open("id".as_ref(), OpenOptions::read_only()).await {
+            return if file.metadata().await?.len == 0 { Err("the id is empty".into()) } else { Ok(()) };
+        }
+        let file = node.storage().open("id".as_ref(), OpenOptions::read_write().create()).await?;
+        Ok(file.write_all_and_sync(vec![7], 0).await.0?)
+    });
+    test.client("user", |node| async move {
+        node.sleep(Duration::from_secs(2)).await;
+        Ok(())
+    });
+    test.chaos(Chaos::swarm().for_secs(1));
+}
+
+/// Fails after nine unlikely decisions, which only a branch of another run reaches.
+fn nine_sixes(test: &mut Test) {
+    test.client("player", |node| async move {
+        for throw in 0..9 {
+            if node.providers().decide(0, 6) != 5 {
+                return Ok(());
+            }
+            samestep_sim::assert_sometimes_each!("sixes", [throw]);
+        }
+        Err("nine sixes".into())
+    });
 }

@@ -1,0 +1,45 @@
+//! Version 1 of the JSON reports and of a failure's directory.
+
+use samestep_test_support::require;
+use serde_json::Value;
+
+use crate::project::Project;
+
+/// The Compose file has no default name, so only `project.json` leads to it.
+#[test]
+fn a_saved_failure_replays() {
+    let project = require!(Project::copy_of("tests/golden"));
+    for name in ["project.json", "report.json"] {
+        project.write(&format!("sim-failures/1/{name}"), &project.read(name));
+    }
+    project.expect("replay sim-failures/1", 1, "code 7");
+}
+
+#[test]
+fn reports_keep_their_keys_and_types() {
+    let project = require!(Project::copy_of("tests/golden"));
+    project.expect("test -f stack.yaml --runs 1 --shrink 0 --report new.json", 1, "code 7");
+    let read = |name| serde_json::from_str::<Value>(&project.read(name)).unwrap();
+    for (golden, new) in [("search.json", "new.json"), ("report.json", "sim-failures/1/report.json")] {
+        assert_shape(&read(golden), &read(new), golden);
+    }
+}
+
+/// `new` may have further keys, and other values.
+fn assert_shape(golden: &Value, new: &Value, path: &str) {
+    match (golden, new) {
+        (Value::Object(golden), Value::Object(new)) => {
+            for (key, value) in golden {
+                let path = format!("{path}/{key}");
+                assert_shape(value, new.get(key).unwrap_or_else(|| panic!("{path} is gone")), &path);
+            }
+        }
+        (Value::Array(golden), Value::Array(new)) => {
+            if let Some((golden, new)) = golden.first().zip(new.first()) {
+                assert_shape(golden, new, path);
+            }
+        }
+        (Value::Null, _) => {}
+        _ => assert_eq!(std::mem::discriminant(golden), std::mem::discriminant(new), "{path} is {new}"),
+    }
+}
