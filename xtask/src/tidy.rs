@@ -2,6 +2,7 @@
 
 mod dirs;
 mod edges;
+mod layout;
 mod length;
 mod licences;
 mod manifest;
@@ -55,6 +56,7 @@ type Rule = fn(&Tree) -> Vec<Violation>;
 const RULES: &[Rule] = &[
     edges::check,
     dirs::check,
+    layout::check,
     length::check,
     licences::check,
     readmes::check,

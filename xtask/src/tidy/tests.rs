@@ -73,6 +73,22 @@ fn the_rules_apply_to_the_workspace_of_the_command() {
     );
 }
 
+#[test]
+fn each_directory_has_one_job() {
+    check(
+        &[("programs/Cargo.lock", ""), ("programs/new/Cargo.toml", ""), ("programs/new/tests/a.rs", TIDY)],
+        &[],
+    );
+    for (path, text, expected) in [
+        ("programs/new/Cargo.lock", "", "this workspace has no reason"),
+        ("models/Cargo.toml", "", "this directory has no job"),
+        ("lanes/tests/http.rs", TIDY, "lanes/ has only lanes"),
+        ("crates/wal/benches/append.rs", TIDY, "benchmarks share one harness"),
+    ] {
+        check(&[(path, text)], &[&format!("{path}:1: {expected}")]);
+    }
+}
+
 #[track_caller]
 fn check_edge(dir: &str, table: &str, to: &str, expected: &[&str]) {
     check(&[(&format!("{dir}/Cargo.toml"), &manifest_with_edge(dir, table, to))], expected);

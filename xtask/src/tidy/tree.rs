@@ -16,6 +16,7 @@ use crate::tidy::source::Source;
 #[derive(Debug)]
 pub(crate) struct Tree {
     packages: Vec<Package>,
+    paths: Vec<PathBuf>,
     sources: Vec<Source>,
     unreadable: Vec<Violation>,
 }
@@ -94,7 +95,7 @@ impl Tree {
                 dir,
             });
         }
-        let mut tree = Self { packages, sources: Vec::new(), unreadable: Vec::new() };
+        let mut tree = Self { packages, paths: Vec::new(), sources: Vec::new(), unreadable: Vec::new() };
         tree.read_sources(&root, Path::new(""))?;
         Ok(tree)
     }
@@ -110,7 +111,10 @@ impl Tree {
                 if !is_hidden && name != "target" {
                     self.read_sources(root, &path)?;
                 }
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
+                continue;
+            }
+            self.paths.push(path.clone());
+            if path.extension().is_some_and(|extension| extension == "rs") {
                 match Source::parse(&path, &fs::read_to_string(entry.path())?) {
                     Ok(source) => self.sources.push(source),
                     Err(violation) => self.unreadable.push(violation),
@@ -123,6 +127,11 @@ impl Tree {
     /// The members of the workspace.
     pub(crate) fn packages(&self) -> &[Package] {
         &self.packages
+    }
+
+    /// All files below the root, except those in hidden directories and in `target`.
+    pub(crate) fn paths(&self) -> &[PathBuf] {
+        &self.paths
     }
 
     /// All Rust files below the root, including those of nested workspaces.
