@@ -27,6 +27,8 @@ jobs:
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
+      SAMESTEP_SEMVER: elsewhere
+      SAMESTEP_MIRI: elsewhere
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
@@ -69,6 +71,26 @@ jobs:
           path: |
             report${{ matrix.mode }}.html
             target/determinism
+
+  miri:
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v6
+      - run: rustup toolchain install nightly --profile minimal --component miri,rust-src
+      - run: .ci/miri
+
+  # The public interface, against that of the last release.
+  semver:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          fetch-depth: 0
+      - run: rustup toolchain install stable --profile minimal && rustup default stable
+      - run: cargo install --locked cargo-semver-checks
+      - run: .ci/semver
 
   # Debug, release, two other settings of the code generator and another architecture, against one lock file.
   builds:

@@ -30,6 +30,8 @@ jobs:
       SAMESTEP_DENY: elsewhere
       SAMESTEP_RACE: elsewhere
       SAMESTEP_DOCS: elsewhere
+      SAMESTEP_SEMVER: elsewhere
+      SAMESTEP_MIRI: elsewhere
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
@@ -44,7 +46,9 @@ jobs:
         uses: actions/upload-artifact@v7
         with:
           name: transcripts
-          path: target/determinism
+          path: |
+            target/determinism
+            programs/fuzz/artifacts
           if-no-files-found: ignore
 
   # The long lanes in other builds: under both sanitizers, and with several compiler settings.

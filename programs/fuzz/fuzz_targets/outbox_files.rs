@@ -19,7 +19,7 @@ fuzz_target!(|data: &[u8]| {
 fn run(input: &mut Unstructured<'_>) -> Result<()> {
     let root = tempfile::tempdir().unwrap();
     let [source, restored, backup] = ["source", "restored", "backup"].map(|name| root.path().join(name));
-    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let golden = repository.join(input.choose(&[BACKUP, EMBEDDED, NODE])?);
     if golden.is_dir() {
         let snapshot = forge_snapshot(&fs::read(golden.join("snapshot")).unwrap(), input)?;
