@@ -69,7 +69,10 @@ fn call(
         1 => backlog.unsubscribe(topic, name, records),
         2 => backlog.acknowledge(topic, name, *input.choose(tokens)?, records),
         3 => backlog.check_token(topic, name, *input.choose(tokens)?, None),
-        4 => Ok(backlog.retire_producer(producer, records)),
+        4 => {
+            backlog.retire_producer(producer, records);
+            Ok(())
+        }
         kind => {
             let number = if input.arbitrary()? { input.arbitrary()? } else { input.int_in_range(0..=255)? };
             let origin = (kind == 5).then_some(Origin { producer, number });
