@@ -38,14 +38,10 @@ func twoSections(http.ResponseWriter, *http.Request) {
 
 // Two goroutines run without a system call between them. Each collection sends a signal to the other's thread.
 func collect() {
-	var group sync.WaitGroup
-	for range 2 {
-		group.Go(func() {
-			sold++
-			runtime.GC()
-		})
-	}
-	group.Wait()
+	inParallel(2, func() {
+		sold++
+		runtime.GC()
+	})
 	if sold != 2 {
 		log.Fatal("a sale is lost")
 	}
@@ -59,18 +55,27 @@ func main() {
 	}
 	ways := map[string]http.HandlerFunc{"locked": locked, "unlocked": unlocked, "twoSections": twoSections}
 	server := httptest.NewServer(ways[os.Args[1]])
-	var group sync.WaitGroup
-	for range clients {
-		group.Go(func() {
-			for range sales {
-				if _, err := http.Post(server.URL, "", nil); err != nil {
-					log.Fatal(err)
-				}
+	inParallel(clients, func() {
+		for sale := 0; sale < sales; sale++ {
+			if _, err := http.Post(server.URL, "", nil); err != nil {
+				log.Fatal(err)
 			}
-		})
-	}
-	group.Wait()
+		}
+	})
 	if sold != clients*sales {
 		log.Fatal("a sale is lost")
 	}
+}
+
+// This file must also compile with Go 1.15.
+func inParallel(count int, work func()) {
+	var group sync.WaitGroup
+	group.Add(count)
+	for index := 0; index < count; index++ {
+		go func() {
+			defer group.Done()
+			work()
+		}()
+	}
+	group.Wait()
 }

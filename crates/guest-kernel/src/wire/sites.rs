@@ -26,8 +26,8 @@ pub struct Access {
     pub offset: u32,
     /// The byte that a breakpoint replaces.
     pub first_byte: u8,
-    /// Whether `r14` identifies the goroutine.
-    pub is_go: bool,
+    /// `None` outside of Go's code.
+    pub goroutine: Option<Goroutine>,
     pub kind: AccessKind,
     pub base: Base,
     /// A register and its factor.
@@ -37,6 +37,15 @@ pub struct Access {
     pub length: u8,
     /// The register of a call's second argument, which may point to data that it reads.
     pub second_argument: Option<u8>,
+}
+
+/// The location of the pointer that identifies the running goroutine.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Goroutine {
+    /// `r14`.
+    InRegister,
+    /// The word below the thread pointer.
+    ThreadLocal,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,6 +91,8 @@ pub enum SiteFault {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum SiteReport {
+    /// Several threads may run these files of the machine.
+    Threaded(Vec<Vec<u8>>),
     /// These sites have touched shared data.
     Shared(Vec<SharedSite>),
     /// The operand of this site has changed during a stall.

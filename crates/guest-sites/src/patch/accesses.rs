@@ -11,7 +11,7 @@ use iced_x86::{Instruction, Mnemonic, OpKind, Register};
 use memmap2::Mmap;
 use object::read::elf::ElfFile64;
 use object::{LittleEndian, Object, ObjectSection};
-use samestep_guest_kernel::wire::{Access, AccessKind, Base, inode_by_name};
+use samestep_guest_kernel::wire::{Access, AccessKind, Base, Goroutine, inode_by_name};
 
 use super::binary::{Section, section, unwound_functions};
 use super::go::GoTable;
@@ -27,6 +27,7 @@ pub struct Accesses {
     constants: Location,
     /// Sorted, and without overlaps.
     functions: Vec<Function>,
+    lacks_functions: bool,
 }
 
 /// The stated address of a section, and its offsets in the file.
@@ -38,7 +39,7 @@ struct Location {
 
 struct Function {
     offsets: Range<u32>,
-    is_go: bool,
+    goroutine: Option<Goroutine>,
     accesses: OnceLock<Vec<Access>>,
 }
 
@@ -54,16 +55,23 @@ impl Accesses {
         let text = Location::of(&elf, ".text")?;
         let constants = Location::of(&elf, ".rodata").unwrap_or_default();
 
-        let of_go = GoTable::find(&elf).into_iter().flat_map(GoTable::functions);
-        let of_go =
-            of_go.filter(|it| !is_go_runtime(it.name)).filter_map(|it| text.function(it.addresses, true));
-        let mut functions: Vec<Function> = of_go.collect();
+        let go = GoTable::find(&elf);
+        let of_go = go.into_iter().flat_map(GoTable::functions).filter(|it| !is_go_runtime(it.name));
+        let mut functions: Vec<Function> =
+            of_go.filter_map(|it| text.function(it.addresses, go.map(GoTable::goroutine))).collect();
         let others = unwound_functions(section(&elf, ".eh_frame").unwrap_or_default());
-        functions.extend(others.filter_map(|addresses| text.function(addresses, false)));
+        functions.extend(others.filter_map(|addresses| text.function(addresses, None)));
         functions.sort_by_key(|function| function.offsets.start);
         functions.dedup_by(|later, earlier| later.offsets.start < earlier.offsets.end);
+        let known_bytes: usize = functions.iter().map(|function| function.offsets.len()).sum();
+        let lacks_functions = go.is_none() && text.offsets.len() > 2 * known_bytes + STARTUP_BYTES_MAX;
         let [hash @ .., _, _, _, _] = inode_by_name(name).to_le_bytes();
-        Some(Self { file, first_site: u32::from_le_bytes(hash), text, constants, functions })
+        Some(Self { file, first_site: u32::from_le_bytes(hash), text, constants, functions, lacks_functions })
+    }
+
+    /// Whether most of the code is in no known function, and so has no sites.
+    pub fn lacks_functions(&self) -> bool {
+        self.lacks_functions
     }
 
     /// The accesses that begin at these offsets, in order.
@@ -93,7 +101,7 @@ impl Accesses {
             let is_tail_call =
                 instruction.is_jmp_near() && code.from(instruction.near_branch_target()).is_empty();
             let access = if instruction.mnemonic() == Mnemonic::Call || is_tail_call {
-                arguments(function.is_go)
+                arguments(function.goroutine.is_some())
             } else {
                 operand(instruction)
             }?;
@@ -102,7 +110,7 @@ impl Accesses {
                 site: self.first_site.wrapping_add(offset),
                 offset,
                 first_byte: self.file[offset as usize],
-                is_go: function.is_go,
+                goroutine: function.goroutine,
                 ..access
             })
         };
@@ -124,9 +132,9 @@ impl Location {
         self.offsets.start.checked_add(distance).filter(|offset| *offset <= self.offsets.end)
     }
 
-    fn function(&self, addresses: Range<u64>, is_go: bool) -> Option<Function> {
+    fn function(&self, addresses: Range<u64>, goroutine: Option<Goroutine>) -> Option<Function> {
         let offsets = self.offset_of(addresses.start)?..self.offset_of(addresses.end)?;
-        (!offsets.is_empty()).then(|| Function { offsets, is_go, accesses: OnceLock::new() })
+        (!offsets.is_empty()).then(|| Function { offsets, goroutine, accesses: OnceLock::new() })
     }
 
     fn section<'a>(&self, file: &'a [u8]) -> Section<'a> {
@@ -135,6 +143,7 @@ impl Location {
     }
 }
 
+/// Before 1.17, Go passes arguments on the stack, but most get there through `rax`.
 fn arguments(is_go: bool) -> Option<Access> {
     let [first, second] = if is_go { [Register::RAX, Register::RBX] } else { [Register::RDI, Register::RSI] };
     Some(Access {
@@ -199,6 +208,8 @@ fn is_go_runtime(name: &str) -> bool {
     !is_map && name.split_once(['.', '/']).is_some_and(|(package, _)| PACKAGES.contains(&package))
 }
 
+/// The code without unwind information that a C compiler adds to each file.
+const STARTUP_BYTES_MAX: usize = 512;
 /// Calls into these libraries are sites of their callers. The last is that of .NET, which notices breakpoints.
 const RUNTIMES: &[&str] =
     &["ld-", "libc.", "libc-", "libm.", "libm-", "libpthread", "libgcc_s.", "libcoreclr."];

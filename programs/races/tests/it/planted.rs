@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use samestep_sim::{Chaos, Check, CheckReport, FaultFamily};
-use samestep_test_support::{Missing, require};
+use samestep_test_support::{Missing, require, size};
 
 use crate::{assert_reports, client, search};
 
@@ -87,6 +87,14 @@ fn a_pass_says_how_far_races_were_searched() {
 }
 
 #[test]
+fn a_pass_names_a_file_without_unwind_information() {
+    for (flag, has_warning) in [("-fno-asynchronous-unwind-tables", true), ("-O0", false)] {
+        let report = report(&runs(33), &require!(compile("threads", flag)), "locked");
+        assert_eq!(report.text().contains("has no unwind information"), has_warning, "{}", report.text());
+    }
+}
+
+#[test]
 fn the_search_is_the_same_on_any_number_of_cores() {
     let path = require!(compile("threads", "-O2"));
     let [one, several] = [1, 3].map(|jobs| report(&runs(96).jobs(jobs), &path, "locked"));
@@ -130,15 +138,22 @@ fn a_child_is_killed_between_two_stores_only_on_request() {
 
 #[test]
 fn races_of_a_stripped_go_server_are_found() {
-    let path = require!(programs_servers::find("go-tickets"));
+    // Each has another layout of the table of functions.
+    let builds = ["go-tickets", "go-tickets-1.15", "go-tickets-1.17"];
+    for build in &builds[..size(1, builds.len())] {
+        assert_finds_go_races(&require!(programs_servers::find(build)));
+    }
+}
+
+fn assert_finds_go_races(path: &Path) {
     for (way, location) in [
-        ("unlocked", "in main.unlocked at ./tickets.go:27"),
+        ("unlocked", "tickets.go:27"),
         ("collect", "in main.collect"),
         ("twoSections", "in main.twoSections"),
     ] {
-        let found = report(&runs(256), &path, way);
+        let found = report(&runs(256), path, way);
         println!("{}", found.text());
         assert_reports(&found, &["a sale is lost", location]);
     }
-    assert_passes_with_stalls(&report(&runs(128).check_every(4), &path, "locked"));
+    assert_passes_with_stalls(&report(&runs(128).check_every(4), path, "locked"));
 }

@@ -6,6 +6,7 @@ use std::rc::Rc;
 use samestep_provider_traits::simulator::{self, Simulator, SiteAction, SiteHit, SiteNote, SitePlan};
 
 use super::{inputs, symbols};
+use crate::linux::patch::accesses::Accesses;
 use crate::linux::wire::{Access, Hit, SharedSite, SiteFault, SiteMode, SiteReport};
 
 pub(super) struct Sites {
@@ -59,6 +60,7 @@ impl Sites {
 
     pub(super) fn take(&self, report: SiteReport) {
         match report {
+            SiteReport::Threaded(paths) => paths.iter().for_each(|path| self.warn_if_unknown(path)),
             SiteReport::Shared(sites) => {
                 for SharedSite { site, is_store } in sites {
                     self.simulator.note_site(site, SiteNote::Shared { is_store });
@@ -66,6 +68,17 @@ impl Sites {
             }
             SiteReport::Race(site) => self.simulator.note_site(site, SiteNote::Race),
             SiteReport::Blocks(site) => self.simulator.note_site(site, SiteNote::Blocks),
+        }
+    }
+
+    fn warn_if_unknown(&self, path: &[u8]) {
+        if inputs::inspect(path).accesses().is_some_and(Accesses::lacks_functions) {
+            let text = format!(
+                "races are not searched in {:?}, because most of its code has no unwind information. \
+                 Build it with `-fasynchronous-unwind-tables`",
+                String::from_utf8_lossy(path)
+            );
+            self.simulator.warn(&text, &text);
         }
     }
 }

@@ -26,6 +26,8 @@ pub(super) struct SiteCorpus {
     has_executables: bool,
     /// Whether breakpoints alone have changed a run. No later run has any.
     pub(super) is_noticed: bool,
+    /// The warnings of the surveys, by their causes.
+    pub(super) warnings: BTreeMap<String, String>,
 }
 
 #[derive(Default)]
@@ -58,6 +60,7 @@ impl SiteCorpus {
             next_survey: 0,
             has_executables: false,
             is_noticed: false,
+            warnings: BTreeMap::new(),
         }
     }
 
@@ -80,6 +83,9 @@ impl SiteCorpus {
         self.is_noticed = report.hash != sample.hash;
         self.add_counts(&report);
         self.next_survey = 2 * runs;
+        if !self.is_noticed {
+            self.warnings.extend(report.diagnostics.warnings);
+        }
     }
 
     /// If the method and not the program has caused the failure of `outcome`, returns the same run without sites. `is_new`

@@ -147,6 +147,11 @@ impl Campaign<'_> {
         if plan.branches && self.report.causes.is_empty() {
             self.report.work.code_sites = sites.text();
         }
+        for (cause, message) in sites.warnings {
+            if self.report.warnings.len() < WARNINGS_MAX {
+                self.report.warnings.entry(cause).or_insert(message);
+            }
+        }
         flow
     }
 

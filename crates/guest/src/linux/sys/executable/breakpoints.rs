@@ -11,9 +11,9 @@ use super::{shared, trap};
 use crate::linux::kernel::{Reach, Source, Touch};
 use crate::linux::patch::stub::TRAP;
 use crate::linux::process::{self, PAGE_BYTES, with_kernel};
-use crate::linux::sys::machine::memory;
+use crate::linux::sys::machine::{context, memory};
 use crate::linux::sys::registers::{Interrupted, NUMBERED, Registers};
-use crate::linux::wire::{Access, AccessKind, Report, SharedSite, SiteMode, SiteReport};
+use crate::linux::wire::{Access, AccessKind, Goroutine, Report, SharedSite, SiteMode, SiteReport};
 
 /// Sets the breakpoints that are due, at the end of an entry into the kernel.
 pub(super) fn update(mode: SiteMode) {
@@ -34,6 +34,18 @@ pub(super) fn update(mode: SiteMode) {
         for accesses in find_sites(&source, &range).chunk_by(|one, next| page(one) == page(next)) {
             add_page(page(&accesses[0]), &source, accesses);
         }
+    }
+}
+
+/// Reports the code of the running process to a survey, when the process starts a thread.
+pub(super) fn note_thread() {
+    if with_kernel(|kernel| kernel.node.site_mode) == SiteMode::Survey {
+        let paths = memory::with(|space| {
+            let code =
+                space.regions().filter_map(|(start, _)| space.taken_code(start)?.on_machine.as_deref());
+            code.map(<[u8]>::to_vec).collect()
+        });
+        process::report(Report::Site(SiteReport::Threaded(paths)));
     }
 }
 
@@ -71,7 +83,7 @@ pub(super) fn handle_trap(interrupted: &Interrupted) -> bool {
     if mode == SiteMode::Survey {
         operands.for_each(|operand| survey(&access, &operand, &registers));
         // Goroutines take turns without a system call, and each must meet the breakpoints.
-        if access.is_go && with_kernel(|kernel| kernel.node.site_pace.is_survey_small()) {
+        if access.goroutine.is_some() && with_kernel(|kernel| kernel.node.site_pace.is_survey_small()) {
             count_entry();
         }
     } else if mode == SiteMode::Chosen
@@ -115,8 +127,7 @@ fn survey(access: &Access, operand: &Operand, registers: &Registers) {
     let sites = if operand.reach == Reach::Processes {
         vec![site]
     } else {
-        let user =
-            if access.is_go { registers.get(libc::REG_R14) } else { process::current().number().into() };
+        let user = goroutine(access, registers).unwrap_or_else(|| process::current().number().into());
         let word = operand.address & !7;
         memory::with(|space| {
             let is_anonymous = space.at(word).is_some_and(|region| region.source.is_none());
@@ -133,9 +144,23 @@ fn survey(access: &Access, operand: &Operand, registers: &Registers) {
     }
 }
 
+fn goroutine(access: &Access, registers: &Registers) -> Option<u64> {
+    match access.goroutine? {
+        Goroutine::InRegister => Some(registers.get(libc::REG_R14)),
+        Goroutine::ThreadLocal => {
+            let word = context::with(|context| context.thread_pointer).checked_sub(8)?;
+            let is_readable = memory::accessible(word, 8, libc::PROT_READ) == 8;
+            // SAFETY: the word is readable.
+            is_readable
+                .then(|| unsafe { ptr::with_exposed_provenance::<u64>(word as usize).read_unaligned() })
+        }
+    }
+}
+
 fn find_sites(source: &Source, range: &Range<u64>) -> Vec<Access> {
     let path = source.on_machine.as_ref().expect("taken code must be that of a file of the machine");
-    process::find_sites(path, range.start.wrapping_sub(source.base)..range.end.wrapping_sub(source.base))
+    let offsets = range.start.wrapping_sub(source.base)..range.end.wrapping_sub(source.base);
+    process::find_sites(path, offsets)
 }
 
 fn add_page(page: u64, source: &Source, accesses: &[Access]) {
