@@ -85,6 +85,8 @@ const MODULES: &[(&str, &[&str])] = &[
     ("crates/interpose/src", &["functions"]),
     // Opens an LMDB environment, and calls the `main` of a test binary.
     ("programs", &["heed", "harness"]),
+    // Maps files.
+    ("programs/integration/tests/guest", &["mappings"]),
     // Planted bugs that must be caught: reading padding, a race, and a use after free.
     ("crates/lane-runner/tests/fixture", &["uninit", "memory"]),
     // Counts allocations, which needs a global allocator, an unsafe trait. Calls the LMDB library, for comparison.

@@ -1,4 +1,4 @@
-//! The cases in which recovery must tell the trace of a crash from corruption, as tables.
+//! The cases in which recovery must distinguish the trace of a crash from corruption, as tables.
 //!
 //! A crash can leave two things unfinished: the header of a new segment, and the tail of the newest one. Each has a table,
 //! with a column per fact. Exactly one row matches any combination of facts. All other defects are corruption.

@@ -2,7 +2,7 @@
 //! use.
 //!
 //! Nothing in the log is written before all decisions are taken. The resulting writes are the core's first
-//! operations. `cases` has the tables that tell the trace of a crash from corruption.
+//! operations. `cases` has the tables that distinguish the trace of a crash from corruption.
 //!
 //! After a failed sync, the page cache shows data that is on no medium. Recovery relies only on the following:
 //!

@@ -25,7 +25,7 @@ pub enum Contents {
     /// A file of the node's disk.
     Disk(Handle),
     /// A file that the kernel makes up.
-    Invented(Arc<[u8]>),
+    Synthetic(Arc<[u8]>),
     /// A file of the machine, for reading.
     Machine(Arc<File>),
     /// A file of `/dev/shm` or memfd_create(2).
@@ -65,7 +65,7 @@ impl Files {
 
     pub(in crate::kernel) fn retain_files_of_root(&mut self, path: &[u8]) -> Vec<FileId> {
         let is_it = |file: &NamedFile| {
-            file.path == path && matches!(file.contents, Contents::Machine(_) | Contents::Invented(_))
+            file.path == path && matches!(file.contents, Contents::Machine(_) | Contents::Synthetic(_))
         };
         let found =
             self.open.iter().filter(|(_, file)| matches!(&file.kind, Kind::Named(file) if is_it(file)));

@@ -95,22 +95,16 @@ pub(super) fn mremap(
     flags: Flags,
     target: Ptr<u8>,
 ) -> Result<u64, Errno> {
-    let call = || remap(address, length, new_length, flags, target);
-    match mappings(address, 1).pop() {
+    let call = || remap(pages(address.address(), length), new_length, flags, target);
+    match mappings(address.address(), 1).pop() {
         Some(old) => with_loaded(old.file, &pages(old.offset_at(address.address()), new_length), |_| call()),
         None => call(),
     }
 }
 
-fn remap(
-    address: Ptr<u8>,
-    length: u64,
-    new_length: u64,
-    flags: Flags,
-    target: Ptr<u8>,
-) -> Result<u64, Errno> {
-    let mapping = mappings(address, 1).pop();
-    let old = pages(address.address(), length);
+fn remap(old: Range<u64>, new_length: u64, flags: Flags, target: Ptr<u8>) -> Result<u64, Errno> {
+    // Another thread may have changed the mapping during the load.
+    let mapping = mappings(old.start, 1).pop();
     with_page_caches(|caches, kernel| {
         caches.note_new_mappings(kernel);
         // Linux refuses a range of which only a part is registered for write protection.
@@ -137,7 +131,8 @@ fn remap(
 
 pub(super) fn mprotect(address: Ptr<u8>, length: u64, protection: Flags) -> Result<(), Errno> {
     if protection.has(libc::PROT_WRITE) {
-        for Mapping { file, .. } in mappings(address, length).into_iter().filter(|mapping| mapping.is_shared)
+        for Mapping { file, .. } in
+            mappings(address.address(), length).into_iter().filter(|mapping| mapping.is_shared)
         {
             let handle = writer(file, "mprotect")?;
             with_page_caches(|caches, kernel| make_writable(caches, kernel, file, handle));
@@ -148,7 +143,7 @@ pub(super) fn mprotect(address: Ptr<u8>, length: u64, protection: Flags) -> Resu
 }
 
 pub(super) fn madvise(address: Ptr<u8>, length: u64, advice: i32) -> Result<(), Errno> {
-    if advice == libc::MADV_REMOVE && !mappings(address, length).is_empty() {
+    if advice == libc::MADV_REMOVE && !mappings(address.address(), length).is_empty() {
         return Err(libc::EOPNOTSUPP);
     }
     // SAFETY: the program made this call for itself.
@@ -163,7 +158,8 @@ pub(super) fn msync(address: Ptr<u8>, length: u64, flags: Flags) -> Result<(), E
         forward_to_host(libc::SYS_msync, &[address.address(), length, flags.0.cast_unsigned().into()])
     }?;
     let synced = |mapping: &Mapping| mapping.is_shared && flags.has(libc::MS_SYNC);
-    let files: Vec<FileId> = mappings(address, length).into_iter().filter(synced).map(|it| it.file).collect();
+    let files: Vec<FileId> =
+        mappings(address.address(), length).into_iter().filter(synced).map(|it| it.file).collect();
     // Another thread may unmap the files meanwhile.
     with_files(|all| files.iter().for_each(|file| all.retain(*file)));
     let result = files.iter().try_for_each(|file| contents::sync(*file, true));
@@ -262,6 +258,6 @@ fn make_writable(caches: &mut PageCaches, kernel: &mut Kernel, file: FileId, han
     }
 }
 
-fn mappings(address: Ptr<u8>, length: u64) -> Vec<Mapping> {
-    with_kernel(|kernel| kernel.process.mappings.overlapping(&pages(address.address(), length)))
+fn mappings(address: u64, length: u64) -> Vec<Mapping> {
+    with_kernel(|kernel| kernel.process.mappings.overlapping(&pages(address, length)))
 }

@@ -159,8 +159,7 @@ fn goroutine(access: &Access, registers: &Registers) -> Option<u64> {
 
 fn find_sites(source: &Source, range: &Range<u64>) -> Vec<Access> {
     let path = source.on_machine.as_ref().expect("taken code must be that of a file of the machine");
-    let offsets = range.start.wrapping_sub(source.base)..range.end.wrapping_sub(source.base);
-    process::find_sites(path, offsets)
+    process::find_sites(path, range.start.wrapping_sub(source.base)..range.end.wrapping_sub(source.base))
 }
 
 fn add_page(page: u64, source: &Source, accesses: &[Access]) {

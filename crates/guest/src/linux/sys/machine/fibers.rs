@@ -1,4 +1,4 @@
-//! The threads of executables. Each is a *fiber*: a stack for the kernel, in a process of the machine, its *host*.
+//! The threads of executables. Each is a *fiber*: a stack for the kernel, in a real process, its *host process*, or host for short.
 //!
 //! The stack is also the thread's signal stack, so a trap arrives on it. A switch within a host needs no system call.
 
@@ -37,7 +37,7 @@ struct Fibers {
 
 struct Fiber {
     id: ThreadId,
-    host: RefCell<Rc<Host>>,
+    host: RefCell<Rc<HostProcess>>,
     /// The lowest address of the stack.
     stack: usize,
     /// Set while the fiber does not run.
@@ -45,7 +45,7 @@ struct Fiber {
 }
 
 #[derive(Default)]
-struct Host {
+struct HostProcess {
     turn: Turn,
     /// The stacks of fibers that have left.
     spare_stacks: RefCell<Vec<usize>>,
@@ -57,7 +57,7 @@ thread_local! {
 
 /// Runs the first thread of the node.
 pub(in crate::linux::sys) fn start(first: ThreadId, hooks: Hooks) -> ! {
-    let host = Rc::new(Host::default());
+    let host = Rc::new(HostProcess::default());
     let stack = host.take_stack().expect("the first thread must get a stack");
     let fiber = Fiber::new(first, host, stack, prepare_stack(stack, &Context::default()));
     let all = RefCell::new(BTreeMap::from([(first, Rc::clone(&fiber))]));
@@ -97,7 +97,7 @@ pub(in crate::linux::sys) fn spawn(
 
 /// Moves the running fiber into a copy of its host. The child of a vfork(2) does so before it loads an executable.
 pub(in crate::linux::sys) fn move_to_new_host() -> Result<(), Errno> {
-    let (fiber, new) = (running(), Rc::new(Host::default()));
+    let (fiber, new) = (running(), Rc::new(HostProcess::default()));
     let turns = [locate().1, &raw const new.turn];
     if hosts::fork()? {
         new.turn.take();
@@ -158,7 +158,7 @@ pub(in crate::linux::sys) fn signal_stack() -> SignalStack {
     SignalStack::new(&(start..start + STACK_BYTES as u64), 0)
 }
 
-impl Host {
+impl HostProcess {
     fn take_stack(&self) -> Result<usize, Errno> {
         if let Some(stack) = self.spare_stacks.borrow_mut().pop() {
             return Ok(stack);
@@ -212,7 +212,7 @@ extern "C" fn begin() -> ! {
 }
 
 impl Fiber {
-    fn new(id: ThreadId, host: Rc<Host>, stack: usize, stack_pointer: usize) -> Rc<Self> {
+    fn new(id: ThreadId, host: Rc<HostProcess>, stack: usize, stack_pointer: usize) -> Rc<Self> {
         Rc::new(Self { id, host: RefCell::new(host), stack, stack_pointer: Cell::new(stack_pointer) })
     }
 }

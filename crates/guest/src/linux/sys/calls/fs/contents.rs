@@ -31,14 +31,14 @@ pub(crate) fn read(file: FileId, buffers: &[IoVec], offset: Option<u64>) -> Resu
         Contents::Memory(memory) => {
             buffers.fill(|buffer| memory.file.read_at(buffer, start).map_err(errno))?
         }
-        Contents::Invented(bytes) => {
+        Contents::Synthetic(bytes) => {
             // As in `/proc`, a read from the start shows the present state.
             let bytes = match Resolved::of_open_file(named.path.clone()).image_entry() {
                 Ok((Entry::File(fresh), _)) if start == 0 => fresh.into(),
                 _ => bytes.clone(),
             };
             let count = buffers.scatter(bytes.get(start as usize..).unwrap_or_default())?;
-            with_files(|files| files.named(file).map(|file| file.contents = Contents::Invented(bytes)))?;
+            with_files(|files| files.named(file).map(|file| file.contents = Contents::Synthetic(bytes)))?;
             count
         }
         Contents::Directory(_) | Contents::None => return Err(libc::EISDIR),
@@ -154,7 +154,7 @@ pub(crate) fn sync(file: FileId, is_data_only: bool) -> Result<(), Errno> {
         }
         Contents::Directory(_) | Contents::Memory(_) => Ok(()),
         // A file of the root directory.
-        Contents::Machine(_) | Contents::Invented(_) if !named.path.starts_with(b"/") => Ok(()),
+        Contents::Machine(_) | Contents::Synthetic(_) if !named.path.starts_with(b"/") => Ok(()),
         Contents::None => Err(libc::EBADF),
         _ => Err(libc::EINVAL),
     }

@@ -18,7 +18,6 @@ pub(super) mod shared;
 pub(super) mod sync;
 mod tmpfs;
 pub(super) mod users;
-mod voidstar;
 pub(super) mod watch;
 
 use std::os::unix::ffi::OsStrExt;

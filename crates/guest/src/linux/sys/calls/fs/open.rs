@@ -200,7 +200,7 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
             Contents::Memory(memory)
         }
         _ if flags.has(libc::O_ACCMODE) => return Err(libc::EACCES),
-        Entry::File(bytes) => Contents::Invented(bytes.into()),
+        Entry::File(bytes) => Contents::Synthetic(bytes.into()),
         Entry::Machine(path) | Entry::Shared(path, _) => {
             Contents::Machine(Arc::new(File::open(path).map_err(errno)?))
         }

@@ -76,7 +76,7 @@ pub(super) fn open(path: &[u8], flags: OpenFlags) -> Result<Option<(Stat, Conten
         check_access(stat, libc::W_OK)?;
         return root.copy_up(path).map(|()| None);
     } else if let Some(bytes) = node_file(path) {
-        Contents::Invented(bytes.into())
+        Contents::Synthetic(bytes.into())
     } else {
         check_access(stat, libc::R_OK)?;
         Contents::Machine(Arc::new(root.on_machine(path, File::open)?))
