@@ -91,8 +91,6 @@ pub enum SiteFault {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub enum SiteReport {
-    /// Several threads may run these files of the machine.
-    Threaded(Vec<Vec<u8>>),
     /// These sites have touched shared data.
     Shared(Vec<SharedSite>),
     /// The operand of this site has changed during a stall.

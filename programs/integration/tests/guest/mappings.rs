@@ -5,10 +5,12 @@ use std::os::unix::fs::FileExt;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use memmap2::{MmapMut, MmapOptions, RemapOptions};
+use memmap2::{Mmap, MmapMut, MmapOptions, RemapOptions};
+use samestep_guest::Program;
+use samestep_sim::{Chaos, DiskFaultRates, FaultFamily, StorageConfiguration};
 use samestep_test_support::require;
 
-use crate::{customer, search, support};
+use crate::{customer, search, shop, sleep_secs, support};
 
 #[test]
 fn holes_and_unmapped_data_take_no_disk_time() {
@@ -69,6 +71,31 @@ fn threads_map_and_unmap_while_others_write() {
     });
 }
 
+#[test]
+fn a_read_error_is_not_the_end_of_the_file() {
+    fn main() {
+        let file = create();
+        file.write_all_at(&[7; 9000], 0).unwrap();
+        for _ in 0..100 {
+            // SAFETY: the file does not change.
+            match unsafe { Mmap::map(&file) } {
+                Ok(bytes) => assert!(*bytes == [7; 9000]),
+                Err(error) => assert_eq!(error.raw_os_error(), Some(EIO)),
+            }
+        }
+        sleep_secs(100);
+    }
+    require!(support());
+    let rates = DiskFaultRates::default().short_reads_per_second(10_000.0).read_errors_per_second(2_000.0);
+    let storage = StorageConfiguration { rates, ..StorageConfiguration::default() };
+    let report = search(2).without_process().report(|test| {
+        shop(test, |_| Program::new(main));
+        customer(test, || sleep_secs(2));
+        test.chaos(Chaos::none().storage(storage.clone()).for_secs(1));
+    });
+    assert!(report.is_ok() && report.acted(FaultFamily::ReadError) > 0, "{}", report.text());
+}
+
 fn check(seeds: usize, main: fn()) {
     require!(support());
     search(seeds).without_process().run(|test| customer(test, main));
@@ -95,4 +122,5 @@ fn simulated_time(f: impl FnOnce()) -> Duration {
     start.elapsed()
 }
 
+const EIO: i32 = 5;
 const MIB: usize = 1 << 20;

@@ -6,7 +6,6 @@ use std::rc::Rc;
 use samestep_provider_traits::simulator::{self, Simulator, SiteAction, SiteHit, SiteNote, SitePlan};
 
 use super::{inputs, symbols};
-use crate::linux::patch::accesses::Accesses;
 use crate::linux::wire::{Access, Hit, SharedSite, SiteFault, SiteMode, SiteReport};
 
 pub(super) struct Sites {
@@ -36,6 +35,9 @@ impl Sites {
     pub(super) fn find(&mut self, path: &[u8], offsets: Range<u64>) -> Vec<Access> {
         let file = inputs::inspect(path);
         let Some(all) = file.accesses() else { return Vec::new() };
+        if all.lacks_functions() {
+            self.warn_of_missing_sites(path);
+        }
         let mut accesses = Vec::new();
         match &self.plan {
             SitePlan::Survey if self.mode() == SiteMode::Off => {}
@@ -60,7 +62,6 @@ impl Sites {
 
     pub(super) fn take(&self, report: SiteReport) {
         match report {
-            SiteReport::Threaded(paths) => paths.iter().for_each(|path| self.warn_if_unknown(path)),
             SiteReport::Shared(sites) => {
                 for SharedSite { site, is_store } in sites {
                     self.simulator.note_site(site, SiteNote::Shared { is_store });
@@ -71,15 +72,13 @@ impl Sites {
         }
     }
 
-    fn warn_if_unknown(&self, path: &[u8]) {
-        if inputs::inspect(path).accesses().is_some_and(Accesses::lacks_functions) {
-            let text = format!(
-                "races are not searched in {:?}, because most of its code has no unwind information. \
+    fn warn_of_missing_sites(&self, path: &[u8]) {
+        let text = format!(
+            "races are not searched in {:?}, because most of its code has no unwind information. \
                  Build it with `-fasynchronous-unwind-tables`",
-                String::from_utf8_lossy(path)
-            );
-            self.simulator.warn(&text, &text);
-        }
+            String::from_utf8_lossy(path)
+        );
+        self.simulator.warn(&text, &text);
     }
 }
 

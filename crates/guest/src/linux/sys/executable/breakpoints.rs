@@ -37,18 +37,6 @@ pub(super) fn update(mode: SiteMode) {
     }
 }
 
-/// Reports the code of the running process to a survey, when the process starts a thread.
-pub(super) fn note_thread() {
-    if with_kernel(|kernel| kernel.node.site_mode) == SiteMode::Survey {
-        let paths = memory::with(|space| {
-            let code =
-                space.regions().filter_map(|(start, _)| space.taken_code(start)?.on_machine.as_deref());
-            code.map(<[u8]>::to_vec).collect()
-        });
-        process::report(Report::Site(SiteReport::Threaded(paths)));
-    }
-}
-
 fn count_entry() {
     // SAFETY: the address is that of a breakpoint.
     memory::with(|space| space.breakpoints.count_entry(|address| _ = unsafe { write(address, TRAP) }));

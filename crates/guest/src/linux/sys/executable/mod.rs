@@ -171,7 +171,6 @@ fn add_thread(thread: ThreadId, shares_memory: bool) {
     }
     if shares_memory {
         memory::with(|space| space.has_threads = true);
-        breakpoints::note_thread();
     }
     if shares_memory && !IS_PATCHED.replace(true) {
         sites::patch(Group::Threads);
