@@ -10,7 +10,7 @@ use std::{process, thread};
 
 use rustix::net::sockopt;
 use samestep_guest::Program;
-use samestep_sim::{CheckReport, assert_always};
+use samestep_sim::{Chaos, CheckReport, assert_always};
 use samestep_test_support::require;
 
 use crate::{customer, cut_power, search, shop, sleep_secs, support};
@@ -43,6 +43,28 @@ fn a_failed_check_fails_the_run() {
     require!(support());
     let report = restarted(|| Program::new(|| assert_always!(false, "stock", "{} left", -1)));
     assert_report(&report, false, &["stock: -1 left"]);
+}
+
+#[test]
+fn the_work_of_a_panic_is_the_same_in_a_run_that_records_stacks() {
+    fn main() {
+        // A preemption has a stack.
+        let allocate = || (0..200).for_each(|number| drop(std::hint::black_box(Box::new(number))));
+        let other = thread::spawn(allocate);
+        allocate();
+        other.join().unwrap();
+        std::panic::catch_unwind(|| panic!("no pears")).unwrap_err();
+        let work = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+        thread::sleep(Duration::from_secs(1) + Duration::try_from(work).unwrap());
+        process::exit(3);
+    }
+    require!(support());
+    let report = search(16).check_every(1).shrink_runs_max(0).report(|test| {
+        customer(test, main);
+        test.chaos(Chaos::swarm());
+    });
+    assert_report(&report, false, &["code 3", "is preempted"]);
+    assert!(!report.text().contains("differ"), "{}", report.text());
 }
 
 fn lose_a_thread() {

@@ -34,6 +34,13 @@ pub(super) fn capture() -> Stack {
     Stack::Offsets(stack)
 }
 
+/// The unwinder makes a system call at its first use. In a panic, that would count as work of the program, but only in
+/// the runs that have not [captured](capture) a stack before.
+pub(super) fn initialize_unwinder() {
+    // SAFETY: the unwinder of Linux needs no lock of the crate.
+    unsafe { backtrace::trace_unsynchronized(|_| false) };
+}
+
 /// Lets the calling thread handle a crash even if its stack is used up. One signal stack serves all threads, as only
 /// one runs at a time.
 pub(super) fn guard() {
