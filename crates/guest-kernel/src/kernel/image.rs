@@ -125,9 +125,13 @@ impl Kernel {
 
     fn synthetic_entry(&mut self, path: &[u8]) -> Option<Entry> {
         let name = &self.node.name;
-        // If the program starts as root, it can become the default user.
+        // If the program starts as root, it can become the default user or `nobody`.
+        let is_root = self.node.identity.owner.user == 0;
+        let nobody = if is_root { "nobody:x:65534:65534::/:/bin/false\n" } else { "" };
+        // Distributions differ in the name.
+        let nogroup = if is_root { "nogroup:x:65534:\nnobody:x:65534:\n" } else { "" };
         let Identity { user_name, owner, .. } =
-            if self.node.identity.owner.user == 0 { &Identity::default() } else { &self.node.identity };
+            if is_root { &Identity::default() } else { &self.node.identity };
         let user_id = owner.user;
         Some(match str::from_utf8(path).ok()? {
             "/dev" => Entry::directory([
@@ -155,9 +159,9 @@ impl Kernel {
                 "resolv.conf",
                 "timezone",
             ]),
-            "/etc/group" => Entry::text(format!("root:x:0:\n{user_name}:x:{user_id}:\n")),
+            "/etc/group" => Entry::text(format!("root:x:0:\n{user_name}:x:{user_id}:\n{nogroup}")),
             "/etc/passwd" => Entry::text(format!(
-                "root:x:0:0::/root:/bin/sh\n{user_name}:x:{user_id}:{user_id}::/:/bin/sh\n"
+                "root:x:0:0::/root:/bin/sh\n{user_name}:x:{user_id}:{user_id}::/:/bin/sh\n{nobody}"
             )),
             "/etc/hostname" => Entry::text(format!("{name}\n")),
             "/etc/hosts" => {

@@ -47,6 +47,15 @@ fn nodes_find_each_other_by_dns() {
     assert!(report.is_ok(), "{}", report.text());
 }
 
+/// nginx runs its workers as this user.
+#[test]
+fn root_can_become_nobody() {
+    const SCRIPT: &str = ": >file; chown nobody:nogroup file && test $(stat -c %u:%g file) = 65534:65534";
+    require!(support());
+    let report = search(1).report(|test| client(test, || shell(SCRIPT).user("root", 0)));
+    assert!(report.is_ok(), "{}", report.text());
+}
+
 #[test]
 fn the_crash_of_a_child_is_a_warning() {
     require!(support());
