@@ -10,8 +10,11 @@ mod shards;
 mod tls;
 
 #[cfg(target_os = "linux")]
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    shards::run(&clap::Parser::parse())
+fn main() {
+    if let Err(error) = shards::run(&clap::Parser::parse()) {
+        eprintln!("error: {error}");
+        std::process::exit(1);
+    }
 }
 
 #[cfg(not(target_os = "linux"))]

@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +24,7 @@ pub(crate) struct Options {
     listen: SocketAddr,
     /// Number of shards [default: one per core]
     #[arg(long)]
-    shards: Option<usize>,
+    shards: Option<NonZeroUsize>,
     /// PEM file with the certificate chain; serves HTTPS instead of HTTP
     #[arg(long, requires = "key")]
     certificate: Option<PathBuf>,
@@ -34,7 +35,7 @@ pub(crate) struct Options {
 
 pub(crate) fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     let count = match options.shards {
-        Some(count) => count,
+        Some(count) => count.get(),
         None => Machine::here()?.shards(),
     };
     let mut server = ServeOptions::new()
@@ -66,7 +67,9 @@ async fn run_shard(
 
     // If the port is 0, the first shard picks it for all.
     let mut address = address.lock_owned().await;
-    let listener = world.network().listen(*address, ListenOptions::new().reuse_port(true)).await?;
+    let listener = world.network().listen(*address, ListenOptions::new().reuse_port(true)).await;
+    let listener =
+        listener.map_err(|error| io::Error::other(format!("cannot listen on {address}: {error}")))?;
     *address = listener.local_addr()?;
     println!("shard {} listens on {scheme}://{address}", shard.number());
     drop(address);

@@ -192,9 +192,7 @@ impl Plan {
             self.with_role(Role::Client).map(|it| format!("the exit code of {}", it.name)).collect();
         let commands = self.templates.iter().flatten().filter(|it| it.has_ended.get().is_some()).count();
         checks.extend((commands > 0).then(|| format!("the exit codes of test commands ({commands})")));
-        checks.extend(
-            self.settings.checker.iter().map(|(name, _)| format!("the history, by the checker {name}")),
-        );
+        checks.extend(self.settings.checker.iter().map(|(name, _)| format!("the history (checker {name})")));
         checks
     }
 

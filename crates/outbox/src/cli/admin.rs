@@ -165,7 +165,10 @@ async fn skip(
 
 /// A backup holds the log. So a task produces it, which gives up if the client stalls.
 async fn backup(State(outbox): State<Outbox>) -> Result<Response, Failure> {
-    let mut backup = outbox.start_backup().await?;
+    let mut backup = outbox.start_backup().await.map_err(|error| match error {
+        Error::Unavailable => Failure(StatusCode::SERVICE_UNAVAILABLE, NO_MAJORITY.into()),
+        _ => error.into(),
+    })?;
     // `None` follows the last bytes of a complete backup.
     let (sender, chunks) = mpsc::channel::<Option<Bytes>>(1);
     tokio::spawn(async move {
@@ -203,6 +206,8 @@ fn bad_argument(error: Error) -> Failure {
     }
 }
 
+const NO_MAJORITY: &str = "a backup needs a majority of the cluster: start the other nodes. If they are lost, stop \
+                           this node, and give its directory to `restore`";
 const MEMBERS_BYTES_MAX: usize = 4096;
 /// The time in which a client must take each part of a backup, of about 1 MiB.
 const BACKUP_PATIENCE: Duration = Duration::from_secs(60);

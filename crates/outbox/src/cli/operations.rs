@@ -148,6 +148,9 @@ impl Query {
         if self.json {
             return print(Value::from(events));
         }
+        if events.is_empty() {
+            return print("no events; the command `topics` lists the topics that exist");
+        }
         let row = |event: &Value| {
             let encoding = if event["text"].is_null() { "base64" } else { "text" };
             // An escape must differ from a backslash in the payload.

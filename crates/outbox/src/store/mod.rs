@@ -102,7 +102,10 @@ impl Store {
         let is_of_cluster = store.wal.state(NODE_SLOT).is_some();
         if is_of_cluster != is_replica && (is_of_cluster || store.wal.next_index() > Index::new(1)) {
             let role = if is_of_cluster { "a node of a cluster" } else { "an embedded outbox" };
-            let problem = format!("it belongs to {role}; open it as one, or convert it with a restore");
+            let (own, other) = if is_of_cluster { ("with", "without") } else { ("without", "with") };
+            let problem = format!(
+                "it belongs to {role}; open it as one ({own} --node), or convert it with a restore ({other} --founder)"
+            );
             return Err(Error::Unusable { path: store.directory, problem });
         }
         let metadata = store.load()?;

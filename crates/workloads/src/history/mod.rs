@@ -135,7 +135,7 @@ const NAMES: [(&str, Kind); 9] = [
     ("serializable", Kind::Transactions(Isolation::Serializable)),
     ("strict-serializable", Kind::Transactions(Isolation::StrictSerializable)),
 ];
-const WELL_FORMED: &str = "the history is well-formed";
-const CONCLUSIVE: &str = "the history is conclusive";
-const CONSISTENT: &str = "the history is consistent";
+const WELL_FORMED: &str = "format of the history";
+const CONCLUSIVE: &str = "evidence in the history";
+const CONSISTENT: &str = "consistency of the history";
 const SHOWN_BYTES_MAX: usize = 400;

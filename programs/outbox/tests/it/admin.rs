@@ -37,6 +37,7 @@ fn commands_explain_mistakes_and_escape_text() {
     client.insist(PUBLISH, "", b"a\x1b[2J\n\\n");
     fs::write(directory.path().join("short"), "short").unwrap();
     let cases = [
+        ("peek misspelt", 0, "lists the topics"),
         ("peek orders", 0, r"a\u{1b}[2J\n\\n"),
         ("topics --admin-token-file short", 1, "16 to 4096"),
         ("topics --admin-token-file /dev/zero", 1, "exceeds the limit"),

@@ -161,12 +161,13 @@ impl WorkSummary {
     }
 
     fn compared(&self, measure: &Measure) -> String {
+        let median = self.median(measure);
+        let plural = if median == 1 { "" } else { "s" };
         let name = match measure {
             Measure::Marks(name) => escaped(name),
-            Measure::Answers => "answered requests".to_owned(),
-            _ => "syncs".to_owned(),
+            Measure::Answers => format!("answered request{plural}"),
+            _ => format!("sync{plural}"),
         };
-        let median = self.median(measure);
         match self.baseline {
             Some(_) => format!("{median} {name} ({} without faults)", self.possible(measure)),
             None => format!("{median} {name}"),

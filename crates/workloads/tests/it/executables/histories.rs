@@ -41,7 +41,7 @@ fn nodes_and_processes_share_one_history() {
         }
     };
     assert_passes(2, define("sleep 3; see [1,2,3]"));
-    assert_finds(1, "the history is consistent", define("sleep 3; see [1,3]"));
+    assert_finds(1, "consistency of the history", define("sleep 3; see [1,3]"));
 }
 
 #[test]

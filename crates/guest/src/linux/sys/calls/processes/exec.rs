@@ -89,7 +89,7 @@ fn search(name: &[u8], environment: &[Vec<u8>]) -> Result<Vec<u8>, String> {
         environment.iter().find_map(|variable| variable.strip_prefix(b"PATH=")).unwrap_or_default();
     let mut paths = directories.split(|byte| *byte == b':').map(|directory| [directory, b"/", name].concat());
     let missing =
-        || "no directory of the node's PATH has it; install it in the root, or give its path".to_owned();
+        || "no directory of the node's PATH has it; check the name, install it, or give its path".to_owned();
     paths.find(|path| find_executable(path).is_ok()).ok_or_else(missing)
 }
 
