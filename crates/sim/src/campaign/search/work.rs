@@ -123,6 +123,9 @@ impl WorkSummary {
                  {duration:?}, which `Chaos::for_secs` sets"
             );
         }
+        if self.chaos.is_none() && self.servers_max > 0 && !self.wants_faults && !self.has_fault {
+            text.push_str("not tried: crashes and other faults; `Test::chaos` adds them\n");
+        }
         let Some((kind @ (ChaosKind::Swarm | ChaosKind::Datacenter), duration)) = self.chaos else {
             return text;
         };

@@ -188,3 +188,17 @@ fn a_passing_swarm_of_several_servers_says_what_it_did_not_try() {
         assert_eq!(report.text().contains("not tried: power cuts"), says, "{}", report.text());
     }
 }
+
+#[test]
+fn a_pass_of_servers_without_chaos_says_so() {
+    for has_chaos in [false, true] {
+        let report = search(1).report(|test| {
+            let _server = test.node("server", 1, |_| std::future::pending());
+            test.client("idle", |_| async { Ok(()) });
+            if has_chaos {
+                test.chaos(Chaos::swarm());
+            }
+        });
+        assert_eq!(report.text().contains("not tried: crashes"), !has_chaos, "{}", report.text());
+    }
+}
