@@ -1,6 +1,7 @@
-//! Five storage libraries under crashes: heed, sled, and our wal, lmdb-log and uring-rt.
+//! Storage libraries under crashes: heed, jammdb, sled, and our wal, lmdb-log and uring-rt.
 
 mod heed;
+mod jammdb;
 mod lmdb_log;
 mod sled;
 mod uring;
