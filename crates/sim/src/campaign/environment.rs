@@ -219,7 +219,7 @@ impl TestName {
     pub(crate) fn current() -> Self {
         let name = thread::current().name().map(str::to_owned);
         Self {
-            test: name.filter(|name| name != "main"),
+            test: name.filter(|name| name != "main" && !is_doctest(name)),
             package: std::env::var("CARGO_PKG_NAME").ok(),
             manifest_dir: std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from),
             includes_ignored: std::env::args_os()
@@ -292,6 +292,11 @@ fn variable<T, E: Display>(
     }
 }
 
+/// Under a `runner` of cargo, doctests are threads of one process, which ignores a filter in its arguments.
+fn is_doctest(thread: &str) -> bool {
+    thread.contains(" (line ")
+}
+
 #[cfg(test)]
 mod tests {
     use std::env::VarError;
@@ -307,6 +312,15 @@ mod tests {
             let found = set.iter().find(|(other, _)| *other == name);
             found.map(|(_, value)| (*value).to_owned()).ok_or(VarError::NotPresent)
         })
+    }
+
+    #[test]
+    #[expect(clippy::disallowed_methods, reason = "the name of a real thread is under test")]
+    fn a_doctest_cannot_be_selected_by_its_name() {
+        for (name, is_selectable) in [("shop::sells", true), ("src/lib.rs - (line 30)", false)] {
+            let thread = std::thread::Builder::new().name(name.to_owned()).spawn(TestName::current);
+            assert_eq!(thread.unwrap().join().unwrap().test.is_some(), is_selectable, "{name}");
+        }
     }
 
     #[test]
