@@ -8,7 +8,6 @@ pub(super) mod capture;
 pub(super) mod contents;
 pub(super) mod entries;
 pub(super) mod locks;
-pub(super) mod mapped;
 pub(super) mod open;
 pub(super) mod path;
 pub(super) mod root;
@@ -18,6 +17,7 @@ pub(super) mod shared;
 pub(super) mod sync;
 mod tmpfs;
 pub(super) mod users;
+mod voidstar;
 pub(super) mod watch;
 
 use std::os::unix::ffi::OsStrExt;
@@ -59,7 +59,7 @@ fn note_file(path: &std::path::Path) {
 }
 
 /// Asks an open file, and waits for the reply.
-fn ask_file(file: Handle, request: FileRequest) -> Result<DiskReply, Errno> {
+pub(super) fn ask_file(file: Handle, request: FileRequest) -> Result<DiskReply, Errno> {
     match ask_node(|call| (file, Operation::File { call, request }))? {
         (Outcome::Disk(reply), _) => reply,
         _ => Err(libc::EIO),

@@ -2,14 +2,13 @@
 //!
 //! Only executables in a simulator have it.
 
-mod voidstar;
-
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
 use samestep_provider_traits::simulator::MESSAGE_BYTES_MAX;
 
 use super::shared::create_memory_file;
+use super::voidstar;
 use crate::linux::kernel::Device;
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_kernel};

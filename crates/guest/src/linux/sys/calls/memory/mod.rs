@@ -1,12 +1,13 @@
 //! Calls about memory. The machine performs them; files are mapped through their [page cache](PageCaches).
 
+mod load;
+
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 
 use memmap2::Mmap;
 
 use super::arguments::{Fd, Flags, Ptr};
-use super::fs::mapped::with_loaded;
 use super::fs::path::Resolved;
 use super::fs::{contents, root};
 use super::unsupported;
@@ -16,6 +17,7 @@ use crate::linux::process::{self, PAGE_BYTES, PageCaches, with_files, with_kerne
 use crate::linux::sys::machine::memory::{self as machine, Request, forward_to_host, pages};
 use crate::linux::sys::machine::personality;
 use crate::linux::wire::{Errno, Handle};
+use load::with_loaded;
 
 pub(super) fn brk(end: Ptr<u8>) -> Result<u64, Errno> {
     // SAFETY: the program made this call for itself.

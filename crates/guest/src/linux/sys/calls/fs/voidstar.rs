@@ -2,7 +2,7 @@
 //!
 //! It needs no library and has no relocation, so each dynamic linker can load it.
 
-use super::{MESSAGE_CALL, RANDOM_CALL, STOP_FAULTS_CALL};
+use super::sdk::{MESSAGE_CALL, RANDOM_CALL, STOP_FAULTS_CALL};
 
 pub(super) fn build() -> Vec<u8> {
     let mut file = vec![0; usize::from(HEADER_BYTES + SEGMENT_COUNT * SEGMENT_BYTES)];

@@ -1,18 +1,20 @@
 //! Fills the page cache of a file from the disk.
 
+#![forbid(unsafe_code)]
+
 use std::ops::Range;
 use std::os::fd::RawFd;
 
-use super::ask_file;
-use super::contents::snapshot;
 use crate::linux::kernel::{Contents, FileId};
 use crate::linux::process::{PageCache, WINDOW_BYTES, with_page_caches};
 use crate::linux::sys::calls::errno;
+use crate::linux::sys::calls::fs::ask_file;
+use crate::linux::sys::calls::fs::contents::snapshot;
 use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{DiskReply, Errno, FileRequest, Handle};
 
 /// Loads a range of a file, and calls `map` with the machine's descriptor of its cache. Other threads may run before that.
-pub(crate) fn with_loaded<R>(
+pub(super) fn with_loaded<R>(
     file: FileId,
     range: &Range<u64>,
     map: impl FnOnce(RawFd) -> Result<R, Errno>,
