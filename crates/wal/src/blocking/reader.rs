@@ -75,6 +75,9 @@ impl<D: Disk> Wal<D> {
     /// itself, so the log can be used at the same time. If entries are pruned before the reader reaches them, it fails
     /// with [`ReadError::Pruned`].
     ///
+    /// A crash can lose the entries after [`Self::durable_index`]. Under each policy, the reader can return such
+    /// entries while another thread appends. Stop at that index if you pass entries on to clients.
+    ///
     /// # Errors
     ///
     /// See [`ReadError`].
