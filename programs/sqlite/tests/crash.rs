@@ -1,5 +1,6 @@
 //! Registers in SQLite, with its rollback journal.
 
+use std::fs::File;
 use std::sync::{Arc, Mutex};
 
 use programs_common::sync_directory;
@@ -14,6 +15,8 @@ struct Sqlite<const IS_EXTRA: bool>(Arc<Mutex<Connection>>);
 
 impl<const IS_EXTRA: bool> Client<Registers> for Sqlite<IS_EXTRA> {
     fn open(path: &str) -> Fallible<Self> {
+        // SQLite deletes the journal of an empty database, although the rollback that emptied it may be unsynced.
+        File::options().create(true).append(true).open(path)?.sync_all()?;
         let connection = Connection::open(path)?;
         connection.pragma_update(None, "synchronous", if IS_EXTRA { "EXTRA" } else { "FULL" })?;
         connection
