@@ -7,7 +7,7 @@ use crate::project::Project;
 
 /// Checks a command that writes the file `a` in the first iteration, and `b` in the second.
 fn compare(project: &Project) -> Ran {
-    project.check("-- sh -c 'if [ $TZ = UTC ]; then cat a; else cat b; fi >out'")
+    project.check("--native -- sh -c 'if [ $TZ = UTC ]; then cat a; else cat b; fi >out'")
 }
 
 fn compare_bytes(left: &[u8], right: &[u8]) -> Ran {

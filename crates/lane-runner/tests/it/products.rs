@@ -10,7 +10,7 @@ const EARLIER_BUILD: &str = "touch -t 202001010000 source; echo old >stamp.o";
 fn ignored_product_is_built_again() {
     let project = Project::repository("echo gen >.gitignore; mkdir gen; echo old >gen/zone");
     let script = "sh -c '[ -d gen ] || { mkdir gen; echo $TZ >gen/zone; }; cat gen/zone'";
-    let ran = project.check(&format!("-- {script}"));
+    let ran = project.check(&format!("--native -- {script}"));
     ran.check(1, &["cause: differs with the time zone\n"]);
     assert!(ran.stderr.contains("each run starts without them: gen/zone\n"), "{ran}");
     project.show(&format!("--include gen -- {script}")).check(0, &["stdout| old\n"]);

@@ -12,7 +12,7 @@ fn written_and_removed_files_are_compared_without_output() {
         ("ln -s $TZ link", "./link: link to UTC"),
     ] {
         project
-            .shell(&format!("samestep-check --variation 0 --variation 1 -- sh -c '{script}'"))
+            .shell(&format!("samestep-check --native --variation 0 --variation 1 -- sh -c '{script}'"))
             .check(1, &[line]);
     }
 }
