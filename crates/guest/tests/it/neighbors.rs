@@ -164,9 +164,13 @@ fn a_command_inherits_from_the_program_and_ends_with_it() {
 
         container.exec(shell("(sleep 1; touch late; chown 70 late) &").user("root", 0)).await.unwrap();
         assert_eq!(container.exec(shell("sleep 2; stat -c %u late")).await.unwrap().stdout, b"70\n");
-        let copy = |from| container.exec(shell("true").copy(from, "input"));
-        assert!(copy("Cargo.toml").await.is_ok() && copy("Cargo.toml").await.is_ok());
-        assert!(matches!(copy("README.md").await, Err(RunError::Setup { .. })));
+        let host = tempfile::tempdir().unwrap();
+        for name in ["first", "other"] {
+            std::fs::write(host.path().join(name), name).unwrap();
+        }
+        let copy = |name| container.exec(shell("true").copy(host.path().join(name), "input"));
+        assert!(copy("first").await.is_ok() && copy("first").await.is_ok());
+        assert!(matches!(copy("other").await, Err(RunError::Setup { .. })));
         assert!(container.exec(Program::new(|| ())).await.is_err());
         assert!(matches!(
             container.exec(Program::executable("/no/such")).await,

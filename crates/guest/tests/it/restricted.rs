@@ -36,7 +36,8 @@ fn check_others(mut command: Command) {
         command.arg("--exact").args(SAMPLE);
         format!("test result: ok. {} passed", SAMPLE.len())
     };
-    let output = command.env("SAMESTEP_REQUIRE", "all").env_remove("SAMESTEP_OPTIONAL").output().unwrap();
+    // Some comparisons with Linux change their user on the host.
+    let output = command.env("SAMESTEP_REQUIRE", "all").env("SAMESTEP_OPTIONAL", "root").output().unwrap();
     let said = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && said.contains(&expected), "{said}");
 }
