@@ -1,7 +1,9 @@
 //! MongoDB. A journaled `findAndModify` increments the counter.
 
+use std::time::Duration;
+
 use samestep_provider_traits::TcpStream;
-use samestep_sim::SimContext;
+use samestep_sim::{Down, SimContext};
 use samestep_test_support::Missing;
 
 use crate::counter::{self, read_exactly};
@@ -9,6 +11,7 @@ use crate::scenario::{Scenario, after_script, tests};
 
 /// WiredTiger's recovery may truncate a log file to its header. After a crash in that recovery, it cannot read the file.
 const PAD_LOGS: &str = "for log in journal/WiredTigerLog.*; do truncate -cs '>256' $log; done";
+const CRASHES_IN_A_ROW: usize = 6;
 
 fn standalone() -> Result<Scenario, Missing> {
     let path = programs_servers::find("mongod")?;
@@ -24,6 +27,17 @@ fn standalone() -> Result<Scenario, Missing> {
             mongod.arg("--wiredTigerEngineConfigString=log=(file_max=1MB)").current_dir("/data")
         });
         counter::add_clients_with(test, increment);
+        test.inject("crashes during recovery", |faults| async move {
+            let mut uptime = Duration::from_secs(1);
+            for _ in 0..CRASHES_IN_A_ROW {
+                if !faults.sleep(uptime).await {
+                    break;
+                }
+                faults.reboot("server", Down::Crash, Duration::from_millis(10)).await;
+                uptime = Duration::from_millis(faults.pick(300));
+            }
+            Ok(())
+        });
     }))
 }
 
