@@ -23,7 +23,7 @@ jobs:
   # All of `.ci/run`, with nothing left out.
   gate:
     runs-on: ubuntu-latest
-    timeout-minutes: 180
+    timeout-minutes: 360
     env:
       # A hosted runner has no piers or histories, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
       SAMESTEP_OPTIONAL: piers,histories,mount,nightly,root
