@@ -327,7 +327,13 @@ unsafe impl IoBuf for bytes::BytesMut {
 // SAFETY: `capacity` bytes from the start of a `BytesMut` belong to it.
 unsafe impl IoBufMut for bytes::BytesMut {
     fn stable_mut_ptr(&mut self) -> *mut u8 {
-        self.as_mut_ptr()
+        // `as_mut_ptr` goes through a slice, so its pointer is valid only for the initialised bytes.
+        let init = self.len();
+        self.clear();
+        let start = self.spare_capacity_mut().as_mut_ptr().cast();
+        // SAFETY: `clear` changed only the length, so these bytes are still initialised.
+        unsafe { self.set_len(init) };
+        start
     }
 
     fn bytes_total(&self) -> usize {
