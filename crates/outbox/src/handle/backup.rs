@@ -32,7 +32,7 @@ impl Outbox {
     /// # Errors
     ///
     /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup or has changes that this outbox
-    /// lacks. The backup of another outbox with a shorter log may be replaced.
+    /// lacks. Another outbox's backup may be replaced if it ends before this one's oldest pending event.
     /// [`Error::Unavailable`] without a majority: then restore from the directory of a stopped node.
     pub async fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         let (path, runtime) = (file.into(), &self.0.runtime);

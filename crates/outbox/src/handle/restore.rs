@@ -128,7 +128,7 @@ impl Source {
 
     async fn open_directory(path: &Path, segment_bytes: u64) -> Result<Self, Error> {
         Marker::check_absent(path)?;
-        if !path.join("events/wal.meta").exists() {
+        if !has_log(path) {
             let problem = "it has no outbox; pass a backup, or the directory of a stopped outbox".into();
             return Err(Error::Unusable { path: path.into(), problem });
         }
@@ -185,6 +185,12 @@ impl fmt::Display for Restored {
              Producers can repeat their later calls. The token of a lost event is refused."
         )
     }
+}
+
+/// Recovery rebuilds a missing `wal.meta` from the segments.
+fn has_log(directory: &Path) -> bool {
+    let mut files = directory.join("events").read_dir().into_iter().flatten().flatten().map(|it| it.path());
+    files.any(|file| file.ends_with("wal.meta") || file.extension().is_some_and(|it| it == "wal"))
 }
 
 /// These stores get no requests.

@@ -42,7 +42,7 @@ impl Head {
         self.backlog.needed_from()..self.backlog.next_index()
     }
 
-    /// Whether one outbox can reach this state from `old`. An outbox has no identity, so a longer other log passes.
+    /// Whether one outbox can reach this state from `old`. A longer other log passes.
     fn may_follow(&self, old: &Self) -> bool {
         let (new, old) = (&self.backlog, &old.backlog);
         let is_known = |topic: &str| {
@@ -106,6 +106,11 @@ impl Decoder {
             records.push(record.into());
         }
         self.check_end().map(|()| records)
+    }
+
+    /// The records with their `indices`, up to the first that cannot be read.
+    fn valid_records(mut self, indices: Range<Index>) -> impl Iterator<Item = (u64, Vec<u8>)> {
+        (indices.start.get()..indices.end.get()).map_while(move |index| Some((index, self.frame().ok()?)))
     }
 
     fn frame(&mut self) -> Result<Vec<u8>, Error> {
@@ -177,11 +182,20 @@ impl PartialFile {
     /// Verifies the whole file, and gives it its name durably.
     pub(crate) fn finish(self) -> Result<Head, Error> {
         let (mut decoder, head) = Decoder::open(&self.partial)?;
-        let mut rest = head.indices();
-        while !rest.is_empty() {
-            rest.start = Index::new(rest.start.get() + decoder.read(rest.clone())?.len() as u64);
+        let old = Decoder::open(&self.path).ok();
+        let mut is_other = old.as_ref().is_some_and(|(_, old)| !head.may_follow(old));
+        let Range { start, end } = head.indices();
+        let old_records = old.into_iter().flat_map(|(decoder, old)| decoder.valid_records(old.indices()));
+        let mut old_records = old_records.skip_while(|(index, _)| *index < start.get()).peekable();
+        for index in start.get()..end.get() {
+            let record = decoder.frame()?;
+            if let Some((_, old)) = old_records.next_if(|(old_index, _)| *old_index == index) {
+                // A corrupt record is stored as an empty one.
+                is_other |= old != record && !old.is_empty() && !record.is_empty();
+            }
         }
-        if Decoder::open(&self.path).is_ok_and(|(_, old)| !head.may_follow(&old)) {
+        decoder.check_end()?;
+        if is_other {
             let problem = "it is a backup of another outbox, or of a later state; choose another file".into();
             return Err(Error::Unusable { path: self.path.clone(), problem });
         }

@@ -100,8 +100,8 @@ async fn a_backup_does_not_replace_that_of_another_outbox() {
     first.backup(&file).await.unwrap();
     let before = fs::read(&file).unwrap();
     let other = open(&root.path().join("other")).await;
-    // It is empty, then shorter, and then as long as the first one.
-    for number in 1..=4 {
+    // It is empty, then shorter, as long as the first one, and longer.
+    for number in 1..=6 {
         let error = other.backup(&file).await.unwrap_err().to_string();
         assert!(error.contains("of another outbox"), "{error}");
         publish(&other, "orders", number..=number).await;
@@ -111,6 +111,41 @@ async fn a_backup_does_not_replace_that_of_another_outbox() {
     first.topic("orders").unsubscribe("billing").await.unwrap();
     publish(&first, "orders", 1..=1).await;
     first.backup(&file).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_restored_outbox_keeps_the_backup_of_the_events_that_it_lost() {
+    let root = tempdir().unwrap();
+    let [old, early, late, new] = ["old", "early", "late", "new"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    publish(&outbox, "orders", 1..=10).await;
+    outbox.backup(&early).await.unwrap();
+    publish(&outbox, "orders", 11..=20).await;
+    outbox.backup(&late).await.unwrap();
+
+    Outbox::restore(&early, &new, small()).await.unwrap();
+    let copy = open(&new).await;
+    publish(&copy, "orders", 101..=130).await;
+    // Its backups now begin at a later record than the two files.
+    let mut orders = copy.topic("orders").subscribe("billing").await.unwrap();
+    let fifth = expect(&mut orders, 1..=5).await;
+    orders.ack(&fifth).await.unwrap();
+    assert!(matches!(copy.backup(&late).await, Err(Error::Unusable { .. })));
+    copy.backup(&early).await.unwrap();
+
+    let bytes = fs::read(&early).unwrap();
+    fs::write(&early, &bytes[..bytes.len() / 2]).unwrap();
+    copy.backup(&early).await.expect("a cut backup of the same outbox must be replaced");
+}
+
+#[tokio::test]
+async fn a_directory_without_the_logs_metadata_is_restored() {
+    let (old, new) = (tempdir().unwrap(), tempdir().unwrap());
+    let outbox = open(old.path()).await;
+    publish(&outbox, "orders", 1..=30).await;
+    outbox.close().await.unwrap();
+    fs::remove_file(old.path().join("events/wal.meta")).unwrap();
+    assert_eq!(Outbox::restore(old.path(), new.path(), small()).await.unwrap().topics[0].kept, 30);
 }
 
 #[tokio::test]
