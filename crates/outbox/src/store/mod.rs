@@ -23,6 +23,7 @@ pub(crate) mod feed;
 mod full_disk;
 pub(crate) mod import;
 pub(crate) mod reader;
+mod removal;
 mod repairs;
 #[cfg(feature = "openraft")]
 mod replica;
@@ -33,10 +34,12 @@ pub(crate) mod thread;
 use digests::{Batch, Digests};
 use feed::{Feed, Mailbox};
 use reader::Reader;
+use removal::RemovalCheck;
 
 pub(crate) struct Store {
     directory: PathBuf,
     wal: Wal,
+    removal: RemovalCheck,
     reader: Reader,
     backlog: Backlog,
     /// The state of a node before its restart, for the metrics, until Raft has applied as much again.
@@ -81,6 +84,7 @@ impl Store {
     ) -> Result<(Self, Vec<u8>), Error> {
         let wal = open_log(&directory, segment_bytes, is_replica)?;
         let mut store = Self {
+            removal: RemovalCheck::of(&directory.join("events")),
             reader: Reader::open(&directory, wal.clone())?,
             directory,
             wal,
@@ -123,6 +127,7 @@ impl Store {
         issuer: Issuer,
     ) -> Result<Vec<Outcome>, Error> {
         self.check_usable()?;
+        self.removal.check().inspect_err(|error| self.fail(error.clone()))?;
         let (first, mut batch) = (self.backlog.next_index(), Batch::default());
         let apply = |command| self.digests.apply(command, &mut self.backlog, issuer, &mut batch);
         let outcomes: Vec<_> = commands.clone().map(apply).collect();
@@ -384,7 +389,17 @@ fn open_log(directory: &Path, segment_bytes: u64, is_replica: bool) -> Result<Wa
         Err(samestep_wal::OpenError::NotFound) => Wal::open(&path, options.new_log_id(random()?)),
         opened => opened,
     };
-    Ok(opened.map_err(Error::log)?.0)
+    let (wal, recovery) = opened.map_err(Error::log)?;
+    // A replica gets the dropped records again from its Raft log.
+    if recovery.dropped_bytes > 0 && !is_replica {
+        tracing::warn!(
+            ?directory,
+            dropped_bytes = recovery.dropped_bytes,
+            "outbox dropped the invalid end of its log: an interrupted write, or corruption of the last one; \
+             producers can repeat their last calls"
+        );
+    }
+    Ok(wal)
 }
 
 fn sync_directory(path: &Path) -> std::io::Result<()> {

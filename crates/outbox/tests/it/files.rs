@@ -93,6 +93,19 @@ async fn mismatched_files_are_refused() {
 }
 
 #[tokio::test]
+async fn nothing_is_confirmed_after_the_directory_is_removed() {
+    let root = tempdir().unwrap();
+    let directory = root.path().join("outbox");
+    let outbox = open(&directory).await;
+    outbox.publish("orders", "kept").await.unwrap();
+    // The log may create its next segment meanwhile.
+    fs::remove_dir_all(&directory).or_else(|_| fs::remove_dir_all(&directory)).unwrap();
+    fs::create_dir_all(directory.join("events")).unwrap();
+    let error = outbox.publish("orders", "lost").await.unwrap_err().to_string();
+    assert!(error.contains("was removed"), "{error}");
+}
+
+#[tokio::test]
 async fn a_directory_of_format_1_opens_whole() {
     let (root, golden) = (tempdir().unwrap(), Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden"));
     copy(&golden.join("embedded-v1"), root.path());

@@ -9,7 +9,7 @@ use std::{env, thread};
 use samestep_test_support::{child, size, wait_until};
 
 use crate::client::{Client, Order};
-use crate::server::{Process, command, own_ip};
+use crate::server::{Process, command, own_ip, start_alone};
 
 /// Two producers note each confirmed number. The consumer notes each event with its token, in one write.
 fn client_main() {
@@ -90,6 +90,26 @@ fn each_confirmed_event_is_processed_once_while_server_and_client_are_killed() {
         }
     }
     eprintln!("{} events, {kills} kills of each", check_progress(root.path(), &mut client, 5));
+}
+
+#[test]
+fn a_server_warns_if_it_drops_the_end_of_its_log() {
+    let root = tempfile::tempdir().unwrap();
+    let [directory, log] = ["outbox", "log"].map(|name| root.path().join(name));
+    let (mut server, mut client) = start_alone(root.path());
+    client.publish(0, 1);
+    server.kill();
+    let segment = directory.join("events/seg-00000000000000000001.wal");
+    let mut bytes = fs::read(&segment).unwrap();
+    *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() ^= 0xff;
+    fs::write(segment, bytes).unwrap();
+
+    let mut command = command(&directory, &client.servers[0]);
+    command.stderr(File::create(&log).unwrap());
+    let _server = Process::start(command);
+    client.publish(0, 1);
+    let log = fs::read_to_string(log).unwrap();
+    assert!(log.contains("dropped_bytes"), "{log}");
 }
 
 #[test]
