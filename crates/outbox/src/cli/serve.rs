@@ -2,7 +2,7 @@
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,6 +10,7 @@ use std::time::Duration;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
+use samestep_wal::OpenError;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tracing::Level;
@@ -111,6 +112,7 @@ impl Arguments {
             .context(format_args!("cannot listen on {} (--listen)", self.listen))?;
         let outbox = tokio::select! {
             opened = Outbox::open_with(&self.directory, options) => {
+                let opened = opened.map_err(|error| advise(&self.directory, error));
                 opened.context(format_args!("cannot open {}", self.directory.display()))?
             }
             () = &mut stop_signal => return Ok(()),
@@ -203,6 +205,16 @@ async fn watch(outbox: &Outbox) -> Error {
         }
         previous = obstacle;
         sleep(WATCH_INTERVAL).await;
+    }
+}
+
+/// Adds the next step to the error of a corrupt log.
+fn advise(directory: &Path, error: Error) -> Error {
+    match error {
+        Error::Log(cause @ samestep_wal::Error::Open(OpenError::Corrupt(_))) => {
+            Error::corrupt(&directory.join("events"), cause)
+        }
+        error => error,
     }
 }
 

@@ -93,7 +93,7 @@ fn each_confirmed_event_is_processed_once_while_server_and_client_are_killed() {
 }
 
 #[test]
-fn a_server_warns_if_it_drops_the_end_of_its_log() {
+fn a_server_reports_an_invalid_end_of_its_log_and_a_corrupt_segment() {
     let root = tempfile::tempdir().unwrap();
     let [directory, log] = ["outbox", "log"].map(|name| root.path().join(name));
     let (mut server, mut client) = start_alone(root.path());
@@ -102,14 +102,18 @@ fn a_server_warns_if_it_drops_the_end_of_its_log() {
     let segment = directory.join("events/seg-00000000000000000001.wal");
     let mut bytes = fs::read(&segment).unwrap();
     *bytes.iter_mut().rfind(|byte| **byte != 0).unwrap() ^= 0xff;
-    fs::write(segment, bytes).unwrap();
+    fs::write(&segment, bytes).unwrap();
 
     let mut command = command(&directory, &client.servers[0]);
     command.stderr(File::create(&log).unwrap());
-    let _server = Process::start(command);
+    let mut server = Process::start(command);
     client.publish(0, 1);
+    server.kill();
+    fs::write(&segment, "").unwrap();
+    server.restart();
+    wait_until("the server has ended", || server.child.try_wait().unwrap().is_some());
     let log = fs::read_to_string(log).unwrap();
-    assert!(log.contains("dropped_bytes"), "{log}");
+    assert!(log.contains("dropped_bytes") && log.contains("from a backup"), "{log}");
 }
 
 #[test]
