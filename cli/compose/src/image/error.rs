@@ -22,7 +22,9 @@ pub(super) enum Cause {
          `x-samestep: {{images: {{\"{name}\": image.tar}}}}` to the Compose file"
     )]
     NoEngine { name: String, command: String },
-    #[error("{answers}; if the image is missing, run `{command}`")]
+    #[error(
+        "{answers}; if the image is missing, run `{command}`, or name an archive in `images` of `x-samestep`"
+    )]
     NotStored { answers: String, command: String },
     #[error("`{engine} save` failed: {answer}; fix that, or name an archive in `images` of `x-samestep`")]
     Save { engine: &'static str, answer: String },

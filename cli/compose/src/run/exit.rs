@@ -39,7 +39,12 @@ fn reason(output: &str) -> String {
     };
     let of_rust = lines.windows(2).rfind(|pair| pair[0].contains(" panicked at ")).map(|pair| pair.join(" "));
     let of_go = lines.iter().rfind(|line| line.starts_with("panic: ") || line.starts_with("fatal error: "));
-    let line = of_rust.or_else(|| of_go.or_else(|| lines.iter().rfind(is_message)).map(ToString::to_string));
+    let last = lines.iter().rfind(is_message);
+    // PostgreSQL logs its shutdown after the cause.
+    let of_postgres = last
+        .filter(|line| line.ends_with("database system is shut down"))
+        .and_then(|_| lines.iter().rfind(|line| line.contains("FATAL: ") || line.contains("PANIC: ")));
+    let line = of_rust.or_else(|| of_go.or(of_postgres).or(last).map(ToString::to_string));
     line.map(|line| ": ".chars().chain(line.chars().take(LETTERS_MAX)).collect()).unwrap_or_default()
 }
 
@@ -58,6 +63,8 @@ mod tests {
                 "thread 'main' panicked at a.rs:1:1:\nlost\nstack backtrace:\n",
                 ": thread 'main' panicked at a.rs:1:1: lost",
             ),
+            ("FATAL:  no lock file\nLOG:  database system is shut down\n", ": FATAL:  no lock file"),
+            ("psql: FATAL:  starting up\norder 3 is lost\n", ": order 3 is lost"),
             ("", ""),
         ];
         for (output, expected) in cases {

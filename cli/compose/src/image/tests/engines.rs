@@ -52,7 +52,8 @@ fn a_missing_image_gets_its_command() {
     mock(&mut fixture, "docker", "echo No such image >&2; exit 1", "exit 1");
     fixture.refuses(
         "app:1",
-        "No such image; if the image is missing, run `docker pull --platform linux/amd64 app:1`",
+        "No such image; if the image is missing, run `docker pull --platform linux/amd64 app:1`, or name an archive \
+         in `images` of `x-samestep`",
     );
     refuses(&Request { has_build: true, ..fixture.request("app") }, "`docker compose build`");
     for name in ["", "--help", "a b"] {
