@@ -2,6 +2,8 @@
 
 use std::thread;
 
+use samestep_test_support::size;
+
 use crate::command::{Ran, Workspace};
 use crate::project::Project;
 
@@ -32,25 +34,23 @@ fn check_causes(setup: &str, cases: &[(&str, &str)]) {
 /// The lanes in `planted` have the heap layout, a real read of uninitialized memory, and the CPUs.
 #[test]
 fn each_variation_is_named() {
-    check_causes(
-        "",
-        &[
-            ("echo $TZ", "the time zone"),
-            ("echo $USER", "the user name"),
-            ("umask", "the umask"),
-            (
-                "case $PWD in $OUTSIDE*other/*) echo 1;; esac",
-                "the file system (often its order of directory entries)",
-            ),
-            ("echo $RAYON_NUM_THREADS", "the thread count of pools"),
-            ("env | wc -l", "unrelated environment variables"),
-            ("pwd", "the path of the current directory"),
-            ("echo $HOME", "the path of the home directory"),
-            ("echo $TMPDIR", "the path of the temporary directory"),
-            ("date -u -r a", "the modification times of files"),
-            ("ls -l a | cut -c 1-10", "the file modes of the checkout"),
-        ],
-    );
+    let cases = [
+        ("echo $TZ", "the time zone"),
+        ("echo $USER", "the user name"),
+        ("umask", "the umask"),
+        (
+            "case $PWD in $OUTSIDE*other/*) echo 1;; esac",
+            "the file system (often its order of directory entries)",
+        ),
+        ("echo $RAYON_NUM_THREADS", "the thread count of pools"),
+        ("env | wc -l", "unrelated environment variables"),
+        ("pwd", "the path of the current directory"),
+        ("echo $HOME", "the path of the home directory"),
+        ("echo $TMPDIR", "the path of the temporary directory"),
+        ("date -u -r a", "the modification times of files"),
+        ("ls -l a | cut -c 1-10", "the file modes of the checkout"),
+    ];
+    check_causes("", &cases[..size(4, cases.len())]);
 }
 
 /// The machine may have no locale but C, so a script replaces `locale -a`.
@@ -71,13 +71,14 @@ fn a_locale_that_is_not_installed_is_named() {
 
 #[test]
 fn a_locale_that_is_not_installed_raises_no_false_alarm() {
-    for script in [
+    let scripts = [
         "bash -c :; perl -e 1",
         "LC_ALL=en_US.UTF-8 /usr/bin/locale charmap; true",
         "LC_ALL=en_US.UTF-8 bash -c :",
         "env -u LOCPATH bash -c :",
         "env -u LOCPATH perl -e 1",
-    ] {
+    ];
+    for script in &scripts[..size(2, scripts.len())] {
         Project::new()
             .shell(&format!("{NO_LOCALES}\nsamestep-check --iterations 5 -- sh -c '{script}'"))
             .check(0, &[]);

@@ -28,9 +28,10 @@ fn each_variation_is_named_alone() {
     require!(support());
     let cases = [
         ("date -u +%Y", "the date"),
-        ("uname -n", "the host name"),
         // Only the base run fails.
         ("test $(uname -r)$(uname -n) != 6.1.0laptop", "the host name, and also with the kernel release"),
+        ("od -An -N8 /dev/urandom | cat", "random bytes"),
+        ("uname -n", "the host name"),
         ("uname -r", "the kernel release"),
         ("bash -c :; case $LC_ALL in et_EE*) echo z t;; esac", "the locale"),
         ("whoami", "the user name"),
@@ -39,20 +40,18 @@ fn each_variation_is_named_alone() {
         ("ls -U /usr", "the order of directory entries"),
         ("ls -i", "inode numbers"),
         ("grep -m 1 stack /proc/self/maps", "memory addresses"),
-        ("od -An -N8 /dev/urandom | cat", "random bytes"),
         ("for n in 1 2 3 4 5 6 7 8; do (/bin/echo $n; cat a) & done; wait", "thread order"),
         ("uname -n; echo $TZ", "the host name, and also with the time zone"),
         ("uname -n; echo $$", "the host name, and native runs differ with nothing varied"),
         ("test $(uname -n) = laptop -o $(id -u) != 1001", "the host name and the user name together"),
-    ];
-    let indirect_reads = [
+        // These read a variation indirectly.
         ("touch new; date -u -r new +%Y", "the date"),
         ("test $(date +%Y) -lt 2033 || echo expired", "the date"),
         ("getent hosts $(uname -n) | grep -c laptop; true", "the host name"),
         ("stat -c %u a", "the user name"),
     ];
     thread::scope(|scope| {
-        for &(script, cause) in cases.iter().chain(&indirect_reads[..size(0, indirect_reads.len())]) {
+        for &(script, cause) in &cases[..size(3, cases.len())] {
             scope.spawn(move || check_cause(script, cause));
         }
     });
