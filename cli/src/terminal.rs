@@ -45,7 +45,14 @@ pub(crate) fn reworded(text: &str) -> String {
 }
 
 const ADVICE: &[(&str, &str)] = &[
-    ("`Test::pick` or `Test::within` adds to its minimum", "the test commands are chosen by"),
+    (
+        "`Test::pick` or `Test::within`, in the test or its workload, adds to its minimum",
+        "the test commands are chosen by",
+    ),
+    (
+        "check that the line is complete",
+        "check that the line is complete, and that the file's variables have the search's values",
+    ),
     ("raise SIM_SEEDS", "raise --runs or --time"),
     ("`Chaos::for_secs`", "`x-samestep.duration`"),
     ("make the chaos last longer", "raise `x-samestep.duration`, let clients time out and retry"),

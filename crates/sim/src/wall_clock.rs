@@ -110,8 +110,9 @@ impl Clocks {
         let clock = &self.nodes[node.0 as usize];
         let ahead = clock.ahead_at(kernel.now);
         if ahead != 0 {
-            kernel
-                .fault(FaultFamily::ClockDrift, Some(node), || format!("the wall clock is {ahead} ns ahead"));
+            let direction = if ahead < 0 { "behind" } else { "ahead" };
+            let text = || format!("the wall clock is {} ns {direction}", ahead.unsigned_abs());
+            kernel.fault(FaultFamily::ClockDrift, Some(node), text);
         }
         i128::from(timer) + i128::from(ahead)
     }

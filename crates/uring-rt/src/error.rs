@@ -70,7 +70,7 @@ pub enum StartError {
         usable: String,
     },
     /// A step of the start failed that no other variant describes, for example creating a thread or an eventfd.
-    #[error("the runtime did not start: it could not {what}")]
+    #[error("the runtime did not start: it could not {what} ({source})")]
     Refused {
         /// The step that failed, as a phrase such as `create an eventfd`.
         what: &'static str,

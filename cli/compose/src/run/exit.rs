@@ -44,11 +44,19 @@ fn reason(output: &str) -> String {
     let of_postgres = last
         .filter(|line| line.ends_with("database system is shut down"))
         .and_then(|_| lines.iter().rfind(|line| line.contains("FATAL: ") || line.contains("PANIC: ")));
-    let line = of_rust.or_else(|| of_go.or(of_postgres).or(last).map(ToString::to_string));
+    // A program that rejects an argument often prints its help after the cause.
+    let is_usage = |line: &&str| USAGES.iter().any(|it| line.starts_with(it));
+    let usage = lines
+        .iter()
+        .rposition(is_usage)
+        .filter(|start| lines[start + 1..].iter().any(|it| it.trim_start().starts_with('-')));
+    let of_usage = usage.and_then(|start| lines[..start].iter().rfind(is_message));
+    let line = of_rust.or_else(|| of_go.or(of_postgres).or(of_usage).or(last).map(ToString::to_string));
     line.map(|line| ": ".chars().chain(line.chars().take(LETTERS_MAX)).collect()).unwrap_or_default()
 }
 
 const TRAILERS: [&str; 4] = ["note: ", "Node.js v", "}", "exit status "];
+const USAGES: [&str; 4] = ["Usage:", "usage:", "Usage of ", "Use:"];
 const LETTERS_MAX: usize = 500;
 
 #[cfg(test)]
@@ -65,6 +73,8 @@ mod tests {
             ),
             ("FATAL:  no lock file\nLOG:  database system is shut down\n", ": FATAL:  no lock file"),
             ("psql: FATAL:  starting up\norder 3 is lost\n", ": order 3 is lost"),
+            ("d: unknown flag: -x\nUse: d [OPTIONS]\n\nOptions:\n -h  help\n", ": d: unknown flag: -x"),
+            ("starting\nusage: 7 %\norder 3 is lost\n", ": order 3 is lost"),
             ("", ""),
         ];
         for (output, expected) in cases {

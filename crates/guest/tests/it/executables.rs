@@ -110,6 +110,7 @@ fn a_file_that_cannot_be_run_gets_one_clear_error() {
         ("empty", b"", 0o755, "neither an ELF file nor a script"),
         ("script", b"#!/no/python\n", 0o755, "its interpreter \"/no/python\" cannot be run: No such file"),
         ("windows", b"#!/bin/sh\r\n", 0o755, "its interpreter \"/bin/sh\\r\" cannot be run"),
+        ("dos", b"#!/bin/sh\r\n", 0o755, "save the script with LF line endings"),
         ("header", &elf[..40], 0o755, "truncated"),
         ("half", &elf[..elf.len() / 2], 0o755, "truncated"),
         ("arm", &arm, 0o755, "another architecture"),

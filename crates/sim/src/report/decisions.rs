@@ -48,7 +48,10 @@ fn picks(tape: &Tape) -> Vec<String> {
     let sentence = |(site, draws): (u32, Vec<(u64, u64)>)| {
         let values = || list(draws.iter().map(|(call, value)| format!("{value} in call {call}")).collect());
         match site {
-            0 => format!("`Test::pick` or `Test::within` adds to its minimum: {}", values()),
+            0 => format!(
+                "`Test::pick` or `Test::within`, in the test or its workload, adds to its minimum: {}",
+                values()
+            ),
             1 => format!("`FaultContext::pick` returns {}", values()),
             FIRST_SDK_SITE => format!(
                 "the random numbers of SDKs are changed by {}",

@@ -145,11 +145,12 @@ mod tests {
         let memory = explained(libc::ENOMEM, "0", "0", Some(8 << 20));
         assert!(memory.contains("RLIMIT_MEMLOCK is 8388608 bytes"), "{memory}");
         let memory = explained(libc::ENOMEM, "0", "0\nCapEff:\t0000000000004000", Some(65_536));
-        assert_eq!(
-            memory, "the runtime did not start: it could not create an io_uring",
-            "the limit does not count for root"
+        let refused = format!(
+            "the runtime did not start: it could not create an io_uring ({})",
+            io::Error::from_raw_os_error(libc::ENOMEM)
         );
+        assert_eq!(memory, refused, "the limit does not count for root");
         let memory = explained(libc::ENOMEM, "0", "0", None);
-        assert_eq!(memory, "the runtime did not start: it could not create an io_uring");
+        assert_eq!(memory, refused);
     }
 }

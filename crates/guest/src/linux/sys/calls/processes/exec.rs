@@ -77,7 +77,7 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
     let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
     let has_root = with_kernel(|kernel| kernel.node.root.is_some());
     execute(Launch { path, arguments, environment }).map_err(|Refusal(errno, reason)| match errno {
-        libc::ENOENT if has_root => {
+        libc::ENOENT if has_root && !reason.ends_with(CRLF_REMEDY) => {
             format!("{reason}; put it into the root directory, or use `Program::share`")
         }
         _ => reason,
@@ -241,7 +241,8 @@ fn open_executable(path: &[u8]) -> Result<Executable, Errno> {
 
 fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {
     let Refusal(errno, reason) = errno.into();
-    Refusal(errno, format!("its {role} {:?} cannot be run: {reason}", String::from_utf8_lossy(path)))
+    let remedy = if path.ends_with(b"\r") { CRLF_REMEDY } else { "" };
+    Refusal(errno, format!("its {role} {:?} cannot be run: {reason}{remedy}", String::from_utf8_lossy(path)))
 }
 
 /// The texts of an array that ends with a null pointer. They take some of `capacity`.
@@ -260,3 +261,4 @@ fn read_texts(array: Ptr<Text>, capacity: &mut usize) -> Result<Vec<Vec<u8>>, Er
 const TEXTS_BYTES_MAX: usize = 2 << 20;
 /// The interpreter of a script may be a script.
 const SCRIPTS_MAX: usize = 4;
+const CRLF_REMEDY: &str = "; save the script with LF line endings";
