@@ -121,11 +121,21 @@ async fn members(State(outbox): State<Outbox>) -> Result<Response, Failure> {
 }
 
 async fn set_members(State(outbox): State<Outbox>, body: String) -> Result<StatusCode, Failure> {
-    check_is_node(&outbox)?;
+    let node = check_is_node(&outbox)?;
     let members = parse_members(&body).map_err(|problem| Failure(StatusCode::BAD_REQUEST, problem))?;
     tracing::info!(?members, "changing the members");
-    outbox.set_members(members).await.map_err(bad_argument)?;
-    Ok(StatusCode::NO_CONTENT)
+    let Err(error) = outbox.set_members(members.clone()).await else { return Ok(StatusCode::NO_CONTENT) };
+    let mut causes = Vec::new();
+    if let Error::Unreachable { nodes } = &error {
+        for (id, address) in members.iter().filter(|(id, _)| nodes.contains(id)) {
+            causes.extend(node.probe_failure(*id, address).await);
+        }
+    }
+    let Failure(status, problem) = bad_argument(error);
+    Err(Failure(
+        status,
+        if causes.is_empty() { problem } else { format!("{problem} ({})", causes.join("; ")) },
+    ))
 }
 
 async fn hand_over(State(outbox): State<Outbox>) -> Result<StatusCode, Failure> {
@@ -193,9 +203,9 @@ async fn backup(State(outbox): State<Outbox>) -> Result<Response, Failure> {
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], Body::from_stream(body)).into_response())
 }
 
-fn check_is_node(outbox: &Outbox) -> Result<(), Failure> {
+fn check_is_node(outbox: &Outbox) -> Result<&Node, Failure> {
     let problem = "this server is no node of a cluster; to make one from it, use `restore --founder`";
-    outbox.node().map(drop).ok_or_else(|| Failure(StatusCode::CONFLICT, problem.into()))
+    outbox.node().ok_or_else(|| Failure(StatusCode::CONFLICT, problem.into()))
 }
 
 /// On these routes, a value that is out of range is no payload.

@@ -37,12 +37,18 @@ pub(super) struct SetMembers {
 
 impl SetMembers {
     pub(super) async fn run(&self) -> Result<(), Failure> {
-        self.check().await?;
+        let present = self.server.list("/admin/members").await?;
+        self.check(&present).await?;
+        let votes = |id: &u64| present.iter().any(|it| it["id"] == *id && it["role"] != "learner");
+        let step = if self.members.keys().all(votes) {
+            "the leader checks that the nodes answer at these addresses"
+        } else {
+            "the new nodes copy the backlog"
+        };
         let list: Vec<_> = self.members.iter().map(|(id, address)| format!("{id}={address}")).collect();
         let change = self.server.send(Method::PUT, "/admin/members", list.join(","));
         let obstacle = RefCell::new(None);
-        let progress =
-            || obstacle.borrow().clone().unwrap_or_else(|| "the new nodes copy the backlog".into());
+        let progress = || obstacle.borrow().clone().unwrap_or_else(|| step.into());
         tokio::select! {
             changed = with_progress(change, progress) => drop(changed?),
             failure = self.watch(&obstacle) => return Err(failure),
@@ -51,9 +57,8 @@ impl SetMembers {
     }
 
     /// Refuses lists that are probably mistakes.
-    async fn check(&self) -> Result<(), Failure> {
+    async fn check(&self, present: &[Value]) -> Result<(), Failure> {
         let Self { members, server, .. } = self;
-        let present = server.list("/admin/members").await?;
         if present.is_empty() {
             return Err(Failure(format!(
                 "{} is no member yet: send the command to a node that is",

@@ -215,6 +215,11 @@ async fn retire(server: &Server, producer: u64) -> Result<(), Failure> {
 }
 
 async fn backup(server: &Server, path: &Path) -> Result<(), Failure> {
+    if path == Path::new("-") {
+        return Err(Failure(
+            "a backup cannot go to standard output, because it is read again: name a file".into(),
+        ));
+    }
     let stop_signal = signals::stop()?;
     let mut file = PartialFile::create(path)?;
     let size = Cell::new(0);

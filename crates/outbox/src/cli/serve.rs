@@ -208,9 +208,15 @@ async fn watch(outbox: &Outbox) -> Error {
     }
 }
 
-/// Adds the next step to the error of a corrupt log.
+/// Adds the next step to the error of a corrupt or forbidden log.
 fn advise(directory: &Path, error: Error) -> Error {
     match error {
+        Error::Log(samestep_wal::Error::Open(OpenError::Disk(cause)))
+            if cause.source.kind() == io::ErrorKind::PermissionDenied =>
+        {
+            let problem = "permission denied; the server's user must own all its files, also after a restore";
+            Error::Unusable { path: directory.into(), problem: problem.into() }
+        }
         Error::Log(cause @ samestep_wal::Error::Open(OpenError::Corrupt(_))) => {
             Error::corrupt(&directory.join("events"), cause)
         }

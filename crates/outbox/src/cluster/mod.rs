@@ -78,7 +78,7 @@ impl Node {
         let store = thread.handle.clone();
         let listener = TcpListener::bind(address)
             .await
-            .map_err(|error| Error::io(format!("listen on {address}"), error))?;
+            .map_err(|error| Error::io(format!("listen for other nodes on {address}"), error))?;
         let progress = Progress::decode(&directory, &metadata)?;
         let (mut log, log_id) = raft_log::open(&directory, segment_bytes, id, &store).await?;
         let last = raft_log::check(&mut log, &directory, progress.applied).await?;

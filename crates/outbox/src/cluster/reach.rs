@@ -29,6 +29,8 @@ struct State {
     peers: BTreeMap<u64, Probe>,
     /// The last time at which the cluster was known to have a leader, or else the start of this node.
     led: Instant,
+    /// The founder for which a new cluster waits, with the cause.
+    missing_founder: Option<String>,
 }
 
 enum Probe {
@@ -68,7 +70,11 @@ impl Prober {
 
 impl Reach {
     pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(State { peers: BTreeMap::new(), led: Instant::now() })))
+        Self(Arc::new(Mutex::new(State {
+            peers: BTreeMap::new(),
+            led: Instant::now(),
+            missing_founder: None,
+        })))
     }
 
     pub(super) fn note_probe(&self, id: u64, address: &str, outcome: &io::Result<VoteResponse<u64>>) {
@@ -99,6 +105,14 @@ impl Reach {
         self.lock().led = Instant::now();
     }
 
+    pub(super) fn set_missing_founder(&self, failure: Option<String>) {
+        self.lock().missing_founder = failure;
+    }
+
+    pub(super) fn missing_founder(&self) -> Option<String> {
+        self.lock().missing_founder.clone()
+    }
+
     /// Whether to consider a vote for `candidate`. If this node cannot reach it, the others get a head start. Later it
     /// may win, because it may be the only node with the whole log.
     pub(super) fn admits(&self, candidate: u64) -> bool {
@@ -123,6 +137,11 @@ impl Reach {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The text for an operator about a node that does not answer.
+pub(super) fn describe_failure(id: u64, address: &str, cause: &str) -> String {
+    format!("node {id} at {}: {}", address.escape_debug(), cause.escape_debug())
 }
 
 pub(super) const PROBE_INTERVAL: Duration = Duration::from_millis(500);

@@ -31,8 +31,8 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup or has changes that this outbox
-    /// lacks. Another outbox's backup may be replaced if it ends before this one's oldest pending event.
+    /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup, is one of another outbox, or has
+    /// changes that this outbox lacks. A restored outbox counts as another, unless both backups have an event in common.
     /// [`Error::Unavailable`] without a majority: then restore from the directory of a stopped node.
     pub async fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         let (path, runtime) = (file.into(), &self.0.runtime);

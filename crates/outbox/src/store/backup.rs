@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use crc32fast::Hasher;
-use samestep_emission::backlog::Backlog;
+use samestep_emission::backlog::{Backlog, Event};
 use samestep_wal::Index;
 
 use super::sync_directory;
@@ -17,6 +17,8 @@ use crate::error::Error;
 pub(crate) struct Head {
     pub(crate) backlog: Backlog,
     pub(crate) digests: Vec<u8>,
+    /// The identities of the writer's log, and of its peers' logs. A file of version 1 has none.
+    pub(crate) logs: Vec<[u8; 16]>,
 }
 
 /// Each frame's checksum covers all earlier ones, so frames cannot be reordered.
@@ -54,11 +56,23 @@ impl Head {
             && new.total_bytes() >= old.total_bytes()
             && new.topics().all(|(topic, ..)| is_known(topic))
     }
+
+    /// Whether the heads alone show that both states are of one outbox, or that `old` cannot be identified.
+    fn is_related(&self, old: &Self) -> bool {
+        let has_same_newest = |topic: &str| {
+            let newest = self.backlog.newest(topic).filter(|token| token.seq() > 0);
+            newest.is_some() && newest == old.backlog.newest(topic)
+        };
+        old.logs.is_empty()
+            || self.logs.iter().any(|log| old.logs.contains(log))
+            || self.backlog.topics().any(|(topic, ..)| has_same_newest(topic))
+    }
 }
 
 impl Encoder {
     pub(crate) fn head(&mut self, head: &Head) -> Vec<u8> {
-        [MAGIC, &[VERSION], &self.frames(&[&head.backlog.snapshot(), &head.digests])].concat()
+        let frames = self.frames(&[&head.backlog.snapshot(), &head.digests, head.logs.as_flattened()]);
+        [MAGIC, &[VERSION], &frames].concat()
     }
 
     pub(crate) fn frames(&mut self, bodies: &[impl AsRef<[u8]>]) -> Vec<u8> {
@@ -79,15 +93,18 @@ impl Decoder {
         let file = BufReader::new(File::open(path).map_err(|error| Error::file("read", path, error))?);
         let mut decoder = Self { path: path.into(), file, hasher: Hasher::new() };
         let start = decoder.read_up_to(MAGIC.len() as u64 + 1)?;
-        match start.strip_prefix(MAGIC) {
-            Some([VERSION]) => {}
+        let has_logs = match start.strip_prefix(MAGIC) {
+            Some([1]) => false,
+            Some([VERSION]) => true,
             Some([version]) => {
                 return Err(decoder.unusable(format!("it has format version {version}; use a newer release")));
             }
             _ => return Err(decoder.unusable("it is no backup; pass a backup, or an outbox's directory")),
-        }
+        };
         let backlog = Backlog::restore(&decoder.frame()?).map_err(|error| decoder.unusable(error))?;
-        let head = Head { backlog, digests: decoder.frame()? };
+        let digests = decoder.frame()?;
+        let logs = if has_logs { decoder.frame()?.as_chunks().0.to_vec() } else { Vec::new() };
+        let head = Head { backlog, digests, logs };
         if head.indices().is_empty() {
             decoder.check_end()?;
         }
@@ -184,6 +201,7 @@ impl PartialFile {
         let (mut decoder, head) = Decoder::open(&self.partial)?;
         let old = Decoder::open(&self.path).ok();
         let mut is_other = old.as_ref().is_some_and(|(_, old)| !head.may_follow(old));
+        let mut is_related = old.as_ref().is_none_or(|(_, old)| head.is_related(old));
         let Range { start, end } = head.indices();
         let old_records = old.into_iter().flat_map(|(decoder, old)| decoder.valid_records(old.indices()));
         let mut old_records = old_records.skip_while(|(index, _)| *index < start.get()).peekable();
@@ -192,10 +210,13 @@ impl PartialFile {
             if let Some((_, old)) = old_records.next_if(|(old_index, _)| *old_index == index) {
                 // A corrupt record is stored as an empty one.
                 is_other |= old != record && !old.is_empty() && !record.is_empty();
+                // A restored outbox has new logs. But each event has a random history, which no other outbox repeats.
+                is_related |=
+                    old == record && matches!(Event::decode(Index::new(index), &record), Ok(Some(_)));
             }
         }
         decoder.check_end()?;
-        if is_other {
+        if is_other || !is_related {
             let problem = "it is a backup of another outbox, or of a later state; choose another file".into();
             return Err(Error::Unusable { path: self.path.clone(), problem });
         }
@@ -215,5 +236,5 @@ impl Drop for PartialFile {
 }
 
 const MAGIC: &[u8] = b"samestep backup";
-const VERSION: u8 = 1;
+const VERSION: u8 = 2;
 const CHUNK_BYTES: usize = 1 << 20;

@@ -73,7 +73,10 @@ impl Marker {
 impl Store {
     /// The state for a backup.
     pub(crate) fn head(&mut self) -> Result<Head, Error> {
-        Ok(Head { backlog: self.backlog()?.clone(), digests: self.digests() })
+        let logs = vec![*self.wal.log_id().as_bytes()];
+        #[cfg(feature = "openraft")]
+        let logs = [logs, self.raft_logs()].concat();
+        Ok(Head { backlog: self.backlog()?.clone(), digests: self.digests(), logs })
     }
 
     /// Makes `head` the state of this empty store.

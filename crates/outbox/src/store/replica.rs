@@ -40,6 +40,13 @@ impl Store {
         self.set_node_state(PEERS_SLOT, known).map(|()| true)
     }
 
+    /// The identities of the Raft logs of this node, and of the peers that it has met.
+    pub(crate) fn raft_logs(&self) -> Vec<[u8; 16]> {
+        let own = self.node_state(NODE_SLOT).unwrap_or_default();
+        let peers = self.node_state(PEERS_SLOT).unwrap_or_default();
+        peers.chunks(PEER_BYTES).chain([&own[..]]).filter_map(|node| node.last_chunk().copied()).collect()
+    }
+
     /// The snapshot of the backlog.
     pub(crate) fn state(&self) -> Vec<u8> {
         self.backlog.snapshot()

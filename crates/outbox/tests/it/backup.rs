@@ -1,6 +1,7 @@
 //! Backups of a running outbox, and restores.
 
 use std::fs;
+use std::path::Path;
 
 use samestep_outbox::{Error, Origin, Outbox, ProducerId, Published, Refusal};
 use tempfile::tempdir;
@@ -106,6 +107,11 @@ async fn a_backup_does_not_replace_that_of_another_outbox() {
         assert!(error.contains("of another outbox"), "{error}");
         publish(&other, "orders", number..=number).await;
     }
+    // The two backups then have no record in common.
+    let mut orders = other.topic("orders").subscribe("billing").await.unwrap();
+    let last = expect(&mut orders, 1..=6).await;
+    orders.ack(&last).await.unwrap();
+    assert!(matches!(other.backup(&file).await, Err(Error::Unusable { .. })));
     assert_eq!(fs::read(&file).unwrap(), before);
     first.topic("orders").subscribe("billing").await.unwrap();
     first.topic("orders").unsubscribe("billing").await.unwrap();
@@ -136,6 +142,25 @@ async fn a_restored_outbox_keeps_the_backup_of_the_events_that_it_lost() {
     let bytes = fs::read(&early).unwrap();
     fs::write(&early, &bytes[..bytes.len() / 2]).unwrap();
     copy.backup(&early).await.expect("a cut backup of the same outbox must be replaced");
+
+    expect(&mut orders, 6..=10).await;
+    let last = expect(&mut orders, 101..=130).await;
+    orders.ack(&last).await.unwrap();
+    assert!(matches!(copy.backup(&late).await, Err(Error::Unusable { .. })));
+}
+
+#[tokio::test]
+async fn a_restored_outbox_without_pending_events_replaces_its_source() {
+    let root = tempdir().unwrap();
+    let [old, file, new] = ["old", "file", "new"].map(|name| root.path().join(name));
+    let outbox = open(&old).await;
+    publish(&outbox, "orders", 1..=3).await;
+    let mut orders = outbox.topic("orders").subscribe("billing").await.unwrap();
+    let last = expect(&mut orders, 1..=3).await;
+    orders.ack(&last).await.unwrap();
+    outbox.backup(&file).await.unwrap();
+    Outbox::restore(&file, &new, small()).await.unwrap();
+    open(&new).await.backup(&file).await.unwrap();
 }
 
 #[tokio::test]
@@ -201,10 +226,15 @@ async fn a_corrupt_pending_event_fails_a_backup_and_is_reported_by_a_restore() {
 }
 
 #[tokio::test]
-async fn a_backup_of_format_1_is_restored_whole() {
-    let root = tempdir().unwrap();
-    let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/backup-v1");
-    let restored = Outbox::restore(golden, root.path(), small()).await.unwrap();
-    assert_eq!(restored.producers, [Origin { producer: ProducerId::new(1), number: 40 }]);
-    expect(&mut open(root.path()).await.topic("orders").subscribe("billing").await.unwrap(), 11..=20).await;
+async fn a_backup_of_each_format_is_restored_whole_and_replaced() {
+    for name in ["backup-v1", "backup-v2"] {
+        let root = tempdir().unwrap();
+        let [file, new] = ["file", "new"].map(|name| root.path().join(name));
+        fs::copy(Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(name), &file).unwrap();
+        let restored = Outbox::restore(&file, &new, small()).await.unwrap();
+        assert_eq!(restored.producers, [Origin { producer: ProducerId::new(1), number: 40 }]);
+        let outbox = open(&new).await;
+        expect(&mut outbox.topic("orders").subscribe("billing").await.unwrap(), 11..=20).await;
+        outbox.backup(&file).await.unwrap();
+    }
 }

@@ -48,6 +48,7 @@ fn commands_explain_mistakes_and_escape_text() {
         ("unsubscribe --topic billing --subscriber orders", 1, "has no subscriber orders"),
         ("retire-producer 9", 1, "knows no producer 9"),
         ("backup token", 1, "is no earlier backup"),
+        ("backup -", 1, "cannot go to standard output"),
         ("restore token --directory new", 1, "cannot be used"),
     ];
     for (arguments, code, message) in cases {

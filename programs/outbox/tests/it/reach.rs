@@ -72,6 +72,25 @@ fn an_unreachable_node_leads_if_no_other_can_and_its_follower_is_not_ready() {
 }
 
 #[test]
+fn a_founder_names_the_one_that_it_waits_for() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            site.waits_for_all_founders = true;
+            site.start(&[1, 2], &[1, 2, 3]).await;
+            let options = site.options.clone().cluster(Cluster::new(3, 7003, "another long secret"));
+            let _stranger = Outbox::open_with("3", options).await.unwrap();
+            sleep(Duration::from_secs(1)).await;
+            expect_obstacle(
+                site.node(1),
+                "the founder node 3 at 127.0.0.1:7003: the peer has another secret",
+            )
+            .await;
+        });
+    });
+}
+
+#[test]
 fn a_node_says_why_it_is_not_ready() {
     simulate(|| {
         block_on(async {

@@ -48,6 +48,36 @@ fn a_followers_backup_becomes_a_cluster_that_old_nodes_cannot_join() {
 }
 
 #[test]
+fn any_node_replaces_its_clusters_backup_but_an_emptied_cluster_does_not() {
+    /// Publishes and acknowledges events, so that the next backup has no record of an earlier one.
+    async fn move_on(site: &Site, count: usize) {
+        let mut orders = site.node(1).topic("orders").subscribe("billing").await.unwrap();
+        for _ in 0..count {
+            site.publish(1, "a").await;
+            let event = orders.next().await.unwrap().unwrap();
+            orders.ack(&event).await.unwrap();
+        }
+    }
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            for id in site.found().await {
+                move_on(&site, 1).await;
+                site.node(id).backup("file").await.unwrap();
+            }
+            site.stop(&[1, 2, 3]).await;
+            for directory in ["1", "2", "3"] {
+                fs::remove_dir_all(directory).unwrap();
+            }
+            site.found().await;
+            move_on(&site, 9).await;
+            let refusal = site.node(1).backup("file").await.unwrap_err().to_string();
+            assert!(refusal.contains("of another outbox"), "{refusal}");
+        });
+    });
+}
+
+#[test]
 fn a_survivor_keeps_the_entries_after_its_snapshot_and_stays_usable() {
     simulate(|| {
         block_on(async {

@@ -10,7 +10,7 @@ use tokio::time::sleep;
 use crate::cluster::Members;
 use crate::cluster::eligibility::is_founding;
 use crate::cluster::protocol::link::Link;
-use crate::cluster::reach::PROBE_INTERVAL;
+use crate::cluster::reach::{PROBE_INTERVAL, describe_failure};
 use crate::cluster::server::Server;
 
 impl Server {
@@ -69,7 +69,11 @@ impl Server {
                 if self.raft.is_initialized().await != Ok(false) {
                     return;
                 }
-                match link.probe().await {
+                let outcome = link.probe().await;
+                let failure =
+                    outcome.as_ref().err().map(|error| describe_failure(id, address, &error.to_string()));
+                self.reach.set_missing_founder(failure);
+                match outcome {
                     Ok(answer) if is_founding(answer.last_log_id) => break,
                     // If this node is a member of that cluster, its leader will call.
                     Ok(_) => return,

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::cluster::eligibility::Eligibility;
+use crate::cluster::reach::describe_failure;
 use crate::cluster::{CONTACT_TIMEOUT, Node};
 
 impl Node {
@@ -11,10 +12,10 @@ impl Node {
         let (server, own) = (&self.server, self.id());
         let metrics = server.raft.metrics().borrow().clone();
         let members = metrics.membership_config.membership();
-        let address = |id: u64| members.get_node(&id).map_or("", |node| &node.addr).escape_debug();
+        let address = |id: u64| members.get_node(&id).map_or("", |node| &node.addr);
         let failure = |id: u64, time: Duration| {
             let cause = server.reach.failure(id, time)?;
-            Some(format!("node {id} at {}: {}", address(id), cause.escape_debug()))
+            Some(describe_failure(id, address(id), &cause))
         };
         if server.has_heard() {
             if let Some(failure) = metrics.current_leader.and_then(|id| failure(id, CONTACT_TIMEOUT)) {
@@ -31,7 +32,10 @@ impl Node {
         let is_leaving = members.get_joint_config().last().is_some_and(|new| !new.contains(&own))
             && !members.learner_ids().any(|id| id == own);
         Err(if members.nodes().next().is_none() {
-            "this node is no member yet: start all founders, or add it to the members".into()
+            match server.reach.missing_founder() {
+                Some(failure) => format!("this node is no member yet, and waits for the founder {failure}"),
+                None => "this node is no member yet: start all founders, or add it to the members".into(),
+            }
         } else if is_leaving {
             "this node is removed from its cluster: stop it".into()
         } else if server.guard.eligibility() == Eligibility::Unchecked {
@@ -40,7 +44,7 @@ impl Node {
             format!(
                 "node {leader} leads, but does not call this node at {}: check the port and the certificate, and \
                  whether this node was removed",
-                address(own)
+                address(own).escape_debug()
             )
         } else {
             format!("no leader with a majority is in contact{failures}")
@@ -51,5 +55,13 @@ impl Node {
     #[cfg(feature = "cli")]
     pub(crate) fn failure(&self, id: u64) -> Option<String> {
         self.server.reach.failure(id, Duration::ZERO)
+    }
+
+    /// Probes node `id` at `address`, and describes the failure, if any.
+    #[cfg(feature = "cli")]
+    pub(crate) async fn probe_failure(&self, id: u64, address: &str) -> Option<String> {
+        let link =
+            crate::cluster::protocol::link::Link::new(self.server.authenticator.clone(), id, address.into());
+        link.probe().await.err().map(|error| describe_failure(id, address, &error.to_string()))
     }
 }

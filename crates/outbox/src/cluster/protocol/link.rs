@@ -61,7 +61,8 @@ impl Authenticator {
             is_related.then(|| store.recognize(peer.id, peer.log)).transpose()
         });
         let Some(is_known) = recognized.await.map_err(io::Error::other)? else {
-            let problem = "belongs to another cluster, from before or after a restore; stop the old nodes";
+            let problem = "belongs to another cluster, because each restore starts one; keep the nodes of one cluster, \
+                           and replace the others with empty ones";
             return Err(invalid(&format!("node {} {problem}", peer.id)));
         };
         channel.send(&is_known).await?;
