@@ -106,6 +106,8 @@ impl Operator {
     }
 
     async fn restore_backup(&self, machine: usize) -> Outcome {
+        // A file from before a restore is not replaced.
+        let _may_be_missing = self.node.storage().remove(Path::new("backup")).await;
         let mark = self.shared.ledger.borrow_mut().begin_backup();
         while !self.command(self.draw(self.shared.plan.size), &["backup", "backup"]).await? {
             pause(&self.node, 2000).await;
