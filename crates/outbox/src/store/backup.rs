@@ -45,7 +45,7 @@ impl Head {
     }
 
     /// Whether one outbox can reach this state from `old`. A longer other log passes.
-    fn may_follow(&self, old: &Self) -> bool {
+    fn can_be_reached_from(&self, old: &Self) -> bool {
         let (new, old) = (&self.backlog, &old.backlog);
         let is_known = |topic: &str| {
             let newest =
@@ -58,7 +58,7 @@ impl Head {
     }
 
     /// Whether the heads alone show that both states are of one outbox, or that `old` cannot be identified.
-    fn is_related(&self, old: &Self) -> bool {
+    fn has_same_origin(&self, old: &Self) -> bool {
         let has_same_newest = |topic: &str| {
             let newest = self.backlog.newest(topic).filter(|token| token.seq() > 0);
             newest.is_some() && newest == old.backlog.newest(topic)
@@ -200,8 +200,8 @@ impl PartialFile {
     pub(crate) fn finish(self) -> Result<Head, Error> {
         let (mut decoder, head) = Decoder::open(&self.partial)?;
         let old = Decoder::open(&self.path).ok();
-        let mut is_other = old.as_ref().is_some_and(|(_, old)| !head.may_follow(old));
-        let mut is_related = old.as_ref().is_none_or(|(_, old)| head.is_related(old));
+        let mut conflicts = old.as_ref().is_some_and(|(_, old)| !head.can_be_reached_from(old));
+        let mut has_same_origin = old.as_ref().is_none_or(|(_, old)| head.has_same_origin(old));
         let Range { start, end } = head.indices();
         let old_records = old.into_iter().flat_map(|(decoder, old)| decoder.valid_records(old.indices()));
         let mut old_records = old_records.skip_while(|(index, _)| *index < start.get()).peekable();
@@ -209,14 +209,14 @@ impl PartialFile {
             let record = decoder.frame()?;
             if let Some((_, old)) = old_records.next_if(|(old_index, _)| *old_index == index) {
                 // A corrupt record is stored as an empty one.
-                is_other |= old != record && !old.is_empty() && !record.is_empty();
+                conflicts |= old != record && !old.is_empty() && !record.is_empty();
                 // A restored outbox has new logs. But each event has a random history, which no other outbox repeats.
-                is_related |=
+                has_same_origin |=
                     old == record && matches!(Event::decode(Index::new(index), &record), Ok(Some(_)));
             }
         }
         decoder.check_end()?;
-        if is_other || !is_related {
+        if conflicts || !has_same_origin {
             let problem = "it is a backup of another outbox, or of a later state; choose another file".into();
             return Err(Error::Unusable { path: self.path.clone(), problem });
         }

@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use crate::cluster::eligibility::Eligibility;
+#[cfg(feature = "cli")]
+use crate::cluster::protocol::link::Link;
 use crate::cluster::reach::describe_failure;
 use crate::cluster::{CONTACT_TIMEOUT, Node};
 
@@ -60,8 +62,7 @@ impl Node {
     /// Probes node `id` at `address`, and describes the failure, if any.
     #[cfg(feature = "cli")]
     pub(crate) async fn probe_failure(&self, id: u64, address: &str) -> Option<String> {
-        let link =
-            crate::cluster::protocol::link::Link::new(self.server.authenticator.clone(), id, address.into());
+        let link = Link::new(self.server.authenticator.clone(), id, address.into());
         link.probe().await.err().map(|error| describe_failure(id, address, &error.to_string()))
     }
 }

@@ -21,7 +21,12 @@ use crate::linux::sys::machine::{self, context, fibers};
 use crate::linux::wire::{Errno, FileType, SdkVariable, Stat};
 
 /// The reason why a file cannot be run: an error number for the program, and words for the test.
-struct Refusal(Errno, String);
+struct Refusal {
+    errno: Errno,
+    reason: String,
+    /// The next step, if the reason alone decides it.
+    remedy: Option<&'static str>,
+}
 
 /// A file that is about to run.
 struct Executable {
@@ -33,9 +38,15 @@ struct Executable {
     running: Option<RunningFile>,
 }
 
+impl Refusal {
+    fn new(errno: Errno, reason: String) -> Self {
+        Self { errno, reason, remedy: None }
+    }
+}
+
 impl From<Errno> for Refusal {
     fn from(errno: Errno) -> Self {
-        Self(errno, io::Error::from_raw_os_error(errno).to_string())
+        Self::new(errno, io::Error::from_raw_os_error(errno).to_string())
     }
 }
 
@@ -64,7 +75,7 @@ pub(crate) fn execveat(
     let mut capacity = TEXTS_BYTES_MAX;
     let (arguments, environment) =
         (read_texts(arguments, &mut capacity)?, read_texts(environment, &mut capacity)?);
-    execute(Launch { path, arguments, environment }).map_err(|Refusal(errno, _)| errno)
+    execute(Launch { path, arguments, environment }).map_err(|refusal| refusal.errno)
 }
 
 /// Loads the executable of a program's leader. A name without a slash is looked up in its `PATH`.
@@ -76,11 +87,13 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
     }
     let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
     let has_root = with_kernel(|kernel| kernel.node.root.is_some());
-    execute(Launch { path, arguments, environment }).map_err(|Refusal(errno, reason)| match errno {
-        libc::ENOENT if has_root && !reason.ends_with(CRLF_REMEDY) => {
+    execute(Launch { path, arguments, environment }).map_err(|Refusal { errno, reason, remedy }| match remedy
+    {
+        Some(remedy) => format!("{reason}; {remedy}"),
+        None if errno == libc::ENOENT && has_root => {
             format!("{reason}; put it into the root directory, or use `Program::share`")
         }
-        _ => reason,
+        None => reason,
     })
 }
 
@@ -101,12 +114,12 @@ pub(in crate::linux::sys) fn adopt_memory() {
 
 fn execute(mut launch: Launch) -> Result<(), Refusal> {
     let Executable { file, source, stat, running } = find_program(&mut launch)?;
-    let program = Elf::parse(file, source).map_err(|reason| Refusal(libc::ENOEXEC, reason))?;
+    let program = Elf::parse(file, source).map_err(|reason| Refusal::new(libc::ENOEXEC, reason))?;
     let linker = program.linker.as_ref().map(|path| {
         let Executable { file, source, .. } =
             open_executable(path).map_err(|errno| missing("dynamic linker", path, errno))?;
         Elf::parse(file, source)
-            .map_err(|reason| Refusal(libc::ELIBBAD, format!("its dynamic linker is invalid: {reason}")))
+            .map_err(|reason| Refusal::new(libc::ELIBBAD, format!("its dynamic linker is invalid: {reason}")))
     });
     let linker = linker.transpose()?;
     restore_sdk_output(&program, &mut launch.environment)?;
@@ -192,7 +205,7 @@ fn find_program(launch: &mut Launch) -> Result<Executable, Refusal> {
         let words: Vec<Vec<u8>> = words.filter(|word| !word.is_empty()).map(<[u8]>::to_vec).collect();
         let interpreter = words
             .first()
-            .ok_or(Refusal(libc::ENOEXEC, "its line `#!` names no interpreter".to_owned()))?
+            .ok_or(Refusal::new(libc::ENOEXEC, "its line `#!` names no interpreter".to_owned()))?
             .clone();
         launch.arguments.splice(..launch.arguments.len().min(1), words.into_iter().chain([path]));
         executable =
@@ -240,9 +253,12 @@ fn open_executable(path: &[u8]) -> Result<Executable, Errno> {
 }
 
 fn missing(role: &str, path: &[u8], errno: Errno) -> Refusal {
-    let Refusal(errno, reason) = errno.into();
-    let remedy = if path.ends_with(b"\r") { CRLF_REMEDY } else { "" };
-    Refusal(errno, format!("its {role} {:?} cannot be run: {reason}{remedy}", String::from_utf8_lossy(path)))
+    let cause = io::Error::from_raw_os_error(errno);
+    Refusal {
+        errno,
+        reason: format!("its {role} {:?} cannot be run: {cause}", String::from_utf8_lossy(path)),
+        remedy: path.ends_with(b"\r").then_some("save the script with LF line endings"),
+    }
 }
 
 /// The texts of an array that ends with a null pointer. They take some of `capacity`.
@@ -261,4 +277,3 @@ fn read_texts(array: Ptr<Text>, capacity: &mut usize) -> Result<Vec<Vec<u8>>, Er
 const TEXTS_BYTES_MAX: usize = 2 << 20;
 /// The interpreter of a script may be a script.
 const SCRIPTS_MAX: usize = 4;
-const CRLF_REMEDY: &str = "; save the script with LF line endings";
