@@ -110,9 +110,7 @@ impl Operation {
                     .await
             }
             Self::Producers(query) => query.list("/producers", &["producer", "number"]).await,
-            Self::Members(query) => {
-                query.list("/admin/members", &["id", "address", "role", "lag", "connected", "problem"]).await
-            }
+            Self::Members(query) => query.members().await,
             Self::Peek { topic, count, after, query } => query.peek(&topic, count, after).await,
             Self::Skip(subscriber) => subscriber.skip().await,
             Self::Unsubscribe(subscriber) => subscriber.remove().await,
@@ -140,6 +138,20 @@ impl Query {
     async fn list(&self, path: &str, columns: &[&str]) -> Result<(), Failure> {
         let rows = self.server.list(path).await?;
         if self.json { print(Value::from(rows)) } else { print(table(columns, &rows)) }
+    }
+
+    async fn members(&self) -> Result<(), Failure> {
+        let members = self.server.list("/admin/members").await?;
+        if self.json {
+            return print(Value::from(members));
+        }
+        if members.is_empty() {
+            let status = self.server.call(Method::GET, "/admin/status").await?;
+            // The node may have joined between the two calls.
+            let problem = status.get("problem").filter(|it| !it.is_null());
+            return print(problem.map_or_else(|| "this node has just joined; ask again".into(), cell));
+        }
+        print(table(&["id", "address", "role", "lag", "connected", "problem"], &members))
     }
 
     async fn peek(&self, topic: &str, count: u16, after: Option<Token>) -> Result<(), Failure> {

@@ -1,10 +1,13 @@
 //! The token of the administrative routes, and an operator's mistakes.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
 
+use samestep_test_support::wait_until;
+
 use crate::client::{PUBLISH, SUBSCRIBE};
-use crate::server::{ADMIN, start_alone};
+use crate::server::{ADMIN, Process, TOKEN, command, own_ip, start_alone};
 
 #[test]
 fn administrative_requests_need_the_token() {
@@ -52,13 +55,40 @@ fn commands_explain_mistakes_and_escape_text() {
         ("restore token --directory new", 1, "cannot be used"),
     ];
     for (arguments, code, message) in cases {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_samestep-outbox"));
+        let (found, text) = run(directory.path(), &client.servers[0], arguments);
+        assert!(found == Some(code) && text.contains(message), "{arguments}: {text}");
+    }
+}
+
+#[test]
+fn a_lone_founder_explains_its_missing_members_and_a_second_one_its_peer_port() {
+    let (directory, ip) = (tempfile::tempdir().unwrap(), own_ip());
+    for name in ["secret", "token"] {
+        fs::write(directory.path().join(name), TOKEN).unwrap();
+    }
+    let founder = |name: &str, port: u16| {
+        let arguments = format!(
+            "--node 1 --secret-file secret --admin-token-file token --peer-ip {ip} --peer-port 7001 \
+             --founders 1={ip}:7001,2={ip}:7002"
+        );
+        let mut command = command(Path::new(name), &format!("{ip}:{port}"));
         command.args(arguments.split(' ')).current_dir(&directory);
         command
-            .env("SAMESTEP_OUTBOX_SERVER", &client.servers[0])
-            .env("SAMESTEP_OUTBOX_ADMIN_TOKEN_FILE", "token");
-        let output = command.output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.code() == Some(code) && text.contains(message), "{arguments}: {text}");
-    }
+    };
+    let _first = Process::start(founder("first", 3000));
+    let members = |arguments| run(directory.path(), &format!("{ip}:3000"), arguments);
+    wait_until("`members` names the missing founder", || members("members").1.contains("the founder node 2"));
+    assert_eq!(members("members --json"), (Some(0), "[]\n".into()));
+
+    let refusal = String::from_utf8(founder("second", 3001).output().unwrap().stderr).unwrap();
+    assert!(refusal.contains(&format!("listen for other nodes on {ip}:7001")), "{refusal}");
+}
+
+/// The exit code and all output of a command.
+fn run(directory: &Path, server: &str, arguments: &str) -> (Option<i32>, String) {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_samestep-outbox"));
+    command.args(arguments.split(' ')).current_dir(directory);
+    command.env("SAMESTEP_OUTBOX_SERVER", server).env("SAMESTEP_OUTBOX_ADMIN_TOKEN_FILE", "token");
+    let output = command.output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
