@@ -46,16 +46,19 @@ fn reason(output: &str) -> String {
         .and_then(|_| lines.iter().rfind(|line| line.contains("FATAL: ") || line.contains("PANIC: ")));
     // A program that rejects an argument often prints its help after the cause.
     let is_usage = |line: &&str| USAGES.iter().any(|it| line.starts_with(it));
-    let usage = lines
-        .iter()
-        .rposition(is_usage)
-        .filter(|start| lines[start + 1..].iter().any(|it| it.trim_start().starts_with('-')));
+    let is_help = |rest: &[&str]| {
+        let is_option = |line: &str| line.trim_start().starts_with('-');
+        rest.iter().any(|line| is_option(line) || line.contains("--help"))
+            && rest.iter().filter(is_message).all(|line| is_option(line) || line.ends_with(':'))
+    };
+    let usage = lines.iter().rposition(is_usage).filter(|start| is_help(&lines[start + 1..]));
     let of_usage = usage.and_then(|start| lines[..start].iter().rfind(is_message));
     let line = of_rust.or_else(|| of_go.or(of_postgres).or(of_usage).or(last).map(ToString::to_string));
     line.map(|line| ": ".chars().chain(line.chars().take(LETTERS_MAX)).collect()).unwrap_or_default()
 }
 
-const TRAILERS: [&str; 4] = ["note: ", "Node.js v", "}", "exit status "];
+const TRAILERS: [&str; 6] =
+    ["note: ", "Node.js v", "}", "exit status ", "For more information, try ", "Try '"];
 const USAGES: [&str; 4] = ["Usage:", "usage:", "Usage of ", "Use:"];
 const LETTERS_MAX: usize = 500;
 
@@ -74,6 +77,12 @@ mod tests {
             ("FATAL:  no lock file\nLOG:  database system is shut down\n", ": FATAL:  no lock file"),
             ("psql: FATAL:  starting up\norder 3 is lost\n", ": order 3 is lost"),
             ("d: unknown flag: -x\nUse: d [OPTIONS]\n\nOptions:\n -h  help\n", ": d: unknown flag: -x"),
+            ("error: bad -x\n\nUsage: d\n\nFor more information, try '--help'.\n", ": error: bad -x"),
+            (
+                "ls: invalid option -- 'y'\nTry 'ls --help' for more information.\n",
+                ": ls: invalid option -- 'y'",
+            ),
+            ("d: unknown flag: -x\nUse: d\n -h  help\norder 3 is lost\n", ": order 3 is lost"),
             ("starting\nusage: 7 %\norder 3 is lost\n", ": order 3 is lost"),
             ("", ""),
         ];
