@@ -9,12 +9,15 @@ use serde_json::{Value, json};
 
 use crate::Result;
 use crate::terminal::{note, reworded, word};
+use crate::variables;
 
 pub(crate) struct Files {
     /// At least one.
     compose: Vec<PathBuf>,
     /// The absolute paths of results, which no service may see.
     hidden: Vec<PathBuf>,
+    /// For a replay, the [variables of the search](variables::record).
+    variables: Value,
 }
 
 impl Files {
@@ -23,7 +26,7 @@ impl Files {
         let directory = match given {
             [] => Path::new(""),
             [only] if only.is_dir() => only,
-            _ => return Ok(Self { compose: given.to_vec(), hidden: Vec::new() }),
+            _ => return Ok(Self::new(given.to_vec())),
         };
         let find = |infix: &str| {
             let names = ["compose", "docker-compose"]
@@ -31,7 +34,11 @@ impl Files {
             names.iter().flatten().map(|name| directory.join(name)).find(|path| path.exists())
         };
         let first = find("").ok_or("the directory has no compose.yaml: name the file with -f, or see `samestep test --help` for a first one")?;
-        Ok(Self { compose: [first].into_iter().chain(find(".override")).collect(), hidden: Vec::new() })
+        Ok(Self::new([first].into_iter().chain(find(".override")).collect()))
+    }
+
+    fn new(compose: Vec<PathBuf>) -> Self {
+        Self { compose, hidden: Vec::new(), variables: Value::Null }
     }
 
     /// The files of the search that wrote a failure's `directory`, unless others are `given`.
@@ -51,7 +58,7 @@ impl Files {
         } else {
             given.to_vec()
         };
-        Ok(Self { hidden: paths("hidden"), ..Self::find(&compose)? })
+        Ok(Self { hidden: paths("hidden"), variables: record["variables"].clone(), ..Self::find(&compose)? })
     }
 
     /// Adds the path of a result.
@@ -71,7 +78,11 @@ impl Files {
     }
 
     pub(crate) fn load(&self) -> Result<Project> {
-        Ok(Project::load_all(&self.compose, &self.hidden, &mut note)?)
+        let project = Project::load_all(&self.compose, &self.hidden, &mut note)?;
+        for warning in variables::changes(&self.variables, &project) {
+            note(&warning);
+        }
+        Ok(project)
     }
 
     pub(crate) fn default_output(&self) -> PathBuf {
@@ -84,7 +95,7 @@ impl Files {
     }
 
     /// Creates the directory for failures.
-    pub(crate) fn output(&self, directory: PathBuf) -> Result<Output> {
+    pub(crate) fn output(&self, project: &Project, directory: PathBuf) -> Result<Output> {
         fs::create_dir_all(&directory)
             .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
         let failure = directory.canonicalize()?.join("1");
@@ -92,7 +103,13 @@ impl Files {
             self.compose.iter().map(|path| relative(path, &failure)).collect::<Result<Vec<_>>>()?;
         let texts =
             |paths: &[PathBuf]| -> Vec<String> { paths.iter().map(|it| it.display().to_string()).collect() };
-        let record = json!({ "version": 1, "typed": texts(&self.compose), "from_failure": texts(&from_failure), "hidden": texts(&self.hidden) });
+        let record = json!({
+            "version": 1,
+            "typed": texts(&self.compose),
+            "from_failure": texts(&from_failure),
+            "hidden": texts(&self.hidden),
+            "variables": variables::record(project),
+        });
         let words: Vec<String> = self.compose.iter().map(|path| word(path)).collect();
         let replayer = format!("samestep replay -f {}", words.join(" -f "));
         Ok(Output {

@@ -10,6 +10,7 @@ mod replay;
 mod report;
 mod search;
 mod terminal;
+mod variables;
 
 use std::error::Error;
 use std::process::ExitCode;

@@ -19,7 +19,7 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
         return project.exec(&line, &Exec { at: args.at, service, words: args.command }, note);
     }
     let saved = read_json(&Path::new(&args.failure).join("report.json")).unwrap_or_default();
-    let run = replay(&line, &files.output(directory)?, &|test| project.define(test))?;
+    let run = replay(&line, &files.output(&project, directory)?, &|test| project.define(test))?;
     if let Some(directory) = run.directory.as_ref().filter(|_| args.logs) {
         print_logs(directory)?;
     }

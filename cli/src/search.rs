@@ -30,7 +30,7 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let mut directory = args.output.clone().unwrap_or_else(|| files.default_output());
     let project = files.load()?;
     directory.extend(args.shard.map(|(number, _)| format!("shard-{number}")));
-    let output = files.output(directory)?;
+    let output = files.output(&project, directory)?;
 
     let (shard, shard_count) = args.shard.unwrap_or((1, 1));
     let runs = args.runs.get().div_ceil(shard_count);

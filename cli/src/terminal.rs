@@ -49,10 +49,7 @@ const ADVICE: &[(&str, &str)] = &[
         "`Test::pick` or `Test::within`, in the test or its workload, adds to its minimum",
         "the test commands are chosen by",
     ),
-    (
-        "check that the line is complete",
-        "check that the line is complete, and that the file's variables have the search's values",
-    ),
+    ("that the line is complete", "that the files and variables are those of the search"),
     ("raise SIM_SEEDS", "raise --runs or --time"),
     ("`Chaos::for_secs`", "`x-samestep.duration`"),
     ("make the chaos last longer", "raise `x-samestep.duration`, let clients time out and retry"),

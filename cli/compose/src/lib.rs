@@ -12,6 +12,7 @@ mod plan;
 // Runs the containers, once per seed.
 mod run;
 
+use std::collections::BTreeMap;
 use std::error::Error;
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -67,6 +68,11 @@ impl Project {
 
     pub fn name(&self) -> &str {
         &self.plan.name
+    }
+
+    /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.
+    pub fn variables(&self) -> &BTreeMap<String, Option<String>> {
+        &self.plan.variables
     }
 
     /// Lines with the role of each service.

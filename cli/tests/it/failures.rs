@@ -140,6 +140,42 @@ fn a_linked_compose_file_replays_and_is_never_overwritten() {
 }
 
 #[test]
+fn a_replay_names_each_variable_that_differs_from_the_search() {
+    let project = require!(Project::new(
+        "services: {a: {command: 'false', environment: [SAME, CHANGED, GONE, NEW]}}\nx-samestep: {clients: [a]}"
+    ));
+    project.write(".env", "SAME=1\nCHANGED=old-secret\nGONE=1\nUNUSED=1");
+    project.expect("test --runs 1 --shrink 0", 1, "code 1");
+    assert!(!project.read("sim-failures/1/project.json").contains("old-secret"));
+    project.write(".env", "SAME=1\nCHANGED=new-secret\nNEW=1\nUNUSED=2");
+    for arguments in ["replay sim-failures/1", "replay sim-failures/1 --exec a -- true"] {
+        let text = String::from_utf8(project.command(arguments).output().unwrap().stderr).unwrap();
+        let warnings: Vec<_> =
+            text.lines().filter_map(|it| it.strip_prefix("warning: the variable ")).collect();
+        let expected = [
+            "CHANGED has another value than in the search",
+            "GONE is not set, and was set in the search",
+            "NEW is set, and was not set in the search",
+        ];
+        assert_eq!(warnings, expected, "{text}");
+    }
+}
+
+#[test]
+fn a_client_that_cannot_start_is_no_finding() {
+    for (command, text) in [("/missing", "No such file"), ("missing", "PATH"), ("/main", "LF line endings")] {
+        let project = require!(Project::new(&format!(
+            "services: {{db: {{command: sleep infinity}}, c: {{command: {command}, volumes: [./main:/main]}}}}\n\
+             x-samestep: {{clients: [c]}}"
+        )));
+        project.script("main", "");
+        project.write("main", "#!/bin/sh\r\n");
+        project.expect("test --runs 4", 3, text);
+        assert!(!project.path("sim-regressions/compose.txt").exists());
+    }
+}
+
+#[test]
 fn advice_names_the_settings_of_the_file() {
     let project = require!(Project::new(
         "services: {a: {command: /main, volumes: [./main:/main]}}\nx-samestep: {disk: posix}"

@@ -16,6 +16,19 @@ fn a_saved_failure_replays() {
 }
 
 #[test]
+fn a_saved_fingerprint_matches_only_its_value() {
+    let project = require!(Project::copy_of("tests/golden"));
+    project.write("sim-failures/1/project.json", &project.read("project-variables.json"));
+    project.write("sim-failures/1/report.json", &project.read("report.json"));
+    for (value, differs) in [("night", false), ("day", true)] {
+        let output =
+            project.command("replay sim-failures/1").env("COMPOSE_PROFILES", value).output().unwrap();
+        let text = String::from_utf8(output.stderr).unwrap();
+        assert_eq!(text.contains("COMPOSE_PROFILES has another value"), differs, "{text}");
+    }
+}
+
+#[test]
 fn reports_keep_their_keys_and_types() {
     let project = require!(Project::copy_of("tests/golden"));
     project.expect("test -f stack.yaml --runs 1 --shrink 0 --report new.json", 1, "code 7");

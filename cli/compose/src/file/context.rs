@@ -1,7 +1,7 @@
 //! The state of one load: its variables, its warnings, and the budget that bounds its time and memory.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
@@ -10,6 +10,8 @@ use super::scalars::clean_path;
 
 pub(super) struct Context {
     pub(super) variables: BTreeMap<String, String>,
+    /// The names that were looked up in `variables`.
+    used: RefCell<BTreeSet<String>>,
     expanded_bytes: Cell<usize>,
     /// Each message, with the first location that caused it.
     warnings: RefCell<BTreeMap<String, Location>>,
@@ -17,11 +19,22 @@ pub(super) struct Context {
 
 impl Context {
     pub(super) fn new(variables: BTreeMap<String, String>) -> Self {
-        Self { variables, expanded_bytes: Cell::new(0), warnings: RefCell::default() }
+        Self {
+            variables,
+            used: RefCell::default(),
+            expanded_bytes: Cell::new(0),
+            warnings: RefCell::default(),
+        }
     }
 
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
+        self.used.borrow_mut().insert(name.to_owned());
         self.variables.get(name).map(String::as_str)
+    }
+
+    /// The variables that were looked up so far, with their present values.
+    pub(super) fn used_variables(&self) -> BTreeMap<String, Option<String>> {
+        self.used.borrow().iter().map(|name| (name.clone(), self.variables.get(name).cloned())).collect()
     }
 
     /// Accounts for `bytes` that are about to be read or copied.
@@ -52,10 +65,10 @@ impl Context {
         if text.is_empty() {
             return Err(at.error("the path is empty; name a file or a directory"));
         }
-        let path = match (Path::new(text).strip_prefix("~"), self.variable("HOME")) {
-            (Ok(rest), Some(home)) => at.base.join(home).join(rest),
-            (Ok(_), None) => return Err(at.error(format!("{} needs the variable HOME; set it", quote(text)))),
-            (Err(_), _) => at.base.join(text),
+        let path = match Path::new(text).strip_prefix("~").map(|rest| (self.variable("HOME"), rest)) {
+            Ok((Some(home), rest)) => at.base.join(home).join(rest),
+            Ok((None, _)) => return Err(at.error(format!("{} needs the variable HOME; set it", quote(text)))),
+            Err(_) => at.base.join(text),
         };
         self.charge(path.as_os_str().len(), at)?;
         Ok(clean_path(&path))

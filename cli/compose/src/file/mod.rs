@@ -65,7 +65,10 @@ pub(crate) fn load(paths: &[PathBuf], variables: &BTreeMap<String, String>) -> R
     keys::ROOT.check(&context, &root)?;
     let services = project::services(&context, &root, &name)?;
     let settings = settings::read(&context, &root)?;
-    Ok(File { name, directory, services, settings, warnings: context.into_warnings() })
+    let mut variables = context.used_variables();
+    // Its default is the name of the directory, which a checkout may change.
+    variables.remove(PROJECT_NAME);
+    Ok(File { name, directory, services, settings, variables, warnings: context.into_warnings() })
 }
 
 fn project_name(context: &Context, documents: &[Node], directory: &Path, start: &Location) -> Result<String> {

@@ -12,6 +12,8 @@ pub(crate) struct File {
     /// The enabled services, sorted by name. Their dependencies exist and have no cycle.
     pub(crate) services: Vec<Service>,
     pub(crate) settings: Settings,
+    /// The variables that the file uses, from the environment or `.env`. An unset one is `None`.
+    pub(crate) variables: BTreeMap<String, Option<String>>,
     /// Each begins with its location.
     pub(crate) warnings: Vec<String>,
 }

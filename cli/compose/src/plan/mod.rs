@@ -29,6 +29,8 @@ pub(crate) struct Plan {
     /// The commands of each test template.
     pub(crate) templates: Vec<Vec<Command>>,
     pub(crate) settings: Settings,
+    /// The variables that the file uses. An unset one is `None`.
+    pub(crate) variables: BTreeMap<String, Option<String>>,
     pub(crate) checker: Option<Checker>,
     /// An address that no container has.
     pub(crate) free_address: Ipv4Addr,
@@ -104,6 +106,7 @@ impl Plan {
             containers,
             templates,
             settings: file.settings,
+            variables: file.variables,
             checker,
             free_address,
             has_lasting_client: OnceLock::new(),

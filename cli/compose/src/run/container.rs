@@ -79,6 +79,10 @@ impl Container {
                 (Err(error), Role::Server, Restart::Always | Restart::OnFailure) => {
                     return Err(exit::of_error(&plan.name, &error));
                 }
+                (Err(error @ (RunError::Executable { .. } | RunError::Setup { .. })), Role::Client, _) => {
+                    context.fail_setup(exit::of_error(&plan.name, &error));
+                    return std::future::pending().await;
+                }
                 (Err(error), ..) => {
                     context.fail(exit::of_error(&plan.name, &error));
                     // A server that returns would get a warning.

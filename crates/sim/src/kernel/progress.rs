@@ -40,6 +40,8 @@ pub(crate) struct Progress {
     pub(crate) measured: Option<Work>,
     /// Whether the test has a setup that has not ended.
     pub(crate) is_in_setup: bool,
+    /// Whether a failure counts as one of the setup, even if that has ended.
+    pub(crate) has_setup_failure: bool,
     /// The server that answered a client last. It is often the leader.
     pub(crate) last_answerer: Option<NodeId>,
     pub(crate) last_mark: Option<SimTime>,

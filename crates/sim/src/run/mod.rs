@@ -274,7 +274,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         disks,
         work: core.kernel.progress.measured.clone(),
         has_first_start_crash: core.kernel.progress.has_first_start_crash,
-        is_in_setup: core.kernel.progress.is_in_setup,
+        is_in_setup: core.kernel.progress.is_in_setup || core.kernel.progress.has_setup_failure,
         has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),
         faults: core.kernel.faults.clone(),

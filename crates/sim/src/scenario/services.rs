@@ -76,6 +76,12 @@ impl SimContext {
         });
     }
 
+    /// As [`Self::fail`], for a mistake in the test that shows only after the setup. The run counts as never ready.
+    pub fn fail_setup(&self, message: String) {
+        enter(self.providers().boot_id.world, |core| core.kernel.progress.has_setup_failure = true);
+        self.fail(message);
+    }
+
     /// Whether another member has tried to connect to this server.
     pub fn has_callers(&self) -> bool {
         enter(self.providers().boot_id.world, |core| core.kernel.progress.has_callers(self.node()))

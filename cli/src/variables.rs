@@ -1,0 +1,28 @@
+//! The variables of a search, as a failure's directory records them.
+
+use samestep_compose::Project;
+use serde_json::Value;
+
+/// An object with the fingerprint of each variable that the file uses, or `null` if it is unset.
+pub(crate) fn record(project: &Project) -> Value {
+    project.variables().iter().map(|(name, value)| (name.clone(), fingerprint(value.as_deref()))).collect()
+}
+
+/// A warning for each variable that `record` has with another value.
+pub(crate) fn changes(record: &Value, project: &Project) -> Vec<String> {
+    let describe = |(name, value): (&String, &Option<String>)| {
+        let change = match (record.get(name)?, fingerprint(value.as_deref())) {
+            (before, now) if *before == now => return None,
+            (Value::Null, _) => "is set, and was not set in the search",
+            (_, Value::Null) => "is not set, and was set in the search",
+            _ => "has another value than in the search",
+        };
+        Some(format!("warning: the variable {} {change}", name.escape_debug()))
+    };
+    project.variables().iter().filter_map(describe).collect()
+}
+
+/// The low half of the CRC-32. A value may be a secret, and 16 bits do not identify it.
+fn fingerprint(value: Option<&str>) -> Value {
+    value.map(|value| crc32fast::hash(value.as_bytes()) & 0xffff).into()
+}
