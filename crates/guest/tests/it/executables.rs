@@ -114,7 +114,7 @@ fn a_file_that_cannot_be_run_gets_one_clear_error() {
         ("header", &elf[..40], 0o755, "truncated"),
         ("half", &elf[..elf.len() / 2], 0o755, "truncated"),
         ("arm", &arm, 0o755, "another architecture"),
-        ("private", &elf, 0o644, "Permission denied"),
+        ("private", &elf, 0o644, "Permission denied (os error 13); it must be a file with the execute bit"),
     ] {
         let path = directory.path().join(name);
         fs::write(&path, bytes)
@@ -128,6 +128,20 @@ fn a_file_that_cannot_be_run_gets_one_clear_error() {
     }
     assert!(failure(Program::executable("no-such-server")).contains("no directory of PATH has it"));
     assert!(failure(Program::executable("./missing")).contains("No such file"));
+}
+
+#[test]
+fn the_first_line_of_a_script_loses_blanks_and_keeps_a_carriage_return() {
+    require!(support());
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("script");
+    for (line, code) in [("#! /usr/bin/env \t sh \t\n", 7), ("#!/usr/bin/env sh\r\n", 127)] {
+        fs::write(&path, format!("{line}exit 7\n"))
+            .and_then(|()| fs::set_permissions(&path, PermissionsExt::from_mode(0o755)))
+            .unwrap();
+        let error = failure(Program::executable(&path));
+        assert!(error.contains(&format!("exited with code {code}")), "{line:?}: {error}");
+    }
 }
 
 #[test]

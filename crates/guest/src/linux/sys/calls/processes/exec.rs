@@ -93,6 +93,9 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
         None if errno == libc::ENOENT && has_root => {
             format!("{reason}; put it into the root directory, or use `Program::share`")
         }
+        None if errno == libc::EACCES => {
+            format!("{reason}; it must be a file with the execute bit (`chmod +x`)")
+        }
         None => reason,
     })
 }
@@ -196,12 +199,7 @@ fn find_program(launch: &mut Launch) -> Result<Executable, Refusal> {
             return Ok(executable);
         };
         let line = rest.split(|byte| *byte == b'\n').next().unwrap_or_default();
-        let is_blank = |byte: &u8| matches!(byte, b' ' | b'\t');
-        let line = &line[line.iter().take_while(|byte| is_blank(byte)).count()..];
-        let words = line
-            .splitn(2, is_blank)
-            .enumerate()
-            .map(|(index, word)| if index == 0 { word } else { word.trim_ascii() });
+        let words = trim_blanks(line).splitn(2, |byte| BLANKS.contains(byte)).map(trim_blanks);
         let words: Vec<Vec<u8>> = words.filter(|word| !word.is_empty()).map(<[u8]>::to_vec).collect();
         let interpreter = words
             .first()
@@ -213,6 +211,12 @@ fn find_program(launch: &mut Launch) -> Result<Executable, Refusal> {
         path = interpreter;
     }
     Err(libc::ELOOP.into())
+}
+
+fn trim_blanks(text: &[u8]) -> &[u8] {
+    let end = text.iter().rposition(|byte| !BLANKS.contains(byte)).map_or(0, |last| last + 1);
+    let start = text[..end].iter().take_while(|byte| BLANKS.contains(byte)).count();
+    &text[start..end]
 }
 
 fn find_executable(path: &[u8]) -> Result<(Stat, Resolved), Errno> {
@@ -277,3 +281,5 @@ fn read_texts(array: Ptr<Text>, capacity: &mut usize) -> Result<Vec<Vec<u8>>, Er
 const TEXTS_BYTES_MAX: usize = 2 << 20;
 /// The interpreter of a script may be a script.
 const SCRIPTS_MAX: usize = 4;
+/// The separators in a line `#!`. As on Linux, a carriage return is part of the last word.
+const BLANKS: &[u8] = b" \t";
