@@ -145,13 +145,17 @@ impl Query {
         if self.json {
             return print(Value::from(members));
         }
-        if members.is_empty() {
-            let status = self.server.call(Method::GET, "/admin/status").await?;
-            // The node may have joined between the two calls.
-            let problem = status.get("problem").filter(|it| !it.is_null());
-            return print(problem.map_or_else(|| "this node has just joined; ask again".into(), cell));
+        if !members.is_empty() {
+            print(table(&["id", "address", "role", "lag", "connected", "problem"], &members))?;
         }
-        print(table(&["id", "address", "role", "lag", "connected", "problem"], &members))
+        let status = self.server.call(Method::GET, "/admin/status").await?;
+        if members.iter().any(|it| it["id"] == status["node"]) {
+            return Ok(());
+        }
+        print(match &status["problem"] {
+            Value::Null => "the members are changing; ask again".into(),
+            problem => cell(problem),
+        })
     }
 
     async fn peek(&self, topic: &str, count: u16, after: Option<Token>) -> Result<(), Failure> {
