@@ -41,6 +41,13 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
 /// The project, the replay line, and the directory for the files of the replay.
 fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
     let path = Path::new(&args.failure);
+    if path.is_file() {
+        return Err(format!(
+            "{} is a file: name the directory of a failure, or pass one replay line in quotes",
+            path.display()
+        )
+        .into());
+    }
     if path.is_dir() || !args.failure.starts_with(|letter: char| letter.is_ascii_digit()) {
         let line = read_json(&path.join("report.json"))?["replay"].as_str().unwrap_or_default().to_owned();
         let parent = path.parent().filter(|it| path.file_name().is_some() && *it != Path::new(""));

@@ -87,6 +87,12 @@ impl<'a> Report<'a> {
         for (run, count) in causes {
             let _ = writeln!(text, "  {count} x {}\n      {}", headline(run), self.command(run));
         }
+        if matches!(self.verdict(), Verdict::Failed)
+            && self.failed_runs() == self.findings.runs
+            && self.findings.runs > 1
+        {
+            text.push_str(ALL_FAILED);
+        }
         text
     }
 
@@ -226,6 +232,8 @@ fn xml(text: &str) -> String {
     printable(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
+const ALL_FAILED: &str = "Every run failed. If the report lists no fault, check the commands and files of the services. \
+    After a mistake there, remove its line from sim-regressions/.\n";
 const PASSED: &str = "passed";
 const FAILED: &str = "failed";
 const UNREACHED: &str = "unreached";

@@ -163,7 +163,12 @@ fn a_replay_names_each_variable_that_differs_from_the_search() {
 
 #[test]
 fn a_client_that_cannot_start_is_no_finding() {
-    for (command, text) in [("/missing", "No such file"), ("missing", "PATH"), ("/main", "LF line endings")] {
+    for (command, text) in [
+        ("/missing", "No such file"),
+        ("missing", "PATH"),
+        ("/main", "LF line endings"),
+        ("sh -c missing", "code 127"),
+    ] {
         let project = require!(Project::new(&format!(
             "services: {{db: {{command: sleep infinity}}, c: {{command: {command}, volumes: [./main:/main]}}}}\n\
              x-samestep: {{clients: [c]}}"
@@ -173,6 +178,13 @@ fn a_client_that_cannot_start_is_no_finding() {
         project.expect("test --runs 4", 3, text);
         assert!(!project.path("sim-regressions/compose.txt").exists());
     }
+}
+
+#[test]
+fn a_search_in_which_every_run_fails_points_to_the_setup() {
+    let project = require!(Project::new("services: {a: {command: ls -y}}\nx-samestep: {clients: [a]}"));
+    project.expect("test --runs 2 --shrink 0", 1, "Every run failed");
+    project.expect("replay sim-regressions/compose.txt", 2, "pass one replay line");
 }
 
 #[test]

@@ -78,6 +78,22 @@ fn a_search_that_has_tested_nothing_is_inconclusive() {
 }
 
 #[test]
+fn a_server_that_restarts_is_ready_once_it_stops_failing() {
+    let cases = [
+        ("sh -c 'echo bad flag >&2; exit 1'", 3, "bad flag"),
+        ("sh -c 'mkdir /once && exit 1; exec sleep infinity'", 0, "PASSED"),
+        ("sh -c 'mkdir /once && exit 1; sleep 1.5'", 0, "PASSED"),
+    ];
+    for (command, code, text) in cases {
+        let project = require!(Project::new(&format!(
+            "services: {{a: {{command: {command}, restart: on-failure}}, b: {{command: sleep infinity}}, \
+             c: {{command: 'true'}}}}\nx-samestep: {{clients: [c], faults: none}}"
+        )));
+        project.expect("test --runs 1 --shrink 0", code, text);
+    }
+}
+
+#[test]
 fn a_system_that_does_not_recover_fails() {
     let once = "command: sh -ec 'mkdir /once; sync; exec sleep infinity'";
     let sick = "command: sh -c 'mkdir /once || touch /sick; sync; exec sleep infinity', healthcheck: {test: test ! -e /sick}";

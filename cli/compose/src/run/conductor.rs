@@ -34,9 +34,13 @@ impl Conductor {
             drop(context.task().spawn("health check", container.check_first_start()));
         }
         self.limit(self.ready(), || format!("the system is not ready: {}", self.obstacle())).await;
-        let is_unchecked = |server: Container| server.plan().health.is_none();
-        if system.plan.ready() == Ready::Healthy && self.with_role(Role::Server).any(is_unchecked) {
+        let unchecked = || self.with_role(Role::Server).filter(|server| server.plan().health.is_none());
+        if system.plan.ready() == Ready::Healthy && unchecked().next().is_some() {
             context.sleep(SETTLE_TIME).await;
+            for server in unchecked() {
+                let complaint = || format!("the system is not ready: {} keeps failing", server.plan().name);
+                self.limit(server.stops_failing(), complaint).await;
+            }
         }
         self.check_exits().await;
         if let Some(schedule) = &self.schedule {

@@ -79,7 +79,7 @@ impl Container {
                 (Err(error), Role::Server, Restart::Always | Restart::OnFailure) => {
                     return Err(exit::of_error(&plan.name, &error));
                 }
-                (Err(error @ (RunError::Executable { .. } | RunError::Setup { .. })), Role::Client, _) => {
+                (Err(error), Role::Client, _) if exit::is_start_failure(&error) => {
                     context.fail_setup(exit::of_error(&plan.name, &error));
                     return std::future::pending().await;
                 }

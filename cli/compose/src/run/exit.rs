@@ -18,6 +18,14 @@ pub(super) fn of_error(subject: &str, error: &RunError) -> String {
     }
 }
 
+/// Whether a program could not be run. Shells and `env` report that with the codes 126 and 127.
+pub(super) fn is_start_failure(error: &RunError) -> bool {
+    matches!(
+        error,
+        RunError::Executable { .. } | RunError::Setup { .. } | RunError::Exited { code: 126 | 127, .. }
+    )
+}
+
 /// Judges the result of a command.
 pub(super) fn of_command(subject: &str, result: Result<Output, RunError>) -> Result<(), String> {
     let Output { status, stdout, stderr } = result.map_err(|error| of_error(subject, &error))?;
@@ -39,7 +47,7 @@ fn reason(output: &str) -> String {
     };
     let of_rust = lines.windows(2).rfind(|pair| pair[0].contains(" panicked at ")).map(|pair| pair.join(" "));
     let of_go = lines.iter().rfind(|line| line.starts_with("panic: ") || line.starts_with("fatal error: "));
-    let last = lines.iter().rfind(is_message);
+    let last = lines.iter().rfind(is_message).or_else(|| lines.iter().rfind(|line| line.contains("--help")));
     // PostgreSQL logs its shutdown after the cause.
     let of_postgres = last
         .filter(|line| line.ends_with("database system is shut down"))
@@ -57,8 +65,15 @@ fn reason(output: &str) -> String {
     line.map(|line| ": ".chars().chain(line.chars().take(LETTERS_MAX)).collect()).unwrap_or_default()
 }
 
-const TRAILERS: [&str; 6] =
-    ["note: ", "Node.js v", "}", "exit status ", "For more information, try ", "Try '"];
+const TRAILERS: [&str; 7] = [
+    "note: ",
+    "Node.js v",
+    "}",
+    "exit status ",
+    "For more information, try ",
+    "Try '",
+    "/usr/bin/env: use -",
+];
 const USAGES: [&str; 4] = ["Usage:", "usage:", "Usage of ", "Use:"];
 const LETTERS_MAX: usize = 500;
 
@@ -83,6 +98,8 @@ mod tests {
                 ": ls: invalid option -- 'y'",
             ),
             ("d: unknown flag: -x\nUse: d\n -h  help\norder 3 is lost\n", ": order 3 is lost"),
+            ("env: no sh\n/usr/bin/env: use -[v]S to pass options in shebang lines\n", ": env: no sh"),
+            ("Try 'timeout --help'.\n", ": Try 'timeout --help'."),
             ("starting\nusage: 7 %\norder 3 is lost\n", ": order 3 is lost"),
             ("", ""),
         ];

@@ -37,14 +37,21 @@ impl Container {
 
     /// Waits until one start of the program has lasted.
     pub(super) async fn stays_up(&self) {
-        loop {
-            let was_running = self.state().is_running.get();
-            let end_count = self.state().end_count.get();
-            self.system.conductor().sleep(LIFETIME_MIN).await;
-            if was_running && self.state().end_count.get() == end_count {
-                return;
-            }
-        }
+        while !self.lasts().await {}
+    }
+
+    /// If the program has failed, waits until one of its starts has lasted or has exited with 0.
+    pub(super) async fn stops_failing(&self) {
+        let has_failed = || self.state().end_count.get() > 0 && !self.state().has_exited.get();
+        while has_failed() && !self.lasts().await {}
+    }
+
+    /// Whether the program runs now, and still does after [`LIFETIME_MIN`].
+    async fn lasts(&self) -> bool {
+        let was_running = self.state().is_running.get();
+        let end_count = self.state().end_count.get();
+        self.system.conductor().sleep(LIFETIME_MIN).await;
+        was_running && self.state().end_count.get() == end_count
     }
 
     /// Ignores a start that was longer than the run without faults, which could not have seen its end.
