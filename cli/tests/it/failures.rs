@@ -168,6 +168,7 @@ fn a_client_that_cannot_start_is_no_finding() {
         ("missing", "PATH"),
         ("/main", "LF line endings"),
         ("sh -c missing", "code 127"),
+        ("sh -c /etc", "code 126"),
     ] {
         let project = require!(Project::new(&format!(
             "services: {{db: {{command: sleep infinity}}, c: {{command: {command}, volumes: [./main:/main]}}}}\n\
@@ -178,6 +179,12 @@ fn a_client_that_cannot_start_is_no_finding() {
         project.expect("test --runs 4", 3, text);
         assert!(!project.path("sim-regressions/compose.txt").exists());
     }
+}
+
+#[test]
+fn a_later_exit_with_the_code_of_a_missing_command_is_a_finding() {
+    let compose = "services: {a: {command: sh -c 'sleep 5; missing'}}\nx-samestep: {clients: [a]}";
+    require!(Project::new(compose)).expect("test --runs 1 --shrink 0", 1, "a exited with code 127");
 }
 
 #[test]

@@ -94,6 +94,54 @@ fn a_server_that_restarts_is_ready_once_it_stops_failing() {
 }
 
 #[test]
+fn a_server_may_restart_until_another_is_up() {
+    let check = ", healthcheck: {test: test -e /v/up, interval: 1s}";
+    for (file, health, settings, code, text) in [
+        ("up", "", "", 0, "PASSED"),
+        ("up", check, "", 0, "PASSED"),
+        ("other", "", "", 3, "a keeps failing: its program exited with code 1: no database"),
+        ("other", check, "", 3, "a keeps failing: its program exited with code 1: no database"),
+        ("other", "", "ready: setup_complete", 3, "exited with code 1: no database"),
+    ] {
+        let project = require!(Project::new(&format!(
+            r#"
+services:
+  a: {{command: "sh -c 'test -e /v/up && exec sleep infinity; echo no database; exit 1'", restart: always, volumes: [v:/v]{health}}}
+  b: {{command: sh -c 'sleep 20; touch /v/{file}; exec sleep infinity', volumes: [v:/v]}}
+  c: {{command: "true"}}
+volumes: {{v: }}
+x-samestep: {{clients: [c], faults: none, timeout: 50s, {settings}}}
+"#
+        )));
+        project.expect("test --runs 1 --shrink 0", code, text);
+    }
+}
+
+#[test]
+fn an_exit_that_a_restart_hides_gets_a_warning() {
+    for code in [0, 1] {
+        let project = require!(Project::new(&format!(
+            "services: {{a: {{command: sh -c 'mkdir /once || exec sleep infinity; sleep 4; exit {code}', restart: always}}, \
+             b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
+        )));
+        project.expect("test --runs 1", 0, &format!("a restart hid an exit: a exited with code {code}"));
+    }
+}
+
+#[test]
+fn a_server_that_fails_late_in_its_last_start_fails_the_run() {
+    for (seconds, restart, text) in
+        [(6, "no", "stale lock"), (6, "always", "crash loop"), (25, "always", "crash loop")]
+    {
+        let project = require!(Project::new(&format!(
+            "services: {{a: {{command: sh -c 'mkdir /lock && sync && exec sleep infinity; sleep {seconds}; echo stale lock >&2; \
+             exit 1', restart: '{restart}'}}, b: {{command: sleep 4}}}}\nx-samestep: {{clients: [b], duration: 4s}}"
+        )));
+        project.expect("test --runs 40 --fail-fast --shrink 0", 1, text);
+    }
+}
+
+#[test]
 fn a_system_that_does_not_recover_fails() {
     let once = "command: sh -ec 'mkdir /once; sync; exec sleep infinity'";
     let sick = "command: sh -c 'mkdir /once || touch /sick; sync; exec sleep infinity', healthcheck: {test: test ! -e /sick}";

@@ -11,7 +11,7 @@ use samestep_sim::{SimContext, setup_complete};
 use super::commands::Commands;
 use super::container::Container;
 use super::schedule::Schedule;
-use super::{MOMENT, System, until};
+use super::{MOMENT, RESTART_DELAY, System, until};
 use crate::file::Ready;
 use crate::plan::{Plan, Role};
 
@@ -38,7 +38,7 @@ impl Conductor {
         if system.plan.ready() == Ready::Healthy && unchecked().next().is_some() {
             context.sleep(SETTLE_TIME).await;
             for server in unchecked() {
-                let complaint = || format!("the system is not ready: {} keeps failing", server.plan().name);
+                let complaint = || format!("the system is not ready: {}", failing(&server));
                 self.limit(server.stops_failing(), complaint).await;
             }
         }
@@ -82,8 +82,7 @@ impl Conductor {
             }
         }
         system.finished.request();
-        // A program that fails in its last start must have the time to do so.
-        context.sleep(SETTLE_TIME).await;
+        self.watch_last_starts().await;
         self.check_exits().await;
         Ok(())
     }
@@ -112,19 +111,22 @@ impl Conductor {
 
     /// The reason why the system is not ready.
     fn obstacle(&self) -> String {
-        let late =
-            self.system.containers().filter(|it| self.awaited(it).is_some_and(|latch| !latch.is_requested()));
+        let has_error = |container: &Container| container.state().error.borrow().is_some();
+        let is_late =
+            |container: &Container| self.awaited(container).is_some_and(|latch| !latch.is_requested());
         let describe = |container: Container| {
             let name = &container.plan().name;
             match container.plan().role {
                 _ if !container.state().started.is_requested() => {
                     format!("{name} waits for its `depends_on`")
                 }
+                _ if has_error(&container) => failing(&container),
                 Role::Job => format!("{name} has not completed"),
-                _ => format!("{name} is not healthy: {}", symptom(&container)),
+                _ => format!("{name} is not healthy: {}", container.symptom()),
             }
         };
-        let reasons: Vec<String> = late.map(describe).collect();
+        let obstacles = self.system.containers().filter(|it| is_late(it) || has_error(it));
+        let reasons: Vec<String> = obstacles.map(describe).collect();
         if reasons.is_empty() { NO_SETUP.to_owned() } else { reasons.join("; ") }
     }
 
@@ -173,10 +175,25 @@ impl Conductor {
                 format!(
                     "{} is not healthy, although all faults are healed: {}",
                     server.plan().name,
-                    symptom(&server)
+                    server.symptom()
                 )
             };
             self.limit(server.recovered(), complaint).await;
+        }
+    }
+
+    /// Gives a server that fails late in its start, such as after a replay of its log, the time to do so.
+    async fn watch_last_starts(&self) {
+        let context = self.system.conductor();
+        context.sleep(SETTLE_TIME).await;
+        let servers = || self.with_role(Role::Server).filter(|server| !server.state().has_exited.get());
+        let end_count = || servers().map(|server| server.state().end_count.get()).sum::<u32>();
+        let Some(last_start) = servers().map(|server| server.state().started_at.get()).max() else { return };
+        let earlier_count = end_count();
+        context.time().sleep_until(last_start + START_TIME_MAX).await;
+        if end_count() != earlier_count {
+            // A fault may explain that failure. If the next start fails too, the simulator looks for a crash loop.
+            context.sleep(RESTART_DELAY + START_TIME_MAX).await;
         }
     }
 
@@ -221,24 +238,22 @@ impl Conductor {
     }
 }
 
-fn symptom(container: &Container) -> String {
-    container
-        .state()
-        .symptom
-        .borrow()
-        .clone()
-        .unwrap_or_else(|| "its health check has no result yet".to_owned())
+fn failing(container: &Container) -> String {
+    let error = container.state().error.borrow().as_ref().map(|error| format!(": {error}"));
+    format!("{} keeps failing{}", container.plan().name, error.unwrap_or_default())
 }
 
 /// The limit of the simulator for the start, and for the steps after the faults.
 pub(super) fn time_max(plan: &Plan) -> Duration {
-    plan.timeout() * STEPS_MAX + RECOVERY_TIME + SETTLE_TIME
+    plan.timeout() * STEPS_MAX + RECOVERY_TIME + SETTLE_TIME + RESTART_DELAY + START_TIME_MAX * 2
 }
 
 /// More than the number of steps after the faults, each of which has the project's timeout.
 const STEPS_MAX: u32 = 8;
 /// The time for the start of a server that has no health check.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
+/// The time that the last start of each server must last.
+const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time in which a system without clients can check itself after the faults.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 const NO_SETUP: &str =

@@ -10,7 +10,7 @@ use samestep_guest::{Program, RunError};
 use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_sim::SimContext;
 
-use super::{Latch, RESTART_DELAY, System, exit};
+use super::{Latch, RESTART_DELAY, System, exit, until};
 use crate::file::{Condition, Restart};
 use crate::plan::{ContainerPlan, Role};
 
@@ -32,6 +32,10 @@ pub(super) struct State {
     /// Whether the last exit of its program had the code 0, and was not requested.
     pub(super) has_exited: Cell<bool>,
     pub(super) is_running: Cell<bool>,
+    /// The time of the latest start of its program.
+    pub(super) started_at: Cell<Duration>,
+    /// The error of its program, while it waits for a restart that the simulator does not perform.
+    pub(super) error: RefCell<Option<String>>,
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
     /// The last failure of its health check.
@@ -55,9 +59,10 @@ impl Container {
         let (plan, state) = (self.plan(), self.state());
         state.context.replace(Some(context.clone()));
         self.wait_for_turn().await;
+        let mut backoff = RESTART_DELAY;
         while !state.completed.is_requested() {
-            let started_at = context.time().now();
             let result = self.run_main(&context).await;
+            let lifetime = context.time().now() - state.started_at.get();
             if self.system.is_inspected.get() {
                 break;
             }
@@ -66,20 +71,36 @@ impl Container {
                 (result, Role::Server, _) if context.shutdown().is_requested() => {
                     return self.judge_stop(&context, result);
                 }
-                (Ok(()), Role::Server | Role::TemplateHost, Restart::Always)
-                | (Err(_), Role::Job | Role::TemplateHost, Restart::Always | Restart::OnFailure) => {
-                    context.count_as_up(false);
-                    context.sleep(RESTART_DELAY).await;
-                    context.count_as_up(true);
+                (Ok(()), Role::Server | Role::TemplateHost, Restart::Always) => {
+                    self.warn_of_restart(&context, &format!("{} exited with code 0", plan.name));
+                    self.stay_down(&context, None, context.sleep(RESTART_DELAY)).await;
+                }
+                (Err(error), Role::Job | Role::TemplateHost, Restart::Always | Restart::OnFailure) => {
+                    self.stay_down(&context, Some(&error), context.sleep(RESTART_DELAY)).await;
+                }
+                // Many servers exit until another service is up. That is no crash loop yet.
+                (
+                    Err(error @ RunError::Exited { .. }),
+                    Role::Server,
+                    Restart::Always | Restart::OnFailure,
+                ) if !self.system.ready.is_requested() => {
+                    let delay = until(self.system.ready.requested(), context.sleep(backoff));
+                    self.stay_down(&context, Some(&error), delay).await;
+                    backoff = BACKOFF_MAX.min(backoff * 2);
                 }
                 (Ok(()), ..) => {
-                    self.record_completion(context.time().now() - started_at);
+                    self.record_completion(lifetime);
                     state.completed.request();
                 }
                 (Err(error), Role::Server, Restart::Always | Restart::OnFailure) => {
-                    return Err(exit::of_error(&plan.name, &error));
+                    let text = exit::of_error(&plan.name, &error);
+                    // guest warns of a signal.
+                    if matches!(error, RunError::Exited { .. }) {
+                        self.warn_of_restart(&context, &text);
+                    }
+                    return Err(text);
                 }
-                (Err(error), Role::Client, _) if exit::is_start_failure(&error) => {
+                (Err(error), Role::Client, _) if exit::is_start_failure(&error, lifetime) => {
                     context.fail_setup(exit::of_error(&plan.name, &error));
                     return std::future::pending().await;
                 }
@@ -160,9 +181,26 @@ impl Container {
             program = program.grace(grace);
         }
         state.started.request();
+        state.started_at.set(context.time().now());
         state.is_running.set(true);
         let _running = Running(state);
         program.run(context.providers()).await
+    }
+
+    async fn stay_down(&self, context: &SimContext, error: Option<&RunError>, delay: impl Future) {
+        self.state().error.replace(error.map(|error| exit::of_error("its program", error)));
+        context.count_as_up(false);
+        delay.await;
+        context.count_as_up(true);
+        self.state().error.take();
+    }
+
+    /// Restarts are usual in the first start, so only later ones get a warning.
+    fn warn_of_restart(&self, context: &SimContext, exit: &str) {
+        if self.plan().role == Role::Server && self.system.ready.is_requested() {
+            let cause = format!("restart of {}", self.plan().name);
+            context.providers().warn(&cause, &format!("a restart hid an exit: {exit}"));
+        }
     }
 
     /// `docker stop` succeeds with any end of the program, so a bad one is only a warning.
@@ -188,4 +226,6 @@ impl Drop for Running<'_> {
 
 /// Roughly the time that Docker needs to start the next container.
 const START_TIME: Duration = Duration::from_millis(250);
+/// Docker's longest delay of a restart.
+const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const COMPUTE_LIMIT: Duration = Duration::from_secs(60);

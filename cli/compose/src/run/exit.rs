@@ -2,8 +2,11 @@
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::Output;
+use std::time::Duration;
 
 use samestep_guest::RunError;
+
+use super::LIFETIME_MIN;
 
 pub(super) fn of_error(subject: &str, error: &RunError) -> String {
     match error {
@@ -18,12 +21,13 @@ pub(super) fn of_error(subject: &str, error: &RunError) -> String {
     }
 }
 
-/// Whether a program could not be run. Shells and `env` report that with the codes 126 and 127.
-pub(super) fn is_start_failure(error: &RunError) -> bool {
-    matches!(
-        error,
-        RunError::Executable { .. } | RunError::Setup { .. } | RunError::Exited { code: 126 | 127, .. }
-    )
+/// Whether a program could not be run. Shells and `env` report that with the codes 126 and 127, but a fault can cause
+/// these codes later.
+pub(super) fn is_start_failure(error: &RunError, lifetime: Duration) -> bool {
+    match error {
+        RunError::Exited { code: 126 | 127, .. } => lifetime < LIFETIME_MIN,
+        _ => matches!(error, RunError::Executable { .. } | RunError::Setup { .. }),
+    }
 }
 
 /// Judges the result of a command.

@@ -22,15 +22,18 @@ impl Container {
         loop {
             conductor.sleep(if is_starting() { health.start_interval } else { health.interval }).await;
             let counts = !is_starting();
-            let Err(symptom) = self.probe(health).await else { return self.state().healthy.request() };
+            if self.probe(health).await.is_ok() {
+                return self.state().healthy.request();
+            }
             failures += u32::from(counts);
             if failures == health.retries
                 && self.system.plan.conditions_on(self.plan()).contains(&Condition::Healthy)
             {
                 let attempts = if failures == 1 { "attempt" } else { "attempts" };
                 return conductor.fail(format!(
-                    "{} is unhealthy after {failures} {attempts}: {symptom}",
-                    self.plan().name
+                    "{} is unhealthy after {failures} {attempts}: {}",
+                    self.plan().name,
+                    self.symptom()
                 ));
             }
         }
@@ -47,6 +50,13 @@ impl Container {
             }
         })
         .await;
+    }
+
+    /// The reason why the container is not healthy.
+    pub(super) fn symptom(&self) -> String {
+        let state = self.state();
+        let symptom = state.error.borrow().clone().or_else(|| state.symptom.borrow().clone());
+        symptom.unwrap_or_else(|| "its health check has no result yet".to_owned())
     }
 
     async fn probe(&self, health: &Health) -> Result<(), String> {

@@ -148,5 +148,7 @@ async fn until<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>) 
 }
 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
+/// A program that ends sooner has failed to start.
+const LIFETIME_MIN: Duration = Duration::from_secs(1);
 /// A wait that lets the other tasks of this instant run first.
 const MOMENT: Duration = Duration::from_millis(1);

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use samestep_sim::SimContext;
 
-use super::MOMENT;
 use super::container::Container;
+use super::{LIFETIME_MIN, MOMENT};
 use crate::plan::{EXIT_ADVICE, Role};
 
 impl Container {
@@ -69,5 +69,3 @@ impl Container {
         }
     }
 }
-
-const LIFETIME_MIN: Duration = Duration::from_secs(1);
