@@ -70,7 +70,7 @@ fn random_changes_give_the_same_tree_as_on_linux() {
     require!(support());
     let root = root_with(TREE);
     let before = natively(root.path(), LIST);
-    for seed in 0..size(12, 400) {
+    for seed in 0..size(6, 400) {
         let (random, mut world, copy) = (SeededRandom::new(seed), MemoryWorld::new(seed), root_with(TREE));
         let pick = |count: usize| random.random_range(0..count);
         let path = || (0..=pick(3)).map(|_| ["a", "a", "b", "c"][pick(4)]).collect::<Vec<_>>().join("/");

@@ -1,5 +1,5 @@
 //! Systems with one bug each, of a kind that ordinary tests miss. With the default faults, a campaign of at most 1,000
-//! seeds must find the bug. This must succeed for 19 of 20 master seeds, or for all four in a usual run. The failure
+//! seeds must find the bug. This must succeed for 19 of 20 master seeds, or for the one of a usual run. The failure
 //! must be shrunk to at most ten choices, and the printed line must reproduce it.
 
 mod backoff;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{TaskProvider, TcpListener, TcpStream, TimeProvider};
 use samestep_sim::{Check, SimContext, Test};
-use samestep_test_support::size;
+use samestep_test_support::{is_long, size};
 
 pub(crate) type Outcome = Result<(), Box<dyn Error>>;
 /// A message of two numbers: a request or an answer.
@@ -33,6 +33,7 @@ pub(crate) fn is_found(kinds: &[&str], define: impl Fn(&mut Test) + Send + Sync 
         let check = Check::new().seeds(1_000).master_seed(master_seed).stop_at_first_failure();
         // Without a time limit, the shrunk run does not depend on the machine.
         let check = check.shrink_time_max(Duration::MAX);
+        let check = if is_long() { check } else { check.shrink_runs_max(800) };
         let report = check.without_regressions().ignore_environment().report(define);
         let Some((line, choices)) = report.replays().next() else { continue };
         found += 1;

@@ -2,12 +2,14 @@
 //!
 //! The operations of a writer are recorded once. They include rotations, prunes, truncations, a close and a second
 //! opening. Each test then performs them again on the same files, with some of them between two steps of a reader. It
-//! tries every start of the reader, and many numbers of operations in between.
+//! tries many starts of the reader, and many numbers of operations in between.
 #![expect(clippy::unwrap_used, reason = "a test may panic")]
 
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex};
+
+use samestep_test_support::size;
 
 use super::super::survey::survey;
 use super::super::{Failed, Outcome};
@@ -363,8 +365,10 @@ fn dry_open_during_writes_reports_no_error() {
 }
 
 /// Every ninth start after the first `wal.meta` was written, and every start around the close and the second open.
+/// Outside the long mode, every fifth of these.
 fn starts(recording: &Recording) -> impl Iterator<Item = usize> + use<> {
     let closed = recording.closed;
     let (from, to) = (closed - 12, closed + 40);
-    (20..recording.trace.len()).step_by(9).filter(move |start| !(from..to).contains(start)).chain(from..to)
+    let sparse = (20..recording.trace.len()).step_by(9).filter(move |start| !(from..to).contains(start));
+    sparse.chain(from..to).step_by(size(5, 1))
 }
