@@ -81,8 +81,8 @@ impl Conductor {
                 context.sleep(RECOVERY_TIME).await;
             }
         }
-        system.finished.request();
         self.watch_last_starts().await;
+        system.finished.request();
         self.check_exits().await;
         Ok(())
     }
@@ -186,7 +186,8 @@ impl Conductor {
     async fn watch_last_starts(&self) {
         let context = self.system.conductor();
         context.sleep(SETTLE_TIME).await;
-        let servers = || self.with_role(Role::Server).filter(|server| !server.state().has_exited.get());
+        let servers =
+            || self.with_role(Role::Server).filter(|server| !server.state().completed.is_requested());
         let end_count = || servers().map(|server| server.state().end_count.get()).sum::<u32>();
         let Some(last_start) = servers().map(|server| server.state().started_at.get()).max() else { return };
         let earlier_count = end_count();
