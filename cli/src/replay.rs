@@ -23,7 +23,13 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
     if let Some(directory) = run.directory.as_ref().filter(|_| args.logs) {
         print_logs(directory)?;
     }
-    print(&run.text);
+    // The report begins with a warning for each change since the failure.
+    let mut report = run.text.as_str();
+    while let Some((warning, rest)) = report.split_once('\n').filter(|_| report.starts_with("warning: ")) {
+        note(warning);
+        report = rest;
+    }
+    print(report);
     if let Some(directory) = &run.directory {
         print(&format!("  logs:     {0}/*.log\n  timeline: {0}/timeline.html", directory.display()));
     }

@@ -148,6 +148,8 @@ fn a_replay_names_each_variable_that_differs_from_the_search() {
     project.expect("test --runs 1 --shrink 0", 1, "code 1");
     assert!(!project.read("sim-failures/1/project.json").contains("old-secret"));
     project.write(".env", "SAME=1\nCHANGED=new-secret\nNEW=1\nUNUSED=2");
+    let report = project.expect("replay sim-failures/1", 1, "their variables have changed");
+    assert!(report.starts_with("seed "), "{report}");
     for arguments in ["replay sim-failures/1", "replay sim-failures/1 --exec a -- true"] {
         let text = String::from_utf8(project.command(arguments).output().unwrap().stderr).unwrap();
         let warnings: Vec<_> =

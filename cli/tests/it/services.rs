@@ -57,6 +57,11 @@ fn a_search_that_has_tested_nothing_is_inconclusive() {
             "",
             "a is not healthy: its health check exited with code 1: not yet",
         ),
+        (
+            "{command: sleep infinity, healthcheck: {test: [CMD, missing]}}",
+            "",
+            "the `healthcheck` of a cannot",
+        ),
         ("{command: sleep infinity}", "ready: setup_complete", "no program has called `setup_complete`"),
         (
             "{command: sleep infinity, healthcheck: {test: sleep 99}}, b: {command: 'true', depends_on: {a: {condition: service_healthy}}}",

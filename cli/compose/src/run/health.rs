@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use samestep_provider_traits::TimeProvider;
+use samestep_guest::RunError;
+use samestep_provider_traits::{Providers, TimeProvider};
 
 use super::container::Container;
 use super::{exit, until};
@@ -62,7 +63,14 @@ impl Container {
     async fn probe(&self, health: &Health) -> Result<(), String> {
         let run = self.state().handle.exec(self.command(&health.test[0], false).args(&health.test[1..]));
         let result = match until(self.system.conductor().sleep(health.timeout), Box::pin(run)).await {
-            Some(result) => exit::of_command("its health check", result),
+            Some(result) => {
+                // guest has failed the run, and its error names only the container and the command.
+                if matches!(result, Err(RunError::Executable { .. })) {
+                    let text = format!("the `healthcheck` of {} cannot be run", self.plan().name);
+                    self.system.conductor().providers().warn(&text, &text);
+                }
+                exit::of_command("its health check", result)
+            }
             None if self.state().is_running.get() => {
                 Err(format!("its health check took more than {:?}", health.timeout))
             }

@@ -94,7 +94,9 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
             format!("{reason}; put it into the root directory, or use `Program::share`")
         }
         None if errno == libc::EACCES => {
-            format!("{reason}; it must be a file with the execute bit (`chmod +x`)")
+            format!(
+                "{reason}; it must be a regular file, not a directory, and have the execute bit (`chmod +x`)"
+            )
         }
         None => reason,
     })
