@@ -34,7 +34,7 @@ pub(super) struct State {
     pub(super) is_running: Cell<bool>,
     /// The time of the latest start of its program.
     pub(super) started_at: Cell<Duration>,
-    /// The error of its program, while it waits for a restart that the simulator does not perform.
+    /// The error of its program, during [`Container::stay_down`].
     pub(super) error: RefCell<Option<String>>,
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
