@@ -114,7 +114,8 @@ fn a_file_that_cannot_be_run_gets_one_clear_error() {
         ("header", &elf[..40], 0o755, "truncated"),
         ("half", &elf[..elf.len() / 2], 0o755, "truncated"),
         ("arm", &arm, 0o755, "another architecture"),
-        ("private", &elf, 0o644, "Permission denied (os error 13); it must be a file with the execute bit"),
+        ("private", &elf, 0o644, "have the execute bit"),
+        ("folder", b"#!/usr\n", 0o755, "Permission denied (os error 13); it must be a regular file"),
     ] {
         let path = directory.path().join(name);
         fs::write(&path, bytes)
