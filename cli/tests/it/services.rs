@@ -88,6 +88,7 @@ fn a_server_that_restarts_is_ready_once_it_stops_failing() {
         ("sh -c 'echo bad flag >&2; exit 1'", 3, "bad flag"),
         ("sh -c 'mkdir /once && exit 1; exec sleep infinity'", 0, "PASSED"),
         ("sh -c 'mkdir /once && exit 1; sleep 1.5'", 0, "PASSED"),
+        ("sh -c 'sleep 1.5; echo no database >&2; exit 1'", 3, "a keeps failing: its program exited"),
     ];
     for (command, code, text) in cases {
         let project = require!(Project::new(&format!(
@@ -143,6 +144,76 @@ fn a_server_that_fails_late_in_its_last_start_fails_the_run() {
              exit 1', restart: '{restart}'}}, b: {{command: sleep 4}}}}\nx-samestep: {{clients: [b], duration: 4s}}"
         )));
         project.expect("test --runs 40 --fail-fast --shrink 0", 1, text);
+    }
+}
+
+#[test]
+fn a_server_that_serves_only_briefly_after_a_crash_fails_the_run() {
+    for (end, text) in [
+        ("touch /sick; exec sleep infinity", "a is not healthy, although all faults are healed"),
+        ("exit 0", "a is in a crash loop, although no fault acts: a exited with code 0"),
+    ] {
+        let project = require!(Project::new(&format!(
+            r"
+services:
+  a:
+    command: sh -c 'rm -f /sick; mkdir /lock && sync && exec sleep infinity; sleep 15; {end}'
+    healthcheck: {{test: test ! -e /sick, interval: 1s}}
+    restart: always
+  b: {{command: sleep 4}}
+x-samestep: {{clients: [b], duration: 4s, timeout: 40s}}
+"
+        )));
+        project.expect("test --runs 40 --fail-fast --shrink 0", 1, text);
+    }
+}
+
+#[test]
+fn a_server_may_restart_until_timeout_while_another_recovers() {
+    for (delay, file, client, code, text) in [
+        (0, "up", "4", 0, "a restart hid an exit: a exited with code 1: no database"),
+        (3, "up", "4", 0, "PASSED"),
+        (3, "other", "4", 1, "a is in a crash loop"),
+        (3, "other", "infinity", 1, "a is in a crash loop"),
+    ] {
+        // The first start of `a` outlasts the wait for a ready system.
+        let project = require!(Project::new(&format!(
+            r"
+services:
+  a:
+    command: sh -c 'mkdir /once && sleep 4; sleep {delay}; test -e /v/up && exec sleep infinity; echo no database >&2; exit 1'
+    restart: on-failure
+    volumes: [v:/v]
+  b: {{command: sh -c 'sleep 90; touch /v/{file}; exec sleep infinity', volumes: [v:/v]}}
+  c: {{command: sleep {client}}}
+volumes: {{v: }}
+x-samestep: {{clients: [c], faults: none, timeout: 2m}}
+"
+        )));
+        project.expect("test --runs 1 --shrink 0", code, text);
+    }
+}
+
+#[test]
+fn a_server_stops_after_those_that_depend_on_it() {
+    for (seconds, text) in
+        [(2, "app exited with code 5: db is up"), (8, "app exited with code 5: db is gone")]
+    {
+        let project = require!(Project::new(
+            r#"
+services:
+  db: {command: sh -c 'trap "echo gone >/v/db; exit" TERM; echo up >/v/db; sleep infinity & wait', volumes: [v:/v]}
+  app: {command: /app/run, depends_on: [db], volumes: [v:/v, ".:/app:ro"]}
+  c: {command: "true"}
+volumes: {v: }
+x-samestep: {clients: [c], faults: none}
+"#
+        ));
+        project.script(
+            "run",
+            &format!("trap 'sleep {seconds}; echo db is $(cat /v/db); exit 5' TERM; sleep infinity & wait"),
+        );
+        project.expect("test --runs 1", 0, text);
     }
 }
 

@@ -11,7 +11,7 @@ use samestep_sim::{SimContext, setup_complete};
 use super::commands::Commands;
 use super::container::Container;
 use super::schedule::Schedule;
-use super::{MOMENT, RESTART_DELAY, System, until};
+use super::{LIFETIME_MIN, MOMENT, System, restart, until};
 use crate::file::Ready;
 use crate::plan::{Plan, Role};
 
@@ -82,6 +82,7 @@ impl Conductor {
             }
         }
         self.watch_last_starts().await;
+        self.wait_for_health().await;
         system.finished.request();
         self.check_exits().await;
         Ok(())
@@ -170,6 +171,10 @@ impl Conductor {
             format!("the client {} has not ended, although all faults are healed", name())
         })
         .await;
+        self.wait_for_health().await;
+    }
+
+    async fn wait_for_health(&self) {
         for server in self.with_role(Role::Server) {
             let complaint = || {
                 format!(
@@ -188,13 +193,19 @@ impl Conductor {
         context.sleep(SETTLE_TIME).await;
         let servers =
             || self.with_role(Role::Server).filter(|server| !server.state().completed.is_requested());
-        let end_count = || servers().map(|server| server.state().end_count.get()).sum::<u32>();
         let Some(last_start) = servers().map(|server| server.state().started_at.get()).max() else { return };
-        let earlier_count = end_count();
         context.time().sleep_until(last_start + START_TIME_MAX).await;
-        if end_count() != earlier_count {
-            // A fault may explain that failure. If the next start fails too, the simulator looks for a crash loop.
-            context.sleep(RESTART_DELAY + START_TIME_MAX).await;
+        let deadline = context.time().now() + self.system.plan.timeout();
+        let mut suspects: Vec<Container> = servers().collect();
+        loop {
+            suspects.retain(is_suspect);
+            if suspects.is_empty() {
+                return;
+            }
+            if let Some(complaint) = suspects.iter().find_map(|server| crash_loop(server, deadline)) {
+                return self.fail_at_timeout(&complaint).await;
+            }
+            context.sleep(LIFETIME_MIN).await;
         }
     }
 
@@ -222,10 +233,18 @@ impl Conductor {
 
     /// Fails the run if `work` exceeds the project's timeout.
     async fn limit(&self, work: impl Future<Output = ()>, complaint: impl FnOnce() -> String) {
-        let (context, limit) = (self.system.conductor(), self.system.plan.timeout());
-        if until(context.sleep(limit), work).await.is_none() {
-            self.fail(format!("{} (`x-samestep.timeout` is {limit:?})", complaint())).await;
+        let context = self.system.conductor();
+        let began_at = context.time().now();
+        if until(context.sleep(self.system.plan.timeout()), work).await.is_none() {
+            // A crash loop is the likely reason why anything else is late.
+            let mut servers = self.with_role(Role::Server).filter(|_| self.system.ready.is_requested());
+            let cause = servers.find_map(|server| crash_loop(&server, began_at));
+            self.fail_at_timeout(&cause.unwrap_or_else(complaint)).await;
         }
+    }
+
+    async fn fail_at_timeout(&self, complaint: &str) {
+        self.fail(format!("{complaint} (`x-samestep.timeout` is {:?})", self.system.plan.timeout())).await;
     }
 
     /// Never returns.
@@ -239,6 +258,17 @@ impl Conductor {
     }
 }
 
+/// Whether the server has yet to show that it stays up.
+fn is_suspect(server: &Container) -> bool {
+    !server.need_not_last() && !server.has_lasted(START_TIME_MAX)
+}
+
+/// The complaint about a server that has exited after `time`, and has not stayed up since.
+fn crash_loop(server: &Container, time: Duration) -> Option<String> {
+    let exit = server.exit_after(time).filter(|_| is_suspect(server))?;
+    Some(format!("{} is in a crash loop, although no fault acts: {exit}", server.plan().name))
+}
+
 fn failing(container: &Container) -> String {
     let error = container.state().error.borrow().as_ref().map(|error| format!(": {error}"));
     format!("{} keeps failing{}", container.plan().name, error.unwrap_or_default())
@@ -246,11 +276,12 @@ fn failing(container: &Container) -> String {
 
 /// The limit of the simulator for the start, and for the steps after the faults.
 pub(super) fn time_max(plan: &Plan) -> Duration {
-    plan.timeout() * STEPS_MAX + RECOVERY_TIME + SETTLE_TIME + RESTART_DELAY + START_TIME_MAX * 2
+    let last_starts = SETTLE_TIME + START_TIME_MAX + restart::DELAY_MAX + restart::PROOF_MAX;
+    plan.timeout() * STEPS_MAX + RECOVERY_TIME + last_starts
 }
 
 /// More than the number of steps after the faults, each of which has the project's timeout.
-const STEPS_MAX: u32 = 8;
+const STEPS_MAX: u32 = 10;
 /// The time for the start of a server that has no health check.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The time that the last start of each server must last.

@@ -10,6 +10,7 @@ use samestep_guest::{Program, RunError};
 use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_sim::SimContext;
 
+use super::restart::Exit;
 use super::{Latch, RESTART_DELAY, System, exit, until};
 use crate::file::{Condition, Restart};
 use crate::plan::{ContainerPlan, Role};
@@ -36,6 +37,8 @@ pub(super) struct State {
     pub(super) started_at: Cell<Duration>,
     /// The error of its program, during [`Container::stay_down`].
     pub(super) error: RefCell<Option<String>>,
+    /// The last exit of a server that restarts.
+    pub(super) exit: RefCell<Option<Exit>>,
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
     /// The last failure of its health check.
@@ -59,7 +62,6 @@ impl Container {
         let (plan, state) = (self.plan(), self.state());
         state.context.replace(Some(context.clone()));
         self.wait_for_turn().await;
-        let mut backoff = RESTART_DELAY;
         while !state.completed.is_requested() {
             let result = self.run_main(&context).await;
             let lifetime = context.time().now() - state.started_at.get();
@@ -71,34 +73,25 @@ impl Container {
                 (result, Role::Server, _) if context.shutdown().is_requested() => {
                     return self.judge_stop(&context, result);
                 }
-                (Ok(()), Role::Server | Role::TemplateHost, Restart::Always) => {
-                    self.warn_of_restart(&context, &format!("{} exited with code 0", plan.name));
+                (Ok(()), Role::Server, Restart::Always) => self.await_restart(&context, None).await,
+                (Ok(()), Role::TemplateHost, Restart::Always) => {
                     self.stay_down(&context, None, context.sleep(RESTART_DELAY)).await;
                 }
                 (Err(error), Role::Job | Role::TemplateHost, Restart::Always | Restart::OnFailure) => {
                     self.stay_down(&context, Some(&error), context.sleep(RESTART_DELAY)).await;
                 }
-                // Many servers exit until another service is up. That is no crash loop yet.
+                // Many servers exit until another service is up, which may take longer than the simulator would wait.
                 (
-                    Err(error @ RunError::Exited { .. }),
+                    Err(error @ (RunError::Exited { .. } | RunError::Signal { .. })),
                     Role::Server,
                     Restart::Always | Restart::OnFailure,
-                ) if !self.system.ready.is_requested() => {
-                    let delay = until(self.system.ready.requested(), context.sleep(backoff));
-                    self.stay_down(&context, Some(&error), delay).await;
-                    backoff = BACKOFF_MAX.min(backoff * 2);
-                }
+                ) if !self.system.finished.is_requested() => self.await_restart(&context, Some(&error)).await,
                 (Ok(()), ..) => {
                     self.record_completion(lifetime);
                     state.completed.request();
                 }
                 (Err(error), Role::Server, Restart::Always | Restart::OnFailure) => {
-                    let text = exit::of_error(&plan.name, &error);
-                    // guest warns of a signal.
-                    if matches!(error, RunError::Exited { .. }) {
-                        self.warn_of_restart(&context, &text);
-                    }
-                    return Err(text);
+                    return Err(exit::of_error(&plan.name, &error));
                 }
                 (Err(error), Role::Client, _) if exit::is_start_failure(&error, lifetime) => {
                     context.fail_setup(exit::of_error(&plan.name, &error));
@@ -109,6 +102,12 @@ impl Container {
                     // A server that returns would get a warning.
                     return std::future::pending().await;
                 }
+            }
+            // An inspection or a shutdown may have begun during the delay of a restart.
+            if self.system.is_inspected.get()
+                || (plan.role == Role::Server && context.shutdown().is_requested())
+            {
+                break;
             }
         }
         context.count_as_up(false);
@@ -176,7 +175,8 @@ impl Container {
 
     async fn run_main(&self, context: &SimContext) -> Result<(), RunError> {
         let (plan, state) = (self.plan(), self.state());
-        let mut program = self.program(&plan.words).stop_when(context.shutdown().requested());
+        let mut program =
+            self.program(&plan.words).stop_when(self.clone().stop_turn(context.shutdown().requested()));
         if let Some(grace) = plan.service.stop_grace_period {
             program = program.grace(grace);
         }
@@ -187,20 +187,31 @@ impl Container {
         program.run(context.providers()).await
     }
 
-    async fn stay_down(&self, context: &SimContext, error: Option<&RunError>, delay: impl Future) {
-        self.state().error.replace(error.map(|error| exit::of_error("its program", error)));
-        context.count_as_up(false);
-        delay.await;
-        context.count_as_up(true);
-        self.state().error.take();
+    /// At the end of a run, the servers that depend on this one stop first, as in `docker compose down`.
+    async fn stop_turn(self, request: impl Future<Output = ()>) {
+        request.await;
+        if !self.system.finished.is_requested() {
+            return;
+        }
+        let is_dependent = |other: &Self| {
+            other.plan().role == Role::Server
+                && other.plan().service.depends_on.contains_key(&self.plan().service.name)
+        };
+        let conductor = self.system.conductor();
+        until(conductor.sleep(STOP_DELAY_MAX), async {
+            while self.system.containers().filter(is_dependent).any(|other| other.state().is_running.get()) {
+                conductor.sleep(STOP_DELAY_MAX / 40).await;
+            }
+        })
+        .await;
     }
 
-    /// Restarts are usual in the first start, so only later ones get a warning.
-    fn warn_of_restart(&self, context: &SimContext, exit: &str) {
-        if self.plan().role == Role::Server && self.system.ready.is_requested() {
-            let cause = format!("restart of {}", self.plan().name);
-            context.providers().warn(&cause, &format!("a restart hid an exit: {exit}"));
-        }
+    pub(super) async fn stay_down(&self, context: &SimContext, error: Option<&RunError>, delay: impl Future) {
+        self.state().error.replace(error.map(|error| exit::of_error("its program", error)));
+        context.count_as_up(false);
+        until(context.shutdown().requested(), delay).await;
+        context.count_as_up(true);
+        self.state().error.take();
     }
 
     /// `docker stop` succeeds with any end of the program, so a bad one is only a warning.
@@ -226,6 +237,6 @@ impl Drop for Running<'_> {
 
 /// Roughly the time that Docker needs to start the next container.
 const START_TIME: Duration = Duration::from_millis(250);
-/// Docker's longest delay of a restart.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+/// Less than the 5 s that the simulator adds to the grace period of a server.
+const STOP_DELAY_MAX: Duration = Duration::from_secs(4);
 const COMPUTE_LIMIT: Duration = Duration::from_secs(60);

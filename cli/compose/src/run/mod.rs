@@ -7,6 +7,7 @@ mod exit;
 mod health;
 pub(crate) mod inspect;
 mod one_shot;
+mod restart;
 mod schedule;
 
 use std::cell::{Cell, OnceCell};

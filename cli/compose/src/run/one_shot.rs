@@ -11,47 +11,57 @@ use crate::plan::{EXIT_ADVICE, Role};
 impl Container {
     /// If this server has exited and is no one-shot service, the evidence for that and the next step.
     pub(super) fn objection_to_exit(&self) -> Option<String> {
-        let (plan, state) = (self.plan(), self.state());
+        let state = self.state();
         if !state.has_exited.get() {
             return None;
         }
-        // A migration can inherit a health check from the image of its application.
-        let has_own_check = plan.health.is_some() && plan.service.healthcheck.test.is_some();
         let mut servers = self.system.containers().filter(|it| it.plan().role == Role::Server);
         // A server that restarts gets its own verdict, so it is no evidence against one that has completed.
         let is_gone = |other: Self| {
             other.state().completed.is_requested()
                 || (other.state().has_exited.get() && !state.completed.is_requested())
         };
-        let evidence = if has_own_check || state.healthy.is_requested() {
-            "it has a health check"
-        } else if state.context.borrow().as_ref().is_some_and(SimContext::has_callers) {
-            "other services connect to it"
-        } else if servers.all(is_gone) {
-            "no other server is left"
-        } else {
-            return None;
-        };
+        let evidence =
+            self.sign_of_use().or_else(|| servers.all(is_gone).then_some("no other server is left"))?;
         Some(format!("{evidence}. {EXIT_ADVICE}"))
+    }
+
+    /// Whether this server has completed, or may be a worker that exits with 0 after each batch.
+    pub(super) fn need_not_last(&self) -> bool {
+        self.state().completed.is_requested()
+            || (self.state().has_exited.get() && self.sign_of_use().is_none())
+    }
+
+    /// The evidence that others expect this service to be up.
+    fn sign_of_use(&self) -> Option<&'static str> {
+        let (plan, state) = (self.plan(), self.state());
+        // A migration can inherit a health check from the image of its application.
+        let has_own_check = plan.health.is_some() && plan.service.healthcheck.test.is_some();
+        if has_own_check || state.healthy.is_requested() {
+            return Some("it has a health check");
+        }
+        let has_callers = state.context.borrow().as_ref().is_some_and(SimContext::has_callers);
+        has_callers.then_some("other services connect to it")
     }
 
     /// Waits until one start of the program has lasted.
     pub(super) async fn stays_up(&self) {
-        while !self.lasts().await {}
+        let state = self.state();
+        loop {
+            let (was_running, end_count) = (state.is_running.get(), state.end_count.get());
+            self.system.conductor().sleep(LIFETIME_MIN).await;
+            if was_running && state.end_count.get() == end_count {
+                return;
+            }
+        }
     }
 
     /// If the program has failed, waits until one of its starts has lasted or has exited with 0.
     pub(super) async fn stops_failing(&self) {
         let has_failed = || self.state().end_count.get() > 0 && !self.state().has_exited.get();
-        while has_failed() && !self.lasts().await {}
-    }
-
-    /// Whether the program runs now, and still does after [`LIFETIME_MIN`].
-    async fn lasts(&self) -> bool {
-        let was_running = self.state().is_running.get();
-        let end_count = self.state().end_count.get();
-        self.system.conductor().sleep(LIFETIME_MIN).await;
-        was_running && self.state().end_count.get() == end_count
+        while has_failed() && !self.has_lasted(LIFETIME_MIN) {
+            self.system.conductor().sleep(LIFETIME_MIN / 4).await;
+        }
     }
 
     /// Ignores a start that was longer than the run without faults, which could not have seen its end.
