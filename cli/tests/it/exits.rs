@@ -40,6 +40,24 @@ fn a_worker_that_exits_only_after_a_fault_does_not_pass() {
 }
 
 #[test]
+fn a_worker_that_restarts_may_exit_with_0_only() {
+    let cases = [
+        ("sleep 3", 0, "PASSED"),
+        ("sleep 3; mkdir /once && exit 1; true", 0, "PASSED"),
+        ("sleep 1; rmdir /x && exit 0; mkdir /x; echo corrupt >&2; exit 1", 1, "crash loop"),
+        (
+            "sleep 3; mkdir /once || exit 0; sync; exec sleep infinity",
+            3,
+            "task exited with code 0 in some runs",
+        ),
+    ];
+    for (script, code, text) in cases {
+        let project = require!(Project::new(&beside_a_server(&format!("sh -c '{script}', restart: always"))));
+        project.expect(&format!("test --runs {} --shrink 0", if code == 3 { 8 } else { 1 }), code, text);
+    }
+}
+
+#[test]
 fn a_one_shot_service_passes_and_does_not_count_as_up() {
     for command in ["sleep 5", "sleep 33"] {
         require!(Project::new(&beside_a_server(command))).expect("test --runs 8", 0, "PASSED");

@@ -140,6 +140,21 @@ fn a_linked_compose_file_replays_and_is_never_overwritten() {
 }
 
 #[test]
+fn other_servers_restart_during_an_inspection() {
+    let project = require!(Project::new(
+        r"
+services:
+  a: {command: sh -c 'mkdir /once && sleep 5 && exit 1; touch /v/back; exec sleep infinity', restart: always, volumes: [v:/v]}
+  b: {command: sleep infinity, volumes: [v:/v]}
+volumes: {v: }
+x-samestep: {faults: none}
+"
+    ));
+    project.expect("replay 1 --at 4s --exec b -- sh -c 'sleep 3; ls /v'", 0, "back");
+    project.expect("replay 1 --at 4s --exec a -- sleep 3", 137, "killed, because the program of a ended");
+}
+
+#[test]
 fn a_replay_names_each_variable_that_differs_from_the_search() {
     let project = require!(Project::new(
         "services: {a: {command: 'false', environment: [SAME, CHANGED, GONE, NEW]}}\nx-samestep: {clients: [a]}"

@@ -203,7 +203,8 @@ fn a_server_stops_after_those_that_depend_on_it() {
             r#"
 services:
   db: {command: sh -c 'trap "echo gone >/v/db; exit" TERM; echo up >/v/db; sleep infinity & wait', volumes: [v:/v]}
-  app: {command: /app/run, depends_on: [db], volumes: [v:/v, ".:/app:ro"]}
+  job: {command: "true", depends_on: [db]}
+  app: {command: /app/run, depends_on: {job: {condition: service_completed_successfully}}, volumes: [v:/v, ".:/app:ro"]}
   c: {command: "true"}
 volumes: {v: }
 x-samestep: {clients: [c], faults: none}

@@ -76,6 +76,23 @@ fn power_cuts_spare_the_files_of_commands_by_default() {
 }
 
 #[test]
+fn a_restart_of_its_service_neither_hides_nor_fails_the_last_command() {
+    let cases = [
+        ("sleep 3; mkdir /1 || mkdir /2 || exec sleep infinity; exit 1", "true", 0, "PASSED"),
+        ("sleep 3; mkdir /1 || exec sleep infinity; exit 1", "sleep 9", 3, "no `finally_` command ran"),
+        ("sleep 5", "true", 1, "t/finally_f in a was killed, because the program of a ended"),
+    ];
+    for (server, driver, code, text) in cases {
+        let service = ONE_SERVICE.replace("sleep infinity", &format!("sh -c '{server}', restart: always"));
+        let project =
+            require!(Project::new(&format!("{service}  faults: none\n  duration: 2s\n  clients: []")));
+        project.script("t/singleton_driver_s", driver);
+        project.script("t/finally_f", "sleep 9");
+        project.expect("test --runs 1 --shrink 0", code, text);
+    }
+}
+
+#[test]
 fn mistakes_in_a_template_are_named() {
     let cases = [
         ("paralel_driver_p", "true", 2, "is no test command"),

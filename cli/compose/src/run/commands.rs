@@ -9,7 +9,8 @@ use samestep_provider_traits::{JoinHandle, Providers, TaskProvider, TimeProvider
 use samestep_sim::SimJoinHandle;
 
 use super::schedule::Schedule;
-use super::{Latch, MOMENT, System, exit, until};
+use super::{Latch, MOMENT, SIGKILL, System, exit, until};
+use crate::file::Restart;
 use crate::plan::{Command, Kind, Role};
 
 pub(super) struct Commands<'a> {
@@ -84,14 +85,20 @@ impl<'a> Commands<'a> {
         self.system.conductor().sleep(MOMENT).await;
     }
 
-    /// Starts the `eventually_` or the `finally_` command, if the rules allow one.
+    /// Whether a restart of its container could kill the last command.
+    pub(super) fn has_restarting_host(&self) -> bool {
+        let host = self.last().map(|index| &self.system.plan.containers[self.command(index).container]);
+        host.is_some_and(|host| host.role == Role::Server && host.service.restart != Restart::No)
+    }
+
     pub(super) fn start_last(&mut self) {
-        let last = if self.ends_by_kill() {
-            self.schedule.eventually
-        } else {
-            self.schedule.finally.filter(|_| !self.has_kill.get())
-        };
-        last.inspect(|index| self.start(*index));
+        match self.last() {
+            Some(index) => self.start(index),
+            None if self.schedule.finally.is_some() => {
+                self.system.conductor().providers().warn(SKIPPED_FINALLY, SKIPPED_FINALLY);
+            }
+            None => {}
+        }
     }
 
     pub(super) async fn ended(&self) {
@@ -103,6 +110,15 @@ impl<'a> Commands<'a> {
     /// The name of the command that has run for the longest time.
     pub(super) fn oldest(&self) -> &str {
         self.running().next().map_or("a command", |command| &command.name)
+    }
+
+    /// The `eventually_` or the `finally_` command, if the rules allow one.
+    fn last(&self) -> Option<usize> {
+        if self.ends_by_kill() {
+            self.schedule.eventually
+        } else {
+            self.schedule.finally.filter(|_| !self.has_kill.get())
+        }
     }
 
     fn admits(&self, kind: Kind) -> bool {
@@ -152,7 +168,13 @@ async fn run(system: &Rc<System>, command: &Command) -> Result<End, String> {
         ));
     };
     let meets_faults = command.kind.is_driver() || command.kind == Kind::Anytime;
-    if is_killed && meets_faults && state.end_count.get() != end_count {
+    if is_killed && state.end_count.get() != end_count {
+        if !meets_faults {
+            return Err(format!(
+                "{subject} was killed, because the program of {} ended: run it in a service that stays up",
+                plan.name
+            ));
+        }
         log("is killed with its container");
         return Ok(End::Killed);
     }
@@ -162,7 +184,8 @@ async fn run(system: &Rc<System>, command: &Command) -> Result<End, String> {
     Ok(End::Succeeded)
 }
 
-const SIGKILL: i32 = 9;
+const SKIPPED_FINALLY: &str = "in some runs, no `finally_` command ran, because another command was killed with its \
+    container: add an `eventually_` command, which checks those runs too";
 /// Maximum number of running commands of one kind.
 const CONCURRENT_MAX: usize = 8;
 const RETRY_TIME: std::time::Duration = std::time::Duration::from_millis(50);

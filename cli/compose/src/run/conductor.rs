@@ -71,6 +71,9 @@ impl Conductor {
             }
             self.wait_for_commands(&commands).await;
             self.wait_for_services().await;
+            if commands.has_restarting_host() {
+                self.watch_last_starts().await;
+            }
             commands.start_last();
             self.wait_for_commands(&commands).await;
         } else {
@@ -83,6 +86,7 @@ impl Conductor {
         }
         self.watch_last_starts().await;
         self.wait_for_health().await;
+        self.with_role(Role::Server).for_each(|server| server.record_batches(START_TIME_MAX));
         system.finished.request();
         self.check_exits().await;
         Ok(())
@@ -198,7 +202,7 @@ impl Conductor {
         let deadline = context.time().now() + self.system.plan.timeout();
         let mut suspects: Vec<Container> = servers().collect();
         loop {
-            suspects.retain(is_suspect);
+            suspects.retain(|server| server.is_suspect(START_TIME_MAX));
             if suspects.is_empty() {
                 return;
             }
@@ -258,15 +262,10 @@ impl Conductor {
     }
 }
 
-/// Whether the server has yet to show that it stays up.
-fn is_suspect(server: &Container) -> bool {
-    !server.need_not_last() && !server.has_lasted(START_TIME_MAX)
-}
-
-/// The complaint about a server that has exited after `time`, and has not stayed up since.
+/// The complaint about a server that has failed after `time`, and has not stayed up since.
 fn crash_loop(server: &Container, time: Duration) -> Option<String> {
-    let exit = server.exit_after(time).filter(|_| is_suspect(server))?;
-    Some(format!("{} is in a crash loop, although no fault acts: {exit}", server.plan().name))
+    let failure = server.failure_after(time).filter(|_| server.is_suspect(START_TIME_MAX))?;
+    Some(format!("{} is in a crash loop, although no fault acts: {failure}", server.plan().name))
 }
 
 fn failing(container: &Container) -> String {
@@ -277,11 +276,11 @@ fn failing(container: &Container) -> String {
 /// The limit of the simulator for the start, and for the steps after the faults.
 pub(super) fn time_max(plan: &Plan) -> Duration {
     let last_starts = SETTLE_TIME + START_TIME_MAX + restart::DELAY_MAX + restart::PROOF_MAX;
-    plan.timeout() * STEPS_MAX + RECOVERY_TIME + last_starts
+    plan.timeout() * STEPS_MAX + RECOVERY_TIME + last_starts * 2
 }
 
 /// More than the number of steps after the faults, each of which has the project's timeout.
-const STEPS_MAX: u32 = 10;
+const STEPS_MAX: u32 = 11;
 /// The time for the start of a server that has no health check.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
 /// The time that the last start of each server must last.

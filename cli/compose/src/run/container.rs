@@ -10,7 +10,7 @@ use samestep_guest::{Program, RunError};
 use samestep_provider_traits::{Providers, TimeProvider};
 use samestep_sim::SimContext;
 
-use super::restart::Exit;
+use super::restart::Failure;
 use super::{Latch, RESTART_DELAY, System, exit, until};
 use crate::file::{Condition, Restart};
 use crate::plan::{ContainerPlan, Role};
@@ -37,8 +37,10 @@ pub(super) struct State {
     pub(super) started_at: Cell<Duration>,
     /// The error of its program, during [`Container::stay_down`].
     pub(super) error: RefCell<Option<String>>,
-    /// The last exit of a server that restarts.
-    pub(super) exit: RefCell<Option<Exit>>,
+    /// The last failure of a server that restarts.
+    pub(super) failure: RefCell<Option<Failure>>,
+    /// The length of the last start of a worker that exited with 0.
+    pub(super) batch_time: Cell<Option<Duration>>,
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
     /// The last failure of its health check.
@@ -65,7 +67,7 @@ impl Container {
         while !state.completed.is_requested() {
             let result = self.run_main(&context).await;
             let lifetime = context.time().now() - state.started_at.get();
-            if self.system.is_inspected.get() {
+            if self.is_held() {
                 break;
             }
             state.has_exited.set(result.is_ok() && !context.shutdown().is_requested());
@@ -104,9 +106,7 @@ impl Container {
                 }
             }
             // An inspection or a shutdown may have begun during the delay of a restart.
-            if self.system.is_inspected.get()
-                || (plan.role == Role::Server && context.shutdown().is_requested())
-            {
+            if self.is_held() || (plan.role == Role::Server && context.shutdown().is_requested()) {
                 break;
             }
         }
@@ -154,6 +154,12 @@ impl Container {
         Program::executable(path).service(service).compute_limit(COMPUTE_LIMIT)
     }
 
+    /// Whether an inspection keeps the program down once it has ended. Other servers than the inspected one restart.
+    fn is_held(&self) -> bool {
+        let restarts = self.plan().role == Role::Server && self.plan().service.restart != Restart::No;
+        self.system.inspected.get().is_some_and(|index| index == self.index || !restarts)
+    }
+
     /// As in Docker, the order matters only for the first start.
     async fn wait_for_turn(&self) {
         self.system.begun.requested().await;
@@ -193,17 +199,28 @@ impl Container {
         if !self.system.finished.is_requested() {
             return;
         }
-        let is_dependent = |other: &Self| {
-            other.plan().role == Role::Server
-                && other.plan().service.depends_on.contains_key(&self.plan().service.name)
-        };
+        let dependents = self.dependents();
         let conductor = self.system.conductor();
         until(conductor.sleep(STOP_DELAY_MAX), async {
-            while self.system.containers().filter(is_dependent).any(|other| other.state().is_running.get()) {
+            while dependents.iter().any(|it| it.plan().role == Role::Server && it.state().is_running.get()) {
                 conductor.sleep(STOP_DELAY_MAX / 40).await;
             }
         })
         .await;
+    }
+
+    /// The containers that depend on this one, also through others.
+    fn dependents(&self) -> Vec<Self> {
+        let mut others: Vec<Self> = self.system.containers().collect();
+        let (mut found, mut pending) = (Vec::new(), vec![self.clone()]);
+        while let Some(next) = pending.pop() {
+            let name = &next.plan().service.name;
+            for other in others.extract_if(.., |other| other.plan().service.depends_on.contains_key(name)) {
+                found.push(other.clone());
+                pending.push(other);
+            }
+        }
+        found
     }
 
     pub(super) async fn stay_down(&self, context: &SimContext, error: Option<&RunError>, delay: impl Future) {

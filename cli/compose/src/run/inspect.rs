@@ -12,7 +12,7 @@ use samestep_sim::SimWorld;
 use samestep_sim::command::{Inspection, inspect};
 
 use super::container::Container;
-use super::{MOMENT, define, until};
+use super::{MOMENT, SIGKILL, define, until};
 use crate::plan::Plan;
 
 /// A command whose output goes to that of this process.
@@ -70,7 +70,7 @@ impl Exec {
         if self.at.is_some_and(|at| at > now) {
             print(&format!("note: the run ends at {seconds:.3}s, so the command runs then"));
         }
-        container.system.is_inspected.set(true);
+        container.system.inspected.set(Some(container.index));
         let was_running = container.state().is_running.get();
         let end_count = container.state().end_count.get();
         let booted = world.sleep(MOMENT);
@@ -86,7 +86,7 @@ impl Exec {
                 }
             }
             if state.is_running.get() {
-                return self.run_beside(&container).await;
+                return self.run_beside(&container, print).await;
             }
             print(&format!(
                 "note: the program of {name} does not run at {seconds:.3}s, so the command sees only its files"
@@ -95,12 +95,21 @@ impl Exec {
         }
     }
 
-    async fn run_beside(&self, container: &Container) -> Result<u8, String> {
+    async fn run_beside(&self, container: &Container, print: fn(&str)) -> Result<u8, String> {
         let command = container
             .command(&self.words[0], false)
             .args(&self.words[1..])
             .output_to(io::stdout(), io::stderr());
         let status = container.state().handle.exec(command).await.map_err(|error| describe(&error))?.status;
+        if status.signal() == Some(SIGKILL) {
+            container.system.conductor().sleep(MOMENT).await;
+            if !container.state().is_running.get() {
+                let name = &container.plan().name;
+                print(&format!(
+                    "note: the command was killed, because the program of {name} ended: choose another `--at`"
+                ));
+            }
+        }
         Ok(status.code().unwrap_or_else(|| SIGNAL_CODES + status.signal().unwrap_or(0)).to_le_bytes()[0])
     }
 

@@ -39,8 +39,8 @@ pub(crate) struct System {
     ready: Latch,
     /// All checks are done.
     finished: Latch,
-    /// Whether a user inspects the run. A program that ends then stays down.
-    is_inspected: Cell<bool>,
+    /// The index of the container that a user inspects.
+    inspected: Cell<Option<usize>>,
 }
 
 pub(crate) fn define(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
@@ -51,7 +51,7 @@ pub(crate) fn define(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
         begun: Latch::new(),
         ready: Latch::new(),
         finished: Latch::new(),
-        is_inspected: Cell::new(false),
+        inspected: Cell::new(None),
     });
     system.containers().for_each(|container| add_container(container, test));
     add_conductor(&system, test);
@@ -151,5 +151,6 @@ async fn until<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>) 
 const RESTART_DELAY: Duration = Duration::from_secs(1);
 /// A program that ends sooner has failed to start.
 const LIFETIME_MIN: Duration = Duration::from_secs(1);
+const SIGKILL: i32 = 9;
 /// A wait that lets the other tasks of this instant run first.
 const MOMENT: Duration = Duration::from_millis(1);

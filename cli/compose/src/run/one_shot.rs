@@ -26,10 +26,9 @@ impl Container {
         Some(format!("{evidence}. {EXIT_ADVICE}"))
     }
 
-    /// Whether this server has completed, or may be a worker that exits with 0 after each batch.
-    pub(super) fn need_not_last(&self) -> bool {
-        self.state().completed.is_requested()
-            || (self.state().has_exited.get() && self.sign_of_use().is_none())
+    /// Whether this server may be a worker that exits with 0 after each batch.
+    pub(super) fn is_worker(&self) -> bool {
+        self.state().has_exited.get() && self.sign_of_use().is_none()
     }
 
     /// The evidence that others expect this service to be up.
@@ -74,8 +73,15 @@ impl Container {
     /// Records whether the server outlasts the run without faults, which ends after the project's duration.
     pub(super) async fn watch_baseline(self) {
         self.system.conductor().sleep(self.system.plan.duration() - MOMENT).await;
-        if !self.state().completed.is_requested() {
+        if !self.state().completed.is_requested() && self.state().batch_time.get().is_none() {
             self.plan().has_lasted.get_or_init(|| ());
+        }
+    }
+
+    /// At the end of a run, counts a worker that still exits after each batch as completed.
+    pub(super) fn record_batches(&self, time_min: Duration) {
+        if let Some(lifetime) = self.state().batch_time.get().filter(|_| !self.has_lasted(time_min)) {
+            self.record_completion(lifetime);
         }
     }
 }

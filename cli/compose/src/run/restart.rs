@@ -9,8 +9,8 @@ use samestep_sim::SimContext;
 use super::container::Container;
 use super::{RESTART_DELAY, exit, until};
 
-/// An end of a server's program, which a restart has followed.
-pub(super) struct Exit {
+/// An end of a server's program that can be part of a crash loop: an error, or any exit of a server that is in use.
+pub(super) struct Failure {
     at: Duration,
     /// The time that the next start must run, to show that it does not fail in the same way.
     proof: Duration,
@@ -32,15 +32,17 @@ impl Container {
                 .warn(&format!("restart of {name}"), &format!("a restart hid an exit: {text}"));
         }
         let at = context.time().now();
-        let proof = error.map_or(Duration::ZERO, |_| PROOF_MAX.min((at - state.started_at.get()) * 2));
-        let earlier = state.exit.take().filter(|earlier| {
-            let restarted_at = earlier.at + earlier.delay();
-            error.is_some() && at <= restarted_at + BACKOFF_RESET_TIME
-        });
-        let exit = Exit { at, proof, first_at: earlier.map_or(at, |earlier| earlier.first_at), text };
-        let delay = context.sleep(exit.delay());
-        state.exit.replace(Some(exit));
-        if is_ready || error.is_none() {
+        let lifetime = at - state.started_at.get();
+        if self.is_worker() {
+            state.batch_time.set(Some(lifetime));
+            return self.stay_down(context, None, context.sleep(RESTART_DELAY)).await;
+        }
+        let proof = error.map_or(Duration::ZERO, |_| PROOF_MAX.min(lifetime * 2));
+        let earlier = state.failure.take().filter(|earlier| at <= earlier.restart_at() + BACKOFF_RESET_TIME);
+        let failure = Failure { at, proof, first_at: earlier.map_or(at, |earlier| earlier.first_at), text };
+        let delay = context.time().sleep_until(failure.restart_at());
+        state.failure.replace(Some(failure));
+        if is_ready {
             self.stay_down(context, error, delay).await;
         } else {
             self.stay_down(context, error, until(self.system.ready.requested(), delay)).await;
@@ -49,22 +51,36 @@ impl Container {
 
     /// Whether the program has run for `time_min`, and for twice as long as its last start that failed.
     pub(super) fn has_lasted(&self, time_min: Duration) -> bool {
-        let state = self.state();
-        let proof = state.exit.borrow().as_ref().map_or(Duration::ZERO, |exit| exit.proof);
-        let uptime = self.system.conductor().time().now() - state.started_at.get();
-        state.is_running.get() && uptime >= time_min.max(proof)
+        self.state().is_running.get() && self.is_proven(self.state().started_at.get(), time_min)
     }
 
-    /// The description of the last exit that a restart has followed, if that was after `time`.
-    pub(super) fn exit_after(&self, time: Duration) -> Option<String> {
-        self.state().exit.borrow().as_ref().filter(|exit| exit.at > time).map(|exit| exit.text.clone())
+    /// Whether the server has yet to show that it stays up for `time_min`. A worker may exit with 0 in that time.
+    pub(super) fn is_suspect(&self, time_min: Duration) -> bool {
+        if self.state().completed.is_requested() {
+            return false;
+        }
+        if !self.is_worker() {
+            return !self.has_lasted(time_min);
+        }
+        let restart_at = self.state().failure.borrow().as_ref().map(Failure::restart_at);
+        restart_at.is_some_and(|at| !self.is_proven(at, time_min))
+    }
+
+    /// The description of the last failure, if that was after `time`.
+    pub(super) fn failure_after(&self, time: Duration) -> Option<String> {
+        self.state().failure.borrow().as_ref().filter(|it| it.at > time).map(|it| it.text.clone())
+    }
+
+    fn is_proven(&self, since: Duration, time_min: Duration) -> bool {
+        let proof = self.state().failure.borrow().as_ref().map_or(Duration::ZERO, |failure| failure.proof);
+        self.system.conductor().time().now() >= since + time_min.max(proof)
     }
 }
 
-impl Exit {
-    /// Grows more slowly than Docker's delay, so that a server is back soon after a fault, while clients still work.
-    fn delay(&self) -> Duration {
-        ((self.at - self.first_at) / 4).clamp(RESTART_DELAY, DELAY_MAX)
+impl Failure {
+    /// The delay grows more slowly than Docker's, so that a server is back soon after a fault, while clients still work.
+    fn restart_at(&self) -> Duration {
+        self.at + ((self.at - self.first_at) / 4).clamp(RESTART_DELAY, DELAY_MAX)
     }
 }
 
