@@ -1,4 +1,4 @@
-//! The life of a container: its start order, its program, its restarts and its exit.
+//! The life of a container: its start order, its program, and the next step after each exit.
 
 use std::cell::{Cell, RefCell};
 use std::path::PathBuf;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use samestep_guest::service::Service;
 use samestep_guest::{Program, RunError};
-use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_provider_traits::TimeProvider;
 use samestep_sim::SimContext;
 
 use super::restart::Failure;
@@ -193,55 +193,12 @@ impl Container {
         program.run(context.providers()).await
     }
 
-    /// At the end of a run, the servers that depend on this one stop first, as in `docker compose down`.
-    async fn stop_turn(self, request: impl Future<Output = ()>) {
-        request.await;
-        if !self.system.finished.is_requested() {
-            return;
-        }
-        let dependents = self.dependents();
-        let conductor = self.system.conductor();
-        until(conductor.sleep(STOP_DELAY_MAX), async {
-            while dependents.iter().any(|it| it.plan().role == Role::Server && it.state().is_running.get()) {
-                conductor.sleep(STOP_DELAY_MAX / 40).await;
-            }
-        })
-        .await;
-    }
-
-    /// The containers that depend on this one, also through others.
-    fn dependents(&self) -> Vec<Self> {
-        let mut others: Vec<Self> = self.system.containers().collect();
-        let (mut found, mut pending) = (Vec::new(), vec![self.clone()]);
-        while let Some(next) = pending.pop() {
-            let name = &next.plan().service.name;
-            for other in others.extract_if(.., |other| other.plan().service.depends_on.contains_key(name)) {
-                found.push(other.clone());
-                pending.push(other);
-            }
-        }
-        found
-    }
-
     pub(super) async fn stay_down(&self, context: &SimContext, error: Option<&RunError>, delay: impl Future) {
         self.state().error.replace(error.map(|error| exit::of_error("its program", error)));
         context.count_as_up(false);
         until(context.shutdown().requested(), delay).await;
         context.count_as_up(true);
         self.state().error.take();
-    }
-
-    /// `docker stop` succeeds with any end of the program, so a bad one is only a warning.
-    fn judge_stop(&self, context: &SimContext, result: Result<(), RunError>) -> Result<(), String> {
-        let name = &self.plan().name;
-        match result {
-            Err(error @ (RunError::Exited { .. } | RunError::Signal { .. } | RunError::Killed { .. })) => {
-                let text = format!("after a request to stop, {}", exit::of_error(name, &error));
-                context.providers().warn(&format!("stop of {name}"), &text);
-                Ok(())
-            }
-            result => result.map_err(|error| error.to_string()),
-        }
     }
 }
 
@@ -254,6 +211,4 @@ impl Drop for Running<'_> {
 
 /// Roughly the time that Docker needs to start the next container.
 const START_TIME: Duration = Duration::from_millis(250);
-/// Less than the 5 s that the simulator adds to the grace period of a server.
-const STOP_DELAY_MAX: Duration = Duration::from_secs(4);
 const COMPUTE_LIMIT: Duration = Duration::from_secs(60);

@@ -9,6 +9,7 @@ pub(crate) mod inspect;
 mod one_shot;
 mod restart;
 mod schedule;
+mod stop;
 
 use std::cell::{Cell, OnceCell};
 use std::future::poll_fn;
