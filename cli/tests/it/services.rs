@@ -100,6 +100,22 @@ fn a_server_that_restarts_is_ready_once_it_stops_failing() {
 }
 
 #[test]
+fn a_server_restarts_only_as_often_as_its_policy_allows() {
+    for (policy, code, text) in [
+        ("restart: 'on-failure:2'", 0, "PASSED"),
+        ("restart: 'on-failure:0'", 0, "PASSED"),
+        ("restart: 'on-failure:1'", 1, "a exited with code 4"),
+        ("deploy: {restart_policy: {condition: on-failure, max_attempts: 1}}", 1, "a exited with code 4"),
+    ] {
+        let project = require!(Project::new(&format!(
+            "services: {{a: {{command: sh -c 'mkdir /1 || mkdir /2 || exec sleep infinity; sleep 3; exit 4', {policy}}}, \
+             b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
+        )));
+        project.expect("test --runs 1 --shrink 0", code, text);
+    }
+}
+
+#[test]
 fn a_server_may_restart_until_another_is_up() {
     let check = ", healthcheck: {test: test -e /v/up, interval: 1s}";
     for (file, health, settings, code, text) in [

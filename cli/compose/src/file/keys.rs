@@ -143,10 +143,7 @@ pub(super) const DEPLOY: Keys = Keys::new(
     "replicas restart_policy",
     "mode endpoint_mode labels placement resources rollback_config update_config",
 );
-pub(super) const RESTART_POLICY: Keys = Keys {
-    warned: &[("max_attempts", "restarts are not counted")],
-    ..Keys::new("condition", "delay window")
-};
+pub(super) const RESTART_POLICY: Keys = Keys::new("condition max_attempts", "delay window");
 pub(super) const ATTACHMENT: Keys = Keys {
     refused: &[("ipv6_address link_local_ips", "only an IPv4 address can be fixed; use `ipv4_address`")],
     ..Keys::new("aliases ipv4_address", "driver_opts gw_priority interface_name mac_address priority")

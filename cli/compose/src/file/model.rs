@@ -43,6 +43,8 @@ pub(crate) struct Service {
     /// From `volumes`, `tmpfs`, `configs` and `secrets`.
     pub(crate) mounts: Vec<Mount>,
     pub(crate) restart: Restart,
+    /// The limit on restarts after errors, in one boot of its node.
+    pub(crate) retries: Option<u32>,
     pub(crate) stop_signal: Option<u8>,
     pub(crate) stop_grace_period: Option<Duration>,
 }

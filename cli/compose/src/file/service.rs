@@ -21,6 +21,7 @@ pub(super) fn read(
     keys::SERVICE.check(context, node)?;
     let has_build = node.get("build").is_some();
     context.charge(project.len(), &node.at)?;
+    let (restart, retries) = restart(context, node)?;
     let service = Service {
         name: check_name(name, &node.at)?,
         location: node.at.to_string(),
@@ -41,7 +42,8 @@ pub(super) fn read(
         depends_on: BTreeMap::new(),
         healthcheck: node.optional("healthcheck", |node| healthcheck(context, node))?.unwrap_or_default(),
         mounts: mounts.of_service(node)?,
-        restart: restart(context, node)?,
+        restart,
+        retries: retries.filter(|retries| *retries > 0),
         stop_signal: node.optional("stop_signal", |node| {
             parse_signal(node.text()?).ok_or_else(|| node.expected("a signal such as `SIGTERM`"))
         })?,
@@ -134,17 +136,20 @@ fn health_test(node: &Node) -> Result<Option<Vec<String>>> {
     Ok(Some([shell, arguments].concat()))
 }
 
-fn restart(context: &Context, service: &Node) -> Result<Restart> {
+/// Returns the policy, and its number of retries.
+fn restart(context: &Context, service: &Node) -> Result<(Restart, Option<u32>)> {
     if let Some(policy) = service.get("deploy").and_then(|deploy| deploy.get("restart_policy")) {
         keys::RESTART_POLICY.check(context, policy)?;
-        return policy.get("condition").map_or(Ok(Restart::Always), |condition| condition.choice(&RESTARTS));
+        let restart = policy.optional("condition", |node| node.choice(&RESTARTS))?.unwrap_or(Restart::Always);
+        return Ok((restart, policy.optional("max_attempts", |node| node.count(u32::MAX))?));
     }
-    let Some(node) = service.get("restart").filter(|node| !node.is_off()) else { return Ok(Restart::No) };
-    if node.text()?.strip_prefix("on-failure:").is_some_and(|count| count.parse::<u32>().is_ok()) {
-        context.warn(&node.at, "the limit of `on-failure` is ignored: restarts are not counted");
-        return Ok(Restart::OnFailure);
+    let Some(node) = service.get("restart").filter(|node| !node.is_off()) else {
+        return Ok((Restart::No, None));
+    };
+    if let Some(retries) = node.text()?.strip_prefix("on-failure:").and_then(|count| count.parse().ok()) {
+        return Ok((Restart::OnFailure, Some(retries)));
     }
-    node.choice(&RESTARTS)
+    Ok((node.choice(&RESTARTS)?, None))
 }
 
 /// The limit on the replicas of all enabled services together.

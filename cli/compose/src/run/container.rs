@@ -64,6 +64,7 @@ impl Container {
         let (plan, state) = (self.plan(), self.state());
         state.context.replace(Some(context.clone()));
         self.wait_for_turn().await;
+        let mut failures = 0_u32;
         while !state.completed.is_requested() {
             let result = self.run_main(&context).await;
             let lifetime = context.time().now() - state.started_at.get();
@@ -71,7 +72,9 @@ impl Container {
                 break;
             }
             state.has_exited.set(result.is_ok() && !context.shutdown().is_requested());
-            match (result, plan.role, plan.service.restart) {
+            failures += u32::from(result.is_err());
+            let is_exhausted = plan.service.retries.is_some_and(|retries| failures > retries);
+            match (result, plan.role, if is_exhausted { Restart::No } else { plan.service.restart }) {
                 (result, Role::Server, _) if context.shutdown().is_requested() => {
                     return self.judge_stop(&context, result);
                 }
