@@ -11,7 +11,7 @@ use samestep_guest::service::Mount;
 
 use super::root::Root;
 use super::{Result, installed};
-use crate::file::{Healthcheck, Service, parse_signal};
+use crate::file::{Healthcheck, Restart, Service, parse_signal};
 use crate::image::Image;
 
 #[derive(Clone, Debug)]
@@ -126,6 +126,10 @@ impl ContainerPlan {
             has_completed: OnceLock::new(),
             has_lasted: OnceLock::new(),
         })
+    }
+
+    pub(crate) fn is_restarting_server(&self) -> bool {
+        self.role == Role::Server && self.service.restart != Restart::No
     }
 
     /// Whether the two are members of one cluster, as far as the file shows.

@@ -10,8 +10,7 @@ use samestep_sim::SimJoinHandle;
 
 use super::schedule::Schedule;
 use super::{Latch, MOMENT, SIGKILL, System, exit, until};
-use crate::file::Restart;
-use crate::plan::{Command, Kind, Role};
+use crate::plan::{Command, ContainerPlan, Kind, Role};
 
 pub(super) struct Commands<'a> {
     system: &'a Rc<System>,
@@ -88,7 +87,7 @@ impl<'a> Commands<'a> {
     /// Whether a restart of its container could kill the last command.
     pub(super) fn has_restarting_host(&self) -> bool {
         let host = self.last().map(|index| &self.system.plan.containers[self.command(index).container]);
-        host.is_some_and(|host| host.role == Role::Server && host.service.restart != Restart::No)
+        host.is_some_and(ContainerPlan::is_restarting_server)
     }
 
     pub(super) fn start_last(&mut self) {

@@ -10,8 +10,9 @@ use samestep_sim::{SimContext, setup_complete};
 
 use super::commands::Commands;
 use super::container::Container;
+use super::restart::{DELAY_MAX, UPTIME_MAX, UPTIME_MIN};
 use super::schedule::Schedule;
-use super::{LIFETIME_MIN, MOMENT, System, restart, until};
+use super::{LIFETIME_MIN, MOMENT, System, until};
 use crate::file::Ready;
 use crate::plan::{Plan, Role};
 
@@ -86,7 +87,7 @@ impl Conductor {
         }
         self.watch_last_starts().await;
         self.wait_for_health().await;
-        self.with_role(Role::Server).for_each(|server| server.record_batches(START_TIME_MAX));
+        self.with_role(Role::Server).for_each(|server| server.record_batches());
         system.finished.request();
         self.check_exits().await;
         Ok(())
@@ -198,11 +199,11 @@ impl Conductor {
         let servers =
             || self.with_role(Role::Server).filter(|server| !server.state().completed.is_requested());
         let Some(last_start) = servers().map(|server| server.state().started_at.get()).max() else { return };
-        context.time().sleep_until(last_start + START_TIME_MAX).await;
+        context.time().sleep_until(last_start + UPTIME_MIN).await;
         let deadline = context.time().now() + self.system.plan.timeout();
         let mut suspects: Vec<Container> = servers().collect();
         loop {
-            suspects.retain(|server| server.is_suspect(START_TIME_MAX));
+            suspects.retain(Container::is_suspect);
             if suspects.is_empty() {
                 return;
             }
@@ -264,7 +265,7 @@ impl Conductor {
 
 /// The complaint about a server that has failed after `time`, and has not stayed up since.
 fn crash_loop(server: &Container, time: Duration) -> Option<String> {
-    let failure = server.failure_after(time).filter(|_| server.is_suspect(START_TIME_MAX))?;
+    let failure = server.failure_after(time).filter(|_| server.is_suspect())?;
     Some(format!("{} is in a crash loop, although no fault acts: {failure}", server.plan().name))
 }
 
@@ -275,7 +276,7 @@ fn failing(container: &Container) -> String {
 
 /// The limit of the simulator for the start, and for the steps after the faults.
 pub(super) fn time_max(plan: &Plan) -> Duration {
-    let last_starts = SETTLE_TIME + START_TIME_MAX + restart::DELAY_MAX + restart::PROOF_MAX;
+    let last_starts = SETTLE_TIME + UPTIME_MIN + DELAY_MAX + UPTIME_MAX;
     plan.timeout() * STEPS_MAX + RECOVERY_TIME + last_starts * 2
 }
 
@@ -283,8 +284,6 @@ pub(super) fn time_max(plan: &Plan) -> Duration {
 const STEPS_MAX: u32 = 11;
 /// The time for the start of a server that has no health check.
 const SETTLE_TIME: Duration = Duration::from_secs(2);
-/// The time that the last start of each server must last.
-const START_TIME_MAX: Duration = Duration::from_secs(30);
 /// The time in which a system without clients can check itself after the faults.
 const RECOVERY_TIME: Duration = Duration::from_secs(10);
 const NO_SETUP: &str =

@@ -159,8 +159,10 @@ impl Container {
 
     /// Whether an inspection keeps the program down once it has ended. Other servers than the inspected one restart.
     fn is_held(&self) -> bool {
-        let restarts = self.plan().role == Role::Server && self.plan().service.restart != Restart::No;
-        self.system.inspected.get().is_some_and(|index| index == self.index || !restarts)
+        self.system
+            .inspected
+            .get()
+            .is_some_and(|index| index == self.index || !self.plan().is_restarting_server())
     }
 
     /// As in Docker, the order matters only for the first start.

@@ -24,7 +24,7 @@ use samestep_provider_traits::workload::{self, Shutdown as Latch};
 use samestep_sim::command::Service;
 use samestep_sim::{Chaos, SimContext, Test};
 
-use crate::file::{Disk, Faults, Restart};
+use crate::file::{Disk, Faults};
 use crate::plan::{Plan, Role};
 use container::{Container, State};
 use schedule::Schedule;
@@ -90,7 +90,7 @@ impl System {
 fn add_container(container: Container, test: &mut Test) {
     let plan = container.plan();
     let is_server = plan.role == Role::Server;
-    let restarts = is_server && plan.service.restart != Restart::No;
+    let restarts = plan.is_restarting_server();
     let earlier = &container.system.plan.containers[..container.index];
     let service = Service {
         name: plan.name.clone(),

@@ -5,6 +5,7 @@ use std::time::Duration;
 use samestep_sim::SimContext;
 
 use super::container::Container;
+use super::restart::UPTIME_MIN;
 use super::{LIFETIME_MIN, MOMENT};
 use crate::plan::{EXIT_ADVICE, Role};
 
@@ -79,8 +80,8 @@ impl Container {
     }
 
     /// At the end of a run, counts a worker that still exits after each batch as completed.
-    pub(super) fn record_batches(&self, time_min: Duration) {
-        if let Some(lifetime) = self.state().batch_time.get().filter(|_| !self.has_lasted(time_min)) {
+    pub(super) fn record_batches(&self) {
+        if let Some(lifetime) = self.state().batch_time.get().filter(|_| !self.has_lasted(UPTIME_MIN)) {
             self.record_completion(lifetime);
         }
     }

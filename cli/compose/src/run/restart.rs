@@ -37,7 +37,7 @@ impl Container {
             state.batch_time.set(Some(lifetime));
             return self.stay_down(context, None, context.sleep(RESTART_DELAY)).await;
         }
-        let proof = error.map_or(Duration::ZERO, |_| PROOF_MAX.min(lifetime * 2));
+        let proof = error.map_or(Duration::ZERO, |_| UPTIME_MAX.min(lifetime * 2));
         let earlier = state.failure.take().filter(|earlier| at <= earlier.restart_at() + BACKOFF_RESET_TIME);
         let failure = Failure { at, proof, first_at: earlier.map_or(at, |earlier| earlier.first_at), text };
         let delay = context.time().sleep_until(failure.restart_at());
@@ -54,16 +54,16 @@ impl Container {
         self.state().is_running.get() && self.is_proven(self.state().started_at.get(), time_min)
     }
 
-    /// Whether the server has yet to show that it stays up for `time_min`. A worker may exit with 0 in that time.
-    pub(super) fn is_suspect(&self, time_min: Duration) -> bool {
+    /// Whether the server has yet to show that it stays up. A worker may exit with 0 in that time.
+    pub(super) fn is_suspect(&self) -> bool {
         if self.state().completed.is_requested() {
             return false;
         }
         if !self.is_worker() {
-            return !self.has_lasted(time_min);
+            return !self.has_lasted(UPTIME_MIN);
         }
         let restart_at = self.state().failure.borrow().as_ref().map(Failure::restart_at);
-        restart_at.is_some_and(|at| !self.is_proven(at, time_min))
+        restart_at.is_some_and(|at| !self.is_proven(at, UPTIME_MIN))
     }
 
     /// The description of the last failure, if that was after `time`.
@@ -86,7 +86,9 @@ impl Failure {
 
 /// Docker's longest delay of a restart.
 pub(super) const DELAY_MAX: Duration = Duration::from_secs(60);
-/// The longest time that a start must last.
-pub(super) const PROOF_MAX: Duration = Duration::from_secs(60);
+/// The time that the last start of each server must last.
+pub(super) const UPTIME_MIN: Duration = Duration::from_secs(30);
+/// The longest time that a start must last after a failure.
+pub(super) const UPTIME_MAX: Duration = Duration::from_secs(60);
 /// As in Docker, a start of this length resets the delay.
 const BACKOFF_RESET_TIME: Duration = Duration::from_secs(10);
