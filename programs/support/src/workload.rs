@@ -27,10 +27,20 @@ pub fn check_workload<M: Model + Copy + Sync>(checker: M, add: fn(&mut Test, Wor
 }
 
 /// Checks that one of 100 seeds fails with a faulty store, and that the failure contains the text `failure`.
+///
+/// A search stops at its first failure, and a store may have several bugs. So other failures start a new search.
 pub fn check_store_finds<M: Model + Copy + Sync, C: Client<M> + Clone + Send>(failure: &str, checker: M) {
     require_guests!();
-    let report = search(100).report(|test| define(test, checker, add_store::<M, C>));
-    assert!(report.failures().any(|found| found.to_string().contains(failure)), "{}", report.text());
+    for master_seed in 0..SEARCHES_MAX {
+        let report =
+            search(100).master_seed(master_seed).report(|test| define(test, checker, add_store::<M, C>));
+        if report.failures().any(|found| found.to_string().contains(failure)) {
+            return;
+        }
+        assert!(!report.is_ok(), "{}", report.text());
+        eprintln!("{}", report.text());
+    }
+    panic!("{SEARCHES_MAX} searches found only failures without the text {failure:?}");
 }
 
 fn add_store<M: Model, C: Client<M> + Clone + Send>(test: &mut Test, workload: Workload<M>) {
@@ -43,5 +53,6 @@ fn define<M: Model>(test: &mut Test, checker: M, add: fn(&mut Test, Workload<M>)
     add_two_crashes(test);
 }
 
+const SEARCHES_MAX: u64 = 8;
 /// The libraries are unoptimized, so each client makes only 40 calls.
 const PAUSE: Duration = Duration::from_millis(250);
