@@ -1,8 +1,9 @@
-//! Storage libraries under crashes: heed, jammdb, sled, and our wal, lmdb-log and uring-rt.
+//! Storage libraries under crashes: heed, jammdb, persy, sled, and our wal, lmdb-log and uring-rt.
 
 mod heed;
 mod jammdb;
 mod lmdb_log;
+mod persy;
 mod sled;
 mod uring;
 mod wal;
