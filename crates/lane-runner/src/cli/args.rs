@@ -8,6 +8,7 @@ use samestep_replay_traits::Seed;
 
 use crate::build::bisect::BisectArgs;
 use crate::build::sanitizer::Sanitizer;
+use crate::cli::series::SeriesArgs;
 use crate::command::guard::PROBE_COMMAND;
 use crate::plan::factor::Override;
 use crate::plan::shard::Shard;
@@ -132,6 +133,8 @@ pub(crate) struct RunArgs {
     /// List the lanes, one per line, with a description
     #[arg(long, conflicts_with_all = ["bless", "variations", "iterations"])]
     pub(crate) list: bool,
+    #[command(flatten)]
+    pub(crate) series: SeriesArgs,
 }
 
 /// Other ways to build the lanes. The last of these options wins.

@@ -9,7 +9,7 @@ use std::error::Error;
 use std::ffi::OsStr;
 use std::fs;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -20,6 +20,7 @@ use crate::cli::args::{MergeArgs, RunArgs, ShowArgs};
 use crate::cli::keep::{keep, keep_dir, read_failed, write_failed};
 use crate::cli::modes::command;
 use crate::cli::progress::Progress;
+use crate::cli::series::Results;
 use crate::files::lock::Lock;
 use crate::files::lock_file::{LockFile, Purpose};
 use crate::plan::capabilities::Capabilities;
@@ -141,6 +142,8 @@ pub(crate) fn compare(
     if args.variations.is_empty() {
         add_canary(&mut lanes);
     }
+    let mut results = args.series.read()?;
+    lanes.retain(|lane| !results.has(lane.name()));
     let skips = required_skips()?;
     let iteration_count = args.iterations.unwrap_or(ITERATIONS);
     let iterations = match args.shard {
@@ -177,7 +180,7 @@ pub(crate) fn compare(
         missing_entry,
         keep,
         skips,
-        blessed: args.bless.then(Lock::default),
+        is_blessing: args.bless,
         lanes: Vec::new(),
         progress: Progress::new(shown_count, shown_count * plan.variations.len()),
         hidden_run_count: (plan.lanes.len() - shown_count) * plan.variations.len(),
@@ -185,15 +188,24 @@ pub(crate) fn compare(
     let driven = drive(&plan, &spawner, &mut judge);
     judge.progress.finish();
 
-    let Judge { lanes, blessed, setting, keep, .. } = judge;
-    let (lanes, reports) = in_order_of_names(lanes);
+    let Judge { lanes, setting, keep, .. } = judge;
+    let earlier = results.lanes.drain(..).map(|lane| {
+        let report = report_on(&lane, skips, keep.as_deref());
+        (lane, report)
+    });
+    let (lanes, reports) = in_order_of_names(earlier.chain(lanes).collect());
     if let Some(keep) = &keep {
         write_failed(keep, &reports, args.variations.is_empty());
     }
     driven?;
+    let wall_ns =
+        u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX).saturating_add(results.wall_ns);
+    if let Some(path) = &args.series.later {
+        Results { lanes, wall_ns }.write(path)?;
+        return Ok(CheckOutcome::Passed);
+    }
     let mut repeated = args.variations.clone();
     repeated.sort_unstable();
-    let wall_ns = u64::try_from(started.elapsed().as_nanos()).unwrap_or(u64::MAX);
     let simulation = lanes.iter().find_map(|lane| lane.tally.simulation());
     let coverage = inspector.map(|inspector| inspector.coverage(simulation));
     let record = Record {
@@ -205,11 +217,19 @@ pub(crate) fn compare(
         parts: vec![Part { wall_ns, coverage, ..part }],
         lanes,
     };
-    let shown = conclude(&Judged::new(&record, setting, reports), &args.reports)?;
-    if let Some(lock) = blessed {
-        bless(&lock_file, &lock, shown)?;
+    let judged = Judged::new(&record, setting, reports);
+    let shown = conclude(&judged, &args.reports)?;
+    if args.bless {
+        bless(&lock_file, &judged.lanes, shown)?;
     }
     Ok(shown)
+}
+
+/// Judges a lane, and keeps its transcripts in `dir` if it failed.
+fn report_on(lane: &LaneRecord, skips: Skips, dir: Option<&Path>) -> LaneReport {
+    let verdict = lane.judge(skips);
+    let kept = dir.map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
+    LaneReport::new(lane, verdict, kept)
 }
 
 /// The command that users type, with the options that a repeated run needs too.
@@ -240,9 +260,7 @@ pub(crate) fn merge(args: &MergeArgs) -> Result<CheckOutcome, Box<dyn Error>> {
     let is_lane_binary = record.parts.iter().all(|part| part.subject.is_none());
     let dir = args.keep.clone().or_else(|| is_lane_binary.then(|| keep_dir(&here)));
     let report = |lane: &LaneRecord| {
-        let verdict = lane.judge(record.skips);
-        let kept = dir.as_ref().map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
-        let report = LaneReport::new(lane, verdict, kept);
+        let report = report_on(lane, record.skips, dir.as_deref());
         print(&report.render(&setting));
         report
     };
@@ -325,8 +343,8 @@ struct Judge<'a> {
     missing_entry: Locked,
     keep: Option<PathBuf>,
     skips: Skips,
-    /// The new entries of the lock file, if it is to be written.
-    blessed: Option<Lock>,
+    /// Whether the lock file is to be written.
+    is_blessing: bool,
     /// Finished lanes, in the order in which they finished.
     lanes: Vec<(LaneRecord, LaneReport)>,
     progress: Progress,
@@ -336,10 +354,10 @@ struct Judge<'a> {
 
 impl Judge<'_> {
     fn locked(&self, name: &str) -> Locked {
-        match (&self.blessed, self.lock_file.lock().and_then(|lock| lock.entry(name))) {
-            (Some(_), _) => Locked::Blessing,
-            (None, Some(entry)) => Locked::Entry(entry),
-            (None, None) => self.missing_entry,
+        match (self.is_blessing, self.lock_file.lock().and_then(|lock| lock.entry(name))) {
+            (true, _) => Locked::Blessing,
+            (false, Some(entry)) => Locked::Entry(entry),
+            (false, None) => self.missing_entry,
         }
     }
 }
@@ -373,12 +391,7 @@ impl Observer for Judge<'_> {
         let name = lane.name().to_owned();
         let locked = self.locked(&name);
         let lane = LaneRecord { name, about: lane.about().to_owned(), seed, locked, tally };
-        let verdict = lane.judge(self.skips);
-        if let (Some(lock), Verdict::Passed { entry, .. }) = (&mut self.blessed, &verdict) {
-            lock.insert(&lane.name, *entry);
-        }
-        let kept = self.keep.as_ref().map(|dir| keep(dir, &lane.name, &verdict)).unwrap_or_default();
-        let report = LaneReport::new(&lane, verdict, kept);
+        let report = report_on(&lane, self.skips, self.keep.as_deref());
         self.progress.print(&report.render(&self.setting));
         self.lanes.push((lane, report));
     }
@@ -407,11 +420,17 @@ pub(crate) fn here() -> io::Result<PathBuf> {
 }
 
 /// Writes the new lock file if all lanes passed.
-fn bless(lock_file: &LockFile, lock: &Lock, shown: CheckOutcome) -> Result<(), Box<dyn Error>> {
+fn bless(lock_file: &LockFile, reports: &[LaneReport], shown: CheckOutcome) -> Result<(), Box<dyn Error>> {
+    let mut lock = Lock::default();
+    for report in reports {
+        if let Verdict::Passed { entry, .. } = &report.verdict {
+            lock.insert(&report.name, *entry);
+        }
+    }
     let path = lock_file.path().display();
     if shown == CheckOutcome::Failed {
         print(&format!("{path} was NOT written, because the check failed: correct the failed lanes first\n"));
-    } else if lock_file.bless(lock)? {
+    } else if lock_file.bless(&lock)? {
         print(&format!("wrote {path}: review the diff, and commit it with its reason\n"));
     } else {
         print(&format!("{path} is unchanged\n"));
@@ -426,16 +445,16 @@ fn print_notes(lock_file: &LockFile, suite: &Suite<'_>, args: &RunArgs) {
         read("/proc/sys/kernel/randomize_va_space").as_deref(),
         read("/proc/self/personality").as_deref(),
     );
-    if let Some(note) = layout {
+    let is_first = args.series.earlier.is_none();
+    if let Some(note) = layout.filter(|_| is_first) {
         eprintln!("{note}");
     }
     let path = lock_file.path().display();
     match lock_file.lock() {
-        None if !args.bless => {
+        None if is_first && !args.bless => {
             eprintln!("note: there is no lock file {path}: run with `--bless` to write it");
         }
-        None => {}
-        Some(lock) => {
+        Some(lock) if !args.series.partial => {
             let is_lane = |name: &str| suite.lanes().iter().any(|lane| lane.name() == name);
             for name in lock.names().filter(|name| !is_lane(name)) {
                 eprintln!(
@@ -443,6 +462,7 @@ fn print_notes(lock_file: &LockFile, suite: &Suite<'_>, args: &RunArgs) {
                 );
             }
         }
+        _ => {}
     }
 }
 

@@ -6,5 +6,6 @@ pub(crate) mod command;
 mod keep;
 pub(crate) mod modes;
 pub(crate) mod progress;
+mod series;
 pub(crate) mod soak;
 pub(crate) mod soak_count;
