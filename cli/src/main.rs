@@ -1,6 +1,6 @@
 //! `samestep`: finds and replays bugs of the system in a Compose file.
 //!
-//! This crate parses arguments and presents results. samestep-compose and samestep-sim do the work.
+//! samestep-compose and samestep-sim do the search. This crate parses arguments, decides the verdict and reports it.
 
 #![forbid(unsafe_code)]
 

@@ -5,11 +5,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use samestep_lanes_scenario::{Random, Scenario};
 use samestep_outbox::{Error, Options, Origin, Outbox, ProducerId, Published, Refusal};
 use samestep_provider_traits::{RandomProvider, SeededRandom};
 use samestep_replay_traits::{Event, LaneContext, LaneError, Transcript};
-
-use crate::scenario::{Random, Scenario};
 
 pub(crate) const EMBEDDED: Random = Random(Scenario {
     name: "outbox/embedded",

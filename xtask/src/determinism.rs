@@ -1,14 +1,21 @@
-//! Builds and runs the determinism lanes. The lane binary does nearly everything itself. This module adds what only
-//! this workspace has: the lanes that are known to use threads, and crates whose tests also run with a sanitizer.
+//! Builds and runs the determinism lanes. A lane binary does nearly everything itself. This module adds what only
+//! this workspace has: several such binaries, the lanes that are known to use threads, and crates whose tests also
+//! run with a sanitizer.
 
+mod binaries;
 mod sanitized;
 
 use std::error::Error;
 use std::ffi::OsString;
-use std::process::ExitCode;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{self, Command, ExitCode, ExitStatus};
+use std::{fs, io};
 
+use crate::determinism::binaries::Binary;
 use crate::determinism::sanitized::Sanitizer;
-use crate::workspace::{cargo, exit_code, print_line, status};
+use crate::process::{exit_code, status};
+use crate::workspace::{cargo, print_line};
 
 /// Runs the lanes with `args` in the caller's directory, and returns their exit code.
 pub(crate) fn run(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
@@ -25,33 +32,87 @@ pub(crate) fn soak(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
     let mut words = vec![OsString::from("soak")];
     words.extend_from_slice(args);
     // A faster build tries more seeds.
-    run_lanes_of(&["--release"], &words)
+    run_lanes_of(Profile::Release, &words)
 }
 
 /// Runs the lanes in the profile of this program and of the tests, so that little is left to build.
 fn run_lanes(args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
-    run_lanes_of(&[], args)
+    run_lanes_of(Profile::Dev, args)
 }
 
-fn run_lanes_of(profile: &[&str], args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
+/// Runs each binary as soon as it is built. Each passes the results to the next, and the last reports on all.
+fn run_lanes_of(profile: Profile, args: &[OsString]) -> Result<ExitCode, Box<dyn Error>> {
     if args.first().is_some_and(|arg| arg == "--help" || arg == "-h") {
         print_line(format_args!("{OURS}\n"))?;
     }
-    // Standard output belongs to the lanes, because users pipe their transcripts.
-    eprintln!("building the lanes");
-    let built = status(cargo().arg("build").args(profile).args(["--package", PACKAGE]))?;
-    if !built.success() {
-        return Ok(exit_code(built));
+    let dir = profile.dir()?;
+    #[expect(clippy::disallowed_methods, reason = "two checks may run at the same time")]
+    let results = TemporaryFile(dir.join(format!("lane-results-{}.json", process::id())));
+    let chosen = binaries::choose(args);
+    for (index, (binary, args)) in chosen.iter().enumerate() {
+        let built = build(*binary, profile)?;
+        if !built.success() {
+            return Ok(exit_code(built));
+        }
+        let mut lanes = Command::new(dir.join(binary.name()));
+        lanes.arg0(COMMAND).env(COMMAND_KEY, COMMAND);
+        if *binary != Binary::Whole && binaries::command(args).is_none() {
+            lanes.arg("--partial");
+        }
+        if index > 0 {
+            lanes.arg("--results-from").arg(&results.0);
+        }
+        if index + 1 < chosen.len() {
+            lanes.arg("--results-to").arg(&results.0);
+        }
+        let ran = status(lanes.args(args))?;
+        if !ran.success() {
+            return Ok(exit_code(ran));
+        }
     }
-    let ran = status(
-        cargo()
-            .arg("run")
-            .args(profile)
-            .args(["--quiet", "--package", PACKAGE, "--"])
-            .args(args)
-            .env(COMMAND_KEY, "cargo xtask determinism"),
-    )?;
-    Ok(exit_code(ran))
+    Ok(ExitCode::SUCCESS)
+}
+
+/// Builds one binary and its dependencies. Cargo takes their features from all selected packages, so with nearly the
+/// whole workspace selected, the binaries share the builds of their dependencies.
+fn build(binary: Binary, profile: Profile) -> Result<ExitStatus, Box<dyn Error>> {
+    // Standard output belongs to the lanes, because users pipe their transcripts.
+    eprintln!("building {}", binary.name());
+    let mut command = cargo();
+    // The runner's default feature needs guest.
+    command.args(["build", "--workspace", "--exclude=samestep-lane-runner", "--bin", &binary.name()]);
+    if binary != Binary::Whole {
+        // These make wal depend on Raft.
+        command.args(["--exclude=samestep-lanes", "--exclude=samestep-replicated-outbox"]);
+    }
+    if profile == Profile::Release {
+        command.arg("--release");
+    }
+    status(&mut command)
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Profile {
+    Dev,
+    Release,
+}
+
+impl Profile {
+    /// The directory of the profile's programs. It is in the same target directory as this program.
+    fn dir(self) -> io::Result<PathBuf> {
+        let mut own = std::env::current_exe()?;
+        own.pop();
+        Ok(own.with_file_name(if self == Self::Release { "release" } else { "debug" }))
+    }
+}
+
+/// A file that is removed on drop, if it exists.
+struct TemporaryFile(PathBuf);
+
+impl Drop for TemporaryFile {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.0);
+    }
 }
 
 /// A check with a sanitizer.
@@ -125,7 +186,7 @@ fn selects_lanes(args: &[OsString]) -> bool {
         let arg = arg.to_string_lossy();
         ["--list", "--help", "-h", "--lane", "--failed"].contains(&&*arg) || arg.starts_with("--lane=")
     };
-    args.first().is_some_and(|arg| !arg.to_string_lossy().starts_with('-')) || args.iter().any(is_other)
+    binaries::command(args).is_some() || args.iter().any(is_other)
 }
 
 /// Adds `--iterations` to `args`, unless they have it.
@@ -144,7 +205,7 @@ cargo xtask determinism builds the lanes and runs them. It has options of its ow
   --race=tests, --asan=tests    run only the tests of uring-rt; --race and --asan run them last
 All other options are the same in every project:";
 
-const PACKAGE: &str = "samestep-lanes";
+const COMMAND: &str = "cargo xtask determinism";
 /// The variable with the command that reports print to reproduce a run.
 const COMMAND_KEY: &str = "SAMESTEP_COMMAND";
 

@@ -6,13 +6,15 @@
 #![forbid(unsafe_code)]
 
 mod determinism;
+mod process;
 mod workspace;
 
 use std::error::Error;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
-use crate::workspace::{cargo, exit_code, status};
+use crate::process::{exit_code, status};
+use crate::workspace::cargo;
 
 fn main() -> ExitCode {
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();

@@ -1,7 +1,7 @@
 //! Code that the tests of this workspace share. The crate is not published.
 //!
 //! - [`skip`] and [`require!`] are the only way for a test to pass without running.
-//! - [`is_long`] and [`size`] choose between a sample and all cases.
+//! - [`is_long`], [`size`] and [`sizes`] choose between a sample and all cases.
 //! - [`wait_until`] and [`HANG_TIMEOUT`] replace sleeps and deadlines.
 
 #![forbid(unsafe_code)]
@@ -23,7 +23,7 @@ pub mod piers;
 mod skip;
 mod wait;
 
-pub use long::{is_long, size};
+pub use long::{is_long, size, sizes};
 pub use mount::Mount;
 pub use skip::{Capability, Missing, skip};
 pub use wait::{HANG_TIMEOUT, wait_until};

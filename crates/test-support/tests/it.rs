@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use samestep_test_support::{Capability, Missing, c, child, piers, require, size, skip};
+use samestep_test_support::{Capability, Missing, c, child, piers, require, size, sizes, skip};
 
 /// Runs the child of the current test with only these variables. Returns whether it passed, and its output.
 fn run(variables: &[(&str, &str)]) -> (bool, String) {
@@ -62,6 +62,14 @@ fn the_long_mode_selects_the_size() {
     check(&[], false, "size 1");
     check(&[("SAMESTEP_LONG", "1")], false, "size 2");
     check(&[("SAMESTEP_LONG", "yes")], false, "SAMESTEP_LONG is \"yes\": expected `1`");
+}
+
+#[test]
+fn the_medium_size_yields_to_the_long_mode() {
+    child::enter(|| panic!("size {}", sizes(1, 2, 3)));
+    check(&[], false, "size 1");
+    check(&[("SAMESTEP_MEDIUM", "1")], false, "size 2");
+    check(&[("SAMESTEP_MEDIUM", "1"), ("SAMESTEP_LONG", "1")], false, "size 3");
 }
 
 #[test]

@@ -165,7 +165,7 @@ pub fn available(runtime: RuntimeName) -> (RuntimeName, Option<String>) {
 
 /// Whether io_uring is denied or absent on this machine. Any other error, such as `EINVAL`, is a defect.
 #[cfg(target_os = "linux")]
-pub fn is_ring_unavailable(error: &samestep_uring_rt::StartError) -> bool {
+fn is_ring_unavailable(error: &samestep_uring_rt::StartError) -> bool {
     use samestep_uring_rt::StartError;
 
     match error {

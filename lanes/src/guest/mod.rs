@@ -18,10 +18,9 @@ use std::time::{Duration, Instant, SystemTime};
 use std::{process, thread};
 
 use samestep_guest::Program;
+use samestep_lanes_scenario::{Random, Scenario};
 use samestep_memory_providers::MemoryWorld;
 use samestep_replay_traits::{LaneContext, LaneError, Transcript};
-
-use crate::scenario::{Random, Scenario};
 
 pub(crate) const SHOP: Random = Random(Scenario {
     name: "guest/shop",

@@ -1,8 +1,7 @@
 //! Placeholders in builds with a sanitizer. Both a sanitizer and samestep-guest replace `malloc`.
 
+use samestep_lanes_scenario::{Random, Scenario};
 use samestep_replay_traits::{LaneContext, LaneError, Transcript};
-
-use crate::scenario::{Random, Scenario};
 
 pub(crate) const SHOP: Random = Random(Scenario { name: "guest/shop", about: ABOUT, run: skip });
 pub(crate) const SHOP_FULL: Random = Random(Scenario { name: "guest/shop-full", about: ABOUT, run: skip });

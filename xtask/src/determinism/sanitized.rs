@@ -4,7 +4,8 @@ use std::env;
 use std::error::Error;
 use std::process::{Command, ExitCode};
 
-use crate::workspace::{exit_code, root, status};
+use crate::process::{exit_code, status};
+use crate::workspace::root;
 
 /// A kind of bug, and the sanitizer that finds it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -44,7 +44,9 @@ fn forbids(from: Layer<'_>, edge: &Edge) -> Option<&'static str> {
     };
     match (from, to) {
         (Layer::Xtask, _) => Some("xtask must not depend on other crates; run them as programs"),
-        (Layer::Lanes, Layer::Fixture) | (Layer::Lanes | Layer::Fixture, Layer::Crate(_)) => None,
+        (Layer::Lanes, Layer::Lanes | Layer::Fixture) | (Layer::Lanes | Layer::Fixture, Layer::Crate(_)) => {
+            None
+        }
         (_, Layer::Xtask | Layer::Lanes | Layer::Fixture) => {
             Some("no crate may depend on lanes or xtask; move the code into a crate")
         }
@@ -88,9 +90,9 @@ fn forbids_crate(from: &str, to: &str, is_dev: bool) -> Option<&'static str> {
 enum Layer<'a> {
     /// `crates/<name>`, `cli` or `cli/compose`.
     Crate(&'a str),
-    /// `lanes/*`: a service that lanes test, which may use every crate.
+    /// `lanes/replicated-outbox`: a service that lanes test, which may use every crate.
     Fixture,
-    /// `lanes`, which may use every crate and fixture.
+    /// `lanes` and the other packages in it, which may use every crate, the fixture and each other.
     Lanes,
     Xtask,
 }
@@ -100,8 +102,8 @@ impl<'a> Layer<'a> {
         let parts: Vec<&str> = dir.iter().filter_map(|part| part.to_str()).collect();
         match parts[..] {
             ["crates", name] | [name @ "cli"] | ["cli", name @ "compose"] => Some(Self::Crate(name)),
-            ["lanes", _] => Some(Self::Fixture),
-            ["lanes"] => Some(Self::Lanes),
+            ["lanes", "replicated-outbox"] => Some(Self::Fixture),
+            ["lanes"] | ["lanes", _] => Some(Self::Lanes),
             ["xtask"] => Some(Self::Xtask),
             _ => None,
         }

@@ -43,8 +43,6 @@ const WORKSPACES: &[&str] = &[
     "benches/published-bugs",
     "benches/published-bugs/fixed",
     "benches/published-bugs/storage",
-    "cli",
-    "examples",
     "examples/own-lanes",
     "programs",
 ];

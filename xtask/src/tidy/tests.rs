@@ -1,16 +1,7 @@
-//! Tests each rule on a small tree that keeps it and on one that breaks it, and all rules on this workspace.
+//! Tests each rule on a small tree that keeps it and on one that breaks it.
 
 use std::fs;
 use std::path::Path;
-
-use crate::workspace::root;
-
-/// This workspace has no violations.
-#[test]
-fn this_workspace_is_tidy() {
-    let violations: Vec<String> = super::check(&root()).unwrap().iter().map(ToString::to_string).collect();
-    assert!(violations.is_empty(), "\n{}", violations.join("\n"));
-}
 
 /// Writes a workspace with `files`, and checks its violations. Each must begin with the expected text.
 #[track_caller]

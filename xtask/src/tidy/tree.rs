@@ -64,11 +64,13 @@ impl Tree {
         let root = root.canonicalize()?;
         let read = |manifest: PathBuf| MetadataCommand::new().manifest_path(manifest).no_deps().exec();
         let main = read(root.join("Cargo.toml"))?;
-        // The published crates of the command `samestep` are a second workspace.
-        let cli = Some(root.join("cli/Cargo.toml")).filter(|it| it.exists()).map(read).transpose()?;
+        // The published crates of the command `samestep` are in the outer workspace.
+        let outer = Some(root.join("cli/Cargo.toml")).filter(|it| it.exists()).map(read).transpose()?;
+        let mut cli: Vec<_> = outer.iter().flat_map(Metadata::workspace_packages).collect();
+        cli.retain(|package| package.manifest_path.starts_with(root.join("cli")));
         let below_root = |path: &Path| path.strip_prefix(&root).unwrap_or(path).to_owned();
         let mut packages = Vec::new();
-        for package in [&main].into_iter().chain(&cli).flat_map(Metadata::workspace_packages) {
+        for package in main.workspace_packages().into_iter().chain(cli) {
             let manifest_path = package.manifest_path.as_std_path();
             let dir = below_root(manifest_path.parent().expect("a manifest is in a directory"));
             let files = fs::read_dir(root.join(&dir))?.collect::<io::Result<Vec<_>>>()?;

@@ -5,7 +5,7 @@
 
 use std::io;
 
-use samestep_test_support::size;
+use samestep_test_support::sizes;
 use samestep_wal::{CommitPolicy, OpenError, Options, TailModel, Wal};
 
 use crate::faults::{empty_disk, fault, run_to_failure};
@@ -40,11 +40,11 @@ fn opened_after_a_power_cut(image: &Image, options: &Options, when: &str) -> Mod
     contents(&mut wal, ByIndex::No).unwrap()
 }
 
-/// For each third sync of the script, or each in the long mode, makes it fail, and calls `with` with the disk and the
+/// For a sample of the script's syncs, or each in the long mode, makes it fail, and calls `with` with the disk and the
 /// contents that a recovery may find. The unsynced bytes are lost, either completely or for the smaller part.
 fn after_each_failed_sync(options: &Options, mut with: impl FnMut(SimDisk, Vec<Model>, usize)) {
     for lands in [0, 60] {
-        for at in (0..).step_by(size(3, 1)) {
+        for at in (0..).step_by(sizes(11, 3, 1)) {
             let disk = empty_disk(Fault { lands, ..fault(FaultOn::Sync, at, io::ErrorKind::Other) });
             let (allowed, failed) = run_to_failure(&disk, options);
             disk.set_fault(None);

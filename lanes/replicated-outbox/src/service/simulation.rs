@@ -67,7 +67,7 @@ pub fn define(test: &mut Test, mistake: Mistake, fault_secs: u64, runs: &Runs) {
 }
 
 /// The nodes, the checks, and a client that publishes for `open_secs` simulated seconds. Returns the client's progress.
-pub(super) fn define_members(
+pub fn define_members(
     test: &mut Test,
     mistake: Mistake,
     open_secs: u64,
@@ -139,7 +139,8 @@ pub(super) fn define_members(
     progress
 }
 
-pub(super) fn chaos(fault_secs: u64) -> Chaos {
+/// The faults that the service must survive, for `fault_secs` simulated seconds.
+pub fn chaos(fault_secs: u64) -> Chaos {
     UNUSED.into_iter().fold(Chaos::swarm().with_bad_disks().for_secs(fault_secs), Chaos::without)
 }
 

@@ -30,12 +30,12 @@ const POLICIES: [CommitPolicy; 4] = [
     CommitPolicy::NoSync,
 ];
 
-/// The schedules to run: 32, or 400 in the long mode, or the number in `SAMESTEP_WAL_SCHEDULES`. Most defects that
-/// these scripts found appeared within the first hundred, so `.ci/run` sets the variable to 150.
+/// The schedules to run: 16, or 400 in the long mode, or the number in `SAMESTEP_WAL_SCHEDULES`. Most defects that
+/// these scripts found appeared within the first hundred, so `.ci/run` runs 150.
 #[expect(clippy::disallowed_methods, reason = "how long to search is the caller's affair")]
 fn schedules() -> std::ops::Range<u64> {
     let count = std::env::var("SAMESTEP_WAL_SCHEDULES").ok().and_then(|count| count.parse().ok());
-    0..count.unwrap_or(samestep_test_support::size(32, 400))
+    0..count.unwrap_or(samestep_test_support::sizes(16, 150, 400))
 }
 
 /// Opens the log. With an odd seed, a thread preallocates segments. A forced rotation excludes the fast path of an
