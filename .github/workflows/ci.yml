@@ -20,26 +20,21 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     env:
-      # A skip is a failure, except for steps that have their own job.
+      # A skip is a failure.
       SAMESTEP_REQUIRE: all
       # A hosted runner has no piers or histories, and refuses mounts to an ordinary user.
       SAMESTEP_OPTIONAL: piers,histories,mount,root
-      SAMESTEP_DENY: elsewhere
-      SAMESTEP_RACE: elsewhere
-      SAMESTEP_DOCS: elsewhere
-      SAMESTEP_SEMVER: elsewhere
-      SAMESTEP_MIRI: elsewhere
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       # The library that logs in LMDB are compared with. `.ci/run` installs packages only as root.
       - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
-      # `.ci/run` installs servers with it.
+      # `.ci/run` installs servers and tools with it.
       - uses: mamba-org/setup-micromamba@v2
-      - run: cargo install --locked cargo-nextest
       - run: mkdir -p programs/target/servers && sudo programs/servers/install-root musl
       - run: sudo cli/tests/make-images cli/target/images busybox && sudo chown -R "$USER" cli/target
-      - run: .ci/run
+      # Other jobs run these rows.
+      - run: .ci/run --except semver --except miri
       - if: failure()
         uses: actions/upload-artifact@v7
         with:
@@ -124,7 +119,7 @@ jobs:
       - run: rustup toolchain install nightly --profile minimal
       - run: .ci/doc-coverage
       - run: cargo install --locked mdbook
-      - run: .ci/guide
+      - run: mdbook build docs/guide
       - uses: actions/upload-artifact@v7
         with:
           name: guide

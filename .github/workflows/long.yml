@@ -16,7 +16,7 @@ concurrency:
 env:
   CARGO_TERM_COLOR: always
   SAMESTEP_LONG: 1
-  # A skip is a failure, except for steps that have their own job.
+  # A skip is a failure.
   SAMESTEP_REQUIRE: all
 
 jobs:
@@ -27,21 +27,16 @@ jobs:
     env:
       # A hosted runner has no piers or histories, and refuses mounts to an ordinary user. `ci.yml` runs the sanitizers.
       SAMESTEP_OPTIONAL: piers,histories,mount,nightly,root
-      SAMESTEP_DENY: elsewhere
-      SAMESTEP_RACE: elsewhere
-      SAMESTEP_DOCS: elsewhere
-      SAMESTEP_SEMVER: elsewhere
-      SAMESTEP_MIRI: elsewhere
     steps:
       - uses: actions/checkout@v6
       - run: rustup toolchain install stable --profile minimal --component rustfmt,clippy && rustup default stable
       - run: sudo apt-get update && sudo apt-get install --yes liblmdb-dev
-      # `.ci/run` installs servers with it.
+      # `.ci/run` installs servers and tools with it.
       - uses: mamba-org/setup-micromamba@v2
-      - run: cargo install --locked cargo-nextest
       - run: mkdir -p programs/target/servers && sudo programs/servers/install-root
       - run: sudo cli/tests/make-images cli/target/images && sudo chown -R "$USER" cli/target
-      - run: .ci/run
+      # Other jobs run these rows.
+      - run: .ci/run --except semver --except miri --except doc-coverage --except race
       - if: failure()
         uses: actions/upload-artifact@v7
         with:

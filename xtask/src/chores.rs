@@ -32,8 +32,14 @@ enum Chore {
     VmTest(vm_test::VmTestArgs),
     /// Check the rules of this workspace that the compiler does not know
     Tidy,
-    /// Run the steps of CI: `.ci/run`
-    Ci,
+    /// Run the checks that a change must pass, as `.ci/run` does
+    Ci(ci::CiArgs),
+    /// Run one row of the checks (`ci` starts itself with this task)
+    #[command(hide = true)]
+    CiRow(ci::RowArgs),
+    /// Run a test binary if a row has chosen its package (Cargo starts this task)
+    #[command(hide = true)]
+    CiTest(ci::TestArgs),
     /// Print cargo arguments for each set of features that CI checks, one set per line
     FeatureSets,
 }
@@ -43,7 +49,9 @@ fn main() -> ExitCode {
         Chore::Determinism | Chore::Soak => Err("run this task with `cargo xtask`".into()),
         Chore::VmTest(args) => vm_test::run(&args),
         Chore::Tidy => tidy::run(),
-        Chore::Ci => ci::run(),
+        Chore::Ci(args) => ci::run(&args),
+        Chore::CiRow(args) => ci::run_row(&args),
+        Chore::CiTest(args) => ci::run_test(&args),
         Chore::FeatureSets => feature_sets::run(),
     };
     done.unwrap_or_else(|error: Box<dyn Error>| {

@@ -1,11 +1,10 @@
 //! Finds the workspace, and runs programs in it.
 
-use std::error::Error;
 use std::ffi::OsString;
 use std::fmt::Display;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode, ExitStatus};
+use std::process::Command;
 
 /// The root of the workspace that this program was built in.
 pub(crate) fn root() -> PathBuf {
@@ -20,21 +19,10 @@ pub(crate) fn cargo() -> Command {
     Command::new(cargo.unwrap_or_else(|| OsString::from("cargo")))
 }
 
-/// Runs a program to its end.
-pub(crate) fn status(command: &mut Command) -> Result<ExitStatus, Box<dyn Error>> {
-    let program = command.get_program().to_owned();
-    command.status().map_err(|error| format!("cannot run {}: {error}", program.display()).into())
-}
-
 /// Prints a line to stdout. If the reader has gone, as with `| head`, the line is lost, and the task goes on.
 pub(crate) fn print_line(line: impl Display) -> io::Result<()> {
     match writeln!(io::stdout(), "{line}") {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => Err(error),
         _ => Ok(()),
     }
-}
-
-/// The exit code of a process; 1 if a signal ended it.
-pub(crate) fn exit_code(status: ExitStatus) -> ExitCode {
-    ExitCode::from(status.code().and_then(|code| u8::try_from(code).ok()).unwrap_or(1))
 }

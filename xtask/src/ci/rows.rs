@@ -1,0 +1,360 @@
+//! The table of checks. The rows of a workspace run in this order, so the quick ones come first.
+
+use crate::ci::packages::{Package, Workspace};
+use crate::ci::row::{Mode, Row};
+use crate::ci::tools::{
+    ACTIONLINT, CHROMIUM, CLIPPY, DENY, IMAGES, LAST_RELEASE, LMDB, MDBOOK, MIRI, NEXTEST, NIGHTLY,
+    NIGHTLY_SOURCE, ROOTS, RUSTFMT, SEMVER_CHECKS, SERVERS, VALGRIND,
+};
+
+pub(super) const ROWS: &[Row] = &[
+    Row {
+        name: "rustfmt",
+        commands: &[".ci/rustfmt"],
+        files: &["*.rs", ".ci/rustfmt", "rustfmt.toml"],
+        needs: &[RUSTFMT],
+        ..ROW
+    },
+    Row {
+        name: "links",
+        commands: &[".ci/links"],
+        files: &["*.md", ".ci/links", "docs"],
+        runs_always: true,
+        ..ROW
+    },
+    Row {
+        name: "book",
+        commands: &["mdbook build docs/guide"],
+        files: &["docs/guide"],
+        runs_always: true,
+        needs: &[MDBOOK],
+        ..ROW
+    },
+    Row {
+        name: "workflows",
+        commands: &["actionlint -shellcheck= -pyflakes="],
+        files: &[".github"],
+        needs: &[ACTIONLINT],
+        ..ROW
+    },
+    Row {
+        name: "deny",
+        commands: &[".ci/deny"],
+        files: &["*Cargo.lock", "*Cargo.toml", ".ci/deny", "deny.toml"],
+        needs: &[DENY],
+        ..ROW
+    },
+    Row {
+        name: "own-lanes",
+        commands: &[".ci/own-lanes"],
+        packages: |package| package.is_in(&["crates/lane-runner"]),
+        files: &[".ci/own-lanes", "examples/own-lanes"],
+        ..ROW
+    },
+    Row {
+        name: "semver",
+        commands: &[".ci/semver"],
+        packages: |package| package.is_in(&["crates"]),
+        files: &[".ci/last-release", ".ci/semver"],
+        needs: &[LAST_RELEASE, SEMVER_CHECKS],
+        ..ROW
+    },
+    Row {
+        name: "miri",
+        commands: &[".ci/miri"],
+        packages: |package| package.is_in(&["crates/provider-traits", "crates/uring-rt"]),
+        files: &[".ci/miri"],
+        needs: &[MIRI],
+        ..ROW
+    },
+    Row {
+        name: "doc-coverage",
+        commands: &[".ci/doc-coverage"],
+        packages: |package| package.is_in(&["crates"]),
+        files: &[".ci/doc-coverage"],
+        only_in: Some(Mode::Long),
+        needs: &[NIGHTLY],
+        ..ROW
+    },
+    Row {
+        name: "benches",
+        commands: &[".ci/benches"],
+        packages: |package| package.is_in(&["crates"]),
+        files: &[".ci/benches", "benches", "clippy.toml"],
+        only_in: Some(Mode::Long),
+        needs: &[CLIPPY],
+        ..ROW
+    },
+    // The root workspace.
+    Row {
+        name: "tidy",
+        commands: &["cargo xtask tidy"],
+        files: &["LICENSE-APACHE", "LICENSE-MIT"],
+        runs_always: true,
+        ..ROOT
+    },
+    Row {
+        name: "clippy",
+        commands: &[
+            "cargo clippy --quiet --workspace --all-features --all-targets -- -D warnings",
+            "cargo clippy --quiet --workspace --all-features --test check --test sanitized --test searches --test vm -- -D warnings",
+        ],
+        ..ROOT_LINT
+    },
+    Row {
+        name: "clippy-no-features",
+        // As users build the crates: without the tests and the lanes, which turn on more features.
+        commands: &[
+            "cargo clippy --quiet --workspace --exclude samestep-lanes* --exclude samestep-replicated-outbox \
+            --no-default-features -- -D warnings",
+        ],
+        only_in: Some(Mode::Default),
+        ..ROOT_LINT
+    },
+    Row {
+        name: "clippy-each-feature",
+        commands: &[".ci/feature-sets", ".ci/feature-sets --all-targets"],
+        files: &[".ci/feature-sets", "clippy.toml"],
+        only_in: Some(Mode::Long),
+        ..ROOT_LINT
+    },
+    Row { name: "lanes", commands: &["cargo xtask determinism"], ..LANES },
+    Row {
+        name: "long-lanes",
+        // The row above repeats samples. This one compares every case with the lock file.
+        commands: &["SAMESTEP_LONG=1 cargo xtask determinism --iterations 2"],
+        only_in: Some(Mode::Default),
+        ..LANES
+    },
+    Row {
+        name: "soak",
+        // Unlike `cargo xtask soak`, this uses the build of the rows above.
+        commands: &["cargo xtask determinism soak --for 10s"],
+        files: &["determinism.seeds"],
+        ..LANES
+    },
+    Row {
+        name: "tests",
+        commands: &["SAMESTEP_MEDIUM=1 cargo test --workspace"],
+        filters_tests: true,
+        wants: &[CHROMIUM, LMDB, VALGRIND],
+        ..ROOT
+    },
+    Row {
+        name: "samestep-check",
+        // Only the first command builds the example that these tests run.
+        commands: &["cargo test --workspace --no-run", "cargo test --workspace --test check"],
+        packages: |package| package.is_in(&["crates/lane-runner"]),
+        ..ROOT
+    },
+    Row {
+        name: "raft-searches",
+        commands: &["cargo test --workspace --test searches"],
+        packages: |package| package.is_in(&["lanes/replicated-outbox"]),
+        ..ROOT
+    },
+    Row {
+        name: "nextest",
+        // The row `tests` runs all of guest's tests. A process per test can only change how a node starts and ends.
+        commands: &["cargo nextest run --workspace --filterset \
+            package(=samestep-guest)&test(/^(cleanup|node|start|termination)::/)"],
+        packages: |package| package.is_in(&["crates/guest"]),
+        only_in: Some(Mode::Default),
+        needs: &[NEXTEST],
+        ..ROOT
+    },
+    Row {
+        name: "nextest-all",
+        commands: &["cargo nextest run --workspace --filterset package(=samestep-guest)"],
+        packages: |package| package.is_in(&["crates/guest"]),
+        only_in: Some(Mode::Long),
+        needs: &[NEXTEST],
+        ..ROOT
+    },
+    Row {
+        name: "commands",
+        commands: &[
+            "cargo test -p samestep-lmdb-replay -p samestep-uring-rt -p samestep-wal --features \
+            samestep-lmdb-replay/cli,samestep-lmdb-replay/ipc,samestep-uring-rt/cli,samestep-wal/cli --test processes",
+            "cargo test -p samestep-lmdb-replay -p samestep-uring-rt -p samestep-wal --features \
+            samestep-lmdb-replay/cli,samestep-lmdb-replay/ipc,samestep-uring-rt/cli,samestep-wal/cli --lib --test it -- cli ipc",
+        ],
+        packages: |package| package.is_in(&["crates/lmdb-replay", "crates/uring-rt", "crates/wal"]),
+        filters_tests: true,
+        wants: &[LMDB],
+        ..ROOT
+    },
+    Row {
+        name: "prometheus",
+        commands: &["cargo test -p samestep-emission --features prometheus --lib"],
+        packages: |package| package.is_in(&["crates/emission"]),
+        ..ROOT
+    },
+    Row {
+        name: "lmdb-without-piers",
+        commands: &["cargo test -p samestep-lmdb-replay --no-default-features"],
+        packages: |package| package.is_in(&["crates/lmdb-replay"]),
+        ..ROOT
+    },
+    Row {
+        name: "intercept",
+        commands: &["cargo test --workspace --features samestep-sim/intercept --test intercept"],
+        packages: |package| package.is_in(&["crates/sim"]),
+        ..ROOT
+    },
+    Row {
+        name: "intercept-all",
+        commands: &["cargo test -p samestep-sim --features intercept --lib --test it"],
+        packages: |package| package.is_in(&["crates/sim"]),
+        only_in: Some(Mode::Long),
+        ..ROOT
+    },
+    Row {
+        name: "rustdoc",
+        commands: &["RUSTDOCFLAGS=-Dwarnings cargo doc --quiet --workspace --no-deps --all-features"],
+        ..ROOT
+    },
+    Row {
+        name: "race",
+        commands: &["cargo xtask determinism --race=short"],
+        only_in: Some(Mode::Long),
+        needs: &[NIGHTLY, NIGHTLY_SOURCE],
+        ..LANES
+    },
+    Row {
+        name: "sanitized",
+        commands: &["cargo test -p samestep-lane-runner --test sanitized"],
+        packages: |package| package.is_in(&["crates/lane-runner"]),
+        only_in: Some(Mode::Long),
+        ..ROOT
+    },
+    // The outer workspace. Its default members share one build.
+    Row {
+        name: "outer-clippy",
+        commands: &[
+            "cargo clippy --quiet -p samestep-axum-* -p samestep-cli -p samestep-compose -p samestep-https-files \
+            -p samestep-job-runner -p samestep-models -p samestep-quickstart -p searches --all-features --all-targets \
+            -- -D warnings",
+        ],
+        packages: |package| package.is_in(&["cli", "examples", "programs/models", "programs/searches"]),
+        only_in: Some(Mode::Default),
+        ..OUTER_LINT
+    },
+    Row {
+        name: "outer-clippy-all",
+        commands: &["cargo clippy --quiet --workspace --all-features --all-targets -- -D warnings"],
+        only_in: Some(Mode::Long),
+        ..OUTER_LINT
+    },
+    Row {
+        name: "outer-tests",
+        commands: &["cargo test"],
+        packages: |package| is_outer(package) && package.is_default_member && !package.is_in(NEED_SERVERS),
+        filters_tests: true,
+        wants: &[CHROMIUM, SERVERS, ROOTS, IMAGES],
+        ..OUTER
+    },
+    Row {
+        name: "some-servers",
+        commands: &["cargo test --test it -- redis:: roots::musl:: planted::"],
+        packages: |package| package.is_in(NEED_SERVERS),
+        filters_tests: true,
+        only_in: Some(Mode::Default),
+        wants: &[SERVERS, ROOTS],
+        ..OUTER
+    },
+    Row {
+        name: "bug-of-axum-shop",
+        commands: &["../.ci/planted-bug axum-shop"],
+        packages: |package| package.is_in(&["examples/axum-shop"]),
+        files: &[".ci/planted-bug"],
+        ..OUTER
+    },
+    Row {
+        name: "intercepted-searches",
+        commands: &["cargo test -p searches --features intercept --test planted --test strategies"],
+        packages: |package| package.is_in(&["programs/searches"]),
+        only_in: Some(Mode::Long),
+        ..OUTER
+    },
+    Row {
+        name: "all-servers",
+        commands: &["cargo test --no-fail-fast -p programs-servers -p payments-program -p races-program"],
+        packages: |package| package.is_in(NEED_SERVERS) || package.is_in(&["programs/payments"]),
+        only_in: Some(Mode::Long),
+        wants: &[SERVERS, ROOTS],
+        ..OUTER
+    },
+    Row {
+        name: "bug-of-payments",
+        commands: &["../.ci/planted-bug payments"],
+        packages: |package| package.is_in(&["programs/payments"]),
+        files: &[".ci/planted-bug"],
+        only_in: Some(Mode::Long),
+        wants: &[SERVERS],
+        ..OUTER
+    },
+    Row {
+        name: "100-seeds",
+        commands: &[
+            "SIM_SEEDS=100 cargo test --workspace --no-fail-fast --exclude samestep-* --exclude integration \
+            --exclude searches --exclude programs-servers --exclude payments-program --exclude sdk-program \
+            --exclude races-program",
+        ],
+        packages: |package| package.is_in(&["programs"]),
+        only_in: Some(Mode::Long),
+        ..OUTER
+    },
+    Row {
+        name: "tokio-suite",
+        commands: &[
+            "timeout 1h cargo test -p tokio-suite --test suite -- --nocapture on_linux_and_on_a_node",
+        ],
+        packages: |package| package.is_in(&["programs/tokio-suite"]),
+        only_in: Some(Mode::Long),
+        ..OUTER
+    },
+    Row {
+        name: "fuzz",
+        commands: &["../.ci/fuzz"],
+        packages: |package| package.is_in(&["programs/fuzz"]),
+        files: &[".ci/fuzz"],
+        only_in: Some(Mode::Long),
+        ..OUTER
+    },
+    Row {
+        name: "archive",
+        commands: &["../.ci/archive"],
+        packages: |package| package.is_in(&["cli"]),
+        files: &[".ci/archive"],
+        only_in: Some(Mode::Long),
+        wants: &[SERVERS],
+        ..OUTER
+    },
+];
+
+const ROW: Row = Row {
+    name: "",
+    commands: &[],
+    workspace: None,
+    packages: |_| false,
+    files: &[],
+    runs_always: false,
+    filters_tests: false,
+    only_in: None,
+    needs: &[],
+    wants: &[],
+};
+const ROOT: Row = Row { workspace: Some(Workspace::Root), packages: |package| !is_outer(package), ..ROW };
+const ROOT_LINT: Row = Row { files: &["clippy.toml"], needs: &[CLIPPY], ..ROOT };
+const LANES: Row =
+    Row { packages: |package| package.is_in(&["lanes", "xtask"]), files: &["determinism.lock"], ..ROOT };
+const OUTER: Row = Row { workspace: Some(Workspace::Outer), packages: is_outer, ..ROW };
+const OUTER_LINT: Row = Row { files: &["clippy.toml", "programs/clippy.toml"], needs: &[CLIPPY], ..OUTER };
+
+/// The default mode installs only a few of the servers that these packages test.
+const NEED_SERVERS: &[&str] = &["programs/races", "programs/servers"];
+
+fn is_outer(package: &Package) -> bool {
+    package.workspace == Workspace::Outer
+}
