@@ -118,21 +118,6 @@ pub(super) const ROWS: &[Row] = &[
         only_in: Some(Mode::Long),
         ..ROOT_LINT
     },
-    Row { name: "lanes", commands: &["cargo xtask determinism"], ..LANES },
-    Row {
-        name: "long-lanes",
-        // The row above repeats samples. This one compares every case with the lock file.
-        commands: &["SAMESTEP_LONG=1 cargo xtask determinism --iterations 2"],
-        only_in: Some(Mode::Default),
-        ..LANES
-    },
-    Row {
-        name: "soak",
-        // Unlike `cargo xtask soak`, this uses the build of the rows above.
-        commands: &["cargo xtask determinism soak --for 10s"],
-        files: &["determinism.seeds"],
-        ..LANES
-    },
     Row {
         name: "tests",
         commands: &["SAMESTEP_MEDIUM=1 cargo test --workspace"],
@@ -213,6 +198,22 @@ pub(super) const ROWS: &[Row] = &[
         name: "rustdoc",
         commands: &["RUSTDOCFLAGS=-Dwarnings cargo doc --quiet --workspace --no-deps --all-features"],
         ..ROOT
+    },
+    // The lanes come late, because they keep all cores busy after the other workspace has finished.
+    Row { name: "lanes", commands: &["cargo xtask determinism"], ..LANES },
+    Row {
+        name: "long-lanes",
+        // The row above repeats samples. This one compares every case with the lock file.
+        commands: &["SAMESTEP_LONG=1 cargo xtask determinism --iterations 2"],
+        only_in: Some(Mode::Default),
+        ..LANES
+    },
+    Row {
+        name: "soak",
+        // Unlike `cargo xtask soak`, this uses the build of the rows above.
+        commands: &["cargo xtask determinism soak --for 10s"],
+        files: &["determinism.seeds"],
+        ..LANES
     },
     Row {
         name: "race",
