@@ -13,15 +13,16 @@ mod rows;
 mod tools;
 
 use std::error::Error;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 
-use crate::ci::changes::Changes;
+use crate::ci::changes::{Changes, READS};
 pub(crate) use crate::ci::execute::{RowArgs, TestArgs, run_row, run_test};
 use crate::ci::packages::Package;
-use crate::ci::row::{Job, Mode, Row};
+use crate::ci::row::{Job, Mode, Row, is_global};
 use crate::ci::rows::ROWS;
 use crate::workspace::{print_line, root};
 
@@ -60,8 +61,15 @@ pub(crate) fn run(args: &CiArgs) -> Result<ExitCode, Box<dyn Error>> {
             },
         }
     }
-    let notes: Vec<String> =
+    let mut notes: Vec<String> =
         left_out.iter().map(|(reason, names)| format!("{reason}: {}", names.join(", "))).collect();
+    let files = changes.iter().flat_map(|changes| &changes.files);
+    for file in files.filter(|file| root.join(file).exists() && !belongs_to_a_row(file, &packages)) {
+        notes.push(format!(
+            "no row checks {}: add it to one, if you commit it",
+            file.to_string_lossy().escape_debug()
+        ));
+    }
     if args.list {
         jobs.iter().try_for_each(print_line)?;
         notes.iter().try_for_each(print_line)?;
@@ -90,6 +98,20 @@ fn choose(
         Some(Mode::Default) if mode == Mode::Long => Err("part of other rows in the long mode"),
         _ => row.job(packages, changes).ok_or("not affected by the changes"),
     }
+}
+
+/// Whether a row checks `file`. Rows that run always count only if they name it.
+fn belongs_to_a_row(file: &Path, packages: &[Package]) -> bool {
+    let has_package = |package: &Package| {
+        let is_its_file =
+            file.starts_with(&package.dir) || file == package.workspace.dir().join("Cargo.lock");
+        is_its_file && ROWS.iter().any(|row| !row.runs_always && (row.packages)(package))
+    };
+    let is_read = READS.iter().any(|(_, path)| file.starts_with(path));
+    is_global(file)
+        || is_read
+        || ROWS.iter().any(|row| row.has_file(file))
+        || packages.iter().any(has_package)
 }
 
 fn row_names() -> PossibleValuesParser {

@@ -70,10 +70,10 @@ impl Changes {
                 .collect()
         });
         for package in packages {
-            let is_built_anew = ["Cargo.toml", "Cargo.lock"]
+            let is_rebuilt = ["Cargo.toml", "Cargo.lock"]
                 .iter()
                 .any(|name| files.contains(&package.workspace.dir().join(name)));
-            if is_built_anew || package.dev_dependencies.iter().any(|dir| sources.contains(dir)) {
+            if is_rebuilt || package.dev_dependencies.iter().any(|dir| sources.contains(dir)) {
                 affected.insert(package.dir.clone());
             }
         }

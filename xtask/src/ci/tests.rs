@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
+use crate::ci::belongs_to_a_row;
 use crate::ci::changes::{Changes, Include, READS, git_paths, includes};
 use crate::ci::execute::expand;
 use crate::ci::packages::{self, Package};
 use crate::ci::queues::skip;
-use crate::ci::row::{Mode, is_global};
+use crate::ci::row::Mode;
 use crate::ci::rows::ROWS;
 use crate::workspace::root;
 
@@ -28,21 +29,9 @@ static FILES: LazyLock<Vec<PathBuf>> = LazyLock::new(|| {
         .unwrap()
 });
 
-/// Rows that run always do not count, unless they name the file.
 #[test]
 fn each_file_belongs_to_a_row() {
-    let is_checked = |file: &Path| {
-        let has_package = |package: &Package| {
-            let is_its_file =
-                file.starts_with(&package.dir) || file == package.workspace.dir().join("Cargo.lock");
-            is_its_file && ROWS.iter().any(|row| !row.runs_always && (row.packages)(package))
-        };
-        let is_read = READS.iter().any(|(_, path)| file.starts_with(path));
-        is_global(file)
-            || is_read
-            || ROWS.iter().any(|row| row.has_file(file))
-            || PACKAGES.iter().any(has_package)
-    };
+    let is_checked = |file: &Path| belongs_to_a_row(file, &PACKAGES);
     assert!(FILES.iter().any(|file| file == Path::new("README.md")));
     assert!(!is_checked(Path::new("tools/new-script")));
     let orphans: Vec<&PathBuf> = FILES.iter().filter(|file| !is_checked(file)).collect();
