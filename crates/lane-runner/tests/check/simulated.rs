@@ -96,9 +96,9 @@ fn a_pass_says_how_far_the_simulated_runs_went() {
     assert!(!ran.stdout.contains(unvaried) && !ran.stdout.contains("perhaps"), "{ran}");
     project.check("--native -- uname -n").check(0, &[unvaried, "but `--native` turns them off\n"]);
     project
-        .check("-- sh -c 'date +%Y >$OUTSIDE/year'")
+        .check("-- sh -c 'echo text >$OUTSIDE/text'")
         .check(0, &[unvaried, "a run on a node failed: exited with ", "Read-only file system"]);
-    project.check("-- sh -c 'touch $OUTSIDE/file 2>/dev/null && date +%Y; true'").check(
+    project.check("-- sh -c 'touch $OUTSIDE/file 2>/dev/null && echo touched; true'").check(
         0,
         &["perhaps a part of the command: its simulated runs differ from the native ones in line 2"],
     );
