@@ -132,6 +132,7 @@ Keys of x-samestep:
   clients          the services that run the workload
   faults           datacenter (default), swarm or none
   duration         the time with faults (30s)
+  date             the day on which the clocks begin, such as 2031-07-24 (the next midnight of UTC)
   disk             ext4 (default) or posix
   ready            healthy or setup_complete: the start of the faults
   timeout          the limit for the start and for the end (5m)

@@ -13,6 +13,7 @@ fn a_saved_failure_replays() {
         project.write(&format!("sim-failures/1/{name}"), &project.read(name));
     }
     project.expect("replay sim-failures/1", 1, "code 7");
+    project.expect("replay sim-failures/1", 1, "saved before a correction");
 }
 
 #[test]

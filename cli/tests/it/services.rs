@@ -46,6 +46,50 @@ x-samestep: {clients: [client], faults: none}
 }
 
 #[test]
+fn a_service_is_a_container_with_the_names_of_docker() {
+    let project = require!(Project::new(
+        r"
+name: shop
+services:
+  db: {command: sleep infinity, networks: [default, back]}
+  cache: {command: sleep infinity, container_name: Store}
+  job: {command: bash -c 'trap exit\ 0 TERM; test $$$$ = 7 && echo logged >/proc/1/fd/1 && kill 1; exit 1', init: true}
+  client:
+    command: /app/check
+    hostname: me
+    domainname: example.test
+    depends_on: {job: {condition: service_completed_successfully}}
+    volumes: [.:/app:ro]
+networks: {back: {name: rear}}
+x-samestep: {clients: [client], faults: none, duration: 1s, date: 2031-07-24}
+"
+    ));
+    project.script(
+        "check",
+        r#"set -x
+        address() { getent ahostsv4 $1 | head -1 | cut -d ' ' -f 1; }
+        test "$$ $(date +%F)" = '1 2031-07-24'
+        for name in db.shop_default db.rear shop-db-1.rear; do test $(address $name) = $(address db); done
+        getent hosts $(address db) | grep -E ' shop-db-1[.](rear|shop_default)$'
+        getent hosts $(address cache) | grep ' Store.shop_default$'
+        grep 'me.example.test me$' /etc/hosts
+        test -z "$(address job)""#,
+    );
+    project.expect("test --runs 2", 0, "PASSED");
+}
+
+#[test]
+fn a_start_that_needs_sorted_directories_is_a_failure() {
+    let project = require!(Project::new(
+        "services:
+  db: {command: sh -ec 'mkdir /log; cd /log; touch 1 2 3 4 5 6 7; ls -U | sort -c; exec sleep infinity'}
+  client: {command: 'true'}
+x-samestep: {clients: [client], faults: none}"
+    ));
+    project.expect("test --runs 4 --fail-fast", 1, "directories list their entries in the order of a hash");
+}
+
+#[test]
 fn a_search_that_has_tested_nothing_is_inconclusive() {
     let cases = [
         ("{command: sleep infinity}", "", "nothing was checked"),

@@ -20,6 +20,10 @@ pub struct Service {
     pub stop_signal: Option<u8>,
     /// Whether each change of a file is synced before its call returns.
     pub syncs_changes: bool,
+    /// Whether the container has an init process, so that the program is not process 1.
+    pub has_init: bool,
+    /// Qualifies the host name in `/etc/hosts`.
+    pub domain_name: Option<String>,
 }
 
 /// A replacement for an entry of the root directory. As there, a change goes to the node's disk.

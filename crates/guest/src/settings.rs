@@ -27,7 +27,7 @@ pub(crate) struct Settings {
     pub(crate) user: Option<(String, u32)>,
     pub(crate) cpu_count: Option<u32>,
     pub(crate) kernel_release: Option<String>,
-    pub(crate) directory_order: u64,
+    pub(crate) directory_order: Option<u64>,
     pub(crate) address_layout: u64,
     pub(crate) published: Vec<u16>,
     pub(crate) fails_on_panic: bool,

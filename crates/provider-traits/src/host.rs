@@ -21,6 +21,12 @@ pub struct Host {
     /// `assert_always!`, then calls its argument with bytes for [`apply_check`](crate::Providers::apply_check).
     #[expect(clippy::type_complexity, reason = "an alias would be another public name")]
     pub forward_checks: Option<fn(fn(&[u8]))>,
+    /// Only for samestep-guest: whether the program runs as in a container.
+    #[doc(hidden)]
+    pub is_container: bool,
+    /// Only for samestep-guest: selects the order in which directories are listed. With 0, they are sorted.
+    #[doc(hidden)]
+    pub directory_seed: u64,
 }
 
 impl Host {
@@ -33,6 +39,8 @@ impl Host {
             has_chaos: false,
             restarts: false,
             forward_checks: None,
+            is_container: false,
+            directory_seed: 0,
         }
     }
 }

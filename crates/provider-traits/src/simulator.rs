@@ -25,6 +25,8 @@ pub trait Simulator {
     fn decide(&self, kind: u32, bound: u64) -> u64;
     /// Prepares the node for a program. A second call has no further effect.
     fn start_program(&self) -> Host;
+    /// Returns the name of the node with this address.
+    fn reverse_lookup(&self, ip: std::net::IpAddr) -> Option<String>;
     /// Adds a warning to the run.
     fn warn(&self, cause: &str, message: &str);
     /// Fails the run.

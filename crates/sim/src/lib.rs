@@ -134,6 +134,7 @@ pub mod command {
     };
     pub use crate::campaign::environment::new_seed;
     pub use crate::run::inspection::Inspection;
+    pub use crate::scenario::date::Date;
     pub use crate::scenario::services::Service;
 }
 

@@ -118,10 +118,10 @@ impl Clocks {
     }
 
     /// The time on the wall clock of `node`, for the time stamps of files. Draws no decision and logs no fault.
-    pub(crate) fn peek(&self, now: SimTime, node: NodeId) -> SystemTime {
+    pub(crate) fn peek<E>(&self, kernel: &Kernel<E>, node: NodeId) -> SystemTime {
         let clock = &self.nodes[node.0 as usize];
-        let (time, ahead) =
-            (correct_time(now.max(SimTime::from_nanos(clock.timer.nanos))), clock.ahead_at(now));
+        let time = kernel.epoch + kernel.now.max(SimTime::from_nanos(clock.timer.nanos)).since_start();
+        let ahead = clock.ahead_at(kernel.now);
         let error = Duration::from_nanos(ahead.unsigned_abs());
         if ahead < 0 { (time - error).max(SystemTime::UNIX_EPOCH) } else { time + error }
     }
@@ -192,14 +192,6 @@ impl NodeClock {
         let gained = run * i128::from(self.drift_ppm) / 1_000_000;
         self.ahead_nanos.saturating_add(i64::try_from(gained).unwrap_or(i64::MAX))
     }
-}
-
-/// The time on a correct wall clock when a world begins, since 1970: the first second of 2025.
-pub(crate) const WORLD_BEGAN: Duration = Duration::from_secs(1_735_689_600);
-
-/// The time on a correct wall clock at `now`.
-pub(crate) fn correct_time(now: SimTime) -> SystemTime {
-    SystemTime::UNIX_EPOCH + WORLD_BEGAN + now.since_start()
 }
 
 /// Site 0 belongs to the test itself.

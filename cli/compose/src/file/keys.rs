@@ -105,13 +105,13 @@ pub(super) const ROOT: Keys = Keys {
     ..Keys::new("name services networks volumes configs secrets x-samestep", "version models")
 };
 pub(super) const SETTINGS: Keys =
-    Keys::new("clients faults duration disk ready timeout checker images share crash_templates", "");
+    Keys::new("clients faults duration date disk ready timeout checker images share crash_templates", "");
 pub(super) const SERVICE: Keys = Keys {
     honoured: "image build command entrypoint environment env_file working_dir user depends_on healthcheck \
                volumes tmpfs configs secrets restart stop_signal stop_grace_period hostname domainname \
-               container_name links networks network_mode extra_hosts scale deploy profiles extends",
+               container_name links networks network_mode extra_hosts scale deploy profiles extends init",
     ignored: "ports expose mac_address labels label_file annotations logging attach develop platform \
-              pull_policy pull_refresh_after init isolation runtime cgroup cgroup_parent userns_mode \
+              pull_policy pull_refresh_after isolation runtime cgroup cgroup_parent userns_mode \
               blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime \
               cpu_shares cpus cpuset mem_limit mem_reservation mem_swappiness memswap_limit \
               oom_kill_disable oom_score_adj pids_limit shm_size storage_opt ulimits",

@@ -5,6 +5,8 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use samestep_sim::command::Date;
+
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct File {
     pub(crate) name: String,
@@ -28,6 +30,12 @@ pub(crate) struct Service {
     pub(crate) has_build: bool,
     pub(crate) replicas: usize,
     pub(crate) hostname: Option<String>,
+    pub(crate) domainname: Option<String>,
+    pub(crate) container_name: Option<String>,
+    /// The names that Docker gives its networks. There is at least one.
+    pub(crate) networks: Vec<String>,
+    /// Whether an init process runs before its program.
+    pub(crate) has_init: bool,
     /// Further DNS names, from `container_name`, `hostname`, `links` and the networks.
     pub(crate) aliases: Vec<String>,
     pub(crate) address: Option<Ipv4Addr>,
@@ -100,6 +108,7 @@ pub(crate) struct Settings {
     pub(crate) faults: Faults,
     /// The simulated time with faults in each run, from 1 s to 1 h.
     pub(crate) duration: Option<Duration>,
+    pub(crate) date: Option<Date>,
     pub(crate) disk: Disk,
     pub(crate) ready: Option<Ready>,
     /// The simulated time for the start, and for the end after the faults. From 1 s to 24 h.

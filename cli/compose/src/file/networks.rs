@@ -13,22 +13,25 @@ use super::{Service, keys};
 pub(super) fn connect(
     context: &Context,
     root: &Node,
+    project: &str,
     services: &mut [Service],
     nodes: &[&Node],
 ) -> Result<()> {
-    let mut ids_by_name = BTreeMap::new();
-    let mut ids = BTreeMap::from([("default", 0)]);
-    for (id, (key, network)) in (1..).zip(root.entries_of("networks")?) {
+    let mut names = BTreeMap::from([("default", format!("{project}_default"))]);
+    for (key, network) in root.entries_of("networks")? {
         keys::NETWORK.check(context, network)?;
-        ids.insert(key, network.text_of("name")?.map_or(id, |name| *ids_by_name.entry(name).or_insert(id)));
+        context.charge(project.len(), &network.at)?;
+        names.insert(key, network.text_of("name")?.map_or_else(|| format!("{project}_{key}"), str::to_owned));
     }
 
     let mut claims = Claims::default();
-    let mut memberships = Vec::new();
     for (service, node) in services.iter_mut().zip(nodes) {
         add_own_names(service, node, &mut claims)?;
         let networks = attach(context, root, service, node, &mut claims)?;
-        memberships.push(networks.into_iter().map(|key| ids[key]).collect::<BTreeSet<usize>>());
+        for key in networks {
+            context.charge(names[key].len(), &node.at)?;
+            service.networks.push(names[key].clone());
+        }
     }
     add_peer_names(context, services, nodes)?;
     for service in services.iter_mut() {
@@ -37,6 +40,8 @@ pub(super) fn connect(
         service.aliases.dedup();
     }
 
+    let memberships: Vec<BTreeSet<&String>> =
+        services.iter().map(|it| it.networks.iter().collect()).collect();
     let mut pairs = (0..services.len()).flat_map(|right| (0..right).map(move |left| (left, right)));
     if let Some((left, right)) =
         pairs.find(|&(left, right)| memberships[left].is_disjoint(&memberships[right]))

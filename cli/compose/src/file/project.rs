@@ -50,7 +50,7 @@ pub(super) fn services(context: &Context, root: &Node, project: &str) -> Result<
     for name in graph.keys() {
         check_cycles(&graph, name, &mut Vec::new(), &mut acyclic)?;
     }
-    networks::connect(context, root, &mut services, &running.into_values().collect::<Vec<_>>())?;
+    networks::connect(context, root, project, &mut services, &running.into_values().collect::<Vec<_>>())?;
     Ok(services)
 }
 

@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use samestep_sim::command::Date;
+
 use super::context::Context;
 use super::error::{Location, Result, quote};
 use super::node::Node;
@@ -24,6 +26,7 @@ pub(super) fn read(context: &Context, root: &Node) -> Result<Settings> {
             .and(Some(clients(root)?.into_iter().map(|(name, _)| name.to_owned()).collect())),
         faults: node.optional("faults", |node| node.choice(&FAULTS))?.unwrap_or_default(),
         duration: node.optional("duration", |node| duration(node, 1))?,
+        date: node.optional("date", date)?,
         disk: node.optional("disk", |node| node.choice(&DISKS))?.unwrap_or_default(),
         ready: node.optional("ready", |node| node.choice(&READY))?,
         timeout: node.optional("timeout", |node| duration(node, 24))?,
@@ -52,6 +55,10 @@ fn duration(node: &Node, hours_max: u64) -> Result<Duration> {
     let range = Duration::from_secs(1)..=Duration::from_secs(hours_max * 3600);
     let duration = node.duration().ok().filter(|duration| range.contains(duration));
     duration.ok_or_else(|| node.expected(&format!("a duration from `1s` to `{hours_max}h`")))
+}
+
+fn date(node: &Node) -> Result<Date> {
+    Date::parse(node.text()?).ok_or_else(|| node.expected("a date from `1970-01-01` to `2199-12-31`"))
 }
 
 const FAULTS: [(&str, Faults); 3] =

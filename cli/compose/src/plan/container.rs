@@ -71,6 +71,18 @@ pub(crate) struct Health {
 }
 
 impl ContainerPlan {
+    /// The names under which Docker's name server knows the container. Each also exists in each of its networks. The
+    /// first answers reverse lookups.
+    pub(crate) fn dns_names(&self) -> Vec<String> {
+        let Service { name, container_name, aliases, networks, .. } = &self.service;
+        let own =
+            [container_name.as_ref().unwrap_or(&self.compose_name), &self.compose_name, &self.name, name];
+        let names = own.into_iter().chain(aliases);
+        let qualified =
+            names.clone().flat_map(|name| networks.iter().map(move |network| format!("{name}.{network}")));
+        qualified.chain(names.cloned()).collect()
+    }
+
     /// The caller sets the names, the address, the role and the mounts.
     pub(super) fn new(
         service: &Service,

@@ -117,8 +117,8 @@ impl Container {
         Ok(())
     }
 
-    /// The first program of the container, with all its settings.
-    pub(super) fn program(&self, words: &[String]) -> Program {
+    /// The first program of the container, with all its settings. With `has_init`, it is not process 1.
+    pub(super) fn program(&self, words: &[String], has_init: bool) -> Program {
         let plan = self.plan();
         let mut mounts = plan.mounts.clone();
         for tmpfs in
@@ -133,6 +133,8 @@ impl Container {
             group: plan.user.group,
             stop_signal: plan.stop_signal,
             syncs_changes: false,
+            has_init,
+            domain_name: plan.service.domainname.clone(),
         };
         let host_name = plan.service.hostname.as_ref().unwrap_or(&plan.name);
         let mut program = Program::executable(&words[0])
@@ -186,8 +188,9 @@ impl Container {
 
     async fn run_main(&self, context: &SimContext) -> Result<(), RunError> {
         let (plan, state) = (self.plan(), self.state());
-        let mut program =
-            self.program(&plan.words).stop_when(self.clone().stop_turn(context.shutdown().requested()));
+        let mut program = self
+            .program(&plan.words, plan.service.has_init)
+            .stop_when(self.clone().stop_turn(context.shutdown().requested()));
         if let Some(grace) = plan.service.stop_grace_period {
             program = program.grace(grace);
         }

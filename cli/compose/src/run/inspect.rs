@@ -115,8 +115,10 @@ impl Exec {
 
     async fn run_alone(&self, container: &Container) -> Result<u8, String> {
         let context = container.state().context.borrow().clone().expect("each node must boot at time 0");
-        let run =
-            container.program(&self.words).output_to(io::stdout(), io::stderr()).run(context.providers());
+        let run = container
+            .program(&self.words, true)
+            .output_to(io::stdout(), io::stderr())
+            .run(context.providers());
         match context.task().spawn("inspection", run).await.map_err(|error| error.to_string())? {
             Ok(()) => Ok(0),
             Err(RunError::Exited { code, .. }) => Ok(code),

@@ -62,6 +62,7 @@ pub(crate) fn define(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
         Faults::None => Chaos::none(),
     };
     test.chaos(chaos.for_duration(plan.duration()).without_first_start_crashes());
+    test.container_services(plan.settings.date);
     if plan.settings.disk == Disk::Ext4 {
         test.ext4_disks();
     }
@@ -94,11 +95,7 @@ fn add_container(container: Container, test: &mut Test) {
     let earlier = &container.system.plan.containers[..container.index];
     let service = Service {
         name: plan.name.clone(),
-        aliases: [&plan.name, &plan.service.name, &plan.compose_name]
-            .into_iter()
-            .chain(&plan.service.aliases)
-            .cloned()
-            .collect(),
+        aliases: plan.dns_names(),
         address: plan.address.into(),
         role: if is_server { workload::Role::Server } else { workload::Role::Client },
         sibling: earlier.iter().find(|other| plan.is_sibling_of(other)).map(|other| other.name.clone()),

@@ -21,8 +21,8 @@ pub enum Entry {
     File(Vec<u8>),
     Device(Device),
     Symlink(Vec<u8>),
-    /// Another name for the open file of this descriptor.
-    Descriptor(i32),
+    /// Another name for the open file of a descriptor.
+    Descriptor(FileId),
     /// A file or directory of the machine.
     Machine(PathBuf),
     /// The same, after a look at the machine for an executable, which sees links and times as they are.
@@ -167,7 +167,10 @@ impl Kernel {
             "/etc/hosts" => {
                 // Without a network, the name still resolves, as on Debian.
                 let address = self.node.address.unwrap_or([127, 0, 1, 1].into());
-                Entry::text(format!("127.0.0.1\tlocalhost\n::1\tlocalhost\n{address}\t{name}\n"))
+                let qualified =
+                    self.node.identity.domain_name.as_ref().map(|domain| format!("{name}.{domain} "));
+                let qualified = qualified.unwrap_or_default();
+                Entry::text(format!("127.0.0.1\tlocalhost\n::1\tlocalhost\n{address}\t{qualified}{name}\n"))
             }
             "/etc/machine-id" => Entry::text(format!("{:032x}\n", inode_by_name(name.as_bytes()))),
             "/etc/nsswitch.conf" => Entry::text("passwd: files\ngroup: files\nhosts: files dns\n"),

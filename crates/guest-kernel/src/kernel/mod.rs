@@ -36,14 +36,13 @@ pub use files::{
     NamedFile, Overrides, Received, Target, Timer, UnixKey, ready,
 };
 use idle::IdleCalls;
-use ids::PROCESS_ID;
 pub use ids::ThreadId;
 use image::Root;
 use process::Program;
 pub use process::{
     AddressSpace, Alarm, Capability, Change, CpuTimer, Credentials, Effect, Exit, Ids, Mapping, Memory,
-    OUTSIDE, Origin, Pace, Process, Reach, Region, RunningFile, SIGPIPE, STACK_BYTES, Selector, SignalAction,
-    Source, Touch, bit,
+    Origin, Pace, Process, Reach, Region, RunningFile, SIGPIPE, STACK_BYTES, Selector, SignalAction, Source,
+    Touch, bit, is_crash,
 };
 pub use procfs::{MEMORY_BYTES, UPTIME_AT_START};
 use rng::Rng;
@@ -186,7 +185,7 @@ impl Kernel {
         node.files.set_foreign_locks(&config.locks);
         process.open_standard_streams(&mut node.files);
         let programs = [(process.program, Program::new(process.id, false))].into();
-        let (threads, schedule, idle) = (Threads::default(), Schedule::default(), IdleCalls::default());
+        let (threads, schedule, idle) = (Threads::new(process.id), Schedule::default(), IdleCalls::default());
         let strategies = Strategies::new(!config.seed, config.has_chaos);
         let (others, alarms) = (BTreeMap::new(), BTreeMap::new());
         Self {
@@ -254,6 +253,7 @@ impl Kernel {
         self.advance_cpu_timers();
         self.threads.wake_due(now);
         self.node.files.expire_timers(now);
+        self.node.files.expire_time_waits(now);
         self.expire_alarms(now);
     }
 

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use super::ids::INIT;
 use super::image::Entry;
 use super::rng::Rng;
-use super::{Credentials, Kernel, Process, RunningFile, ThreadId};
+use super::{Credentials, Files, Kernel, Process, RunningFile, ThreadId};
 
 /// Memory of every node, as programs see it. Nothing limits them to it.
 pub const MEMORY_BYTES: u64 = 4 << 30;
@@ -12,6 +13,8 @@ pub const MEMORY_BYTES: u64 = 4 << 30;
 pub const UPTIME_AT_START: Duration = Duration::from_secs(86_400);
 /// The memory that every process claims to use. A measurement would differ between runs.
 const RESIDENT_KIB: u64 = 16 << 10;
+const PROCESS_ENTRIES: &str =
+    "auxv cgroup cmdline comm cwd environ exe fd limits mountinfo mounts net root stat statm status task";
 
 impl Kernel {
     pub(super) fn procfs_entry(&mut self, path: &str) -> Option<Entry> {
@@ -22,12 +25,19 @@ impl Kernel {
         let cpu_count = self.node.identity.cpu_count;
         Some(match parts[..] {
             ["proc"] => {
-                let names =
-                    ["cpuinfo", "loadavg", "meminfo", "mounts", "self", "stat", "sys", "uptime", "version"];
+                let names = [
+                    "cpuinfo", "loadavg", "meminfo", "mounts", "net", "self", "stat", "sys", "uptime",
+                    "version",
+                ];
                 Entry::directory(self.processes().map(|it| it.id.to_string()).chain(names.map(String::from)))
             }
             ["proc", "self"] => Entry::Symlink(own.into()),
             ["proc", "mounts"] => Entry::Symlink(b"self/mounts".into()),
+            ["proc", "net"] => Entry::Symlink(b"self/net".into()),
+            // The init process of the container is outside of the kernel, and shares its streams with the first one.
+            ["proc", "1"] if self.outside() == INIT => {
+                Entry::Symlink(self.node.identity.first_process.to_string().into())
+            }
             ["proc", "cpuinfo"] => Entry::text(per_processor(cpu_count, |index| {
                 format!(
                     "processor\t: {index}\nvendor_id\t: Samestep\nmodel name\t: Simulated processor\n\
@@ -75,24 +85,7 @@ impl Kernel {
             Entry::File(texts.iter().flat_map(|text| [text, &b"\0"[..]].concat()).collect())
         };
         Some(match parts {
-            [] => Entry::directory([
-                "auxv",
-                "cgroup",
-                "cmdline",
-                "comm",
-                "cwd",
-                "environ",
-                "exe",
-                "fd",
-                "limits",
-                "mountinfo",
-                "mounts",
-                "root",
-                "stat",
-                "statm",
-                "status",
-                "task",
-            ]),
+            [] => Entry::directory(PROCESS_ENTRIES.split(' ')),
             ["auxv"] => {
                 let user = process.credentials.user.real.into();
                 let pairs = [
@@ -107,17 +100,20 @@ impl Kernel {
             ["cmdline"] => joined(&process.arguments),
             ["environ"] => joined(&process.environment),
             ["comm"] => Entry::text(format!("{name}\n")),
-            ["cwd"] => {
-                let directory = &process.directory;
+            [name @ ("cwd" | "root")] => {
+                let directory = if *name == "cwd" { &process.directory } else { &process.root };
                 Entry::Symlink([b"/", directory.strip_prefix(b"/").unwrap_or(directory)].concat())
             }
             ["exe"] => Entry::Symlink(process.executable_link()),
             [RunningFile::REMOVED] => Entry::Memory(process.running.clone().filter(|it| it.is_removed)?.file),
             ["maps"] => Entry::text(process.memory.as_ref()?.lock().describe()),
-            ["root"] => Entry::Symlink(b"/".into()),
             ["fd"] => Entry::directory(process.descriptors.numbers()),
-            ["fd", descriptor] if id == self.process.id => {
-                Entry::Descriptor(descriptor.parse().ok().filter(|it| self.file(*it).is_ok())?)
+            ["fd", descriptor] => {
+                Entry::Descriptor(process.descriptors.get(descriptor.parse().ok()?).ok()?.file)
+            }
+            ["net"] => Entry::directory(Files::SOCKET_TABLES),
+            ["net", name] if Files::SOCKET_TABLES.contains(name) => {
+                Entry::text(self.node.files.socket_table(name, self.node.identity.owner.user))
             }
             ["limits"] => {
                 let [soft, hard] = process.limit(libc::RLIMIT_NOFILE);

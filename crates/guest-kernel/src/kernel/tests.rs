@@ -1,10 +1,10 @@
 use std::time::Duration;
 
 use super::{Effect, Kernel, Next, Process, SignalAction, ThreadId, Wait, Wakeup};
-use crate::wire::{Answer, Clocks, Decision, NodeConfig};
+use crate::wire::{Answer, Clocks, Decision, Identity, NodeConfig};
 
 fn kernel(seed: u64) -> Kernel {
-    Kernel::new(&NodeConfig { seed, ..NodeConfig::default() }, Process::first())
+    Kernel::new(&NodeConfig { seed, ..NodeConfig::default() }, Process::first(&Identity::default()))
 }
 
 fn at(seconds: u64) -> Answer {

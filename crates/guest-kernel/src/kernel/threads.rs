@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::files::{FileId, Files};
-use super::ids::{PROCESS_ID, ThreadId};
+use super::ids::ThreadId;
 use super::process::ThreadSignals;
 use super::schedule::Schedule;
 
@@ -92,12 +92,18 @@ pub(super) struct Threads {
     /// Whether the last of `ready` was preempted, so that another one runs.
     is_preempted: bool,
     stopped_processes: BTreeSet<u32>,
+    /// That of the first thread, and so of the first process.
+    first_number: u32,
     added: u32,
     /// The thread that ran last, and the number of times in a row that it was chosen.
     streak: Option<(ThreadId, u32)>,
 }
 
 impl Threads {
+    pub(super) fn new(first_number: u32) -> Self {
+        Self { first_number, ..Self::default() }
+    }
+
     /// Adds a thread that inherits from `creator`. Without one, it may use `all_cpus`.
     pub(super) fn add(&mut self, creator: Option<ThreadId>, all_cpus: u64) -> ThreadId {
         let id = self.next_id();
@@ -107,7 +113,7 @@ impl Threads {
             creator.map_or((0, all_cpus, 0), |from| (from.signals.mask, from.affinity, from.nice));
         let signals = ThreadSignals { mask, ..ThreadSignals::default() };
         let thread = Thread {
-            process: creator.map_or(PROCESS_ID, |from| from.process),
+            process: creator.map_or(self.first_number, |from| from.process),
             name: String::new(),
             signals,
             affinity,
@@ -127,7 +133,7 @@ impl Threads {
     }
 
     pub(super) fn next_id(&self) -> ThreadId {
-        ThreadId(self.added)
+        ThreadId(self.first_number + self.added)
     }
 
     pub(super) fn name(&self, id: ThreadId) -> &str {

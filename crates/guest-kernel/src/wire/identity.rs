@@ -18,6 +18,12 @@ pub struct Identity {
     /// From 1 to [`Self::CPUS_MAX`].
     pub cpu_count: u32,
     pub kernel_release: String,
+    /// The id of the first process. The default is high, so that programs do not treat it specially.
+    pub first_process: u32,
+    /// Whether process 1 is outside of the kernel, and passes its signals on to the first process.
+    pub has_init: bool,
+    /// Qualifies the host name in `/etc/hosts`.
+    pub domain_name: Option<String>,
     /// See `Program::directory_order`.
     pub directory_order: u64,
     /// See `Program::address_layout`.
@@ -33,6 +39,9 @@ impl Default for Identity {
             root_owns_shares: false,
             cpu_count: 2,
             kernel_release: "6.1.0".to_owned(),
+            first_process: 1000,
+            has_init: false,
+            domain_name: None,
             directory_order: 0,
             address_layout: 0,
         }

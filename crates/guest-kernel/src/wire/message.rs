@@ -267,6 +267,8 @@ pub enum Report {
         errno: Errno,
         stack: Stack,
     },
+    /// Process 1 has no handler for this signal of the test, so Linux discards it.
+    Discarded(u8),
     /// A process has crashed. Unless it is the first one, the program continues.
     Crashed {
         process: String,

@@ -25,8 +25,8 @@ pub enum Operation {
     Listen { address: SocketAddr, also: Vec<IpAddr> },
     /// Accept a connection of `listener` as this socket. The outcome is [`Outcome::Connected`].
     Accept { listener: Handle },
-    /// Connect to an address. The outcome is [`Outcome::Connected`].
-    Connect { address: SocketAddr },
+    /// Connect to an address, and give up after `timeout`. The outcome is [`Outcome::Connected`].
+    Connect { address: SocketAddr, timeout: Option<Duration> },
     /// Receive the next bytes or datagram. The outcome is [`Outcome::Received`] or [`Outcome::Datagram`].
     Receive,
     /// Send bytes after all earlier ones. The outcome is [`Outcome::Sent`].
@@ -56,6 +56,8 @@ pub enum Operation {
     },
     /// Find the addresses of a name. The outcome is [`Outcome::Addresses`].
     LookUp { name: String },
+    /// Find the name of an address. The outcome is [`Outcome::Name`].
+    ReverseLookUp(Option<IpAddr>),
     /// Ask the test. The outcome is [`Outcome::Response`].
     Request {
         #[serde(with = "serde_bytes")]
@@ -80,6 +82,7 @@ pub enum Outcome {
     Sent(Result<usize, Errno>),
     Datagram(Result<(SocketAddr, ByteBuf), Errno>),
     Addresses(Result<Vec<IpAddr>, Errno>),
+    Name(Option<String>),
     /// `None` if the test takes no requests.
     Response(Option<ByteBuf>),
     Disk(Result<DiskReply, Errno>),

@@ -18,7 +18,7 @@ pub struct Personality {
     /// Whether the program is installed, so that its user cannot make it avoid a call. An unsupported call then gets
     /// an error, and does not end the run.
     pub is_installed: bool,
-    /// Whether short sleeps are stretched, or pass without a turn of the node.
+    /// Whether short sleeps are stretched, or pass without a turn of the node, and each read of a clock takes time.
     pub skips_time: bool,
     /// Number of decisions in each reply of the node. Saved replay lines depend on it.
     pub decisions_ahead: usize,

@@ -192,6 +192,7 @@ pub struct Stat {
     pub links: u64,
     pub accessed: Duration,
     pub modified: Duration,
+    pub changed: Duration,
     pub created: Duration,
     /// `None` is [`Identity::owner`](super::Identity::owner).
     pub owner: Option<Owner>,

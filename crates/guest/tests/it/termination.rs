@@ -143,7 +143,7 @@ fn a_deadlock_names_threads_and_locks() {
 }
 
 fn change_the_root() {
-    let _result = std::os::unix::fs::chroot("/");
+    let _result = rustix::process::pivot_root("/", "/");
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn a_missing_system_call_is_named_with_its_caller() {
     require!(support());
     let error = failure(change_the_root);
     let RunError::NotImplemented { call, caller } = &error else { panic!("{error:?}") };
-    assert_eq!(call, "chroot");
+    assert_eq!(call, "pivot_root");
     assert!(caller.contains("change_the_root"), "{caller}");
 }
 

@@ -63,6 +63,9 @@ pub struct Metadata {
     /// Only for samestep-guest.
     #[doc(hidden)]
     pub owner: Option<Owner>,
+    /// Only for samestep-guest: when the bytes or the metadata were last changed, as in `st_ctime`.
+    #[doc(hidden)]
+    pub changed: Option<SystemTime>,
 }
 
 impl Metadata {
@@ -78,6 +81,7 @@ impl Metadata {
             id: None,
             links: None,
             owner: None,
+            changed: None,
         }
     }
 }

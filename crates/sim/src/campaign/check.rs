@@ -494,7 +494,7 @@ pub(crate) fn show_run(
     }
     let report = &outcome.report;
     let changes = environment.inputs.changes(&report.diagnostics);
-    for change in &changes {
+    for change in changes.iter().chain(&outcome.caveat) {
         let _ = writeln!(output, "{change}");
     }
     let (seed, ended_at, events, hash) = (report.seed, report.ended_at, report.events, report.hash);
@@ -558,6 +558,9 @@ pub(super) fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
     let tape = replay.tape.iter().filter(|tape| !is_branched(tape)).flatten();
     let unused = tape.filter(|(key, _)| !outcome.report.tape.contains_key(key)).count();
     let hint = match unused {
+        _ if outcome.has_older_model() => {
+            "a correction may have changed the run, so its bug may remain".to_owned()
+        }
         0 => "check that the line is complete".to_owned(),
         _ => format!("the run did not reach {unused} of the line's decisions, so it has taken another path"),
     };

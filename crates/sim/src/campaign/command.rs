@@ -245,6 +245,7 @@ impl ExplainedRun {
 
 fn changes_text(replay: &Replay, inputs: &Inputs, outcome: &Outcome) -> String {
     let mut changes = inputs.changes(&outcome.report.diagnostics);
+    changes.extend(outcome.caveat.clone());
     if !outcome.fits(replay.config) {
         changes.insert(
             "the services or their variables have changed since the failure, so this may be another run"

@@ -37,7 +37,9 @@ pub(super) fn compare_with_repetitions(
     let again = |keep| scenario.run(&Request { keep, ..request.clone() }).witness();
     let mut divergence = (0..attempts).find_map(|_| compare(&first, &again).err());
     if let (None, Some(process)) = (&divergence, process) {
-        match compare_with_process(&first, &again, &|keep| process.run(request, keep)) {
+        // The configuration has the date, which may have changed since.
+        let request = Request { config: Some(outcome.config), ..request.clone() };
+        match compare_with_process(&first, &again, &|keep| process.run(&request, keep)) {
             Ok(found) => divergence = found,
             Err(error) => outcome.notes.push(with_causes(&error)),
         }

@@ -1,20 +1,22 @@
-//! The journal of ext4 with its default options.
+//! The model of ext4 with its default options. `programs/ext4` holds it to the states of real power cuts.
 //!
-//! The source is the kernel's `Documentation/admin-guide/ext4.rst` and `Documentation/filesystems/ext4/journal.rst`:
-//! - All metadata goes through one journal: directory entries, modes, owners, truncations and preallocations. A power
-//!   cut keeps these changes up to some point, and loses the later ones.
-//! - A write that extends a file, or needs a new block, enters the journal at some later time (delayed allocation). So
-//!   it survives only with all earlier metadata, but later metadata can survive without it.
-//! - A commit makes all metadata durable. It happens at the latest after 5 s (`commit=5`), and in the sync of any
-//!   directory. `fsync` commits if the file has changed in any way. `fdatasync` commits if the file is new, has a new
-//!   length, or has new blocks.
-//! - The data of a file enters the journal before the file replaces another one by a rename. It also does when the
-//!   file is closed after a truncation to zero (`auto_da_alloc`). Neither applies to preallocated blocks.
+//! All metadata goes through one journal: directory entries, modes, owners, lengths and extents. A power cut keeps these
+//! changes up to some point, and loses the later ones. A commit makes all of them durable. It happens at the latest
+//! after 5 s, and in the sync of any directory. The sync of a file commits only up to the last change of that file,
+//! because the kernel may have written and committed it right then. For `fdatasync`, a change counts only if the file
+//! is new, or has a new length or new extents.
 //!
-//! Other unsynced data is lost or torn as in the default model. A write into a hole before written data counts as an
-//! overwrite.
+//! Data reaches the disk by the writeback of pages, in three steps:
+//! 1. The blocks of new pages are allocated, and the length enters the journal (delayed allocation).
+//! 2. The pages are written, in any order. No commit waits for them (`dioread_nolock`).
+//! 3. The extents of the new pages enter the journal as written. Until then, those pages read as zeros.
+//!
+//! A writeback starts at the latest 35 s after the file became dirty, or with a sync. It also starts when a file with
+//! delayed blocks replaces another by a rename, or is closed after a truncation to zero (`auto_da_alloc`). Only a sync
+//! waits for its end. The writebacks that the kernel starts earlier are drawn at the power cut: see `crash::pages`.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -22,11 +24,11 @@ use samestep_provider_traits::{Attributes, Creation};
 
 use super::Disk;
 use super::choice_site::ChoiceSite;
-use super::contents::Undo;
+use super::contents::{Contents, Flushed, RangeSet, Undo};
 use super::crash::CrashKind;
 use super::fault_budget::CorruptionMap;
 use super::operation::Request;
-use super::tree::{InodeId, Permissions};
+use super::tree::{InodeId, Permissions, Tree};
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::{Happened, Undone};
@@ -36,8 +38,10 @@ use crate::random::choice::ChoiceFamily;
 #[derive(Debug, Default)]
 pub(super) struct Journal {
     transaction: Option<Transaction>,
-    /// Files that writes have extended since their last writeback, and whether they wait for the allocation of blocks.
-    extended: BTreeMap<InodeId, bool>,
+    /// The time at which the writeback of each dirty file ends at the latest.
+    deadlines: BTreeMap<InodeId, SimTime>,
+    /// The same, in the order of time.
+    due: BTreeSet<(SimTime, InodeId)>,
     /// Files that were truncated to zero, and not closed since.
     emptied: BTreeSet<InodeId>,
 }
@@ -47,30 +51,40 @@ pub(super) struct Journal {
 struct Transaction {
     opened: SimTime,
     records: Vec<Record>,
-    /// Files with a new length or new blocks.
+    /// Files with a new length or new extents.
     resized: BTreeSet<InodeId>,
-    /// Files with a new time or mode.
-    touched: BTreeSet<InodeId>,
+    /// Files with a new time or mode, each with the number of records at its last change.
+    touched: BTreeMap<InodeId, usize>,
+    /// Number of records that syncs have made durable.
+    synced_count: usize,
 }
 
 /// One atomic change of metadata.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Record {
     /// Number of changes of directory entries in the transaction, up to and including this record.
     entry_count: usize,
-    /// The files that this change resized, and those that writes extended before the next record.
-    sizes: BTreeMap<InodeId, Undo>,
-    /// The mode and the owner before the change.
-    permissions: Option<(InodeId, Permissions)>,
+    change: Change,
 }
 
-/// The work of the journal after an operation.
+#[derive(Debug)]
+enum Change {
+    Entries,
+    /// An inode had this mode and owner before.
+    Permissions(InodeId, Permissions),
+    File(InodeId, Undo),
+    /// A sync has made the change durable before earlier ones.
+    Durable,
+}
+
+/// The work of the journal after an operation that succeeds.
 #[derive(Debug)]
 pub(super) enum JournalAction {
-    None,
-    /// The sync of this file or directory commits.
-    Commit(InodeId),
-    Write(InodeId, Undo),
+    Commit,
+    Sync {
+        inode: InodeId,
+        is_data_only: bool,
+    },
     Resize(InodeId, Undo),
     /// The inode has these permissions before they are set.
     Attributes(InodeId, Option<Permissions>),
@@ -80,99 +94,86 @@ pub(super) enum JournalAction {
 
 impl Disk {
     /// Prepares the journal for an operation, if the disk has one.
-    pub(super) fn journal_before(&mut self, now: SimTime, request: &Request) -> JournalAction {
-        if self.journal.is_none() {
-            return JournalAction::None;
-        }
-        self.commit_if_due(now);
-        let size = |inode, len_min| self.tree.file(inode).contents.before_change(len_min);
-        let resize = |inode, len_min| JournalAction::Resize(inode, size(inode, len_min));
+    pub(super) fn journal_before<E>(
+        &mut self,
+        kernel: &mut Kernel<E>,
+        corruption: &mut CorruptionMap,
+        request: &Request,
+    ) -> Option<JournalAction> {
+        self.journal.as_ref()?;
+        self.catch_up(kernel, corruption);
+        let resize = |inode, len_min| {
+            JournalAction::Resize(inode, self.tree.file(inode).contents.before_resize(len_min))
+        };
         let attributes = |inode, new: &Attributes| {
             let sets_permissions = new.mode.is_some() || new.owner.is_some();
             JournalAction::Attributes(inode, sets_permissions.then(|| self.tree.permissions(inode)))
         };
         let file_at = |path| self.tree.find(path).ok().filter(|inode| self.tree.has_file(*inode));
-        match request {
-            Request::SyncDir { path } => {
-                self.tree.find(path).map_or(JournalAction::None, JournalAction::Commit)
-            }
-            Request::Sync { file, is_data_only }
-                if self.needs_commit(self.inode_of(*file), *is_data_only) =>
-            {
-                JournalAction::Commit(self.inode_of(*file))
-            }
-            Request::Write { file, .. } => {
-                JournalAction::Write(self.inode_of(*file), size(self.inode_of(*file), u64::MAX))
+        Some(match request {
+            Request::SyncDir { .. } => JournalAction::Commit,
+            Request::Sync { file, is_data_only } => {
+                JournalAction::Sync { inode: self.inode_of(*file), is_data_only: *is_data_only }
             }
             Request::Allocate { file, .. } => resize(self.inode_of(*file), u64::MAX),
             Request::SetLen { file, length } => resize(self.inode_of(*file), *length),
             Request::Open { path, options } if options.creation() == Creation::Empty => {
-                file_at(path).map_or(JournalAction::None, |inode| resize(inode, 0))
+                resize(file_at(path)?, 0)
             }
             Request::SetFileAttributes { file, attributes: new } => attributes(self.inode_of(*file), new),
-            Request::SetAttributes { path, attributes: new } => {
-                self.tree.find(path).map_or(JournalAction::None, |inode| attributes(inode, new))
+            Request::SetAttributes { path, attributes: new } => attributes(self.tree.find(path).ok()?, new),
+            Request::Rename { from, to } if file_at(from)? != file_at(to)? => {
+                JournalAction::Replace(file_at(from)?)
             }
-            Request::Rename { from, to } => match (file_at(from), file_at(to)) {
-                (Some(inode), Some(old)) if inode != old => JournalAction::Replace(inode),
-                _ => JournalAction::None,
-            },
-            _ => JournalAction::None,
-        }
+            _ => return None,
+        })
     }
 
     /// Records the effects of an operation in the journal, if the disk has one.
-    pub(super) fn journal_after<E>(
-        &mut self,
-        kernel: &mut Kernel<E>,
-        corruption: &mut CorruptionMap,
-        request: &Request,
-        action: JournalAction,
-        is_ok: bool,
-    ) {
+    pub(super) fn journal_after(&mut self, now: SimTime, request: &Request, action: Option<JournalAction>) {
         let Some(journal) = &mut self.journal else { return };
-        let now = kernel.now;
         match action {
-            // A write that fails can have written a part.
-            JournalAction::Write(inode, before) => {
-                journal.open(now).touched.insert(inode);
-                let contents = &self.tree.file(inode).contents;
-                if contents.is_resized_since(&before) {
-                    *journal.extended.entry(inode).or_default() |= contents.needs_blocks_since(&before);
-                    if let Some(last) = journal.open(now).records.last_mut() {
-                        last.sizes.entry(inode).or_insert(before);
-                    }
-                }
+            Some(JournalAction::Commit) => self.commit(),
+            Some(JournalAction::Sync { inode, is_data_only }) => {
+                let is_complete =
+                    journal.transaction.as_mut().is_some_and(|it| it.sync(&self.tree, inode, is_data_only));
+                is_complete.then(|| self.commit());
             }
-            _ if !is_ok => {}
-            JournalAction::None => {}
-            JournalAction::Commit(inode) => {
-                journal.extended.remove(&inode);
-                self.commit();
-            }
-            JournalAction::Resize(inode, before) => {
+            None => {}
+            Some(JournalAction::Resize(inode, before)) => {
                 let contents = &mut self.tree.file_mut(inode).contents;
                 if contents.len() == 0 {
                     journal.emptied.insert(inode);
                 }
-                journal.open(now).touched.insert(inode);
-                if contents.is_resized_since(&before) {
-                    contents.store_len();
-                    journal.open(now).push_size(inode, before);
+                if contents.end_resize(&before) {
+                    journal.push_file(now, inode, contents, before);
+                    journal.set_deadline(inode, now.after(DIRTY_AGE_MAX));
                 }
+                journal.open(now).touch(inode);
             }
-            JournalAction::Attributes(inode, before) => {
-                journal.open(now).touched.insert(inode);
+            Some(JournalAction::Attributes(inode, before)) => {
                 if let Some(before) = before {
-                    journal.open(now).push().permissions = Some((inode, before));
+                    journal.open(now).push(Change::Permissions(inode, before));
                 }
+                journal.open(now).touch(inode);
             }
-            JournalAction::Replace(inode) => self.write_back_in_order(kernel, corruption, inode),
+            Some(JournalAction::Replace(inode)) => self.start_writeback(now, inode),
         }
         self.record_entries(now, request);
     }
 
-    /// Writes a file back that is closed after a truncation to zero.
+    /// Records a write before it changes the file, if the disk has a journal.
+    pub(super) fn journal_write(&mut self, now: SimTime, inode: InodeId, range: &Range<u64>, number: u64) {
+        let Some(journal) = &mut self.journal else { return };
+        let contents = &mut self.tree.file_mut(inode).contents;
+        journal.set_deadline(inode, now.after(DIRTY_AGE_MAX));
+        if let Some(record) = contents.begin_write(range, number) {
+            journal.push_file(now, inode, contents, record);
+        }
+        journal.open(now).touch(inode);
+    }
+
+    /// Starts the writeback of a file that is closed after a truncation to zero.
     pub(super) fn journal_close<E>(
         &mut self,
         kernel: &mut Kernel<E>,
@@ -180,43 +181,63 @@ impl Disk {
         inode: InodeId,
     ) {
         if self.journal.as_mut().is_some_and(|journal| journal.emptied.remove(&inode)) {
-            self.commit_if_due(kernel.now);
+            self.catch_up(kernel, corruption);
             if self.tree.has_file(inode) {
-                self.write_back_in_order(kernel, corruption, inode);
+                self.start_writeback(kernel.now, inode);
             }
         }
     }
 
+    /// Performs the writebacks and commits that have become due since the last operation.
+    pub(super) fn catch_up<E>(&mut self, kernel: &mut Kernel<E>, corruption: &mut CorruptionMap) {
+        while let Some((time, inode)) = self.journal.as_mut().and_then(|journal| journal.pop_due(kernel.now))
+        {
+            self.commit_if_due(time);
+            if self.tree.has_file(inode) {
+                self.write_back(kernel, corruption, inode, u64::MAX, time);
+            }
+        }
+        self.commit_if_due(kernel.now);
+    }
+
     /// Applies a power cut to the metadata. Returns the paths that differ from those that the program saw.
     pub(super) fn crash_journal<E>(&mut self, kernel: &mut Kernel<E>, kind: CrashKind) -> Vec<PathBuf> {
-        self.commit_if_due(kernel.now);
         let transaction = self.journal.replace(Journal::default()).and_then(|journal| journal.transaction);
-        let mut records = transaction.map(|transaction| transaction.records).unwrap_or_default();
-        let lost_count = if kind == CrashKind::LosesAll {
-            records.len()
-        } else {
-            let site = ChoiceSite::CrashNames.of(self.node);
-            let count = kernel.choices.pick(ChoiceFamily::Disk, site, records.len() as u64 + 1);
-            usize::try_from(count).expect("at most all records")
+        let (mut records, synced_count) =
+            transaction.map(|it| (it.records, it.synced_count)).unwrap_or_default();
+        let site = ChoiceSite::CrashNames.of(self.node);
+        let mut pick = |bound| kernel.choices.pick(ChoiceFamily::Disk, site, bound);
+        let kept_count = match (records.len() - synced_count) as u64 {
+            count if count == 0 || kind == CrashKind::LosesAll => synced_count,
+            _ if pick(3) == 0 => records.len(),
+            count => records.len() - 1 - usize::try_from(pick(count)).expect("at most all records"),
         };
-        for record in records.split_off(records.len() - lost_count).into_iter().rev() {
-            self.undo(kernel, record);
+        let mut changed: BTreeMap<InodeId, RangeSet> = BTreeMap::new();
+        for record in records.split_off(kept_count).into_iter().rev() {
+            match record.change {
+                Change::File(inode, record) if self.tree.has_file(inode) => {
+                    let stays_zeroed = || {
+                        kind != CrashKind::LosesAll && kernel.choices.pick(ChoiceFamily::Disk, site, 4) == 1
+                    };
+                    self.tree.file_mut(inode).contents.undo(
+                        record,
+                        changed.entry(inode).or_default(),
+                        stays_zeroed,
+                    );
+                }
+                Change::Permissions(inode, before) => self.undo_permissions(kernel, inode, before),
+                Change::File(..) | Change::Entries | Change::Durable => {}
+            }
+        }
+        for (inode, ranges) in changed {
+            ranges.iter().for_each(|range| self.log_fault(kernel, FaultFamily::TornWrite, inode, &range));
         }
         let mut kept = 0..records.last().map_or(0, |record| record.entry_count);
         self.tree.crash(|| kept.next().is_some())
     }
 
-    fn undo<E>(&mut self, kernel: &mut Kernel<E>, record: Record) {
-        for (inode, before) in record.sizes {
-            if self.tree.has_file(inode)
-                && let Some(range) = self.tree.file_mut(inode).contents.undo(before)
-            {
-                self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
-            }
-        }
-        if let Some((inode, before)) = record.permissions
-            && self.tree.restore_permissions(inode, before)
-        {
+    fn undo_permissions<E>(&mut self, kernel: &mut Kernel<E>, inode: InodeId, before: Permissions) {
+        if self.tree.restore_permissions(inode, before) {
             kernel.fault(FaultFamily::LostName, Some(self.node), || {
                 format!("mode of {}", self.tree.path_of(inode).display())
             });
@@ -224,32 +245,14 @@ impl Disk {
         }
     }
 
-    fn needs_commit(&self, inode: InodeId, is_data_only: bool) -> bool {
-        let Some(journal) = &self.journal else { return false };
-        journal.extended.contains_key(&inode)
-            || journal.transaction.as_ref().is_some_and(|transaction| {
-                transaction.resized.contains(&inode)
-                    || self.tree.is_new(inode)
-                    || !is_data_only
-                        && (transaction.touched.contains(&inode) || self.tree.has_changed_entry(inode))
-            })
-    }
-
-    /// Writes a file to the medium if it waits for the allocation of blocks. Its new size is durable only with the
-    /// current transaction.
-    fn write_back_in_order<E>(
-        &mut self,
-        kernel: &mut Kernel<E>,
-        corruption: &mut CorruptionMap,
-        inode: InodeId,
-    ) {
+    /// Starts a writeback without waiting for it, if the file has delayed blocks.
+    fn start_writeback(&mut self, now: SimTime, inode: InodeId) {
+        let contents = &mut self.tree.file_mut(inode).contents;
         if let Some(journal) = &mut self.journal
-            && journal.extended.get(&inode) == Some(&true)
+            && let Some(record) = contents.allocate_blocks()
         {
-            journal.extended.remove(&inode);
-            let before = self.tree.file(inode).contents.before_change(u64::MAX);
-            journal.open(kernel.now).push_size(inode, before);
-            self.write_back(kernel, corruption, inode, u64::MAX);
+            journal.push_file(now, inode, contents, record);
+            journal.set_deadline(inode, now.after(WRITEBACK_TIME_MAX));
         }
     }
 
@@ -260,7 +263,7 @@ impl Disk {
         let is_atomic = !matches!(request, Request::CreateDirAll { .. });
         for entry_count in transaction.entry_count() + 1..=count {
             if !is_atomic || entry_count == count {
-                transaction.push().entry_count = entry_count;
+                transaction.records.push(Record { entry_count, change: Change::Entries });
             }
         }
     }
@@ -272,7 +275,7 @@ impl Disk {
         }
     }
 
-    fn commit(&mut self) {
+    pub(super) fn commit(&mut self) {
         if let Some(journal) = &mut self.journal {
             journal.transaction = None;
             self.tree.commit();
@@ -286,25 +289,91 @@ impl Journal {
         self.emptied.iter().copied()
     }
 
+    /// Takes the dirty sectors of a file up to write number `write`, and records its new length and extents.
+    pub(super) fn write_back(
+        &mut self,
+        time: SimTime,
+        inode: InodeId,
+        contents: &mut Contents,
+        write: u64,
+        flushed: &mut Vec<Flushed>,
+    ) {
+        for record in contents.flush_pages(write, flushed) {
+            self.push_file(time, inode, contents, record);
+        }
+        if !contents.is_dirty()
+            && let Some(deadline) = self.deadlines.remove(&inode)
+        {
+            self.due.remove(&(deadline, inode));
+        }
+    }
+
+    /// An earlier deadline stays.
+    fn set_deadline(&mut self, inode: InodeId, deadline: SimTime) {
+        if self.deadlines.get(&inode).is_none_or(|earlier| deadline < *earlier) {
+            if let Some(later) = self.deadlines.insert(inode, deadline) {
+                self.due.remove(&(later, inode));
+            }
+            self.due.insert((deadline, inode));
+        }
+    }
+
+    fn pop_due(&mut self, now: SimTime) -> Option<(SimTime, InodeId)> {
+        let (_, inode) = self.due.first().filter(|(deadline, _)| *deadline <= now)?;
+        self.deadlines.remove(inode);
+        self.due.pop_first()
+    }
+
+    fn push_file(&mut self, now: SimTime, inode: InodeId, contents: &Contents, record: Undo) {
+        let transaction = self.open(now);
+        if contents.needs_commit(&record) {
+            transaction.resized.insert(inode);
+        }
+        transaction.push(Change::File(inode, record));
+    }
+
     fn open(&mut self, now: SimTime) -> &mut Transaction {
         self.transaction.get_or_insert_with(|| Transaction {
             opened: now,
             records: Vec::new(),
             resized: BTreeSet::new(),
-            touched: BTreeSet::new(),
+            touched: BTreeMap::new(),
+            synced_count: 0,
         })
     }
 }
 
 impl Transaction {
-    fn push_size(&mut self, inode: InodeId, before: Undo) {
-        self.resized.insert(inode);
-        self.push().sizes.insert(inode, before);
+    /// Makes the changes of a file durable, with all earlier ones. Returns whether no other change is left.
+    fn sync(&mut self, tree: &Tree, inode: InodeId, is_data_only: bool) -> bool {
+        let entry_count = if is_data_only {
+            tree.change_count_until_creation(inode)
+        } else {
+            tree.change_count_until_entry(inode)
+        };
+        if entry_count > 0 {
+            let last = self.records.partition_point(|record| record.entry_count < entry_count);
+            self.synced_count = self.synced_count.max(last + 1);
+        }
+        if self.resized.remove(&inode) || !is_data_only {
+            self.synced_count = self.synced_count.max(self.touched.remove(&inode).unwrap_or(0));
+        }
+        // The later records of this file are those of its writebacks.
+        for record in &mut self.records[self.synced_count..] {
+            if matches!(record.change, Change::File(other, Undo::Length(_) | Undo::Extents(_)) if other == inode)
+            {
+                record.change = Change::Durable;
+            }
+        }
+        self.records[self.synced_count..].iter().all(|record| matches!(record.change, Change::Durable))
     }
 
-    fn push(&mut self) -> &mut Record {
-        self.records.push(Record { entry_count: self.entry_count(), ..Record::default() });
-        self.records.last_mut().expect("it was just added")
+    fn touch(&mut self, inode: InodeId) {
+        self.touched.insert(inode, self.records.len());
+    }
+
+    fn push(&mut self, change: Change) {
+        self.records.push(Record { entry_count: self.entry_count(), change });
     }
 
     fn entry_count(&self) -> usize {
@@ -313,3 +382,7 @@ impl Transaction {
 }
 
 const COMMIT_INTERVAL: Duration = Duration::from_secs(5);
+/// `vm.dirty_expire_centisecs` and `vm.dirty_writeback_centisecs`, added.
+const DIRTY_AGE_MAX: Duration = Duration::from_secs(35);
+/// The time that a busy disk takes for a writeback.
+const WRITEBACK_TIME_MAX: Duration = Duration::from_millis(100);

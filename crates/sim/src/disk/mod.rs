@@ -40,7 +40,7 @@ use samestep_provider_traits::{Access, Alignment, OpenOptions};
 use crate::kernel::Down;
 use crate::kernel::time::SimTime;
 use crate::kernel::{Kernel, NodeId};
-use crate::wall_clock::{Clocks, correct_time};
+use crate::wall_clock::Clocks;
 
 use contents::{BufferPool, Flushed};
 use device::{Device, Load};
@@ -71,9 +71,21 @@ pub(crate) struct Disks {
     nodes: Vec<Disk>,
     operations: Operations,
     corruption: CorruptionMap,
-    /// Whether the disks of nodes that are added have a [`Journal`].
-    pub(crate) are_ext4: bool,
+    /// The model of the disks that are added.
+    pub(crate) model: DiskModel,
+    /// Whether their new files take the inode numbers of removed ones.
+    pub(crate) reuses_inodes: bool,
     shared: Option<crash::shared::SharedDisk>,
+}
+
+/// The states that a power cut can leave.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum DiskModel {
+    #[default]
+    Posix,
+    Ext4,
+    /// ext4 on a disk that tears no page.
+    Ext4WholePages,
 }
 
 /// The event that completes an operation.
@@ -117,6 +129,8 @@ struct Disk {
     flushed: Vec<Flushed>,
     next_crash: Option<CrashKind>,
     journal: Option<Journal>,
+    may_tear_pages: bool,
+    has_torn_page: bool,
     /// The files that a new or wiped disk has.
     image: Option<Arc<Tree>>,
     users: Vec<Arc<User>>,
@@ -155,11 +169,13 @@ impl Disks {
         let configuration = &self.configuration;
         assert_eq!(node.0 as usize, self.nodes.len(), "nodes are added in order");
         let sector_bytes = configuration.sector_bytes.clamp(64, 16_384).next_power_of_two();
+        let mut tree = Tree::new(sector_bytes, kernel.epoch + kernel.now.since_start());
+        tree.numbers.are_reused = self.reuses_inodes;
         self.nodes.push(Disk {
             node,
             is_up: true,
             boot: 0,
-            tree: Tree::new(sector_bytes, correct_time(kernel.now)),
+            tree,
             device: Device::new(configuration, kernel, node),
             faults: Faults::new(configuration, kernel, node),
             handles: Vec::new(),
@@ -170,7 +186,9 @@ impl Disks {
             pool: BufferPool::default(),
             flushed: Vec::new(),
             next_crash: None,
-            journal: self.are_ext4.then(Journal::default),
+            journal: (self.model != DiskModel::Posix).then(Journal::default),
+            may_tear_pages: self.model != DiskModel::Ext4WholePages,
+            has_torn_page: false,
             image: None,
             users: Vec::new(),
         });
@@ -206,7 +224,7 @@ impl Disks {
     /// operations in flight. A crash can lose unsynced data.
     pub(crate) fn node_down<E>(&mut self, kernel: &mut Kernel<E>, clocks: &Clocks, node: NodeId, down: Down) {
         let disk = &mut self.nodes[node.0 as usize];
-        disk.tree.now = clocks.peek(kernel.now, node);
+        disk.tree.now = clocks.peek(kernel, node);
         disk.is_up = false;
         for mut operation in self.operations.take_all_of(node) {
             if let State::InFlight { due } = operation.state {
@@ -241,6 +259,11 @@ impl Disks {
     /// Decides the effect of the node's next crash, which is otherwise drawn.
     pub(crate) fn set_next_crash(&mut self, node: NodeId, kind: CrashKind) {
         self.nodes[node.0 as usize].next_crash = Some(kind);
+    }
+
+    /// Whether a power cut has torn a page on ext4.
+    pub(crate) fn has_torn_page(&self) -> bool {
+        self.nodes.iter().any(|disk| disk.has_torn_page)
     }
 
     /// Whether the budget allows the node to lose its disk.
@@ -320,7 +343,7 @@ impl Disks {
         let Some(mut operation) = self.operations.take(due.0) else { return };
         let caller = self.take_caller(due.0).unwrap_or(operation.node);
         let disk = &mut self.nodes[operation.node.0 as usize];
-        disk.tree.now = clocks.peek(kernel.now, operation.node);
+        disk.tree.now = clocks.peek(kernel, operation.node);
         let before = (kernel.node.replace(operation.node), kernel.task);
         kernel.task = operation.task;
         let outcome = disk.perform(kernel, &mut self.corruption, &mut operation);

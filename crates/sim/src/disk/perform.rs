@@ -29,10 +29,10 @@ impl Disk {
         operation: &mut Operation,
     ) -> io::Result<Response> {
         self.tree.user = operation.user.map(|user| Arc::clone(&self.users[user.0 as usize]));
-        let action = self.journal_before(kernel.now, &operation.request);
+        let action = self.journal_before(kernel, corruption, &operation.request);
         let outcome = self.operate(kernel, corruption, operation);
         self.tree.user = None;
-        self.journal_after(kernel, corruption, &operation.request, action, outcome.is_ok());
+        self.journal_after(kernel.now, &operation.request, action.filter(|_| outcome.is_ok()));
         record(kernel, operation, &outcome);
         if let Some(file) = operation.request.file() {
             self.release(kernel, corruption, file.handle);

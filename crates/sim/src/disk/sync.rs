@@ -10,6 +10,7 @@ use crate::disk::choice_site::ChoiceSite;
 use crate::disk::fault_budget::CorruptionMap;
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
+use crate::kernel::time::SimTime;
 use crate::random::choice::ChoiceFamily;
 
 impl Disk {
@@ -32,20 +33,26 @@ impl Disk {
             self.fail_sync(kernel, inode, write);
             return Err(io::Error::other(DiskFault::Sync));
         }
-        self.write_back(kernel, corruption, inode, write);
+        self.write_back(kernel, corruption, inode, write, kernel.now);
         Ok(())
     }
 
-    /// Makes the length of a file durable, and its bytes up to write number `write`.
+    /// Writes the length of a file, and its bytes up to write number `write`. With a journal, new lengths and extents
+    /// enter that at `time`, and are durable only with its commit.
     pub(super) fn write_back<E>(
         &mut self,
         kernel: &mut Kernel<E>,
         corruption: &mut CorruptionMap,
         inode: InodeId,
         write: u64,
+        time: SimTime,
     ) {
         let mut flushed = std::mem::take(&mut self.flushed);
-        self.tree.file_mut(inode).contents.flush(write, &mut flushed);
+        let contents = &mut self.tree.file_mut(inode).contents;
+        match &mut self.journal {
+            Some(journal) => journal.write_back(time, inode, contents, write, &mut flushed),
+            None => contents.flush(write, &mut flushed),
+        }
         for sector in flushed.drain(..) {
             self.flush(kernel, corruption, inode, &sector);
             self.pool.give(sector.bytes);

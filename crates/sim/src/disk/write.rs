@@ -39,10 +39,14 @@ impl Disk {
         if fails {
             let units = (bytes.len() / unit) as u64 + 1;
             let landed = kernel.choices.pick(ChoiceFamily::Disk, ChoiceSite::WriteError.of(self.node), units);
-            count = usize::try_from(landed).expect("at most a buffer") * unit;
+            count =
+                self.whole_pages(inode, offset, usize::try_from(landed).expect("at most a buffer") * unit);
         } else if count > unit && self.faults.short_write.acts(self.node, kernel.now, &mut kernel.choices) {
-            count = self.shorter(kernel, ChoiceSite::ShortWrite, count, unit);
-            self.log_fault(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..end));
+            let shorter = self.shorter(kernel, ChoiceSite::ShortWrite, count, unit);
+            if let shorter @ 1.. = self.whole_pages(inode, offset, shorter) {
+                count = shorter;
+                self.log_fault(kernel, FaultFamily::ShortIo, inode, &(offset + count as u64..end));
+            }
         }
         let allocated = self.tree.file(inode).contents.allocated();
         if count > 0 && offset + count as u64 > allocated {
@@ -60,8 +64,9 @@ impl Disk {
             }
         }
         let effect = self.effect(kernel, count);
-        let contents = &mut self.tree.file_mut(inode).contents;
         if count > 0 {
+            self.journal_write(kernel.now, inode, &(offset..offset + count as u64), number);
+            let contents = &mut self.tree.file_mut(inode).contents;
             contents.write(offset, &bytes[..count], number, effect, &mut self.pool);
             self.tree.touch(inode);
         }
@@ -70,6 +75,15 @@ impl Disk {
             return Err(io::Error::other(DiskFault::Write { offset, bytes: bytes.len() as u64 }));
         }
         Ok(count)
+    }
+
+    /// The part of the first `count` bytes of a write that an interruption can leave. ext4 copies whole pages.
+    pub(super) fn whole_pages(&self, inode: InodeId, offset: u64, count: usize) -> usize {
+        if self.journal.is_none() {
+            return count;
+        }
+        let rest = offset.wrapping_add(count as u64) % self.tree.file(inode).contents.page_bytes();
+        count.saturating_sub(usize::try_from(rest).expect("within a page"))
     }
 
     /// Draws what will happen to the bytes of a write when they are synced.

@@ -19,6 +19,7 @@ pub(crate) mod wait_sites;
 use std::fmt;
 use std::mem;
 use std::task::Waker;
+use std::time::{Duration, SystemTime};
 
 pub use crate::kernel::node::{Down, NodeId};
 
@@ -40,6 +41,8 @@ use crate::random::choice::Choices;
 #[derive(Debug)]
 pub(crate) struct Kernel<E> {
     pub(crate) now: SimTime,
+    /// The time on a correct wall clock when `now` was zero.
+    pub(crate) epoch: SystemTime,
     pub(crate) node: Option<NodeId>,
     pub(crate) task: Option<TaskId>,
     pub(crate) events: Queue<E>,
@@ -86,6 +89,7 @@ impl<E> Kernel<E> {
     pub(crate) fn new(choices: Choices, trace: Trace, faults: FaultLog) -> Self {
         Self {
             now: SimTime::ZERO,
+            epoch: SystemTime::UNIX_EPOCH + FIXED_EPOCH,
             node: None,
             task: None,
             events: Queue::new(),
@@ -229,3 +233,6 @@ impl fmt::Display for Wait {
         }
     }
 }
+
+/// The default of [`Kernel::epoch`], since 1970: the first second of 2025.
+pub(crate) const FIXED_EPOCH: Duration = Duration::from_secs(1_735_689_600);

@@ -2,12 +2,13 @@
 
 use std::io::ErrorKind;
 
-use super::interfaces::Power;
+use super::config::latency::duration_nanos;
 use super::link::{Gate, LinkId, Stop};
 use super::{NetDue, Network};
 use crate::kernel::Kernel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::net::message_rules::PendingMessage;
+use crate::net::tcp::backoff::DATA_TIMEOUT;
 use crate::net::tcp::connection::{EndId, SegmentKind, TcpSegment, TcpState};
 use crate::net::tcp::sender::Sender;
 use crate::net::trace_events;
@@ -109,13 +110,7 @@ impl Network {
             self.filter.submit(PendingMessage::Segment(id));
             return false;
         }
-        let interface = &self.interfaces[node];
-        let is_unheard = match tcp_state {
-            TcpState::Vanished { boot } => interface.power != Power::On || interface.boot == boot,
-            TcpState::Absent => interface.power == Power::Silent,
-            _ => false,
-        };
-        if is_unheard {
+        if self.interfaces[node].ignores(tcp_state) {
             self.freeze(kernel, id, Stop::Unheard);
             return false;
         }
@@ -125,6 +120,7 @@ impl Network {
             flow.lose_segment(segment.bytes as usize);
             trace_events::dropped(kernel, Some(node), segment.message);
             self.start_retransmission_timeout(kernel, id);
+            self.reset_if_severed(kernel, id);
             return true;
         }
         if segment.kind == SegmentKind::Data && tcp_state == TcpState::Open && is_owned {
@@ -197,8 +193,10 @@ impl Network {
             self.drop_segments(kernel, id);
             return;
         }
-        let flow = connection.flow_mut(id.side);
+        let backs_off = stop != Stop::Held && self.has_linux_timers(node);
+        let flow = self.connections.get_mut(id.connection).expect("looked up above").flow_mut(id.side);
         flow.is_frozen = true;
+        flow.stopped_at = backs_off.then_some(kernel.now);
         let bytes: u64 = flow.segments.iter().map(|segment| u64::from(segment.bytes)).sum();
         if stop == Stop::Partition {
             kernel.fault(FaultFamily::Partition, Some(node), || {
@@ -216,10 +214,16 @@ impl Network {
         kernel: &mut Kernel<E>,
         id: EndId,
     ) {
-        let Some(connection) = self.connections.get_mut(id.connection) else { return };
+        let Some(node) = self.node_of_end(id) else { return };
+        let default = if self.has_linux_timers(node) {
+            duration_nanos(DATA_TIMEOUT)
+        } else {
+            self.settings.limits.retransmission
+        };
+        let connection = self.connections.get_mut(id.connection).expect("looked up above");
         // An attempt to connect has its own timeout.
         let is_connecting = connection.end(id.side).tcp_state == TcpState::Connecting;
-        let nanos = connection.end(id.side).timeouts.user.unwrap_or(self.settings.limits.retransmission);
+        let nanos = connection.end(id.side).timeouts.user.unwrap_or(default);
         let flow = connection.flow_mut(id.side);
         if flow.retransmission_timeout.is_none() && !is_connecting {
             let event = kernel.schedule(nanos, NetDue::RetransmissionTimeout(id).into());
@@ -249,6 +253,7 @@ impl Network {
         }
         flow.forget_in_flight();
         flow.is_frozen = false;
+        flow.stopped_at = None;
         for event in [flow.due.take(), flow.retransmission_timeout.take()].into_iter().flatten() {
             kernel.events.cancel(event);
         }
@@ -271,15 +276,25 @@ impl Network {
         }
     }
 
-    /// Sends the first segment of a stopped flow again. The others follow it.
+    /// Sends a stopped flow again, at once or after its backoff.
     fn retransmit<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {
-        let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
-        let link = connection.end(id.side).link;
-        let flow = connection.flow_mut(id.side);
+        let flow = self.connections.get(id.connection).expect("the connection must exist").flow(id.side);
         if !flow.is_frozen || self.filter.is_pending(PendingMessage::Segment(id)) {
             return;
         }
+        match flow.stopped_at {
+            Some(stopped_at) => self.back_off(kernel, id, stopped_at),
+            None => self.resend(kernel, id),
+        }
+    }
+
+    /// Sends the first segment of a stopped flow again. The others follow it.
+    pub(super) fn resend<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, id: EndId) {
+        let connection = self.connections.get_mut(id.connection).expect("the connection must exist");
+        let link = connection.end(id.side).link;
+        let flow = connection.flow_mut(id.side);
         flow.is_frozen = false;
+        flow.stopped_at = None;
         if let Some(retransmission_timeout) = flow.retransmission_timeout.take() {
             kernel.events.cancel(retransmission_timeout);
         }

@@ -56,6 +56,8 @@ use udp::Udp;
 pub(crate) enum NetDue {
     /// The first segment of a flow is due.
     Arrive(EndId),
+    /// The writer of a frozen flow sends it again.
+    Retransmit(EndId),
     /// The data of a flow was not acknowledged before the retransmission timeout.
     RetransmissionTimeout(EndId),
     /// An end heard nothing from its peer before the keep-alive timeout.
@@ -97,6 +99,9 @@ pub(crate) struct Network {
     messages_sent: u64,
     /// Whether no fault ever closed, held or slowed anything, and no rule was set. Then nothing stops a segment.
     is_undisturbed: bool,
+    have_faults_ended: bool,
+    /// Whether programs get the timers of Linux, and lookups the answers of Docker.
+    pub(crate) has_containers: bool,
 }
 
 impl Network {
@@ -120,6 +125,8 @@ impl Network {
             faults: FaultSchedule::default(),
             filter: MessageFilter::default(),
             messages_sent: 0,
+            have_faults_ended: false,
+            has_containers: false,
         }
     }
 
@@ -127,6 +134,7 @@ impl Network {
     pub(crate) fn handle_due<E: From<NetDue>>(&mut self, kernel: &mut Kernel<E>, due: NetDue) {
         match due {
             NetDue::Arrive(flow) => self.arrive(kernel, flow),
+            NetDue::Retransmit(flow) => self.retransmission_due(kernel, flow),
             NetDue::RetransmissionTimeout(flow) => self.retransmission_timeout(kernel, flow),
             NetDue::KeepAlive(end) => self.keep_alive_failed(kernel, end),
             NetDue::ProbesFailed(end) => self.probes_failed(kernel, end),

@@ -77,6 +77,7 @@ impl Network {
         let interface = &mut self.interfaces[node];
         interface.boot = boot;
         interface.power = Power::On;
+        interface.has_exited = false;
         for other in self.interfaces.ids() {
             self.thaw(kernel, link_between(other, node));
         }
@@ -85,8 +86,14 @@ impl Network {
     /// Exempts the traffic from `node` to itself from all faults, and raises the backlog of its listeners.
     pub(crate) fn program_started(&mut self, node: NodeId) {
         self.interfaces[node].runs_program = true;
+        self.interfaces[node].has_exited = false;
         let loopback = self.link_mut(link_between(node, node));
         (loopback.is_stable, loopback.slow_until) = (true, SimTime::ZERO);
+    }
+
+    /// Notes that the last program of `node` has ended.
+    pub(crate) fn programs_ended(&mut self, node: NodeId) {
+        self.interfaces[node].has_exited = true;
     }
 
     /// Removes an end silently, along with the data that it would have to retransmit. Returns whether a program can

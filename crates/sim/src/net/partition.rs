@@ -287,6 +287,11 @@ impl Network {
                 let is_here = state.end(side).link == link || state.end(side.other()).link == link;
                 if is_here && state.end(side).tcp_state == TcpState::Open && state.fails_in_silence(side) {
                     let (node, number) = (state.end(side).node, state.number);
+                    // Linux probes a zero window as long as it retransmits.
+                    if self.has_linux_timers(node) {
+                        self.start_retransmission_timeout(kernel, end);
+                        continue;
+                    }
                     kernel.fault(FaultFamily::Partition, Some(node), || {
                         format!("connection {number} was reset by its keep-alive timeout")
                     });

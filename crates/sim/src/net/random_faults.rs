@@ -81,6 +81,10 @@ impl Network {
         self.end_slow_down();
         self.settings.end_faults();
         self.heal_all(kernel);
+        self.have_faults_ended = true;
+        for end in self.connections.ends() {
+            self.reset_if_severed(kernel, end);
+        }
     }
 
     /// Schedules the next fault of this kind. A choice decides whether the current one acts.

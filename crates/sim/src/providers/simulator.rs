@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::task::{Context, Poll};
@@ -18,9 +19,7 @@ use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::Happened;
 use crate::kernel::task_waker::WorldId;
-use crate::kernel::time::SimTime;
 use crate::random::choice::ChoiceFamily;
-use crate::wall_clock::correct_time;
 use crate::world::{enter, registry, try_enter};
 
 /// The handle of one node, or of the test itself.
@@ -78,10 +77,12 @@ impl Simulator for NodeHandle {
     }
 
     fn start_program(&self) -> Host {
-        let mut host = Host::new(correct_time(SimTime::ZERO));
+        let mut host = Host::new(enter(self.world, |core| core.kernel.epoch));
         host.forward_checks = Some(forward_checks);
         enter(self.world, |core| {
             host.has_chaos = core.has_chaos;
+            host.is_container = core.network.has_containers;
+            host.directory_seed = core.programs.directory_seed;
             if let Some(node) = self.node {
                 let state = core.nodes.get(node);
                 host.name.clone_from(&state.name);
@@ -92,6 +93,10 @@ impl Simulator for NodeHandle {
             }
         });
         host
+    }
+
+    fn reverse_lookup(&self, ip: IpAddr) -> Option<String> {
+        enter(self.world, |core| core.network.reverse_lookup(ip))
     }
 
     fn warn(&self, cause: &str, message: &str) {
@@ -140,7 +145,12 @@ impl Simulator for NodeHandle {
     }
 
     fn remove_program(&self, program: ProgramId, end: ProgramEnd) {
-        try_enter(self.world, |core| core.programs.remove(&mut core.kernel, program, end));
+        try_enter(self.world, |core| {
+            core.programs.remove(&mut core.kernel, program, end);
+            if let Some(node) = self.node.filter(|node| core.programs.last_end(*node).is_some()) {
+                core.network.programs_ended(node);
+            }
+        });
     }
 
     fn poll_signal(&self, program: ProgramId, cx: &mut Context<'_>) -> Poll<Option<u8>> {

@@ -1,5 +1,6 @@
 //! Seeded random streams, and the decisions that are drawn from them or replayed from a tape.
 
 pub(crate) mod choice;
+pub(crate) mod freedom;
 pub(crate) mod sparse;
 pub(crate) mod stream;

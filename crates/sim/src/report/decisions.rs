@@ -6,6 +6,7 @@ use crate::assertions::buggify_listing;
 use crate::kernel::NodeId;
 use crate::providers::node_of_decision;
 use crate::random::choice::{ChoiceFamily, FIRST_SDK_SITE, Tape};
+use crate::random::freedom::Freedom;
 use crate::report::words::{counted, list, node_name};
 use crate::run::request::Outcome;
 
@@ -15,6 +16,11 @@ pub(super) fn decisions(outcome: &Outcome) -> Vec<String> {
     let mut sentences = picks(tape);
     for site in buggify_listing(&outcome.checks).iter().filter(|site| site.fired > 0) {
         sentences.push(format!("buggify {} fires in {} of {} calls", site.site, site.fired, site.calls));
+    }
+    for freedom in Freedom::ALL {
+        if tape.keys().any(|key| key.family == ChoiceFamily::Setup && key.place == freedom.site()) {
+            sentences.push(freedom.text().to_owned());
+        }
     }
     let mut schedules = BTreeMap::<Option<NodeId>, usize>::new();
     for key in tape.keys().filter(|key| key.family == ChoiceFamily::Schedule) {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use samestep_provider_traits::{JoinError, JoinHandle};
 
-use crate::disk::DiskImage;
+use crate::disk::{DiskImage, DiskModel};
 use crate::failure::Failure;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
@@ -64,6 +64,10 @@ pub(crate) struct RunReport {
     /// Number of calls that changed the disks of servers during the workload.
     pub(crate) disk_calls: u64,
     pub(crate) has_ext4: bool,
+    /// Whether a power cut has torn a page on ext4.
+    pub(crate) has_torn_page: bool,
+    /// Whether samestep-guest has run a program.
+    pub(crate) has_programs: bool,
     /// The files of each node at the end. Empty unless they were kept.
     pub(crate) disks: Vec<DiskImage>,
     /// `None` if the run ended before its faults were healed, or before its clients ended if it has no faults.
@@ -270,7 +274,9 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         code_sites: core.programs.sites.seen.clone(),
         decisions: core.kernel.choices.made(),
         disk_calls: core.kernel.triggers.crash_points.passed,
-        has_ext4: core.disks.are_ext4,
+        has_ext4: core.disks.model != DiskModel::Posix,
+        has_torn_page: core.disks.has_torn_page(),
+        has_programs: core.programs.has_hosts(),
         disks,
         work: core.kernel.progress.measured.clone(),
         has_first_start_crash: core.kernel.progress.has_first_start_crash,

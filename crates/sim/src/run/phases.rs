@@ -4,13 +4,13 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::panic::resume_unwind;
 use std::rc::Rc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use samestep_provider_traits::workload::{Role, Shutdown};
 use samestep_provider_traits::{JoinHandle, TimeProvider};
 
 use crate::assertions::{Checks, InvariantView, Invariants, Scope, disable_buggify, setup_complete};
-use crate::disk::{CrashConfiguration, DiskFaultRates, StorageConfiguration};
+use crate::disk::{CrashConfiguration, DiskFaultRates, DiskModel, StorageConfiguration};
 use crate::failure::Failure;
 use crate::failure::panic_hook::quiet;
 use crate::kernel::triggers::Rarities;
@@ -20,13 +20,14 @@ use crate::run::RunPlan;
 use crate::run::RunReport;
 use crate::run::contained;
 use crate::run::inspection::Inspection;
-use crate::run::request::{Outcome, Request};
+use crate::run::request::{OLDER_MODEL, Outcome, Request};
 use crate::run::run_one_then;
 use crate::scenario::Finishers;
 use crate::scenario::attrition::Limits;
 use crate::scenario::bursts::Bursts;
 use crate::scenario::cluster::{Cluster, Ending, FaultStop, with_causes};
 use crate::scenario::crash_point::{CrashPoint, RECOVERY_TIME};
+use crate::scenario::date::Date;
 use crate::scenario::event_faults::EventFaults;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::{Chaos, Faults, Parts};
@@ -66,8 +67,9 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
         test.injectors.clear();
     }
     let hash = xxhash_rust::xxh3::xxh3_64(test.description.as_bytes());
-    let version = request.config.and_then(|config| Version::of(config, hash)).unwrap_or(Version::CURRENT);
-    let config = version.config(hash);
+    let (version, date) = version_and_date(&test, request, hash);
+    let config = version.config(hash, date);
+    let other_date = test.date.filter(|fixed| *fixed != date);
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let parts = Parts {
@@ -103,7 +105,7 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
             // The message names the line in the test. A new panic would add this line.
             resume_unwind(Box::new(format!("the test's definition panicked: {message}")));
         }
-        configure_core(world, &test, chaos.as_ref(), request, version);
+        configure_core(world, &test, chaos.as_ref(), request, (version, date));
         let ready = prepare_members(world, &mut test);
         let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
@@ -148,20 +150,45 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
     report.has_first_start_crash &=
         crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
-    Outcome { chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
+    let caveat = if version < Version::V4 && (report.has_ext4 || report.has_programs) {
+        Some(OLDER_MODEL.to_owned())
+    } else {
+        other_date
+            .map(|fixed| format!("this line keeps its date, {date}, although the test now begins on {fixed}"))
+    };
+    Outcome { caveat, chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
+}
+
+/// Those of the replay line, if the request has one.
+fn version_and_date(test: &Test, request: &Request, hash: u64) -> (Version, Date) {
+    let of_line = request.config.map(|config| Version::of(config, hash));
+    let (version, date) =
+        of_line.map_or((Version::CURRENT, test.date), |(version, date)| (version, Some(date)));
+    (version, if test.has_containers { date.unwrap_or_else(Date::tomorrow) } else { Date::FIXED })
 }
 
 /// `chaos` is that of this run, which can differ from the test's.
-fn configure_core(world: &SimWorld, test: &Test, chaos: Option<&Chaos>, request: &Request, version: Version) {
+fn configure_core(
+    world: &SimWorld,
+    test: &Test,
+    chaos: Option<&Chaos>,
+    request: &Request,
+    (version, date): (Version, Date),
+) {
     let site_faults = chaos.map(Chaos::site_faults).unwrap_or_default();
     enter(world.shared.id, |core| {
         core.has_chaos = test.chaos.is_some();
         core.chaos_time = chaos.map(Chaos::duration);
         core.programs.is_legacy = version < Version::V3;
         core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
-        core.disks.are_ext4 = test.has_ext4 || request.ext4_variant.is_some();
-        if let Some(salt @ 1..) = request.ext4_variant {
-            core.kernel.choices.redraw(ChoiceFamily::Disk, salt);
+        core.kernel.epoch = SystemTime::UNIX_EPOCH + date.since_1970();
+        if test.has_containers && version >= Version::V4 {
+            core.use_containers();
+        }
+        core.disks.model =
+            request.disk_model.unwrap_or(if test.has_ext4 { DiskModel::Ext4 } else { DiskModel::Posix });
+        if request.disk_salt != 0 {
+            core.kernel.choices.redraw(ChoiceFamily::Disk, request.disk_salt);
         }
     });
 }
@@ -219,6 +246,7 @@ pub(crate) fn finish(
         families_on,
         chaos: None,
         has_plans: false,
+        caveat: None,
         nodes,
         dump,
         states,

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use crate::assertions::Checks;
+use crate::disk::DiskModel;
 use crate::failure::Failure;
 use crate::failure::cause::cause_of;
 use crate::kernel::fault_log::FaultFamily;
@@ -39,9 +40,10 @@ pub(crate) struct Request {
     pub(crate) setup: Option<Tape>,
     /// Families whose decisions all have their default outcome.
     pub(crate) defaulted: &'static [ChoiceFamily],
-    /// If set, the disks follow ext4 although the test does not ask for it. Unless the value is 0, their decisions are
-    /// drawn with it as the salt, and not taken from the tape.
-    pub(crate) ext4_variant: Option<u64>,
+    /// Replaces the disk model of the test.
+    pub(crate) disk_model: Option<DiskModel>,
+    /// Unless this is 0, the decisions of disks are drawn with it as the salt, and not taken from the tape.
+    pub(crate) disk_salt: u64,
     /// Whether the run only measures the work that is possible: it has no faults, and ends when they would be healed.
     pub(crate) is_baseline: bool,
     /// Whether the run learns which code sites touch shared data. That must change none of its events.
@@ -65,7 +67,8 @@ impl Request {
             tape: None,
             setup: None,
             defaulted: &[],
-            ext4_variant: None,
+            disk_model: None,
+            disk_salt: 0,
             is_baseline: false,
             is_survey: false,
             keeps_tape: false,
@@ -88,6 +91,8 @@ pub(crate) struct Outcome {
     pub(crate) checks: Checks,
     /// Hash of the test's configuration, and of the version of the search that made the run.
     pub(crate) config: u64,
+    /// A fact about the replay line that can make this run differ from the saved one, or from a new one.
+    pub(crate) caveat: Option<String>,
     /// Families of faults that were on.
     pub(crate) families_on: Vec<FaultFamily>,
     /// The kind of the chaos and its duration, if the test has faults.
@@ -115,6 +120,11 @@ impl Outcome {
         config.is_none_or(|config| config == self.config)
     }
 
+    /// Whether the replay line was saved with models that this release does not keep.
+    pub(crate) fn has_older_model(&self) -> bool {
+        self.caveat.as_deref() == Some(OLDER_MODEL)
+    }
+
     /// The cause of the first failure: see [`cause_of`].
     pub(crate) fn cause(&self) -> Option<String> {
         match (self.failure()?, &self.report.diagnostics.cause) {
@@ -128,3 +138,6 @@ impl Outcome {
         self.report.ended_at.since_start()
     }
 }
+
+pub(super) const OLDER_MODEL: &str =
+    "this line was saved before a correction of the simulated Linux and ext4, so the run may differ";

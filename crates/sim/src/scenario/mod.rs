@@ -5,6 +5,7 @@ pub(crate) mod bursts;
 pub(crate) mod cluster;
 pub(crate) mod context;
 pub(crate) mod crash_point;
+pub(crate) mod date;
 mod decider;
 pub(crate) mod event_faults;
 pub(crate) mod fault_injector;
@@ -34,6 +35,7 @@ use crate::disk::DiskImage;
 use crate::random::choice::{Chance, ChoiceFamily, Choices};
 use crate::scenario::cluster::{MemberPlan, OnError, ProcessFuture};
 use crate::scenario::context::{Peer, SimContext};
+use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::Chaos;
 use samestep_oracle::{History, KvHistory, Specification};
@@ -75,6 +77,9 @@ pub struct Test {
     pub(crate) state: StateRegistry,
     pub(crate) liveness_limit: Duration,
     pub(crate) has_ext4: bool,
+    pub(crate) has_containers: bool,
+    /// The date of containers, if the test fixes it.
+    pub(crate) date: Option<Date>,
     pub(crate) end_rule: EndRule,
     /// Whether the run gives verdicts on servers, such as on their shutdown.
     pub(crate) judges_servers: bool,
@@ -154,6 +159,8 @@ impl Test {
             state: StateRegistry::new(),
             liveness_limit: Duration::from_secs(120),
             has_ext4: false,
+            has_containers: false,
+            date: None,
             end_rule: EndRule::AllClients,
             judges_servers: true,
             finishers: Finishers::default(),
@@ -251,19 +258,38 @@ impl Test {
         self.chaos = Some(chaos);
     }
 
-    /// Makes all disks keep metadata as ext4 does with its default options. By default, a crash can lose each change
-    /// that POSIX allows it to lose.
+    /// Makes all disks behave as ext4 does with its default options. By default, a crash can lose each change that POSIX
+    /// allows it to lose.
     ///
     /// - Changes of directory entries, modes and lengths become durable in order, and at the latest after 5 s.
-    /// - An append survives only with all earlier metadata. Later metadata can survive without it.
-    /// - The sync of any directory makes all earlier metadata durable. So does `sync_all` of a file that has changed,
-    ///   and `sync_data` of a file that is new, has a new length, or has new blocks.
-    /// - A file that replaces another one by a rename has its data. A file that is truncated to zero, written and
-    ///   closed has its data as soon as later metadata is durable.
-    /// - Other unsynced data is lost or torn as by default.
+    /// - Unsynced data becomes durable by pages of 4 KiB, and at the latest after 40 s.
+    /// - An append survives only with all earlier metadata. Later metadata can survive without it, and its length
+    ///   without its bytes. They then read as zeros, also in a file that has replaced another one by a rename.
+    /// - The sync of any directory makes all earlier metadata durable. `sync_all` of a file does that up to the file's
+    ///   last change, and so does `sync_data` if the file is new, has a new length, or has new pages.
+    /// - Overwritten pages survive in any order, and can be torn between sectors. The report says if a failure needs
+    ///   that.
     pub fn ext4_disks(&mut self) {
         self.describe("ext4");
         self.has_ext4 = true;
+    }
+
+    /// Makes each node behave as a container on Linux does, like the services of `samestep test`.
+    ///
+    /// - Wall clocks begin at the next midnight of UTC, and not on 1 January 2025. A replay line keeps its date.
+    /// - The name of a node that is down, or whose programs have ended, does not resolve. The addresses of a name are
+    ///   shuffled at each lookup.
+    /// - The seed decides whether new files reuse the inode numbers of removed ones.
+    ///
+    /// The programs of samestep-guest also get these:
+    /// - TCP has the timers of Linux instead of those of [`NetworkLimits`](crate::NetworkLimits). It retransmits with
+    ///   exponential backoff, gives up on data after 933 s and on a connect after 127 s, and never on an idle
+    ///   connection.
+    /// - The first process has the id 1. It adopts orphans, and ignores signals for which it has no handler.
+    /// - The seed decides the order in which directories are listed.
+    pub fn container_nodes(&mut self) {
+        self.describe("containers");
+        self.has_containers = true;
     }
 
     /// Adds a plan of faults, which runs until the test heals all faults. This happens after the time that

@@ -7,6 +7,7 @@ use samestep_provider_traits::workload::Role;
 
 use crate::scenario::cluster::ProcessFuture;
 use crate::scenario::context::SimContext;
+use crate::scenario::date::Date;
 use crate::scenario::{Node, Test};
 use crate::world::enter;
 
@@ -15,7 +16,8 @@ use crate::world::enter;
 pub struct Service {
     /// Its name in reports and lookups.
     pub name: String,
-    /// Further names. A lookup ignores their case, and returns all members with the name.
+    /// Further names. A lookup ignores their case, and returns all members with the name. A reverse lookup returns the
+    /// first.
     pub aliases: Vec<String>,
     /// Its address, which no other member may have.
     pub address: IpAddr,
@@ -30,6 +32,12 @@ impl Test {
     /// Whether this run only measures the work without faults. It ends when the faults would end.
     pub const fn is_baseline(&self) -> bool {
         self.is_baseline
+    }
+
+    /// As [`Self::container_nodes`], but the hash in replay lines stays the same. So older lines still fit.
+    pub const fn container_services(&mut self, date: Option<Date>) {
+        self.has_containers = true;
+        self.date = date;
     }
 
     /// Adds one member. `configuration` is part of the hash in replay lines.

@@ -1,5 +1,7 @@
 //! The versions of the search. A saved replay line must reproduce its run, so it selects the version that wrote it.
 
+use super::date::Date;
+
 /// The rules by which a seed and a tape become a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Version {
@@ -9,24 +11,32 @@ pub(crate) enum Version {
     V2,
     /// Faults come in bursts, a restart keeps the page cache, and a run waits for the shutdown of its servers.
     V3,
+    /// Nodes can be containers, and a line has its date. Earlier lines had other models of ext4 and of guest's Linux,
+    /// which are not kept.
+    V4,
 }
 
 impl Version {
-    const ALL: [Self; 3] = [Self::V1, Self::V2, Self::V3];
-    pub(crate) const CURRENT: Self = Self::V3;
+    pub(crate) const CURRENT: Self = Self::V4;
 
-    /// The version that wrote a replay line with `config` for the test whose description has this `hash`. Returns
-    /// `None` if the line belongs to another test.
-    pub(crate) fn of(config: u64, hash: u64) -> Option<Self> {
-        Self::ALL.into_iter().find(|version| version.config(hash) == config)
+    /// The version that wrote a replay line with `config`, for the test whose description has this `hash`, and the date
+    /// of its run. A line of another test counts as the last version with a date, or the last one without.
+    pub(crate) fn of(config: u64, hash: u64) -> (Self, Date) {
+        let undated =
+            [Self::V1, Self::V2, Self::V3].into_iter().find(|it| it.config(hash, Date::FIXED) == config);
+        match (undated, Date::from_digits((config >> 32) as u32)) {
+            (None, Some(date)) => (Self::V4, date),
+            _ => (undated.unwrap_or(Self::V3), Date::FIXED),
+        }
     }
 
     /// The configuration in a replay line of this version, for the test whose description has this `hash`.
-    pub(crate) const fn config(self, hash: u64) -> u64 {
-        hash ^ match self {
-            Self::V1 => 0,
-            Self::V2 => 0x0200_0000_0000_0002,
-            Self::V3 => 0x0300_0000_0000_0003,
+    pub(crate) fn config(self, hash: u64, date: Date) -> u64 {
+        match self {
+            Self::V1 => hash,
+            Self::V2 => hash ^ 0x0200_0000_0000_0002,
+            Self::V3 => hash ^ 0x0300_0000_0000_0003,
+            Self::V4 => u64::from(date.to_digits()) << 32 | hash & 0xffff_ffff,
         }
     }
 }

@@ -1,11 +1,11 @@
 //! Test controls for nodes: kill, boot, pause, slow down, and change clocks.
 
 use crate::net::MessageAction;
-use crate::wall_clock::WORLD_BEGAN;
+use crate::random::freedom::Freedom;
 use crate::world::{Shared, WorldState};
 use std::mem;
 use std::net::IpAddr;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use crate::kernel::Down;
 use crate::kernel::NodeId;
@@ -216,11 +216,20 @@ impl SimWorld {
 }
 
 impl WorldState {
+    /// Makes the nodes that are added from now on containers.
+    pub(crate) fn use_containers(&mut self) {
+        let choices = &mut self.kernel.choices;
+        self.programs.directory_seed = Freedom::DirectoryOrder.pick(choices, 1 << 10);
+        self.disks.reuses_inodes = Freedom::InodeReuse.pick(choices, 2) == 1;
+        self.network.has_containers = true;
+    }
+
     /// The time on the wall clock of `node`, or of the test itself, in nanoseconds since 1970.
     pub(crate) fn wall_clock_nanos(&mut self, node: Option<NodeId>) -> i128 {
         let drift = self.time_chaos.drift_nanos_max;
         let since_start = self.clocks.wall_clock(&mut self.kernel, node, drift);
-        since_start + i128::try_from(WORLD_BEGAN.as_nanos()).unwrap_or(i128::MAX)
+        let epoch = self.kernel.epoch.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
+        since_start + epoch.as_nanos().cast_signed()
     }
 }
 

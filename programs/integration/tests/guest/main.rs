@@ -3,6 +3,7 @@
 #![cfg(all(target_os = "linux", target_arch = "x86_64", target_env = "gnu"))]
 
 mod container;
+mod container_nodes;
 mod executables;
 mod mappings;
 mod roots;

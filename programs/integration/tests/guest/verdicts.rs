@@ -34,8 +34,8 @@ fn restarted(program: fn() -> Program) -> CheckReport {
 #[test]
 fn a_restart_does_not_hide_a_refused_call() {
     require!(support());
-    let report = restarted(|| Program::new(|| rustix::process::chroot("/")));
-    assert_report(&report, false, &["chroot", "verdicts.rs:"]);
+    let report = restarted(|| Program::new(|| rustix::process::pivot_root("/", "/")));
+    assert_report(&report, false, &["pivot_root", "verdicts.rs:"]);
 }
 
 #[test]

@@ -1,13 +1,16 @@
-//! The disk model of ext4, beside the default one.
+//! The disk model of ext4, beside the default one. `programs/ext4` compares it with real power cuts.
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::future::poll_fn;
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
+use std::task::Poll;
 use std::time::Duration;
 
 use samestep_provider_traits::{Attributes, File, NewEntry, OpenOptions, StorageProvider};
-use samestep_sim::{Down, SimContext, Test};
+use samestep_sim::{Chaos, Down, SimContext, StorageConfiguration, Test};
 use samestep_test_support::size;
 
 use super::{Outcome, create, read, search, store, sync_root};
@@ -110,7 +113,7 @@ fn ext4_leaves_fewer_states_than_posix_allows() {
         ("store a x", &["a=x"], &[""]),
         ("create a, mkdir d, sync d", &["a="], &[""]),
         ("create a, wait", &["a="], &[""]),
-        ("store a x, sync, write c y, rename c a", &["a=x", "a=y"], &["a=", "a=\0"]),
+        ("store a x, sync, write c y, rename c a", &["a=\0", "a=x", "a=y"], &["a="]),
         // The sync of an overwrite needs no commit.
         ("store a x, sync, create b, store a y", &["a=y", "a=y b="], &[]),
     ];
@@ -125,10 +128,7 @@ fn ext4_leaves_fewer_states_than_posix_allows() {
 
 #[test]
 fn ext4_orders_lengths_and_data_with_directory_entries() {
-    let cases: [(&str, &[&str]); 17] = [
-        ("store a xy, sync, rename a b, resize b 1", &["a=xy", "b=x", "b=xy"]),
-        ("store a xy, sync, resize a 1, rename a b", &["a=x", "a=xy", "b=x"]),
-        ("store a xy, sync, resize a 1, resize a 3", &["a=x", "a=x\0\0", "a=xy"]),
+    let cases: [(&str, &[&str]); 14] = [
         ("store a xy, sync, resize a 1, sync", &["a=x"]),
         ("store a xy, sync, resize a 1, wait", &["a=x"]),
         ("store a x, sync, create b, chmod a", &["a=x", "a=x b=", "a=x* b="]),
@@ -144,7 +144,7 @@ fn ext4_orders_lengths_and_data_with_directory_entries() {
         ("store a x, sync, rename a b, fsync b", &["b=x"]),
         ("store a x, sync, rename a b, fdatasync b", &["a=x", "b=x"]),
         // `auto_da_alloc`.
-        ("store a x, sync, rewrite a y, create b", &["a=", "a=x", "a=y", "a=y b="]),
+        ("store a x, sync, rewrite a y, create b", &["a=", "a=\0", "a=\0 b=", "a=x", "a=y", "a=y b="]),
         ("store a x, sync, create c, allocate c 1, write c y, rename c a", &["a=\0", "a=x", "a=y"]),
     ];
     for (steps, expected) in cases {
@@ -181,7 +181,15 @@ fn a_crash_leaves_the_state_after_one_of_the_steps_since_the_last_commit() {
             async move {
                 if node.boot() > 0 {
                     let found = state(&node, &NAMES).await?;
-                    assert!(allowed.borrow().contains(&found), "{found:?} after {steps:?}");
+                    // A truncation fills the rest of its page with zeros, which can outlast it.
+                    let matches = |state: &String| {
+                        state.len() == found.len()
+                            && state
+                                .bytes()
+                                .zip(found.bytes())
+                                .all(|(was, is)| was == is || is == 0 && was.is_ascii_digit())
+                    };
+                    assert!(allowed.borrow().iter().any(matches), "{found:?} after {steps:?}");
                     return Ok(());
                 }
                 for step in
@@ -212,4 +220,146 @@ fn the_report_shows_whether_a_failure_reproduces_on_ext4() {
     let unsynced_data = text("write a x, sync", |state| state != "a=x");
     assert!(unsynced_data.contains("on ext4:        it fails too"), "{unsynced_data}");
     assert!(!text("store a x, sync", |_| true).contains("on ext4"));
+}
+
+#[test]
+fn the_report_says_whether_a_failure_needs_a_torn_page() {
+    let text = |is_bad: fn(&[u8]) -> bool| {
+        let report = search(256).stop_at_first_failure().report(|test| {
+            let _server = test.node("server", 1, move |node| async move {
+                if let Some(page) = read(&node, "a").await? {
+                    return if is_bad(&page) { Err("the page is bad".into()) } else { Ok(()) };
+                }
+                store(&node, "a", &[1; 4096]).await?;
+                let file = node.storage().open("a".as_ref(), OpenOptions::read_write()).await?;
+                Ok(file.write_all_at(vec![2; 4096], 0).await.0?)
+            });
+            crash_at(test, 1);
+            test.ext4_disks();
+        });
+        assert!(!report.is_ok());
+        report.text().to_owned()
+    };
+    let torn = text(|page| page.contains(&1) && page.contains(&2));
+    for part in [
+        "the crash tears 1 page of a",
+        "whole pages:    not found in 48 similar runs. This run needs a torn page",
+    ] {
+        assert!(torn.contains(part), "{torn}");
+    }
+    assert!(!text(|page| page.contains(&1)).contains("needs a torn page"));
+}
+
+#[test]
+fn a_short_write_ends_with_a_page() {
+    search(1).run(|test| {
+        test.client("writer", |node| async move {
+            let (file, mut ends) = (create(&node, "log").await?, BTreeSet::new());
+            for _ in 0..100 {
+                ends.insert(100 + file.write_at(vec![1; 9000], 100).await.0?);
+            }
+            assert_eq!(Vec::from_iter(ends), [4096, 8192, 9100]);
+            Ok(())
+        });
+        let mut storage = StorageConfiguration::default();
+        storage.rates.short_writes_per_second = 1e6;
+        test.chaos(Chaos::none().storage(storage));
+        test.ext4_disks();
+    });
+}
+
+/// A log that confirms such a write loses it, although both records are in one page.
+#[test]
+fn a_sync_does_not_cover_a_write_that_began_after_it() {
+    let states = Arc::new(Mutex::new(BTreeSet::new()));
+    search(64).check_every(0).run(|test| {
+        let states = Arc::clone(&states);
+        let _server = test.node("server", 1, move |node| {
+            let states = Arc::clone(&states);
+            async move {
+                if node.boot() > 0 {
+                    return Ok(state(&node, &["a"])
+                        .await
+                        .map(|state| _ = states.lock().unwrap().insert(state))?);
+                }
+                let file = create(&node, "a").await?;
+                file.write_all_at(b"x".to_vec(), 0).await.0?;
+                let mut sync = pin!(file.sync_data());
+                assert!(poll_fn(|cx| Poll::Ready(sync.as_mut().poll(cx).is_pending())).await);
+                file.write_all_at(b"y".to_vec(), 1).await.0?;
+                Ok(sync.await?)
+            }
+        });
+        crash_at(test, 1);
+        test.ext4_disks();
+    });
+    assert_eq!(Vec::from_iter(states.lock().unwrap().clone()), ["a=x", "a=x\0", "a=xy"]);
+}
+
+#[test]
+fn each_byte_after_a_crash_is_one_that_the_file_had_since_its_last_sync() {
+    const NAMES: [&str; 2] = ["a", "b"];
+    search(size(300, 20_000)).check_every(0).run(|test| {
+        let steps: Rc<[[u64; 4]]> =
+            (0..16).map(|_| [2, 8, 14_000, 6000].map(|bound| test.pick(bound))).collect();
+        let versions = Rc::new(RefCell::new([vec![Vec::new()], vec![Vec::new()]]));
+        let _server = test.node("server", 1, move |node| {
+            let (steps, versions) = (Rc::clone(&steps), Rc::clone(&versions));
+            async move {
+                for (index, name) in NAMES.iter().enumerate().filter(|_| node.boot() > 0) {
+                    let found = read(&node, name).await?.unwrap_or_default();
+                    assert_made_of(&found, &versions.borrow()[index]);
+                }
+                for (letter, &[index, kind, offset, length]) in
+                    (1..).zip(steps.iter()).filter(|_| node.boot() == 0)
+                {
+                    let index = usize::try_from(index)?;
+                    let file = node
+                        .storage()
+                        .open(NAMES[index].as_ref(), OpenOptions::read_write().create())
+                        .await?;
+                    let bytes = vec![letter; usize::try_from(length)?];
+                    match kind {
+                        0 | 1 => file.write_all_at(bytes, offset).await.0?,
+                        2 | 3 => file.write_all_at(bytes, file.metadata().await?.len).await.0?,
+                        4 => file.set_len(offset).await?,
+                        5 => node.sleep(Duration::from_millis(length * 7)).await,
+                        6 => file.sync_data().await?,
+                        _ => file.sync_all().await?,
+                    }
+                    let now = read(&node, NAMES[index]).await?.unwrap();
+                    let versions = &mut versions.borrow_mut()[index];
+                    versions.retain(|_| kind < 6);
+                    versions.push(now);
+                }
+                node.state().publish("is done", true);
+                Ok(())
+            }
+        });
+        let state = test.state();
+        test.inject("crash", |faults| async move {
+            while state.get::<bool>("is done").is_none() {
+                faults.sleep(Duration::from_secs(1)).await;
+            }
+            faults.reboot("server", Down::Crash, Duration::ZERO).await;
+            Ok(())
+        });
+        test.client("user", |node| async move {
+            node.sleep(Duration::from_secs(700)).await;
+            Ok(())
+        });
+        test.chaos(Chaos::none().for_secs(700));
+        test.ext4_disks();
+    });
+}
+
+fn assert_made_of(found: &[u8], versions: &[Vec<u8>]) {
+    let lengths = || versions.iter().map(Vec::len);
+    assert!((lengths().min()..=lengths().max()).contains(&Some(found.len())), "{} bytes", found.len());
+    for (offset, byte) in found.iter().enumerate() {
+        assert!(
+            versions.iter().any(|bytes| bytes.get(offset).unwrap_or(&0) == byte),
+            "byte {offset} is {byte}"
+        );
+    }
 }

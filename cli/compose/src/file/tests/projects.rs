@@ -108,6 +108,7 @@ fn all_settings_are_read() {
   clients: [b, a, b]
   faults: none
   duration: 1h
+  date: 2031-07-24
   disk: posix
   ready: setup_complete
   timeout: 1s
@@ -120,6 +121,7 @@ fn all_settings_are_read() {
         clients: Some(vec!["b".into(), "a".into()]),
         faults: Faults::None,
         duration: Some(Duration::from_secs(3600)),
+        date: samestep_sim::command::Date::parse("2031-07-24"),
         disk: Disk::Posix,
         ready: Some(Ready::SetupComplete),
         timeout: Some(Duration::from_secs(1)),

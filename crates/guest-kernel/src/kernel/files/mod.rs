@@ -165,12 +165,23 @@ impl Files {
                 }
                 Ok(count)
             }
-            Kind::Pipe(_) => self.read_pipe(id, buffer),
+            Kind::Pipe(_) => self.read_pipe(id, buffer, false),
             Kind::Event(counter) => counter.read(buffer).inspect(|_| self.touch(id)),
             Kind::Timer(timer) => timer.read(buffer),
             Kind::Inotify(inotify) => inotify.read(buffer),
             _ => Err(libc::EINVAL),
         }
+    }
+
+    /// Up to `length` of the next bytes of a pipe or a socket. They stay.
+    pub fn peek(&mut self, id: FileId, length: usize) -> Result<Vec<u8>, Errno> {
+        let mut bytes = vec![0; length.min(self.available(id)?.max(1))];
+        let count = match self.file(id).kind {
+            Kind::Pipe(_) => self.read_pipe(id, &mut bytes, true)?,
+            _ => self.receive(id, &mut bytes, true)?.count,
+        };
+        bytes.truncate(count);
+        Ok(bytes)
     }
 
     /// Writes from the front of `bytes` to a file that is neither a device nor [named](Self::named).
@@ -299,11 +310,7 @@ impl Files {
                 self.touch(id);
             }
             Some(Owner::Port(port)) => self.handle_port_outcome(port, handle, outcome),
-            Some(Owner::NameServer) => {
-                if let Outcome::Addresses(addresses) = outcome {
-                    self.answer_query(handle, addresses);
-                }
-            }
+            Some(Owner::NameServer) => self.answer_query(handle, &outcome),
             // A connection whose socket was closed in the meantime.
             None if matches!(outcome, Outcome::Connected(Ok(_))) => self.requests.close(handle),
             None => {}

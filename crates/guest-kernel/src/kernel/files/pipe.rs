@@ -82,7 +82,7 @@ impl Files {
         Ok(capacity)
     }
 
-    pub(super) fn read_pipe(&mut self, id: FileId, buffer: &mut [u8]) -> Result<usize, Errno> {
+    pub(super) fn read_pipe(&mut self, id: FileId, buffer: &mut [u8], is_peek: bool) -> Result<usize, Errno> {
         let pipe = self.pipe_of(id);
         if !pipe.readers.contains(&id) {
             return Err(libc::EBADF);
@@ -90,7 +90,7 @@ impl Files {
         if pipe.bytes.is_empty() && !pipe.writers.is_empty() && !buffer.is_empty() {
             return Err(libc::EAGAIN);
         }
-        let count = take_bytes(&mut pipe.bytes, buffer, false);
+        let count = take_bytes(&mut pipe.bytes, buffer, is_peek);
         pipe.writers.clone().into_iter().for_each(|writer| self.touch(writer));
         Ok(count)
     }

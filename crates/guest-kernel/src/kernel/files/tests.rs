@@ -37,7 +37,7 @@ fn connection(files: &mut Files) -> (FileId, Handle) {
     files.connect(socket, &Target::Internet(address("10.0.0.1:80"))).unwrap();
     assert_eq!(files.finish(socket), Err(libc::EAGAIN));
     let (handle, operation) = files.take_operations().pop().unwrap();
-    assert_eq!(operation, Operation::Connect { address: address("10.0.0.1:80") });
+    assert_eq!(operation, Operation::Connect { address: address("10.0.0.1:80"), timeout: None });
     let ends = Ends { local: address("10.0.0.2:5000"), peer: address("10.0.0.1:80") };
     answer(files, handle, Outcome::Connected(Ok(ends)));
     assert_eq!(files.finish(socket), Ok(()));

@@ -47,6 +47,7 @@ pub enum Capability {
     SetGid = 6,
     SetUid = 7,
     SetPcap = 8,
+    SysChroot = 18,
 }
 
 impl Ids {
@@ -195,7 +196,7 @@ impl Kernel {
     }
 }
 
-/// Docker's default set, without `CAP_NET_RAW`, `CAP_SYS_CHROOT` and `CAP_MKNOD`.
-const ROOT_CAPABILITIES: u64 = 0xA000_05FB;
+/// Docker's default set, without `CAP_NET_RAW` and `CAP_MKNOD`.
+const ROOT_CAPABILITIES: u64 = 0xA004_05FB;
 /// Those that follow the user id of the file system.
 const FILE_CAPABILITIES: u64 = 0x1F;

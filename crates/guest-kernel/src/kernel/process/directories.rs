@@ -44,8 +44,10 @@ impl Kernel {
                 *path = new;
             }
         };
-        update(&mut self.process.directory);
-        self.others.values_mut().for_each(|process| update(&mut process.directory));
+        for process in [&mut self.process].into_iter().chain(self.others.values_mut()) {
+            update(&mut process.directory);
+            update(&mut process.root);
+        }
         self.running_files_mut().filter(|file| !file.is_removed).for_each(|file| update(&mut file.path));
         self.node.files.change_paths(update);
     }

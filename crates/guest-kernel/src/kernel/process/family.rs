@@ -4,8 +4,9 @@ use std::mem::{replace, take};
 
 use super::signals::{Origin, SIGCHLD, SIGCONT};
 use super::{Mapping, Memory, Process, SignalAction};
+use crate::kernel::ids::INIT;
 use crate::kernel::{FileId, Kernel, ThreadId};
-use crate::wire::{Errno, ExitReason};
+use crate::wire::{Errno, ExitReason, Identity};
 
 /// The way in which a process ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -110,7 +111,7 @@ impl Kernel {
         let id = self.thread(thread).process;
         if let Some(next) = self.others.remove(&id) {
             let last = replace(&mut self.process, next);
-            if !(last.is_zombie && last.parent == OUTSIDE) {
+            if !(last.is_zombie && last.parent == self.outside()) {
                 self.others.insert(last.id, last);
             }
         }
@@ -136,9 +137,11 @@ impl Kernel {
             arguments: parent.arguments.clone(),
             environment: parent.environment.clone(),
             directory: parent.directory.clone(),
+            root: parent.root.clone(),
             descriptors: parent.descriptors.clone(),
             limits: parent.limits.clone(),
             death_signal: 0,
+            is_subreaper: false,
             exit: None,
             change: None,
             ..*parent
@@ -214,17 +217,10 @@ impl Kernel {
         process.running = None;
         process.change = Some(Change::Ended(exit));
         let (id, parent) = (process.id, process.parent);
-        self.others.retain(|_, child| child.parent != id || !child.is_zombie);
-        for child in self.others.values().filter(|it| it.parent == id).map(|it| it.id).collect::<Vec<_>>() {
-            let orphan = self.existing_process(child);
-            orphan.parent = OUTSIDE;
-            if let signal @ 1.. = take(&mut orphan.death_signal) {
-                self.signal_process(child, signal, None, Some(Origin { sender: id, ..Origin::default() }));
-            }
-        }
-        if let Some(action) = self.find_process(parent).map(|parent| parent.signals.action(SIGCHLD)) {
-            if action.handler == SignalAction::IGNORE || action.has(libc::SA_NOCLDWAIT) {
-                self.process.parent = OUTSIDE;
+        self.orphan_children_of(id);
+        if self.find_process(parent).is_some() {
+            if self.ignores_children(parent) {
+                self.process.parent = self.outside();
             }
             // A wait for this child returns its status, and is not interrupted by the signal.
             self.wake_family_waiters();
@@ -248,11 +244,56 @@ impl Kernel {
         Ok(found)
     }
 
+    /// The parent of leaders, which is no process of the node. It waits for its children at once.
+    pub fn outside(&self) -> u32 {
+        outside(&self.node.identity)
+    }
+
+    fn orphan_children_of(&mut self, id: u32) {
+        let children: Vec<u32> = self.others.values().filter(|it| it.parent == id).map(|it| it.id).collect();
+        let ancestors =
+            std::iter::successors(self.others.get(&self.process.parent), |it| self.others.get(&it.parent));
+        let mut reapers = ancestors.filter(|it| it.is_subreaper).chain(self.others.get(&INIT));
+        let reaper = reapers.find(|it| it.exit.is_none()).map(|it| it.id);
+        for child in children {
+            let (outside, program) = (self.outside(), self.existing_process(child).program);
+            // Docker would not have killed the descendants of a command, so their end must not alarm process 1.
+            let adopter = reaper.filter(|_| !self.was_killed(program)).unwrap_or(outside);
+            let orphan = self.existing_process(child);
+            orphan.parent = adopter;
+            match (orphan.change.filter(|_| orphan.is_zombie), take(&mut orphan.death_signal)) {
+                (Some(_), _) if adopter == outside || self.ignores_children(adopter) => {
+                    self.others.remove(&child);
+                }
+                (Some(change), _) => {
+                    self.signal_process(adopter, SIGCHLD, None, Some(change.origin(child)));
+                }
+                (None, 0) => {}
+                (None, signal) => {
+                    self.signal_process(
+                        child,
+                        signal,
+                        None,
+                        Some(Origin { sender: id, ..Origin::default() }),
+                    );
+                }
+            }
+        }
+    }
+
+    /// Whether the children of a process leave no zombies.
+    fn ignores_children(&mut self, id: u32) -> bool {
+        let action = self.existing_process(id).signals.action(SIGCHLD);
+        action.handler == SignalAction::IGNORE || action.has(libc::SA_NOCLDWAIT)
+    }
+
     fn kill_thread(&mut self, thread: ThreadId) {
         self.thread(thread).signals.is_killed = true;
         self.threads.interrupt(thread);
     }
 }
 
-/// The parent of leaders and of orphans. Like the init process of a container, it waits for them at once.
-pub const OUTSIDE: u32 = 1;
+/// The parent of the first process: none if that is process 1, and otherwise the init process of its container.
+pub(super) fn outside(identity: &Identity) -> u32 {
+    if identity.first_process == INIT { 0 } else { INIT }
+}

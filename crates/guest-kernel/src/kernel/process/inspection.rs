@@ -27,11 +27,17 @@ impl Kernel {
 
     /// `EACCES` if only a debugger may open or follow the entry at `path`, and the running process may not be one.
     pub fn check_inspection(&self, path: &[u8]) -> Result<(), Errno> {
-        let Some((process, "auxv" | "cwd" | "environ" | "exe" | "maps" | "root" | RunningFile::REMOVED)) =
-            self.inspected(path)
+        let Some((
+            process,
+            "auxv" | "cwd" | "environ" | "exe" | "fd" | "maps" | "root" | RunningFile::REMOVED,
+        )) = self.inspected(path)
         else {
             return Ok(());
         };
+        // The mode of that directory protects its list.
+        if path.ends_with(b"/fd") {
+            return Ok(());
+        }
         let own = &self.process.credentials;
         let other = &process.credentials;
         let agree = |own: Ids, other: Ids| [other.real, other.effective, other.saved] == [own.file_system; 3];

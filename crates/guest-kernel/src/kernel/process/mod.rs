@@ -18,14 +18,14 @@ mod stops;
 
 use std::collections::BTreeMap;
 
-use super::{Device, FileId, Files, Kernel, PROCESS_ID, ThreadId};
-use crate::wire::{Errno, ProgramId, Start, Stream};
+use super::{Device, FileId, Files, Kernel, ThreadId};
+use crate::wire::{Errno, Identity, ProgramId, Start, Stream};
 pub use address_space::{AddressSpace, Memory, Reach, Region, Source};
 pub use breakpoints::Pace;
 pub use cpu_timers::CpuTimer;
 pub use credentials::{Capability, Credentials, Ids};
 use descriptors::{DESCRIPTORS_MAX, Descriptor, Descriptors};
-pub use family::{Change, Exit, OUTSIDE, Selector};
+pub use family::{Change, Exit, Selector};
 pub use mappings::Mapping;
 use mappings::Mappings;
 pub(super) use programs::Program;
@@ -34,7 +34,7 @@ pub use sharing::Touch;
 pub(super) use signals::SIGIO;
 use signals::Signals;
 pub(super) use signals::ThreadSignals;
-pub use signals::{Alarm, Effect, Origin, SIGPIPE, SignalAction, bit};
+pub use signals::{Alarm, Effect, Origin, SIGPIPE, SignalAction, bit, is_crash};
 
 #[derive(Debug, Default)]
 pub struct Process {
@@ -46,6 +46,8 @@ pub struct Process {
     pub session: u32,
     /// The signal for the end of the parent. 0 is none.
     pub death_signal: u8,
+    /// Whether it adopts the orphans among its descendants.
+    pub is_subreaper: bool,
     /// Set when the threads begin to end.
     pub exit: Option<Exit>,
     pub is_zombie: bool,
@@ -64,6 +66,8 @@ pub struct Process {
     /// The working directory.
     pub directory: Vec<u8>,
     pub is_directory_removed: bool,
+    /// The directory of chroot(2), in the form of the working directory.
+    pub root: Vec<u8>,
     pub umask: u32,
     pub descriptors: Descriptors,
     pub mappings: Mappings,
@@ -85,16 +89,17 @@ impl Process {
                 .map(|(name, value)| [&name[..], b"=", value].concat())
                 .collect(),
             directory: start.directory.clone(),
-            ..Self::first()
+            ..Self::first(&start.node.identity)
         }
     }
 
-    pub(super) fn first() -> Self {
+    pub(super) fn first(identity: &Identity) -> Self {
+        let id = identity.first_process;
         Self {
-            id: PROCESS_ID,
-            parent: OUTSIDE,
-            group: PROCESS_ID,
-            session: PROCESS_ID,
+            id,
+            parent: family::outside(identity),
+            group: id,
+            session: id,
             executable: BINARY.into(),
             umask: 0o022,
             ..Self::default()

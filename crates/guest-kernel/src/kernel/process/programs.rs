@@ -12,12 +12,14 @@ use crate::wire::{ExitReason, ProgramId, Start};
 pub(in crate::kernel) struct Program {
     leader: u32,
     is_command: bool,
+    /// Whether the kernel has killed the descendants of its leader.
+    is_killed: bool,
     end: Option<ExitReason>,
 }
 
 impl Program {
     pub(in crate::kernel) fn new(leader: u32, is_command: bool) -> Self {
-        Self { leader, is_command, end: None }
+        Self { leader, is_command, is_killed: false, end: None }
     }
 }
 
@@ -75,7 +77,12 @@ impl Kernel {
         }
     }
 
+    pub(super) fn was_killed(&self, program: ProgramId) -> bool {
+        self.programs.get(&program).is_some_and(|program| program.is_killed)
+    }
+
     fn kill_descendants(&mut self, program: ProgramId, leader: u32) {
+        self.programs.entry(program).and_modify(|program| program.is_killed = true);
         let others = self.processes().filter(|it| it.program == program && it.id != leader);
         for other in others.map(|it| it.id).collect::<Vec<_>>() {
             self.signal_process(other, SIGKILL, None, None);

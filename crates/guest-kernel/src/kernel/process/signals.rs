@@ -5,6 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::Exit;
+use crate::kernel::ids::INIT;
 use crate::kernel::{Kernel, ThreadId};
 use crate::wire::ProgramId;
 
@@ -54,6 +55,8 @@ pub struct Origin {
 pub enum Effect {
     /// No effect, or none yet because the signal is blocked.
     None,
+    /// Process 1 has no handler for the signal, which would end or stop another process.
+    Discarded,
     /// This thread handles the signal, or ends with its process.
     Handled(ThreadId),
     /// The signal ends the last leader, and with it the kernel.
@@ -218,9 +221,12 @@ impl Kernel {
         };
         let is_harmless =
             matches!(i32::from(signal), libc::SIGCHLD | libc::SIGURG | libc::SIGWINCH | libc::SIGCONT);
+        // Only a crash, and SIGKILL or SIGSTOP from outside of the container, get past the protection of process 1.
+        let is_forced = origin.map_or(is_fatal, |origin| origin.sender == id && is_crash(signal));
         match handler {
             SignalAction::IGNORE => return Effect::None,
             SignalAction::DEFAULT if is_harmless => return Effect::None,
+            SignalAction::DEFAULT if id == INIT && !is_forced => return Effect::Discarded,
             SignalAction::DEFAULT if is_stop(signal) && self.node.personality.has_processes => {
                 self.stop_process(id, signal);
                 return Effect::None;
@@ -307,6 +313,11 @@ impl Origin {
 
 pub fn bit(signal: u8) -> u64 {
     1 << (signal - 1)
+}
+
+/// Whether this is SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE or SIGSEGV.
+pub fn is_crash(signal: u8) -> bool {
+    bit(signal) & 0b100_1111_1000 != 0
 }
 
 fn is_stop(signal: u8) -> bool {

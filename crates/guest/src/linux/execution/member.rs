@@ -24,7 +24,7 @@ pub(super) struct Member {
     pub(super) inspected: Option<Arc<Inspected>>,
     /// Monotonic time at which the program is killed. Set when it was asked to stop.
     pub(super) kill_time: Option<Duration>,
-    pub(super) grace: Duration,
+    grace: Duration,
     stop: Option<Stop>,
     stop_signal: u8,
     slot: Rc<Slot>,
@@ -104,6 +104,17 @@ impl Member {
             drop(self);
             Err(error)
         }));
+    }
+
+    /// Ends the run of a program that was asked to stop, and has not. That is no error of a program that relies on the
+    /// default action of the signal, and only runs as process 1.
+    pub(super) fn end_after_grace(mut self) {
+        if self.reporter.discarded.contains(&self.stop_signal) {
+            let signal = self.stop_signal;
+            return self.end(ExitReason::Signal(signal));
+        }
+        let error = RunError::Killed { grace: self.grace, errors: self.reporter.errors() };
+        self.fail(error);
     }
 
     /// Ends the run of a program whose kernel has ended without a last turn.

@@ -51,7 +51,7 @@ struct NodeSettings {
     host_name: Option<String>,
     cpu_count: Option<u32>,
     kernel_release: Option<String>,
-    directory_order: u64,
+    directory_order: Option<u64>,
     address_layout: u64,
 }
 

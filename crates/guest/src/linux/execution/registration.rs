@@ -39,6 +39,8 @@ impl Registration {
         if let Some((simulator, _)) = &self.entry {
             let own = simulator.start_program();
             host.restarts |= own.restarts;
+            host.is_container = own.is_container;
+            host.directory_seed = own.directory_seed;
             host.forward_checks = host.forward_checks.or(own.forward_checks);
         }
         host

@@ -29,6 +29,8 @@ pub(super) struct Reporter {
     /// The last lines of an executable's standard output. Many servers write their log there.
     last_output: VecDeque<String>,
     failed_open: Option<FailedOpen>,
+    /// The signals of the test that had no effect, because the program is process 1.
+    pub(super) discarded: BTreeSet<u8>,
     /// The waits in the last description.
     waits: Vec<String>,
     /// Panics of `main` after which the program has waited. It may still end with them, as in `thread::scope`.
@@ -73,6 +75,7 @@ impl Reporter {
             simulator: simulator::current(),
             output,
             lines: Lines::default(),
+            discarded: BTreeSet::new(),
             errors: String::new(),
             last_output: VecDeque::new(),
             failed_open: None,
@@ -128,6 +131,7 @@ impl Reporter {
                         self.providers.warn(&text, &format!("{text}. The program went on"));
                     }
                 }
+                Report::Discarded(signal) => _ = self.discarded.insert(signal),
                 Report::File(path) => {
                     self.simulator.iter().for_each(|it| it.note_file(OsStr::from_bytes(&path).as_ref()));
                 }

@@ -191,11 +191,7 @@ impl Session {
                 Wakeup::Interruption(_, Interruption::Deadlock) => {
                     return Err(Some(ExitReason::Deadlock(describe(&mut self.process))));
                 }
-                Wakeup::Kill(id) => {
-                    let mut member = self.doom(id);
-                    let error = RunError::Killed { grace: member.grace, errors: member.reporter.errors() };
-                    member.fail(error);
-                }
+                Wakeup::Kill(id) => self.doom(id).end_after_grace(),
             }
         }
     }

@@ -81,7 +81,7 @@ impl Setup {
         let account = Account::new(settings.user.as_ref(), settings.service.group, layer.as_deref())
             .map_err(|it| refused(settings, it))?;
         let identity =
-            Identity { has_users, ..identity(settings, account).map_err(|it| refused(settings, it))? };
+            Identity { has_users, ..identity(settings, &host, account).map_err(|it| refused(settings, it))? };
         host.name = settings.host_name.clone().unwrap_or(host.name);
         let mounts = Mounts::new(&settings.service, providers.storage(), layer.as_deref(), identity.owner)?;
         let node = Node::new(
@@ -207,7 +207,7 @@ impl Setup {
             has_sdk: self.personality.is_installed && simulator::current().is_some(),
             work_unit: if host.has_chaos && is_first { Decision::work_unit(decide) } else { Duration::ZERO },
             published: settings.published.clone(),
-            has_linux_keep_alive: settings.has_linux_keep_alive,
+            has_linux_keep_alive: settings.has_linux_keep_alive || host.is_container,
             shares: self.node.shares().into_iter().map(into_bytes).collect(),
             root: self.layer.as_ref().map(|layer| layer.root.clone()),
             marks: marks.unwrap_or_default(),
@@ -269,14 +269,18 @@ fn check_texts(settings: &Settings) -> Result<(), String> {
     Ok(())
 }
 
-fn identity(settings: &Settings, account: Account) -> Result<Identity, String> {
+fn identity(settings: &Settings, host: &Host, account: Account) -> Result<Identity, String> {
     let default = Identity::default();
     let cpu_count = settings.cpu_count.unwrap_or(default.cpu_count);
     if !(1..=Identity::CPUS_MAX).contains(&cpu_count) {
         return Err(format!("a node cannot have {cpu_count} CPUs: use 1 to {}", Identity::CPUS_MAX));
     }
     let kernel_release = settings.kernel_release.clone().unwrap_or(default.kernel_release);
-    let Settings { directory_order, address_layout, .. } = *settings;
+    let first_process = match (host.is_container, settings.service.has_init) {
+        (false, _) => default.first_process,
+        (true, false) => 1,
+        (true, true) => AFTER_DOCKER_INIT,
+    };
     Ok(Identity {
         user_name: account.name,
         owner: account.user.ids,
@@ -284,11 +288,16 @@ fn identity(settings: &Settings, account: Account) -> Result<Identity, String> {
         root_owns_shares: settings.user.is_some(),
         cpu_count,
         kernel_release,
-        directory_order,
-        address_layout,
+        first_process,
+        has_init: first_process == AFTER_DOCKER_INIT,
+        domain_name: settings.service.domain_name.clone(),
+        directory_order: settings.directory_order.unwrap_or(host.directory_seed),
+        address_layout: settings.address_layout,
     })
 }
 
+/// The usual id of the process that the init process of Docker starts.
+const AFTER_DOCKER_INIT: u32 = 7;
 /// Arguments that a program can have, beside its name.
 const ARGUMENTS_MAX: usize = 255;
 /// The length of a field of uname(2).

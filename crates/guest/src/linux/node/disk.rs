@@ -213,6 +213,7 @@ impl World {
             links: metadata.links.unwrap_or(1),
             accessed: time(metadata.accessed),
             modified: time(metadata.modified),
+            changed: time(metadata.changed.or(metadata.modified)),
             created: time(metadata.created),
             owner: metadata.owner.map(|it| Owner { user: it.user, group: it.group }),
         };

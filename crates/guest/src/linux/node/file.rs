@@ -208,8 +208,10 @@ async fn read(file: &dyn File, offset: u64, length: usize, on_error: OnError) ->
 async fn write(file: &dyn File, offset: u64, bytes: &[u8]) -> io::Result<usize> {
     let mut written = 0;
     while written < bytes.len() {
-        let next = bytes[written..bytes.len().min(written + CALL_BYTES_MAX)].to_vec();
-        match file.write_at(next, offset.saturating_add(written as u64)).await.0 {
+        let at = offset.saturating_add(written as u64);
+        // A crash between two parts leaves whole pages, as on Linux.
+        let end = written + CALL_BYTES_MAX - usize::try_from(at % 4096).expect("within a page");
+        match file.write_at(bytes[written..bytes.len().min(end)].to_vec(), at).await.0 {
             Err(error) if written == 0 => return Err(error),
             Err(_) | Ok(0) => break,
             Ok(count) => written += count,

@@ -28,6 +28,8 @@ use std::rc::Rc;
 use std::task::Poll;
 use std::time::Duration;
 
+use samestep_provider_traits::simulator;
+
 use crate::linux::erased::{Providers, TcpStream};
 use crate::linux::wire::{Clocks, Event, Handle, Operation, Outcome, Owner, ProgramId, WriteBack};
 use crate::settings::{OnRequest, Response};
@@ -135,9 +137,13 @@ impl Node {
     pub(crate) fn operate(&self, socket: Handle, operation: Operation) {
         match operation {
             Operation::Listen { address, also } => self.world.listen(socket, address, also),
-            Operation::Connect { address } => self.world.connect(socket, address),
+            Operation::Connect { address, timeout } => self.world.connect(socket, address, timeout),
             Operation::BindDatagrams { address, also } => self.world.bind_datagrams(socket, address, also),
             Operation::LookUp { name } => self.world.look_up(socket, &name),
+            Operation::ReverseLookUp(ip) => {
+                let name = ip.and_then(|ip| simulator::current()?.reverse_lookup(ip));
+                self.world.report(socket, Outcome::Name(name));
+            }
             Operation::Request { bytes } => {
                 self.world.respond(socket, self.on_request.as_ref().map(|on_request| on_request(bytes)));
             }

@@ -3,7 +3,9 @@
 use std::cell::Cell;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::pin::Pin;
 use std::rc::Rc;
+use std::time::Duration;
 
 use super::errors::number;
 use super::queue::Queue;
@@ -40,10 +42,21 @@ impl World {
         });
     }
 
-    pub(super) fn connect(&self, socket: Handle, address: SocketAddr) {
+    pub(super) fn connect(&self, socket: Handle, address: SocketAddr, timeout: Option<Duration>) {
         let connecting = self.providers.network().connect(address);
         let world = self.clone();
-        let task = async move { world.report_connection(socket, connecting.await, Some(address)) };
+        let task = async move {
+            let time = world.providers.time();
+            let expiry = timeout.map(|timeout| time.sleep_until(time.now().saturating_add(timeout)));
+            let expiry = expiry.map(|expiry| -> Pin<Box<dyn Future<Output = _>>> {
+                Box::pin(async move {
+                    expiry.await;
+                    Err(io::ErrorKind::TimedOut.into())
+                })
+            });
+            let connection = first_ready([connecting].into_iter().chain(expiry)).await;
+            world.report_connection(socket, connection, Some(address));
+        };
         self.add(socket, |_, _| [Some(Task::spawn(&self.providers, "connect", task)), None]);
     }
 

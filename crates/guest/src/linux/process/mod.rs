@@ -268,8 +268,10 @@ impl Process {
             Reply::Signal(program, signal, answer) => {
                 self.kernel.handle_answer(answer);
                 self.kernel.prepare_signal(program, signal);
-                if self.kernel.signal_program(program, signal) == Effect::Ends {
-                    self.end(ExitReason::Signal(signal));
+                match self.kernel.signal_program(program, signal) {
+                    Effect::Ends => self.end(ExitReason::Signal(signal)),
+                    Effect::Discarded => self.reports.push((program, Report::Discarded(signal))),
+                    Effect::None | Effect::Handled(_) => {}
                 }
             }
             Reply::Join(start, answer) => {

@@ -12,7 +12,7 @@ use libc::{AT_FDCWD, O_CREAT, O_NONBLOCK, O_RDONLY, O_RDWR, O_TRUNC, O_WRONLY};
 use super::{Report, conformance};
 use crate::raw::{call, fd, file_with, owned};
 
-conformance!(modes, permissions, times, space);
+conformance!(modes, permissions, times, change_times, space);
 
 fn modes(report: &mut Report, _: &Path) {
     let mode = |name: &str| fs::metadata(name).map(|found| format!("{:o}", found.mode()));
@@ -28,6 +28,13 @@ fn modes(report: &mut Report, _: &Path) {
     report.add("exists", call!(SYS_faccessat2, AT_FDCWD, c"key", libc::F_OK));
     std::os::unix::fs::symlink("key", "link").unwrap();
     report.add("through a link", call!(SYS_fchmodat, AT_FDCWD, c"link", 0o600).and_then(|_| mode("key")));
+    let changed = call!(SYS_fchmodat2, AT_FDCWD, c"key", 0o640, libc::AT_SYMLINK_NOFOLLOW);
+    report.fact("fchmodat2", super::works(changed, |_| mode("key").unwrap() == "100640"));
+    call!(SYS_chmod, c"key", 0o600).unwrap();
+    // A node has no extended attributes, and many file systems have none of these.
+    report.fact("setxattr", call!(SYS_setxattr, c"key", c"none.such", c"", 0).is_err());
+    report.fact("lsetxattr", call!(SYS_lsetxattr, c"key", c"none.such", c"", 0).is_err());
+    report.fact("fsetxattr", call!(SYS_fsetxattr, fd(&key), c"none.such", c"", 0).is_err());
     report.add("missing", call!(SYS_chmod, c"missing", 0o600));
     // The mode is the seventh `int` of `struct stat`.
     let mut status = [0_u32; 36];
@@ -110,4 +117,31 @@ fn space(report: &mut Report, _: &Path) {
         call!(SYS_fstatfs, fd(&File::open(".").unwrap()), &mut status).map(|_| is_sound(status)),
     );
     report.add("missing", call!(SYS_statfs, c"missing", &mut status));
+}
+
+fn change_times(report: &mut Report, _: &Path) {
+    type Change = fn(&File) -> std::io::Result<()>;
+    const CHANGES: [(&str, Change); 6] = [
+        ("nothing", |_| fs::read("beat").map(drop)),
+        ("fchmod", |file| call!(SYS_fchmod, fd(file), 0o600).map(drop)),
+        ("write", |file| call!(SYS_write, fd(file), c"x", 1).map(drop)),
+        ("an old time", |file| file.set_modified(std::time::UNIX_EPOCH)),
+        ("link", |_| fs::hard_link("beat", "link")),
+        ("unlink", |_| fs::remove_file("link")),
+    ];
+    let mut try_changes = |changes: &[(&str, Change)]| {
+        let file = file_with("beat", b"");
+        let times = || {
+            file.metadata().map(|it| [(it.ctime(), it.ctime_nsec()), (it.mtime(), it.mtime_nsec())]).unwrap()
+        };
+        for (name, change) in changes {
+            let before = times();
+            // Longer than a tick of the kernel's clock.
+            std::thread::sleep(Duration::from_millis(25));
+            change(&file).unwrap();
+            report.fact(name, [0, 1].map(|index| times()[index].cmp(&before[index])));
+        }
+    };
+    try_changes(&CHANGES);
+    super::tmpfs::in_memory(|| try_changes(&CHANGES[..4]));
 }

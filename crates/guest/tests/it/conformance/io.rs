@@ -109,6 +109,11 @@ fn waits(report: &mut Report, _: &Path) {
         let mut event = [0; 3];
         report.add("epoll_wait", call!(SYS_epoll_wait, fd(&epoll), &mut event, 1, 1).map(|_| event));
         report.add("epoll_pwait", call!(SYS_epoll_pwait, fd(&epoll), &mut event, 1, 1));
+        let [count, again] = [
+            call!(SYS_epoll_wait, fd(&epoll), &mut event, 1, 0),
+            call!(SYS_epoll_pwait2, fd(&epoll), &mut event, 1, &[0_i64, 1000]),
+        ];
+        report.fact("epoll_pwait2", super::works(again, |again| again == count.unwrap()));
         writer.write_all(b"x").unwrap();
     }
     report.add("closed descriptor", call!(SYS_select, 64, &mut (1_u64 << 60)));

@@ -16,6 +16,7 @@ mod processes;
 mod signals;
 mod sockets;
 mod tmpfs;
+mod transfers;
 mod users;
 
 use std::collections::BTreeSet;
@@ -77,9 +78,18 @@ use conformance;
 /// Whether this process is the program on the node.
 static IS_SIMULATED: AtomicBool = AtomicBool::new(false);
 
+fn is_simulated() -> bool {
+    IS_SIMULATED.load(Ordering::Relaxed)
+}
+
+/// Whether a call has succeeded, or this machine's Linux is too old to have it.
+fn works<T>(result: std::io::Result<T>, is_right: impl FnOnce(T) -> bool) -> bool {
+    result.map_or_else(|error| error.raw_os_error() == Some(libc::ENOSYS) && !is_simulated(), is_right)
+}
+
 /// On the node, lets simulated time pass until all other threads wait and all events have arrived.
 fn settle() {
-    if IS_SIMULATED.load(Ordering::Relaxed) {
+    if is_simulated() {
         thread::sleep(Duration::from_millis(50));
     }
 }
@@ -133,7 +143,7 @@ const MARK: &str = "= ";
 fn each_call_of_the_table_is_compared_with_linux() {
     /// These do not return, so they have no line. Each test ends its threads and processes by them.
     const WITHOUT_LINE: [&str; 2] = ["exit", "exit_group"];
-    const MODULES: [&[Part]; 15] = [
+    const MODULES: [&[Part]; 16] = [
         attributes::PARTS,
         children::PARTS,
         options::PARTS,
@@ -148,6 +158,7 @@ fn each_call_of_the_table_is_compared_with_linux() {
         machine::PARTS,
         users::PARTS,
         tmpfs::PARTS,
+        transfers::PARTS,
         privileges::PARTS,
     ];
     child::enter(|| MODULES.concat().into_iter().for_each(run_on_node));

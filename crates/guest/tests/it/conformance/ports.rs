@@ -14,7 +14,17 @@ use super::sockets::connection;
 use super::{Report, conformance};
 use crate::raw::{Register, call, fd, input, output, owned};
 
-conformance!(shared_ports, backlog, linger, options, datagrams, control_messages, unix_datagrams);
+conformance!(
+    shared_ports,
+    occupied_ports,
+    tables,
+    backlog,
+    linger,
+    options,
+    datagrams,
+    control_messages,
+    unix_datagrams
+);
 
 fn tcp() -> OwnedFd {
     net::socket(AddressFamily::INET, SocketType::STREAM, None).unwrap()
@@ -50,6 +60,73 @@ fn shared_ports(report: &mut Report, _: &Path) {
     let is_used = |listener: &TcpListener| listener.accept().is_ok();
     report.fact("both get connections", listeners.each_ref().map(is_used));
     report.add("listen without bind", net::listen(&plain, 1).map(|()| address(&plain).port() != 0));
+}
+
+fn occupied_ports(report: &mut Report, _: &Path) {
+    let bind = |address: SocketAddr, reuses: bool| {
+        let socket = tcp();
+        sockopt::set_socket_reuseaddr(&socket, reuses)
+            .and_then(|()| net::bind(&socket, &address))
+            .map(|()| socket)
+    };
+    for reused in [false, true] {
+        for end in ["open", "server first", "client first", "reset"] {
+            let listener = bind(loopback(0), reused).unwrap();
+            net::listen(&listener, 1).unwrap();
+            let port = address(&listener);
+            let mut client = TcpStream::connect(port).unwrap();
+            let mut server = TcpListener::from(listener).accept().unwrap().0;
+            let _open = match end {
+                "open" => Some((client, server)),
+                "client first" => {
+                    drop(client);
+                    assert_eq!(server.read(&mut [0]).unwrap(), 0);
+                    drop(server);
+                    None
+                }
+                _ => {
+                    sockopt::set_socket_linger(&server, (end == "reset").then_some(Duration::ZERO)).unwrap();
+                    drop(server);
+                    let _end = client.read(&mut [0]);
+                    None
+                }
+            };
+            for reuses in [false, true] {
+                // On a busy machine, the last acknowledgement can be late.
+                let attempts = if matches!(end, "client first" | "reset") { 500 } else { 1 };
+                let is_free = (0..attempts).any(|_| {
+                    std::thread::sleep(Duration::from_millis(10));
+                    bind(port, reuses).is_ok()
+                });
+                report.fact(&format!("{end}, SO_REUSEADDR {reused} and {reuses}"), is_free);
+            }
+        }
+    }
+}
+
+fn tables(report: &mut Report, directory: &Path) {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = address(&listener);
+    let (client, datagrams) = (TcpStream::connect(port).unwrap(), UdpSocket::bind("127.0.0.1:0").unwrap());
+    let _server = listener.accept().unwrap();
+    let name = |address: SocketAddr| format!("0100007F:{:04X}", address.port());
+    let inode = rustix::fs::fstat(&listener).unwrap().st_ino.to_string();
+    for (table, local, peer) in [
+        ("tcp", port, "00000000:0000".to_owned()),
+        ("tcp", port, name(address(&client))),
+        ("tcp", address(&client), name(port)),
+        ("udp", address(&datagrams), "00000000:0000".to_owned()),
+    ] {
+        let text = std::fs::read_to_string(format!("/proc/net/{table}")).unwrap();
+        let mut rows = text.lines().skip(1).map(|line| line.split_whitespace().collect::<Vec<_>>());
+        let row = rows.find(|row| row[1] == name(local) && row[2] == peer);
+        report.fact(table, row.map(|row| (row[3].to_owned(), row[9] == inode)));
+    }
+    let path = directory.join("socket");
+    let _listener = std::os::unix::net::UnixListener::bind(&path).unwrap();
+    let text = String::from_utf8_lossy(&std::fs::read("/proc/net/unix").unwrap()).into_owned();
+    let row = text.lines().find(|line| line.ends_with(path.to_str().unwrap()));
+    report.fact("unix", row.map(|row| row.split_whitespace().skip(3).take(3).collect::<Vec<_>>()));
 }
 
 fn backlog(report: &mut Report, _: &Path) {

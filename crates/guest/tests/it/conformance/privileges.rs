@@ -1,4 +1,4 @@
-//! Capabilities across execve(2), and the view of other processes in `/proc`.
+//! Capabilities across execve(2), chroot(2), and the view of other processes in `/proc`.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 
 use super::users::{acting_as, assert_same_for_root, give};
 use super::{Report, conformance};
-use crate::raw::call;
+use crate::raw::{call, fd};
 
-conformance!(executables only: the_link_to_an_executable_outlasts_its_path);
+conformance!(executables only: the_link_to_an_executable_outlasts_its_path, descriptors_of_a_child, subreapers, clocks_advance);
 
 /// Starts a `cat`, and waits until it runs.
 fn start(cat: &mut Command) -> Child {
@@ -46,6 +46,59 @@ fn the_link_to_an_executable_outlasts_its_path(report: &mut Report, directory: &
         second.wait().unwrap();
         fs::remove_dir_all("moved").unwrap();
     }
+}
+
+fn descriptors_of_a_child(report: &mut Report, _: &Path) {
+    let mut child = start(&mut Command::new("cat"));
+    report.add("a write", fs::write(format!("/proc/{}/fd/1", child.id()), "x"));
+    let mut byte = [0];
+    report.add("arrives", child.stdout.as_mut().unwrap().read_exact(&mut byte).map(|()| byte));
+    report.add("a missing one", fs::metadata(format!("/proc/{}/fd/999", child.id())).map(drop));
+    report.add("chroot into a file", call!(SYS_chroot, c"/dev/null"));
+    child.wait().unwrap();
+}
+
+fn subreapers(report: &mut Report, _: &Path) {
+    let mut flag = 0;
+    report.add("set", call!(SYS_prctl, libc::PR_SET_CHILD_SUBREAPER, 1));
+    report.add("get", call!(SYS_prctl, libc::PR_GET_CHILD_SUBREAPER, &mut flag).map(|_| flag));
+    let output =
+        Command::new("sh").args(["-c", "(sleep 0.1; exit 3) >/dev/null 2>&1 & echo $!"]).output().unwrap();
+    let orphan: i32 = String::from_utf8(output.stdout).unwrap().trim().parse().unwrap();
+    report.add("its orphan", call!(SYS_wait4, orphan, &mut flag).map(|_| flag));
+    call!(SYS_prctl, libc::PR_SET_CHILD_SUBREAPER, 0).unwrap();
+}
+
+fn clocks_advance(report: &mut Report, _: &Path) {
+    let time_of_work = |_| {
+        let start = std::time::Instant::now();
+        (0..1000).for_each(|number| _ = std::hint::black_box(number));
+        start.elapsed()
+    };
+    // Enough to pass the readings that are system calls. Some machines have only a coarse clock.
+    let is_zero = (0..200).map(time_of_work).any(|time| time.is_zero());
+    report.fact("work takes no time", is_zero && super::is_simulated());
+}
+
+#[test]
+fn chroot_confines_paths() {
+    assert_same_for_root(|report, _| {
+        fs::create_dir_all("jail/etc").and_then(|()| fs::write("jail/etc/name", "inside")).unwrap();
+        std::os::unix::fs::symlink("/etc/name", "jail/link").unwrap();
+        let [top, here] = ["/", "."].map(|path| File::open(path).unwrap());
+        report.add("as a user", acting_as(70, 70, &[], || call!(SYS_chroot, c"/")));
+        report.add("missing", call!(SYS_chroot, c"missing"));
+        report.add("as root", call!(SYS_chroot, c"jail").and_then(|_| std::env::set_current_dir("/etc")));
+        report.add("working directory", std::env::current_dir());
+        for path in ["name", "/etc/name", "/link", "../../../etc/name", "/dev/null", "/proc/self/stat"] {
+            report.add(path, fs::read_to_string(path));
+        }
+        call!(SYS_fchdir, fd(&top)).and_then(|_| call!(SYS_chroot, c".")).unwrap();
+        report.add(
+            "outside again",
+            call!(SYS_fchdir, fd(&here)).and_then(|_| fs::read_to_string("jail/etc/name")),
+        );
+    });
 }
 
 #[test]

@@ -229,6 +229,9 @@ impl Tree {
         } else {
             self.entries_mut(*directory).remove(name)
         };
+        for changed in [node, before].into_iter().flatten() {
+            self.stat_mut(self.resolve(changed)).changed = self.now;
+        }
         before.inspect(|before| self.count_link(*directory, *before, -1))
     }
 }

@@ -92,6 +92,7 @@ impl Tree {
 
     pub(super) fn set_attributes(&mut self, node: NodeId, attributes: Attributes) {
         self.stat_mut(node).set(attributes);
+        self.stat_mut(node).changed = self.now;
     }
 
     pub(super) fn write(&mut self, node: NodeId, bytes: &[u8], offset: u64) -> io::Result<usize> {
@@ -219,6 +220,7 @@ impl Tree {
 
     fn touch(&mut self, node: NodeId) {
         self.stat_mut(node).modified = self.now;
+        self.stat_mut(node).changed = self.now;
     }
 
     fn stat_mut(&mut self, node: NodeId) -> &mut Stat {

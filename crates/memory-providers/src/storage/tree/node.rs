@@ -46,6 +46,7 @@ pub(super) struct Stat {
     owner: Option<Owner>,
     created: SystemTime,
     pub(super) modified: SystemTime,
+    pub(super) changed: SystemTime,
     accessed: SystemTime,
     pub(super) links: u64,
 }
@@ -119,9 +120,10 @@ impl Node {
                 Kind::Socket => Metadata::new(FileKind::Socket, 0),
             },
         };
-        let &Stat { mode, owner, created, modified, accessed, links } = self.stat();
+        let &Stat { mode, owner, created, modified, changed, accessed, links } = self.stat();
         (metadata.mode, metadata.links) = (Some(mode), Some(links));
         (metadata.created, metadata.modified) = (Some(created), Some(modified));
+        metadata.changed = Some(changed);
         metadata.accessed = Some(accessed);
         metadata.owner = owner;
         metadata
@@ -139,7 +141,15 @@ impl FileNode {
 
 impl Stat {
     const fn new(mode: u32, now: SystemTime) -> Self {
-        Self { mode: mode & MODE_BITS, owner: None, created: now, modified: now, accessed: now, links: 0 }
+        Self {
+            mode: mode & MODE_BITS,
+            owner: None,
+            created: now,
+            modified: now,
+            changed: now,
+            accessed: now,
+            links: 0,
+        }
     }
 
     pub(super) fn set(&mut self, attributes: Attributes) {

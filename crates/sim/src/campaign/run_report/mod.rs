@@ -15,7 +15,7 @@ use crate::failure::Failure;
 use crate::kernel::trace::Keep;
 use crate::report::{Explanation, FailureDirectory, counted};
 use crate::run::request::{Outcome, Request, Scenario};
-use disk_models::ext4_text;
+use disk_models::disk_model_text;
 
 /// The report of a run that failed in a search. Also writes its files, if there is a `directory`.
 pub(super) fn run_text(
@@ -56,7 +56,7 @@ pub(super) fn explain<R>(
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
     output.push_str(&explanation.text(is_worth_source_lines(&outcome).then_some(&again)));
     let _ = writeln!(output, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
-    output.push_str(&ext4_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
+    output.push_str(&disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
     finish(output, &explanation)
 }
 

@@ -68,7 +68,7 @@ fn requests(
         assert_eq!(request.config, Some(outcome.config));
         requests.lock().unwrap().push(request.clone());
         let mut outcome = scenario.run(request);
-        if request.ext4_variant.is_some() {
+        if request.disk_model.is_some() {
             outcome.report.failures.clear();
         }
         outcome
@@ -113,7 +113,7 @@ fn expensive_runs_get_few_runs_on_ext4() {
             };
             report(scenario, &FailedRun { shrunk: Some(shrunk), ..run });
         });
-        assert_eq!(requests.iter().filter(|request| request.ext4_variant.is_some()).count(), expected);
+        assert_eq!(requests.iter().filter(|request| request.disk_model.is_some()).count(), expected);
     }
 }
 

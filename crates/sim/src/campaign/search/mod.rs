@@ -26,6 +26,7 @@ use crate::failure::diagnostics::WARNINGS_MAX;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
+use crate::random::choice::ChoiceFamily;
 use crate::random::stream::Stream;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::cluster::with_causes;
@@ -96,7 +97,9 @@ impl Campaign<'_> {
                     replay.seed
                 ));
             }
-            for change in inputs.changes(&outcome.report.diagnostics) {
+            for change in
+                inputs.changes(&outcome.report.diagnostics).into_iter().chain(outcome.caveat.clone())
+            {
                 self.report.notes.push(format!("{}, seed {}: {change}", path.display(), replay.seed));
             }
             self.take(outcome, cost, &replay, true)?;
@@ -274,6 +277,12 @@ impl Campaign<'_> {
             is_first: false,
             has_first_start_crash: report.has_first_start_crash,
         };
+        if self.plan.needs_setup && !self.report.was_ready && !is_saved {
+            // A system that starts with the plain answers of Linux has a bug, if it fails with others.
+            let plain =
+                Request { defaulted: &[ChoiceFamily::Setup], keeps_tape: true, ..run.replay.request() };
+            self.report.was_ready = !self.scenario.run(&plain).report.is_in_setup;
+        }
         if self.plan.needs_setup && !self.report.was_ready && !is_saved {
             // This is most likely a mistake in the test, which needs no shrinking and is no regression.
             let count = self.report.causes.entry(run.cause.clone()).or_default();

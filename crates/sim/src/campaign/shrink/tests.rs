@@ -37,6 +37,7 @@ fn two_faults(request: &Request) -> Outcome {
         families_on: Vec::new(),
         chaos: None,
         has_plans: false,
+        caveat: None,
         nodes: Vec::new(),
         dump: None,
         states: std::collections::BTreeMap::new(),

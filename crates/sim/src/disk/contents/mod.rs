@@ -1,13 +1,19 @@
 //! The bytes of one file: the medium, and a cache of sectors that were written but not synced.
 
+mod range_set;
 mod undo;
+mod writeback;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use serde::{Deserialize, Serialize};
+
 use crate::disk::medium::{CHUNK_BYTES, Media};
 
+pub(super) use range_set::RangeSet;
 pub(super) use undo::Undo;
+use writeback::DirtyPages;
 
 /// The contents of a file, as the program sees them and as they are on the medium.
 #[derive(Debug)]
@@ -33,8 +39,17 @@ pub(super) struct Contents {
     allocated: u64,
     /// The largest `allocated` before a truncation since the last sync.
     allocated_before_cut: u64,
-    /// The end of the written bytes. Beyond it, the file is a hole or preallocated.
-    written_end: u64,
+    /// The pages that were written. The others are holes, or preallocated.
+    data_pages: RangeSet,
+    pages: Box<DirtyPages>,
+}
+
+/// A durable file without its bytes.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Shape {
+    len: u64,
+    allocated: u64,
+    data_pages: RangeSet,
 }
 
 /// A sector that was written, but is not on the medium yet, or never will be.
@@ -91,24 +106,27 @@ impl Contents {
             bad: Vec::new(),
             allocated: 0,
             allocated_before_cut: 0,
-            written_end: 0,
+            data_pages: RangeSet::default(),
+            pages: Box::default(),
         }
     }
 
     /// A file whose `bytes` are on the medium.
     pub(super) fn durable(sector_bytes: usize, bytes: &[u8]) -> Self {
-        Self::from_parts(sector_bytes, [bytes.len() as u64; 3], [(0, bytes)].into_iter())
+        let len = bytes.len() as u64;
+        let mut data_pages = RangeSet::default();
+        data_pages.insert(0..len);
+        Self::from_parts(sector_bytes, Shape { len, allocated: len, data_pages }, [(0, bytes)].into_iter())
     }
 
-    /// The length, the allocated bytes, and the end of the written ones.
-    pub(super) fn extent(&self) -> [u64; 3] {
-        [self.len, self.allocated, self.written_end]
+    pub(super) fn shape(&self) -> Shape {
+        Shape { len: self.len, allocated: self.allocated, data_pages: self.data_pages.clone() }
     }
 
-    /// A durable file with this [`Self::extent`], and with these bytes at their offsets.
+    /// A durable file with these bytes at their offsets.
     pub(super) fn from_parts<'a>(
         sector_bytes: usize,
-        [len, allocated, written_end]: [u64; 3],
+        Shape { len, allocated, data_pages }: Shape,
         parts: impl Iterator<Item = (u64, &'a [u8])>,
     ) -> Self {
         let mut media = Media::default();
@@ -121,7 +139,7 @@ impl Contents {
             len,
             len_least: len,
             allocated,
-            written_end,
+            data_pages,
             ..Self::new(sector_bytes)
         }
     }
@@ -133,16 +151,7 @@ impl Contents {
         for cached in self.cached.values() {
             media.write(cached.sector * self.sector_bytes as u64, &cached.bytes);
         }
-        let &Self { len, allocated, written_end, .. } = self;
-        Self {
-            media,
-            durable_len: len,
-            len,
-            len_least: len,
-            allocated,
-            written_end,
-            ..Self::new(sector_bytes)
-        }
+        Self { media, ..Self::from_parts(sector_bytes, self.shape(), std::iter::empty()) }
     }
 
     /// Writes `bytes` at `offset` into the cache, and extends the file if needed. `write` is the number of the write.
@@ -160,7 +169,8 @@ impl Contents {
         self.len = self.len.max(end);
         // The file may be longer, with a hole at its end that takes no space.
         self.allocated = self.allocated.max(end);
-        self.written_end = self.written_end.max(end);
+        let page_bytes = self.page_bytes();
+        self.data_pages.insert(offset - offset % page_bytes..end.next_multiple_of(page_bytes));
     }
 
     /// Truncates the file, or extends it with zeros. Moves the buffers of truncated sectors to `pool`.
@@ -177,7 +187,7 @@ impl Contents {
             for cached in removed.into_values() {
                 pool.give(cached.bytes);
             }
-            self.written_end = self.written_end.min(len);
+            self.data_pages.remove(&(len.next_multiple_of(self.page_bytes())..u64::MAX));
             self.cut_from = self.cut_from.min(end_of_sector);
             self.allocated_before_cut = self.allocated_before_cut.max(self.allocated);
             self.allocated = self.allocated.min(len);
@@ -200,11 +210,10 @@ impl Contents {
     /// them on the medium with [`Self::persist`]. Makes the length durable.
     pub(super) fn flush(&mut self, write: u64, flushed: &mut Vec<Flushed>) {
         self.make_length_durable();
-        self.cached.retain(|&sector, cached| {
+        self.cached.retain(|_, cached| {
             let is_flushed = cached.first_write <= write && cached.effect != WriteEffect::Lost;
             if is_flushed {
-                let (bytes, written) = (std::mem::take(&mut cached.bytes), cached.written.clone());
-                flushed.push(Flushed { sector, bytes, effect: cached.effect, written });
+                flushed.push(cached.take_flushed());
             }
             !is_flushed
         });
@@ -212,14 +221,15 @@ impl Contents {
 
     /// Marks the sectors that [`Self::flush`] would remove as lost, and returns their byte ranges.
     pub(super) fn lose(&mut self, write: u64) -> Vec<Range<u64>> {
-        let mut lost = Ranges::default();
+        self.pages.log.clear();
+        let mut lost = RangeSet::default();
         for cached in self.cached.values_mut() {
             if cached.first_write <= write && cached.effect != WriteEffect::Lost {
                 cached.effect = WriteEffect::Lost;
-                lost.add(sector_range(cached.sector, self.sector_bytes));
+                lost.insert(sector_range(cached.sector, self.sector_bytes));
             }
         }
-        lost.0
+        lost.iter().collect()
     }
 
     /// Removes lost sectors from the cache, so that reads return the bytes on the medium again.
@@ -359,7 +369,7 @@ impl Contents {
             self.persist(sector, &bytes);
         }
         self.media.truncate(len);
-        self.written_end = self.written_end.min(len);
+        self.data_pages.remove(&(len.next_multiple_of(self.page_bytes())..u64::MAX));
         (self.len, self.durable_len, self.len_least, self.allocated) =
             (len, len, len, self.allocated.min(len));
     }
@@ -418,9 +428,13 @@ impl Contents {
 
     /// The cached sectors that overlap `range`.
     fn cached_in(&self, range: &Range<u64>) -> impl Iterator<Item = &Cached> + use<'_> {
+        self.cached.range(self.sectors_in(range)).map(|(_, cached)| cached)
+    }
+
+    /// The numbers of the sectors that overlap `range`.
+    fn sectors_in(&self, range: &Range<u64>) -> Range<u64> {
         let size = self.sector_bytes as u64;
-        let sectors = if range.is_empty() { 0..0 } else { range.start / size..range.end.div_ceil(size) };
-        self.cached.range(sectors).map(|(_, cached)| cached)
+        if range.is_empty() { 0..0 } else { range.start / size..range.end.div_ceil(size) }
     }
 
     fn read_medium(&self, offset: u64, out: &mut [u8]) {
@@ -448,6 +462,18 @@ impl Contents {
     }
 }
 
+impl Cached {
+    /// Whether a fault keeps the sector from its offset on the medium.
+    pub(super) fn is_stuck(&self) -> bool {
+        matches!(self.effect, WriteEffect::Lost | WriteEffect::Phantom | WriteEffect::Misdirected { .. })
+    }
+
+    fn take_flushed(&mut self) -> Flushed {
+        let bytes = std::mem::take(&mut self.bytes);
+        Flushed { sector: self.sector, bytes, effect: self.effect, written: self.written.clone() }
+    }
+}
+
 /// See [`Contents::crash_parts`].
 #[derive(Debug)]
 pub(super) struct CrashParts<'a> {
@@ -470,19 +496,6 @@ impl BufferPool {
     pub(super) fn give(&mut self, bytes: Box<[u8]>) {
         if self.0.len() < SPARE_MAX {
             self.0.push(bytes);
-        }
-    }
-}
-
-/// Ranges in order. Adjacent ranges are merged.
-#[derive(Clone, Debug, Default)]
-pub(super) struct Ranges(pub(super) Vec<Range<u64>>);
-
-impl Ranges {
-    pub(super) fn add(&mut self, range: Range<u64>) {
-        match self.0.last_mut() {
-            Some(last) if last.end == range.start => last.end = range.end,
-            _ => self.0.push(range),
         }
     }
 }

@@ -1,15 +1,16 @@
 //! Decides which unsynced data survives a power cut.
 
+mod pages;
 pub(super) mod shared;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::ops::Range;
 
 use samestep_provider_traits::Creation;
 
 use super::Disk;
-use super::contents::{Cached, Ranges, WriteEffect};
+use super::contents::{Cached, RangeSet, WriteEffect};
 use super::operation::{Operation, Request};
 use super::tree::InodeId;
 use crate::disk::choice_site::ChoiceSite;
@@ -19,6 +20,8 @@ use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::{Happened, Undone};
 use crate::kernel::trace::DiskOperation;
 use crate::random::choice::ChoiceFamily;
+
+use pages::{Tearing, WrittenPages};
 
 /// The effect of a crash on unsynced data. It is drawn once per crash.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -39,10 +42,6 @@ struct Survivor {
     is_cut_lost: bool,
     /// The new contents of the sectors that were cached.
     sectors: Vec<(u64, Box<[u8]>)>,
-    /// Ranges whose bytes differ from those that the program saw.
-    changed: Ranges,
-    noisy: Vec<u64>,
-    bad: Vec<u64>,
 }
 
 /// Whether a crash can leave another state after this call than before it.
@@ -77,15 +76,25 @@ impl Disk {
             _ => {
                 let bytes = operation.buffer.len() as u64;
                 let landed = kernel.choices.pick(ChoiceFamily::Disk, site, bytes);
-                let is_partial = landed >= self.sector_bytes as u64;
-                kernel.incident(Some(self.node), || Happened::CallLost { is_partial });
+                let whole =
+                    self.whole_units(&operation.request, usize::try_from(landed).expect("at most a buffer"));
+                kernel.incident(Some(self.node), || Happened::CallLost { is_partial: whole > 0 });
                 if matches!(operation.request, Request::Write { .. }) && landed > 0 {
-                    let landed = landed - landed % self.sector_bytes as u64;
-                    operation.buffer.truncate(usize::try_from(landed).expect("at most a buffer"));
+                    operation.buffer.truncate(whole);
                     drop(self.perform(kernel, corruption, operation));
                 }
             }
         }
+    }
+
+    /// The part of the first `bytes` of a write that an interruption can leave: whole sectors, or on ext4 whole pages.
+    fn whole_units(&mut self, request: &Request, bytes: usize) -> usize {
+        let (Request::Write { file, offset }, Some(_)) = (request, &self.journal) else {
+            return bytes - bytes % self.sector_bytes;
+        };
+        let (inode, is_append) =
+            (self.inode_of(*file), self.handle_mut(*file).is_some_and(|it| it.is_append));
+        self.whole_pages(inode, if is_append { self.tree.file(inode).contents.len() } else { *offset }, bytes)
     }
 
     /// A call that changes the disk, in words.
@@ -123,6 +132,7 @@ impl Disk {
         }
         let (node, site) = (self.node, ChoiceSite::CrashNames.of(self.node));
         let lost = if self.journal.is_some() {
+            self.catch_up(kernel, corruption);
             self.crash_journal(kernel, kind)
         } else {
             self.tree.crash(|| {
@@ -163,44 +173,73 @@ impl Disk {
         kind: CrashKind,
     ) {
         let before = self.tree.file(inode).contents.len();
-        let left = self.crash_contents(kernel, corruption, inode, kind);
+        let (mut left, extents) = if self.journal.is_some() {
+            self.crash_pages(kernel, inode, kind)
+        } else {
+            (self.crash_sectors(kernel, inode, kind), BTreeSet::new())
+        };
+        let mut changed = RangeSet::default();
+        for (cached, (_, bytes)) in
+            self.tree.file(inode).contents.crash_parts().cached.values().zip(&left.sectors)
+        {
+            if *bytes != cached.bytes {
+                changed.insert(self.sector_range(cached.sector));
+            }
+        }
+        let (noisy, bad) = self.corrupt_some(kernel, corruption, inode, kind, &mut left);
         let contents = &mut self.tree.file_mut(inode).contents;
         // If the file was truncated and grew again, the bytes from before the truncation can come back.
         let regrown = contents.crash_parts().len_least..left.len.min(before);
         let seen_there = left.is_cut_lost.then(|| contents.data(&regrown).collect::<Vec<_>>());
+        contents.lose_extents(&extents);
         contents.after_crash(left.len, left.is_cut_lost, left.sectors);
         if seen_there.is_some_and(|seen| !contents.data(&regrown).eq(seen)) {
             self.log_fault(kernel, FaultFamily::TornWrite, inode, &regrown);
         }
-        for range in &left.changed.0 {
-            self.log_fault(kernel, FaultFamily::TornWrite, inode, range);
+        for range in changed.iter() {
+            self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
         }
         if left.len != before {
             let range = left.len.min(before)..left.len.max(before);
             self.log_fault(kernel, FaultFamily::TornWrite, inode, &range);
         }
-        for (sectors, family) in
-            [(left.noisy, FaultFamily::CrashGarbage), (left.bad, FaultFamily::LatentError)]
-        {
-            for sector in sectors {
-                if family == FaultFamily::LatentError {
-                    self.make_unreadable(kernel, corruption, inode, sector);
-                } else {
-                    let range = self.sector_range(sector);
-                    self.mark_corrupt(corruption, inode, &range);
-                    self.log_fault(kernel, family, inode, &range);
-                }
-            }
+        for sector in noisy {
+            let range = self.sector_range(sector);
+            self.mark_corrupt(corruption, inode, &range);
+            self.log_fault(kernel, FaultFamily::CrashGarbage, inode, &range);
+        }
+        for sector in bad {
+            self.make_unreadable(kernel, corruption, inode, sector);
         }
     }
 
-    fn crash_contents<E>(
-        &self,
+    /// The outcome on ext4, and the pages that got a written extent.
+    fn crash_pages<E>(
+        &mut self,
         kernel: &mut Kernel<E>,
-        corruption: &CorruptionMap,
         inode: InodeId,
         kind: CrashKind,
-    ) -> Survivor {
+    ) -> (Survivor, BTreeSet<u64>) {
+        let contents = &self.tree.file(inode).contents;
+        let site = ChoiceSite::CrashSectors.of(self.node);
+        let tearing =
+            Tearing { atomic_bytes: self.faults.crash.atomic_bytes, is_enabled: self.may_tear_pages };
+        let pick = |bound| kernel.choices.pick(ChoiceFamily::Disk, site, bound);
+        let mut written = WrittenPages::draw(contents, kind, tearing, pick);
+        let torn = written.torn.iter().map(|page| contents.page_range(*page).start);
+        for offset in torn.filter(|offset| *offset < written.len) {
+            self.has_torn_page = true;
+            kernel.incident(Some(self.node), || Happened::TornPage(self.tree.path_of(inode), offset));
+        }
+        let on_disk = |sector: &u64| {
+            (*sector, written.sectors.remove(sector).unwrap_or_else(|| contents.on_medium(*sector)))
+        };
+        let sectors = contents.crash_parts().cached.keys().map(on_disk).collect();
+        (Survivor { len: written.len, is_cut_lost: false, sectors }, written.extents)
+    }
+
+    /// The outcome in the default model.
+    fn crash_sectors<E>(&self, kernel: &mut Kernel<E>, inode: InodeId, kind: CrashKind) -> Survivor {
         let contents = &self.tree.file(inode).contents;
         let parts = contents.crash_parts();
         let is_cut = parts.len_least < parts.durable_len;
@@ -218,46 +257,45 @@ impl Disk {
                 _ => contents.possible_len(parts.len_least + pick(parts.len - parts.len_least)),
             }
         };
-        let mut left = Survivor {
-            len,
-            is_cut_lost,
-            sectors: Vec::new(),
-            changed: Ranges::default(),
-            noisy: Vec::new(),
-            bad: Vec::new(),
+        let on_disk = |(cached, outcome): (&Cached, CrashOutcome)| {
+            let sector = cached.sector;
+            let old = if is_cut_lost { contents.before_cut(sector) } else { contents.on_medium(sector) };
+            (sector, outcome.apply(&old, &cached.bytes))
         };
-        for (cached, effect) in parts.cached.values().zip(self.crash_outcomes(kernel, parts.cached, kind)) {
-            let range = self.sector_range(cached.sector);
-            let old = if is_cut_lost {
-                contents.before_cut(cached.sector)
-            } else {
-                contents.on_medium(cached.sector)
-            };
-            let is_there = range.start < len;
-            let bytes = match effect {
-                CrashOutcome::New => cached.bytes.clone(),
-                CrashOutcome::Old => old,
-                CrashOutcome::Torn { bytes, is_front_new } => torn(&old, &cached.bytes, bytes, is_front_new),
-            };
-            let mut bytes = bytes;
-            if bytes != cached.bytes {
-                left.changed.add(range.clone());
+        let outcomes = self.crash_outcomes(kernel, parts.cached, kind);
+        Survivor { len, is_cut_lost, sectors: parts.cached.values().zip(outcomes).map(on_disk).collect() }
+    }
+
+    /// Fills some of the sectors that were being written with noise. Returns these, and others that become unreadable.
+    fn corrupt_some<E>(
+        &self,
+        kernel: &mut Kernel<E>,
+        corruption: &CorruptionMap,
+        inode: InodeId,
+        kind: CrashKind,
+        left: &mut Survivor,
+    ) -> (Vec<u64>, Vec<u64>) {
+        let contents = &self.tree.file(inode).contents;
+        let (chances, site) = (&self.faults.crash, ChoiceSite::CrashSectors.of(self.node));
+        let (mut noisy, mut bad) = (Vec::new(), Vec::new());
+        for (cached, (sector, bytes)) in contents.crash_parts().cached.values().zip(&mut left.sectors) {
+            let range = self.sector_range(*sector);
+            // An extent is marked as written only after its data has arrived.
+            let is_safe =
+                cached.effect == WriteEffect::Lost || contents.is_unwritten(contents.page_of(*sector));
+            if range.start >= left.len || kind == CrashKind::LosesAll || is_safe {
+                continue;
             }
-            let chances = &self.faults.crash;
-            let site = ChoiceSite::CrashSectors.of(self.node);
-            let may_be_hit = is_there && kind != CrashKind::LosesAll && cached.effect != WriteEffect::Lost;
-            if may_be_hit
-                && kernel.choices.happens(ChoiceFamily::Disk, site, chances.noise)
+            if kernel.choices.happens(ChoiceFamily::Disk, site, chances.noise)
                 && self.may_corrupt(corruption, inode, &range)
             {
-                fill_with_noise(kernel, site, &mut bytes);
-                left.noisy.push(cached.sector);
-            } else if may_be_hit && kernel.choices.happens(ChoiceFamily::Disk, site, chances.latent_error) {
-                left.bad.push(cached.sector);
+                fill_with_noise(kernel, site, bytes);
+                noisy.push(*sector);
+            } else if kernel.choices.happens(ChoiceFamily::Disk, site, chances.latent_error) {
+                bad.push(*sector);
             }
-            left.sectors.push((cached.sector, bytes));
         }
-        left
+        (noisy, bad)
     }
 
     /// Decides the outcome of each cached sector. Sectors of the same write are first decided as a group.
@@ -270,13 +308,8 @@ impl Disk {
         let site = ChoiceSite::CrashSectors.of(self.node);
         let mut pick = |bound| kernel.choices.pick(ChoiceFamily::Disk, site, bound);
         let mut runs: BTreeMap<u64, u64> = BTreeMap::new();
-        let atoms = (self.sector_bytes / self.faults.crash.atomic_bytes) as u64;
         let mut effect = |sector: &Cached| {
-            let is_stuck = matches!(
-                sector.effect,
-                WriteEffect::Lost | WriteEffect::Phantom | WriteEffect::Misdirected { .. }
-            );
-            if kind == CrashKind::LosesAll || is_stuck {
+            if kind == CrashKind::LosesAll || sector.is_stuck() {
                 return CrashOutcome::Old;
             }
             let of_run = *runs
@@ -285,15 +318,7 @@ impl Disk {
             match of_run {
                 0 => CrashOutcome::New,
                 1 => CrashOutcome::Old,
-                _ => match pick(if atoms > 1 { 3 } else { 2 }) {
-                    0 => CrashOutcome::New,
-                    1 => CrashOutcome::Old,
-                    _ => CrashOutcome::Torn {
-                        bytes: (1 + usize::try_from(pick(atoms - 1)).expect("within a sector"))
-                            * self.faults.crash.atomic_bytes,
-                        is_front_new: pick(2) == 0,
-                    },
-                },
+                _ => CrashOutcome::draw(self.sector_bytes, self.faults.crash.atomic_bytes, &mut pick),
             }
         };
         cached.values().map(&mut effect).collect()
@@ -311,9 +336,30 @@ enum CrashOutcome {
     },
 }
 
-fn torn(old: &[u8], new: &[u8], bytes: usize, is_front_new: bool) -> Box<[u8]> {
-    let (front, back) = if is_front_new { (new, old) } else { (old, new) };
-    [&front[..bytes], &back[bytes..]].concat().into()
+impl CrashOutcome {
+    /// The outcome of a sector that is decided on its own.
+    fn draw(sector_bytes: usize, atomic_bytes: usize, pick: &mut impl FnMut(u64) -> u64) -> Self {
+        let atoms = (sector_bytes / atomic_bytes) as u64;
+        match pick(if atoms > 1 { 3 } else { 2 }) {
+            0 => Self::New,
+            1 => Self::Old,
+            _ => Self::Torn {
+                bytes: (1 + usize::try_from(pick(atoms - 1)).expect("within a sector")) * atomic_bytes,
+                is_front_new: pick(2) == 0,
+            },
+        }
+    }
+
+    fn apply(self, old: &[u8], new: &[u8]) -> Box<[u8]> {
+        match self {
+            Self::New => new.into(),
+            Self::Old => old.into(),
+            Self::Torn { bytes, is_front_new } => {
+                let (front, back) = if is_front_new { (new, old) } else { (old, new) };
+                [&front[..bytes], &back[bytes..]].concat().into()
+            }
+        }
+    }
 }
 
 fn fill_with_noise<E>(kernel: &mut Kernel<E>, site: u32, bytes: &mut [u8]) {

@@ -77,6 +77,9 @@ impl Disks {
         }
         let disk = &mut self.nodes[server.0 as usize];
         disk.free_bytes_min = 0;
+        // The file server keeps its metadata.
+        disk.catch_up(kernel, &mut self.corruption);
+        disk.commit();
         for inode in written {
             if disk.tree.has_file(inode) {
                 disk.crash_file(kernel, &mut self.corruption, inode, kind);

@@ -65,7 +65,7 @@ impl Tree {
             });
         }
         let next_inode = self.next_inode.max(like.next_inode);
-        Self { inodes, next_inode, ..Self::new(like.sector_bytes, like.now) }
+        Self { inodes, next_inode, numbers: like.numbers.unused(), ..Self::new(like.sector_bytes, like.now) }
     }
 
     /// A hash of all paths with their inode numbers, modes, owners and contents.

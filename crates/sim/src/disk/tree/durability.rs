@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use super::inode::{Entries, FileInode, Inode};
+use super::inode::{Entries, FileInode, Inode, Kind};
 use super::{InodeId, Name, ROOT, Tree};
 
 /// A change of names. A power cut can keep or lose each change separately.
@@ -93,14 +93,18 @@ impl Tree {
         self.changes.len()
     }
 
-    /// Whether an entry of `inode` was added, moved or removed, and that is not durable.
-    pub(in crate::disk) fn has_changed_entry(&self, inode: InodeId) -> bool {
-        self.changes.iter().any(|change| self.resolve(change.inode) == inode)
+    /// Number of those changes, up to the last one that added, moved or removed an entry of `inode`.
+    pub(in crate::disk) fn change_count_until_entry(&self, inode: InodeId) -> usize {
+        self.changes
+            .iter()
+            .rposition(|change| self.resolve(change.inode) == inode)
+            .map_or(0, |index| index + 1)
     }
 
-    /// Whether the creation of `inode` is not durable.
-    pub(in crate::disk) fn is_new(&self, inode: InodeId) -> bool {
-        self.changes.iter().any(|change| change.inode == inode && change.from.is_none())
+    /// Number of those changes, up to the creation of `inode`.
+    pub(in crate::disk) fn change_count_until_creation(&self, inode: InodeId) -> usize {
+        let is_creation = |change: &Change| change.inode == inode && change.from.is_none();
+        self.changes.iter().position(is_creation).map_or(0, |index| index + 1)
     }
 
     /// Applies a power cut. `is_kept` decides for each change that was not durable, oldest first. Returns the paths
@@ -125,6 +129,7 @@ impl Tree {
         self.inodes.retain(|id, _| *id == ROOT || reached.contains(id));
         self.has_removed_dirs = false;
         self.count_links();
+        self.numbers.keep_only(self.inodes.keys().copied());
         self.release_all();
         let differs = |(path, inode): &(&PathBuf, &InodeId), other: &BTreeMap<PathBuf, InodeId>| {
             other.get(*path) != Some(*inode)
@@ -188,6 +193,9 @@ impl Tree {
         let is_unused = matches!(self.inodes.get(&inode), Some(Inode::File(file)) if file.user_count == 0);
         if !is_unused || self.inodes[&inode].stat().links > 0 {
             return;
+        }
+        if matches!(self.file(inode).kind, Kind::Regular) {
+            self.numbers.release(inode);
         }
         let is_named = |entries: &Entries| entries.values().any(|named| *named == inode);
         let has_name = self.inodes.values().any(|other| match other {

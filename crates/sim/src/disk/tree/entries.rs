@@ -15,7 +15,9 @@ impl Tree {
     /// Creates an empty file at `path`.
     pub(in crate::disk) fn create(&mut self, path: &Path, mode: u32) -> io::Result<InodeId> {
         let name = self.free_name(path)?;
-        Ok(self.add(name, self.new_file(Kind::Regular, mode)))
+        let inode = self.add(name, self.new_file(Kind::Regular, mode));
+        self.numbers.assign(inode);
+        Ok(inode)
     }
 
     pub(in crate::disk) fn create_entry(&mut self, path: &Path, entry: &NewEntry) -> io::Result<()> {
@@ -232,6 +234,9 @@ impl Tree {
         } else {
             self.entries_mut(*directory).remove(name)
         };
+        for changed in [inode, before].into_iter().flatten() {
+            self.stat_mut(self.resolve(changed)).changed = self.now;
+        }
         before.inspect(|before| self.count_link(*directory, *before, -1))
     }
 }

@@ -5,6 +5,7 @@ pub(super) mod copy;
 mod durability;
 mod entries;
 mod inode;
+mod numbers;
 pub(super) mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use samestep_provider_traits::{Access, Attributes, Creation, DirEntry, Metadata,
 
 use durability::Change;
 use inode::{Entries, FileInode, Inode, Kind, READ, SEARCH, Stat, WRITE};
+use numbers::Numbers;
 
 /// Identifies a directory or file, independent of its name.
 pub(super) type InodeId = u32;
@@ -33,6 +35,7 @@ type Name = (InodeId, OsString);
 pub(super) struct Tree {
     inodes: BTreeMap<InodeId, Inode>,
     next_inode: InodeId,
+    pub(super) numbers: Numbers,
     /// Changes of names that are not durable yet, oldest first.
     changes: Vec<Change>,
     sector_bytes: usize,
@@ -54,6 +57,7 @@ impl Tree {
         Self {
             inodes: [(ROOT, root)].into(),
             next_inode: ROOT + 1,
+            numbers: Numbers::default(),
             changes: Vec::new(),
             sector_bytes,
             has_removed_dirs: false,
@@ -88,6 +92,7 @@ impl Tree {
 
     pub(super) fn set_attributes(&mut self, inode: InodeId, attributes: Attributes) {
         self.stat_mut(inode).set(attributes);
+        self.stat_mut(inode).changed = self.now;
     }
 
     pub(super) fn permissions(&self, inode: InodeId) -> Permissions {
@@ -105,9 +110,10 @@ impl Tree {
         is_changed
     }
 
-    /// Updates the modification time.
+    /// Updates the times of the last modification and change.
     pub(super) fn touch(&mut self, inode: InodeId) {
         self.stat_mut(inode).modified = self.now;
+        self.stat_mut(inode).changed = self.now;
     }
 
     /// Closes all files and releases all locks.
@@ -122,7 +128,11 @@ impl Tree {
 
     /// Removes all directories and files.
     pub(super) fn wipe(&mut self) {
-        *self = Self { next_inode: self.next_inode, ..Self::new(self.sector_bytes, self.now) };
+        *self = Self {
+            next_inode: self.next_inode,
+            numbers: self.numbers.unused(),
+            ..Self::new(self.sector_bytes, self.now)
+        };
     }
 
     pub(super) fn use_file(&mut self, inode: InodeId) -> io::Result<&mut FileInode> {
@@ -180,8 +190,7 @@ impl Tree {
 
     pub(super) fn metadata(&self, inode: InodeId) -> Metadata {
         let mut metadata = self.inodes[&inode].metadata();
-        // 0 is not a valid inode number.
-        metadata.id = Some(u64::from(inode) + 1);
+        metadata.id = Some(self.numbers.of(inode));
         metadata
     }
 

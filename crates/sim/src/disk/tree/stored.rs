@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::inode::{Inode, Kind};
 use super::{InodeId, Tree};
-use crate::disk::contents::Contents;
+use crate::disk::contents::{Contents, Shape};
 
 /// A tree without the bytes of its files.
 #[derive(Serialize, Deserialize)]
@@ -33,7 +33,7 @@ enum StoredKind {
     Directory(Vec<(OsString, InodeId)>),
     /// Each part has its offset in the file, and its range in the bytes of all files.
     Regular {
-        extent: [u64; 3],
+        shape: Shape,
         parts: Vec<(u64, Range<usize>)>,
     },
     Symlink(OsString),
@@ -68,7 +68,7 @@ impl StoredInode {
                         (offset, bytes.len() - part.len()..bytes.len())
                     };
                     let parts = file.contents.data(&(0..file.contents.len())).map(append).collect();
-                    StoredKind::Regular { extent: file.contents.extent(), parts }
+                    StoredKind::Regular { shape: file.contents.shape(), parts }
                 }
                 Kind::Symlink(target) => StoredKind::Symlink(target.into()),
                 Kind::Fifo => StoredKind::Fifo,
@@ -92,9 +92,9 @@ impl StoredInode {
                 }
                 directory
             }
-            StoredKind::Regular { extent, parts } => {
+            StoredKind::Regular { shape, parts } => {
                 let parts = parts.into_iter().map(|(offset, range)| (offset, &bytes[range]));
-                file(Kind::Regular, Contents::from_parts(sector_bytes, extent, parts))
+                file(Kind::Regular, Contents::from_parts(sector_bytes, shape, parts))
             }
             StoredKind::Symlink(target) => empty(Kind::Symlink(PathBuf::from(target))),
             StoredKind::Fifo => empty(Kind::Fifo),

@@ -44,6 +44,8 @@ pub(crate) enum Happened {
     CacheKept,
     /// The crash undid an unsynced change of a directory entry or a mode.
     Undone(PathBuf, Undone),
+    /// The crash left the page at this offset of a file partly old and partly new.
+    TornPage(PathBuf, u64),
     Rebooted,
     Paused,
     Resumed,

@@ -3,11 +3,13 @@
 use std::io::ErrorKind;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
+use super::Interface;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::{Kernel, NodeId};
 use crate::net::Network;
 use crate::net::link::{LinkFault, link_between};
 use crate::random::choice::ChoiceFamily;
+use crate::random::freedom::Freedom;
 
 /// Why a name lookup failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,6 +20,8 @@ pub(crate) enum LookupError {
     Unknown(String),
     #[error("the lookup of host name {0:?} failed because of a simulated network fault: try again")]
     Failed(String),
+    #[error("the host name {0:?} does not resolve, because its container is stopped: try again")]
+    Stopped(String),
 }
 
 impl LookupError {
@@ -25,14 +29,18 @@ impl LookupError {
     pub(crate) const fn kind(&self) -> ErrorKind {
         match self {
             Self::Malformed(_) => ErrorKind::InvalidInput,
-            Self::Unknown(_) => ErrorKind::NotFound,
+            Self::Unknown(_) | Self::Stopped(_) => ErrorKind::NotFound,
             Self::Failed(_) => ErrorKind::TimedOut,
         }
     }
 }
 
 impl Network {
+    /// The first alias answers reverse lookups.
     pub(crate) fn add_aliases(&mut self, node: NodeId, aliases: &[String]) {
+        if let Some(first) = aliases.first() {
+            self.interfaces[node].full_name.clone_from(first);
+        }
         for alias in aliases {
             self.interfaces.by_alias.entry(alias.to_ascii_lowercase()).or_default().insert(node);
         }
@@ -42,7 +50,7 @@ impl Network {
     ///
     /// `host` is the name of a node, an address as text, or `localhost` for both loopback addresses. It can also be
     /// the common name of several nodes that differ in a final hyphen and number. Their addresses are ordered by
-    /// node.
+    /// node, unless the nodes are containers.
     pub(crate) fn lookup<E>(
         &mut self,
         kernel: &mut Kernel<E>,
@@ -66,11 +74,34 @@ impl Network {
             kernel.fault(FaultFamily::LookupFailure, Some(node), || host.to_owned());
             return Err(LookupError::Failed(host.to_owned()));
         }
-        let found = self.interfaces.resolve(host);
-        if found.is_empty() {
+        let all = self.interfaces.resolve(host);
+        if all.is_empty() {
             kernel.progress.connect_to_unknown(node, Some(host));
             return Err(LookupError::Unknown(host.to_owned()));
         }
+        let mut found: Vec<IpAddr> = all.iter().filter(|it| self.is_listed(it)).map(|it| it.ip).collect();
+        if found.is_empty() {
+            // The caller would have connected.
+            kernel.progress.connect(node, self.interfaces.by_ip[&all[0].ip]);
+            return Err(LookupError::Stopped(host.to_owned()));
+        }
+        if self.has_containers {
+            for index in 0..found.len() - 1 {
+                let distance = Freedom::AddressOrder.pick(&mut kernel.choices, (found.len() - index) as u64);
+                found.swap(index, index + usize::try_from(distance).expect("a pick must be below its bound"));
+            }
+        }
         Ok(found)
+    }
+
+    /// The name of the node with this address.
+    pub(crate) fn reverse_lookup(&self, ip: IpAddr) -> Option<String> {
+        let interface = &self.interfaces[*self.interfaces.by_ip.get(&ip)?];
+        self.is_listed(interface).then(|| interface.full_name.clone())
+    }
+
+    /// Docker removes the names of a container that has stopped.
+    fn is_listed(&self, interface: &Interface) -> bool {
+        !self.has_containers || interface.is_on() && !interface.has_exited
     }
 }

@@ -8,6 +8,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::ops::{Index, IndexMut};
 
 use crate::kernel::NodeId;
+use crate::net::tcp::connection::TcpState;
 
 /// A node's state in the network.
 #[derive(Debug)]
@@ -18,6 +19,10 @@ pub(crate) struct Interface {
     pub(crate) power: Power,
     /// Whether the node runs an ordinary program, which expects the sockets of Linux.
     pub(crate) runs_program: bool,
+    /// Whether all its programs have ended.
+    pub(crate) has_exited: bool,
+    /// The answer to a reverse lookup.
+    full_name: String,
     last_port: u16,
 }
 
@@ -34,6 +39,15 @@ pub(crate) enum Power {
 impl Interface {
     pub(super) fn is_on(&self) -> bool {
         self.power == Power::On
+    }
+
+    /// Whether a segment for an end in this state gets no answer.
+    pub(super) fn ignores(&self, state: TcpState) -> bool {
+        match state {
+            TcpState::Vanished { boot } => self.power != Power::On || self.boot == boot,
+            TcpState::Absent => self.power == Power::Silent,
+            _ => false,
+        }
     }
 }
 
@@ -57,6 +71,8 @@ impl Interfaces {
             boot: 0,
             power: Power::On,
             runs_program: false,
+            has_exited: false,
+            full_name: name.to_owned(),
             last_port: 0,
         });
         self.by_ip.insert(ip, node);
@@ -72,21 +88,21 @@ impl Interfaces {
         self.entries.iter().zip(0..).map(|(_, number)| NodeId(number)).collect()
     }
 
-    /// The address of the node called `name`. Without such a node, those of all nodes called `name`, a hyphen and a
-    /// number. Aliases come before both.
-    fn resolve(&self, name: &str) -> Vec<IpAddr> {
+    /// The node called `name`. Without such a node, all nodes called `name`, a hyphen and a number. Aliases come before
+    /// both.
+    fn resolve(&self, name: &str) -> Vec<&Interface> {
         if let Some(nodes) = self.by_alias.get(&name.to_ascii_lowercase()) {
-            return nodes.iter().map(|node| self[*node].ip).collect();
+            return nodes.iter().map(|node| &self[*node]).collect();
         }
         if let Some(node) = self.by_name.get(name) {
-            return vec![self[*node].ip];
+            return vec![&self[*node]];
         }
         let is_member = |interface: &&Interface| {
             let number = interface.name.strip_prefix(name).and_then(|rest| rest.strip_prefix('-'));
             number
                 .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|byte| byte.is_ascii_digit()))
         };
-        self.entries.iter().filter(is_member).map(|interface| interface.ip).collect()
+        self.entries.iter().filter(is_member).collect()
     }
 
     /// The node with the address `ip`, as seen from `from`.

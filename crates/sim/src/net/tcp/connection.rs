@@ -152,6 +152,8 @@ pub(crate) struct Flow {
     pub(crate) due: Option<EventId>,
     /// Whether the first segment is stopped until something changes.
     pub(crate) is_frozen: bool,
+    /// When the flow was frozen, if its writer backs off.
+    pub(crate) stopped_at: Option<SimTime>,
     /// Event at which the writer gives up on unacknowledged data.
     pub(crate) retransmission_timeout: Option<EventId>,
     /// Event at which the writer learns that there is space in the window.

@@ -1,5 +1,6 @@
 //! How connections open and close.
 
+pub(super) mod backoff;
 pub(crate) mod connection;
 mod errors;
 pub(crate) mod listen;
@@ -13,6 +14,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::task::Poll;
 
+use super::config::latency::duration_nanos;
 use super::link::{LinkFault, link_between};
 use super::slab::SlotId;
 use super::{NetDue, Network};
@@ -55,9 +57,16 @@ impl Network {
         let far = End { node: to, address, link: links[1], link_in: links[0], ..End::default() };
         let end = self.connections.insert(number, [near, far], is_stable);
         let hangs = !is_stable && self.connect_fault(kernel, end) == ConnectFault::Hang;
-        let timeout = kernel.schedule(self.settings.limits.connect, NetDue::ConnectTimeout(end).into());
+        let nanos = if self.has_linux_timers(node) {
+            duration_nanos(backoff::CONNECT_TIMEOUT)
+        } else {
+            self.settings.limits.connect
+        };
+        let timeout = kernel.schedule(nanos, NetDue::ConnectTimeout(end).into());
         self.connections.get_mut(end.connection).expect("inserted above").timeout = Some(timeout);
-        if hangs {
+        if hangs && self.has_linux_timers(node) {
+            self.lose_first_syns(kernel, end);
+        } else if hangs {
             return Ok(Accepted { end, local, peer: address });
         }
         self.send_control(kernel, end, SegmentKind::Syn);

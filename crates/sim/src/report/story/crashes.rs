@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
+use std::path::Path;
 
 use super::families::Fault;
 use super::{Entry, Kind, sentence};
@@ -21,6 +22,8 @@ struct Outage<'a> {
     /// The ranges that the crash changed, by file and by the kind of change.
     ranges: BTreeMap<(&'a str, FaultFamily), Vec<Range<u64>>>,
     undone: BTreeMap<Undone, Vec<String>>,
+    /// The offsets of torn pages, by file.
+    torn: BTreeMap<&'a Path, Vec<u64>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,6 +68,9 @@ pub(super) fn entries<'a>(log: &'a FaultLog, names: &Names<'_>) -> (Vec<Entry>, 
             }
             (Happened::Undone(path, state), Some(outage)) => {
                 outage.undone.entry(*state).or_default().push(path.display().to_string());
+            }
+            (Happened::TornPage(path, offset), Some(outage)) => {
+                outage.torn.entry(path).or_default().push(*offset);
             }
             _ => {}
         }
@@ -136,6 +142,7 @@ impl<'a> Outage<'a> {
             lost_calls: Vec::new(),
             ranges: BTreeMap::new(),
             undone: BTreeMap::new(),
+            torn: BTreeMap::new(),
         }
     }
 
@@ -190,7 +197,15 @@ impl<'a> Outage<'a> {
             }
         });
         let changed = self.ranges.iter().map(|((path, family), ranges)| bytes_text(path, *family, ranges));
-        self.lost_calls.iter().cloned().chain(undone).chain(changed).collect()
+        let torn = self.torn.iter().map(|(path, offsets)| {
+            let pages = counted(offsets.len(), "page", "pages");
+            format!(
+                "the crash tears {pages} of {} between sectors, from offset {}",
+                path.display(),
+                offsets[0]
+            )
+        });
+        self.lost_calls.iter().cloned().chain(undone).chain(changed).chain(torn).collect()
     }
 }
 

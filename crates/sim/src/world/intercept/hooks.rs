@@ -3,8 +3,8 @@
 use samestep_interpose::{CLOCK_REALTIME, Hooks};
 
 use super::{Intercepted, intercept, outside};
+use crate::kernel::FIXED_EPOCH;
 use crate::random::stream::Stream;
-use crate::wall_clock::WORLD_BEGAN;
 use crate::world::WorldState;
 
 pub(super) static HOOKS: Hooks = Hooks::new().clock(read_clock).random(fill_random).thread(|_| {
@@ -37,7 +37,7 @@ fn read_clock(clock: i32) -> Option<i64> {
         }
     };
     let at_start =
-        || if is_wall_clock { WORLD_BEGAN.as_nanos().cast_signed() } else { MONOTONIC_BEGAN_NANOS };
+        || if is_wall_clock { FIXED_EPOCH.as_nanos().cast_signed() } else { MONOTONIC_BEGAN_NANOS };
     let nanos = intercept(Intercepted::Clock, shown).or_else(|| outside(|_| at_start()))?;
     Some(i64::try_from(nanos.max(0)).unwrap_or(i64::MAX))
 }

@@ -24,6 +24,8 @@ pub(crate) struct Programs {
     pub(crate) may_signal: bool,
     /// The nodes that got a signal, in any boot.
     pub(crate) signalled: BTreeSet<NodeId>,
+    /// See [`Host::directory_seed`](samestep_provider_traits::Host::directory_seed).
+    pub(crate) directory_seed: u64,
     pub(crate) sdk: Sdk,
     pub(crate) sites: CodeSites,
     /// The nodes that have started a program, in any boot.
@@ -134,6 +136,11 @@ impl Programs {
         let boot = self.boots.entry(node).or_default();
         kernel.discard(boot.waker.replace(waker));
         boot.signalled_end.take()
+    }
+
+    /// Whether any node has started a program.
+    pub(crate) fn has_hosts(&self) -> bool {
+        !self.hosts.is_empty()
     }
 
     /// Whether `node` has started a program, in any boot.

@@ -140,7 +140,8 @@ impl Files {
         }
         let handle = self.requests.new_handle();
         self.requests.set_owner(handle, Owner::File(id));
-        self.requests.push(handle, Operation::Connect { address: target });
+        let timeout = self.existing_socket(id).options.user_timeout();
+        self.requests.push(handle, Operation::Connect { address: target, timeout });
         let socket = self.existing_socket(id);
         (socket.port, socket.state) = (None, State::Connecting(Attempt::Remote(handle)));
     }

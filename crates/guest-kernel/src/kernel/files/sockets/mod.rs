@@ -12,9 +12,12 @@ mod options;
 mod ports;
 mod resolver;
 mod stream;
+mod table;
+mod time_wait;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::time::Duration;
 
 use super::{FileId, Files, Kind, ready};
 use crate::wire::{Errno, Handle, NodeConfig, Owner};
@@ -26,6 +29,7 @@ use options::Options;
 use ports::Ports;
 pub(crate) use resolver::NAME_SERVER;
 use stream::Connection;
+use time_wait::TimeWait;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Family {
@@ -80,6 +84,10 @@ pub(super) struct Network {
     published: Vec<u16>,
     has_linux_keep_alive: bool,
     ports: Ports,
+    /// Oldest first.
+    time_waits: VecDeque<TimeWait>,
+    /// The monotonic time at which they were last expired.
+    now: Duration,
     unix_names: BTreeMap<UnixKey, FileId>,
     queries: resolver::Queries,
     /// Number of connections whose writer waits until the node has sent bytes.
@@ -119,6 +127,8 @@ impl Network {
             published: Vec::new(),
             has_linux_keep_alive: config.has_linux_keep_alive,
             ports: Ports::default(),
+            time_waits: VecDeque::new(),
+            now: config.clocks.monotonic,
             unix_names: BTreeMap::new(),
             queries: BTreeMap::new(),
             full_connections: 0,
@@ -322,6 +332,7 @@ impl Files {
         {
             self.network.unix_names.remove(key);
         }
+        self.begin_time_wait(&socket);
         match socket.state {
             State::Connected(connection) => {
                 self.close_stream(&connection, socket.options.resets_at_close());

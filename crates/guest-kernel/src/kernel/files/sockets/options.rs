@@ -185,6 +185,10 @@ impl Options {
         self.number((SOL_SOCKET, libc::SO_BROADCAST)) != 0
     }
 
+    pub(super) fn reuse(&self) -> super::time_wait::Reuse {
+        [libc::SO_REUSEADDR, libc::SO_REUSEPORT].map(|option| self.number((SOL_SOCKET, option)) != 0)
+    }
+
     pub(super) fn shares_port(&self) -> bool {
         self.number((SOL_SOCKET, libc::SO_REUSEPORT)) != 0
             || (!self.is_stream && self.number((SOL_SOCKET, libc::SO_REUSEADDR)) != 0)
@@ -217,7 +221,7 @@ impl Options {
         self.is_orphan = true;
     }
 
-    fn user_timeout(&self) -> Option<Duration> {
+    pub(super) fn user_timeout(&self) -> Option<Duration> {
         let millis = self.count((IPPROTO_TCP, libc::TCP_USER_TIMEOUT));
         (millis > 0).then(|| Duration::from_millis(millis.into()))
     }

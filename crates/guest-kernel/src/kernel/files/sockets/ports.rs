@@ -89,6 +89,11 @@ impl Files {
             sockets: vec![id],
             request: None,
         };
+        let reuse = socket.options.reuse();
+        let is_wanted = |other: SocketAddr| other.port() == address.port() && port.covers(other.ip());
+        if port.is_stream && port.is_fixed && self.is_occupied(reuse, is_wanted) {
+            return Err(libc::EADDRINUSE);
+        }
         let overlaps =
             |(_, other): &(Handle, &Port)| other.covers(address.ip()) || port.covers(other.address.ip());
         let taken = self.network.ports.numbered(address.port(), port.is_stream).find(overlaps);

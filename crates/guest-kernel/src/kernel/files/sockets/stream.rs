@@ -22,6 +22,8 @@ pub(super) struct Connection {
     end: Option<End>,
     can_read: bool,
     can_write: bool,
+    /// Whether this end has ended its stream before the peer.
+    has_shut_down_first: bool,
 }
 
 /// A packet of `SOCK_SEQPACKET`, or the bytes that came with the files of `SCM_RIGHTS`.
@@ -73,7 +75,17 @@ impl Connection {
 
     fn new(peer: Peer, peer_address: Address) -> Self {
         let (received, messages) = (VecDeque::new(), VecDeque::new());
-        Self { peer_address, peer, received, taken: 0, messages, end: None, can_read: true, can_write: true }
+        Self {
+            peer_address,
+            peer,
+            received,
+            taken: 0,
+            messages,
+            end: None,
+            can_read: true,
+            can_write: true,
+            has_shut_down_first: false,
+        }
     }
 
     /// Makes the last `count` bytes a message, unless they are one.
@@ -126,6 +138,12 @@ impl Connection {
             (Some(End::Finished), true) => TcpState::CloseWait,
             (Some(_), _) => TcpState::Close,
         }
+    }
+
+    /// Whether a close would end the connection in order, and this end would have sent the first FIN.
+    pub(super) fn closes_first(&self) -> bool {
+        self.received.is_empty()
+            && self.end.is_none_or(|end| end == End::Finished && self.has_shut_down_first)
     }
 
     /// Whether TCP has closed the connection: after a reset, or on loopback after the end of both streams.
@@ -237,6 +255,7 @@ impl Files {
             return Err(libc::ENOTCONN);
         }
         let ends = writing && connection.can_write;
+        connection.has_shut_down_first |= ends && connection.end.is_none();
         connection.can_read &= !reading;
         connection.can_write &= !writing;
         match connection.peer {

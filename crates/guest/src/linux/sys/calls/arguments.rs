@@ -300,6 +300,39 @@ impl Bytes<'_> {
     }
 }
 
+/// The bytes of a write, before they are gathered.
+#[derive(Clone, Copy)]
+pub(crate) enum Data<'a> {
+    Program(&'a [IoVec]),
+    Kernel(&'a [u8]),
+}
+
+impl<'a> Data<'a> {
+    pub(crate) fn length(self) -> usize {
+        match self {
+            Self::Program(buffers) => buffers.length(),
+            Self::Kernel(bytes) => bytes.len(),
+        }
+    }
+
+    pub(crate) fn gather(self) -> Result<Bytes<'a>, Errno> {
+        match self {
+            Self::Program(buffers) => buffers.gather(),
+            Self::Kernel(bytes) => Ok(Bytes::Kernel(bytes.into())),
+        }
+    }
+
+    /// Looks only at the first buffer that has any bytes.
+    pub(crate) fn starts_with(self, start: &[u8]) -> bool {
+        match self {
+            Self::Program(buffers) => buffers.iter().find(|part| part.length > 0).is_some_and(|part| {
+                part.base.with_bytes(part.length.min(start.len()), |bytes| Ok(bytes == start)) == Ok(true)
+            }),
+            Self::Kernel(bytes) => bytes.starts_with(start),
+        }
+    }
+}
+
 /// The buffers of a call, used as if they were one.
 pub(crate) trait Buffers {
     fn length(&self) -> usize;
@@ -394,6 +427,6 @@ wrappers! {
 }
 
 /// Linux transfers at most this many bytes in one call.
-const TRANSFER_BYTES_MAX: usize = 0x7fff_f000;
+pub(super) const TRANSFER_BYTES_MAX: usize = 0x7fff_f000;
 /// `MAX_ARG_STRLEN` of Linux.
 const TEXT_BYTES_MAX: usize = 128 << 10;

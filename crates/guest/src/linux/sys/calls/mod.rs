@@ -25,7 +25,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::linux::kernel::{FileId, Files};
 use crate::linux::process;
-use crate::linux::wire::{Errno, Report};
+use crate::linux::wire::{Errno, Report, Stack};
 use arguments::{Flags, Ptr};
 pub(super) use net::{encode_address, look_up};
 pub(super) use processes::{adopt_memory, execute_first};
@@ -106,14 +106,29 @@ fn install_pair(
 /// because its author can avoid the call.
 fn unsupported(call: String, errno: Errno) -> Errno {
     require_executable(&call);
-    let is_new = process::with_kernel(|kernel| {
-        let known = &mut kernel.node.unsupported_calls;
-        known.len() < UNSUPPORTED_CALLS_MAX && known.insert(call.clone())
-    });
-    if is_new {
+    if is_first_use(&call) {
         process::report(Report::Unsupported { call, errno, stack: process::stack() });
     }
     errno
+}
+
+/// Like [`unsupported`], for a call that programs probe. Its use is only a warning, also in a function.
+fn refused(call: &str, errno: Errno) -> Errno {
+    let message = format!(
+        "the node refuses {call} with \"{}\". Most programs do without it, and then take another path than on Linux",
+        Error::from_raw_os_error(errno)
+    );
+    if is_first_use(call) {
+        process::report(Report::Warning { message, stack: Stack::Unknown });
+    }
+    errno
+}
+
+fn is_first_use(call: &str) -> bool {
+    process::with_kernel(|kernel| {
+        let known = &mut kernel.node.unsupported_calls;
+        known.len() < UNSUPPORTED_CALLS_MAX && known.insert(call.to_owned())
+    })
 }
 
 /// Ends a function that makes a call which only the C library of an executable needs.

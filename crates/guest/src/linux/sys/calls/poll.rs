@@ -85,8 +85,28 @@ pub(super) fn epoll_wait(
     capacity: i32,
     millis: i32,
 ) -> Result<usize, Errno> {
+    epoll_until(epoll, events, capacity, after_millis(millis))
+}
+
+pub(super) fn epoll_pwait2(
+    epoll: Fd,
+    events: Ptr<libc::epoll_event>,
+    capacity: i32,
+    timeout: Ptr<libc::timespec>,
+    mask: Ptr<u64>,
+) -> Result<usize, Errno> {
+    let deadline = timeout.optional().map(Ptr::duration).transpose()?.map(after);
+    with_mask(mask, || epoll_until(epoll, events, capacity, deadline))
+}
+
+fn epoll_until(
+    epoll: Fd,
+    events: Ptr<libc::epoll_event>,
+    capacity: i32,
+    deadline: Option<Duration>,
+) -> Result<usize, Errno> {
     let capacity = usize::try_from(capacity).ok().filter(|capacity| *capacity > 0).ok_or(libc::EINVAL)?;
-    let (epoll, deadline) = (epoll.file()?, after_millis(millis));
+    let epoll = epoll.file()?;
     let result = holding(epoll, || {
         until_ready(&[(epoll, ready::IN)], deadline, OnSignal::Fails, |kernel| {
             let found = kernel.node.files.take_epoll_events(epoll, capacity)?;

@@ -5,13 +5,15 @@
 use super::fs::{attributes, entries, locks, open, shared, sync, watch};
 use super::handler::{Answer, Handler};
 use super::identity::users;
+use super::io::transfers;
 use super::net::{messages, sockets};
 use super::processes::{clone, exec, exit, groups, pidfd, segments};
 use super::{descriptors, identity, io, memory, poll, signals, threads, time};
 use crate::linux::sys::machine::personality;
+use crate::linux::wire::Errno;
 
 macro_rules! table {
-    ($(mod $module:ident { $($number:ident => $handler:ident,)* })* $(const $errno:ident $(if $condition:ident)? { $($absent:ident,)* })*) => {
+    ($(mod $module:ident { $($number:ident => $handler:ident,)* })* $(const $errno:ident $refusal:ident $(if $condition:ident)? { $($absent:ident,)* })*) => {
         /// Answers a call, if nodes have it. If there is a `line`, it gets the arguments as text.
         ///
         /// # Safety
@@ -21,7 +23,7 @@ macro_rules! table {
             Some(match number {
                 // SAFETY: the caller guarantees this, and each line names the handler of its call.
                 $($(libc::$number => unsafe { Handler::call($module::$handler, registers, line) },)*)*
-                $($(libc::$absent)|* $(if personality().$condition)? => Err(libc::$errno),)*
+                $($(libc::$absent)|* $(if personality().$condition)? => Err($refusal(number, libc::$errno)),)*
                 _ => return None,
             })
         }
@@ -40,8 +42,12 @@ table! {
         SYS_pwritev => pwritev,
         SYS_preadv2 => preadv2,
         SYS_pwritev2 => pwritev2,
-        SYS_sendfile => sendfile,
         SYS_lseek => lseek,
+    }
+    mod transfers {
+        SYS_sendfile => sendfile,
+        SYS_splice => splice,
+        SYS_copy_file_range => copy_file_range,
     }
     mod descriptors {
         SYS_close => close,
@@ -66,6 +72,7 @@ table! {
         SYS_epoll_ctl => epoll_ctl,
         SYS_epoll_wait => epoll_wait,
         SYS_epoll_pwait => epoll_pwait,
+        SYS_epoll_pwait2 => epoll_pwait2,
     }
     mod open {
         SYS_open => open,
@@ -75,6 +82,7 @@ table! {
         SYS_getcwd => getcwd,
         SYS_chdir => chdir,
         SYS_fchdir => fchdir,
+        SYS_chroot => chroot,
     }
     mod entries {
         SYS_mkdir => mkdir,
@@ -108,6 +116,7 @@ table! {
         SYS_chmod => chmod,
         SYS_fchmod => fchmod,
         SYS_fchmodat => fchmodat,
+        SYS_fchmodat2 => fchmodat2,
         SYS_chown => chown,
         SYS_lchown => lchown,
         SYS_fchown => fchown,
@@ -117,6 +126,9 @@ table! {
         SYS_futimesat => futimesat,
         SYS_utimensat => utimensat,
         SYS_umask => umask,
+        SYS_setxattr => setxattr,
+        SYS_lsetxattr => lsetxattr,
+        SYS_fsetxattr => fsetxattr,
     }
     mod sync {
         SYS_fsync => fsync,
@@ -290,30 +302,40 @@ table! {
         SYS_setrlimit => setrlimit,
         SYS_prlimit64 => prlimit64,
     }
-    // Programs probe these calls, and do without them on a kernel that lacks them.
-    const ENOSYS {
-        SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register, SYS_io_setup, SYS_copy_file_range,
-        SYS_splice, SYS_openat2, SYS_epoll_pwait2,
-        SYS_futex_waitv, SYS_rseq, SYS_get_mempolicy, SYS_set_mempolicy, SYS_mbind, SYS_pkey_alloc,
-        SYS_userfaultfd, SYS_perf_event_open, SYS_bpf, SYS_fanotify_init, SYS_name_to_handle_at,
-        SYS_landlock_create_ruleset, SYS_keyctl,
+    // Programs probe these calls, and most do without them on a kernel that lacks them.
+    const ENOSYS with_warning {
+        SYS_io_uring_setup, SYS_io_uring_enter, SYS_io_uring_register, SYS_io_setup, SYS_openat2, SYS_futex_waitv,
+        SYS_get_mempolicy, SYS_set_mempolicy, SYS_mbind, SYS_pkey_alloc, SYS_userfaultfd, SYS_perf_event_open, SYS_bpf,
+        SYS_fanotify_init, SYS_name_to_handle_at, SYS_landlock_create_ruleset, SYS_keyctl,
     }
     // A function that makes one of the next calls is refused, so that its author notices. A server has a fallback.
-    const ENOSYS if is_installed {
-        SYS_timer_create, SYS_mincore, SYS_fchmodat2,
+    const ENOSYS with_warning if is_installed {
+        SYS_timer_create, SYS_mincore,
     }
-    // These need privileges that even root lacks.
-    const EPERM if is_installed {
-        SYS_chroot, SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
+    // glibc makes this call at each start of a thread, and no program asks for it.
+    const ENOSYS silently {
+        SYS_rseq,
+    }
+    // These need privileges that even the root of a container lacks.
+    const EPERM silently if is_installed {
+        SYS_mount, SYS_unshare, SYS_sethostname, SYS_settimeofday,
         SYS_clock_settime, SYS_mlockall, SYS_ptrace, SYS_acct, SYS_delete_module,
         SYS_finit_module, SYS_fsmount, SYS_fsopen, SYS_fspick, SYS_init_module, SYS_ioperm, SYS_iopl,
         SYS_kexec_file_load, SYS_kexec_load, SYS_mount_setattr, SYS_move_mount, SYS_open_by_handle_at,
         SYS_pivot_root, SYS_quotactl, SYS_reboot, SYS_setdomainname, SYS_setns, SYS_swapoff, SYS_swapon,
         SYS_syslog, SYS_umount2, SYS_vhangup,
     }
-    // The file system has no extended attributes.
-    const EOPNOTSUPP {
-        SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_setxattr, SYS_lsetxattr, SYS_fsetxattr, SYS_listxattr,
-        SYS_llistxattr, SYS_flistxattr, SYS_removexattr, SYS_lremovexattr, SYS_fremovexattr,
+    // The file system has no extended attributes. A program that tries to set one has got a warning.
+    const EOPNOTSUPP silently {
+        SYS_getxattr, SYS_lgetxattr, SYS_fgetxattr, SYS_listxattr, SYS_llistxattr, SYS_flistxattr, SYS_removexattr,
+        SYS_lremovexattr, SYS_fremovexattr,
     }
+}
+
+fn with_warning(number: i64, errno: Errno) -> Errno {
+    super::refused(&super::names::of_call(number), errno)
+}
+
+fn silently(_number: i64, errno: Errno) -> Errno {
+    errno
 }

@@ -6,7 +6,7 @@ use super::arguments::{Flags, Ptr, Text, timespec};
 use super::identity::users;
 use super::time::{after, to_monotonic};
 use super::unsupported;
-use crate::linux::kernel::{FutexWord, OUTSIDE, Thread, Wait, Wakeup};
+use crate::linux::kernel::{FutexWord, Thread, Wait, Wakeup};
 use crate::linux::process::{self, with_kernel};
 use crate::linux::sys::machine::{memory, personality};
 use crate::linux::wire::Errno;
@@ -111,6 +111,13 @@ fn control(option: i32, name: Ptr<u8>) -> Result<(), Errno> {
             with_kernel(|kernel| kernel.process.death_signal = signal);
             Ok(())
         }
+        libc::PR_SET_CHILD_SUBREAPER => {
+            with_kernel(|kernel| kernel.process.is_subreaper = name.address() != 0);
+            Ok(())
+        }
+        libc::PR_GET_CHILD_SUBREAPER => {
+            name.cast().write(i32::from(with_kernel(|kernel| kernel.process.is_subreaper)))
+        }
         libc::PR_GET_PDEATHSIG => {
             name.cast().write(i32::from(with_kernel(|kernel| kernel.process.death_signal)))
         }
@@ -162,7 +169,9 @@ pub(super) fn sched_setaffinity(thread: u32, length: usize, mask: Ptr<u8>) -> Re
 
 pub(super) fn sched_getscheduler(thread: u32) -> Result<i32, Errno> {
     // The parent of a leader has no thread on the node.
-    with_thread(if thread == OUTSIDE { 0 } else { thread }, |_| libc::SCHED_OTHER)
+    with_thread(if thread == with_kernel(|kernel| kernel.outside()) { 0 } else { thread }, |_| {
+        libc::SCHED_OTHER
+    })
 }
 
 /// Nodes have only the default policy.

@@ -8,7 +8,7 @@ use super::arguments::{Fd, Flags, Plain, Ptr, timespec, timeval};
 use super::{COMMON_FLAGS, install};
 use crate::linux::kernel::{Alarm, CpuTimer, Timer, UPTIME_AT_START, Wait, Wakeup};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::machine::personality;
+use crate::linux::sys::machine::{personality, vdso};
 use crate::linux::wire::Errno;
 
 pub(super) fn clock_gettime(clock: i32, time: Ptr<libc::timespec>) -> Result<(), Errno> {
@@ -130,6 +130,9 @@ pub(super) fn times(times: Ptr<[u64; 4]>) -> Result<u64, Errno> {
 /// The time that a clock of the program shows. A loop that only reads clocks lets time pass.
 pub(in crate::linux::sys) fn read_clock(clock: i32) -> Duration {
     process::note_idle_call();
+    if personality().skips_time {
+        with_kernel(|kernel| kernel.node.clock.advance(Duration::from_micros(vdso::STEP_MICROS.into())));
+    }
     read_program_clock(clock)
 }
 

@@ -65,7 +65,11 @@ unsafe extern "C" fn getaddrinfo(
         Some(_) if flags & libc::AI_NUMERICHOST != 0 => return libc::EAI_NONAME,
         Some((name, Err(_))) => dispatch::in_kernel(|| look_up(name.to_owned())),
     };
-    let Ok(addresses) = addresses else { return libc::EAI_NONAME };
+    let addresses = match addresses {
+        Ok(addresses) => addresses,
+        Err(libc::ETIMEDOUT) => return libc::EAI_AGAIN,
+        Err(_) => return libc::EAI_NONAME,
+    };
     let family = hints.map_or(libc::AF_UNSPEC, |hints| hints.ai_family);
     let is_wanted = |address: &IpAddr| family == libc::AF_UNSPEC || family == family_of(*address);
     let mut list = ptr::null_mut();

@@ -25,9 +25,8 @@ struct Clocks {
     step_micros: u64,
     /// The sum of the steps that the kernel has not taken over yet.
     elapsed_micros: u64,
-    /// 1 if the last system call was a read beyond `reads_left`. Only then do reads take time. So sleeps are exact, but
-    /// a loop ends that enlarges its work until the clock shows a difference.
-    takes_steps: u64,
+    /// 1 if the last system call was a read beyond `reads_left`. Reads then take longer.
+    is_looping: u64,
 }
 
 // A whole shared object, by the System V ABI and "Symbol Versioning" of the Linux Standard Base.
@@ -128,11 +127,13 @@ pub(in crate::linux::sys) fn map() -> io::Result<()> {
 /// Sets the times that the vDSO of this process shows.
 pub(in crate::linux::sys) fn show(wall: Duration, monotonic: Duration) {
     // A step cannot carry into the seconds.
-    let has_room = |time: Duration| time.subsec_micros() + READS * STEP_MICROS < 1_000_000;
+    let has_room = |time: Duration| time.subsec_micros() + READS * LOOP_STEP_MICROS < 1_000_000;
     let parts = |time: Duration| [time.as_secs(), time.subsec_nanos().into()];
     with_page(|page| {
-        let takes_steps = page.takes_steps != 0 && has_room(wall) && has_room(monotonic);
-        page.step_micros = if takes_steps { STEP_MICROS.into() } else { 0 };
+        if !has_room(wall) || !has_room(monotonic) {
+            page.reads_left = 0;
+        }
+        page.step_micros = if page.is_looping == 0 { STEP_MICROS } else { LOOP_STEP_MICROS }.into();
         page.wall_micros = wall.subsec_micros().into();
         page.wall = parts(wall);
         page.monotonic = parts(monotonic);
@@ -142,7 +143,7 @@ pub(in crate::linux::sys) fn show(wall: Duration, monotonic: Duration) {
 /// Begins a new series of reads, at a system call of this process.
 pub(in crate::linux::sys) fn note_call() {
     with_page(|page| {
-        page.takes_steps = (page.reads_left < 0).into();
+        page.is_looping = (page.reads_left < 0).into();
         page.reads_left = READS.into();
     });
 }
@@ -159,6 +160,8 @@ fn with_page<R>(f: impl FnOnce(&mut Clocks) -> R) -> R {
 
 /// Reads between two system calls.
 const READS: u32 = 31;
+/// The time that each read of an executable takes, so that no two are equal. `gettimeofday` has no finer unit.
+pub(in crate::linux::sys) const STEP_MICROS: u32 = 1;
 /// The calibration of .NET needs more than one.
-const STEP_MICROS: u32 = 2;
+const LOOP_STEP_MICROS: u32 = 2;
 const CODE_BYTES: usize = 1024;

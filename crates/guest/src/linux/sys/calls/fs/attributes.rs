@@ -6,9 +6,10 @@ use super::contents::{self, SECTOR_BYTES};
 use super::path::{Follow, Path, Resolved};
 use super::users::{check_access, has_users, without_set_id_bits};
 use super::{ask, ask_file, tmpfs};
-use crate::linux::kernel::{Capability, Contents, Ids};
+use crate::linux::kernel::{Capability, Contents, FileId, Ids};
 use crate::linux::process::{with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Plain, Ptr, Text};
+use crate::linux::sys::calls::refused;
 use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{
     Attributes, DiskReply, DiskRequest, Errno, FileRequest, FileType, Mount, Owner, Stat,
@@ -42,7 +43,7 @@ pub(crate) fn newfstatat(
     fields.st_blksize = BLOCK_BYTES.into();
     (fields.st_atime, fields.st_atime_nsec) = time(stat.accessed);
     (fields.st_mtime, fields.st_mtime_nsec) = time(stat.modified);
-    (fields.st_ctime, fields.st_ctime_nsec) = time(stat.modified.max(stat.created));
+    (fields.st_ctime, fields.st_ctime_nsec) = time(change_time(stat));
     status.write(fields)
 }
 
@@ -65,7 +66,7 @@ pub(crate) fn statx(
     for (field, time) in [
         (&mut fields.stx_atime, stat.accessed),
         (&mut fields.stx_mtime, stat.modified),
-        (&mut fields.stx_ctime, stat.modified.max(stat.created)),
+        (&mut fields.stx_ctime, change_time(stat)),
         (&mut fields.stx_btime, stat.created),
     ] {
         (field.tv_sec, field.tv_nsec) = (time.as_secs().cast_signed(), time.subsec_nanos());
@@ -112,11 +113,33 @@ pub(crate) fn chmod(path: Text, mode: Mode) -> Result<(), Errno> {
 }
 
 pub(crate) fn fchmod(fd: Fd, mode: Mode) -> Result<(), Errno> {
-    Subject::Open(fd).change_mode(mode)
+    Subject::Open(fd.file()?).change_mode(mode)
 }
 
 pub(crate) fn fchmodat(directory: Fd, path: Text, mode: Mode) -> Result<(), Errno> {
     Subject::new(directory, path, Flags::default())?.change_mode(mode)
+}
+
+pub(crate) fn fchmodat2(directory: Fd, path: Text, mode: Mode, flags: Flags) -> Result<(), Errno> {
+    let subject =
+        Subject::new(directory, path, flags.only(libc::AT_SYMLINK_NOFOLLOW | libc::AT_EMPTY_PATH)?)?;
+    if subject.stat()?.file_type == FileType::Symlink {
+        Err(libc::EOPNOTSUPP)
+    } else {
+        subject.change_mode(mode)
+    }
+}
+
+pub(crate) fn setxattr(_path: Text, name: Text) -> Result<(), Errno> {
+    refuse_attribute(name)
+}
+
+pub(crate) fn lsetxattr(_path: Text, name: Text) -> Result<(), Errno> {
+    refuse_attribute(name)
+}
+
+pub(crate) fn fsetxattr(_fd: Fd, name: Text) -> Result<(), Errno> {
+    refuse_attribute(name)
 }
 
 pub(crate) fn chown(path: Text, user: u32, group: u32) -> Result<(), Errno> {
@@ -194,7 +217,7 @@ fn change_times(directory: Fd, path: Text, flags: Flags, attributes: Attributes)
     let subject = if path.0.optional().is_some() {
         Subject::new(directory, path, flags)?
     } else {
-        Subject::Open(directory)
+        Subject::Open(directory.file()?)
     };
     let now = Some(with_kernel(|kernel| kernel.clocks()).wall);
     if let Some(stat) = subject.foreign_stat()? {
@@ -214,7 +237,7 @@ pub(crate) fn umask(mask: Mode) -> Result<u32, Errno> {
 
 /// The file that a call names by a directory, a path and the `AT_` flags.
 enum Subject {
-    Open(Fd),
+    Open(FileId),
     Path(Path, Follow),
 }
 
@@ -226,13 +249,13 @@ impl Subject {
         } else if directory == Fd::CWD {
             Ok(Self::Path(Path::new(directory, b".".into())?, follow))
         } else {
-            Ok(Self::Open(directory))
+            Ok(Self::Open(directory.file()?))
         }
     }
 
     fn stat(&self) -> Result<Stat, Errno> {
         match self {
-            Self::Open(fd) => match contents::snapshot(fd.file()?) {
+            Self::Open(file) => match contents::snapshot(*file) {
                 // Another user may have changed the owner since the directory was opened.
                 Ok(named)
                     if named.stat.file_type == FileType::Directory && named.stat.links > 0 && has_users() =>
@@ -240,7 +263,7 @@ impl Subject {
                     let found = Resolved::of_open_file(named.path).lstat().ok().map(|(stat, _)| stat);
                     Ok(found.filter(|stat| stat.inode == named.stat.inode).unwrap_or(named.stat))
                 }
-                _ => contents::stat(fd.file()?),
+                _ => contents::stat(*file),
             },
             Self::Path(path, follow) => Ok(path.stat(*follow)?.0),
         }
@@ -262,9 +285,10 @@ impl Subject {
     }
 
     fn change(&self, attributes: Attributes) -> Result<(), Errno> {
+        let now = with_kernel(|kernel| kernel.clocks().wall);
         let by_path = |path: &Resolved| match tmpfs::find(&path.path) {
             Ok(memory) => {
-                apply(attributes, &mut memory.status());
+                apply(attributes, now, &mut memory.status());
                 Ok(DiskReply::Done)
             }
             Err(_) => ask(DiskRequest::SetAttributes { path: path.on_disk()?, attributes }),
@@ -272,27 +296,26 @@ impl Subject {
         let (stat, path) = match self {
             Self::Path(path, follow) => {
                 let (stat, path) = path.stat(*follow)?;
-                if let Some(fd) = path.descriptor() {
-                    return Self::Open(fd).change(attributes);
+                if let Some(file) = path.descriptor() {
+                    return Self::Open(file).change(attributes);
                 }
                 by_path(&path)?;
                 (stat, path.path)
             }
-            Self::Open(fd) => {
-                let file = fd.file()?;
+            &Self::Open(file) => {
                 // The attributes of a socket or a pipe concern no one.
                 let Ok(named) = contents::snapshot(file) else { return Ok(()) };
                 holding(file, || {
                     match named.contents {
                         Contents::Disk(handle) => ask_file(handle, FileRequest::SetAttributes(attributes))?,
                         Contents::Memory(ref memory) => {
-                            apply(attributes, &mut memory.status());
+                            apply(attributes, now, &mut memory.status());
                             DiskReply::Done
                         }
                         _ if named.is_removed_directory() => DiskReply::Done,
                         _ => by_path(&Resolved::of_open_file(named.path.clone()))?,
                     };
-                    with_files(|files| files.named(file).map(|file| apply(attributes, &mut file.stat)))
+                    with_files(|files| files.named(file).map(|file| apply(attributes, now, &mut file.stat)))
                 })?;
                 (named.stat, named.path)
             }
@@ -302,7 +325,8 @@ impl Subject {
     }
 }
 
-fn apply(attributes: Attributes, stat: &mut Stat) {
+fn apply(attributes: Attributes, now: Duration, stat: &mut Stat) {
+    stat.changed = now;
     stat.mode = attributes.mode.unwrap_or(stat.mode);
     stat.owner = attributes.owner.or(stat.owner);
     stat.accessed = attributes.accessed.unwrap_or(stat.accessed);
@@ -318,6 +342,17 @@ fn file_system() -> Result<[u64; 15], Errno> {
     let (block, blocks) = (u64::from(BLOCK_BYTES), |bytes: u64| bytes.min(1 << 50) / u64::from(BLOCK_BYTES));
     let (kind, all, free) = (libc::EXT4_SUPER_MAGIC.cast_unsigned(), blocks(total), blocks(available));
     Ok([kind, block, all, free, free, all, all, 1, 255, block, FLAGS_ARE_VALID, 0, 0, 0, 0])
+}
+
+/// A program that cannot set an ACL sets the mode instead, with the same effect.
+fn refuse_attribute(name: Text) -> Result<(), Errno> {
+    let is_acl = name.read()?.starts_with(b"system.posix_acl_");
+    Err(if is_acl { libc::EOPNOTSUPP } else { refused("setxattr", libc::EOPNOTSUPP) })
+}
+
+/// The files of the machine have no change time of their own.
+fn change_time(stat: Stat) -> Duration {
+    if stat.changed.is_zero() { stat.modified } else { stat.changed }
 }
 
 fn owner(stat: Stat) -> Owner {

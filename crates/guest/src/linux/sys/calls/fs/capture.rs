@@ -8,7 +8,7 @@ use super::sdk::{DIRECTORY, LIBRARY, is_present};
 use super::shared;
 use crate::linux::kernel::{Capture, Contents, FileId, NamedFile};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::calls::arguments::{Buffers, Fd, Flags, IoVec, Mode};
+use crate::linux::sys::calls::arguments::{Data, Fd, Flags, Mode};
 use crate::linux::sys::machine::personality;
 use crate::linux::wire::{Channel, Errno, Report, SdkReport, SdkVariable};
 
@@ -39,12 +39,12 @@ pub(crate) fn open(path: &Path, flags: Flags, mode: Mode) -> Result<FileId, Errn
 /// Writes to any descriptor. `store` performs the ordinary write.
 pub(crate) fn write(
     fd: Fd,
-    buffers: &[IoVec],
+    data: Data<'_>,
     store: impl Fn() -> Result<usize, Errno>,
 ) -> Result<usize, Errno> {
-    let Some(capture) = find(fd, buffers) else { return store() };
+    let Some(capture) = find(fd, data) else { return store() };
     let process = with_kernel(|kernel| kernel.process.id);
-    let mut bytes = buffers.gather()?.copy()?;
+    let mut bytes = data.gather()?.copy()?;
     let (channel, file) = (capture.channel, capture.number);
     if channel == Channel::Mixed {
         bytes.truncate(store()?);
@@ -68,14 +68,10 @@ fn begin(file: FileId, channel: Channel, is_stored: bool) {
 }
 
 /// The kernel does not see a variable that a process has set for itself. So it also knows a file by its first message.
-fn find(fd: Fd, buffers: &[IoVec]) -> Option<Capture> {
+fn find(fd: Fd, data: Data<'_>) -> Option<Capture> {
     let file = (personality().is_installed && is_present()).then(|| fd.file())?.ok()?;
-    let is_message = |part: &IoVec| {
-        part.base.with_bytes(part.length.min(MESSAGE_START.len()), |start| Ok(start == MESSAGE_START))
-            == Ok(true)
-    };
     if with_files(|files| files.capture(file).is_none() && files.named(file).is_ok())
-        && buffers.iter().find(|part| part.length > 0).is_some_and(is_message)
+        && data.starts_with(MESSAGE_START)
     {
         begin(file, Channel::Mixed, true);
     }

@@ -7,7 +7,7 @@ use super::{ask, ask_file, into_stat, shared, users};
 use crate::linux::kernel::image::Entry;
 use crate::linux::kernel::{Contents, FileId, MemoryFile, NamedFile};
 use crate::linux::process::{PageCache, with_files, with_page_caches};
-use crate::linux::sys::calls::arguments::{Buffers, IoVec};
+use crate::linux::sys::calls::arguments::{Buffers, Data, IoVec};
 use crate::linux::sys::calls::errno;
 use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{Attributes, DiskReply, DiskRequest, Errno, FileRequest, Handle, SeekFrom, Stat};
@@ -47,47 +47,47 @@ pub(crate) fn read(file: FileId, buffers: &[IoVec], offset: Option<u64>) -> Resu
     Ok(count)
 }
 
-/// Reads into the kernel's own memory, from a file of the disk or of the machine.
+/// Reads into the kernel's own memory.
 pub(crate) fn read_at(file: FileId, offset: u64, length: usize) -> Result<Vec<u8>, Errno> {
     let named = Some(snapshot(file)?).filter(NamedFile::can_read).ok_or(libc::EBADF)?;
+    let of_machine = |file: &std::fs::File| {
+        let mut bytes = vec![0; length];
+        let count = file.read_at(&mut bytes, offset).map_err(errno)?;
+        bytes.truncate(count);
+        Ok(bytes)
+    };
     match named.contents {
         Contents::Disk(handle) => read_disk(handle, Some(offset), length),
-        Contents::Machine(machine) => {
-            let mut bytes = vec![0; length];
-            let count = machine.read_at(&mut bytes, offset).map_err(errno)?;
-            bytes.truncate(count);
-            Ok(bytes)
-        }
-        _ => Err(libc::EINVAL),
+        Contents::Machine(machine) => of_machine(&machine),
+        Contents::Memory(memory) => of_machine(&memory.file),
+        Contents::Synthetic(bytes) => Ok(bytes.iter().skip(offset as usize).take(length).copied().collect()),
+        Contents::Directory(_) | Contents::None => Err(libc::EINVAL),
     }
 }
 
 /// Writes all bytes, as Linux does unless the disk is full. `status` has further flags of open(2) for this call.
-pub(crate) fn write(
-    file: FileId,
-    buffers: &[IoVec],
-    offset: Option<u64>,
-    status: i32,
-) -> Result<usize, Errno> {
+pub(crate) fn write(file: FileId, data: Data<'_>, offset: Option<u64>, status: i32) -> Result<usize, Errno> {
     let named = snapshot(file)?;
     if let Some(memory) = writable_memory(&named) {
         shared::note_change(memory);
         let end = || shared::stat(memory).map(|stat| stat.length);
         let start = if named.flags & libc::O_APPEND == 0 { offset.unwrap_or(named.position) } else { end()? };
-        let count = buffers.gather()?.with(0, |bytes| memory.file.write_at(bytes, start).map_err(errno))?;
+        let count = data.gather()?.with(0, |bytes| memory.file.write_at(bytes, start).map_err(errno))?;
         return set_position(file, offset.map_or(start + count as u64, |_| named.position)).map(|()| count);
     }
     let handle = writable(&named).map_err(|_| libc::EBADF)?;
-    check_alignment(&named, buffers, offset)?;
+    if let Data::Program(buffers) = data {
+        check_alignment(&named, buffers, offset)?;
+    }
     // `O_SYNC` has the bit of `O_DSYNC`, too.
     let [appends, syncs] = [libc::O_APPEND, libc::O_DSYNC].map(|flag| (named.flags | status) & flag != 0);
-    let bytes = buffers.gather()?;
+    let bytes = data.gather()?;
     if bytes.length() == 0 {
         return Ok(0);
     }
     if let Some(mode) = users::mode_after_change(named.stat) {
         return holding(file, || {
-            set_mode(file, handle, mode).and_then(|()| write(file, buffers, offset, status))
+            set_mode(file, handle, mode).and_then(|()| write(file, data, offset, status))
         });
     }
     let version = with_cache(&named, |cache| Ok(cache.version()))?.flatten();
@@ -197,7 +197,7 @@ pub(crate) fn snapshot(file: FileId) -> Result<NamedFile, Errno> {
     with_files(|files| files.named(file).cloned())
 }
 
-fn read_disk(handle: Handle, offset: Option<u64>, length: usize) -> Result<Vec<u8>, Errno> {
+pub(super) fn read_disk(handle: Handle, offset: Option<u64>, length: usize) -> Result<Vec<u8>, Errno> {
     let reply = ask_file(handle, FileRequest::Read { offset, length })?;
     if let DiskReply::Bytes(bytes) = reply { Ok(bytes.into_vec()) } else { Err(libc::EIO) }
 }

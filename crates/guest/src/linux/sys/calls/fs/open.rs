@@ -9,11 +9,11 @@ use super::path::{Follow, Path, Resolved, names_of_entry, stat_of_entry};
 use super::users::{check_access, user};
 use super::{ask, ask_disk, contents, into_stat, root, running, shared, tmpfs};
 use crate::linux::kernel::image::Entry;
-use crate::linux::kernel::{Contents, Entries, FileId, NamedFile};
+use crate::linux::kernel::{Capability, Contents, Entries, FileId, NamedFile, Process};
 use crate::linux::process::{self, with_files, with_kernel, with_page_caches};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
 use crate::linux::sys::calls::waiting::{ask_node, holding, until_released};
-use crate::linux::sys::calls::{errno, unsupported};
+use crate::linux::sys::calls::{errno, refused, unsupported};
 use crate::linux::wire::{
     DiskReply, DiskRequest, Errno, FileRequest, FileType, OpenFlags, Operation, Outcome, Report, Stat,
     inode_by_name,
@@ -29,8 +29,7 @@ pub(crate) fn creat(path: Text, mode: Mode) -> Result<i32, Errno> {
 
 pub(crate) fn openat(directory: Fd, path: Text, flags: Flags, mode: Mode) -> Result<i32, Errno> {
     if flags.0 & libc::O_TMPFILE == libc::O_TMPFILE {
-        // Programs then create a named file instead.
-        return Err(libc::EOPNOTSUPP);
+        return Err(refused("open with O_TMPFILE", libc::EOPNOTSUPP));
     }
     let path = Path::at(directory, path)?;
     with_kernel(|kernel| kernel.process.descriptors.check_capacity(1))?;
@@ -72,7 +71,11 @@ pub(crate) fn getcwd(buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
     if with_kernel(|kernel| kernel.process.is_directory_removed) {
         return Err(libc::ENOENT);
     }
-    let mut path = Resolved::of_open_file(with_kernel(|kernel| kernel.process.directory.clone())).absolute();
+    let mut path = with_kernel(|kernel| {
+        let Process { directory, root, .. } = &kernel.process;
+        let within = directory.strip_prefix(&root[..]).filter(|rest| matches!(rest, [] | [b'/', ..]));
+        Resolved::of_open_file(within.unwrap_or(directory).to_vec()).absolute()
+    });
     path.push(0);
     if capacity < path.len() { Err(libc::ERANGE) } else { buffer.write_bytes(&path, capacity) }
 }
@@ -80,6 +83,15 @@ pub(crate) fn getcwd(buffer: Ptr<u8>, capacity: usize) -> Result<usize, Errno> {
 pub(crate) fn chdir(path: Text) -> Result<(), Errno> {
     let (stat, path) = Path::at(Fd::CWD, path)?.stat(Follow::Yes)?;
     enter(stat, path.path)
+}
+
+pub(crate) fn chroot(path: Text) -> Result<(), Errno> {
+    let (stat, path) = Path::at(Fd::CWD, path)?.stat(Follow::Yes)?;
+    check_search(stat)?;
+    with_kernel(|kernel| {
+        let is_permitted = kernel.process.credentials.has(Capability::SysChroot);
+        is_permitted.then(|| kernel.process.root = path.path).ok_or(libc::EPERM)
+    })
 }
 
 pub(crate) fn fchdir(fd: Fd) -> Result<(), Errno> {
@@ -184,7 +196,7 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
         _ if flags.has(libc::O_CREAT) && flags.has(libc::O_EXCL) => return Err(libc::EEXIST),
         _ if stat.file_type == FileType::Directory => Contents::Directory(None),
         Entry::Symlink(_) => return Err(libc::ELOOP),
-        Entry::Descriptor(number) => return reopen(Fd(number), flags),
+        Entry::Descriptor(file) => return holding(file, || reopen(file, flags)),
         _ if flags.has(libc::O_DIRECTORY) => return Err(libc::ENOTDIR),
         Entry::Device(device) => return Ok(with_files(|files| files.open_device(device, flags.0))),
         Entry::Memory(_) if stat.file_type == FileType::Fifo => {
@@ -210,8 +222,7 @@ fn open_in_image(path: &Resolved, flags: Flags) -> Result<FileId, Errno> {
 }
 
 /// Opens the file of a descriptor again, for its path in `/proc/self/fd`.
-fn reopen(fd: Fd, flags: Flags) -> Result<FileId, Errno> {
-    let file = fd.file()?;
+fn reopen(file: FileId, flags: Flags) -> Result<FileId, Errno> {
     let (stat, device, path) = with_files(|files| {
         (files.stat(file), files.device(file), files.named(file).map(|file| file.path.clone()))
     });
@@ -224,7 +235,7 @@ fn reopen(fd: Fd, flags: Flags) -> Result<FileId, Errno> {
             } else if path.lstat().is_ok_and(|(found, _)| found.inode == stat.inode) {
                 open_on_disk(&path, flags, Mode(stat.mode))
             } else {
-                holding(file, || reopen_unlinked(file, &path, flags))
+                reopen_unlinked(file, &path, flags)
             }
         }
         _ if stat.file_type == FileType::Fifo => open_fifo(stat.inode, flags),
@@ -339,11 +350,12 @@ fn entries(file: FileId) -> Result<Entries, Errno> {
     Ok(entries)
 }
 
+fn check_search(stat: Stat) -> Result<(), Errno> {
+    if stat.file_type == FileType::Directory { check_access(stat, libc::X_OK) } else { Err(libc::ENOTDIR) }
+}
+
 fn enter(stat: Stat, path: Vec<u8>) -> Result<(), Errno> {
-    if stat.file_type != FileType::Directory {
-        return Err(libc::ENOTDIR);
-    }
-    check_access(stat, libc::X_OK)?;
+    check_search(stat)?;
     with_kernel(|kernel| {
         kernel.process.directory = path;
         kernel.process.is_directory_removed = stat.links == 0;

@@ -12,10 +12,12 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{ask, into_stat, note_file, shared, tmpfs};
+use crate::linux::kernel::FileId;
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Text};
 use crate::linux::sys::calls::errno;
+use crate::linux::sys::calls::waiting::holding;
 use crate::linux::sys::machine::personality;
 use crate::linux::wire::{
     DiskReply, DiskRequest, Errno, FileType, Mount, Owner, Report, Stack, Stat, inode_by_name,
@@ -24,6 +26,8 @@ use crate::linux::wire::{
 /// A path as the program wrote it, and the directory at which it begins.
 pub(crate) struct Path {
     start: Vec<u8>,
+    /// The directory of chroot(2).
+    root: Vec<u8>,
     pub(super) text: Vec<u8>,
 }
 
@@ -62,8 +66,9 @@ impl Path {
         {
             return Err(libc::ENAMETOOLONG);
         }
+        let root = with_kernel(|kernel| kernel.process.root.clone());
         let (start, is_removed) = with_kernel(|kernel| match directory {
-            _ if text[0] == b'/' => Ok((Vec::new(), false)),
+            _ if text[0] == b'/' => Ok((root.clone(), false)),
             Fd::CWD => Ok((kernel.process.directory.clone(), kernel.process.is_directory_removed)),
             Fd(number) => match kernel.node.files.named(kernel.file(number)?) {
                 Ok(file) if file.stat.file_type == FileType::Directory => {
@@ -75,7 +80,12 @@ impl Path {
         if is_removed && components(&text).next() != Some(b"..") {
             return Err(libc::ENOENT);
         }
-        Ok(Self { start, text: super::sdk::redirect(text) })
+        Ok(Self { start, root, text: super::sdk::redirect(text) })
+    }
+
+    /// The path of a file that was found before, whatever the root of the process is.
+    pub(crate) fn of_resolved(path: &Resolved) -> Self {
+        Self { start: Vec::new(), root: Vec::new(), text: path.absolute() }
     }
 
     /// The absolute path without `.` and `..`, as if it had no link.
@@ -144,7 +154,9 @@ impl Path {
         let mut last_link = None;
         while let Some(name) = names.pop_front() {
             if name == b".." {
-                path.pop();
+                if path.path != self.root {
+                    path.pop();
+                }
                 continue;
             }
             path.push(&name);
@@ -170,7 +182,7 @@ impl Path {
                     last_link = Some(path.clone());
                     path.pop();
                     if target.starts_with(b"/") {
-                        path = Resolved { path: Vec::new(), is_absolute: true };
+                        path = Resolved { path: self.root.clone(), is_absolute: true };
                     }
                     components(&target).rev().for_each(|name| names.push_front(name.to_vec()));
                 }
@@ -268,7 +280,8 @@ impl Resolved {
                 (Entry::Symlink(target), path) => {
                     with_kernel(|kernel| kernel.check_inspection(&path.path)).map(|()| target)
                 }
-                (Entry::Descriptor(number), _) => Ok(describe(Fd(number))?),
+                (Entry::Descriptor(file), path) => with_kernel(|kernel| kernel.check_inspection(&path.path))
+                    .and_then(|()| holding(file, || describe(file))),
                 (entry, path) => stat_of_entry(&entry, &path.path).and(Err(libc::EINVAL)),
             },
             Err(errno) => Err(errno),
@@ -280,17 +293,17 @@ impl Resolved {
         self.is_in_image() && matches!(self.image_entry(), Ok((Entry::Shared(..), _)))
     }
 
-    /// The descriptor named by this path in `/proc`.
-    pub(super) fn descriptor(&self) -> Option<Fd> {
+    /// The open file that this path in `/proc` names.
+    pub(super) fn descriptor(&self) -> Option<FileId> {
         match self.is_in_image().then(|| self.image_entry())? {
-            Ok((Entry::Descriptor(number), _)) => Some(Fd(number)),
+            Ok((Entry::Descriptor(file), _)) => Some(file),
             _ => None,
         }
     }
 
     /// The status of the target of a link in `/proc/self/fd`. `ELOOP` for any other link.
     fn stat_of_descriptor(&self) -> Result<Stat, Errno> {
-        super::contents::stat(self.descriptor().ok_or(libc::ELOOP)?.file()?)
+        super::contents::stat(self.descriptor().ok_or(libc::ELOOP)?)
     }
 
     /// Whether the machine's files begin somewhere below this path. It is then a directory, whatever the disk has. A
@@ -409,9 +422,8 @@ pub(super) fn names_of_entry(entry: Entry, path: &[u8]) -> Result<Vec<Vec<u8>>, 
 }
 
 /// The target of a link in `/proc/self/fd`.
-fn describe(fd: Fd) -> Result<Vec<u8>, Errno> {
-    let suffix: &[u8] = if super::contents::stat(fd.file()?)?.links == 0 { b" (deleted)" } else { b"" };
-    let file = fd.file()?;
+fn describe(file: FileId) -> Result<Vec<u8>, Errno> {
+    let suffix: &[u8] = if super::contents::stat(file)?.links == 0 { b" (deleted)" } else { b"" };
     Ok(with_files(|files| match (files.stat(file), files.named(file)) {
         (_, Ok(named)) => [&Resolved::of_open_file(named.path.clone()).absolute(), suffix].concat(),
         (Stat { file_type: FileType::Socket, inode, .. }, _) => format!("socket:[{inode}]").into(),

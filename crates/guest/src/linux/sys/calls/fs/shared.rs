@@ -29,21 +29,28 @@ pub(crate) fn create_memory_file(mode: u32) -> Result<Arc<MemoryFile>, Errno> {
     let file = rustix::fs::memfd_create("shared memory", MemfdFlags::CLOEXEC)
         .map_err(rustix::io::Errno::raw_os_error)?
         .into();
+    let now = with_kernel(|kernel| kernel.clocks().wall);
     let status = with_kernel(|kernel| Stat {
         mount: Mount::Memory,
         file_type: FileType::Regular,
         inode: kernel.node.shared_memory.new_inode(),
         mode,
         links: 1,
+        accessed: now,
+        modified: now,
+        changed: now,
+        created: now,
         owner: Some(kernel.process.credentials.for_files().ids),
         ..Stat::default()
     });
     Ok(Arc::new(MemoryFile { file, status: status.into() }))
 }
 
-/// Clears the set-id bits that a change of the bytes by the running process clears.
+/// Updates the times and the set-id bits after a change of the bytes by the running process.
 pub(super) fn note_change(memory: &MemoryFile) {
     let mut status = memory.status();
+    status.modified = with_kernel(|kernel| kernel.clocks().wall);
+    status.changed = status.modified;
     status.mode = users::mode_after_change(*status).unwrap_or(status.mode);
 }
 

@@ -233,7 +233,7 @@ fn open_executable(path: &[u8]) -> Result<Executable, Errno> {
     let (stat, resolved) = find_executable(path)?;
     let source = Source { name: resolved.absolute().into(), ..Source::default() };
     // A user may run a file without the permission to read it.
-    let path = Path::new(Fd::CWD, source.name.to_vec())?;
+    let path = Path::of_resolved(&resolved);
     let opened = privileged(|| open::open_file(&path, Flags(libc::O_RDONLY), Mode(0)))?;
     let result = contents::snapshot(opened).and_then(|named| match named.contents {
         // The path may be that of a descriptor.

@@ -10,7 +10,7 @@ use super::time::after;
 use super::waiting::receive;
 use super::{COMMON_FLAGS, install};
 use crate::linux::kernel::{
-    Effect, Exit, FileId, Origin, Selector, SignalAction, ThreadId, Wait, Wakeup, bit,
+    Effect, Exit, FileId, Origin, Selector, SignalAction, ThreadId, Wait, Wakeup, is_crash,
 };
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::machine::context::{self, SignalStack};
@@ -152,10 +152,17 @@ fn await_signal(wait: Wait) -> Result<(), Errno> {
 }
 
 pub(super) fn kill(target: i32, signal: i32) -> Result<(), Errno> {
+    let init_child =
+        with_kernel(|kernel| kernel.node.identity.has_init.then_some(kernel.node.identity.first_process));
+    if let (1, Some(child)) = (target, init_child) {
+        return send(child, None, if matches!(signal, libc::SIGKILL | libc::SIGSTOP) { 0 } else { signal });
+    }
     let receivers: Vec<u32> = with_kernel(|kernel| {
         let selector = Selector::new(target, kernel.process.group);
-        // Signals for all processes spare the sender.
-        let all = kernel.processes().skip(usize::from(selector == Selector::Any));
+        // Signals for all processes spare the sender and process 1.
+        let all = kernel
+            .processes()
+            .filter(|it| selector != Selector::Any || ![1, kernel.process.id].contains(&it.id));
         all.filter(|process| selector.matches(process)).map(|process| process.id).collect()
     });
     if receivers.is_empty() {
@@ -215,8 +222,7 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
         let origin = Origin { code, sender: kernel.process.id, status: 0 };
         let was_alive = kernel.process.exit.is_none();
         let effect = kernel.signal_process(process, signal, thread, Some(origin));
-        let has_crashed =
-            was_alive && kernel.process.exit == Some(Exit::Signal(signal)) && bit(signal) & CRASHES != 0;
+        let has_crashed = was_alive && kernel.process.exit == Some(Exit::Signal(signal)) && is_crash(signal);
         (effect, has_crashed.then(|| kernel.process.name()))
     });
     if let Some(process) = crash.filter(|_| personality().has_processes) {
@@ -236,6 +242,3 @@ fn send(process: u32, thread: Option<ThreadId>, signal: i32) -> Result<(), Errno
 fn number(signal: i32) -> Result<u8, Errno> {
     u8::try_from(signal).ok().filter(|signal| (1..=64).contains(signal)).ok_or(libc::EINVAL)
 }
-
-/// SIGILL, SIGTRAP, SIGABRT, SIGBUS, SIGFPE and SIGSEGV.
-const CRASHES: u64 = 0b100_1111_1000;

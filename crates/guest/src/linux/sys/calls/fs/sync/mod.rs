@@ -1,9 +1,13 @@
 //! Calls about the durability and the length of files.
 
+mod holes;
+
 use super::path::Path;
 use super::{ask, contents, open};
 use crate::linux::process::with_files;
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Text};
+use crate::linux::sys::calls::refused;
+use crate::linux::sys::calls::waiting::holding;
 use crate::linux::wire::{DiskRequest, Errno};
 
 pub(crate) fn fsync(fd: Fd) -> Result<(), Errno> {
@@ -53,14 +57,30 @@ pub(crate) fn ftruncate(fd: Fd, length: i64) -> Result<(), Errno> {
     contents::truncate(fd.file()?, length.try_into().map_err(|_| libc::EINVAL)?)
 }
 
-/// The file system has no other mode than the plain one.
+/// Space beyond the end of a file is not reserved.
 pub(crate) fn fallocate(fd: Fd, mode: Flags, offset: i64, length: i64) -> Result<(), Errno> {
+    const ZEROS: i32 = libc::FALLOC_FL_PUNCH_HOLE | libc::FALLOC_FL_ZERO_RANGE;
     let file = fd.file()?;
     if offset < 0 || length <= 0 {
         return Err(libc::EINVAL);
     }
-    mode.only(0).map_err(|_| libc::EOPNOTSUPP)?;
-    contents::allocate(file, offset.checked_add(length).ok_or(libc::EFBIG)?.cast_unsigned())
+    if mode.only(ZEROS | libc::FALLOC_FL_KEEP_SIZE).is_err() {
+        return Err(refused(&format!("fallocate with the mode {:#x}", mode.0), libc::EOPNOTSUPP));
+    }
+    let keeps_size = mode.has(libc::FALLOC_FL_KEEP_SIZE);
+    if mode.0 & ZEROS == ZEROS || mode.has(libc::FALLOC_FL_PUNCH_HOLE) && !keeps_size {
+        return Err(libc::EOPNOTSUPP);
+    }
+    if !contents::snapshot(file).map_err(|_| libc::ENODEV)?.can_write() {
+        return Err(libc::EBADF);
+    }
+    let end = offset.checked_add(length).ok_or(libc::EFBIG)?.cast_unsigned();
+    holding(file, || {
+        if mode.has(ZEROS) {
+            holes::punch(file, offset.cast_unsigned(), end)?;
+        }
+        if keeps_size { Ok(()) } else { contents::allocate(file, end) }
+    })
 }
 
 /// A hint.

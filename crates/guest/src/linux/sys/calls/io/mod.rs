@@ -2,14 +2,15 @@
 
 #![forbid(unsafe_code)]
 
-use super::arguments::{Buffers, Bytes, Fd, Flags, IoVec, Ptr};
+pub(super) mod transfers;
+
+use super::arguments::{Buffers, Data, Fd, Flags, IoVec, Ptr};
 use super::fs::capture;
 use super::fs::contents;
 use super::signals::read_signals;
-use super::waiting::{holding, receive, send};
+use super::waiting::{receive, send};
 use crate::linux::kernel::{Device, FileId};
 use crate::linux::process::{self, with_files, with_kernel};
-use crate::linux::sys::machine::personality;
 use crate::linux::wire::Errno;
 
 pub(super) fn read(fd: Fd, buffer: Ptr<u8>, length: usize) -> Result<usize, Errno> {
@@ -41,19 +42,19 @@ pub(super) fn preadv2(
 }
 
 pub(super) fn write(fd: Fd, buffer: Ptr<u8>, length: usize) -> Result<usize, Errno> {
-    write_from(fd, &[IoVec { base: buffer, length }], None, 0)
+    write_from(fd, Data::Program(&[IoVec { base: buffer, length }]), None, 0)
 }
 
 pub(super) fn pwrite64(fd: Fd, buffer: Ptr<u8>, length: usize, offset: i64) -> Result<usize, Errno> {
-    write_from(fd, &[IoVec { base: buffer, length }], Some(offset), 0)
+    write_from(fd, Data::Program(&[IoVec { base: buffer, length }]), Some(offset), 0)
 }
 
 pub(super) fn writev(fd: Fd, vector: Ptr<IoVec>, count: usize) -> Result<usize, Errno> {
-    write_from(fd, &vector.read_vector(count)?, None, 0)
+    write_from(fd, Data::Program(&vector.read_vector(count)?), None, 0)
 }
 
 pub(super) fn pwritev(fd: Fd, vector: Ptr<IoVec>, count: usize, offset: i64) -> Result<usize, Errno> {
-    write_from(fd, &vector.read_vector(count)?, Some(offset), 0)
+    write_from(fd, Data::Program(&vector.read_vector(count)?), Some(offset), 0)
 }
 
 pub(super) fn pwritev2(
@@ -68,31 +69,7 @@ pub(super) fn pwritev2(
     flags.only(libc::RWF_HIPRI | libc::RWF_APPEND | SYNC).map_err(|_| libc::EOPNOTSUPP)?;
     let status = [(libc::RWF_APPEND, libc::O_APPEND), (SYNC, libc::O_DSYNC)];
     let status = status.into_iter().filter(|(flag, _)| flags.has(*flag)).map(|(_, status)| status).sum();
-    write_from(fd, &vector.read_vector(count)?, (offset != -1).then_some(offset), status)
-}
-
-/// Sends a file to a socket or a pipe. Programs copy to other files themselves, and so do all functions.
-pub(super) fn sendfile(target: Fd, source: Fd, offset: Ptr<u64>, length: usize) -> Result<usize, Errno> {
-    const CHUNK_BYTES: usize = 256 << 10;
-    if !personality().is_installed {
-        return Err(libc::ENOSYS);
-    }
-    let ((target, Class::Stream), (source, Class::Named)) =
-        (classify(target, None)?, classify(source, offset.cast().read_optional()?)?)
-    else {
-        return Err(libc::EINVAL);
-    };
-    let send_chunk = || {
-        let start = offset.read_optional()?.map_or_else(|| contents::seek(source, 0, libc::SEEK_CUR), Ok)?;
-        let bytes = Bytes::Kernel(contents::read_at(source, start, length.min(CHUNK_BYTES))?.into());
-        let count = send(target, Flags::default(), &bytes, |files, rest| files.write(target, rest))?;
-        match offset.optional() {
-            Some(offset) => offset.write(start + count as u64)?,
-            None => _ = contents::seek(source, (start + count as u64).cast_signed(), libc::SEEK_SET)?,
-        }
-        Ok(count)
-    };
-    holding(target, || holding(source, send_chunk))
+    write_from(fd, Data::Program(&vector.read_vector(count)?), (offset != -1).then_some(offset), status)
 }
 
 pub(super) fn lseek(fd: Fd, distance: i64, whence: i32) -> Result<u64, Errno> {
@@ -132,14 +109,7 @@ fn read_into(fd: Fd, buffers: &[IoVec], offset: Option<i64>) -> Result<usize, Er
         (file, Class::Named) => contents::read(file, buffers, offset.map(i64::cast_unsigned)),
         (file, Class::Device(_)) if access_mode(file) == libc::O_WRONLY => Err(libc::EBADF),
         (_, Class::Device(Device::Null)) => Ok(0),
-        (_, Class::Device(Device::Output(_))) => Err(libc::EBADF),
-        (_, Class::Device(device)) => buffers.fill(|buffer| {
-            match device {
-                Device::Random => with_kernel(|kernel| kernel.node.fill_random(buffer)),
-                _ => buffer.fill(0),
-            }
-            Ok(buffer.len())
-        }),
+        (_, Class::Device(device)) => buffers.fill(|buffer| read_device(device, buffer)),
         (file, Class::Signals(set)) => read_signals(file, set, buffers),
         (file, Class::Stream) => receive(file, Flags::default(), |kernel| {
             buffers.fill(|buffer| kernel.node.files.read(file, buffer))
@@ -147,25 +117,35 @@ fn read_into(fd: Fd, buffers: &[IoVec], offset: Option<i64>) -> Result<usize, Er
     }
 }
 
-/// Writes all buffers as one piece. `status` has flags of open(2) that hold for this call alone.
-fn write_from(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Result<usize, Errno> {
-    capture::write(fd, buffers, || store(fd, buffers, offset, status))
+fn read_device(device: Device, buffer: &mut [u8]) -> Result<usize, Errno> {
+    match device {
+        Device::Null => return Ok(0),
+        Device::Output(_) => return Err(libc::EBADF),
+        Device::Random => with_kernel(|kernel| kernel.node.fill_random(buffer)),
+        _ => buffer.fill(0),
+    }
+    Ok(buffer.len())
 }
 
-fn store(fd: Fd, buffers: &[IoVec], offset: Option<i64>, status: i32) -> Result<usize, Errno> {
+/// Writes all bytes as one piece. `status` has flags of open(2) that hold for this call alone.
+fn write_from(fd: Fd, data: Data<'_>, offset: Option<i64>, status: i32) -> Result<usize, Errno> {
+    capture::write(fd, data, || store(fd, data, offset, status))
+}
+
+fn store(fd: Fd, data: Data<'_>, offset: Option<i64>, status: i32) -> Result<usize, Errno> {
     match classify(fd, offset)? {
-        (file, Class::Named) => contents::write(file, buffers, offset.map(i64::cast_unsigned), status),
+        (file, Class::Named) => contents::write(file, data, offset.map(i64::cast_unsigned), status),
         (file, Class::Device(_)) if access_mode(file) == libc::O_RDONLY => Err(libc::EBADF),
         (_, Class::Signals(_)) => Err(libc::EINVAL),
         (_, Class::Device(Device::Full)) => Err(libc::ENOSPC),
         (_, Class::Device(Device::Output(stream))) => {
-            let bytes = buffers.gather()?.copy()?;
+            let bytes = data.gather()?.copy()?;
             process::write(stream, &bytes);
             Ok(bytes.len())
         }
-        (_, Class::Device(_)) => Ok(buffers.length()),
+        (_, Class::Device(_)) => Ok(data.length()),
         (file, Class::Stream) => {
-            send(file, Flags::default(), &buffers.gather()?, |files, rest| files.write(file, rest))
+            send(file, Flags::default(), &data.gather()?, |files, rest| files.write(file, rest))
         }
     }
 }
