@@ -30,10 +30,24 @@ pub fn check_workload<M: Model + Copy + Sync>(checker: M, add: fn(&mut Test, Wor
 ///
 /// A search stops at its first failure, and a store may have several bugs. So other failures start a new search.
 pub fn check_store_finds<M: Model + Copy + Sync, C: Client<M> + Clone + Send>(failure: &str, checker: M) {
+    check_finds(failure, checker, add_store::<M, C>);
+}
+
+/// Like [`check_store_finds`], with the disk model of ext4.
+pub fn check_store_finds_on_ext4<M: Model + Copy + Sync, C: Client<M> + Clone + Send>(
+    failure: &str,
+    checker: M,
+) {
+    check_finds(failure, checker, |test, workload| {
+        add_store::<M, C>(test, workload);
+        test.ext4_disks();
+    });
+}
+
+fn check_finds<M: Model + Copy + Sync>(failure: &str, checker: M, add: fn(&mut Test, Workload<M>)) {
     require_guests!();
     for master_seed in 0..SEARCHES_MAX {
-        let report =
-            search(100).master_seed(master_seed).report(|test| define(test, checker, add_store::<M, C>));
+        let report = search(100).master_seed(master_seed).report(|test| define(test, checker, add));
         if report.failures().any(|found| found.to_string().contains(failure)) {
             return;
         }

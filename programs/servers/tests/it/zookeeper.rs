@@ -14,7 +14,7 @@ const JAVA: &str = "java -Xmx64m -XX:+UseSerialGC -XX:TieredStopAtLevel=1 -Dzook
                     -Dzookeeper.admin.enableServer=false -Dorg.slf4j.simpleLogger.defaultLogLevel=error \
                     -cp /usr/share/java/zookeeper.jar:/usr/share/java/slf4j-simple.jar org.apache.zookeeper.server";
 
-/// ZooKeeper does not sync the snapshot of its empty database, and cannot start if a crash tears it. So each boot
+/// ZooKeeper does not sync the snapshot of its empty database, and cannot start if a crash empties it. So each boot
 /// restores that file. It also refuses a new log whose header a crash has lost. Such a log was never synced.
 const START: &str = "mkdir -p data/version-2; cp first/version-2/snapshot.0 data/version-2
                      for log in data/version-2/log.*; do grep -qs ^ZKLG $log || rm -f $log; done

@@ -4,7 +4,7 @@ use std::fs::File;
 
 use jammdb::DB;
 use programs_common::create_atomically;
-use programs_support::check_store_finds;
+use programs_support::check_store_finds_on_ext4;
 use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
 use samestep_workloads::{Client, Fallible};
 
@@ -40,5 +40,5 @@ impl Client<Set> for Jammdb {
 /// A commit has no sync between its data pages and its meta page.
 #[test]
 fn a_power_cut_during_a_commit_loses_earlier_commits() {
-    check_store_finds::<_, Jammdb>("are lost", Set::new());
+    check_store_finds_on_ext4::<_, Jammdb>("are lost", Set::new());
 }

@@ -4,7 +4,7 @@ use std::fs::File;
 
 use persy::{Config, Persy};
 use programs_common::create_atomically;
-use programs_support::check_store_finds;
+use programs_support::check_store_finds_on_ext4;
 use samestep_workloads::oracle::{Answer, Set, SetOperation, SetOutcome};
 use samestep_workloads::{Client, Fallible};
 
@@ -46,7 +46,7 @@ impl Client<Set> for Records {
 /// A commit has no sync between its segment page and the journal entry that marks it as applied.
 #[test]
 fn a_power_cut_after_a_commit_loses_it() {
-    check_store_finds::<_, Records>("are lost", Set::new());
+    check_store_finds_on_ext4::<_, Records>("are lost", Set::new());
 }
 
 const SEGMENT: &str = "elements";
