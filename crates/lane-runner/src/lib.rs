@@ -155,6 +155,8 @@ use samestep_replay_traits::Lane;
 use crate::cli::args::{Cli, Command, RunArgs, Task};
 pub use crate::command::CommandLane;
 #[doc(hidden)]
+pub use crate::report::junit;
+#[doc(hidden)]
 pub use crate::run::simulator::NodeRequest;
 use crate::stdout::escape_controls;
 use crate::suite::Suite;

@@ -6,7 +6,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use crate::report::{Judged, html, json, junit, text};
+use crate::report::{Judged, html, json, junit_cases, text};
 
 /// Path and format of a report.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,7 +29,7 @@ impl ReportFile {
         let rendered = match self.format {
             Format::Html => html::render(judged),
             Format::Json => json::render(judged),
-            Format::Junit => junit::render(judged),
+            Format::Junit => junit_cases::render(judged),
             Format::Text => text::render(judged),
         };
         let dir = self.path.parent().unwrap_or(Path::new(""));

@@ -5,7 +5,8 @@ mod escaped;
 mod file;
 mod html;
 mod json;
-mod junit;
+pub mod junit;
+mod junit_cases;
 mod text;
 
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use roxmltree::{Document, Node};
 use samestep_replay_traits::{Expectation, Seed};
 
-use super::{Judged, Kept, LaneReport, Setting, html, json, junit, text};
+use super::{Judged, Kept, LaneReport, Setting, html, json, junit_cases, text};
 use crate::files::lock::Entry;
 use crate::plan::capabilities::Capabilities;
 use crate::plan::shard::Shard;
@@ -81,7 +81,7 @@ fn with_judged<T>(record: &Record, render: impl FnOnce(&Judged<'_>) -> T) -> T {
 
 #[test]
 fn junit_reads_back() {
-    let xml = with_judged(&record(), junit::render);
+    let xml = with_judged(&record(), junit_cases::render);
     let document = Document::parse(&xml).unwrap_or_else(|error| panic!("{error}\n{xml}"));
     check_schema(document.root_element());
     let numbers = |node: Node<'_, '_>| {
