@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
+use samestep_compose::Selection;
 
 /// Finds bugs in a system of ordinary Linux programs, by deterministic simulation
 ///
@@ -16,6 +17,9 @@ pub(crate) enum Cli {
     /// Search for failures of the system in a Compose file
     #[command(after_help = TEST_HELP)]
     Test(TestArgs),
+    /// Run the system once without faults, and print its logs
+    #[command(after_help = UP_HELP)]
+    Up(UpArgs),
     /// Run a failure again, or run a command inside it
     #[command(after_help = REPLAY_HELP)]
     Replay(ReplayArgs),
@@ -23,14 +27,47 @@ pub(crate) enum Cli {
     Check,
 }
 
+/// The options of `docker compose` that select a project.
+#[derive(Debug, Args)]
+pub(crate) struct ProjectArgs {
+    /// Compose file; later ones override earlier ones [default: $COMPOSE_FILE, or compose.yaml and its override]
+    #[arg(short, long, value_name = "FILE")]
+    file: Vec<PathBuf>,
+    /// File with variables, in place of .env; can be repeated
+    #[arg(long, value_name = "FILE")]
+    env_file: Vec<PathBuf>,
+    /// Enable the services of this profile; can be repeated [default: $COMPOSE_PROFILES]
+    #[arg(long, value_name = "NAME")]
+    profile: Vec<String>,
+}
+
+impl ProjectArgs {
+    /// `files` are those without `-f`.
+    pub(crate) fn selection(&self, files: &[PathBuf]) -> Selection {
+        Selection {
+            files: [files, &self.file].concat(),
+            env_files: self.env_file.clone(),
+            profiles: self.profile.clone(),
+        }
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct UpArgs {
+    /// Compose files, as with -f, or their directory
+    #[arg(value_name = "FILE", conflicts_with = "file")]
+    pub(crate) files: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) project: ProjectArgs,
+}
+
 #[derive(Debug, Args)]
 pub(crate) struct TestArgs {
-    /// Compose files; later ones override earlier ones [default: compose.yaml, and compose.override.yaml if it exists]
-    #[arg(value_name = "FILE")]
+    /// Compose files, as with -f, or their directory
+    #[arg(value_name = "FILE", conflicts_with = "file")]
     pub(crate) files: Vec<PathBuf>,
-    /// The same, as `docker compose` takes them
-    #[arg(short, long, value_name = "FILE", conflicts_with = "files")]
-    pub(crate) file: Vec<PathBuf>,
+    #[command(flatten)]
+    pub(crate) project: ProjectArgs,
     /// Start new runs for this real time, such as 90s or 10m, with a new master seed
     #[arg(long, value_parser = positive_duration, conflicts_with = "runs")]
     pub(crate) time: Option<Duration>,
@@ -67,10 +104,9 @@ pub(crate) struct TestArgs {
 pub(crate) struct ReplayArgs {
     /// The directory of a failure, such as sim-failures/1; or a replay line; or the seed of any run
     pub(crate) failure: String,
-    /// Compose file; can be repeated [default: those of the failure, or compose.yaml]
-    #[arg(short, long, value_name = "FILE")]
-    pub(crate) file: Vec<PathBuf>,
-    /// Print the whole output of all services, in the order of its times
+    #[command(flatten)]
+    pub(crate) project: ProjectArgs,
+    /// Print the output of all services while they run
     #[arg(long, conflicts_with = "exec")]
     pub(crate) logs: bool,
     /// Stop the run, heal all faults, pause the clients, and run COMMAND in this service
@@ -106,6 +142,7 @@ fn report(text: &str) -> Result<PathBuf, &'static str> {
 
 const EXAMPLES: &str = "\
 Examples:
+  samestep up
   samestep test compose.yaml --time 10m
   samestep replay sim-failures/1
   samestep replay sim-failures/1 --at 7.2s --exec db -- psql -c 'table orders'
@@ -125,12 +162,15 @@ A first file. A service without `image` runs programs of this machine:
     clients: [client]
 
 Faults act for 30 simulated seconds. A client should work for that time, retry after errors, then check its data, and \
-exit with 0 if all is well. All other services are servers, which crash. Assertions of the Antithesis SDKs and test \
+exit with 0 if all is well. Jobs end before that. All other services are servers, which crash. Assertions of the Antithesis SDKs and test \
 templates in /opt/antithesis/test/v1 are checks too.
 
 Keys of x-samestep:
   clients          the services that run the workload
-  faults           datacenter (default), swarm or none
+  jobs             the services that end before it, such as a migration
+  known            texts of causes that are counted, but fail nothing
+  faults           datacenter (default), swarm or none; or a mapping such as
+                   {preset: swarm, spare: [db], without: [clock], power_cuts: 1}
   duration         the time with faults (30s)
   date             the day on which the clocks begin, such as 2031-07-24 (the next midnight of UTC)
   disk             ext4 (default) or posix
@@ -141,7 +181,7 @@ Keys of x-samestep:
   share            paths that services without an image see
   crash_templates  true: power cuts hit the files of test commands
 
-Failures are saved in sim-regressions/, and run first in the next search.
+A run without faults comes first; `samestep up` makes it alone. Failures are saved in sim-regressions/, and run first in the next search.
 
 Exit codes:
   0  passed
@@ -149,10 +189,19 @@ Exit codes:
   2  an error in the arguments, the file or an image
   3  inconclusive: never ready, no check, or almost no work";
 
+const UP_HELP: &str = "\
+This is the first run of `samestep test`. The services start, the clients work, and the servers stop.
+
+Exit codes:
+  0  the run passed
+  1  the run failed
+  2  an error in the arguments, the file or an image
+  3  the system never became ready";
+
 const REPLAY_HELP: &str = "\
 Examples:
   samestep replay sim-failures/1 --logs
   samestep replay sim-failures/1 --exec db -- ls -l /data
   samestep replay sim-failures/1 --at 7.2s --exec db -- redis-cli keys '*'
 
-The exit code is 1 if the run fails, and 0 if it passes. With --exec, it is that of the command.";
+A directory has the files and profiles of its search. The exit code is 1 if the run fails, and 0 if it passes. With --exec, it is that of the command.";

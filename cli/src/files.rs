@@ -3,17 +3,17 @@
 use std::fs;
 use std::path::{Path, PathBuf, absolute};
 
-use samestep_compose::Project;
+use samestep_compose::{Project, Selection};
 use samestep_sim::command::Output;
 use serde_json::{Value, json};
 
 use crate::Result;
-use crate::terminal::{note, reworded, word};
+use crate::terminal::{note, word};
 use crate::variables;
 
 pub(crate) struct Files {
-    /// At least one.
-    compose: Vec<PathBuf>,
+    /// With at least one file.
+    selection: Selection,
     /// The absolute paths of results, which no service may see.
     hidden: Vec<PathBuf>,
     /// For a replay, the [variables of the search](variables::record).
@@ -21,51 +21,38 @@ pub(crate) struct Files {
 }
 
 impl Files {
-    /// Without a file, or for a directory, finds the files that `docker compose` would use.
-    pub(crate) fn find(given: &[PathBuf]) -> Result<Self> {
-        let directory = match given {
-            [] => Path::new(""),
-            [only] if only.is_dir() => only,
-            _ => return Ok(Self::new(given.to_vec())),
-        };
-        let find = |infix: &str| {
-            let names = ["compose", "docker-compose"]
-                .map(|stem| ["yaml", "yml"].map(|end| format!("{stem}{infix}.{end}")));
-            names.iter().flatten().map(|name| directory.join(name)).find(|path| path.exists())
-        };
-        let first = find("").ok_or("the directory has no compose.yaml: name the file with -f, or see `samestep test --help` for a first one")?;
-        Ok(Self::new([first].into_iter().chain(find(".override")).collect()))
+    /// Finds the files that `docker compose` would use.
+    pub(crate) fn find(given: Selection) -> Result<Self> {
+        Ok(Self { selection: given.complete()?, hidden: Vec::new(), variables: Value::Null })
     }
 
-    fn new(compose: Vec<PathBuf>) -> Self {
-        Self { compose, hidden: Vec::new(), variables: Value::Null }
-    }
-
-    /// The files of the search that wrote a failure's `directory`, unless others are `given`.
-    pub(crate) fn of_failure(directory: &Path, given: &[PathBuf]) -> Result<Self> {
+    /// The files and profiles of the search that wrote a failure's `directory`, unless others are `given`.
+    pub(crate) fn of_failure(directory: &Path, mut given: Selection) -> Result<Self> {
         let record = read_json(&directory.join(RECORD))?;
-        let paths = |key: &str| -> Vec<PathBuf> {
-            record[key].as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
-        };
         let directory = directory.canonicalize()?;
-        // The checkout may have moved with the failure, or the failure may come from another machine.
-        let moved =
-            paths("from_failure").iter().map(|path| in_canonical_directory(&directory.join(path))).collect();
-        let found =
-            [moved, paths("typed")].into_iter().find(|all: &Vec<PathBuf>| all.iter().all(|it| it.is_file()));
-        let compose = if given.is_empty() {
-            found.ok_or("the Compose file of this failure is gone: name it with -f")?
-        } else {
-            given.to_vec()
-        };
-        Ok(Self { hidden: paths("hidden"), variables: record["variables"].clone(), ..Self::find(&compose)? })
+        if given.files.is_empty() {
+            given.files = find_recorded(&record, &directory)
+                .ok_or("the Compose file of this failure is gone: name it with -f")?;
+        }
+        if given.env_files.is_empty() {
+            given.env_files = find_recorded(&record["env_files"], &directory)
+                .ok_or("a file with the variables of this failure is gone: name it with --env-file")?;
+        }
+        if given.profiles.is_empty() {
+            given.profiles = list(&record["profiles"]);
+        }
+        Ok(Self {
+            hidden: list(&record["hidden"]),
+            variables: record["variables"].clone(),
+            ..Self::find(given)?
+        })
     }
 
     /// Adds the path of a result.
     pub(crate) fn hide(&mut self, path: &Path) -> Result<()> {
         if path
             .canonicalize()
-            .is_ok_and(|path| self.compose.iter().flat_map(fs::canonicalize).any(|it| it == path))
+            .is_ok_and(|path| self.selection.files.iter().flat_map(fs::canonicalize).any(|it| it == path))
         {
             return Err(format!(
                 "{} is the Compose file: choose another name for the result",
@@ -78,20 +65,26 @@ impl Files {
     }
 
     pub(crate) fn load(&self) -> Result<Project> {
-        let project = Project::load_all(&self.compose, &self.hidden, &mut note)?;
+        let project = Project::load_all(&self.selection, &self.hidden, &mut note)?;
         for warning in variables::changes(&self.variables, &project) {
             note(&warning);
         }
         Ok(project)
     }
 
+    /// Indented lines with the files and the roles. A variable or a parent directory may have chosen the files.
+    pub(crate) fn overview(&self, project: &Project) -> Vec<String> {
+        let files = format!("files: {}", texts(&self.selection.files).join(", "));
+        [files].into_iter().chain(project.overview()).map(|line| format!("  {line}")).collect()
+    }
+
     pub(crate) fn default_output(&self) -> PathBuf {
-        self.compose[0].with_file_name("sim-failures")
+        self.selection.files[0].with_file_name("sim-failures")
     }
 
     pub(crate) fn regressions(&self) -> PathBuf {
-        let stem = self.compose[0].file_stem().unwrap_or_default().to_string_lossy();
-        self.compose[0].with_file_name("sim-regressions").join(format!("{stem}.txt"))
+        let stem = self.selection.files[0].file_stem().unwrap_or_default().to_string_lossy();
+        self.selection.files[0].with_file_name("sim-regressions").join(format!("{stem}.txt"))
     }
 
     /// Creates the directory for failures.
@@ -99,26 +92,42 @@ impl Files {
         fs::create_dir_all(&directory)
             .map_err(|error| format!("cannot create {}: {error}", directory.display()))?;
         let failure = directory.canonicalize()?.join("1");
-        let from_failure =
-            self.compose.iter().map(|path| relative(path, &failure)).collect::<Result<Vec<_>>>()?;
-        let texts =
-            |paths: &[PathBuf]| -> Vec<String> { paths.iter().map(|it| it.display().to_string()).collect() };
-        let record = json!({
-            "version": 1,
-            "typed": texts(&self.compose),
-            "from_failure": texts(&from_failure),
-            "hidden": texts(&self.hidden),
-            "variables": variables::record(project),
-        });
-        let words: Vec<String> = self.compose.iter().map(|path| word(path)).collect();
-        let replayer = format!("samestep replay -f {}", words.join(" -f "));
+        let Selection { files, env_files, profiles } = &self.selection;
+        let mut record = record_paths(files, &failure)?;
+        record["version"] = 1.into();
+        record["env_files"] = record_paths(env_files, &failure)?;
+        record["profiles"] = profiles.clone().into();
+        record["hidden"] = texts(&self.hidden).into();
+        record["variables"] = variables::record(project);
+        let options = (files.iter().map(|path| format!(" -f {}", word(path))))
+            .chain(env_files.iter().map(|path| format!(" --env-file {}", word(path))))
+            .chain(profiles.iter().map(|name| format!(" --profile {}", word(name.as_ref()))));
         Ok(Output {
             directory,
-            replayer,
-            reword: reworded,
+            replayer: format!("samestep replay{}", options.collect::<String>()),
             files: vec![(RECORD.to_owned(), format!("{record:#}\n"))],
         })
     }
+}
+
+fn record_paths(paths: &[PathBuf], failure: &Path) -> Result<Value> {
+    let from_failure = paths.iter().map(|path| relative(path, failure)).collect::<Result<Vec<_>>>()?;
+    Ok(json!({ "typed": texts(paths), "from_failure": texts(&from_failure) }))
+}
+
+/// The checkout may have moved with the failure, or the failure may come from another machine.
+fn find_recorded(record: &Value, failure: &Path) -> Option<Vec<PathBuf>> {
+    let from_failure: Vec<PathBuf> = list(&record["from_failure"]);
+    let moved = from_failure.iter().map(|path| in_canonical_directory(&failure.join(path))).collect();
+    [moved, list(&record["typed"])].into_iter().find(|all: &Vec<PathBuf>| all.iter().all(|it| it.exists()))
+}
+
+fn texts(paths: &[PathBuf]) -> Vec<String> {
+    paths.iter().map(|path| path.display().to_string()).collect()
+}
+
+fn list<T: for<'a> From<&'a str>>(array: &Value) -> Vec<T> {
+    array.as_array().into_iter().flatten().filter_map(Value::as_str).map(Into::into).collect()
 }
 
 /// Reads a file of a failure's directory.

@@ -1,6 +1,6 @@
 //! `samestep`: finds and replays bugs of the system in a Compose file.
 //!
-//! samestep-compose and samestep-sim do the search. This crate parses arguments, decides the verdict and reports it.
+//! samestep-compose and samestep-sim do the search. This crate parses arguments, and reports the verdict.
 
 #![forbid(unsafe_code)]
 
@@ -10,6 +10,7 @@ mod replay;
 mod report;
 mod search;
 mod terminal;
+mod up;
 mod variables;
 
 use std::error::Error;
@@ -27,6 +28,7 @@ fn main() -> ExitCode {
     }
     let result = match Cli::parse() {
         Cli::Test(args) => search::run(&args),
+        Cli::Up(args) => up::run(&args),
         Cli::Replay(args) => replay::run(args),
         Cli::Check => unreachable!("lane-runner must take this subcommand"),
     };
@@ -34,7 +36,7 @@ fn main() -> ExitCode {
         let causes: Vec<String> = std::iter::successors(Some(&*error), |error| (*error).source())
             .map(ToString::to_string)
             .collect();
-        terminal::note(&format!("error: {}", terminal::reworded(&causes.join(": "))));
+        causes.join(": ").lines().for_each(|line| terminal::note(&format!("error: {line}")));
         2
     }))
 }

@@ -1,6 +1,5 @@
 //! `samestep replay`.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use samestep_compose::Exec;
@@ -9,7 +8,7 @@ use samestep_sim::command::replay;
 use crate::Result;
 use crate::args::ReplayArgs;
 use crate::files::{Files, read_json};
-use crate::terminal::{note, print, reworded};
+use crate::terminal::{files_text, log_printer, note, print};
 
 /// Returns the exit code.
 pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
@@ -19,26 +18,20 @@ pub(crate) fn run(args: ReplayArgs) -> Result<u8> {
         return project.exec(&line, &Exec { at: args.at, service, words: args.command }, note);
     }
     let saved = read_json(&Path::new(&args.failure).join("report.json")).unwrap_or_default();
-    let run = replay(&line, &files.output(&project, directory)?, &|test| project.define(test))?;
-    if let Some(directory) = run.directory.as_ref().filter(|_| args.logs) {
-        print_logs(directory)?;
-    }
+    let output = files.output(&project, directory)?;
+    let run = replay(&line, &output, args.logs.then(log_printer), &|test| project.define(test))?;
     // The report begins with a warning for each change since the failure.
     let mut report = run.text.as_str();
     while let Some((warning, rest)) = report.split_once('\n').filter(|_| report.starts_with("warning: ")) {
         note(warning);
         report = rest;
     }
-    print(report);
-    if let Some(directory) = &run.directory {
-        print(&format!("  logs:     {0}/*.log\n  timeline: {0}/timeline.html", directory.display()));
-    }
+    print(&format!("{report}{}", files_text(&run)));
     if let Some((now, before)) = run.failure.as_deref().zip(saved["failure"]["message"].as_str())
         && now != before
     {
         note(&format!(
-            "warning: the project has changed, because the saved failure was another one: {}",
-            reworded(before)
+            "warning: the project has changed, because the saved failure was another one: {before}"
         ));
     }
     Ok(run.failure.is_some().into())
@@ -58,12 +51,12 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
         let line = read_json(&path.join("report.json"))?["replay"].as_str().unwrap_or_default().to_owned();
         let parent = path.parent().filter(|it| path.file_name().is_some() && *it != Path::new(""));
         return Ok((
-            Files::of_failure(path, &args.file)?,
+            Files::of_failure(path, args.project.selection(&[]))?,
             line,
             parent.map_or_else(|| path.join(".."), Into::into),
         ));
     }
-    let files = Files::find(&args.file)?;
+    let files = Files::find(args.project.selection(&[]))?;
     let directory = files.default_output();
     if args.failure.parse::<u64>().is_ok() && directory.join(path).is_dir() {
         note(&format!(
@@ -73,22 +66,4 @@ fn find(args: &ReplayArgs) -> Result<(Files, String, PathBuf)> {
         ));
     }
     Ok((files, args.failure.clone(), directory))
-}
-
-/// Merges the logs of all nodes. Their lines begin with a time in seconds.
-fn print_logs(directory: &Path) -> Result<()> {
-    let mut lines = Vec::new();
-    for node in read_json(&directory.join("report.json"))?["nodes"].as_array().into_iter().flatten() {
-        let [name, log] = ["name", "log"].map(|key| node[key].as_str().unwrap_or_default());
-        let mut time = 0_f64;
-        for line in fs::read_to_string(directory.join(log))?.lines() {
-            time = line.split_once('s').and_then(|(number, _)| number.trim().parse().ok()).unwrap_or(time);
-            lines.push((time, format!("{name:<12} {line}")));
-        }
-    }
-    lines.sort_by(|one, other| one.0.total_cmp(&other.0));
-    for (_, line) in &lines {
-        print(line);
-    }
-    Ok(())
 }

@@ -1,205 +1,180 @@
 //! The verdict of a search, as text, JSON and JUnit.
 
 use std::fmt::Write as _;
+use std::time::Duration;
 
-use samestep_compose::Project;
-use samestep_sim::chaos::SiteKind;
-use samestep_sim::command::{CheckResult, ExplainedRun, Findings};
+use samestep_lane_runner::junit::{self, Case, Outcome};
+use samestep_sim::command::{Cause, ExplainedRun, Findings, Property, PropertyStatus, Verdict};
 use serde_json::{Value, json};
 
-use crate::terminal::{counted, printable, reworded, word};
+use crate::terminal::{counted, files_text, printable, word};
 
 pub(crate) struct Report<'a> {
+    name: &'a str,
     /// `None` until the search has ended.
-    project: Option<&'a Project>,
-    findings: Findings,
+    findings: Option<Findings>,
     replayer: &'a str,
     master_seed: u64,
     is_strict: bool,
 }
 
-pub(crate) enum Verdict {
-    Passed,
-    Failed,
-    /// With the reason.
-    Inconclusive(String),
-}
-
-impl Verdict {
-    pub(crate) fn exit_code(&self) -> u8 {
-        match self {
-            Self::Passed => 0,
-            Self::Failed => 1,
-            Self::Inconclusive(_) => 3,
-        }
+pub(crate) const fn exit_code(verdict: Verdict) -> u8 {
+    match verdict {
+        Verdict::Passed => 0,
+        Verdict::Failed => 1,
+        Verdict::Inconclusive(_) => INCONCLUSIVE,
     }
 }
 
 impl<'a> Report<'a> {
     /// The report of a search that has not ended.
-    pub(crate) fn new(master_seed: u64, is_strict: bool) -> Self {
-        Self { project: None, findings: Findings::default(), replayer: "", master_seed, is_strict }
+    pub(crate) const fn new(master_seed: u64, is_strict: bool) -> Self {
+        Self { name: "samestep", findings: None, replayer: "", master_seed, is_strict }
     }
 
-    pub(crate) fn finish(self, project: &'a Project, findings: Findings, replayer: &'a str) -> Self {
-        Self { project: Some(project), findings, replayer, ..self }
+    pub(crate) fn finish(self, name: &'a str, findings: Findings, replayer: &'a str) -> Self {
+        Self { name, findings: Some(findings), replayer, ..self }
     }
 
-    pub(crate) fn verdict(&self) -> Verdict {
-        let has_false_assertion = self.findings.checks.iter().any(|check| status(check) == FAILED);
-        let reason = if self.project.is_none() {
-            "the search did not end: it was interrupted, or had an error. Its output has any failures so far"
-        } else if !self.findings.was_ready && !has_false_assertion {
-            "the system never became ready, so no fault was tried. The report of its start has the cause"
-        } else if !self.findings.causes.is_empty() {
-            return Verdict::Failed;
-        } else if self.checked().is_empty() {
-            "nothing was checked. List a service whose exit code is the verdict in `x-samestep.clients`, or add \
-             `always` assertions or a test template"
-        } else if let Some(reason) = self.project.and_then(Project::objection) {
-            return Verdict::Inconclusive(reason);
-        } else if self.findings.is_starved {
-            "the system did almost no work while faults acted. The warning says what to change"
-        } else if self.is_strict && self.properties().any(|(.., status)| status == UNREACHED) {
-            "an assertion or a test command was never reached, and --strict is set"
-        } else {
-            return Verdict::Passed;
-        };
-        Verdict::Inconclusive(reason.to_owned())
+    pub(crate) fn exit_code(&self) -> u8 {
+        self.findings
+            .as_ref()
+            .filter(|_| self.doubt().is_none())
+            .map_or(INCONCLUSIVE, |it| exit_code(it.verdict))
+    }
+
+    /// The reason why the search is inconclusive, if it is.
+    fn doubt(&self) -> Option<String> {
+        let is_unreached = |property: &Property| property.status == PropertyStatus::Unreached;
+        match self.findings.as_ref().map(|findings| findings.verdict) {
+            None => Some(UNENDED.to_owned()),
+            Some(Verdict::Inconclusive(doubt)) => Some(doubt.to_string()),
+            Some(Verdict::Passed) if self.is_strict && self.properties().any(is_unreached) => {
+                Some(STRICT.to_owned())
+            }
+            Some(Verdict::Passed | Verdict::Failed) => None,
+        }
     }
 
     pub(crate) fn text(&self) -> String {
-        let Findings { runs, causes, notes, .. } = &self.findings;
-        let runs = counted(*runs, "run");
+        let Some(findings) = &self.findings else { return String::new() };
+        let Findings { causes, notes, known_text, checked, .. } = findings;
+        let runs = counted(findings.runs, "run");
         let mut text = String::new();
-        for (number, (run, _)) in (1..).zip(causes).filter(|(_, (run, _))| !run.text.is_empty()) {
-            let _ = write!(text, "\ncause {number} of {}: {}", causes.len(), run.text);
+        for (number, Cause { run, .. }) in (1..).zip(causes).filter(|(_, cause)| !cause.run.text.is_empty()) {
+            let _ = write!(text, "\ncause {number} of {}: {}{}", causes.len(), run.text, files_text(run));
         }
-        let _ = write!(text, "\n{}", notes.trim_start());
-        for (name, _) in self.commands().filter(|(_, has_ended)| self.findings.was_ready && !has_ended) {
-            let _ = writeln!(text, "the test command {name} ended in no run");
+        let _ = write!(text, "\n{notes}");
+        for command in
+            self.properties().filter(|it| it.kind == "command" && it.status == PropertyStatus::Unreached)
+        {
+            let _ = writeln!(text, "the test command {} ended in no run", command.name);
         }
-        let _ = match self.verdict() {
-            Verdict::Passed => writeln!(text, "\nPASSED: {runs} checked {}", self.checked().join(", ")),
-            Verdict::Failed => writeln!(text, "\nFAILED: {} of {runs}", self.failed_runs()),
-            Verdict::Inconclusive(reason) => writeln!(text, "\nINCONCLUSIVE: {reason}"),
+        let _ = match self.doubt() {
+            Some(reason) => writeln!(text, "{known_text}\nINCONCLUSIVE: {reason}"),
+            None if causes.is_empty() => {
+                writeln!(text, "{known_text}\nPASSED: {runs} checked {}", checked.join(", "))
+            }
+            None => writeln!(text, "{known_text}\nFAILED: {} of {runs}", self.failed_runs()),
         };
-        for (run, count) in causes {
+        for Cause { run, count, .. } in causes {
             let _ = writeln!(text, "  {count} x {}\n      {}", headline(run), self.command(run));
         }
-        if matches!(self.verdict(), Verdict::Failed)
-            && self.failed_runs() == self.findings.runs
-            && self.findings.runs > 1
-        {
-            text.push_str(ALL_FAILED);
+        if findings.fails_without_faults {
+            text.push_str(NO_FAULT_NEEDED);
+        }
+        // Compose reads `$` as the start of a variable.
+        let entries = causes.iter().filter_map(|cause| cause.known_entry.as_ref());
+        for (index, entry) in entries.map(|entry| json!(entry.replace('$', "$$"))).enumerate() {
+            let _ = writeln!(text, "{}    - {entry}", if index == 0 { KNOWN_HEADING } else { "" });
         }
         text
     }
 
     pub(crate) fn json(&self) -> String {
-        let (verdict, reason) = match self.verdict() {
-            Verdict::Passed => (PASSED, None),
-            Verdict::Failed => (FAILED, None),
-            Verdict::Inconclusive(reason) => ("inconclusive", Some(reason)),
+        let reason = self.doubt();
+        let verdict = match reason {
+            Some(_) => "inconclusive",
+            None if self.causes().next().is_some() => "failed",
+            None => "passed",
         };
-        let cause = |(run, count): &(ExplainedRun, usize)| {
+        let cause = |Cause { run, count, known_entry }: &Cause| {
             json!({
-                "message": run.failure.as_deref().map(reworded),
+                "message": run.failure,
                 "runs": count,
                 "replay": run.line,
                 "command": self.command(run),
                 "directory": run.directory.as_ref().map(|path| path.to_string_lossy()),
+                "known_entry": known_entry,
             })
         };
-        let property = |(kind, name, status)| json!({ "kind": kind, "name": name, "status": status });
+        let property =
+            |it: &Property| json!({ "kind": it.kind, "name": it.name, "status": status_name(it.status) });
+        let known = self.findings.iter().flat_map(|findings| &findings.known);
+        let notes = self.findings.iter().flat_map(|it| it.unused_faults.lines().chain(it.notes.lines()));
         let report = json!({
             "version": 1,
-            "project": self.name(),
+            "project": self.name,
             "verdict": verdict,
             "reason": reason,
             // Many readers of JSON round numbers above 2^53.
             "master_seed": self.master_seed.to_string(),
-            "runs": self.findings.runs,
+            "runs": self.findings.as_ref().map_or(0, |findings| findings.runs),
             "failed_runs": self.failed_runs(),
-            "causes": self.findings.causes.iter().map(cause).collect::<Value>(),
+            "causes": self.causes().map(cause).collect::<Value>(),
+            "known": known.map(|(text, it)| json!({ "text": text, "runs": it.runs, "message": it.example })).collect::<Value>(),
             "properties": self.properties().map(property).collect::<Value>(),
-            "notes": self.findings.notes.trim().lines().collect::<Value>(),
+            "notes": notes.filter(|line| !line.is_empty()).collect::<Value>(),
         });
         format!("{report:#}\n")
     }
 
-    /// One test case for the search, one per cause, and one per property that is no cause.
+    /// One test case for the search, one per cause, known or not, and one per property that is no cause.
     pub(crate) fn junit(&self) -> String {
+        let passed = || Outcome::Passed { output: String::new() };
         let mut cases = Vec::new();
-        match self.verdict() {
-            Verdict::Passed => cases.push(("search".to_owned(), String::new())),
-            Verdict::Inconclusive(reason) => {
-                cases.push(("search".to_owned(), format!(r#"<error message="{}"/>"#, xml(&reason))));
-            }
-            Verdict::Failed => {}
+        match self.doubt() {
+            Some(message) => cases.push(("search".to_owned(), Outcome::Error { message })),
+            None if self.causes().next().is_none() => cases.push(("search".to_owned(), passed())),
+            None => {}
         }
-        for (run, _) in &self.findings.causes {
-            let details = xml(&(run.text.clone() + &self.command(run)));
-            cases.push((
-                headline(run),
-                format!(r#"<failure message="{}">{details}</failure>"#, xml(&headline(run))),
-            ));
+        for Cause { run, .. } in self.causes() {
+            let details = format!("{}{}\n{} '{}'", run.text, self.command(run), self.replayer, run.line);
+            let failure =
+                Outcome::Failure { kind: "simulation", message: headline(run), details: printable(&details) };
+            cases.push((headline(run), failure));
         }
-        for (kind, name, status) in
-            self.properties().filter(|(.., status)| [PASSED, UNREACHED].contains(status))
-        {
-            let body = if status == PASSED { "" } else { r#"<skipped message="no run reached it"/>"# };
-            cases.push((format!("{kind}: {name}"), body.to_owned()));
+        for (text, known) in self.findings.iter().flat_map(|findings| &findings.known) {
+            let message = format!("known, and seen in {}", counted(known.runs, "run"));
+            cases.push((format!("known: {text}"), Outcome::Skipped { message }));
         }
-        let [failures, errors, skipped] = ["<failure", "<error", "<skipped"]
-            .map(|tag| cases.iter().filter(|(_, body)| body.starts_with(tag)).count());
-        let (project, tests) = (xml(self.name()), cases.len());
-        let mut text = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites>\n");
-        let _ = writeln!(
-            text,
-            r#"<testsuite name="{project}" tests="{tests}" failures="{failures}" errors="{errors}" skipped="{skipped}">"#
-        );
-        for (name, body) in cases {
-            let _ =
-                writeln!(text, r#"<testcase classname="{project}" name="{}">{body}</testcase>"#, xml(&name));
+        for Property { kind, name, status } in self.properties() {
+            let outcome = match status {
+                PropertyStatus::Passed => passed(),
+                PropertyStatus::Unreached => Outcome::Skipped { message: "no run reached it".to_owned() },
+                PropertyStatus::Failed | PropertyStatus::Known | PropertyStatus::Reached => continue,
+            };
+            cases.push((format!("{kind}: {name}"), outcome));
         }
-        text + "</testsuite>\n</testsuites>\n"
+        let case = |(name, outcome): (String, _)| Case {
+            suite: self.name.to_owned(),
+            name: printable(&name),
+            time: Duration::ZERO,
+            outcome,
+        };
+        junit::render("samestep", &cases.into_iter().map(case).collect::<Vec<_>>())
     }
 
-    /// The checks that could have failed.
-    fn checked(&self) -> Vec<String> {
-        let is_effective =
-            |it: &&CheckResult| is_safety(it.kind) && (it.passes > 0 || it.kind == SiteKind::Unreachable);
-        let count = self.findings.checks.iter().filter(is_effective).count();
-        self.project
-            .into_iter()
-            .flat_map(Project::checks)
-            .chain((count > 0).then(|| counted(count, "assertion")))
-            .collect()
+    fn causes(&self) -> impl Iterator<Item = &Cause> {
+        self.findings.iter().flat_map(|findings| &findings.causes)
     }
 
-    /// The assertions and the test commands, each with its kind, its name and its status.
-    fn properties(&self) -> impl Iterator<Item = (String, String, &'static str)> {
-        let commands = self.commands().map(|(name, has_ended)| {
-            ("command".to_owned(), name, if has_ended { "reached" } else { UNREACHED })
-        });
-        self.findings
-            .checks
-            .iter()
-            .map(|it| (it.kind.to_string(), it.name.clone(), status(it)))
-            .chain(commands)
-    }
-
-    fn name(&self) -> &str {
-        self.project.map_or("samestep", Project::name)
-    }
-
-    fn commands(&self) -> impl Iterator<Item = (String, bool)> {
-        self.project.into_iter().flat_map(Project::commands)
+    fn properties(&self) -> impl Iterator<Item = &Property> {
+        self.findings.iter().flat_map(|findings| &findings.properties)
     }
 
     fn failed_runs(&self) -> usize {
-        self.findings.causes.iter().map(|(_, count)| count).sum()
+        self.causes().map(|cause| cause.count).sum()
     }
 
     fn command(&self, run: &ExplainedRun) -> String {
@@ -210,30 +185,24 @@ impl<'a> Report<'a> {
     }
 }
 
-fn status(check: &CheckResult) -> &'static str {
-    match check.kind {
-        kind if is_safety(kind) && check.failures > 0 => FAILED,
-        SiteKind::AlwaysOrUnreachable | SiteKind::Unreachable => PASSED,
-        _ if check.passes == 0 => UNREACHED,
-        _ => PASSED,
+const fn status_name(status: PropertyStatus) -> &'static str {
+    match status {
+        PropertyStatus::Passed => "passed",
+        PropertyStatus::Failed => "failed",
+        PropertyStatus::Known => "known",
+        PropertyStatus::Reached => "reached",
+        PropertyStatus::Unreached => "unreached",
     }
 }
 
-/// Whether one run can violate a check of this kind.
-fn is_safety(kind: SiteKind) -> bool {
-    matches!(kind, SiteKind::Always | SiteKind::AlwaysOrUnreachable | SiteKind::Unreachable)
-}
-
 fn headline(run: &ExplainedRun) -> String {
-    run.failure.iter().flat_map(|message| message.lines()).next().map(reworded).unwrap_or_default()
+    printable(run.failure.iter().flat_map(|message| message.lines()).next().unwrap_or_default())
 }
 
-fn xml(text: &str) -> String {
-    printable(text).replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
-}
-
-const ALL_FAILED: &str = "Every run failed. If the report lists no fault, check the commands and files of the services. \
-    After a mistake there, remove its line from sim-regressions/.\n";
-const PASSED: &str = "passed";
-const FAILED: &str = "failed";
-const UNREACHED: &str = "unreached";
+const INCONCLUSIVE: u8 = 3;
+const UNENDED: &str =
+    "the search did not end: it was interrupted, or had an error. Its output has any failures so far";
+const STRICT: &str = "an assertion or a test command was never reached, and --strict is set";
+const NO_FAULT_NEEDED: &str = "The system also fails without any fault. `samestep up` shows that run. If the file had a \
+    mistake, remove its line from sim-regressions/.\n";
+const KNOWN_HEADING: &str = "\nTo accept a cause and search for others, add it to `x-samestep`:\n  known:\n";

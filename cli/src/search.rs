@@ -1,14 +1,17 @@
 //! `samestep test`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::num::NonZeroUsize;
 use std::path::Path;
+use std::sync::Mutex;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
+use samestep_compose::Project;
 use samestep_sim::IterationControl;
-use samestep_sim::command::{Search, new_seed};
+use samestep_sim::command::{Listener, Search, new_seed};
 
 use crate::Result;
 use crate::args::TestArgs;
@@ -20,7 +23,7 @@ use crate::terminal::{counted, note, print};
 pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let master_seed = args.seed.or_else(|| args.time.map(|_| new_seed())).unwrap_or(0);
     let report = Report::new(master_seed, args.strict);
-    let mut files = Files::find(if args.file.is_empty() { &args.files } else { &args.file });
+    let mut files = Files::find(args.project.selection(&args.files));
     if let Ok(files) = &mut files {
         args.report.iter().chain(&args.output).try_for_each(|path| files.hide(path))?;
     }
@@ -37,7 +40,8 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let length =
         args.time.map_or_else(|| counted(runs, "run"), |time| humantime::format_duration(time).to_string());
     note(&format!("{}: searching for {length}, with --seed {master_seed}", project.name()));
-    project.overview().iter().for_each(|line| note(&format!("  {line}")));
+    files.overview(&project).iter().for_each(|line| note(line));
+    note("  the run without faults comes first:");
     let search = Search {
         name: project.name().to_owned(),
         control: args.time.map_or(IterationControl::FixedCount(runs), IterationControl::TimeLimit),
@@ -51,16 +55,31 @@ pub(crate) fn run(args: &TestArgs) -> Result<u8> {
     let findings = thread::scope(|scope| {
         let (started, starts) = mpsc::channel();
         scope.spawn(move || report_long_runs(&starts));
-        search.run(&output, &|test| {
+        search.run(&output, phase_printer(), &|test| {
             let _only_progress = started.send(());
             project.define(test);
         })
     })?;
 
-    let report = report.finish(&project, findings, &output.replayer);
+    let report = report.finish(project.name(), findings, &output.replayer);
     print(&report.text());
     args.report.iter().try_for_each(|path| write(path, &report))?;
-    Ok(report.verdict().exit_code())
+    Ok(report.exit_code())
+}
+
+/// Prints the course of the run without faults. A line that differs from an earlier one only in numbers is left out.
+fn phase_printer() -> Listener {
+    let seen = Mutex::new(BTreeSet::new());
+    Listener::new(move |line| {
+        if line.node != Project::NARRATOR {
+            return;
+        }
+        let (subject, rest) = line.text.split_once(' ').unwrap_or((line.text, ""));
+        let shape = (subject.to_owned(), rest.replace(char::is_numeric, ""));
+        if seen.lock().is_ok_and(|mut seen| seen.insert(shape)) {
+            note(&format!("  {:>8.3}s  {}", line.time.as_secs_f64(), line.text));
+        }
+    })
 }
 
 /// The search prints its progress after runs, and one run of a heavy system can take minutes.

@@ -3,6 +3,8 @@
 use std::io::{self, Write};
 use std::path::Path;
 
+use samestep_sim::command::{ExplainedRun, Listener};
+
 /// Prints a result. If the reader has gone, the exit code and the files still have it.
 pub(crate) fn print(text: &str) {
     let _closed = writeln!(io::stdout(), "{}", printable(text.trim_end()));
@@ -39,39 +41,24 @@ pub(crate) fn counted(count: usize, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }
 
-/// Replaces the libraries' advice for Rust tests with that for a Compose file.
-pub(crate) fn reworded(text: &str) -> String {
-    ADVICE.iter().fold(text.to_owned(), |text, (for_rust, for_compose)| text.replace(for_rust, for_compose))
+/// Prints the lines of all logs while a run happens.
+pub(crate) fn log_printer() -> Listener {
+    Listener::new(|line| {
+        print(&format!(
+            "{:<12} {:>8.3}s  {}",
+            line.node,
+            line.time.as_secs_f64(),
+            line.text.replace('\t', "    ")
+        ));
+    })
 }
 
-const ADVICE: &[(&str, &str)] = &[
-    (
-        "`Test::pick` or `Test::within`, in the test or its workload, adds to its minimum",
-        "the test commands are chosen by",
-    ),
-    ("that the line is complete", "that the files and variables are those of the search"),
-    ("raise SIM_SEEDS", "raise --runs or --time"),
-    ("`Chaos::for_secs`", "`x-samestep.duration`"),
-    ("make the chaos last longer", "raise `x-samestep.duration`, let clients time out and retry"),
-    ("`Chaos::datacenter()`", "`faults: datacenter`"),
-    ("run more seeds or correct", "raise --runs or --time, or correct"),
-    ("call `Test::ext4_disks`", "set `disk: ext4`"),
-    (
-        "`Container::exec` waits until a program with `Program::container` runs",
-        "a command waits until its service runs",
-    ),
-    ("No member is called", "No service is called"),
-    ("`Test::setup`", "a `healthcheck`"),
-    ("into the root directory, or use", "into the image or `volumes`, or use"),
-    ("`Program::root` needs", "the service needs"),
-    ("`Program::grace`", "`stop_grace_period`"),
-    (", or raise `Program::compute_limit`", ""),
-    (" of a Compose file, or in Rust with `samestep_workloads::Checker`", ""),
-    ("the key type `()` or ", ""),
-    ("`Program::share`", "`x-samestep.share`"),
-    (", or count the work with `mark_progress`", ""),
-    (", and test it with `Program::linux_keep_alive`", ""),
-    ("; `Program::fail_on_unsupported` makes this a failure", ""),
-    ("; `Program::fail_on_panic` makes this a failure", ""),
-    (". `Node::fail_on_shutdown_error` makes this a failure", ""),
-];
+/// The files to look at next. Empty if the run has none.
+pub(crate) fn files_text(run: &ExplainedRun) -> String {
+    let lines = |directory| {
+        format!(
+            "  timeline: {directory}/timeline.html\n  logs:     {directory}/*.log\n  report:   {directory}/report.txt\n"
+        )
+    };
+    run.directory.as_ref().map(|directory| lines(directory.display())).unwrap_or_default()
+}

@@ -20,6 +20,8 @@ use std::sync::Arc;
 
 use samestep_sim::Test;
 
+#[doc(hidden)]
+pub use crate::file::Selection;
 use crate::plan::Plan;
 #[doc(hidden)]
 pub use crate::run::inspect::Exec;
@@ -30,7 +32,7 @@ pub struct Project {
     plan: Arc<Plan>,
 }
 
-/// A Compose file cannot be simulated. The message names the line, if one is at fault, and the next step.
+/// A Compose file cannot be simulated. The message has one line per error, with its location and the next step.
 #[derive(Debug)]
 pub struct LoadError(Box<dyn Error + Send + Sync>);
 
@@ -42,7 +44,8 @@ impl Project {
     ///
     /// If the file is invalid, an image is missing, or this machine cannot run programs on nodes.
     pub fn load(file: impl AsRef<Path>) -> Result<Self, LoadError> {
-        Self::load_all(&[file.as_ref().to_owned()], &[], &mut |line| {
+        let selection = Selection { files: vec![file.as_ref().to_owned()], ..Selection::default() };
+        Self::load_all(&selection.complete()?, &[], &mut |line| {
             eprintln!("{}", line.replace(char::is_control, " "));
         })
     }
@@ -57,13 +60,17 @@ impl Project {
 // The interface for samestep-cli, which pins this crate's version.
 #[doc(hidden)]
 impl Project {
-    /// Later `files` override earlier ones. No service sees the absolute paths `hidden`, or the default paths of results.
+    /// The name of the node whose log has the course of a run.
+    pub const NARRATOR: &str = run::CONDUCTOR;
+
+    /// `selection` must be complete. No service sees the absolute paths `hidden`, or the default paths of results.
     pub fn load_all(
-        files: &[PathBuf],
+        selection: &Selection,
         hidden: &[PathBuf],
         print: &mut dyn FnMut(&str),
     ) -> Result<Self, LoadError> {
-        Plan::load(files, hidden, print).map(|plan| Self { plan: Arc::new(plan) }).map_err(LoadError)
+        let plan = Plan::load(selection, &environment(), hidden, print).map_err(LoadError)?;
+        Ok(Self { plan: Arc::new(plan) })
     }
 
     pub fn name(&self) -> &str {
@@ -80,33 +87,23 @@ impl Project {
         self.plan.overview()
     }
 
-    /// The checks that the file sets up, as opposed to the assertions of programs.
-    pub fn checks(&self) -> Vec<String> {
-        self.plan.checks()
-    }
-
-    /// The reason why the runs so far are no pass even if none has failed, if there is one.
-    pub fn objection(&self) -> Option<String> {
-        self.plan.objection()
-    }
-
-    /// The commands of templates, each with whether it has run to its end in any run so far.
-    pub fn commands(&self) -> Vec<(String, bool)> {
-        let commands = self.plan.templates.iter().flatten();
-        commands
-            .map(|it| {
-                (
-                    format!("{} in {}", it.name, self.plan.containers[it.container].name),
-                    it.has_ended.get().is_some(),
-                )
-            })
-            .collect()
-    }
-
     /// Runs a command in the run of a replay line. Returns its exit code.
     pub fn exec(&self, line: &str, exec: &Exec, print: fn(&str)) -> Result<u8, Box<dyn Error>> {
         exec.run(&self.plan, line, print)
     }
+}
+
+#[doc(hidden)]
+impl Selection {
+    /// Adds the choices of this process's `COMPOSE_*` variables, and the default files.
+    pub fn complete(self) -> Result<Self, LoadError> {
+        self.complete_with(&environment()).map_err(LoadError)
+    }
+}
+
+fn environment() -> BTreeMap<String, String> {
+    let variables = std::env::vars_os();
+    variables.filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok())).collect()
 }
 
 impl fmt::Display for LoadError {

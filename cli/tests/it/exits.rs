@@ -6,26 +6,22 @@ use crate::project::Project;
 
 #[test]
 fn a_system_whose_server_is_gone_does_not_pass() {
-    let other = "other: {command: sleep infinity}";
     let connects = "bash -c 'sleep 9; cat </dev/tcp/db/80; true'";
     let cases = [
-        ("command: 'true'", "", "sleep 9", 3, "db exited with code 0, although no other server is left"),
-        ("command: sleep 5", "", "sleep 9", 1, "db exited with code 0"),
-        ("command: sleep 5, restart: on-failure", "", "sleep 9", 1, "db exited with code 0"),
-        ("command: 'true', restart: always", "", "sleep 9", 3, "db keeps exiting"),
-        ("command: 'true', healthcheck: {test: 'true'}", other, "sleep 9", 3, "it has a health check"),
+        ("command: 'true', healthcheck: {test: 'true'}", "sleep 9", 3, "it has a health check"),
         (
             "command: sleep 5, healthcheck: {test: 'true', interval: 1s}",
-            other,
             "sleep 9",
             1,
             "it has a health check",
         ),
-        ("command: 'true'", other, connects, 1, "other services connect to it"),
+        ("command: 'true'", connects, 1, "other services connect to it"),
+        ("command: sleep 5, restart: on-failure", connects, 1, "other services connect to it"),
+        ("command: sleep 5, restart: always", connects, 1, "db is in a crash loop"),
     ];
-    for (server, other, client, code, text) in cases {
+    for (server, client, code, text) in cases {
         let project = require!(Project::new(&format!(
-            "services: {{db: {{{server}}}, c: {{command: {client}}}, {other}}}\n\
+            "services: {{db: {{{server}}}, c: {{command: {client}}}}}\n\
              x-samestep: {{clients: [c], faults: none, timeout: 10s}}"
         )));
         project.expect("test --runs 1 --shrink 0", code, text);
@@ -36,7 +32,11 @@ fn a_system_whose_server_is_gone_does_not_pass() {
 fn a_worker_that_exits_only_after_a_fault_does_not_pass() {
     let project =
         require!(Project::new(&beside_a_server("sh -c 'mkdir /once || exit 0; sync; exec sleep infinity'")));
-    project.expect("test --runs 8", 3, "task exited with code 0 in some runs");
+    let text = "task exited with code 0, although it keeps running without faults";
+    project.expect("test --runs 8 --shrink 0", 1, text);
+    let logs = project.expect("replay sim-failures/1 --logs", 1, text);
+    // The replay starts again when it needs the run without faults.
+    assert_eq!(logs.matches("(samestep)      0.000s  db starts").count(), 1, "{logs}");
 }
 
 #[test]
@@ -45,27 +45,54 @@ fn a_worker_that_restarts_may_exit_with_0_only() {
         ("sleep 3", 0, "PASSED"),
         ("sleep 3; mkdir /once && exit 1; true", 0, "PASSED"),
         ("sleep 1; rmdir /x && exit 0; mkdir /x; echo corrupt >&2; exit 1", 1, "crash loop"),
-        (
-            "sleep 3; mkdir /once || exit 0; sync; exec sleep infinity",
-            3,
-            "task exited with code 0 in some runs",
-        ),
+        ("sleep 3; mkdir /once || exit 0; sync; exec sleep infinity", 1, "task is in a crash loop"),
     ];
     for (script, code, text) in cases {
         let project = require!(Project::new(&beside_a_server(&format!("sh -c '{script}', restart: always"))));
-        project.expect(&format!("test --runs {} --shrink 0", if code == 3 { 8 } else { 1 }), code, text);
+        project.expect(
+            &format!("test --runs {} --shrink 0", if script.contains("infinity") { 8 } else { 1 }),
+            code,
+            text,
+        );
     }
 }
 
 #[test]
 fn a_one_shot_service_passes_and_does_not_count_as_up() {
-    for command in ["sleep 5", "sleep 33"] {
+    for command in ["sleep 5", "sleep 33", "sleep 63"] {
         require!(Project::new(&beside_a_server(command))).expect("test --runs 8", 0, "PASSED");
     }
     let project = require!(Project::new(&beside_a_server("'true'")));
-    let text = project.expect("test --runs 8", 0, "PASSED");
+    let text = project.expect("test --runs 8", 0, "`jobs: [task]`");
     let percent = text.split_once("servers up ").unwrap().1.split(' ').next().unwrap();
     assert!(percent.parse::<u8>().unwrap() <= 50, "{text}");
+}
+
+#[test]
+fn a_verdict_does_not_depend_on_an_unrelated_service() {
+    for other in ["", "other: {command: sleep infinity}"] {
+        let compose = format!(
+            "services: {{task: {{command: sleep 5}}, c: {{command: sleep 9}}, {other}}}\nx-samestep: {{clients: [c]}}"
+        );
+        require!(Project::new(&compose)).expect("test --runs 2", 0, "counts as a job");
+    }
+}
+
+#[test]
+fn a_declared_job_ends_before_the_clients_start() {
+    let cases = [
+        ("sleep 9; : >/v/done", "no", 0, "PASSED"),
+        ("sleep 9; : >/v/done", "always", 0, "PASSED"),
+        ("echo no schema; exit 2", "no", 3, "job exited with code 2: no schema"),
+        ("echo waiting; sleep infinity", "no", 3, "job has not ended; its last output: waiting"),
+    ];
+    for (script, restart, code, text) in cases {
+        let project = require!(Project::new(&format!(
+            "services: {{job: {{command: \"sh -c '{script}'\", restart: '{restart}', volumes: [v:/v]}}, \
+             c: {{command: test -e /v/done, volumes: [v:/v]}}}}\nvolumes: {{v: }}\nx-samestep: {{clients: [c], jobs: [job]}}"
+        )));
+        assert!(!project.expect("test --runs 2", code, text).contains("counts as a job"));
+    }
 }
 
 fn beside_a_server(command: &str) -> String {

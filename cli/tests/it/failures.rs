@@ -27,6 +27,19 @@ fn the_loss_in_the_example_is_found_and_its_fix_passes() {
 }
 
 #[test]
+fn the_double_booking_in_the_example_is_found_and_its_fix_passes() {
+    let probe =
+        "PATH=$PATH:$(echo /usr/lib/postgresql/*/bin | tr ' ' :); initdb -V && redis-server -v && python3 -V";
+    if !Command::new("sh").args(["-c", probe]).output().unwrap().status.success() {
+        return skip(&Capability::Server.missing("the example needs PostgreSQL, redis-server and python3"));
+    }
+    let project = require!(Project::copy_of("../examples/compose-deposits"));
+    project.expect("test --fail-fast --shrink 0", 1, "was booked more than once");
+    project.write(".env", "UNIQUE=unique");
+    project.expect(&format!("test --runs {}", size(1, 32)), 0, "PASSED");
+}
+
+#[test]
 fn a_failure_is_reported_saved_replayed_and_inspected() {
     let project = require!(Project::new(
         "services: {a: {command: /main, volumes: [./main:/main]}}\nx-samestep: {duration: 2s}"
@@ -65,7 +78,8 @@ fn a_failure_is_reported_saved_replayed_and_inspected() {
     project.expect("replay sim-failures/1 --exec b -- true", 2, "use one of a");
     project.expect("replay sim-failures/1 --at 1s --exec a -- no-such-program", 2, "no-such-program");
 
-    project.expect("test --seed 99 --fail-fast --shrink 0", 1, line);
+    project.expect("test --seed 99 --fail-fast --shrink 0 --report out/r.json", 1, "1 of 1 run");
+    assert!(project.read("out/r.json").contains(line));
     project.write("sim-regressions/compose.txt", "<<<<<<< HEAD");
     project.expect("test --report out/r.json", 2, "line 1");
     assert!(project.read("out/r.json").contains("the search did not end"));
@@ -73,11 +87,13 @@ fn a_failure_is_reported_saved_replayed_and_inspected() {
 
 #[test]
 fn shards_divide_the_runs_and_have_their_own_seeds() {
-    let project = require!(Project::new("services: {a: {command: 'false'}}\nx-samestep: {clients: [a]}"));
+    let project = require!(Project::new(
+        "services: {a: {command: sh -c 'exit $$(od -An -N1 -tu1 /dev/urandom)'}}\nx-samestep: {clients: [a]}"
+    ));
     let seeds = [1, 2].map(|shard| {
-        project.expect(&format!("test --runs 4 --shard {shard}/2 --shrink 0 --keep kept"), 1, "2 of 2 runs");
+        project.expect(&format!("test --runs 4 --shard {shard}/2 --shrink 0 --keep kept"), 1, "3 of 3 runs");
         fs::remove_dir_all(project.path("sim-regressions")).unwrap();
-        project.expect(&format!("replay kept/shard-{shard}/1"), 1, "").lines().next().unwrap().to_owned()
+        project.expect(&format!("replay kept/shard-{shard}/2"), 1, "").lines().next().unwrap().to_owned()
     });
     assert_ne!(seeds[0], seeds[1]);
 }
@@ -179,7 +195,7 @@ fn a_replay_names_each_variable_that_differs_from_the_search() {
 }
 
 #[test]
-fn a_client_that_cannot_start_is_no_finding() {
+fn a_client_that_cannot_start_is_explained() {
     for (command, text) in [
         ("/missing", "No such file"),
         ("missing", "PATH"),
@@ -193,21 +209,14 @@ fn a_client_that_cannot_start_is_no_finding() {
         )));
         project.script("main", "");
         project.write("main", "#!/bin/sh\r\n");
-        project.expect("test --runs 4", 3, text);
-        assert!(!project.path("sim-regressions/compose.txt").exists());
+        project.expect("test --fail-fast --shrink 0", 1, text);
     }
 }
 
 #[test]
-fn a_later_exit_with_the_code_of_a_missing_command_is_a_finding() {
-    let compose = "services: {a: {command: sh -c 'sleep 5; missing'}}\nx-samestep: {clients: [a]}";
-    require!(Project::new(compose)).expect("test --runs 1 --shrink 0", 1, "a exited with code 127");
-}
-
-#[test]
-fn a_search_in_which_every_run_fails_points_to_the_setup() {
+fn a_failure_without_faults_points_to_the_setup() {
     let project = require!(Project::new("services: {a: {command: ls -y}}\nx-samestep: {clients: [a]}"));
-    project.expect("test --runs 2 --shrink 0", 1, "Every run failed");
+    project.expect("test --runs 2 --shrink 0", 1, "`samestep up` shows that run");
     project.expect("replay sim-regressions/compose.txt", 2, "pass one replay line");
 }
 
@@ -216,7 +225,7 @@ fn advice_names_the_settings_of_the_file() {
     let project = require!(Project::new(
         "services: {a: {command: /main, volumes: [./main:/main]}}\nx-samestep: {disk: posix}"
     ));
-    project.script("main", "if test -e /b; then test -e /tmp/a; else : >/tmp/a; sync /tmp/a; : >/b; sync /; fi; exec sleep infinity");
+    project.script("main", "if test -e /b; then test -e /tmp/a; else sleep 3; : >/tmp/a; sync /tmp/a; : >/b; sync /; fi; exec sleep infinity");
     project.expect("test --fail-fast --shrink 0", 1, "`disk: ext4`");
     assert!(project.read("sim-failures/1/report.txt").contains("`disk: ext4`"));
 

@@ -187,8 +187,8 @@ x-samestep: {{clients: [c], faults: none, timeout: 50s, {settings}}}
 fn an_exit_that_a_restart_hides_gets_a_warning() {
     for code in [0, 1] {
         let project = require!(Project::new(&format!(
-            "services: {{a: {{command: sh -c 'mkdir /once || exec sleep infinity; sleep 4; exit {code}', restart: always}}, \
-             b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
+            "services: {{a: {{command: sh -c 'mkdir /once || exec sleep infinity; sleep 4; exit {code}', restart: always, \
+             healthcheck: {{test: 'true', interval: 1s}}}}, b: {{command: 'true'}}}}\nx-samestep: {{clients: [b], faults: none}}"
         )));
         project.expect("test --runs 1", 0, &format!("a restart hid an exit: a exited with code {code}"));
     }
@@ -328,7 +328,8 @@ fn a_mistake_in_the_file_is_an_error_with_its_line() {
 #[test]
 fn a_rust_test_can_add_faults_to_a_project() {
     let files = require!(Project::new(
-        "services: {a: {command: sh -ec 'mkdir /once; exec sleep infinity'}}\nx-samestep: {faults: none}"
+        "services: {a: {command: sh -ec 'mkdir /once; exec sleep infinity'}, c: {command: 'true'}}\n\
+         x-samestep: {clients: [c], faults: none}"
     ));
     let project = samestep_compose::Project::load(files.path("compose.yaml")).unwrap();
     let check = samestep_sim::Check::new().seeds(1).without_regressions().without_process();
@@ -341,6 +342,28 @@ fn a_rust_test_can_add_faults_to_a_project() {
         });
     });
     assert!(report.text().contains("a exited with code 1"), "{}", report.text());
+}
+
+#[test]
+fn a_rust_test_has_the_verdict_of_the_command() {
+    let erratic = "a: {command: sh -c 'mkdir /once || exit 0; exec sleep infinity'}, c: {command: sleep 2}";
+    let cases = [
+        ("a: {command: sleep infinity}", "", 3, "nothing was checked"),
+        ("a: {command: sleep infinity}, c: {command: 'true'}", "clients: [c]", 3, "first tenth"),
+        (erratic, "clients: [c]", 1, "it keeps running without faults"),
+        (erratic, "clients: [c], known: [keeps running]", 0, "known: "),
+    ];
+    for (services, settings, code, text) in cases {
+        let files = require!(Project::new(&format!(
+            "services: {{{services}}}\nx-samestep: {{duration: 2s, {settings}}}"
+        )));
+        files.expect("test --runs 8 --shrink 0", code, text);
+        let project = samestep_compose::Project::load(files.path("compose.yaml")).unwrap();
+        let check =
+            samestep_sim::Check::new().seeds(8).shrink_runs_max(0).without_regressions().without_process();
+        let report = check.report(|test| project.define(test));
+        assert!(report.is_ok() == (code == 0) && report.text().contains(text), "{}", report.text());
+    }
 }
 
 #[test]

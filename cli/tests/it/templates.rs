@@ -52,11 +52,9 @@ volumes: {v: }
 fn parallel_drivers_overlap_and_their_failure_shrinks() {
     let project = require!(Project::new(ONE_SERVICE));
     project.script("t/parallel_driver_p", "mkdir /lock; rmdir /lock");
-    let text = project.expect(
-        "test --fail-fast --shrink 1h",
-        1,
-        "t/parallel_driver_p in a exited with code 1: mkdir",
-    );
+    project.expect("test --fail-fast --shrink 1h", 1, "t/parallel_driver_p in a exited with code 1: mkdir");
+    let text = project.expect("replay sim-failures/1 --logs", 1, "");
+    let text = &text[..text.find("\nseed ").unwrap()];
     assert!((2..=3).contains(&text.matches(" in a starts").count()), "{text}");
 }
 
@@ -64,8 +62,7 @@ fn parallel_drivers_overlap_and_their_failure_shrinks() {
 fn power_cuts_spare_the_files_of_commands_by_default() {
     for (settings, code) in [("", 0), ("clients: []", 0), ("crash_templates: true", 1)] {
         let project = require!(Project::new(&format!("{ONE_SERVICE}  duration: 2s\n  {settings}")));
-        project.script("t/first_f", "echo kept >/new; mv /new /state");
-        project.script("t/singleton_driver_s", "sleep 1");
+        project.script("t/singleton_driver_s", "echo kept >/state; sleep 1");
         project.script("t/eventually_e", "grep kept /state");
         project.expect(
             "test --runs 6 --shrink 0",
@@ -80,7 +77,7 @@ fn a_restart_of_its_service_neither_hides_nor_fails_the_last_command() {
     let cases = [
         ("sleep 3; mkdir /1 || mkdir /2 || exec sleep infinity; exit 1", "true", 0, "PASSED"),
         ("sleep 3; mkdir /1 || exec sleep infinity; exit 1", "sleep 9", 3, "no `finally_` command ran"),
-        ("sleep 5", "true", 1, "t/finally_f in a was killed, because the program of a ended"),
+        ("sleep 5", "true", 1, "t/finally_f in a: it was killed, because the program of a ended"),
     ];
     for (server, driver, code, text) in cases {
         let service = ONE_SERVICE.replace("sleep infinity", &format!("sh -c '{server}', restart: always"));
@@ -97,7 +94,7 @@ fn mistakes_in_a_template_are_named() {
     let cases = [
         ("paralel_driver_p", "true", 2, "is no test command"),
         ("first_f", "true", 2, "has no driver"),
-        ("singleton_driver_s", "sleep infinity", 1, "t/singleton_driver_s has not ended"),
+        ("singleton_driver_s", "sleep infinity", 1, "t/singleton_driver_s in a has not ended"),
         ("singleton_driver_s", "kill -9 $$", 1, "was ended by signal 9"),
     ];
     for (name, text, code, message) in cases {

@@ -62,6 +62,43 @@ x-samestep: {clients: [client], duration: 5s}
     }
 }
 
+/// The server confirms each entry of its volume on its own disk, whose journal is another one.
+#[test]
+fn a_volume_that_one_server_writes_crashes_as_its_disk() {
+    let cases = [
+        ("chmod 755 /v; sleep 5", "", 1, "an entry is lost"),
+        ("exec 3</v/open; sleep 5; read -r line <&3", "sync /v", 0, "PASSED"),
+        (
+            "for i in $(seq 500); do : >/v/other-$i; sleep 0.01; done",
+            "sleep 0.1",
+            0,
+            "not tried: the loss of some directory entries in volume v",
+        ),
+    ];
+    for (client, sync, code, text) in cases {
+        let project = require!(Project::new(
+            "
+services:
+  init: {command: sh -c 'echo text >/v/open', volumes: [v:/v]}
+  server: {command: /app/server, volumes: [.:/app:ro, v:/v], depends_on: {init: {condition: service_completed_successfully}}}
+  client: {command: /app/client, volumes: [.:/app:ro, v:/v]}
+volumes: {v: }
+x-samestep: {clients: [client], duration: 4s, faults: {without: [clock, pause, disk]}}
+"
+        ));
+        project.script("client", client);
+        project.script(
+            "server",
+            &format!(
+                "for id in $(cat /ids || true); do test -e /v/$id || {{ echo an entry is lost >&2; exit 1; }}; done
+                for round in $(seq 12); do id=$(date +%s%N); : >/v/$id; {sync}\necho $id >>/ids; sync /ids; sleep 0.5; done
+                exec sleep infinity"
+            ),
+        );
+        project.expect("test --runs 6 --fail-fast --shrink 0", code, text);
+    }
+}
+
 #[test]
 fn only_a_tmpfs_is_empty_after_a_restart() {
     for (key, code, text) in [("tmpfs", 0, "PASSED"), ("volumes", 1, "File exists")] {

@@ -159,7 +159,7 @@ impl Attachment {
         if self.running().is_none()
             && let Some(simulator) = simulator::current()
         {
-            simulator.note_error("`Container::exec` waits until a program with `Program::container` runs");
+            simulator.note_error("a command waits until the program of its container runs");
         }
         poll_fn(|cx| {
             let Some(kernel) = self.running() else {

@@ -8,14 +8,18 @@ use std::rc::Rc;
 /// The settings that [`Program`](crate::Program) has no method for. Paths of the node are absolute and have no links.
 #[derive(Clone, Debug, Default)]
 pub struct Service {
+    /// `false` for a program that a Rust test describes.
+    pub is_compose: bool,
     /// Entries that replace those of the root directory. Without such a directory, the root has only these.
     pub binds: Vec<(PathBuf, Bind)>,
     /// The innermost mount decides about a path.
     pub mounts: Vec<Mount>,
-    /// The storage provider of the node that has the [remote](Mount::remote) files.
-    pub remote_storage: Option<Rc<dyn Any>>,
+    /// The storage providers of the disks with [remote](Mount::remote) files. All nodes must have the same list.
+    pub remote_disks: Vec<Rc<dyn Any>>,
     /// The primary group, in place of the user's.
     pub group: Option<u32>,
+    /// Further supplementary groups.
+    pub added_groups: Vec<u32>,
     /// The signal that asks the program to stop, in place of SIGTERM.
     pub stop_signal: Option<u8>,
     /// Whether each change of a file is synced before its call returns.
@@ -44,8 +48,9 @@ pub enum Bind {
 pub struct Mount {
     /// Its path on the node. The root directory must have an entry there.
     pub target: PathBuf,
-    /// Its relative path on the remote storage, unless it is on the node's disk. It begins as a copy of the root's entry.
-    pub remote: Option<PathBuf>,
+    /// The index of its remote disk and its relative path there, unless it is on the node's disk. It begins as a copy of
+    /// the root's entry.
+    pub remote: Option<(u16, PathBuf)>,
     /// Whether other nodes use the same remote files.
     pub is_shared: bool,
     /// Whether changes fail with `EROFS`.

@@ -129,13 +129,18 @@ pub mod runner {
 /// The interface for samestep-compose and samestep-cli, which pin this crate's version. It is not public.
 #[doc(hidden)]
 pub mod command {
-    pub use crate::campaign::command::{
-        CheckResult, ExplainedRun, Findings, Output, Search, inspect, replay,
-    };
+    pub use crate::campaign::command::{Cause, ExplainedRun, Findings, Output, Search, inspect, replay, up};
     pub use crate::campaign::environment::new_seed;
+    pub use crate::campaign::verdict::{KnownCause, Property, PropertyStatus, Verdict};
     pub use crate::run::inspection::Inspection;
+    pub use crate::run::listener::{Listener, LogLine};
     pub use crate::scenario::date::Date;
     pub use crate::scenario::services::Service;
+    pub use crate::scenario::supervisor::evidence::Doubt;
+    pub use crate::scenario::supervisor::process::{HealthCheck, Policy, Restart, Role};
+    pub use crate::scenario::supervisor::rules::Stage;
+    pub use crate::scenario::supervisor::violation::{Exit, Status};
+    pub use crate::scenario::supervisor::{Supervision, Supervisor};
 }
 
 /// The simulation engine: worlds, simulated time, events and traces.

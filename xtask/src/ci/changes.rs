@@ -153,6 +153,7 @@ pub(super) fn git_paths(root: &Path, args: &[&str]) -> Result<Vec<PathBuf>, Box<
 
 /// Tests that read files of other packages when they run.
 pub(super) const READS: &[(&str, &str)] = &[
+    ("cli/tests/it/failures.rs", "examples/compose-deposits"),
     ("cli/tests/it/failures.rs", "examples/compose-orders"),
     ("programs/fuzz/fuzz_targets/outbox_files.rs", "crates/outbox/tests/golden"),
     ("programs/fuzz/fuzz_targets/outbox_files.rs", "programs/outbox/tests/golden"),

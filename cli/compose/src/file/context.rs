@@ -1,11 +1,11 @@
-//! The state of one load: its variables, its warnings, and the budget that bounds its time and memory.
+//! The state of one load: its variables, its warnings and errors, and the budget that bounds its time and memory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use super::error::{Location, Result, quote, quote_path};
+use super::error::{FileError, Location, Result, quote, quote_path};
 use super::scalars::clean_path;
 
 pub(super) struct Context {
@@ -15,6 +15,10 @@ pub(super) struct Context {
     expanded_bytes: Cell<usize>,
     /// Each message, with the first location that caused it.
     warnings: RefCell<BTreeMap<String, Location>>,
+    /// The errors after which the load has gone on.
+    errors: RefCell<Vec<FileError>>,
+    /// The lines with a value that could not be expanded. Their other errors would only follow from that.
+    unexpanded: RefCell<BTreeSet<String>>,
 }
 
 impl Context {
@@ -24,12 +28,72 @@ impl Context {
             used: RefCell::default(),
             expanded_bytes: Cell::new(0),
             warnings: RefCell::default(),
+            errors: RefCell::default(),
+            unexpanded: RefCell::default(),
         }
     }
 
     pub(super) fn variable(&self, name: &str) -> Option<&str> {
         self.used.borrow_mut().insert(name.to_owned());
         self.variables.get(name).map(String::as_str)
+    }
+
+    /// The value of a variable in the line `at`.
+    pub(super) fn variable_at<'a>(&'a self, name: &str, at: &'a Location) -> Option<&'a str> {
+        self.variable(name).or_else(|| at.defaults.get(name).map(String::as_str))
+    }
+
+    /// Whether a variable is true, as Go reads a boolean.
+    pub(super) fn is_on(&self, name: &str) -> bool {
+        matches!(self.variable(name), Some("1" | "t" | "T" | "true" | "TRUE" | "True"))
+    }
+
+    /// Adds the variables that have no value yet.
+    pub(super) fn add_defaults(&mut self, defaults: BTreeMap<String, String>) {
+        for (name, value) in defaults {
+            self.variables.entry(name).or_insert(value);
+        }
+    }
+
+    /// Keeps an error, so that the load can go on and find others. Fails if the budget or the limit on errors is reached.
+    pub(super) fn report(&self, error: FileError) -> Result<()> {
+        let mut errors = self.errors.borrow_mut();
+        if self.expanded_bytes.get() > EXPANDED_BYTES_MAX || errors.len() == ERRORS_MAX {
+            return Err(error);
+        }
+        if !errors.contains(&error) && !self.unexpanded.borrow().contains(&error.location) {
+            errors.push(error);
+        }
+        Ok(())
+    }
+
+    /// [Reports](Self::report) the error of an interpolation.
+    pub(super) fn report_unexpanded(&self, error: FileError) -> Result<()> {
+        let location = error.location.clone();
+        self.unexpanded.borrow_mut().remove(&location);
+        self.report(error)?;
+        self.unexpanded.borrow_mut().insert(location);
+        Ok(())
+    }
+
+    /// [Reports](Self::report) the error of `result`, if it has one.
+    pub(super) fn recover<T>(&self, result: Result<T>) -> Result<Option<T>> {
+        result.map(Some).or_else(|error| self.report(error).map(|()| None))
+    }
+
+    pub(super) fn or_default<T: Default>(&self, result: Result<T>) -> Result<T> {
+        self.recover(result).map(Option::unwrap_or_default)
+    }
+
+    pub(super) fn error_count(&self) -> usize {
+        self.errors.borrow().len()
+    }
+
+    /// All errors, with the one that has ended the load.
+    pub(super) fn take_errors(&self, last: Option<FileError>) -> Vec<FileError> {
+        let mut errors = self.errors.take();
+        errors.extend(last.filter(|last| !errors.contains(last)));
+        errors
     }
 
     /// The variables that were looked up so far, with their present values.
@@ -54,9 +118,9 @@ impl Context {
         self.warnings.borrow_mut().entry(message.into()).or_insert_with(|| at.clone());
     }
 
-    pub(super) fn into_warnings(self) -> Vec<String> {
-        let mut warnings: Vec<_> = self.warnings.into_inner().into_iter().collect();
-        warnings.sort_by(|left, right| left.1.cmp(&right.1));
+    pub(super) fn take_warnings(&self) -> Vec<String> {
+        let mut warnings: Vec<_> = self.warnings.take().into_iter().collect();
+        warnings.sort_by(|(_, left), (_, right)| (&left.path, left.line).cmp(&(&right.path, right.line)));
         warnings.into_iter().map(|(message, at)| at.error(message).to_string()).collect()
     }
 
@@ -136,8 +200,9 @@ fn decode(bytes: &[u8]) -> String {
     char::decode_utf16(units).map(|c| c.unwrap_or(INVALID)).collect()
 }
 
-/// The limit on nested collections, nested variables and chains of `extends`.
+/// The limit on nested collections, nested variables, and chains of `extends` and `include`.
 pub(super) const DEPTH_MAX: usize = 64;
+const ERRORS_MAX: usize = 100;
 const FILE_BYTES_MAX: usize = 1 << 20;
 const FILE_CHARGE_BYTES_MIN: usize = 1 << 10;
 const EXPANDED_BYTES_MAX: usize = 16 << 20;

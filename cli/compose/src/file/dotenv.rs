@@ -11,9 +11,12 @@ use super::{interpolation, keys};
 type Variables = BTreeMap<String, String>;
 type Environment = BTreeMap<String, Option<String>>;
 
-pub(super) fn read_defaults(context: &Context, file: &Location) -> Result<Variables> {
+/// Later files override earlier ones.
+pub(super) fn read_defaults(context: &Context, files: &[Location]) -> Result<Variables> {
     let mut reader = Reader { context, explicit: &Environment::new(), variables: Variables::new() };
-    reader.read(file, file, false)?;
+    for file in files {
+        reader.read(file, file, false)?;
+    }
     Ok(reader.variables)
 }
 
@@ -30,7 +33,7 @@ pub(super) fn environment(context: &Context, service: &Node) -> Result<Environme
         let is_raw = item.optional("format", |format| format.choice(&[("raw", ())]))?.is_some();
         let is_needed = item.boolean_of("required", true)? || !matches!(path.try_exists(), Ok(false));
         if is_needed && seen.insert(path.clone()) {
-            reader.read(&Location::start(&path, &name.at.base), &name.at, is_raw)?;
+            reader.read(&name.at.in_file(&path, &name.at.base), &name.at, is_raw)?;
         }
     }
     let mut environment: Environment =
@@ -47,7 +50,7 @@ fn explicit_value(context: &Context, name: &str, node: &Node) -> Result<Option<S
         )));
     }
     if node.is_null() {
-        let value = context.variable(name);
+        let value = context.variable_at(name, &node.at);
         context.charge(value.map_or(0, str::len), &node.at)?;
         return Ok(value.map(str::to_owned));
     }
@@ -85,7 +88,7 @@ impl Reader<'_> {
                 Some(value) if is_raw => value.to_owned(),
                 Some(value) => self.value(value.trim_start(), lines.by_ref().map(|(line, _)| line), &at)?,
                 None => {
-                    let Some(value) = self.lookup(name) else { continue };
+                    let Some(value) = self.lookup(name, &at) else { continue };
                     self.context.charge(value.len(), &at)?;
                     value.to_owned()
                 }
@@ -115,11 +118,11 @@ impl Reader<'_> {
             }
             value.to_owned()
         };
-        interpolation::expand(self.context, &template, at, &|name| self.lookup(name))
+        interpolation::expand(self.context, &template, at, &|name| self.lookup(name, at))
     }
 
-    fn lookup(&self, name: &str) -> Option<&str> {
-        let outer = self.context.variable(name).or_else(|| self.explicit.get(name)?.as_deref());
+    fn lookup<'a>(&'a self, name: &str, at: &'a Location) -> Option<&'a str> {
+        let outer = self.context.variable_at(name, at).or_else(|| self.explicit.get(name)?.as_deref());
         outer.or_else(|| self.variables.get(name).map(String::as_str))
     }
 }

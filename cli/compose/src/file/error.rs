@@ -1,5 +1,6 @@
 //! Locations in files, and the messages that begin with them.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 use std::path::Path;
 use std::rc::Rc;
@@ -7,7 +8,7 @@ use std::rc::Rc;
 /// The reason why a file was refused. It is displayed as `FILE:LINE: MESSAGE`, without control characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct FileError {
-    location: String,
+    pub(super) location: String,
     message: String,
 }
 
@@ -21,17 +22,24 @@ impl std::error::Error for FileError {}
 
 pub(super) type Result<T, E = FileError> = std::result::Result<T, E>;
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug)]
 pub(super) struct Location {
     pub(super) path: Rc<Path>,
     pub(super) line: usize,
     /// The directory at which the file's relative paths start.
     pub(super) base: Rc<Path>,
+    /// The variables of an included project. Those of the main project override them.
+    pub(super) defaults: Rc<BTreeMap<String, String>>,
 }
 
 impl Location {
     pub(super) fn start(path: &Path, base: &Path) -> Self {
-        Self { path: path.into(), line: 1, base: base.into() }
+        Self { path: path.into(), line: 1, base: base.into(), defaults: Rc::default() }
+    }
+
+    /// The start of a file that this line names.
+    pub(super) fn in_file(&self, path: &Path, base: &Path) -> Self {
+        Self { defaults: Rc::clone(&self.defaults), ..Self::start(path, base) }
     }
 
     pub(super) fn with_line(&self, line: usize) -> Self {

@@ -10,7 +10,10 @@ pub(super) type Lookup<'a> = &'a dyn Fn(&str) -> Option<&'a str>;
 pub(super) fn expand_tree(context: &Context, node: &mut Node) -> Result<()> {
     match &mut node.value {
         Value::Plain(text) | Value::Text(text) if text.contains('$') => {
-            node.value = Value::Text(expand(context, text, &node.at, &|name| context.variable(name))?);
+            node.value = match expand(context, text, &node.at, &|name| context.variable_at(name, &node.at)) {
+                Ok(text) => Value::Text(text),
+                Err(error) => context.report_unexpanded(error).map(|()| Value::Text(String::new()))?,
+            };
             Ok(())
         }
         Value::List(items) => items.iter_mut().try_for_each(|item| expand_tree(context, item)),

@@ -25,7 +25,7 @@ impl Keys {
         if node.is_null() {
             return Ok(());
         }
-        self.check_spelling(node)?;
+        self.check_spelling(context, node)?;
         let used = |groups| {
             flatten(groups).filter_map(|(key, reason)| {
                 Some((key, node.get(key).filter(|value| !value.is_off())?, reason))
@@ -34,19 +34,23 @@ impl Keys {
         for (key, value, reason) in used(self.warned) {
             context.warn(&value.at, format!("`{key}` is ignored: {reason}"));
         }
-        used(self.refused).next().map_or(Ok(()), |(key, value, reason)| Err(unsupported(key, value, reason)))
+        used(self.refused)
+            .try_for_each(|(key, value, reason)| context.report(unsupported(key, value, reason)))
     }
 
-    pub(super) fn check_spelling(&self, node: &Node) -> Result<()> {
-        let unknown = node.map()?.iter().find(|(key, _)| !key.starts_with("x-") && !self.contains(key));
-        let Some((key, value)) = unknown else { return Ok(()) };
+    pub(super) fn check_spelling(&self, context: &Context, node: &Node) -> Result<()> {
+        let mut unknown = node.map()?.iter().filter(|(key, _)| !key.starts_with("x-") && !self.contains(key));
+        unknown.try_for_each(|(key, value)| context.report(self.unknown(key, value)))
+    }
+
+    fn unknown(&self, key: &str, value: &Node) -> FileError {
         let homes = [(&SERVICE, "a service"), (&HEALTHCHECK, "`healthcheck`"), (&SETTINGS, "`x-samestep`")];
         let fallback = match homes.iter().find(|(keys, _)| keys.contains(key)) {
             Some((_, home)) => format!("it is a key of {home}, so check its indentation"),
             None if self.honoured.is_empty() => "remove it".to_owned(),
             None => format!("the keys with an effect here are {}", self.honoured.replace(' ', ", ")),
         };
-        Err(value.at.error(format!("unknown key {}; {}", quote(key), suggest(key, self.all(), &fallback))))
+        value.at.error(format!("unknown key {}; {}", quote(key), suggest(key, self.all(), &fallback)))
     }
 
     /// Returns `node` itself in the short syntax, and its `key` in the long syntax.
@@ -100,16 +104,19 @@ fn flatten(groups: &'static [(&str, &str)]) -> impl Iterator<Item = (&'static st
 
 pub(super) const EXTENSION: &str = "x-samestep";
 
-pub(super) const ROOT: Keys = Keys {
-    refused: &[("include", "name each file on the command line, or use `extends`")],
-    ..Keys::new("name services networks volumes configs secrets x-samestep", "version models")
-};
-pub(super) const SETTINGS: Keys =
-    Keys::new("clients faults duration date disk ready timeout checker images share crash_templates", "");
+pub(super) const ROOT: Keys =
+    Keys::new("name include services networks volumes configs secrets x-samestep", "version models");
+pub(super) const INCLUDE: Keys = Keys::new("path project_directory env_file", "");
+pub(super) const SETTINGS: Keys = Keys::new(
+    "clients jobs known faults duration date disk ready timeout checker images share crash_templates",
+    "",
+);
+pub(super) const FAULTS: Keys = Keys::new("preset spare without power_cuts", "");
 pub(super) const SERVICE: Keys = Keys {
     honoured: "image build command entrypoint environment env_file working_dir user depends_on healthcheck \
                volumes tmpfs configs secrets restart stop_signal stop_grace_period hostname domainname \
-               container_name links networks network_mode extra_hosts scale deploy profiles extends init",
+               container_name links networks network_mode extra_hosts scale deploy profiles extends init \
+               group_add post_start",
     ignored: "ports expose mac_address labels label_file annotations logging attach develop platform \
               pull_policy pull_refresh_after isolation runtime cgroup cgroup_parent userns_mode \
               blkio_config cpu_count cpu_percent cpu_period cpu_quota cpu_rt_period cpu_rt_runtime \
@@ -118,6 +125,8 @@ pub(super) const SERVICE: Keys = Keys {
     warned: &[
         ("cap_add cap_drop privileged security_opt", "all nodes have the same privileges"),
         ("dns dns_opt dns_search", "the simulator resolves all names"),
+        ("read_only", "the root directory of a node is writable"),
+        ("sysctls", "the simulated kernel has fixed settings"),
         ("stdin_open tty", "a service has no terminal and no input"),
     ],
     refused: &[
@@ -127,13 +136,11 @@ pub(super) const SERVICE: Keys = Keys {
             "credential_spec external_links models provider use_api_socket",
             "a node reaches nothing outside the simulation; remove the key",
         ),
-        ("pre_start post_start pre_stop", "hooks do not run; move the command into `entrypoint`"),
+        ("pre_start pre_stop", "this hook does not run; move the command into `entrypoint`"),
         ("volumes_from", "name the shared volumes under `volumes`"),
-        ("group_add", "a process has one group; write `user: USER:GROUP`"),
-        ("read_only", "the root directory of a node is writable; remove the key"),
-        ("sysctls", "the simulated kernel has fixed settings; remove the key"),
     ],
 };
+pub(super) const HOOK: Keys = Keys::new("command user working_dir environment", "privileged");
 pub(super) const EXTENDS: Keys = Keys::new("service file", "");
 pub(super) const ENV_FILE: Keys = Keys::new("path required format", "");
 pub(super) const DEPENDENCY: Keys = Keys::new("condition required", "restart");
@@ -163,8 +170,8 @@ pub(super) const VOLUME: Keys = Keys {
 pub(super) const GRANT: Keys = Keys::new("source target", "uid gid mode");
 pub(super) const CONFIG: Keys = Keys {
     refused: &[(
-        "content environment external driver driver_opts template_driver",
+        "external driver driver_opts template_driver",
         "put the content in a file, and name it with `file`",
     )],
-    ..Keys::new("file", "name labels")
+    ..Keys::new("file content environment", "name labels")
 };

@@ -1,20 +1,52 @@
-//! Combines documents, and services with the services that they extend.
+//! Combines documents with the projects that they include, and services with the services that they extend.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
 
 use super::context::{Context, DEPTH_MAX};
 use super::error::{Location, Result};
 use super::node::{Map, Node, Rule, Value};
-use super::{interpolation, keys, yaml};
+use super::{include, interpolation, keys, yaml};
 
 /// Returns one interpolated tree without `extends`. Keys with two forms have the one that [`normalize`] gives them.
 pub(super) fn documents(context: &Context, documents: Vec<Node>, start: &Location) -> Result<Node> {
+    project(context, documents, start, &mut BTreeSet::new(), 0)
+}
+
+/// `included` has the projects that were included so far, and `depth` counts those that are being read.
+fn project(
+    context: &Context,
+    documents: Vec<Node>,
+    start: &Location,
+    included: &mut BTreeSet<Vec<PathBuf>>,
+    depth: usize,
+) -> Result<Node> {
+    if depth == DEPTH_MAX {
+        return Err(
+            start.error(format!("`include` forms a chain beyond the limit of {DEPTH_MAX}; remove a link"))
+        );
+    }
     let mut root = Node::new(start, Value::Map(Map::new()));
     let mut extender = Extender { context, files: BTreeMap::new() };
     for mut document in documents {
         prepare(context, &mut document)?;
+        for item in document.list_of("include")? {
+            let mut other = project(
+                context,
+                include::documents(context, item, included)?,
+                &item.at,
+                included,
+                depth + 1,
+            )?;
+            if let Some(settings) = map_mut(&mut other).and_then(|map| map.remove(keys::EXTENSION)) {
+                context.warn(
+                    &settings.at,
+                    "`x-samestep` of an included file is ignored: move it to the main file",
+                );
+            }
+            merge(&mut root, other, Position::Root);
+        }
         let original = document.clone();
         for service in services_mut(&mut document) {
             extender.extend(service, &original, 0)?;
@@ -27,7 +59,7 @@ pub(super) fn documents(context: &Context, documents: Vec<Node>, start: &Locatio
 
 fn prepare(context: &Context, document: &mut Node) -> Result<()> {
     keys::check_extension(document, true)?;
-    keys::ROOT.check_spelling(document)?;
+    keys::ROOT.check_spelling(context, document)?;
     interpolation::expand_tree(context, document)?;
     services_mut(document).try_for_each(|service| normalize(context, service))
 }
@@ -46,6 +78,9 @@ fn map_mut(node: &mut Node) -> Option<&mut Map> {
 /// Rewrites short forms, so that both sides of a merge have the same form.
 fn normalize(context: &Context, service: &mut Node) -> Result<()> {
     for (key, node) in map_mut(service).into_iter().flatten() {
+        if let ("post_start", Value::List(hooks)) = (key.as_str(), &mut node.value) {
+            hooks.iter_mut().try_for_each(|hook| normalize(context, hook))?;
+        }
         node.value = match (key.as_str(), &node.value) {
             ("env_file" | "tmpfs", Value::Plain(_) | Value::Text(_)) => Value::List(vec![node.clone()]),
             ("environment" | "depends_on" | "networks" | "extra_hosts", Value::List(items)) => {
@@ -112,7 +147,7 @@ impl Extender<'_> {
         if let Some(root) = self.files.get(&path) {
             return Ok(Rc::clone(root));
         }
-        let file = Location::start(&path, path.parent().unwrap_or(&path));
+        let file = name.at.in_file(&path, path.parent().unwrap_or(&path));
         let mut root = Node::new(&file, Value::Null);
         for mut document in yaml::read(self.context, &file, &name.at)? {
             prepare(self.context, &mut document)?;

@@ -6,6 +6,8 @@
 mod context;
 mod dotenv;
 mod error;
+mod faults;
+mod include;
 mod interpolation;
 mod keys;
 mod merge;
@@ -15,6 +17,7 @@ mod networks;
 mod node;
 mod project;
 mod scalars;
+mod selection;
 mod service;
 mod settings;
 #[cfg(test)]
@@ -22,53 +25,71 @@ mod tests;
 mod yaml;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use context::Context;
 pub(crate) use error::FileError;
 use error::{Location, Result, quote};
 pub(crate) use model::{
-    Condition, Disk, Faults, File, Healthcheck, Mount, Ready, Restart, Service, Settings, Source,
+    Condition, Disk, FaultKind, Faults, File, Healthcheck, Hook, Mount, Preset, Ready, Service, Settings,
+    Source,
 };
 use node::Node;
 pub(crate) use scalars::parse_signal;
+pub use selection::Selection;
 
-/// Loads the files at `paths`, of which later ones override earlier ones.
+/// The errors of a file.
+#[derive(Debug)]
+pub(crate) struct Refusal {
+    /// At least one.
+    pub(crate) errors: Vec<FileError>,
+    /// The parts that could be read, unless an error has ended the load. Only its images are of use.
+    pub(crate) rest: Option<Box<File>>,
+}
+
+/// Loads a [complete](Selection::complete_with) selection.
 ///
-/// `variables` is the caller's environment. It overrides the file `.env` beside the first path.
-pub(crate) fn load(paths: &[PathBuf], variables: &BTreeMap<String, String>) -> Result<File, FileError> {
-    let first = paths.first().expect("the caller names at least one Compose file");
+/// `variables` is the caller's environment. It overrides the files with variables.
+pub(crate) fn load(selection: &Selection, variables: &BTreeMap<String, String>) -> Result<File, Refusal> {
+    let mut context = Context::new(variables.clone());
+    match read(&mut context, selection) {
+        Ok(file) if context.error_count() == 0 => Ok(file),
+        Ok(file) => Err(Refusal { errors: context.take_errors(None), rest: Some(Box::new(file)) }),
+        Err(error) => Err(Refusal { errors: context.take_errors(Some(error)), rest: None }),
+    }
+}
+
+fn read(context: &mut Context, selection: &Selection) -> Result<File> {
+    let first = selection.files.first().expect("a complete selection must have a Compose file");
     let start = Location::start(first, Path::new("/"));
     let absolute =
         std::path::absolute(first).map_err(|error| start.error(format!("invalid path: {error}")))?;
     let directory = scalars::clean_path(&absolute.join(".."));
 
-    let mut context = Context::new(variables.clone());
-    let dotenv = first.with_file_name(".env");
-    // A directory of this name is usually a virtual environment of Python.
-    if dotenv.exists() && !dotenv.is_dir() {
-        let defaults = dotenv::read_defaults(&context, &Location::start(&dotenv, &directory))?;
-        for (name, value) in defaults {
-            context.variables.entry(name).or_insert(value);
-        }
+    let env_files = selection::env_files(context, &selection.env_files, &first.with_file_name(""));
+    let locations: Vec<Location> = env_files.iter().map(|path| Location::start(path, &directory)).collect();
+    context.add_defaults(dotenv::read_defaults(context, &locations)?);
+    if !selection.profiles.is_empty() {
+        context.variables.insert("COMPOSE_PROFILES".to_owned(), selection.profiles.join(","));
     }
 
     let mut documents = Vec::new();
-    for path in paths {
+    for path in &selection.files {
         let file = Location::start(path, &directory);
-        documents.extend(yaml::read(&context, &file, &file)?);
+        documents.extend(yaml::read(context, &file, &file)?);
     }
-    let name = project_name(&context, &documents, &directory, &start)?;
+    let name = project_name(context, &documents, &directory, &start)?;
     context.variables.insert(PROJECT_NAME.to_owned(), name.clone());
 
-    let root = merge::documents(&context, documents, &start)?;
-    keys::ROOT.check(&context, &root)?;
-    let services = project::services(&context, &root, &name)?;
-    let settings = settings::read(&context, &root)?;
+    let root = merge::documents(context, documents, &start)?;
+    keys::ROOT.check(context, &root)?;
+    let settings = settings::read(context, &root)?;
+    let services = project::services(context, &root, &name)?;
+    let separator = service::separator(context);
     let mut variables = context.used_variables();
     // Its default is the name of the directory, which a checkout may change.
     variables.remove(PROJECT_NAME);
-    Ok(File { name, directory, services, settings, variables, warnings: context.into_warnings() })
+    Ok(File { name, directory, separator, services, settings, variables, warnings: context.take_warnings() })
 }
 
 fn project_name(context: &Context, documents: &[Node], directory: &Path, start: &Location) -> Result<String> {

@@ -5,12 +5,15 @@ use std::net::Ipv4Addr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use samestep_sim::command::Date;
+use samestep_sim::FaultFamily;
+use samestep_sim::command::{Date, Restart};
 
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct File {
     pub(crate) name: String,
     pub(crate) directory: PathBuf,
+    /// Joins the parts of the names of containers and built images.
+    pub(crate) separator: char,
     /// The enabled services, sorted by name. Their dependencies exist and have no cycle.
     pub(crate) services: Vec<Service>,
     pub(crate) settings: Settings,
@@ -46,6 +49,9 @@ pub(crate) struct Service {
     pub(crate) working_dir: Option<PathBuf>,
     /// `USER` or `USER:GROUP`, as names or ids.
     pub(crate) user: Option<String>,
+    /// Further groups, as names or ids.
+    pub(crate) group_add: Vec<String>,
+    pub(crate) post_start: Vec<Hook>,
     pub(crate) depends_on: BTreeMap<String, Condition>,
     pub(crate) healthcheck: Healthcheck,
     /// From `volumes`, `tmpfs`, `configs` and `secrets`.
@@ -55,6 +61,16 @@ pub(crate) struct Service {
     pub(crate) retries: Option<u32>,
     pub(crate) stop_signal: Option<u8>,
     pub(crate) stop_grace_period: Option<Duration>,
+}
+
+/// A command of `post_start`. A field that is `None` has the value of its service.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Hook {
+    /// Not empty.
+    pub(crate) command: Vec<String>,
+    pub(crate) user: Option<String>,
+    pub(crate) working_dir: Option<PathBuf>,
+    pub(crate) environment: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,16 +104,11 @@ pub(crate) struct Mount {
 pub(crate) enum Source {
     /// A path of the machine. If it is missing, the mount is an empty directory.
     Bind(PathBuf),
+    /// The contents of a config or a secret.
+    Text(String),
     Volume(String),
     Anonymous,
     Tmpfs,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Restart {
-    No,
-    OnFailure,
-    Always,
 }
 
 /// The top-level `x-samestep`. Each field has the name of its key.
@@ -105,6 +116,10 @@ pub(crate) enum Restart {
 pub(crate) struct Settings {
     /// Enabled services that run the workload.
     pub(crate) clients: Option<Vec<String>>,
+    /// Enabled services that end before the system is ready.
+    pub(crate) jobs: Vec<String>,
+    /// Texts of causes that fail nothing. None is blank.
+    pub(crate) known: Vec<String>,
     pub(crate) faults: Faults,
     /// The simulated time with faults in each run, from 1 s to 1 h.
     pub(crate) duration: Option<Duration>,
@@ -123,8 +138,26 @@ pub(crate) struct Settings {
     pub(crate) crash_templates: bool,
 }
 
+/// Each field has the name of its key.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Faults {
+    pub(crate) preset: Preset,
+    /// Services that never crash, restart or pause.
+    pub(crate) spare: Vec<String>,
+    pub(crate) without: Vec<FaultKind>,
+    /// The limit in one run.
+    pub(crate) power_cuts: Option<u32>,
+}
+
+/// The families of faults that a file can leave out with one name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct FaultKind {
+    pub(crate) name: &'static str,
+    pub(crate) families: &'static [FaultFamily],
+}
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Faults {
+pub(crate) enum Preset {
     #[default]
     Datacenter,
     Swarm,

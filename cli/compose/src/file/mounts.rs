@@ -41,7 +41,7 @@ impl<'a> Mounts<'a> {
             [("volumes", keys::VOLUME), ("configs", keys::CONFIG), ("secrets", keys::CONFIG)]
         {
             for (_, node) in root.entries_of(section)?.filter(|(_, node)| !node.is_null()) {
-                keys.check_spelling(node)?;
+                keys.check_spelling(context, node)?;
             }
         }
         let mut keys_by_name = BTreeMap::new();
@@ -60,12 +60,13 @@ impl<'a> Mounts<'a> {
         for section in ["volumes", "tmpfs", "configs", "secrets"] {
             for item in service.list_of(section)? {
                 let request = match section {
-                    "volumes" if item.is_map() => self.long_volume(item)?,
-                    "volumes" => short_volume(item)?,
-                    "tmpfs" => tmpfs(item)?,
-                    "configs" => self.file(item, "/")?,
-                    _ => self.file(item, "/run/secrets")?,
+                    "volumes" if item.is_map() => self.long_volume(item),
+                    "volumes" => short_volume(item),
+                    "tmpfs" => tmpfs(item),
+                    "configs" => self.file(item, "/"),
+                    _ => self.file(item, "/run/secrets"),
                 };
+                let Some(request) = self.context.recover(request)? else { continue };
                 if let Some((other, first)) = requests.insert(request.target.clone(), (section, request))
                     && other != section
                 {
@@ -77,7 +78,8 @@ impl<'a> Mounts<'a> {
                 }
             }
         }
-        requests.into_values().map(|(section, request)| self.resolve(section, request)).collect()
+        let resolve = |(section, request)| self.context.recover(self.resolve(section, request)).transpose();
+        requests.into_values().filter_map(resolve).collect()
     }
 
     fn long_volume<'n>(&self, item: &'n Node) -> Result<Request<'n>> {
@@ -113,11 +115,25 @@ impl<'a> Mounts<'a> {
             Kind::File => {
                 let declaration = self.declaration(section, source, &item.at)?;
                 keys::CONFIG.check(self.context, declaration)?;
-                let file = declaration.require("file")?;
-                Source::Bind(self.context.existing_path(file.text()?, &file.at)?)
+                self.contents(declaration)?
             }
         };
         Ok(Mount { source, target, is_read_only })
+    }
+
+    /// The source of a config or a secret.
+    fn contents(&self, declaration: &Node) -> Result<Source> {
+        match ["file", "content", "environment"].map(|key| declaration.get(key)) {
+            [Some(file), None, None] => self.context.existing_path(file.text()?, &file.at).map(Source::Bind),
+            [None, Some(content), None] => Ok(Source::Text(content.text()?.to_owned())),
+            [None, None, Some(name)] => {
+                let unset = || name.at.error("this variable is not set; set it, or use `file` or `content`");
+                let value = self.context.variable_at(name.text()?, &name.at).ok_or_else(unset)?;
+                self.context.charge(value.len(), &name.at)?;
+                Ok(Source::Text(value.to_owned()))
+            }
+            _ => Err(declaration.at.error("give this exactly one of `file`, `content` and `environment`")),
+        }
     }
 
     fn bind(&self, source: &str, item: &Node) -> Result<Source> {

@@ -22,7 +22,7 @@ pub(super) fn services(context: &Context, root: &Node, project: &str) -> Result<
     let running = running(context, &enabled)?;
     if running.is_empty() {
         let at = &root.entry("services").unwrap_or(root).at;
-        return Err(at.error("no service is enabled; add one under `services`, or set COMPOSE_PROFILES"));
+        return Err(at.error("no service is enabled; add one under `services`, or enable a profile"));
     }
 
     let mounts = Mounts::new(context, root)?;
@@ -35,10 +35,10 @@ pub(super) fn services(context: &Context, root: &Node, project: &str) -> Result<
             .iter()
             .find(|(peer, dependency)| dependency.is_required && !enabled.contains_key(*peer));
         if let Some((peer, dependency)) = disabled {
-            return Err(dependency.at.error(format!(
-                "the service {} is behind a profile; add that to COMPOSE_PROFILES",
+            context.report(dependency.at.error(format!(
+                "the service {} is behind a profile; enable that with --profile or COMPOSE_PROFILES",
                 quote(peer)
-            )));
+            )))?;
         }
         dependencies.retain(|peer, _| running.contains_key(peer));
         service.depends_on =
@@ -48,19 +48,22 @@ pub(super) fn services(context: &Context, root: &Node, project: &str) -> Result<
     }
     let mut acyclic = BTreeSet::new();
     for name in graph.keys() {
-        check_cycles(&graph, name, &mut Vec::new(), &mut acyclic)?;
+        if context.recover(check_cycles(&graph, name, &mut Vec::new(), &mut acyclic))?.is_none() {
+            break;
+        }
     }
-    networks::connect(context, root, project, &mut services, &running.into_values().collect::<Vec<_>>())?;
+    let nodes: Vec<&Node> = running.into_values().collect();
+    context.recover(networks::connect(context, root, project, &mut services, &nodes))?;
     Ok(services)
 }
 
-/// Returns the services of the active profiles, and the clients with everything that they require.
+/// Returns the services of the active profiles, and the clients and jobs with everything that they require.
 fn enabled<'a>(context: &Context, root: &'a Node) -> Result<BTreeMap<&'a str, &'a Node>> {
     let active: BTreeSet<_> =
         context.variable("COMPOSE_PROFILES").unwrap_or_default().split(',').map(str::trim).collect();
     let mut enabled = BTreeMap::new();
     for (name, node) in root.entries_of("services")? {
-        keys::SERVICE.check_spelling(node)?;
+        keys::SERVICE.check_spelling(context, node)?;
         let profiles = node.list_of("profiles")?.iter().map(Node::text).collect::<Result<Vec<_>>>()?;
         if profiles.is_empty()
             || active.contains("*")
@@ -70,10 +73,16 @@ fn enabled<'a>(context: &Context, root: &'a Node) -> Result<BTreeMap<&'a str, &'
         }
     }
 
-    let mut pending = settings::clients(root)?;
-    for &(name, at) in &pending {
-        if service::replicas(context, root.declared("services", name, at)?)? == 0 {
-            return Err(at.error(format!("the client {} has 0 replicas; give it at least one", quote(name))));
+    let mut pending = Vec::new();
+    for (key, role) in [("clients", "client"), ("jobs", "job")] {
+        for (name, at) in settings::listed(root, key)? {
+            let Some(node) = context.recover(root.declared("services", name, at))? else { continue };
+            if service::replicas(context, node) == Ok(0) {
+                context.report(
+                    at.error(format!("the {role} {} has 0 replicas; give it at least one", quote(name))),
+                )?;
+            }
+            pending.push((name, at));
         }
     }
     while let Some((name, at)) = pending.pop() {
@@ -96,7 +105,7 @@ fn running<'a>(
     let mut running = BTreeMap::new();
     let mut total = 0;
     for (&name, &node) in enabled {
-        let replicas = service::replicas(context, node)?;
+        let replicas = context.recover(service::replicas(context, node))?.unwrap_or(1);
         total += replicas;
         if total > NODES_MAX as usize {
             return Err(node.at.error(format!(
@@ -119,17 +128,20 @@ fn dependencies<'a>(context: &Context, root: &Node, service: &'a Node) -> Result
     }
     for (peer, node) in service.entries_of("depends_on")? {
         keys::DEPENDENCY.check(context, node)?;
-        let condition =
-            node.optional("condition", |node| node.choice(&CONDITIONS))?.unwrap_or(Condition::Started);
+        let condition = context.or_default(node.optional("condition", |node| node.choice(&CONDITIONS)))?;
+        let condition = condition.unwrap_or(Condition::Started);
         dependencies.insert(
             peer,
             Dependency { at: &node.at, condition, is_required: node.boolean_of("required", true)? },
         );
     }
-    for (peer, dependency) in &dependencies {
-        root.declared("services", peer, dependency.at)?;
+    let mut declared = Dependencies::new();
+    for (peer, dependency) in dependencies {
+        if context.recover(root.declared("services", peer, dependency.at))?.is_some() {
+            declared.insert(peer, dependency);
+        }
     }
-    Ok(dependencies)
+    Ok(declared)
 }
 
 /// Searches depth-first from `name`. The limit on nodes bounds the recursion.

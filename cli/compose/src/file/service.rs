@@ -3,12 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use samestep_sim::command::Restart;
+
 use super::context::Context;
 use super::error::{Result, quote};
 use super::mounts::Mounts;
 use super::node::{NODE_BYTES, Node, Value};
 use super::scalars::{check_name, clean_path, split_command};
-use super::{Healthcheck, Restart, Service, dotenv, keys, parse_signal};
+use super::{Healthcheck, Hook, Service, dotenv, keys, parse_signal};
 
 /// Returns the service without its dependencies, aliases and address.
 pub(super) fn read(
@@ -18,54 +20,79 @@ pub(super) fn read(
     name: &str,
     node: &Node,
 ) -> Result<Service> {
+    let error_count = context.error_count();
     keys::SERVICE.check(context, node)?;
     let has_build = node.get("build").is_some();
     context.charge(project.len(), &node.at)?;
-    let (restart, retries) = restart(context, node)?;
+    context.recover(check_name(name, &node.at))?;
+    let (restart, retries) = context.or_default(restart(context, node))?;
+    let text = |key| context.or_default(node.text_of(key)).map(|text| text.map(str::to_owned));
+    let words = |key| context.or_default(node.optional(key, |node| arguments(context, node)));
+    let signal =
+        |node: &Node| parse_signal(node.text()?).ok_or_else(|| node.expected("a signal such as `SIGTERM`"));
     let service = Service {
-        name: check_name(name, &node.at)?,
+        name: name.to_owned(),
         location: node.at.to_string(),
-        image: node
-            .text_of("image")?
-            .map(str::to_owned)
-            .or_else(|| has_build.then(|| format!("{project}-{name}"))),
+        image: text("image")?.or_else(|| has_build.then(|| format!("{project}{}{name}", separator(context)))),
         has_build,
-        replicas: replicas(context, node)?,
-        hostname: node.text_of("hostname")?.map(str::to_owned),
-        domainname: node.text_of("domainname")?.map(str::to_owned),
-        container_name: node.text_of("container_name")?.map(str::to_owned),
+        replicas: context.or_default(replicas(context, node))?,
+        hostname: text("hostname")?,
+        domainname: text("domainname")?,
+        container_name: text("container_name")?,
         networks: Vec::new(),
-        has_init: node.boolean_of("init", false)?,
+        has_init: context.or_default(node.boolean_of("init", false))?,
         aliases: Vec::new(),
         address: None,
-        entrypoint: node.optional("entrypoint", |node| arguments(context, node))?,
-        command: node.optional("command", |node| arguments(context, node))?,
-        environment: dotenv::environment(context, node)?,
-        working_dir: node.optional("working_dir", working_dir)?.flatten(),
-        user: node.text_of("user")?.map(str::to_owned),
+        entrypoint: words("entrypoint")?,
+        command: words("command")?,
+        environment: context.or_default(dotenv::environment(context, node))?,
+        working_dir: context.or_default(node.optional("working_dir", working_dir))?.flatten(),
+        user: text("user")?,
+        group_add: context.or_default(node.list_of("group_add").and_then(strings))?,
+        post_start: context.or_default(hooks(context, node))?,
         depends_on: BTreeMap::new(),
-        healthcheck: node.optional("healthcheck", |node| healthcheck(context, node))?.unwrap_or_default(),
-        mounts: mounts.of_service(node)?,
+        healthcheck: context
+            .or_default(node.optional("healthcheck", |node| healthcheck(context, node)))?
+            .unwrap_or_default(),
+        mounts: context.or_default(mounts.of_service(node))?,
         restart,
         retries: retries.filter(|retries| *retries > 0),
-        stop_signal: node.optional("stop_signal", |node| {
-            parse_signal(node.text()?).ok_or_else(|| node.expected("a signal such as `SIGTERM`"))
-        })?,
-        stop_grace_period: node.optional("stop_grace_period", Node::duration)?,
+        stop_signal: context.or_default(node.optional("stop_signal", signal))?,
+        stop_grace_period: context.or_default(node.optional("stop_grace_period", Node::duration))?,
     };
-    if service.image.is_none() {
+    if service.image.is_none() && context.error_count() == error_count {
         // An unset variable must not turn an image into the programs of the machine.
         if let Some(image) = node.entry("image") {
-            return Err(image.expected("the name of an image"));
-        }
-        if service.entrypoint.iter().chain(&service.command).all(Vec::is_empty) {
-            return Err(node.at.error(format!(
+            context.report(image.expected("the name of an image"))?;
+        } else if service.entrypoint.iter().chain(&service.command).all(Vec::is_empty) {
+            context.report(node.at.error(format!(
                 "the service {} has nothing to run; add `image`, `build` or `command`",
                 quote(name)
-            )));
+            )))?;
         }
     }
     Ok(service)
+}
+
+/// See [`File::separator`](super::File::separator).
+pub(super) fn separator(context: &Context) -> char {
+    if context.is_on("COMPOSE_COMPATIBILITY") { '_' } else { '-' }
+}
+
+fn hooks(context: &Context, service: &Node) -> Result<Vec<Hook>> {
+    let hook = |node: &Node| {
+        keys::HOOK.check(context, node)?;
+        let command = node.require("command")?;
+        let words = Some(arguments(context, command)?).filter(|words| !words.is_empty());
+        let environment = dotenv::environment(context, node)?;
+        Ok(Hook {
+            command: words.ok_or_else(|| command.expected("a command"))?,
+            user: node.text_of("user")?.map(str::to_owned),
+            working_dir: node.optional("working_dir", working_dir)?.flatten(),
+            environment: environment.into_iter().filter_map(|(name, value)| Some((name, value?))).collect(),
+        })
+    };
+    service.list_of("post_start")?.iter().map(hook).collect()
 }
 
 pub(super) fn replicas(context: &Context, service: &Node) -> Result<usize> {

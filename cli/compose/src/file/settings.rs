@@ -8,43 +8,77 @@ use samestep_sim::command::Date;
 use super::context::Context;
 use super::error::{Location, Result, quote};
 use super::node::Node;
-use super::{Disk, Faults, Ready, Settings, keys};
+use super::{Disk, Ready, Settings, faults, keys};
 
 pub(super) fn read(context: &Context, root: &Node) -> Result<Settings> {
     let Some(node) = root.get(keys::EXTENSION) else { return Ok(Settings::default()) };
-    if let Some((key, value)) = node.map()?.iter().find(|(_, value)| value.is_null()) {
-        return Err(value.at.error(format!("{} has no value; give it one, or remove it", quote(key))));
+    keys::SETTINGS.check_spelling(context, node)?;
+    for (key, value) in node.map()?.iter().filter(|(_, value)| value.is_null()) {
+        context.report(value.at.error(format!("{} has no value; give it one, or remove it", quote(key))))?;
     }
-    let images = node
-        .entries_of("images")?
-        .map(|(name, path)| Ok((name.clone(), context.path(path.text()?, &path.at)?)));
-    let share =
-        distinct(node.list_of("share")?)?.into_iter().map(|(path, at)| context.existing_path(path, at));
+    let images = || {
+        let image =
+            |(name, path): (&String, &Node)| Ok((name.clone(), context.path(path.text()?, &path.at)?));
+        node.entries_of("images")?.map(image).collect()
+    };
+    let share = || {
+        distinct(node.list_of("share")?)?
+            .into_iter()
+            .map(|(path, at)| context.existing_path(path, at))
+            .collect()
+    };
+    let names = |key| Ok(listed(root, key)?.into_iter().map(|(name, _)| name.to_owned()).collect::<Vec<_>>());
+    let clients = node.optional("clients", |_| names("clients"))?;
+    for (name, at) in listed(root, "jobs")? {
+        if clients.iter().flatten().any(|client| client == name) {
+            context
+                .report(at.error(format!("{} is in `clients` too; remove it from one list", quote(name))))?;
+        }
+    }
+    let checker = |node: &Node| Ok((node.text()?.to_owned(), node.at.to_string()));
     Ok(Settings {
-        clients: node
-            .get("clients")
-            .and(Some(clients(root)?.into_iter().map(|(name, _)| name.to_owned()).collect())),
-        faults: node.optional("faults", |node| node.choice(&FAULTS))?.unwrap_or_default(),
-        duration: node.optional("duration", |node| duration(node, 1))?,
-        date: node.optional("date", date)?,
-        disk: node.optional("disk", |node| node.choice(&DISKS))?.unwrap_or_default(),
-        ready: node.optional("ready", |node| node.choice(&READY))?,
-        timeout: node.optional("timeout", |node| duration(node, 24))?,
-        checker: node.optional("checker", |node| Ok((node.text()?.to_owned(), node.at.to_string())))?,
-        images: images.collect::<Result<_>>()?,
-        share: share.collect::<Result<_>>()?,
-        crash_templates: node.boolean_of("crash_templates", false)?,
+        clients,
+        jobs: names("jobs")?,
+        known: context.or_default(known(node))?,
+        faults: context
+            .or_default(node.optional("faults", |node| faults::read(context, root, node)))?
+            .unwrap_or_default(),
+        duration: context.or_default(node.optional("duration", |node| duration(node, 1)))?,
+        date: context.or_default(node.optional("date", date))?,
+        disk: context.or_default(node.optional("disk", |node| node.choice(&DISKS)))?.unwrap_or_default(),
+        ready: context.or_default(node.optional("ready", |node| node.choice(&READY)))?,
+        timeout: context.or_default(node.optional("timeout", |node| duration(node, 24)))?,
+        checker: context.or_default(node.optional("checker", checker))?,
+        images: context.or_default(images())?,
+        share: context.or_default(share())?,
+        crash_templates: context.or_default(node.boolean_of("crash_templates", false))?,
     })
 }
 
-pub(super) fn clients(root: &Node) -> Result<Vec<(&str, &Location)>> {
-    let Some(node) = root.get(keys::EXTENSION) else { return Ok(Vec::new()) };
-    keys::SETTINGS.check_spelling(node)?;
-    distinct(node.list_of("clients")?)
+/// The services in the list `key` of `x-samestep`.
+pub(super) fn listed<'a>(root: &'a Node, key: &str) -> Result<Vec<(&'a str, &'a Location)>> {
+    root.get(keys::EXTENSION).map_or(Ok(Vec::new()), |node| distinct(node.list_of(key)?))
+}
+
+fn known(settings: &Node) -> Result<Vec<String>> {
+    let items = settings.list_of("known")?;
+    if let Some(item) = items.iter().find(|item| item.is_map()) {
+        return Err(item.at.error("YAML reads a text with `: ` as a mapping; put it in quotes"));
+    }
+    if let Some(item) = items.get(KNOWN_MAX) {
+        return Err(item
+            .at
+            .error(format!("`known` exceeds the limit of {KNOWN_MAX} texts; use shorter ones")));
+    }
+    let check = |(text, at): (&str, &Location)| match text.trim() {
+        "" => Err(at.error("each cause contains a blank text; remove it")),
+        _ => Ok(text.to_owned()),
+    };
+    distinct(items)?.into_iter().map(check).collect()
 }
 
 /// Drops repeated items, which arise when the lists of two files are merged.
-fn distinct(items: &[Node]) -> Result<Vec<(&str, &Location)>> {
+pub(super) fn distinct(items: &[Node]) -> Result<Vec<(&str, &Location)>> {
     let mut texts = items.iter().map(|item| Ok((item.text()?, &item.at))).collect::<Result<Vec<_>>>()?;
     let mut seen = BTreeSet::new();
     texts.retain(|&(text, _)| seen.insert(text));
@@ -61,7 +95,6 @@ fn date(node: &Node) -> Result<Date> {
     Date::parse(node.text()?).ok_or_else(|| node.expected("a date from `1970-01-01` to `2199-12-31`"))
 }
 
-const FAULTS: [(&str, Faults); 3] =
-    [("datacenter", Faults::Datacenter), ("swarm", Faults::Swarm), ("none", Faults::None)];
+const KNOWN_MAX: usize = 1_000;
 const DISKS: [(&str, Disk); 2] = [("ext4", Disk::Ext4), ("posix", Disk::Posix)];
 const READY: [(&str, Ready); 2] = [("healthy", Ready::Healthy), ("setup_complete", Ready::SetupComplete)];

@@ -82,10 +82,15 @@ struct Document {
     manifests: Option<Vec<Descriptor>>,
     config: Option<Descriptor>,
     layers: Option<Vec<Descriptor>>,
+    /// Only an artifact has it, such as a signature.
+    #[serde(rename = "artifactType")]
+    artifact_type: Option<String>,
 }
 
 #[derive(Deserialize)]
 struct Descriptor {
+    #[serde(rename = "mediaType")]
+    media_type: Option<String>,
     digest: Digest,
     platform: Option<Platform>,
     annotations: Option<BTreeMap<String, String>>,
@@ -94,6 +99,11 @@ struct Descriptor {
 impl Descriptor {
     fn blob(&self) -> Blob {
         Blob { path: Path::new("blobs/sha256").join(self.digest.as_hex()), digest: Some(self.digest.clone()) }
+    }
+
+    /// Whether its media type is missing, or one of `types`.
+    fn may_be(&self, types: &[&str]) -> bool {
+        self.media_type.as_deref().is_none_or(|own| types.contains(&own))
     }
 
     fn names(&self) -> Vec<String> {
@@ -157,23 +167,32 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    /// Returns the first image for linux/amd64 below a descriptor.
+    /// Returns the first image for linux/amd64 below a descriptor. Skips each entry that is no image.
     fn follow(&mut self, descriptor: &Descriptor, depth: usize) -> Result<Option<Manifest>, Cause> {
-        if descriptor.platform.as_ref().is_some_and(|platform| !self.admit(platform)) {
+        if !descriptor.may_be(&MANIFEST_TYPES)
+            || descriptor.platform.as_ref().is_some_and(|it| !self.admit(it))
+        {
             return Ok(None);
         }
         check_limit(depth, NESTING_MAX, "nested indexes")?;
         self.count_document()?;
         let document: Document = read(self.archive, &descriptor.blob())?;
+        let is_other_config = document.config.as_ref().is_some_and(|config| !config.may_be(&CONFIG_TYPES));
+        if is_other_config
+            || document.artifact_type.is_some_and(|kind| !CONFIG_TYPES.contains(&kind.as_str()))
+        {
+            return Ok(None);
+        }
         if let Some(config) = document.config {
             return self
                 .accept(&config.blob(), document.layers.iter().flatten().map(Descriptor::blob).collect());
         }
         let mut children =
             document.manifests.ok_or_else(|| Cause::malformed("a manifest has no configuration"))?;
-        // The lowest variant needs the fewest features of the processor.
+        // An index can name variants that were not saved. The lowest needs the fewest features of the processor.
         children.sort_by_cached_key(|child| {
-            child.platform.as_ref().and_then(|platform| platform.variant.clone())
+            let is_absent = !self.archive.contains(&child.blob().path.to_string_lossy());
+            (is_absent, child.platform.as_ref().and_then(|platform| platform.variant.clone()))
         });
         children.iter().find_map(|child| self.follow(child, depth + 1).transpose()).transpose()
     }
@@ -210,6 +229,14 @@ fn parse<T: DeserializeOwned>(bytes: &[u8], blob: &Blob) -> Result<T, Cause> {
     serde_json::from_slice(bytes).map_err(|error| Cause::malformed(error.to_string()).within(&blob.path))
 }
 
+const MANIFEST_TYPES: [&str; 4] = [
+    "application/vnd.oci.image.index.v1+json",
+    "application/vnd.oci.image.manifest.v1+json",
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+    "application/vnd.docker.distribution.manifest.v2+json",
+];
+const CONFIG_TYPES: [&str; 2] =
+    ["application/vnd.oci.image.config.v1+json", "application/vnd.docker.container.image.v1+json"];
 const DOCUMENTS_MAX: usize = 256;
 const LAYERS_MAX: usize = 1024;
 const NESTING_MAX: usize = 8;

@@ -22,6 +22,7 @@ mod tree;
 mod writer;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -76,6 +77,26 @@ pub(crate) struct Request<'a> {
     pub(crate) variables: &'a BTreeMap<String, String>,
 }
 
+/// Checks that an image exists, without unpacking it.
+pub(crate) fn find(request: &Request) -> Result<(), ImageError> {
+    let found = match Location::of(request) {
+        Some(location) if location.path.is_dir() => Ok(()),
+        Some(location) => open_archive(request, &location).map(drop),
+        None => StoredImage::find(request).map(drop),
+    };
+    found.map_err(|cause| ImageError { name: request.name.to_owned(), cause })
+}
+
+fn open_archive(request: &Request, location: &Location) -> Result<File, Cause> {
+    let path = &location.path;
+    archive::open_regular(path).map_err(|error| match error.kind() {
+        io::ErrorKind::NotFound => {
+            Cause::NoArchive { path: path.clone(), command: location.command_to_make(request) }
+        }
+        _ => Cause::from(error).within(path),
+    })
+}
+
 /// Returns an image, which is unpacked unless the cache has it. `progress` gets an escaped line before each slow step.
 pub(crate) fn load(request: &Request, progress: &mut dyn FnMut(&str)) -> Result<Image, ImageError> {
     let mut progress = |text: &str| progress(&error::about_image(request.name, text));
@@ -102,12 +123,7 @@ impl Loader<'_> {
         if path.is_dir() {
             return self.unpack(&Archive::Directory(path.clone()), selector, None);
         }
-        let file = archive::open_regular(path).map_err(|error| match error.kind() {
-            io::ErrorKind::NotFound => {
-                Cause::NoArchive { path: path.clone(), command: location.command_to_make(request) }
-            }
-            _ => Cause::from(error).within(path),
-        })?;
+        let file = open_archive(request, location)?;
         if !compression::is_compressed(&file)? {
             return self.unpack(&Archive::index(file)?, selector, None);
         }

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 use std::time::Duration;
 
 use samestep_guest::service::Mount;
+use samestep_sim::command::{Restart, Role};
 
 use super::root::Root;
 use super::{Result, installed};
-use crate::file::{Healthcheck, Restart, Service, parse_signal};
+use crate::file::{Healthcheck, Hook, Service, parse_signal};
 use crate::image::Image;
 
 #[derive(Clone, Debug)]
@@ -29,27 +29,23 @@ pub(crate) struct ContainerPlan {
     pub(crate) environment: BTreeMap<String, String>,
     pub(crate) directory: PathBuf,
     pub(crate) user: User,
+    pub(crate) added_groups: Vec<u32>,
     pub(crate) stop_signal: Option<u8>,
     pub(crate) health: Option<Health>,
     pub(crate) root: Root,
     /// A remote mount that is not shared is a tmpfs.
     pub(crate) mounts: Vec<Mount>,
-    /// Set when its program has completed in any run. No run reads it.
-    pub(crate) has_completed: OnceLock<()>,
-    /// Set when this server outlasts the run without faults. No run reads it.
-    pub(crate) has_lasted: OnceLock<()>,
+    pub(crate) hooks: Vec<HookPlan>,
 }
 
-/// Only servers crash and pause.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Role {
-    Server,
-    /// The run waits for its exit code.
-    Client,
-    /// A client in which the commands of templates run. Its own program need not end.
-    TemplateHost,
-    /// Another service waits until it has ended.
-    Job,
+/// A command of `post_start`.
+#[derive(Clone, Debug)]
+pub(crate) struct HookPlan {
+    pub(crate) words: Vec<String>,
+    pub(crate) user: User,
+    /// Empty for that of the service.
+    pub(crate) directory: PathBuf,
+    pub(crate) environment: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug)]
@@ -99,7 +95,8 @@ impl ContainerPlan {
         let mut environment: BTreeMap<_, _> =
             root.image.iter().flat_map(|it| it.environment.clone()).collect();
         if root.image.is_none() {
-            let commands = words.iter().chain(health.iter().flat_map(|it| &it.test));
+            let hooks = service.post_start.iter().flat_map(|hook| &hook.command);
+            let commands = words.iter().chain(health.iter().flat_map(|it| &it.test)).chain(hooks);
             let own_path = service.environment.get("PATH").and_then(Option::as_ref);
             let searched = own_path.or(variables.get("PATH")).map_or("", String::as_str);
             environment.insert("PATH".to_owned(), installed::bind(&mut root, commands, shares, searched));
@@ -117,6 +114,16 @@ impl ContainerPlan {
             })?),
             (own, _) => own,
         };
+        let user = service.user.as_deref().or_else(|| image?.user.as_deref()).unwrap_or("0");
+        let hook = |hook: &Hook| -> Result<HookPlan> {
+            Ok(HookPlan {
+                words: hook.command.clone(),
+                user: User::new(hook.user.as_deref().unwrap_or(user), &root)?,
+                directory: hook.working_dir.clone().unwrap_or_default(),
+                environment: hook.environment.clone(),
+            })
+        };
+        let group = |name: &String| account(&root, "/etc/group", name).map(|(_, id)| id);
         Ok(Self {
             name: String::new(),
             compose_name: String::new(),
@@ -127,16 +134,13 @@ impl ContainerPlan {
             words,
             environment,
             directory: service.working_dir.clone().or_else(|| image?.working_dir.clone()).unwrap_or_default(),
-            user: User::new(
-                service.user.as_deref().or_else(|| image?.user.as_deref()).unwrap_or("0"),
-                &root,
-            )?,
+            user: User::new(user, &root)?,
+            added_groups: service.group_add.iter().map(group).collect::<Result<_>>()?,
+            hooks: service.post_start.iter().map(hook).collect::<Result<_>>()?,
             stop_signal,
             health,
             root,
             mounts: Vec::new(),
-            has_completed: OnceLock::new(),
-            has_lasted: OnceLock::new(),
         })
     }
 
@@ -202,14 +206,15 @@ fn account(root: &Root, list: &str, wanted: &str) -> Result<(Option<String>, u32
         let id = fields.nth(1)?.parse().ok()?;
         (name == wanted || Some(id) == number).then(|| (Some(name.to_owned()), id))
     });
-    Ok(listed.or(number.map(|id| (None, id))).ok_or_else(|| {
-        format!("{list} has no {wanted:?}: set `user` to a name from there, or to a number")
-    })?)
+    Ok(listed
+        .or(number.map(|id| (None, id)))
+        .ok_or_else(|| format!("{list} has no {wanted:?}: use a name from there, or a number"))?)
 }
 
 fn words(service: &Service, image: Option<&Image>) -> Result<Vec<String>> {
-    let image = image.filter(|_| service.entrypoint.is_none());
     let entrypoint = service.entrypoint.as_ref().or(image.map(|it| &it.entrypoint));
+    // A new entry point drops the image's command. Docker's engine keeps it after an empty one.
+    let image = image.filter(|_| service.entrypoint.as_ref().is_none_or(Vec::is_empty));
     let command = service.command.as_ref().or(image.map(|it| &it.command));
     let words: Vec<String> = entrypoint.into_iter().chain(command).flatten().cloned().collect();
     if words.is_empty() { Err("it has no program: set `command`".into()) } else { Ok(words) }

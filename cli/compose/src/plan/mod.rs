@@ -1,8 +1,11 @@
 //! The containers of a project, with everything about them that is equal in all runs.
 
 mod container;
+mod images;
 mod installed;
+mod problems;
 mod root;
+mod scratch;
 mod templates;
 mod volumes;
 
@@ -10,14 +13,16 @@ use std::collections::BTreeMap;
 use std::error::Error;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
-use std::sync::OnceLock;
 use std::time::Duration;
 
+use samestep_sim::command::{HealthCheck, Policy, Restart, Role};
 use samestep_workloads::Checker;
 
-use crate::file::{self, Condition, Faults, File, Ready, Service, Settings, Source};
-use crate::image::{self, Image};
-pub(crate) use container::{ContainerPlan, Health, Role};
+use crate::file::{self, Condition, File, Preset, Ready, Refusal, Selection, Service, Settings, Source};
+use crate::image::Image;
+pub(crate) use container::{ContainerPlan, Health, User};
+use problems::Problems;
+use scratch::Scratch;
 pub(crate) use templates::{Command, Kind};
 
 type Result<T> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
@@ -34,8 +39,9 @@ pub(crate) struct Plan {
     pub(crate) checker: Option<Checker>,
     /// An address that no container has.
     pub(crate) free_address: Ipv4Addr,
-    /// Set when a client of any run outlasts the first tenth of the faults. No run reads it.
-    pub(crate) has_lasting_client: OnceLock<()>,
+    /// The names of the disks that several containers share.
+    pub(crate) volumes: Vec<String>,
+    _scratch: Scratch,
 }
 
 /// An error in the service or the key at a location.
@@ -44,16 +50,31 @@ pub(crate) struct Plan {
 struct Located(String, #[source] Box<dyn Error + Send + Sync>);
 
 impl Plan {
-    pub(crate) fn load(files: &[PathBuf], hidden: &[PathBuf], print: &mut dyn FnMut(&str)) -> Result<Self> {
-        let variables: BTreeMap<String, String> = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()))
-            .collect();
-        let file = file::load(files, &variables)?;
-        file.warnings.iter().for_each(|warning| print(&format!("warning: {warning}")));
-        let parse = |(name, location): &(String, String)| {
-            name.parse::<Checker>().map_err(|error| format!("{location}: {error}"))
+    /// `selection` must be complete.
+    pub(crate) fn load(
+        selection: &Selection,
+        variables: &BTreeMap<String, String>,
+        hidden: &[PathBuf],
+        print: &mut dyn FnMut(&str),
+    ) -> Result<Self> {
+        let mut problems = Problems::default();
+        let file = match file::load(selection, variables) {
+            Ok(file) => file,
+            Err(Refusal { errors, rest }) => {
+                for error in &errors {
+                    problems.add(error);
+                }
+                let Some(rest) = rest else { return Err(problems.into()) };
+                *rest
+            }
         };
-        let checker = file.settings.checker.as_ref().map(parse).transpose()?;
+        warnings(&file).for_each(|warning| print(&format!("warning: {warning}")));
+        let parse = |(name, location): &(String, String)| {
+            name.parse::<Checker>().map_err(|error| format!("{location}: {error}").into())
+        };
+        let checker = problems.recover(file.settings.checker.as_ref().map(parse).transpose()).flatten();
+        images::find_all(&file, variables, &mut problems);
+        problems.check()?;
         samestep_guest::check_support()?;
 
         let is_free = |address: &Ipv4Addr| {
@@ -63,44 +84,13 @@ impl Plan {
         let mut addresses = (FIRST_ADDRESS..).filter(is_free);
         let mut next_address =
             || addresses.next().expect("a file must have fewer services than there are addresses");
-        let mut images = BTreeMap::new();
-        let mut containers = Vec::new();
-        for service in &file.services {
-            for mount in &service.mounts {
-                if let Source::Bind(path) = &mount.source
-                    && !path.exists()
-                {
-                    print(&format!(
-                        "warning: {}: {} does not exist, so its mount is an empty directory",
-                        service.location,
-                        path.display()
-                    ));
-                }
-            }
-            let image =
-                image_of(service, &file, &variables, &mut images, print).map_err(in_service(service))?;
-            let first = ContainerPlan::new(service, image, &file.settings.share, &variables)
-                .map_err(in_service(service))?;
-            for number in 1..=service.replicas {
-                let name = if service.replicas == 1 {
-                    service.name.clone()
-                } else {
-                    format!("{}-{number}", service.name)
-                };
-                if containers.iter().any(|other: &ContainerPlan| other.name == name) {
-                    return Err(in_service(service)(
-                        format!("a service and a replica are both called {name}: rename the service").into(),
-                    ));
-                }
-                let address = service.address.unwrap_or_else(&mut next_address);
-                let compose_name = format!("{}-{}-{number}", file.name, service.name);
-                containers.push(ContainerPlan { name, compose_name, address, ..first.clone() });
-            }
-        }
+        let images = images::load_all(&file, variables, print)?;
+        let mut containers = containers(&file, &images, variables, &mut next_address)?;
         let free_address = next_address();
         let results = RESULTS.map(|name| file.directory.join(name));
-        volumes::mount_all(&mut containers, &[hidden, &results].concat())?;
-        let templates = templates::find(&containers)?;
+        let mut scratch = Scratch::default();
+        let volumes = volumes::mount_all(&mut containers, &[hidden, &results].concat(), &mut scratch)?;
+        let templates = problems.recover(templates::find(&containers)).unwrap_or_default();
         let mut plan = Self {
             name: file.name,
             containers,
@@ -109,12 +99,14 @@ impl Plan {
             variables: file.variables,
             checker,
             free_address,
-            has_lasting_client: OnceLock::new(),
+            volumes,
+            _scratch: scratch,
         };
         for index in 0..plan.containers.len() {
             plan.containers[index].role = plan.role_of(index);
-            plan.check_health_condition(&plan.containers[index])?;
+            problems.recover(plan.check_health_condition(&plan.containers[index]));
         }
+        problems.check()?;
         plan.delay_clients();
         Ok(plan)
     }
@@ -151,26 +143,33 @@ impl Plan {
         has(Role::Client)
             && has(Role::Server)
             && self.templates.is_empty()
-            && self.settings.faults != Faults::None
+            && self.settings.faults.preset != Preset::None
     }
 
-    pub(crate) fn objection(&self) -> Option<String> {
-        let is_erratic = |it: &&ContainerPlan| it.has_completed.get().and(it.has_lasted.get()).is_some();
-        if let Some(ContainerPlan { name, .. }) = self.containers.iter().find(is_erratic) {
-            return Some(format!(
-                "{name} exited with code 0 in some runs, but keeps running without faults. {EXIT_ADVICE}"
-            ));
+    /// The settings of a container that its supervisor needs.
+    pub(crate) fn policy(&self, container: &ContainerPlan) -> Policy {
+        let ContainerPlan { name, role, service, health, .. } = container;
+        let restart = match (role, service.restart) {
+            (Role::Client, _) => Restart::No,
+            // A job repeats only if the file lists it. Others wait for the end of this one.
+            (Role::Job, Restart::Always) if !self.settings.jobs.contains(&service.name) => Restart::OnFailure,
+            (_, restart) => restart,
+        };
+        let origin =
+            if service.healthcheck.test.is_some() { HealthCheck::Own } else { HealthCheck::Inherited };
+        Policy {
+            name: name.clone(),
+            role: *role,
+            restart,
+            retries: service.retries,
+            health_check: health.as_ref().map(|_| origin),
+            is_awaited: self.conditions_on(container).contains(&Condition::Completed),
         }
-        self.idle_workload().map(str::to_owned)
     }
 
-    fn idle_workload(&self) -> Option<&'static str> {
-        let drivers = || self.templates.iter().flatten().filter(|it| it.kind.is_driver());
-        if drivers().next().is_some() && drivers().all(|it| it.has_ended.get().is_none()) {
-            return Some("no driver has ended in any run. If they do not hang, raise `x-samestep.duration`");
-        }
-        (self.needs_lasting_client() && self.has_lasting_client.get().is_none())
-            .then_some("in each run, the clients ended in the first tenth of the faults")
+    /// The name of a test command in messages.
+    pub(crate) fn name_of(&self, command: &Command) -> String {
+        format!("{} in {}", command.name, self.containers[command.container].name)
     }
 
     pub(crate) fn overview(&self) -> Vec<String> {
@@ -184,19 +183,10 @@ impl Plan {
             let names: Vec<&str> = self.with_role(role).map(|it| it.name.as_str()).collect();
             lines.extend((!names.is_empty()).then(|| format!("{label}: {}", names.join(", "))));
         }
-        if self.with_role(Role::Server).next().is_none() && self.settings.faults != Faults::None {
-            lines.push("warning: no service is a server, so nothing crashes. Each service that `x-samestep.clients` does not list is a server, and the list may be empty".to_owned());
+        if self.with_role(Role::Server).next().is_none() && self.settings.faults.preset != Preset::None {
+            lines.push("warning: no service is a server, so nothing crashes. Each service that is no client and no job is a server, and `x-samestep.clients` may be empty".to_owned());
         }
         lines
-    }
-
-    pub(crate) fn checks(&self) -> Vec<String> {
-        let mut checks: Vec<String> =
-            self.with_role(Role::Client).map(|it| format!("the exit code of {}", it.name)).collect();
-        let commands = self.templates.iter().flatten().filter(|it| it.has_ended.get().is_some()).count();
-        checks.extend((commands > 0).then(|| format!("the exit codes of test commands ({commands})")));
-        checks.extend(self.settings.checker.iter().map(|(name, _)| format!("the history (checker {name})")));
-        checks
     }
 
     fn with_role(&self, role: Role) -> impl Iterator<Item = &ContainerPlan> {
@@ -217,6 +207,7 @@ impl Plan {
             }
         };
         match (is_client, has_commands) {
+            _ if self.settings.jobs.contains(&container.service.name) => Role::Job,
             (true, true) => Role::TemplateHost,
             (true, false) => Role::Client,
             _ if conditions.contains(&Condition::Completed) => Role::Job,
@@ -248,26 +239,53 @@ impl Plan {
     }
 }
 
-fn image_of(
-    service: &Service,
+fn warnings(file: &File) -> impl Iterator<Item = String> {
+    let of_service = |service: &Service| {
+        let missing = service.mounts.iter().filter_map(|mount| match &mount.source {
+            Source::Bind(path) if !path.exists() => Some(path.display()),
+            _ => None,
+        });
+        let warning =
+            |path| format!("{}: {path} does not exist, so its mount is an empty directory", service.location);
+        missing.map(warning).collect::<Vec<_>>()
+    };
+    file.warnings.iter().cloned().chain(file.services.iter().flat_map(of_service))
+}
+
+/// One for each replica, without roles and mounts.
+fn containers(
     file: &File,
+    images: &BTreeMap<String, Image>,
     variables: &BTreeMap<String, String>,
-    known: &mut BTreeMap<String, Image>,
-    print: &mut dyn FnMut(&str),
-) -> Result<Option<Image>> {
-    let Some(name) = &service.image else { return Ok(None) };
-    if !known.contains_key(name) {
-        let archive = file.settings.images.get(name).map(PathBuf::as_path);
-        let request = image::Request {
-            name,
-            archive,
-            directory: &file.directory,
-            has_build: service.has_build,
-            variables,
-        };
-        known.insert(name.clone(), image::load(&request, print)?);
+    next_address: &mut dyn FnMut() -> Ipv4Addr,
+) -> Result<Vec<ContainerPlan>> {
+    let mut problems = Problems::default();
+    let mut containers: Vec<ContainerPlan> = Vec::new();
+    for service in &file.services {
+        let image = service.image.as_ref().map(|name| images[name].clone());
+        let first = ContainerPlan::new(service, image, &file.settings.share, variables);
+        let Some(first) = problems.recover(first.map_err(in_service(service))) else { continue };
+        for number in 1..=service.replicas {
+            let name = if service.replicas == 1 {
+                service.name.clone()
+            } else {
+                format!("{}-{number}", service.name)
+            };
+            if containers.iter().any(|other| other.name == name) {
+                let text = format!("a service and a replica are both called {name}: rename the service");
+                problems.add(&*in_service(service)(text.into()));
+            }
+            let address = service.address.unwrap_or_else(&mut *next_address);
+            let compose_name = format!(
+                "{}{separator}{}{separator}{number}",
+                file.name,
+                service.name,
+                separator = file.separator
+            );
+            containers.push(ContainerPlan { name, compose_name, address, ..first.clone() });
+        }
     }
-    Ok(known.get(name).cloned())
+    problems.check().map(|()| containers)
 }
 
 fn in_service(
@@ -277,9 +295,6 @@ fn in_service(
     move |error| Located(location.clone(), error).into()
 }
 
-/// The next step after a server has exited with 0.
-pub(crate) const EXIT_ADVICE: &str = "A server must keep running in the foreground. If this service is meant to end, \
-    list it in `x-samestep.clients`, or depend on it with `service_completed_successfully`";
 /// Apart from the addresses that sim gives to a test's own members.
 const FIRST_ADDRESS: Ipv4Addr = Ipv4Addr::new(10, 0, 2, 1);
 const DURATION: Duration = Duration::from_secs(30);

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
-use std::sync::OnceLock;
 
 use super::installed::is_program;
 use super::{ContainerPlan, Result, in_service};
@@ -17,8 +16,6 @@ pub(crate) struct Command {
     pub(crate) path: PathBuf,
     pub(crate) kind: Kind,
     pub(crate) container: usize,
-    /// Set when the command ends by itself in any run. No run reads it.
-    pub(crate) has_ended: OnceLock<()>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -97,13 +94,7 @@ fn commands_of(index: usize, ContainerPlan { root, service, .. }: &ContainerPlan
             })?;
             check_start(&on_machine)
                 .map_err(|fault| format!("the test command {} {fault}", path.display()))?;
-            commands.push(Command {
-                name: format!("{template}/{name}"),
-                path,
-                kind,
-                container: index,
-                has_ended: OnceLock::new(),
-            });
+            commands.push(Command { name: format!("{template}/{name}"), path, kind, container: index });
         }
     }
     Ok(commands)

@@ -1,7 +1,8 @@
 //! Decides which disk has each volume.
 //!
 //! A volume of one container is on that container's disk. If one mount can change files that another mount shows, the
-//! files are *shared*: they are on the conductor's disk. So is each tmpfs, which gets a new directory at each start.
+//! files are *shared*: they have a disk of their own. Each tmpfs is on the conductor's disk, and gets a new directory at
+//! each start.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,17 +10,26 @@ use std::path::{Path, PathBuf};
 use samestep_guest::service::{Bind, Mount};
 
 use super::root::join;
+use super::scratch::Scratch;
 use super::{ContainerPlan, Result, in_service};
 use crate::file::{self, Source};
 
-/// Adds the binds and the mounts of all containers. None of them sees the machine's paths `hidden`.
-pub(super) fn mount_all(containers: &mut [ContainerPlan], hidden: &[PathBuf]) -> Result<()> {
+/// Adds the binds and the mounts of all containers. None of them sees the machine's paths `hidden`. The contents of
+/// configs and secrets become files in `scratch`. Returns the names of the shared disks, which follow the conductor's.
+pub(super) fn mount_all(
+    containers: &mut [ContainerPlan],
+    hidden: &[PathBuf],
+    scratch: &mut Scratch,
+) -> Result<Vec<String>> {
     for container in &mut *containers {
         let mounts = &mut container.service.mounts;
         // The node has its own.
         mounts.retain(|mount| !["/dev", "/proc", "/sys"].iter().any(|it| mount.target.starts_with(it)));
         mounts.sort_by(|one, other| one.target.cmp(&other.target));
         for mount in mounts {
+            if let Source::Text(text) = &mount.source {
+                mount.source = Source::Bind(scratch.file_with(text)?);
+            }
             if let Source::Bind(path) = &mut mount.source {
                 *path = canonical(path);
             }
@@ -27,6 +37,9 @@ pub(super) fn mount_all(containers: &mut [ContainerPlan], hidden: &[PathBuf]) ->
     }
     let hidden: Vec<PathBuf> = hidden.iter().map(|path| canonical(path)).collect();
     let shared = shared_sources(containers);
+    if shared.len() > usize::from(SHARED_MAX) {
+        return Err(format!("the services share more than {SHARED_MAX} volumes: mount fewer").into());
+    }
     for container in containers {
         let located = in_service(&container.service);
         for mount in container.service.mounts.clone() {
@@ -34,8 +47,7 @@ pub(super) fn mount_all(containers: &mut [ContainerPlan], hidden: &[PathBuf]) ->
         }
         for volume in container.root.image.iter().flat_map(|it| it.volumes.clone()).collect::<Vec<_>>() {
             let target = container.root.resolve(&volume)?;
-            if target.parent().is_some() && container.mounts.iter().all(|it| !target.starts_with(&it.target))
-            {
+            if target.parent().is_some() && container.mounts.iter().all(|it| it.target != target) {
                 add(
                     container,
                     &file::Mount { source: Source::Anonymous, target, is_read_only: false },
@@ -45,7 +57,12 @@ pub(super) fn mount_all(containers: &mut [ContainerPlan], hidden: &[PathBuf]) ->
             }
         }
     }
-    Ok(())
+    let name = |source: &Source| match source {
+        Source::Bind(path) => format!("(directory {})", path.file_name().unwrap_or_default().display()),
+        Source::Volume(name) => format!("(volume {name})"),
+        _ => unreachable!("only binds and named volumes can be shared"),
+    };
+    Ok(shared.iter().map(name).collect())
 }
 
 /// None of the results is inside another.
@@ -75,6 +92,7 @@ fn add(
     let bind = match &mount.source {
         Source::Bind(path) if path.exists() => Some(Bind::Project(path.clone())),
         Source::Bind(_) => Some(Bind::Empty(0o755)),
+        Source::Text(_) => unreachable!("a text must be a file by now"),
         Source::Tmpfs => Some(Bind::Empty(0o1777)),
         // A volume begins with the files of the image, also inside a bind.
         Source::Volume(_) | Source::Anonymous => {
@@ -90,15 +108,14 @@ fn add(
         let below = hidden.iter().filter(|it| *it != path).filter_map(|it| it.strip_prefix(path).ok());
         root.binds.extend(below.map(|rest| (target.join(rest), Bind::Absent)));
     }
-    let shared_path = shared
-        .iter()
-        .enumerate()
-        .find_map(|(index, source)| Some(join(&remote_path(index, source), inside(&mount.source, source)?)));
+    let shared_path = (1..)
+        .zip(shared)
+        .find_map(|(disk, source)| Some((disk, join(&remote_path(source), inside(&mount.source, source)?))));
     if let (Source::Bind(path), Some(_)) = (&mount.source, &shared_path) {
         check_size(path, hidden)?;
     }
     let is_shared = shared_path.is_some();
-    let tmpfs = || PathBuf::from(format!("tmpfs/{}/{}", container.name, container.mounts.len()));
+    let tmpfs = || (0, PathBuf::from(format!("tmpfs/{}/{}", container.name, container.mounts.len())));
     let remote = shared_path.or_else(|| (mount.source == Source::Tmpfs).then(tmpfs));
     container.mounts.retain(|other| other.target != target);
     container.mounts.push(Mount {
@@ -130,10 +147,11 @@ fn inside<'a>(inner: &'a Source, outer: &Source) -> Option<&'a Path> {
     }
 }
 
-fn remote_path(index: usize, source: &Source) -> PathBuf {
+/// The path of a shared source on its disk, as reports show it.
+fn remote_path(source: &Source) -> PathBuf {
     match source {
         Source::Volume(name) => format!("volume-{}", name.replace('/', "-")).into(),
-        _ => format!("bind-{index}").into(),
+        _ => "bind".into(),
     }
 }
 
@@ -172,5 +190,6 @@ fn canonical(path: &Path) -> PathBuf {
     found.unwrap_or_else(|| path.to_owned())
 }
 
+const SHARED_MAX: u16 = 1_000;
 const SHARED_ENTRIES_MAX: u32 = 10_000;
 const SHARED_MIB_MAX: u64 = 64;

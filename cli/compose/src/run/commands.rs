@@ -7,10 +7,12 @@ use std::rc::Rc;
 
 use samestep_provider_traits::{JoinHandle, Providers, TaskProvider, TimeProvider};
 use samestep_sim::SimJoinHandle;
+use samestep_sim::command::{Exit, Role};
 
+use super::exit::{self, Running};
 use super::schedule::Schedule;
-use super::{Latch, MOMENT, SIGKILL, System, exit, until};
-use crate::plan::{Command, ContainerPlan, Kind, Role};
+use super::{Latch, MOMENT, SIGKILL, System, until};
+use crate::plan::{Command, ContainerPlan, Kind};
 
 pub(super) struct Commands<'a> {
     system: &'a Rc<System>,
@@ -57,15 +59,16 @@ impl<'a> Commands<'a> {
 
     pub(super) fn start(&mut self, index: usize) {
         let ended = Latch::new();
+        let running =
+            Running::start_command(&self.system.supervisor, self.system.plan.name_of(self.command(index)));
         let task = self.system.conductor().task().spawn("test command", {
             let (system, has_kill, ended) =
                 (Rc::clone(self.system), Rc::clone(&self.has_kill), ended.clone());
             let template = self.schedule.template;
             async move {
-                match run(&system, &system.plan.templates[template][index]).await {
-                    Ok(End::Succeeded) => {}
-                    Ok(End::Killed) => has_kill.set(true),
-                    Err(message) => return system.conductor().fail(message),
+                match run(&system, &system.plan.templates[template][index], &running).await {
+                    Some(exit) => running.end_command(exit),
+                    None => has_kill.set(true),
                 }
                 ended.request();
             }
@@ -100,17 +103,6 @@ impl<'a> Commands<'a> {
         }
     }
 
-    pub(super) async fn ended(&self) {
-        for started in &self.started {
-            started.ended.requested().await;
-        }
-    }
-
-    /// The name of the command that has run for the longest time.
-    pub(super) fn oldest(&self) -> &str {
-        self.running().next().map_or("a command", |command| &command.name)
-    }
-
     /// The `eventually_` or the `finally_` command, if the rules allow one.
     fn last(&self) -> Option<usize> {
         if self.ends_by_kill() {
@@ -137,50 +129,36 @@ impl<'a> Commands<'a> {
     }
 }
 
-enum End {
-    Succeeded,
-    /// Its container went down.
-    Killed,
-}
-
-async fn run(system: &Rc<System>, command: &Command) -> Result<End, String> {
+/// Returns `None` if a fault has killed the command with its container.
+async fn run(system: &Rc<System>, command: &Command, running: &Running) -> Option<Exit> {
     let container = system.container(command.container);
     let (plan, state) = (container.plan(), container.state());
-    let subject = format!("{} in {}", command.name, plan.name);
-    let log = |event: &str| system.conductor().providers().print_line(&format!("{subject} {event}"));
     let syncs_changes = plan.role == Role::Server && !system.plan.settings.crash_templates;
     let end_count = state.end_count.get();
-    log("starts");
-    let result = until(
-        state.completed.requested(),
-        state.handle.exec(container.command(&command.path, syncs_changes)),
-    )
-    .await;
+    let program = running.watch(container.command(&command.path, syncs_changes));
+    let result = until(state.ended.requested(), state.handle.exec(program)).await;
     let is_killed = matches!(&result, Some(Ok(output)) if output.status.signal() == Some(SIGKILL));
     if is_killed {
         system.conductor().sleep(MOMENT).await;
     }
-    let Some(result) = result.filter(|_| !(is_killed && state.completed.is_requested())) else {
-        return Err(format!(
+    let Some(result) = result.filter(|_| !(is_killed && state.ended.is_requested())) else {
+        return Some(exit::broken(format!(
             "the program of {} has ended, so no test command can run there: end it with `sleep infinity`",
             plan.name
-        ));
+        )));
     };
-    let meets_faults = command.kind.is_driver() || command.kind == Kind::Anytime;
-    if is_killed && state.end_count.get() != end_count {
-        if !meets_faults {
-            return Err(format!(
-                "{subject} was killed, because the program of {} ended: run it in a service that stays up",
-                plan.name
-            ));
-        }
-        log("is killed with its container");
-        return Ok(End::Killed);
+    if !is_killed || state.end_count.get() == end_count {
+        return Some(exit::of_command(result));
     }
-    command.has_ended.get_or_init(|| ());
-    exit::of_command(&subject, result)?;
-    log("has succeeded");
-    Ok(End::Succeeded)
+    if !command.kind.is_driver() && command.kind != Kind::Anytime {
+        return Some(exit::broken(format!(
+            "it was killed, because the program of {} ended: run it in a service that stays up",
+            plan.name
+        )));
+    }
+    let line = format!("{} is killed with its container", system.plan.name_of(command));
+    system.conductor().providers().print_line(&line);
+    None
 }
 
 const SKIPPED_FINALLY: &str = "in some runs, no `finally_` command ran, because another command was killed with its \

@@ -1,6 +1,8 @@
 //! The life of a container: its start order, its program, and the next step after each exit.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
+use std::future::pending;
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::time::Duration;
@@ -9,11 +11,12 @@ use samestep_guest::service::Service;
 use samestep_guest::{Program, RunError};
 use samestep_provider_traits::TimeProvider;
 use samestep_sim::SimContext;
+use samestep_sim::command::Role;
 
-use super::restart::Failure;
-use super::{Latch, RESTART_DELAY, System, exit, until};
-use crate::file::{Condition, Restart};
-use crate::plan::{ContainerPlan, Role};
+use super::exit::{self, Running};
+use super::{Latch, System, until};
+use crate::file::Condition;
+use crate::plan::{ContainerPlan, User};
 
 #[derive(Clone)]
 pub(super) struct Container {
@@ -26,29 +29,20 @@ pub(super) struct State {
     pub(super) handle: samestep_guest::Container,
     /// That of the latest boot.
     pub(super) context: RefCell<Option<SimContext>>,
+    /// Its program has started, and the hooks of that start have run.
     pub(super) started: Latch,
     pub(super) healthy: Latch,
-    /// Its program has succeeded, and does not start again.
-    pub(super) completed: Latch,
-    /// Whether the last exit of its program had the code 0, and was not requested.
-    pub(super) has_exited: Cell<bool>,
+    /// Its program has exited with 0.
+    pub(super) succeeded: Latch,
+    /// Its program has exited, and does not start again.
+    pub(super) ended: Latch,
     pub(super) is_running: Cell<bool>,
-    /// The time of the latest start of its program.
-    pub(super) started_at: Cell<Duration>,
-    /// The error of its program, during [`Container::stay_down`].
-    pub(super) error: RefCell<Option<String>>,
-    /// The last failure of a server that restarts.
-    pub(super) failure: RefCell<Option<Failure>>,
-    /// The length of the last start of a worker that exited with 0.
-    pub(super) batch_time: Cell<Option<Duration>>,
     /// Number of times that its program has ended or was killed.
     pub(super) end_count: Cell<u32>,
-    /// The last failure of its health check.
-    pub(super) symptom: RefCell<Option<String>>,
 }
 
 /// Marks a container as running, until its program ends or a crash drops its task.
-struct Running<'a>(&'a State);
+struct RunningMark<'a>(&'a State);
 
 impl Container {
     pub(super) fn plan(&self) -> &ContainerPlan {
@@ -59,82 +53,58 @@ impl Container {
         &self.system.states[self.index]
     }
 
-    /// Runs the container for one boot of its node. An error asks the simulator for a restart.
-    pub(super) async fn boot(self, context: SimContext) -> Result<(), String> {
-        let (plan, state) = (self.plan(), self.state());
+    /// Runs the container for one boot of its node, until that is asked to shut down.
+    pub(super) async fn boot(self, context: SimContext) {
+        let (state, supervisor) = (self.state(), &self.system.supervisor);
+        let is_stopped = || self.plan().role == Role::Server && context.shutdown().is_requested();
         state.context.replace(Some(context.clone()));
+        supervisor.handle_boot(self.index);
         self.wait_for_turn().await;
-        let mut failures = 0_u32;
-        while !state.completed.is_requested() {
-            let result = self.run_main(&context).await;
-            let lifetime = context.time().now() - state.started_at.get();
+        while !state.ended.is_requested() {
+            let exit = exit::of_program(self.run_main(&context).await);
             if self.is_held() {
                 break;
             }
-            state.has_exited.set(result.is_ok() && !context.shutdown().is_requested());
-            failures += u32::from(result.is_err());
-            let is_exhausted = plan.service.retries.is_some_and(|retries| failures > retries);
-            match (result, plan.role, if is_exhausted { Restart::No } else { plan.service.restart }) {
-                (result, Role::Server, _) if context.shutdown().is_requested() => {
-                    return self.judge_stop(&context, result);
+            if is_stopped() {
+                return supervisor.handle_stop(self.index, &exit);
+            }
+            if exit.is_success() {
+                state.succeeded.request();
+            }
+            match supervisor.handle_exit(self.index, exit) {
+                Some(time) => {
+                    _ = until(context.shutdown().requested(), context.time().sleep_until(time)).await;
                 }
-                (Ok(()), Role::Server, Restart::Always) => self.await_restart(&context, None).await,
-                (Ok(()), Role::TemplateHost, Restart::Always) => {
-                    self.stay_down(&context, None, context.sleep(RESTART_DELAY)).await;
-                }
-                (Err(error), Role::Job | Role::TemplateHost, Restart::Always | Restart::OnFailure) => {
-                    self.stay_down(&context, Some(&error), context.sleep(RESTART_DELAY)).await;
-                }
-                // Many servers exit until another service is up, which may take longer than the simulator would wait.
-                (
-                    Err(error @ (RunError::Exited { .. } | RunError::Signal { .. })),
-                    Role::Server,
-                    Restart::Always | Restart::OnFailure,
-                ) if !self.system.finished.is_requested() => self.await_restart(&context, Some(&error)).await,
-                (Ok(()), ..) => {
-                    self.record_completion(lifetime);
-                    state.completed.request();
-                }
-                (Err(error), Role::Server, Restart::Always | Restart::OnFailure) => {
-                    return Err(exit::of_error(&plan.name, &error));
-                }
-                (Err(error), Role::Client, _) if exit::is_start_failure(&error, lifetime) => {
-                    context.fail_setup(exit::of_error(&plan.name, &error));
-                    return std::future::pending().await;
-                }
-                (Err(error), ..) => {
-                    context.fail(exit::of_error(&plan.name, &error));
-                    // A server that returns would get a warning.
-                    return std::future::pending().await;
-                }
+                None => state.ended.request(),
             }
             // An inspection or a shutdown may have begun during the delay of a restart.
-            if self.is_held() || (plan.role == Role::Server && context.shutdown().is_requested()) {
+            if self.is_held() || is_stopped() {
                 break;
             }
         }
-        context.count_as_up(false);
-        Ok(())
+        context.shutdown().requested().await;
     }
 
     /// The first program of the container, with all its settings. With `has_init`, it is not process 1.
     pub(super) fn program(&self, words: &[String], has_init: bool) -> Program {
         let plan = self.plan();
         let mut mounts = plan.mounts.clone();
-        for tmpfs in
+        for (_, tmpfs) in
             mounts.iter_mut().filter(|mount| !mount.is_shared).filter_map(|mount| mount.remote.as_mut())
         {
             tmpfs.push(self.state().end_count.get().to_string());
         }
+        let conductor = self.system.conductor();
+        let volumes = (0..self.system.plan.volumes.len()).map(|index| conductor.volume(index));
+        let disks = [*conductor.storage()].into_iter().chain(volumes);
         let service = Service {
             binds: plan.root.binds.clone().into_iter().collect(),
             mounts,
-            remote_storage: Some(Rc::new(*self.system.conductor().storage())),
-            group: plan.user.group,
+            remote_disks: disks.map(|disk| Rc::new(disk) as Rc<dyn Any>).collect(),
             stop_signal: plan.stop_signal,
-            syncs_changes: false,
             has_init,
             domain_name: plan.service.domainname.clone(),
+            ..self.service_of(&plan.user)
         };
         let host_name = plan.service.hostname.as_ref().unwrap_or(&plan.name);
         let mut program = Program::executable(&words[0])
@@ -155,8 +125,18 @@ impl Container {
 
     /// A program that runs beside the first one. If `syncs_changes`, no power cut loses its changes.
     pub(super) fn command(&self, path: impl Into<PathBuf>, syncs_changes: bool) -> Program {
-        let service = Service { group: self.plan().user.group, syncs_changes, ..Service::default() };
+        self.command_of(&self.plan().user, path, syncs_changes)
+    }
+
+    /// As [`Self::command`], with the groups of `user`.
+    pub(super) fn command_of(&self, user: &User, path: impl Into<PathBuf>, syncs_changes: bool) -> Program {
+        let service = Service { syncs_changes, ..self.service_of(user) };
         Program::executable(path).service(service).compute_limit(COMPUTE_LIMIT)
+    }
+
+    fn service_of(&self, user: &User) -> Service {
+        let added_groups = self.plan().added_groups.clone();
+        Service { is_compose: true, group: user.group, added_groups, ..Service::default() }
     }
 
     /// Whether an inspection keeps the program down once it has ended. Other servers than the inspected one restart.
@@ -180,7 +160,7 @@ impl Container {
                     self.system.conductor().sleep(START_TIME).await;
                 }
                 Some(Condition::Healthy) => other.state().healthy.requested().await,
-                Some(Condition::Completed) => other.state().completed.requested().await,
+                Some(Condition::Completed) => other.state().succeeded.requested().await,
                 _ => {}
             }
         }
@@ -194,23 +174,21 @@ impl Container {
         if let Some(grace) = plan.service.stop_grace_period {
             program = program.grace(grace);
         }
-        state.started.request();
-        state.started_at.set(context.time().now());
+        let running = Running::start(&self.system.supervisor, self.index);
         state.is_running.set(true);
-        let _running = Running(state);
-        program.run(context.providers()).await
-    }
-
-    pub(super) async fn stay_down(&self, context: &SimContext, error: Option<&RunError>, delay: impl Future) {
-        self.state().error.replace(error.map(|error| exit::of_error("its program", error)));
-        context.count_as_up(false);
-        until(context.shutdown().requested(), delay).await;
-        context.count_as_up(true);
-        self.state().error.take();
+        let _mark = RunningMark(state);
+        let hooks = async {
+            Box::pin(self.run_hooks()).await;
+            state.started.request();
+            pending::<()>().await;
+        };
+        let result = until(hooks, running.watch(program).run(context.providers())).await;
+        state.started.request();
+        result.expect("the hooks must not end the program")
     }
 }
 
-impl Drop for Running<'_> {
+impl Drop for RunningMark<'_> {
     fn drop(&mut self) {
         self.0.is_running.set(false);
         self.0.end_count.update(|count| count + 1);

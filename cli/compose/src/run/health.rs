@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use samestep_guest::RunError;
 use samestep_provider_traits::{Providers, TimeProvider};
+use samestep_sim::command::{Exit, Role, Status};
 
 use super::container::Container;
 use super::{exit, until};
@@ -11,75 +12,68 @@ use crate::file::Condition;
 use crate::plan::Health;
 
 impl Container {
-    /// Checks at Docker's times, until the container is healthy. If it becomes unhealthy while another service waits for
-    /// it, fails the run, as `docker compose up` does.
-    pub(super) async fn check_first_start(self) {
+    /// Passes the results of the health check to the supervisor, until the container has ended for good.
+    pub(super) async fn watch_health(self) {
         let Some(health) = &self.plan().health else { return };
+        let checks = async {
+            until(self.system.healed.requested(), self.check_first_start(health)).await;
+            self.system.healed.requested().await;
+            while self.plan().role == Role::Server || !self.state().healthy.is_requested() {
+                self.recovered().await;
+                self.system.conductor().sleep(WATCH_PAUSE).await;
+            }
+        };
+        until(self.system.finished.requested(), until(self.state().ended.requested(), checks)).await;
+    }
+
+    /// Checks at Docker's times, until the container is healthy. `docker compose up` gives up on a container that becomes
+    /// unhealthy while another waits for it.
+    async fn check_first_start(&self, health: &Health) {
         let conductor = self.system.conductor();
         self.state().started.requested().await;
         let period_end = conductor.time().now().saturating_add(health.start_period);
         let is_starting = || conductor.time().now() < period_end;
-        let mut failures = 0;
+        let is_awaited = self.system.plan.conditions_on(self.plan()).contains(&Condition::Healthy);
+        let mut attempts = 0;
         loop {
             conductor.sleep(if is_starting() { health.start_interval } else { health.interval }).await;
-            let counts = !is_starting();
-            if self.probe(health).await.is_ok() {
-                return self.state().healthy.request();
-            }
-            failures += u32::from(counts);
-            if failures == health.retries
-                && self.system.plan.conditions_on(self.plan()).contains(&Condition::Healthy)
-            {
-                let attempts = if failures == 1 { "attempt" } else { "attempts" };
-                return conductor.fail(format!(
-                    "{} is unhealthy after {failures} {attempts}: {}",
-                    self.plan().name,
-                    self.symptom()
-                ));
+            attempts += u32::from(!is_starting());
+            if self.probe(health, (is_awaited && attempts == health.retries).then_some(attempts)).await {
+                return;
             }
         }
     }
 
-    /// Waits until the health check passes, or the container has completed.
+    /// Waits until the health check passes.
     pub(super) async fn recovered(&self) {
         let Some(health) = &self.plan().health else { return };
-        until(self.state().completed.requested(), async {
-            let mut pause = PAUSE_MIN;
-            while self.probe(health).await.is_err() {
-                self.system.conductor().sleep(pause).await;
-                pause = PAUSE_MAX.min(pause * 2);
-            }
-        })
-        .await;
+        let mut pause = PAUSE_MIN;
+        while !self.probe(health, None).await {
+            self.system.conductor().sleep(pause).await;
+            pause = PAUSE_MAX.min(pause * 2);
+        }
     }
 
-    /// The reason why the container is not healthy.
-    pub(super) fn symptom(&self) -> String {
-        let state = self.state();
-        let symptom = state.error.borrow().clone().or_else(|| state.symptom.borrow().clone());
-        symptom.unwrap_or_else(|| "its health check has no result yet".to_owned())
-    }
-
-    async fn probe(&self, health: &Health) -> Result<(), String> {
+    /// Returns whether the check passes. `last_attempt` is its number, if Docker would make no more.
+    async fn probe(&self, health: &Health, last_attempt: Option<u32>) -> bool {
         let run = self.state().handle.exec(self.command(&health.test[0], false).args(&health.test[1..]));
-        let result = match until(self.system.conductor().sleep(health.timeout), Box::pin(run)).await {
-            Some(result) => {
-                // guest has failed the run, and its error names only the container and the command.
-                if matches!(result, Err(RunError::Executable { .. })) {
-                    let text = format!("the `healthcheck` of {} cannot be run", self.plan().name);
-                    self.system.conductor().providers().warn(&text, &text);
-                }
-                exit::of_command("its health check", result)
-            }
-            None if self.state().is_running.get() => {
-                Err(format!("its health check took more than {:?}", health.timeout))
-            }
-            None => Err("its program has ended".to_owned()),
-        };
-        self.state().symptom.replace(result.clone().err());
-        result
+        let result = until(self.system.conductor().sleep(health.timeout), Box::pin(run)).await;
+        // guest has failed the run, and its error names only the container and the command.
+        if matches!(result, Some(Err(RunError::Executable { .. }))) {
+            let text = format!("the `healthcheck` of {} cannot be run", self.plan().name);
+            self.system.conductor().providers().warn(&text, &text);
+        }
+        let result = result.map_or_else(|| Exit::new(Status::TimedOut(health.timeout), ""), exit::of_command);
+        let is_healthy = result.is_success();
+        self.system.supervisor.handle_health(self.index, result, last_attempt.filter(|_| !is_healthy));
+        if is_healthy {
+            self.state().healthy.request();
+        }
+        is_healthy
     }
 }
 
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 const PAUSE_MAX: Duration = Duration::from_secs(8);
+/// The time between checks that pass. Each costs a process, and an `interval` is often one second.
+const WATCH_PAUSE: Duration = Duration::from_secs(10);

@@ -81,8 +81,9 @@ impl Exec {
                 if state.is_running.get() {
                     print(&format!("note: {name} is down at {seconds:.3}s, so it starts first"));
                     let conductor = container.system.conductor();
-                    conductor.sleep(super::RESTART_DELAY).await;
-                    until(conductor.sleep(RECOVERY_TIME_MAX), container.recovered()).await;
+                    conductor.sleep(START_TIME).await;
+                    let recovered = until(state.ended.requested(), container.recovered());
+                    until(conductor.sleep(RECOVERY_TIME_MAX), recovered).await;
                 }
             }
             if state.is_running.get() {
@@ -135,6 +136,8 @@ fn describe(error: &RunError) -> String {
     }
 }
 
+/// The time that a service without a health check gets for its start.
+const START_TIME: Duration = Duration::from_secs(1);
 const RECOVERY_TIME_MAX: Duration = Duration::from_secs(60);
 /// A shell reports an end by a signal as this number plus that of the signal.
 const SIGNAL_CODES: i32 = 128;

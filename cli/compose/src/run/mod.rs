@@ -4,10 +4,10 @@ mod commands;
 mod conductor;
 mod container;
 mod exit;
+mod faults;
 mod health;
+mod hooks;
 pub(crate) mod inspect;
-mod one_shot;
-mod restart;
 mod schedule;
 mod stop;
 
@@ -21,23 +21,26 @@ use std::time::Duration;
 
 use samestep_provider_traits::TaskProvider;
 use samestep_provider_traits::workload::{self, Shutdown as Latch};
-use samestep_sim::command::Service;
-use samestep_sim::{Chaos, SimContext, Test};
+use samestep_sim::command::{Role, Service, Supervision, Supervisor};
+use samestep_sim::{SimContext, Test};
 
-use crate::file::{Disk, Faults};
-use crate::plan::{Plan, Role};
+use crate::file::{Disk, Ready};
+use crate::plan::Plan;
 use container::{Container, State};
 use schedule::Schedule;
 
 /// The state that the nodes of a run share.
 pub(crate) struct System {
     plan: Arc<Plan>,
+    supervisor: Supervisor,
     states: Vec<State>,
     /// Set before `begun`.
     conductor: OnceCell<SimContext>,
     begun: Latch,
     /// Faults begin with this.
     ready: Latch,
+    /// Faults have ended.
+    healed: Latch,
     /// All checks are done.
     finished: Latch,
     /// The index of the container that a user inspects.
@@ -47,31 +50,48 @@ pub(crate) struct System {
 pub(crate) fn define(plan: &Arc<Plan>, test: &mut Test) -> Rc<System> {
     let system = Rc::new(System {
         plan: Arc::clone(plan),
+        supervisor: Supervisor::new(supervision(plan)),
         states: plan.containers.iter().map(|_| State::default()).collect(),
         conductor: OnceCell::new(),
         begun: Latch::new(),
         ready: Latch::new(),
+        healed: Latch::new(),
         finished: Latch::new(),
         inspected: Cell::new(None),
     });
     system.containers().for_each(|container| add_container(container, test));
     add_conductor(&system, test);
-    let chaos = match plan.settings.faults {
-        Faults::Datacenter => Chaos::datacenter(),
-        Faults::Swarm => Chaos::swarm(),
-        Faults::None => Chaos::none(),
-    };
-    test.chaos(chaos.for_duration(plan.duration()).without_first_start_crashes());
+    test.supervise(&system.supervisor);
+    for name in &plan.volumes {
+        test.add_volume(name.clone());
+    }
+    test.chaos(faults::chaos(plan));
+    if let Some(count) = plan.settings.faults.power_cuts {
+        test.limit_power_cuts(count);
+    }
     test.container_services(plan.settings.date);
     if plan.settings.disk == Disk::Ext4 {
         test.ext4_disks();
     }
-    // The conductor's own limits come first, because their errors name the service.
     test.liveness_limit(conductor::time_max(plan));
     if let Some(checker) = &plan.checker {
         checker.judge(test);
     }
     system
+}
+
+fn supervision(plan: &Plan) -> Supervision {
+    Supervision {
+        services: plan.containers.iter().map(|container| plan.policy(container)).collect(),
+        narrator: CONDUCTOR.to_owned(),
+        timeout: plan.timeout(),
+        awaits_setup_complete: plan.ready() == Ready::SetupComplete,
+        needs_lasting_client: plan.needs_lasting_client(),
+        commands: plan.templates.iter().flatten().map(|it| (plan.name_of(it), it.kind.is_driver())).collect(),
+        checker: plan.settings.checker.as_ref().map(|(name, _)| name.clone()),
+        known: plan.settings.known.clone(),
+        untried: faults::untried(plan),
+    }
 }
 
 impl System {
@@ -100,37 +120,45 @@ fn add_container(container: Container, test: &mut Test) {
         role: if is_server { workload::Role::Server } else { workload::Role::Client },
         sibling: earlier.iter().find(|other| plan.is_sibling_of(other)).map(|other| other.name.clone()),
     };
-    let configuration = format!("{:?} {:?}", plan.words, plan.environment);
-    let node = test.service(service, &configuration, move |context| {
+    let spare = &container.system.plan.settings.faults.spare;
+    let is_spared = spare.contains(&plan.service.name);
+    let has_tag = !spare.is_empty() && !is_spared;
+    let configuration =
+        format!("{:?} {:?}{}", plan.words, plan.environment, if is_spared { " spared" } else { "" });
+    let mut node = test.service(service, &configuration, move |context| {
         let boot = container.clone().boot(context.clone());
         if is_server {
-            return Box::pin(async { Ok(boot.await?) });
+            return Box::pin(async {
+                boot.await;
+                Ok(())
+            });
         }
         // The setup of the test waits for the returned future. The conductor waits for the program.
         let finished = container.system.finished.requested();
         drop(context.task().spawn("container", until(finished, boot)));
         Box::pin(async { Ok(()) })
     });
+    if has_tag {
+        node = node.tag(faults::TAG.0, &[faults::TAG.1]);
+    }
     if restarts {
-        node.restarts(RESTART_DELAY).fail_on_crash_loop();
+        // The supervisor restarts the program. This makes guest report the errors that a restart would hide.
+        node.restarts(Duration::ZERO);
     }
 }
 
 fn add_conductor(system: &Rc<System>, test: &mut Test) {
     let plan = &system.plan;
     let schedule = Schedule::draw(plan, test).map(Rc::new);
-    // No service can have this name.
-    let name = "(samestep)".to_owned();
     let service = Service {
-        name,
+        name: CONDUCTOR.to_owned(),
         aliases: Vec::new(),
         address: plan.free_address.into(),
         role: workload::Role::Client,
         sibling: None,
     };
     let commands: Vec<&str> = plan.templates.iter().flatten().map(|command| command.name.as_str()).collect();
-    let for_setup =
-        conductor::Conductor { system: Rc::clone(system), schedule, is_baseline: test.is_baseline() };
+    let for_setup = conductor::Conductor { system: Rc::clone(system), schedule };
     let for_test = for_setup.clone();
     test.service(service, &commands.join(" "), move |context| Box::pin(for_setup.clone().set_up(context)))
         .after_setup(move |_| Box::pin(for_test.clone().test()));
@@ -146,9 +174,8 @@ async fn until<T>(end: impl Future<Output = ()>, work: impl Future<Output = T>) 
     .await
 }
 
-const RESTART_DELAY: Duration = Duration::from_secs(1);
-/// A program that ends sooner has failed to start.
-const LIFETIME_MIN: Duration = Duration::from_secs(1);
+/// No service can have this name.
+pub(crate) const CONDUCTOR: &str = "(samestep)";
 const SIGKILL: i32 = 9;
 /// A wait that lets the other tasks of this instant run first.
 const MOMENT: Duration = Duration::from_millis(1);

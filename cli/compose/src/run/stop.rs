@@ -1,14 +1,11 @@
-//! The stop of a server: its turn, and the verdict on its end.
+//! The order in which servers stop.
 
 use std::time::Duration;
 
-use samestep_guest::RunError;
-use samestep_provider_traits::Providers;
-use samestep_sim::SimContext;
+use samestep_sim::command::Role;
 
 use super::container::Container;
-use super::{exit, until};
-use crate::plan::Role;
+use super::until;
 
 impl Container {
     /// At the end of a run, the servers that depend on this one stop first, as in `docker compose down`.
@@ -39,23 +36,6 @@ impl Container {
             }
         }
         found
-    }
-
-    /// `docker stop` succeeds with any end of the program, so a bad one is only a warning.
-    pub(super) fn judge_stop(
-        &self,
-        context: &SimContext,
-        result: Result<(), RunError>,
-    ) -> Result<(), String> {
-        let name = &self.plan().name;
-        match result {
-            Err(error @ (RunError::Exited { .. } | RunError::Signal { .. } | RunError::Killed { .. })) => {
-                let text = format!("after a request to stop, {}", exit::of_error(name, &error));
-                context.providers().warn(&format!("stop of {name}"), &text);
-                Ok(())
-            }
-            result => result.map_err(|error| error.to_string()),
-        }
     }
 }
 

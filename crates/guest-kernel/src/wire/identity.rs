@@ -6,6 +6,7 @@ use super::{Owner, inode_by_name};
 
 /// The defaults are constants, so that a seed has the same run on every host.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub struct Identity {
     /// The name of the first program's user and group.
     pub user_name: String,
@@ -22,6 +23,8 @@ pub struct Identity {
     pub first_process: u32,
     /// Whether process 1 is outside of the kernel, and passes its signals on to the first process.
     pub has_init: bool,
+    /// Whether a Compose file describes the node, so that advice names its keys.
+    pub is_service: bool,
     /// Qualifies the host name in `/etc/hosts`.
     pub domain_name: Option<String>,
     /// See `Program::directory_order`.
@@ -41,6 +44,7 @@ impl Default for Identity {
             kernel_release: "6.1.0".to_owned(),
             first_process: 1000,
             has_init: false,
+            is_service: false,
             domain_name: None,
             directory_order: 0,
             address_layout: 0,

@@ -11,6 +11,7 @@ mod process;
 mod sys;
 
 // In the test's process: the child process, the node's sockets and files, and the loop that joins them.
+mod advice;
 mod affinity;
 mod erased;
 mod execution;

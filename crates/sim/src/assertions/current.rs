@@ -49,11 +49,14 @@ pub(crate) fn with_world_choices<R>(f: impl FnOnce(&mut Choices) -> R) -> Result
     current().and_then(|world| try_enter(world, |core| f(&mut core.kernel.choices))).ok_or(NoWorld)
 }
 
-/// Fails the run of the current world, if there is one. Returns the time and the node of the failure.
+/// Fails the run of the current world, if there is one and the failure is not known. Returns the time and the node of the failure.
 pub(crate) fn fail_world(name: &str, message: &str) -> (Option<SimTime>, Option<NodeId>) {
     let result = current().and_then(|world| {
         try_enter(world, |core| {
-            core.fail(Failure::Check { name: name.to_owned(), message: message.to_owned() });
+            let failure = Failure::Check { name: name.to_owned(), message: message.to_owned() };
+            if !core.diagnostics.known.excuse(&failure) {
+                core.fail(failure);
+            }
             (Some(core.kernel.now), core.kernel.node)
         })
     });

@@ -8,22 +8,24 @@ use std::time::Duration;
 
 use crate::assertions::{AssertionStats, publish_checks};
 use crate::campaign::environment::{Environment, TestName};
-use crate::campaign::failure_text::{failure_text, notes, reach_text, warnings_text};
+use crate::campaign::failure_text::{
+    failure_text, notes, reach_text, unused_faults_text, verdict_text, warnings_text,
+};
 use crate::campaign::fresh_process::{FreshProcess, ProcessRole, enter_check};
 use crate::campaign::parallel::jobs_of_machine;
 use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line};
 use crate::campaign::run_report::{request_with_events, run_single};
+use crate::campaign::verdict::Verdict;
 use crate::campaign::{self, CampaignPlan, CampaignReport, IterationControl};
 use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
 use crate::random::choice::is_branched;
-use crate::report::{Explanation, FailureDirectory, Timeline, export, prepare_export};
-use crate::run::fresh_thread;
-use crate::run::phases::run_test;
+use crate::report::{Advice, Explanation, FailureDirectory, Timeline, export, prepare_export};
+use crate::run::inference::Runner;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 
@@ -283,11 +285,12 @@ impl Check {
         let name = test.test.clone().unwrap_or_else(|| "check".to_owned());
         let directory = environment.failure_directory(&test);
         assert!(
-            report.failed.is_empty(),
+            report.verdict() == Verdict::Passed,
             "{}",
             failure_text(&name, &test, &scenario, &report, directory.as_ref())
         );
-        let (notes, work, reach) = (notes(&report), report.work.text(), reach_text(&report));
+        let notes = unused_faults_text(&report) + &notes(&report) + &verdict_text(&report);
+        let (work, reach) = (report.work.text(), reach_text(&report, "SIM_SEEDS"));
         let output = format!("{name}: {} seeds passed\n{}{work}{reach}", report.runs, notes.trim_start());
         assert!(!self.is_starved(&report), "{output}`Check::fail_on_starvation` makes this a failure");
         if notes.is_empty() && !report.reach.is_growing() && environment.time_limit.is_none() {
@@ -359,7 +362,6 @@ impl Check {
             shrink_runs_max: self.shrink_runs_max,
             shrink_time_max: environment.shrink_time_max.unwrap_or(self.shrink_time_max),
             announces_as,
-            needs_setup: false,
             stops_at_first_failure: self.stops_at_first_failure,
             check_every: environment.check_every.unwrap_or(self.compare_every),
             process,
@@ -385,9 +387,10 @@ pub struct CheckReport {
 }
 
 impl CheckReport {
-    /// Whether all runs passed. With [`Check::fail_on_starvation`], they must also have done enough work.
+    /// Whether all runs passed. With [`Check::fail_on_starvation`], they must also have done enough work. The search of a
+    /// Compose file must also not be inconclusive.
     pub fn is_ok(&self) -> bool {
-        self.report.failed.is_empty() && !self.is_starved
+        self.report.verdict() == Verdict::Passed && !self.is_starved
     }
 
     /// Number of runs that were made.
@@ -447,7 +450,14 @@ impl CheckReport {
 }
 
 pub(crate) fn test_scenario<'a>(define: &'a (dyn Fn(&mut Test) + Sync + 'a)) -> impl Scenario + 'a {
-    |request: &Request| fresh_thread::in_campaign(request.seed, || run_test(&|test| define(test), request))
+    let runner = Runner::default();
+    move |request: &Request| {
+        let define = |test: &mut Test| {
+            define(test);
+            None
+        };
+        runner.run(&define, request)
+    }
 }
 
 /// Runs a single run, and prints its details.
@@ -561,7 +571,7 @@ pub(super) fn passed_replay_text(replay: &Replay, outcome: &Outcome) -> String {
         _ if outcome.has_older_model() => {
             "a correction may have changed the run, so its bug may remain".to_owned()
         }
-        0 => "check that the line is complete".to_owned(),
+        0 => Advice::CheckLine.text(outcome.is_compose()).to_owned(),
         _ => format!("the run did not reach {unused} of the line's decisions, so it has taken another path"),
     };
     format!("this replay passes: {hint}. To confirm a fix, search again\n")

@@ -1,29 +1,34 @@
 //! Searches and replays for the command `samestep`. They read no environment variable, and return data instead of
 //! panicking.
 
+use std::collections::BTreeMap;
 use std::error::Error;
+use std::fmt::Write as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use crate::assertions::SiteKind;
 use crate::campaign::check::{COMPARE_EVERY, SHRINK_RUNS_MAX, passed_replay_text, test_scenario};
 use crate::campaign::environment::{TestName, seed_of_shard};
-use crate::campaign::failure_text::{notes, reach_text, warnings_text};
+use crate::campaign::failure_text::{notes, reach_text, unused_faults_text, warnings_text};
 use crate::campaign::parallel::jobs_of_machine;
+use crate::campaign::progress::print_now;
 use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::replay_line::{Replay, parse_line, regressions};
 use crate::campaign::run_report::{explain, request_with_events};
 use crate::campaign::run_twice::compare_with_repetitions;
+use crate::campaign::stopwatch::WallTimer;
+use crate::campaign::verdict::{KnownCause, Property, Verdict};
 use crate::campaign::{self, CAUSES_SHOWN_MAX, CampaignPlan, CampaignReport, FailedRun, IterationControl};
 use crate::failure::Failure;
 use crate::failure::stuck::with_watch;
-use crate::report::{Explanation, FailureDirectory};
-use crate::run::fresh_thread;
+use crate::report::{Explanation, FailureDirectory, counted};
+use crate::run::inference::Runner;
 use crate::run::inspection::Inspection;
-use crate::run::phases::run_inspected;
-use crate::run::request::{Outcome, Scenario};
+use crate::run::listener::Listener;
+use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::Test;
 use crate::scenario::cluster::with_causes;
+use crate::scenario::supervisor::evidence::Doubt;
 
 /// The settings of a search. [`Check`](crate::Check) describes them.
 #[derive(Clone, Debug)]
@@ -49,38 +54,42 @@ pub struct Output {
     pub replayer: String,
     /// Further files for each directory, by name and contents.
     pub files: Vec<(String, String)>,
-    /// Adapts the advice in a report to the command.
-    pub reword: fn(&str) -> String,
 }
 
 /// The results of a search.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub struct Findings {
-    /// Number of runs.
+    /// The result.
+    pub verdict: Verdict,
+    /// Number of runs. The run without faults counts only if it has a failure, known or not.
     pub runs: usize,
-    /// One run per cause, with the number of runs that have this cause.
-    pub causes: Vec<(ExplainedRun, usize)>,
-    /// The checks that programs have declared or executed.
-    pub checks: Vec<CheckResult>,
-    /// Whether any run has got beyond its setup.
-    pub was_ready: bool,
-    /// Whether the faults left the system too little time to work.
-    pub is_starved: bool,
+    /// Whether the system becomes ready, and then fails without any fault.
+    pub fails_without_faults: bool,
+    /// The causes that are not known.
+    pub causes: Vec<Cause>,
+    /// The known ones, by their texts.
+    pub known: BTreeMap<String, KnownCause>,
+    /// One line for each of those.
+    pub known_text: String,
+    /// The checks that could have failed.
+    pub checked: Vec<String>,
+    /// The assertions that programs have declared or executed, and the test commands.
+    pub properties: Vec<Property>,
     /// Warnings, and the work of the median run.
     pub notes: String,
+    /// A line with the faults that never took effect, or no text.
+    pub unused_faults: String,
 }
 
-/// The result of a check in all runs.
+/// The failures of a search that have one cause.
 #[derive(Debug)]
-pub struct CheckResult {
-    /// Its name.
-    pub name: String,
-    /// Its rule.
-    pub kind: SiteKind,
-    /// Number of times that it held.
-    pub passes: u64,
-    /// Number of times that it did not hold.
-    pub failures: u64,
+pub struct Cause {
+    /// The first of them.
+    pub run: ExplainedRun,
+    /// Their number.
+    pub count: usize,
+    /// The text for `x-samestep.known`. `None` if the system never became ready.
+    pub known_entry: Option<String>,
 }
 
 /// One run with its report.
@@ -97,21 +106,61 @@ pub struct ExplainedRun {
 }
 
 impl Search {
-    /// Runs the search, and prints its progress.
+    /// Makes the run without faults, whose output goes to `listener`. If its system becomes ready, runs the search, and
+    /// prints its progress.
     pub fn run(
         self,
         output: &Output,
+        listener: Listener,
         define: &(dyn Fn(&mut Test) + Sync),
     ) -> Result<Findings, Box<dyn Error>> {
         regressions::read_lines(&self.regressions)
             .map_err(|error| format!("{}: {}", self.regressions.display(), with_causes(&error)))?;
-        let plan = CampaignPlan {
+        let scenario = test_scenario(define);
+        let timer = WallTimer::start();
+        let mut start = run_without_faults(&scenario, listener);
+        if is_never_ready(&start) {
+            return Ok(never_ready(&mut start, output));
+        }
+        let plan = self.into_plan(output);
+        print_now(estimate(&plan, timer.elapsed()));
+        let fails_without_faults = start.failure().is_some();
+        start.report.trace = Vec::new();
+        let report = campaign::run_after(&plan, &scenario, Some(start));
+
+        let directory = FailureDirectory::for_search(output.directory.clone());
+        let unused_faults = unused_faults_text(&report);
+        let cause = |(index, run): (usize, &FailedRun)| {
+            let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
+            let mut explained = ExplainedRun::new(failures.first(), run.line());
+            if index < CAUSES_SHOWN_MAX {
+                explain(&scenario, run, |parts, explanation| {
+                    explained.text =
+                        [parts.heading.as_str(), &explanation.brief(), &parts.disk_model].concat();
+                    explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
+                });
+            }
+            Cause {
+                run: explained,
+                count: report.causes[&run.cause],
+                known_entry: Some(run.known_entry.clone()),
+            }
+        };
+        let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
+        let reach =
+            if report.failed.is_empty() { reach_text(&report, "--runs or --time") } else { String::new() };
+        let notes = notes(&report) + &report.work.text() + &reach;
+        Ok(Findings { fails_without_faults, causes, notes, unused_faults, ..Findings::of(&report) })
+    }
+
+    fn into_plan(self, output: &Output) -> CampaignPlan {
+        CampaignPlan {
             name: self.name,
             seeds: Vec::new(),
             master_seed: seed_of_shard(self.master_seed, self.shard),
             control: self.control,
             branches: true,
-            has_baseline: true,
+            has_baseline: false,
             crash_point_seeds: 0,
             lists_runs: false,
             jobs: self.jobs.unwrap_or_else(jobs_of_machine),
@@ -119,53 +168,62 @@ impl Search {
             shrink_runs_max: SHRINK_RUNS_MAX,
             shrink_time_max: self.shrink_time_max,
             announces_as: Some(output.test()),
-            needs_setup: true,
             stops_at_first_failure: self.stops_at_first_failure,
             check_every: COMPARE_EVERY,
             process: None,
             only: None,
-        };
-        let scenario = test_scenario(define);
-        let report = campaign::run(&plan, &scenario);
-        let directory = FailureDirectory::for_search(output.directory.clone());
-        let cause = |(index, run): (usize, &FailedRun)| {
-            let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
-            let mut explained = ExplainedRun::new(failures.first(), run.line());
-            if index < CAUSES_SHOWN_MAX {
-                explain(&scenario, run, |text, explanation| {
-                    explained.write(&text, explanation, output, &directory);
-                });
-            }
-            (explained, report.causes[&run.cause])
-        };
-        let reach = if report.failed.is_empty() { reach_text(&report) } else { String::new() };
-        let notes = if report.was_ready {
-            notes(&report) + &report.work.text() + &reach
-        } else {
-            warnings_text(&report.warnings)
-        };
-        Ok(Findings {
-            runs: report.runs,
-            causes: report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect(),
-            checks: check_results(&report),
-            was_ready: report.was_ready,
-            is_starved: report.work.starvation().is_some(),
-            notes: (output.reword)(&notes),
-        })
+        }
     }
+}
+
+impl Findings {
+    /// The findings without causes and notes.
+    fn of(report: &CampaignReport) -> Self {
+        Self {
+            verdict: report.verdict(),
+            runs: report.runs,
+            fails_without_faults: false,
+            causes: Vec::new(),
+            known: report.known.clone(),
+            known_text: report.known_text(),
+            checked: report.checked(),
+            properties: report.properties(),
+            notes: String::new(),
+            unused_faults: String::new(),
+        }
+    }
+}
+
+/// Makes only the run without faults, whose output goes to `listener`, and writes its files.
+pub fn up(
+    output: &Output,
+    listener: Listener,
+    define: &(dyn Fn(&mut Test) + Sync),
+) -> (Verdict, ExplainedRun) {
+    let outcome = run_without_faults(&test_scenario(define), listener);
+    let verdict = match outcome.failure() {
+        _ if is_never_ready(&outcome) => Verdict::Inconclusive(Doubt::NeverReady),
+        Some(_) => Verdict::Failed,
+        None => Verdict::Passed,
+    };
+    let mut run =
+        explain_start(&outcome, output, &FailureDirectory::for_single_run(output.directory.clone()));
+    run.text += &(known_text(&outcome) + &warnings_text(&outcome.report.diagnostics.warnings));
+    (verdict, run)
 }
 
 /// Makes the run of a replay line, and writes its files, also if it passes.
 pub fn replay(
     line: &str,
     output: &Output,
+    listener: Option<Listener>,
     define: &(dyn Fn(&mut Test) + Sync),
 ) -> Result<ExplainedRun, Box<dyn Error>> {
     let (replay, inputs) = parse_line(line)?;
     let scenario = test_scenario(define);
     let request = request_with_events(&replay);
     let outcome = with_watch(|| {
-        let mut outcome = scenario.run(&request);
+        let mut outcome = scenario.run(&Request { listener, ..request.clone() });
         if outcome.failure().is_none() {
             // The line may be that of a divergence.
             compare_with_repetitions(&scenario, &request, &mut outcome, 1, None);
@@ -174,6 +232,12 @@ pub fn replay(
     });
     let explanation = Explanation::new(&outcome, &outcome.report.failures);
     let report = &outcome.report;
+    let known = known_text(&outcome);
+    let result = match (outcome.failure(), replay.config) {
+        (Some(_), _) => String::new(),
+        (None, Some(_)) if known.is_empty() => passed_replay_text(&replay, &outcome),
+        (None, _) => "this run passes\n".to_owned(),
+    };
     let text = [
         changes_text(&replay, &inputs, &outcome),
         format!(
@@ -182,19 +246,13 @@ pub fn replay(
         ),
         explanation.text(None),
         warnings_text(&report.diagnostics.warnings),
-        match (outcome.failure(), replay.config) {
-            (Some(_), _) => String::new(),
-            (None, Some(_)) => passed_replay_text(&replay, &outcome),
-            (None, None) => "this run passes\n".to_owned(),
-        },
+        known,
+        result,
     ];
-    let mut explained = ExplainedRun::new(outcome.failure(), line.to_owned());
-    explained.write(
-        &text.concat(),
-        &explanation,
-        output,
-        &FailureDirectory::for_single_run(output.directory.clone()),
-    );
+    let mut explained =
+        ExplainedRun { text: text.concat(), ..ExplainedRun::new(outcome.failure(), line.to_owned()) };
+    let directory = FailureDirectory::for_single_run(output.directory.clone());
+    explained.write(&text.concat(), &explanation, output, &directory);
     Ok(explained)
 }
 
@@ -204,15 +262,14 @@ pub fn inspect(
     define: &(dyn Fn(&mut Test) -> Inspection + Sync),
 ) -> Result<String, Box<dyn Error>> {
     let (replay, _) = parse_line(line)?;
-    let run = || run_inspected(&|test| Some(define(test)), &replay.request());
-    let outcome = with_watch(|| fresh_thread::in_campaign(replay.seed, run));
+    let outcome = with_watch(|| Runner::default().run(&|test| Some(define(test)), &replay.request()));
     // A part of a run reads other files than the whole.
     Ok(changes_text(&replay, &Inputs::default(), &outcome))
 }
 
 impl Output {
     fn test(&self) -> TestName {
-        TestName::of_command(self.replayer.clone(), self.reword)
+        TestName::of_command(self.replayer.clone())
     }
 }
 
@@ -221,26 +278,98 @@ impl ExplainedRun {
         Self { failure: failure.map(ToString::to_string), line, text: String::new(), directory: None }
     }
 
+    /// Writes the files of the run. `report` is the whole text.
     fn write(
         &mut self,
-        text: &str,
+        report: &str,
         explanation: &Explanation<'_>,
         output: &Output,
         directory: &FailureDirectory,
     ) {
-        let text = (output.reword)(text);
-        let mut files = explanation.files(&text, &self.line, &output.test().replay_command(&self.line));
+        let command = output.test().replay_command(&self.line);
+        let mut files =
+            explanation.files(&format!("{report}  reproduce with: {command}\n"), &self.line, &command);
         files.extend_from_slice(&output.files);
         match directory.try_write(&files) {
-            Ok(path) => {
-                self.text = text;
-                self.directory = Some(path);
-            }
+            Ok(path) => self.directory = Some(path),
             Err(error) => {
-                self.text = format!("{text}  cannot write to {}: {error}\n", output.directory.display());
+                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display())
             }
         }
     }
+}
+
+/// The outcome has its events, so that its report needs no second run.
+fn run_without_faults(scenario: &dyn Scenario, listener: Listener) -> Outcome {
+    let request = Request { listener: Some(listener), ..request_with_events(&Replay::without_faults()) };
+    let mut outcome = with_watch(|| scenario.run(&request));
+    if outcome.report.is_in_setup && outcome.failure().is_none() {
+        // A known cause excuses no system that never works.
+        outcome.report.failures = outcome.report.diagnostics.known.failures().cloned().collect();
+    }
+    outcome
+}
+
+/// A false assertion is a bug of the program, even in its start.
+fn is_never_ready(outcome: &Outcome) -> bool {
+    let is_assertion = |failure: &Failure| {
+        outcome.checks.failures().iter().any(|check| check.site.is_some() && check.name == failure.kind())
+    };
+    outcome.report.is_in_setup && !outcome.report.failures.iter().all(is_assertion)
+}
+
+/// This is most likely a mistake in the file, which needs no shrinking and is no regression.
+fn never_ready(outcome: &mut Outcome, output: &Output) -> Findings {
+    let run = explain_start(outcome, output, &FailureDirectory::for_search(output.directory.clone()));
+    let report =
+        CampaignReport { runs: 1, checks: std::mem::take(&mut outcome.checks), ..CampaignReport::default() };
+    Findings {
+        verdict: Verdict::Inconclusive(Doubt::NeverReady),
+        causes: vec![Cause { run, count: 1, known_entry: None }],
+        notes: warnings_text(&outcome.report.diagnostics.warnings),
+        ..Findings::of(&report)
+    }
+}
+
+fn explain_start(outcome: &Outcome, output: &Output, directory: &FailureDirectory) -> ExplainedRun {
+    let replay = Replay { config: Some(outcome.config), ..Replay::without_faults() };
+    let line = format!("{replay}{}", Inputs::of_run(&outcome.report.diagnostics));
+    let explanation = Explanation::new(outcome, &outcome.report.failures);
+    let heading = format!("the run without faults, which ended at {}\n", outcome.report.ended_at);
+    let text = heading.clone() + &explanation.failures_text();
+    let mut run = ExplainedRun { text, ..ExplainedRun::new(outcome.failure(), line) };
+    run.write(&(heading + &explanation.text(None)), &explanation, output, directory);
+    run
+}
+
+/// Says how long the search will take, if one run takes `time`.
+fn estimate(plan: &CampaignPlan, time: Duration) -> String {
+    let seconds = time.as_secs_f64();
+    let jobs = plan.jobs.max(1);
+    let count = |number: usize| f64::from(u32::try_from(number).unwrap_or(u32::MAX));
+    let forecast = match plan.control {
+        IterationControl::FixedCount(runs) => {
+            let total = seconds * count(runs.div_ceil(jobs)) * COST_OF_FAULTS;
+            let time = if total < 100.0 {
+                format!("{:.0} s", total.ceil())
+            } else {
+                format!("{:.0} min", total / 60.0)
+            };
+            format!("{} will take about {time}", counted(runs, "run", "runs"))
+        }
+        IterationControl::TimeLimit(limit) => {
+            let runs = limit.as_secs_f64() * count(jobs) / (seconds * COST_OF_FAULTS);
+            format!("the time allows about {:.0} runs", runs.max(2.0))
+        }
+        _ => "the search begins".to_owned(),
+    };
+    format!("{}: the run without faults took {seconds:.1} s, so {forecast}, {jobs} at a time", plan.name)
+}
+
+fn known_text(outcome: &Outcome) -> String {
+    let headline =
+        |failure: &Failure| format!("known: {}\n", failure.to_string().lines().next().unwrap_or_default());
+    outcome.report.diagnostics.known.failures().map(headline).collect()
 }
 
 fn changes_text(replay: &Replay, inputs: &Inputs, outcome: &Outcome) -> String {
@@ -255,14 +384,5 @@ fn changes_text(replay: &Replay, inputs: &Inputs, outcome: &Outcome) -> String {
     changes.iter().flat_map(|change| ["warning: ", change, "\n"]).collect()
 }
 
-fn check_results(report: &CampaignReport) -> Vec<CheckResult> {
-    let seen = report.checks.seen().filter_map(|(site, tally)| Some((site, &tally?.stats)));
-    seen.filter(|(site, _)| site.kind() != SiteKind::Buggify)
-        .map(|(site, stats)| CheckResult {
-            name: site.name().to_owned(),
-            kind: site.kind(),
-            passes: stats.successes,
-            failures: stats.total_checks - stats.successes,
-        })
-        .collect()
-}
+/// The cost of a run in a search, with its restarts and its share of repetitions, per cost of the run without faults.
+const COST_OF_FAULTS: f64 = 1.2;

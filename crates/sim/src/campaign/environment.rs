@@ -210,8 +210,6 @@ pub(crate) struct TestName {
     includes_ignored: bool,
     /// The command that takes a replay line as its last argument, if no test harness runs the test.
     replayer: Option<String>,
-    /// Adapts the advice in a message to that command.
-    pub(crate) reword: fn(&str) -> String,
 }
 
 impl TestName {
@@ -225,19 +223,22 @@ impl TestName {
             includes_ignored: std::env::args_os()
                 .any(|argument| argument == "--ignored" || argument == "--include-ignored"),
             replayer: None,
-            reword: str::to_owned,
         }
     }
 
-    pub(crate) const fn of_command(replayer: String, reword: fn(&str) -> String) -> Self {
+    pub(crate) const fn of_command(replayer: String) -> Self {
         Self {
             test: None,
             package: None,
             manifest_dir: None,
             includes_ignored: false,
             replayer: Some(replayer),
-            reword,
         }
+    }
+
+    /// Whether the command `samestep` runs the test.
+    pub(crate) const fn is_command(&self) -> bool {
+        self.replayer.is_some()
     }
 
     /// The command that reproduces the run of a replay line.
@@ -399,15 +400,7 @@ mod tests {
     fn the_command_also_reproduces_an_ignored_test() {
         let command = |includes_ignored| {
             let (test, package) = (Some("a::b".to_owned()), Some("p".to_owned()));
-            TestName {
-                test,
-                package,
-                manifest_dir: None,
-                includes_ignored,
-                replayer: None,
-                reword: str::to_owned,
-            }
-            .command()
+            TestName { test, package, manifest_dir: None, includes_ignored, replayer: None }.command()
         };
         assert_eq!(command(false), "cargo test -p p -- --exact a::b");
         assert_eq!(command(true), "cargo test -p p -- --exact a::b --include-ignored");

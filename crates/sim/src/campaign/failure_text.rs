@@ -6,6 +6,7 @@ use std::fmt::Write as _;
 use crate::campaign::environment::TestName;
 use crate::campaign::run_report::run_text;
 use crate::campaign::search::branches::Reach;
+use crate::campaign::verdict::Verdict;
 use crate::campaign::{CAUSES_SHOWN_MAX, CampaignReport, FailedRun};
 use crate::failure::escaped;
 use crate::report::FailureDirectory;
@@ -50,23 +51,35 @@ pub(crate) fn failure_text(
     if failed > shown.len() + listed.len() {
         let _ = writeln!(output, "\nand {} more", failed - shown.len() - listed.len());
     }
+    output.push_str(&unused_faults_text(report));
     output.push_str(&notes(report));
     output.push_str(&report.work.text());
     if failed == 0 {
-        output.push_str(&reach_text(report));
+        output.push_str(&reach_text(report, "SIM_SEEDS"));
     }
-    output
+    output + &verdict_text(report)
 }
 
-/// Notes about a campaign that may have passed: faults that never took effect, checks that never passed, and other
-/// problems.
+/// The known causes of a Compose file, and the reason why its search is no pass.
+pub(crate) fn verdict_text(report: &CampaignReport) -> String {
+    match report.verdict() {
+        Verdict::Inconclusive(doubt) => format!("{}inconclusive: {doubt}\n", report.known_text()),
+        Verdict::Passed | Verdict::Failed => report.known_text(),
+    }
+}
+
+/// Names the faults that never took effect, if there are any.
+pub(crate) fn unused_faults_text(report: &CampaignReport) -> String {
+    let names: Vec<&str> = report.inert().iter().map(|family| family.name()).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!("\nthese faults were enabled, but never took effect: {}\n", names.join(", "))
+}
+
+/// Notes about a campaign that may have passed: checks that never passed, faults that were not tried, and other problems.
 pub(crate) fn notes(report: &CampaignReport) -> String {
     let mut output = String::new();
-    let inert = report.inert();
-    if !inert.is_empty() {
-        let names: Vec<&str> = inert.iter().map(|family| family.name()).collect();
-        let _ = writeln!(output, "\nthese faults were enabled, but never took effect: {}", names.join(", "));
-    }
     for violation in report.violations() {
         let _ = writeln!(output, "{violation}");
     }
@@ -81,20 +94,23 @@ pub(crate) fn notes(report: &CampaignReport) -> String {
     if report.failed.is_empty() {
         output.push_str(&report.work.untried());
     }
+    for untried in report.evidence.iter().flat_map(|evidence| &evidence.untried) {
+        let _ = writeln!(output, "not tried: {}", escaped(untried));
+    }
     if let Some(starvation) = report.work.starvation() {
         let _ = writeln!(output, "warning: {starvation}");
     }
     output + &warnings_text(&report.warnings)
 }
 
-/// Says whether the search was still reaching new features. Empty if the test has none.
-pub(crate) fn reach_text(report: &CampaignReport) -> String {
+/// Says whether the search was still reaching new features. Empty if the test has none. `setting` makes it longer.
+pub(crate) fn reach_text(report: &CampaignReport, setting: &str) -> String {
     let Reach { features, runs, last_new } = report.reach;
     let what = "checks and sequences of disk calls";
     match (features, report.reach.is_growing()) {
         (0, _) => String::new(),
         (_, true) => {
-            format!("run {last_new} of {runs} still reached new {what}: raise SIM_SEEDS to find more\n")
+            format!("run {last_new} of {runs} still reached new {what}: raise {setting} to find more\n")
         }
         (_, false) if runs == last_new => String::new(),
         (_, false) => format!("the last {} of {runs} runs reached no new {what}\n", runs - last_new),

@@ -15,8 +15,9 @@ pub(crate) mod run_twice;
 mod search;
 pub(crate) mod shrink;
 pub(crate) mod stopwatch;
+pub(crate) mod verdict;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -28,10 +29,12 @@ use crate::campaign::replay_line::inputs::Inputs;
 use crate::campaign::search::branches::Reach;
 use crate::campaign::search::work::WorkSummary;
 use crate::campaign::shrink::Shrunk;
+use crate::campaign::verdict::KnownCause;
 use crate::failure::Failure;
 use crate::kernel::fault_log::FaultFamily;
+use crate::scenario::supervisor::evidence::Evidence;
 
-pub(crate) use search::run;
+pub(crate) use search::{run, run_after};
 
 /// The condition that ends a campaign of runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,8 +85,6 @@ pub(crate) struct CampaignPlan {
     pub(crate) shrink_time_max: Duration,
     /// If set, failures are also printed as soon as they happen, with the command of this test.
     pub(crate) announces_as: Option<TestName>,
-    /// Whether the search ends at once if its first run fails in the setup.
-    pub(crate) needs_setup: bool,
     pub(crate) stops_at_first_failure: bool,
     /// One in this many seeds is run twice. 0 turns it off.
     pub(crate) check_every: u64,
@@ -103,8 +104,11 @@ pub(crate) struct CampaignReport {
     pub(crate) failed: Vec<FailedRun>,
     /// Number of failed runs per cause.
     pub(crate) causes: BTreeMap<String, usize>,
-    /// Whether any run has got beyond its setup.
-    pub(crate) was_ready: bool,
+    /// The names of the checks that have failed a run.
+    pub(crate) false_checks: BTreeSet<String>,
+    /// `Some` for a search of a Compose file.
+    pub(crate) evidence: Option<Evidence>,
+    pub(crate) known: BTreeMap<String, KnownCause>,
     pub(crate) reach: Reach,
     pub(crate) work: WorkSummary,
     /// Number of crash points that were tried, if the plan asks for them.
@@ -146,14 +150,27 @@ pub(crate) struct FailedRun {
     inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
+    /// See [`entry_for`](crate::failure::known::entry_for).
+    known_entry: String,
     /// Whether this run represents its cause in the report. That is the first run with the cause that has no crash in a
     /// first start, or else the first of all.
     pub(crate) is_first: bool,
     /// Whether a server crashed in its first start. After shrinking, this describes the shrunk run.
     pub(crate) has_first_start_crash: bool,
+    /// See [`Replay::without_faults`].
+    is_without_faults: bool,
 }
 
 impl FailedRun {
+    /// Its name in a report.
+    fn name(&self) -> String {
+        if self.is_without_faults {
+            "the run without faults".to_owned()
+        } else {
+            format!("seed {}", self.seed)
+        }
+    }
+
     /// The replay line.
     pub(crate) fn line(&self) -> String {
         format!("{}{}", self.replay, self.inputs)
@@ -163,6 +180,10 @@ impl FailedRun {
 impl CampaignReport {
     pub(crate) fn failed_runs(&self) -> usize {
         self.causes.values().sum()
+    }
+
+    pub(crate) const fn is_compose(&self) -> bool {
+        self.evidence.is_some()
     }
 
     /// Families that were enabled in some run, but never took effect. They tested nothing.

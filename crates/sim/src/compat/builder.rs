@@ -526,7 +526,6 @@ impl SimulationBuilder {
             shrink_runs_max: settings.shrink_runs_max,
             shrink_time_max: environment.shrink_time_max.unwrap_or(campaign::SHRINK_TIME_MAX),
             announces_as: (on_failure == OnFailure::Panic).then(|| test.clone()),
-            needs_setup: false,
             stops_at_first_failure: false,
             check_every: environment.check_every.unwrap_or(0),
             process,

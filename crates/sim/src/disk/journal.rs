@@ -133,11 +133,11 @@ impl Disk {
     pub(super) fn journal_after(&mut self, now: SimTime, request: &Request, action: Option<JournalAction>) {
         let Some(journal) = &mut self.journal else { return };
         match action {
-            Some(JournalAction::Commit) => self.commit(),
+            Some(JournalAction::Commit) => self.commit_metadata(),
             Some(JournalAction::Sync { inode, is_data_only }) => {
                 let is_complete =
                     journal.transaction.as_mut().is_some_and(|it| it.sync(&self.tree, inode, is_data_only));
-                is_complete.then(|| self.commit());
+                is_complete.then(|| self.commit_metadata());
             }
             None => {}
             Some(JournalAction::Resize(inode, before)) => {
@@ -202,7 +202,7 @@ impl Disk {
 
     /// Applies a power cut to the metadata. Returns the paths that differ from those that the program saw.
     pub(super) fn crash_journal<E>(&mut self, kernel: &mut Kernel<E>, kind: CrashKind) -> Vec<PathBuf> {
-        let transaction = self.journal.replace(Journal::default()).and_then(|journal| journal.transaction);
+        let transaction = self.journal.as_mut().and_then(|journal| journal.transaction.take());
         let (mut records, synced_count) =
             transaction.map(|it| (it.records, it.synced_count)).unwrap_or_default();
         let site = ChoiceSite::CrashNames.of(self.node);
@@ -271,14 +271,22 @@ impl Disk {
     fn commit_if_due(&mut self, now: SimTime) {
         let transaction = self.journal.as_ref().and_then(|journal| journal.transaction.as_ref());
         if transaction.is_some_and(|transaction| transaction.opened.after(COMMIT_INTERVAL) <= now) {
-            self.commit();
+            self.commit_metadata();
         }
     }
 
-    pub(super) fn commit(&mut self) {
+    /// Makes all metadata durable, also on a disk without a journal.
+    pub(super) fn commit_metadata(&mut self) {
         if let Some(journal) = &mut self.journal {
             journal.transaction = None;
-            self.tree.commit();
+        }
+        self.tree.commit();
+    }
+
+    /// Makes the lengths and extents durable that writebacks of some files have recorded.
+    pub(super) fn keep_writebacks(&mut self, is_kept: impl Fn(InodeId) -> bool) {
+        if let Some(transaction) = self.journal.as_mut().and_then(|journal| journal.transaction.as_mut()) {
+            transaction.keep_writebacks(is_kept);
         }
     }
 }
@@ -359,13 +367,17 @@ impl Transaction {
             self.synced_count = self.synced_count.max(self.touched.remove(&inode).unwrap_or(0));
         }
         // The later records of this file are those of its writebacks.
+        self.keep_writebacks(|other| other == inode);
+        self.records[self.synced_count..].iter().all(|record| matches!(record.change, Change::Durable))
+    }
+
+    fn keep_writebacks(&mut self, is_kept: impl Fn(InodeId) -> bool) {
         for record in &mut self.records[self.synced_count..] {
-            if matches!(record.change, Change::File(other, Undo::Length(_) | Undo::Extents(_)) if other == inode)
+            if matches!(record.change, Change::File(inode, Undo::Length(_) | Undo::Extents(_)) if is_kept(inode))
             {
                 record.change = Change::Durable;
             }
         }
-        self.records[self.synced_count..].iter().all(|record| matches!(record.change, Change::Durable))
     }
 
     fn touch(&mut self, inode: InodeId) {

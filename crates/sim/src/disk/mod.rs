@@ -30,6 +30,7 @@ mod tests;
 mod tree;
 mod write;
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
 use std::task::{Poll, Waker};
@@ -75,7 +76,11 @@ pub(crate) struct Disks {
     pub(crate) model: DiskModel,
     /// Whether their new files take the inode numbers of removed ones.
     pub(crate) reuses_inodes: bool,
-    shared: Option<crash::shared::SharedDisk>,
+    volumes: BTreeMap<NodeId, crash::shared::Volume>,
+    /// Maximum number of further power cuts. A later crash kills only the process.
+    pub(crate) power_cuts_left: Option<u32>,
+    /// All crashes of one instant are one power cut.
+    last_power_cut: Option<SimTime>,
 }
 
 /// The states that a power cut can leave.
@@ -151,6 +156,8 @@ struct Handle {
     dropped_error: Option<io::Error>,
     /// Number of users: the program's handle, and the operations in flight.
     user_count: u32,
+    /// Its path for reports. `None` unless faults are kept.
+    path: Option<Arc<str>>,
 }
 
 impl Disks {
@@ -245,14 +252,39 @@ impl Disks {
         match down {
             Down::Graceful => disk.close_all(kernel, &mut self.corruption),
             Down::Crash => {
-                let kind = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
-                disk.crash(kernel, &mut self.corruption, kind);
-                self.crash_shared_files(kernel, clocks, node, kind);
+                let drawn = disk.next_crash.take().unwrap_or_else(|| disk.crash_kind(kernel));
+                let is_power_cut = drawn != CrashKind::Clean && self.admit_power_cut(kernel.now);
+                let kind = if is_power_cut { drawn } else { CrashKind::Clean };
+                self.nodes[node.0 as usize].crash(kernel, &mut self.corruption, kind);
+                self.crash_volumes(kernel, clocks, node, kind);
             }
             Down::CrashAndWipe => {
                 disk.wipe();
                 self.corruption.wiped(node);
             }
+        }
+    }
+
+    /// Counts a power cut, unless the run has reached its limit.
+    fn admit_power_cut(&mut self, now: SimTime) -> bool {
+        match &mut self.power_cuts_left {
+            _ if self.last_power_cut == Some(now) => {}
+            Some(0) => return false,
+            Some(left) => *left -= 1,
+            None => {}
+        }
+        self.last_power_cut = Some(now);
+        true
+    }
+
+    /// Makes all changes of all disks durable at once.
+    pub(crate) fn sync_all<E>(&mut self, kernel: &mut Kernel<E>) {
+        for disk in &mut self.nodes {
+            disk.catch_up(kernel, &mut self.corruption);
+            for inode in disk.tree.files().map(|(inode, _)| inode).collect::<Vec<_>>() {
+                disk.write_back(kernel, &mut self.corruption, inode, u64::MAX, kernel.now);
+            }
+            disk.commit_metadata();
         }
     }
 
@@ -341,7 +373,7 @@ impl Disks {
     /// Completes an operation, and wakes the task that waits for it.
     pub(crate) fn handle_due<E>(&mut self, kernel: &mut Kernel<E>, clocks: &Clocks, due: DiskDue) {
         let Some(mut operation) = self.operations.take(due.0) else { return };
-        let caller = self.take_caller(due.0).unwrap_or(operation.node);
+        let caller = self.take_caller(kernel, due.0, &operation);
         let disk = &mut self.nodes[operation.node.0 as usize];
         disk.tree.now = clocks.peek(kernel, operation.node);
         let before = (kernel.node.replace(operation.node), kernel.task);
@@ -493,6 +525,7 @@ impl Disk {
             is_poisoned: false,
             dropped_error: None,
             user_count: 1,
+            path: None,
         };
         let free = self.handles.iter().position(Option::is_none).unwrap_or_else(|| {
             self.handles.push(None);

@@ -34,10 +34,33 @@ impl Disk {
         self.tree.user = None;
         self.journal_after(kernel.now, &operation.request, action.filter(|_| outcome.is_ok()));
         record(kernel, operation, &outcome);
+        if kernel.faults.is_keeping() {
+            let event = kernel.trace.count() - 1;
+            kernel
+                .faults
+                .disk_paths
+                .extend(self.track_path(&operation.request, &outcome).map(|path| (event, path)));
+        }
         if let Some(file) = operation.request.file() {
             self.release(kernel, corruption, file.handle);
         }
         outcome
+    }
+
+    /// Returns the path of an operation for reports, and keeps those of the open files current.
+    fn track_path(&mut self, request: &Request, outcome: &io::Result<Response>) -> Option<Arc<str>> {
+        let [Some(path), second] = request.paths().map(|path| path.map(Path::to_string_lossy)) else {
+            return self.handle_mut(request.file()?)?.path.clone();
+        };
+        if let Ok(Response::File(file)) = outcome {
+            self.handle_mut(*file)?.path = Some(path.as_ref().into());
+        }
+        let Some(second) = second else { return Some(if path.is_empty() { "/" } else { &path }.into()) };
+        let open = self.handles.iter_mut().flatten().filter_map(|handle| handle.path.as_mut());
+        for moved in open.filter(|open| outcome.is_ok() && Path::new(&***open).starts_with(&*path)) {
+            *moved = moved.replacen(&*path, &second, 1).into();
+        }
+        Some(format!("{path} to {second}").into())
     }
 
     fn operate<E>(

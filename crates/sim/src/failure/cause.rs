@@ -2,18 +2,30 @@
 //! and shrinking keeps the cause.
 
 use crate::failure::Failure;
+use crate::failure::words::unstructured;
+
+/// The cause of a failure whose reporter has more facts than its text.
+#[derive(Clone, Debug)]
+pub(crate) struct Cause {
+    pub(crate) key: String,
+    /// The message of the program, if the failure quotes one.
+    pub(crate) words: Option<String>,
+}
 
 /// The cause of `failure`. For a panic, this is its source location. For an error, it is the message without values.
 pub(crate) fn cause_of(failure: &Failure) -> String {
     let detail = match failure {
         Failure::Panic(panic) => panic.location.clone().unwrap_or_else(|| without_values(&panic.message)),
-        Failure::Error { message } | Failure::SetupPanic { message } => {
-            panic_location(message).map_or_else(|| without_values(message), str::to_owned)
-        }
+        Failure::Error { message } | Failure::SetupPanic { message } => key_of_text(message),
         Failure::EscapedThread { site } => site.clone(),
         _ => return failure.kind().to_owned(),
     };
     format!("{} {detail}", failure.kind())
+}
+
+/// The part of an error message that is equal for two failures of the same bug.
+pub(crate) fn key_of_text(message: &str) -> String {
+    panic_location(message).map_or_else(|| without_values(message), str::to_owned)
 }
 
 /// The location of the first panic that `message` quotes, such as from the standard error of a program.
@@ -23,25 +35,35 @@ fn panic_location(message: &str) -> Option<&str> {
     Some(line.split(": ").next()?.trim_end_matches(':'))
 }
 
-/// The first line of `message`, without the parts that differ from run to run: words with digits, and text in quotes or
-/// brackets.
+/// The first line of `message`, without the parts that differ from run to run: words with digits, and single words in
+/// quotes or brackets.
 fn without_values(message: &str) -> String {
-    let (mut outside, mut depth, mut is_quoted) = (String::new(), 0_u32, false);
-    let mut characters = message.lines().next().unwrap_or_default().chars();
-    while let Some(character) = characters.next() {
-        match character {
-            '"' => is_quoted = !is_quoted,
-            '\\' if is_quoted => _ = characters.next(),
+    let line = unstructured(message.lines().next().unwrap_or_default());
+    let mut words = Vec::new();
+    let mut depth = 0_u32;
+    let mut is_quoted = false;
+    let mut is_escaped = false;
+    for phrase in line.split_inclusive(|it: char| !it.is_alphanumeric() && it != ' ') {
+        let plain: Vec<&str> = phrase
+            .split(|it: char| !it.is_alphanumeric())
+            .filter(|word| !word.is_empty() && !word.contains(char::is_numeric))
+            .collect();
+        if plain.len() > 1 || (depth == 0 && !is_quoted) {
+            words.extend(plain);
+        }
+        let follows_backslash = std::mem::take(&mut is_escaped) && phrase.len() == 1;
+        match phrase.chars().next_back() {
+            _ if follows_backslash => {}
+            Some('"') => is_quoted = !is_quoted,
+            Some('\\') => is_escaped = is_quoted,
             _ if is_quoted => {}
-            '(' | '[' | '{' => depth += 1,
-            ')' | ']' | '}' => depth = depth.saturating_sub(1),
-            _ if depth == 0 => outside.push(character),
+            Some('(' | '[' | '{') => depth += 1,
+            Some(')' | ']' | '}') => depth = depth.saturating_sub(1),
             _ => {}
         }
     }
-    let words = outside.split(|character: char| !character.is_alphanumeric());
-    let words = words.filter(|word| !word.is_empty() && !word.contains(char::is_numeric));
-    words.take(WORDS_MAX).collect::<Vec<_>>().join(" ")
+    words.truncate(WORDS_MAX);
+    words.join(" ")
 }
 
 /// The cause of every difference between two runs.
@@ -58,6 +80,10 @@ mod tests {
             ("shop-0: key 7 is lost", "shop-2: key 0x1f is lost", true),
             (r#"got "a\"b", not [x, (y)]"#, r#"got "c", not []"#, true),
             ("key 7 is lost", "key 7 is doubled", false),
+            (r#"Error: "the key is lost""#, r#"Error: "connection refused""#, false),
+            (r#"Custom { id: abc, text: "is lost" }"#, r#"Custom { id: xyz, text: "is lost" }"#, true),
+            (r#"a: {"id":"abc","msg":"lost"}"#, r#"a: {"id":"abc","msg":"refused"}"#, false),
+            ("a: id=abc msg=lost", "a: id=xyz msg=lost", true),
             ("thread 'a' panicked at a.rs:1:5:\nx", "b: panicked at a.rs:1:5: y", true),
             ("panicked at a.rs:1:5:\nx", "panicked at a.rs:2:5:\nx", false),
         ];

@@ -4,14 +4,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use crate::failure::known::Known;
 use crate::kernel::NodeId;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Diagnostics {
     /// The first message of each warning, by its cause.
     pub(crate) warnings: BTreeMap<String, String>,
-    /// The cause of the first failure, if its reporter named one.
-    pub(crate) cause: Option<String>,
+    pub(crate) known: Known,
     /// The last error that each node handled itself.
     pub(crate) last_errors: BTreeMap<NodeId, String>,
     /// The nodes that restart after an error. Their programs report a crash themselves.

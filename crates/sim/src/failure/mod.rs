@@ -3,8 +3,11 @@
 pub(crate) mod cause;
 pub(crate) mod diagnostics;
 pub(crate) mod divergence;
+pub(crate) mod known;
 pub(crate) mod panic_hook;
+pub(crate) mod record;
 pub(crate) mod stuck;
+pub(crate) mod words;
 
 pub use crate::failure::divergence::Divergence;
 

@@ -21,11 +21,14 @@ use std::mem;
 use std::task::Waker;
 use std::time::{Duration, SystemTime};
 
+use xxhash_rust::xxh3::xxh3_64;
+
 pub use crate::kernel::node::{Down, NodeId};
 
 use crate::kernel::coverage::Coverage;
 use crate::kernel::event_queue::{EventId, Queue};
 use crate::kernel::fault_arrivals::Spared;
+use crate::kernel::fault_log::incident::OnIncident;
 use crate::kernel::fault_log::{FaultFamily, FaultLog};
 use crate::kernel::progress::Progress;
 use crate::kernel::task_waker::TaskRef;
@@ -49,6 +52,7 @@ pub(crate) struct Kernel<E> {
     pub(crate) choices: Choices,
     pub(crate) trace: Trace,
     pub(crate) faults: FaultLog,
+    pub(crate) on_incident: Option<OnIncident>,
     pub(crate) coverage: Coverage,
     pub(crate) triggers: Triggers,
     pub(crate) progress: Progress,
@@ -96,6 +100,7 @@ impl<E> Kernel<E> {
             choices,
             trace,
             faults,
+            on_incident: None,
             coverage: Coverage::default(),
             triggers: Triggers::default(),
             progress: Progress::default(),
@@ -146,6 +151,12 @@ impl<E> Kernel<E> {
         if self.trace.is_keeping() && self.trace.mark() {
             self.keep(node, what());
         }
+    }
+
+    /// Records a name and a value that code on `node` has noted.
+    pub(crate) fn record_note(&mut self, node: Option<NodeId>, name: &str, value: &str) {
+        let words = [u64::from(b'N'), xxh3_64(name.as_bytes()), xxh3_64(value.as_bytes()), 0];
+        self.record_on(node, words, || Traced::Note { name: name.to_owned(), value: value.to_owned() });
     }
 
     /// Keeps the bytes that the last recorded event moved, piece by piece. The event itself holds only their digest.

@@ -40,8 +40,6 @@ pub(crate) struct Progress {
     pub(crate) measured: Option<Work>,
     /// Whether the test has a setup that has not ended.
     pub(crate) is_in_setup: bool,
-    /// Whether a failure counts as one of the setup, even if that has ended.
-    pub(crate) has_setup_failure: bool,
     /// The server that answered a client last. It is often the leader.
     pub(crate) last_answerer: Option<NodeId>,
     pub(crate) last_mark: Option<SimTime>,
@@ -150,6 +148,11 @@ impl Progress {
         if let Some(server) = server_mut(&mut self.members, node) {
             server.has_unsynced_write = false;
         }
+    }
+
+    /// Whether `node` has a server, and the setup has ended.
+    pub(crate) fn can_crash(&self, node: NodeId) -> bool {
+        !self.is_in_setup && matches!(self.members.get(node.0 as usize), Some(Member::Server(_)))
     }
 
     /// Whether another member has tried to connect to the server on `node`.

@@ -189,7 +189,11 @@ impl DiskOperation {
     /// Describes the operation for people. `file` is the file's number, or [`NO_FILE`] if the operation has only a
     /// name.
     pub(crate) fn describe(self, file: u64) -> String {
-        let name = match self {
+        if file == NO_FILE { self.name().to_owned() } else { format!("{} of file {file}", self.name()) }
+    }
+
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
             Self::Open => "open",
             Self::Read => "read",
             Self::Write => "write",
@@ -199,8 +203,7 @@ impl DiskOperation {
             Self::Remove => "removal",
             Self::Resize => "resize",
             Self::Other => "metadata operation",
-        };
-        if file == NO_FILE { name.to_owned() } else { format!("{name} of file {file}") }
+        }
     }
 }
 

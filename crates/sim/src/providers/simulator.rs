@@ -14,7 +14,8 @@ use samestep_provider_traits::simulator::{
 };
 
 use crate::assertions::{apply_check, apply_message, forward_checks};
-use crate::failure::Failure;
+use crate::failure::cause::Cause;
+use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::fault_log::incident::Happened;
@@ -106,12 +107,10 @@ impl Simulator for NodeHandle {
     fn fail(&self, cause: &str, message: &str) {
         enter(self.world, |core| {
             core.programs.verdict_count += 1;
-            if core.failures.is_empty() {
-                core.diagnostics.cause = Some(cause.to_owned());
-            }
             let name = self.node.map_or("test", |node| &core.nodes.get(node).name);
-            let message = format!("{name}: {message}");
-            core.fail(Failure::Error { message });
+            let cause = Some(Cause { key: cause.to_owned(), words: None });
+            let record = Record { cause, ..Record::of_member(self.node, name, message.to_owned()) };
+            core.record_failure(record);
         });
     }
 

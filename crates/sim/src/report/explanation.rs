@@ -12,7 +12,7 @@ use crate::report::Timeline;
 use crate::report::decisions::decisions;
 use crate::report::last_steps::last_steps;
 use crate::report::output::{LastLine, NodeOutput, outputs};
-use crate::report::story::story_text;
+use crate::report::story::{Entry, story_text};
 use crate::report::words::{excerpt, file_names, node_name, printable, seconds};
 use crate::run::request::Outcome;
 
@@ -27,10 +27,14 @@ pub(crate) struct Explanation<'a> {
 impl<'a> Explanation<'a> {
     /// `outcome` must have its events and its tape.
     pub(crate) fn new(outcome: &'a Outcome, failures: &'a [Failure]) -> Self {
+        let seed = outcome.report.seed;
+        let headline = failures.first().and_then(|it| Some(excerpt(it.to_string().lines().next()?)));
+        let title =
+            headline.map_or_else(|| format!("seed {seed}"), |headline| format!("seed {seed}: {headline}"));
         Self {
             outcome,
             failures,
-            timeline: Timeline::of_outcome(&format!("seed {}", outcome.report.seed), outcome),
+            timeline: Timeline::of_outcome(&title, outcome),
             decisions: decisions(outcome),
             outputs: outputs(&outcome.report.faults),
         }
@@ -42,13 +46,7 @@ impl<'a> Explanation<'a> {
 
     /// The text for a terminal. If `again` is given, it may be called once to repeat the run for source lines.
     pub(crate) fn text(&self, again: Option<&dyn Fn(Keep) -> Outcome>) -> String {
-        let mut text = story_text(&self.timeline.story);
-        if !self.decisions.is_empty() {
-            text.push_str("  other random decisions:\n");
-        }
-        for decision in &self.decisions {
-            let _ = writeln!(text, "    {}", excerpt(decision));
-        }
+        let mut text = story_text(&self.timeline.story) + &self.decisions_text();
         for (node, output) in &self.outputs {
             text.push_str(&output.last_text(node_name(&self.outcome.nodes, Some(*node))));
         }
@@ -56,7 +54,27 @@ impl<'a> Explanation<'a> {
         text + &last_steps(self.outcome, &self.timeline, again)
     }
 
-    fn failures_text(&self) -> String {
+    /// The faults and the failure. Minor faults and other decisions are shown only if they can be told from noise: if
+    /// few are left, or if the run has no other fault.
+    pub(crate) fn brief(&self) -> String {
+        let story = &self.timeline.story;
+        let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();
+        if major.is_empty() || self.outcome.report.tape.len() <= FEW_DECISIONS {
+            return story_text(story) + &self.decisions_text() + &self.failures_text();
+        }
+        story_text(&major) + &self.failures_text()
+    }
+
+    fn decisions_text(&self) -> String {
+        let heading = if self.decisions.is_empty() { "" } else { "  other random decisions:\n" };
+        let mut text = heading.to_owned();
+        for decision in &self.decisions {
+            let _ = writeln!(text, "    {}", excerpt(decision));
+        }
+        text
+    }
+
+    pub(crate) fn failures_text(&self) -> String {
         let mut text = String::new();
         if !self.failures.is_empty() {
             let _ = writeln!(text, "  failure at {}:", seconds(self.outcome.report.ended_at));
@@ -123,4 +141,5 @@ impl<'a> Explanation<'a> {
 
 /// Raised when a key of `report.json` is removed or changes its meaning.
 const JSON_VERSION: u32 = 1;
+const FEW_DECISIONS: usize = 50;
 const FAILURES_SHOWN_MAX: usize = 5;

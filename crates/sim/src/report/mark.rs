@@ -1,10 +1,10 @@
 //! Describes each event for people: its lane, its kind, a line of text, and its message.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::kernel::NodeId;
-use crate::kernel::fault_log::FaultEvent;
 use crate::kernel::fault_log::incident::OUTPUT;
+use crate::kernel::fault_log::{FaultEvent, FaultFamily};
 use crate::kernel::time::SimTime;
 use crate::kernel::trace::{DiskOperation, TaskId, TraceEvent, Traced};
 use crate::report::Timeline;
@@ -116,10 +116,19 @@ fn mark(event: &TraceEvent, details: &mut Details<'_>, timeline: &Timeline) -> M
                 DiskOperation::Resize => format!(" to {offset} bytes"),
                 _ => String::new(),
             };
-            let text = format!("{}{extent}{failed}", operation.describe(*file));
+            let subject = match timeline.disk_paths.binary_search_by_key(&event.number, |(number, _)| *number)
+            {
+                Ok(index) => format!("{} of {}", operation.name(), timeline.disk_paths[index].1),
+                Err(_) => operation.describe(*file),
+            };
+            let text = format!("{subject}{extent}{failed}");
             (Kind::Disk, text, None)
         }
-        Traced::Fault { family } => (Kind::Fault, details.fault(family.name()), None),
+        Traced::Fault { family } => {
+            // A wrong clock is one fault, however often a program reads it.
+            let is_repeated = *family == FaultFamily::ClockDrift && !details.wrong_clocks.insert(event.node);
+            (if is_repeated { Kind::Timer } else { Kind::Fault }, details.fault(family.name()), None)
+        }
         Traced::CheckFailed { name } => (Kind::Check, details.failure(name), None),
         Traced::Note { name, value } if name == OUTPUT => (Kind::Output, format!("{name}: {value}"), None),
         Traced::Note { name, value } => (Kind::Note, format!("{name}: {value}"), None),
@@ -132,6 +141,8 @@ fn mark(event: &TraceEvent, details: &mut Details<'_>, timeline: &Timeline) -> M
 struct Details<'a> {
     faults: std::slice::Iter<'a, FaultEvent>,
     failures: BTreeMap<&'a str, Vec<&'a str>>,
+    /// The nodes that have read a wrong clock so far.
+    wrong_clocks: BTreeSet<Option<NodeId>>,
 }
 
 impl<'a> Details<'a> {
@@ -143,7 +154,7 @@ impl<'a> Details<'a> {
         // The first events may be missing, but no faults are.
         let is_fault = |event: &&TraceEvent| matches!(event.what, Traced::Fault { .. });
         let missing = timeline.faults.len().saturating_sub(timeline.events.iter().filter(is_fault).count());
-        Self { faults: timeline.faults[missing..].iter(), failures }
+        Self { faults: timeline.faults[missing..].iter(), failures, wrong_clocks: BTreeSet::new() }
     }
 
     fn fault(&mut self, family: &str) -> String {

@@ -1,5 +1,6 @@
 //! Shows a run as a trace for Perfetto, as an HTML page, or as text.
 
+mod advice;
 mod decisions;
 mod directory;
 mod explanation;
@@ -13,6 +14,7 @@ mod story;
 mod timeline;
 mod words;
 
+pub(crate) use advice::Advice;
 pub(crate) use directory::{FailureDirectory, default_root, directory_name};
 pub(crate) use explanation::Explanation;
 pub(crate) use export::{export, prepare_export};

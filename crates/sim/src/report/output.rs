@@ -15,7 +15,7 @@ use crate::report::words::{counted, excerpt, printable, seconds};
 #[derive(Default)]
 pub(super) struct NodeOutput<'a> {
     lines: Vec<Line<'a>>,
-    changes: Vec<(&'a Incident, &'static str)>,
+    changes: Vec<(&'a Incident, &'a str)>,
 }
 
 #[derive(Clone, Copy)]
@@ -47,10 +47,9 @@ pub(super) fn outputs(log: &FaultLog) -> BTreeMap<NodeId, NodeOutput<'_>> {
         match &incident.what {
             Happened::Output(text) => output.lines.push(Line { incident, text, boot: *boot }),
             _ if index >= told => {}
-            Happened::Down => output.changes.push((incident, "-- goes down --")),
-            Happened::Rebooted => {
-                *boot += 1;
-                output.changes.push((incident, "-- boots again --"));
+            change @ (Happened::Down | Happened::Rebooted) => {
+                *boot += usize::from(*change == Happened::Rebooted);
+                output.changes.extend(change.log_text().map(|text| (incident, text)));
             }
             _ => {}
         }

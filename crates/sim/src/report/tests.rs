@@ -51,6 +51,7 @@ fn some_run() -> Timeline {
         node: None,
     };
     Timeline {
+        disk_paths: Vec::new(),
         title: "a <run> & {{DATA}} more".into(),
         seed: u64::MAX,
         end: SimTime::from_nanos(2_000_000),

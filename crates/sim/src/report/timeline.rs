@@ -1,6 +1,7 @@
 //! The events of one run, ready to be shown.
 
 use std::fmt;
+use std::sync::Arc;
 
 use crate::assertions::CheckFailure;
 use crate::failure::Failure;
@@ -34,6 +35,8 @@ pub struct Timeline {
     pub(super) nodes: Vec<String>,
     pub(super) events: Vec<TraceEvent>,
     pub(super) faults: Vec<FaultEvent>,
+    /// The paths of disk events, sorted by the numbers of those.
+    pub(super) disk_paths: Vec<(u64, Arc<str>)>,
     pub(super) failures: Vec<CheckFailure>,
     pub(super) story: Vec<Entry>,
 }
@@ -52,6 +55,7 @@ impl Timeline {
             nodes,
             events: world.trace(),
             faults: faults.events().to_vec(),
+            disk_paths: faults.disk_paths,
             failures: Vec::new(),
         }
     }
@@ -67,6 +71,7 @@ impl Timeline {
             nodes: outcome.nodes.clone(),
             events: report.trace.clone(),
             faults: report.faults.events().to_vec(),
+            disk_paths: report.faults.disk_paths.clone(),
             failures: report.failures.iter().map(check_failure).collect(),
         }
     }

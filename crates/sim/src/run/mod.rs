@@ -9,9 +9,11 @@ use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{DiskImage, DiskModel};
 use crate::failure::Failure;
+use crate::failure::cause::Cause;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::{quiet, take_location};
+use crate::failure::record::Record;
 use crate::failure::stuck::Watched;
 use crate::kernel::coverage::Coverage;
 use crate::kernel::fault_log::FaultLog;
@@ -56,6 +58,8 @@ pub(crate) struct RunReport {
     pub(crate) ended_at: SimTime,
     /// The failures, in the order in which they were detected. Empty if the run passed.
     pub(crate) failures: Vec<Failure>,
+    /// The cause of the first failure, if its reporter has named one.
+    pub(crate) cause: Option<Cause>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) coverage: Coverage,
     pub(crate) code_sites: SitesSeen,
@@ -262,14 +266,18 @@ fn run_to_end<E: Epilogue>(
 fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport {
     let core = world.shared.core.borrow();
     let panics = core.panics.iter().cloned().map(Failure::Panic);
+    let mut diagnostics = core.diagnostics.clone();
+    let records: Vec<&Record> =
+        core.failures.iter().filter(|it| !diagnostics.known.excuse(&it.failure)).collect();
     RunReport {
         seed: plan.config.seed,
         hash: core.kernel.trace.hash(),
         events: core.kernel.trace.count(),
         polls: core.polls,
         ended_at: core.kernel.now,
-        failures: panics.chain(core.failures.iter().cloned()).collect(),
-        diagnostics: core.diagnostics.clone(),
+        failures: panics.chain(records.iter().map(|it| it.failure.clone())).collect(),
+        cause: records.first().filter(|_| core.panics.is_empty()).and_then(|it| it.cause.clone()),
+        diagnostics,
         coverage: core.kernel.coverage.clone(),
         code_sites: core.programs.sites.seen.clone(),
         decisions: core.kernel.choices.made(),
@@ -280,7 +288,7 @@ fn report(plan: &RunPlan, world: &SimWorld, disks: Vec<DiskImage>) -> RunReport 
         disks,
         work: core.kernel.progress.measured.clone(),
         has_first_start_crash: core.kernel.progress.has_first_start_crash,
-        is_in_setup: core.kernel.progress.is_in_setup || core.kernel.progress.has_setup_failure,
+        is_in_setup: core.kernel.progress.is_in_setup,
         has_signals: !core.programs.signalled.is_empty(),
         tape: core.kernel.choices.used_tape(),
         faults: core.kernel.faults.clone(),
@@ -312,7 +320,9 @@ const EVENTS_MAX: u64 = 100_000_000;
 
 mod cpu_time;
 pub(crate) mod fresh_thread;
+pub(crate) mod inference;
 pub(crate) mod inspection;
+pub(crate) mod listener;
 pub(crate) mod phases;
 pub(crate) mod request;
 #[cfg(test)]

@@ -20,7 +20,7 @@ use crate::run::RunPlan;
 use crate::run::RunReport;
 use crate::run::contained;
 use crate::run::inspection::Inspection;
-use crate::run::request::{OLDER_MODEL, Outcome, Request};
+use crate::run::request::{OLDER_MODEL, Outcome, Request, WITHOUT_FAULTS};
 use crate::run::run_one_then;
 use crate::scenario::Finishers;
 use crate::scenario::attrition::Limits;
@@ -33,6 +33,7 @@ use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::{Chaos, Faults, Parts};
 use crate::scenario::race::{Either, race};
 use crate::scenario::setup;
+use crate::scenario::supervisor::Uptimes;
 use crate::scenario::version::Version;
 use crate::scenario::{Auditor, EndCheck, EndRule, Injector, Name, Test};
 use crate::world::nodes::code_sites::CodeSites;
@@ -42,17 +43,20 @@ use crate::world::{SimJoinHandle, SimWorld, WorldConfig, enter};
 
 /// Runs the test that `define` defines, once.
 pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome {
-    run_inspected(
-        &|test| {
-            define(test);
-            None
-        },
-        request,
-    )
+    let define = |test: &mut Test| {
+        define(test);
+        None
+    };
+    run_inspected(&define, request, None)
 }
 
-/// Like [`run_test`]. If `define` returns an inspection, it replaces the rest of the run.
-pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, request: &Request) -> Outcome {
+/// Like [`run_test`]. If `define` returns an inspection, it replaces the rest of the run. `reference` has the uptimes in
+/// the run without faults, if that was made.
+pub(crate) fn run_inspected(
+    define: &dyn Fn(&mut Test) -> Option<Inspection>,
+    request: &Request,
+    reference: Option<Uptimes>,
+) -> Outcome {
     let tape = request.tape.as_ref().or(request.setup.as_ref()).cloned();
     let mut test = Test::new(Choices::of(request.seed, tape, request.keeps_tape).without_branches());
     let _quiet = quiet();
@@ -62,14 +66,17 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
     // Plans of faults run even if the test sets no chaos.
     let mut chaos = test.chaos.clone().or_else(|| (!test.injectors.is_empty()).then(Chaos::quiet));
     let has_plans = !test.injectors.is_empty();
-    if request.is_baseline {
+    let is_whole_without_faults =
+        test.supervisor.is_some() && test.choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;
+    let has_faults = !request.is_baseline && !is_whole_without_faults;
+    if !has_faults {
         chaos = chaos.as_ref().map(Chaos::baseline);
         test.injectors.clear();
     }
     let hash = xxhash_rust::xxh3::xxh3_64(test.description.as_bytes());
     let (version, date) = version_and_date(&test, request, hash);
     let config = version.config(hash, date);
-    let other_date = test.date.filter(|fixed| *fixed != date);
+    let fixed_date = test.date;
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
     let parts = Parts {
@@ -82,14 +89,12 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
     let setup_tape = test.choices.used_tape();
 
     let duration = chaos.as_ref().map(Chaos::duration);
-    let mut plan = RunPlan::new(world_config(request, &faults, &test));
-    plan.keeps_disks = request.keeps_disks;
-    plan.stop_at_event = request.until_event;
+    let mut plan = run_plan(request, &faults, &test, is_whole_without_faults);
     plan.stop_at_time = inspection.as_ref().and_then(|inspection| inspection.at);
-    plan.is_watched = !test.invariants.is_empty() || request.until_event.is_some();
     plan.time_limit = time_limit(&test, duration, &crash_point);
     let checks = Rc::new(RefCell::new(Checks::new(faults.buggify)));
     let wants_events = wants_events(&test);
+    let has_other_checks = test.has_checks_beside_supervisor();
     let mut watch = Watch {
         invariants: Invariants::new(std::mem::take(&mut test.invariants)),
         state: test.state.clone(),
@@ -98,6 +103,8 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
         dump: None,
     };
     let is_inspected = inspection.is_some();
+    let supervisor = test.supervisor.clone();
+    let mut summary = None;
     let inspected = RefCell::new(None);
     let scope = Scope::enter(&checks);
     let setup = |world: &SimWorld| {
@@ -107,9 +114,16 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
         }
         configure_core(world, &test, chaos.as_ref(), request, (version, date));
         let ready = prepare_members(world, &mut test);
+        connect_observers(
+            world,
+            &test,
+            request,
+            if has_faults { reference } else { Some(Uptimes::default()) },
+        );
         let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
+        test.volumes.iter().for_each(|name| world.add_volume(name));
         inspected.replace(inspection.map(|inspection| (inspection, cluster.clone(), faults.storage.clone())));
         let phases = Phases {
             fault_stop: FaultStop::new(world, &cluster),
@@ -119,6 +133,7 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
             duration,
             ready,
             is_early: faults.is_early,
+            has_faults,
             is_baseline: request.is_baseline,
             bursts: faults.bursts,
             attrition: faults.attrition,
@@ -138,7 +153,9 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
         world.spawn(None, "test", phases.run())
     };
     let mut report = run_one_then(&plan, setup, &mut |world| watch.look(world), |world, main| {
-        if let Some((inspection, cluster, storage)) = inspected.take() {
+        summary = supervisor.as_ref().map(|it| it.summary(&world.shared.core.borrow(), has_other_checks));
+        let is_void = summary.as_ref().is_some_and(|summary| summary.needs_reference);
+        if let Some((inspection, cluster, storage)) = inspected.take().filter(|_| !is_void) {
             main.abort();
             end_faults(world, &storage);
             inspection.run(world, &cluster);
@@ -150,13 +167,17 @@ pub(crate) fn run_inspected(define: &dyn Fn(&mut Test) -> Option<Inspection>, re
     report.has_first_start_crash &=
         crash_point.call == 0 && chaos.as_ref().is_some_and(Chaos::hits_first_start);
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
-    let caveat = if version < Version::V4 && (report.has_ext4 || report.has_programs) {
-        Some(OLDER_MODEL.to_owned())
-    } else {
-        other_date
-            .map(|fixed| format!("this line keeps its date, {date}, although the test now begins on {fixed}"))
-    };
-    Outcome { caveat, chaos, has_plans, ..finish(report, checks, config, families_on, watch) }
+    let caveat = caveat(&report, version, date, fixed_date);
+    Outcome { caveat, chaos, has_plans, summary, ..finish(report, checks, config, families_on, watch) }
+}
+
+/// See [`Outcome::caveat`]. `fixed_date` is that of the test.
+fn caveat(report: &RunReport, version: Version, date: Date, fixed_date: Option<Date>) -> Option<String> {
+    if version < Version::V4 && (report.has_ext4 || report.has_programs) {
+        return Some(OLDER_MODEL.to_owned());
+    }
+    let fixed = fixed_date.filter(|fixed| *fixed != date)?;
+    Some(format!("this line keeps its date, {date}, although the test now begins on {fixed}"))
 }
 
 /// Those of the replay line, if the request has one.
@@ -179,6 +200,7 @@ fn configure_core(
     enter(world.shared.id, |core| {
         core.has_chaos = test.chaos.is_some();
         core.chaos_time = chaos.map(Chaos::duration);
+        core.disks.power_cuts_left = test.power_cuts_max;
         core.programs.is_legacy = version < Version::V3;
         core.programs.sites = CodeSites::new(request.seed, site_faults, request.is_survey);
         core.kernel.epoch = SystemTime::UNIX_EPOCH + date.since_1970();
@@ -190,6 +212,16 @@ fn configure_core(
         if request.disk_salt != 0 {
             core.kernel.choices.redraw(ChoiceFamily::Disk, request.disk_salt);
         }
+    });
+}
+
+fn connect_observers(world: &SimWorld, test: &Test, request: &Request, reference: Option<Uptimes>) {
+    enter(world.shared.id, |core| {
+        if let Some(supervisor) = &test.supervisor {
+            supervisor.attach(core, &test.members, reference);
+        }
+        let names = || test.members.iter().map(|member| member.peer.name.clone()).collect();
+        core.kernel.on_incident = request.listener.as_ref().map(|listener| listener.hook(names()));
     });
 }
 
@@ -216,11 +248,19 @@ fn time_limit(test: &Test, chaos_time: Option<Duration>, crash_point: &CrashPoin
         .saturating_add(recovery)
 }
 
-fn world_config(request: &Request, faults: &Faults, test: &Test) -> WorldConfig {
+fn run_plan(request: &Request, faults: &Faults, test: &Test, has_plain_answers: bool) -> RunPlan {
     let mut config = faults.configure(WorldConfig::new(request.seed));
-    config.defaulted = request.defaulted;
-    (config.tape, config.keeps_tape) = (request.tape.clone(), request.keeps_tape);
-    WorldConfig { wants_events: wants_events(test), ..config.keep(request.keep.clone()) }
+    // A system that starts with the plain answers of Linux has a bug, if it fails with others.
+    config.defaulted = if has_plain_answers { &[ChoiceFamily::Setup] } else { request.defaulted };
+    config.tape.clone_from(&request.tape);
+    // Only decisions that are kept can be defaulted.
+    config.keeps_tape = request.keeps_tape || has_plain_answers;
+    RunPlan {
+        keeps_disks: request.keeps_disks,
+        stop_at_event: request.until_event,
+        is_watched: !test.invariants.is_empty() || request.until_event.is_some(),
+        ..RunPlan::new(WorldConfig { wants_events: wants_events(test), ..config.keep(request.keep.clone()) })
+    }
 }
 
 /// Whether the checks of the test read events.
@@ -251,6 +291,7 @@ pub(crate) fn finish(
         dump,
         states,
         notes: Vec::new(),
+        summary: None,
     }
 }
 
@@ -287,6 +328,7 @@ struct Phases {
     ready: Option<Shutdown>,
     /// Whether faults begin without that signal.
     is_early: bool,
+    has_faults: bool,
     /// See [`Request::is_baseline`].
     is_baseline: bool,
     /// Whether the servers stay up after the last check.
@@ -334,7 +376,7 @@ impl Phases {
     /// Starts the members. If faults wait for the test's setup, holds them back until it has ended.
     async fn start(&self) {
         let Some(world) = self.cluster.world() else { return };
-        if self.is_baseline {
+        if !self.has_faults {
             end_faults(&world, &self.storage);
         }
         self.cluster.start_all(Role::Server);

@@ -11,9 +11,11 @@ use crate::failure::Failure;
 use crate::failure::cause::cause_of;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
-use crate::random::choice::{ChoiceFamily, Tape};
+use crate::random::choice::{ChoiceFamily, ChoiceKey, Tape, branch_key};
 use crate::run::RunReport;
+use crate::run::listener::Listener;
 use crate::scenario::fault_plan::ChaosKind;
+use crate::scenario::supervisor::summary::Summary;
 
 /// A system under test with its faults and checks. The same request must always give the same outcome.
 pub(crate) trait Scenario: Sync {
@@ -56,6 +58,8 @@ pub(crate) struct Request {
     pub(crate) keep: Keep,
     /// If set, the run ends after this event.
     pub(crate) until_event: Option<u64>,
+    /// Gets the output, if events are kept.
+    pub(crate) listener: Option<Listener>,
 }
 
 impl Request {
@@ -75,7 +79,14 @@ impl Request {
             keeps_disks: false,
             keep: Keep::Hash,
             until_event: None,
+            listener: None,
         }
+    }
+
+    /// The run without faults of a Compose file. Unlike a [baseline](Self::is_baseline), it is a whole run.
+    pub(crate) fn without_faults() -> Self {
+        let key = ChoiceKey { family: ChoiceFamily::Setup, place: WITHOUT_FAULTS, number: 0 };
+        Self::of_tape(0, Tape::from([(key, 1), (branch_key(0), 0)]))
     }
 
     /// A run of this seed with these decisions.
@@ -107,6 +118,8 @@ pub(crate) struct Outcome {
     pub(crate) states: BTreeMap<String, Value>,
     /// Problems that did not affect the run.
     pub(crate) notes: Vec<String>,
+    /// The facts of the supervisor, if the test has one.
+    pub(crate) summary: Option<Summary>,
 }
 
 impl Outcome {
@@ -127,10 +140,13 @@ impl Outcome {
 
     /// The cause of the first failure: see [`cause_of`].
     pub(crate) fn cause(&self) -> Option<String> {
-        match (self.failure()?, &self.report.diagnostics.cause) {
-            (Failure::Error { .. }, Some(cause)) => Some(cause.clone()),
-            (failure, _) => Some(cause_of(failure)),
-        }
+        let failure = self.failure()?;
+        Some(self.report.cause.as_ref().map_or_else(|| cause_of(failure), |cause| cause.key.clone()))
+    }
+
+    /// Whether the test is that of a Compose file.
+    pub(crate) const fn is_compose(&self) -> bool {
+        self.summary.is_some()
     }
 
     /// The simulated time at the end.
@@ -139,5 +155,7 @@ impl Outcome {
     }
 }
 
+/// The site of the decision that turns off all faults. It follows those of the swarm.
+pub(super) const WITHOUT_FAULTS: u32 = 2_006;
 pub(super) const OLDER_MODEL: &str =
     "this line was saved before a correction of the simulated Linux and ext4, so the run may differ";

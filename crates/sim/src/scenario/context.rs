@@ -217,6 +217,11 @@ impl SimContext {
         self.inner.peers.iter().enumerate().filter(move |(index, _)| Some(*index) != auditor)
     }
 
+    /// Number of members, with the auditor.
+    pub(super) fn member_count(&self) -> usize {
+        self.inner.peers.len()
+    }
+
     /// The member with this name, if there is one.
     pub fn get_peer_by_name(&self, name: &str) -> Option<&Peer> {
         self.inner.peers.iter().find(|peer| peer.name == name)

@@ -13,6 +13,7 @@ pub(crate) mod fault_plan;
 pub(crate) mod race;
 pub(crate) mod services;
 pub(crate) mod setup;
+pub(crate) mod supervisor;
 mod swarm;
 pub(crate) mod version;
 
@@ -38,6 +39,7 @@ use crate::scenario::context::{Peer, SimContext};
 use crate::scenario::date::Date;
 use crate::scenario::fault_injector::FaultContext;
 use crate::scenario::fault_plan::Chaos;
+use crate::scenario::supervisor::Supervisor;
 use samestep_oracle::{History, KvHistory, Specification};
 
 /// The definition of a test: its servers, clients, faults and checks. [`check`](crate::check) creates it once per run.
@@ -69,6 +71,10 @@ pub struct Test {
     pub(crate) setups: BTreeSet<usize>,
     pub(crate) awaits_setup_complete: bool,
     pub(crate) is_baseline: bool,
+    pub(crate) supervisor: Option<Supervisor>,
+    /// The names of the disks that members share.
+    pub(crate) volumes: Vec<String>,
+    pub(crate) power_cuts_max: Option<u32>,
     pub(crate) chaos: Option<Chaos>,
     pub(crate) invariants: Vec<Box<dyn Invariant>>,
     pub(crate) injectors: Vec<(Name, Injector)>,
@@ -151,6 +157,9 @@ impl Test {
             setups: BTreeSet::new(),
             awaits_setup_complete: false,
             is_baseline: false,
+            supervisor: None,
+            volumes: Vec::new(),
+            power_cuts_max: None,
             chaos: None,
             invariants: Vec::new(),
             injectors: Vec::new(),

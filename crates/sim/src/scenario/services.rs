@@ -5,11 +5,14 @@ use std::rc::Rc;
 
 use samestep_provider_traits::workload::Role;
 
-use crate::scenario::cluster::ProcessFuture;
+use crate::kernel::NodeId;
+use crate::providers::SimStorageProvider;
+use crate::scenario::cluster::{MemberPlan, ProcessFuture};
 use crate::scenario::context::SimContext;
 use crate::scenario::date::Date;
+use crate::scenario::supervisor::Supervisor;
 use crate::scenario::{Node, Test};
-use crate::world::enter;
+use crate::world::registry::BootId;
 
 /// A member that has names and an address of its own.
 #[derive(Clone, Debug)]
@@ -32,6 +35,31 @@ impl Test {
     /// Whether this run only measures the work without faults. It ends when the faults would end.
     pub const fn is_baseline(&self) -> bool {
         self.is_baseline
+    }
+
+    /// Lets `supervisor` judge the services.
+    pub fn supervise(&mut self, supervisor: &Supervisor) {
+        assert!(self.supervisor.is_none(), "a test can have only one project");
+        self.supervisor = Some(supervisor.clone());
+    }
+
+    /// Adds a disk that members share: see [`SimContext::volume`]. Reports show it as a node.
+    pub fn add_volume(&mut self, name: String) {
+        self.volumes.push(name);
+    }
+
+    /// Limits the power cuts of each run. Later crashes kill only the process.
+    pub fn limit_power_cuts(&mut self, count: u32) {
+        self.describe(&("power cuts", count));
+        self.power_cuts_max = Some(count);
+    }
+
+    /// Whether the test has checks or clients that its supervisor does not know.
+    pub(crate) fn has_checks_beside_supervisor(&self) -> bool {
+        let is_own_client = |it: &MemberPlan| {
+            it.peer.role == Role::Client && !self.supervisor.iter().any(|by| by.knows(&it.peer.name))
+        };
+        !self.at_end.is_empty() || !self.invariants.is_empty() || self.members.iter().any(is_own_client)
     }
 
     /// As [`Self::container_nodes`], but the hash in replay lines stays the same. So older lines still fit.
@@ -75,38 +103,9 @@ impl Node<'_> {
 
 #[doc(hidden)]
 impl SimContext {
-    /// Fails the run, as an error of a member does. Does nothing if guest has reported the same error.
-    pub fn fail(&self, message: String) {
-        enter(self.providers().boot_id.world, |core| {
-            if !core.failures.iter().any(|known| known.to_string().starts_with(&message)) {
-                core.fail(crate::Failure::Error { message });
-            }
-        });
-    }
-
-    /// As [`Self::fail`], for a mistake in the test that shows only after the setup. The run counts as never ready.
-    pub fn fail_setup(&self, message: String) {
-        enter(self.providers().boot_id.world, |core| core.kernel.progress.has_setup_failure = true);
-        self.fail(message);
-    }
-
-    /// Whether another member has tried to connect to this server.
-    pub fn has_callers(&self) -> bool {
-        enter(self.providers().boot_id.world, |core| core.kernel.progress.has_callers(self.node()))
-    }
-
-    /// Sets whether this server counts as up in the measured work, until its next boot.
-    pub fn count_as_up(&self, is_up: bool) {
-        enter(self.providers().boot_id.world, |core| {
-            core.kernel.progress.node_down(self.node(), core.kernel.now, false);
-            if is_up {
-                core.kernel.progress.node_booted(self.node(), core.kernel.now);
-            }
-        });
-    }
-
-    /// Lets other members use this member's storage. A power cut of one of them can lose its unsynced writes there.
-    pub fn share_disk(&self) {
-        enter(self.providers().boot_id.world, |core| core.disks.share(self.node()));
+    /// The storage of the disk that [`Test::add_volume`] has added at this position.
+    pub fn volume(&self, index: usize) -> SimStorageProvider {
+        let node = NodeId(u32::try_from(self.member_count() + index).expect("nodes must fit a `u32`"));
+        SimStorageProvider::of(BootId::new(self.providers().boot_id.world, Some(node), 0))
     }
 }

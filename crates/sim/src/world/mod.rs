@@ -22,7 +22,7 @@ use crate::failure::TaskPanic;
 use crate::failure::stuck::Activity;
 use std::cell::{Cell, RefCell};
 use std::fmt;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::panic::Location;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -33,6 +33,7 @@ use samestep_provider_traits::{JoinError, JoinHandle};
 use crate::disk::{Disks, FaultBudget, StorageConfiguration};
 use crate::failure::Failure;
 use crate::failure::diagnostics::Diagnostics;
+use crate::failure::record::Record;
 use crate::kernel::fault_log::FaultLog;
 use crate::kernel::task_waker::{WorldId, set_wake};
 use crate::kernel::test_event::Event;
@@ -109,7 +110,7 @@ pub(crate) struct WorldState {
     pub(crate) clocks: Clocks,
     pub(crate) disks: Disks,
     pub(crate) panics: Vec<TaskPanic>,
-    pub(crate) failures: Vec<Failure>,
+    pub(crate) failures: Vec<Record>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) programs: Programs,
     /// Whether the test asked for faults. Without them, programs can rely on exact times.
@@ -180,10 +181,24 @@ impl SimWorld {
     ///
     /// If another node has this name or address.
     pub fn add_node(&self, name: &str, ip: IpAddr) -> NodeId {
+        let is_taken =
+            self.shared.core.borrow().nodes.iter().any(|(_, node)| node.name == name || node.ip == ip);
+        assert!(!is_taken, "cannot add node {name:?} at {ip}: another node has this name or address");
+        let node = self.add_unconnected_node(name, ip);
+        let WorldState { kernel, network, .. } = &mut *self.shared.core.borrow_mut();
+        network.node_added(kernel, node, ip, name);
+        node
+    }
+
+    /// Adds a node that has only a disk, which the other nodes share. It must follow all nodes of the network.
+    pub(crate) fn add_volume(&self, name: &str) {
+        let node = self.add_unconnected_node(name, Ipv4Addr::UNSPECIFIED.into());
+        self.shared.core.borrow_mut().disks.share(node);
+    }
+
+    fn add_unconnected_node(&self, name: &str, ip: IpAddr) -> NodeId {
         self.shared.activity.add_node(name);
         let core = &mut *self.shared.core.borrow_mut();
-        let is_taken = core.nodes.iter().any(|(_, node)| node.name == name || node.ip == ip);
-        assert!(!is_taken, "cannot add node {name:?} at {ip}: another node has this name or address");
         let seed = core.seed;
         let node = core.nodes.add(name, ip, seed);
         core.kernel.node = Some(node);
@@ -191,8 +206,6 @@ impl SimWorld {
         core.disks.node_added(&mut core.kernel, node);
         core.kernel.record([u64::from(b'B'), 0, 0, 0], || Traced::NodeBooted { boot: 0 });
         core.kernel.node = None;
-        let WorldState { kernel, network, .. } = &mut *core;
-        network.node_added(kernel, node, ip, name);
         node
     }
 
@@ -432,11 +445,17 @@ impl SimWorld {
 impl WorldState {
     /// Marks the run as failed.
     pub(crate) fn fail(&mut self, failure: Failure) {
+        self.record_failure(failure.into());
+    }
+
+    /// Like [`Self::fail`], with further facts.
+    pub(crate) fn record_failure(&mut self, record: Record) {
+        let failure = &record.failure;
         // Record only the kind: the full text may contain file names of this machine.
         let kind = xxhash_rust::xxh3::xxh3_64(failure.kind().as_bytes());
         let name = || failure.kind().to_owned();
         self.kernel.record([u64::from(b'!'), kind, 0, 0], || Traced::CheckFailed { name: name() });
-        self.failures.push(failure);
+        self.failures.push(record);
         self.has_promoted = true;
     }
 

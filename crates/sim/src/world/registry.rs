@@ -9,11 +9,8 @@ use std::mem::ManuallyDrop;
 use std::rc::Rc;
 use std::time::Duration;
 
-use xxhash_rust::xxh3::xxh3_64;
-
 use crate::kernel::NodeId;
 use crate::kernel::task_waker::{TaskRef, WorldId};
-use crate::kernel::trace::Traced;
 use crate::world::{Shared, WorldState, foreign_wakes};
 
 /// Borrows the world for one call.
@@ -45,9 +42,8 @@ pub(crate) fn with<R>(world: WorldId, body: impl FnOnce(&Shared) -> R) -> Option
 
 /// Records a note from a program in the current world, if there is one.
 pub(crate) fn note(name: &str, value: &str) {
-    let words = [u64::from(b'N'), xxh3_64(name.as_bytes()), xxh3_64(value.as_bytes()), 0];
-    let what = || Traced::Note { name: name.to_owned(), value: value.to_owned() };
-    current().and_then(|world| try_enter(world, |core| core.kernel.record(words, what)));
+    current()
+        .and_then(|world| try_enter(world, |core| core.kernel.record_note(core.kernel.node, name, value)));
 }
 
 /// Like [`try_enter`], but also returns `None` if the world is borrowed. For calls that may come from anywhere.

@@ -5,7 +5,7 @@ mod projects;
 mod refusals;
 mod values;
 
-use super::{File, Service};
+use super::{File, Selection, Service};
 
 /// Writes `files`, and loads those whose names end in `.yaml`. An error comes without the directory.
 fn load(files: &[(&str, impl AsRef<[u8]>)], variables: &[(&str, &str)]) -> Result<File, String> {
@@ -18,8 +18,12 @@ fn load(files: &[(&str, impl AsRef<[u8]>)], variables: &[(&str, &str)]) -> Resul
     let paths = files.iter().map(|(name, _)| directory.join(name));
     let paths: Vec<_> = paths.filter(|path| path.extension().is_some_and(|end| end == "yaml")).collect();
     let variables = VARIABLES.iter().chain(variables).map(|&(name, value)| (name.into(), value.into()));
-    super::load(&paths, &variables.collect())
-        .map_err(|error| error.to_string().replace(&format!("{}/", directory.display()), ""))
+    super::load(&Selection { files: paths, ..Selection::default() }, &variables.collect()).map_err(
+        |refusal| {
+            let lines: Vec<String> = refusal.errors.iter().map(ToString::to_string).collect();
+            lines.join("\n").replace(&format!("{}/", directory.display()), "")
+        },
+    )
 }
 
 fn file(text: &str) -> Result<File, String> {

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use samestep_sim::FaultFamily;
+
 use super::{environment, file, load, service, with_keys};
-use crate::file::{Condition, Disk, Faults, Ready, Settings, Source};
+use crate::file::{Condition, Disk, FaultKind, Faults, Preset, Ready, Settings, Source};
 
 #[test]
 fn built_images_are_named_after_the_project() {
@@ -61,6 +63,34 @@ fn extended_files_keep_their_directory() {
 }
 
 #[test]
+fn an_included_project_has_its_own_directory_and_variables() {
+    let other = "
+include: [../c.yml, other.yml]
+services: {o: {image: $IMAGE, user: $SET, environment: [IMAGE], volumes: [./d:/d], working_dir: /o}}
+x-samestep: {faults: none}";
+    let files = [
+        (
+            "c.yaml",
+            "include: [sub/other.yml]\nservices: {a: {image: i$IMAGE, depends_on: [o]}, o: {working_dir: /own}}",
+        ),
+        ("c.yml", "services: {z: {image: i}}"),
+        ("sub/other.yml", other),
+        ("sub/.env", "IMAGE=inner\nSET=inner"),
+    ];
+    let file = load(&files, &[]).unwrap();
+    let [outer, inner, _] = &file.services[..] else { panic!("{file:?}") };
+    assert_eq!(
+        [&outer.image, &inner.image, &inner.user].map(Option::as_deref),
+        [Some("i"), Some("inner"), Some("v")]
+    );
+    assert_eq!(environment(inner), ["IMAGE=inner"]);
+    assert_eq!(inner.mounts[0].source, Source::Bind(file.directory.join("sub/d")));
+    assert_eq!(inner.working_dir, Some("/own".into()));
+    assert_eq!(file.settings, Settings::default());
+    assert!(file.warnings.iter().any(|warning| warning.contains("`x-samestep` of an included file")));
+}
+
+#[test]
 fn profiles_and_clients_enable_services() {
     let text = "
 services:
@@ -106,7 +136,9 @@ fn all_settings_are_read() {
     let text = "x-samestep:
   checker: list
   clients: [b, a, b]
-  faults: none
+  jobs: [c]
+  known: [is lost]
+  faults: {preset: none, spare: [a], without: [pause], power_cuts: 2}
   duration: 1h
   date: 2031-07-24
   disk: posix
@@ -116,10 +148,19 @@ fn all_settings_are_read() {
   share: [sub]
   crash_templates: true
 ";
-    let file = file(&(text.to_owned() + &with_keys(""))).unwrap();
+    let file = file(&(text.to_owned() + &with_keys("") + "  c: {image: i, profiles: [p]}")).unwrap();
+    assert_eq!(file.services.len(), 3);
+    let pause = FaultKind { name: "pause", families: &[FaultFamily::Pause] };
     let expected = Settings {
         clients: Some(vec!["b".into(), "a".into()]),
-        faults: Faults::None,
+        jobs: vec!["c".into()],
+        known: vec!["is lost".into()],
+        faults: Faults {
+            preset: Preset::None,
+            spare: vec!["a".into()],
+            without: vec![pause],
+            power_cuts: Some(2),
+        },
         duration: Some(Duration::from_secs(3600)),
         date: samestep_sim::command::Date::parse("2031-07-24"),
         disk: Disk::Posix,

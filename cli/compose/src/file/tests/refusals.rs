@@ -30,7 +30,8 @@ fn bad_keys_of_a_service_are_refused() {
         ("healthcheck: {test: [curl]}", "`CMD`"),
         ("healthcheck: {test: $EMPTY}", "has no command"),
         ("network_mode: host", "not supported"),
-        ("read_only: true", "not supported"),
+        ("pre_stop: [{command: x}]", "not supported"),
+        ("post_start: [{user: u}]", "`command` is missing"),
         ("volumes: [v:/v]", "top-level `volumes`"),
         ("volumes: [./v:/v/..]", "cannot mount"),
         ("volumes: [./v:/v:r0]", "mount option"),
@@ -65,7 +66,12 @@ fn bad_top_level_keys_and_services_are_refused() {
         ("x-samestep: {duration: 61m}", "from `1s` to `1h`"),
         ("x-samestep: {faults: all}", "`swarm`"),
         ("x-samestep: {share: [missing]}", "cannot read"),
-        ("include: [d.yaml]", "not supported"),
+        ("x-samestep: {faults: {without: [meteor]}}", "`partition`"),
+        ("x-samestep: {faults: {spare: [nobody]}}", "top-level `services`"),
+        ("x-samestep: {clients: [a], jobs: [a]}", "in `clients` too"),
+        ("x-samestep: {known: [' ']}", "blank"),
+        ("x-samestep: {known: [error: lost]}", "put it in quotes"),
+        ("include: [d.yaml]", "cannot read"),
         ("volumes: {c: {image: i}}", "a key of a service"),
         ("  c: {user: u}", "nothing to run"),
         ("  c: {image: $EMPTY, command: x}", "name of an image"),
@@ -78,6 +84,30 @@ fn bad_top_level_keys_and_services_are_refused() {
         assert_refused(file(&(with_keys("") + line)), "c.yaml:6: ", reason);
     }
     assert_refused(file(""), "c.yaml:1: ", "no service");
+}
+
+#[test]
+fn all_errors_come_in_one_answer_without_their_consequences() {
+    let text = "services:
+  a:
+    comand: x
+    pid: host
+  b:
+    image: ${NO_IMAGE:?}
+    stop_signal: ${NO_SIGNAL:?}
+    volumes: [v:/v, w:/w]
+    depends_on: [nobody]
+x-samestep:
+  duration: soon
+  disk: zfs";
+    let errors = file(text).unwrap_err();
+    let mut lines: Vec<u32> =
+        errors.lines().map(|error| error.split(':').nth(1).unwrap().parse().unwrap()).collect();
+    lines.sort_unstable();
+    assert_eq!(lines, [3, 4, 6, 7, 8, 8, 9, 11, 12], "{errors}");
+
+    let keys: Vec<String> = (0..1000).map(|index| format!("key{index}: 1")).collect();
+    assert_eq!(file(&with_keys(&keys.join("\n"))).unwrap_err().lines().count(), 101);
 }
 
 #[test]

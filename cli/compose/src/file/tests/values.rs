@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use samestep_sim::command::Restart;
+
 use super::{environment, file, load, service, with_keys};
-use crate::file::{Healthcheck, Mount, Restart, Source, parse_signal};
+use crate::file::{Healthcheck, Mount, Source, parse_signal};
 
 #[test]
 fn variables_are_interpolated() {

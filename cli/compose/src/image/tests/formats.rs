@@ -82,6 +82,26 @@ fn nested_indexes_lead_to_amd64() {
 }
 
 #[test]
+fn entries_that_are_no_images_are_skipped() {
+    let fixture = Fixture::new(&[]);
+    let mut text = fixture.blob("no JSON");
+    text["mediaType"] = "text/plain".into();
+    let mut empty = fixture.blob("{}");
+    let untyped =
+        fixture.blob(json!({ "artifactType": "application/x-signature", "config": empty }).to_string());
+    empty["mediaType"] = "application/vnd.oci.empty.v1+json".into();
+    let absent = json!({ "digest": digest("absent") });
+    let entries =
+        [text, untyped, fixture.blob(json!({ "config": empty }).to_string()), image_with(&fixture, "a", "")];
+    fixture.index(&entries);
+    assert_eq!(list(&fixture.load("x.oci")), "a");
+
+    let nested = [&[absent][..], &entries].concat();
+    fixture.index(&[fixture.blob(json!({ "manifests": nested }).to_string())]);
+    assert_eq!(list(&fixture.load("x.oci")), "a");
+}
+
+#[test]
 fn the_configuration_is_read() {
     let fixture = Fixture::new(&[]);
     let mut config = config(&[]);

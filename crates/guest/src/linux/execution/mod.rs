@@ -24,7 +24,7 @@ use samestep_provider_traits as traits;
 use crate::error::RunError;
 use crate::jobs::{Job, Outcome};
 use crate::linux::erased::{BoxFuture, Providers};
-use crate::linux::node::remote_storage;
+use crate::linux::node::remote_disks;
 use crate::linux::sys::Entry;
 use crate::settings::Main;
 use neighbors::{Kernel, Neighbors, Sharing};
@@ -49,7 +49,8 @@ async fn run(main: Main<Entry>, mut job: Job, providers: Providers) -> Result<()
     let sharing = matches!(main, Main::Executable(_)).then(|| Sharing::new(&job, &providers));
     loop {
         let kernel = sharing.as_ref().and_then(|sharing| neighbors.find(sharing)).unwrap_or_else(|| {
-            let remote = remote_storage(&job.settings.service, providers.storage()).map(Neighbors::of);
+            // The first remote disk has the locks of all.
+            let remote = remote_disks(&job.settings.service, providers.storage()).next().map(Neighbors::of);
             let kernel = Kernel::new(sharing.clone(), |inbox| {
                 session::run(main.clone(), inbox, neighbors.add_lock_table(remote), providers.clone())
             });

@@ -15,10 +15,12 @@ use super::inputs::{self, Inspected};
 use super::lines::{Lines, without_colours};
 use super::symbols::{CallSite, UNKNOWN_CALLER, call_site, identity, is_resumed_panic};
 use crate::error::{RunError, WaitingThread};
+use crate::linux::advice::Advice;
 use crate::linux::erased::Providers;
 use crate::linux::wire::{BlockedThread, Errno, ExitReason, Report, Stack, Step, Stream};
 use crate::settings::{Main, Output, Settings};
 
+#[expect(clippy::struct_excessive_bools, reason = "the settings are independent of each other")]
 pub(super) struct Reporter {
     providers: Providers,
     simulator: Option<Rc<dyn Simulator>>,
@@ -39,6 +41,7 @@ pub(super) struct Reporter {
     fails_on_unsupported: bool,
     /// Whether a restart hides the error of the program.
     restarts: bool,
+    is_service: bool,
     compute_limit: Duration,
     executable: Option<PathBuf>,
     /// The executables and libraries that were loaded.
@@ -84,6 +87,7 @@ impl Reporter {
             fails_on_panic: settings.fails_on_panic,
             fails_on_unsupported: settings.fails_on_unsupported,
             restarts,
+            is_service: settings.service.is_compose,
             compute_limit: settings.compute_limit,
             executable: if let Main::Executable(path) = main { Some(path.clone()) } else { None },
             loaded: BTreeSet::new(),
@@ -250,7 +254,13 @@ impl Reporter {
         };
         let source =
             std::error::Error::source(&error).map(|source| format!(": {source}")).unwrap_or_default();
-        let message = format!("{error}{source}");
+        let message = match &error {
+            // A service has no setting for the limit.
+            RunError::Stuck { caller, limit } if self.is_service => {
+                format!("the program computed for {limit:?} without a system call, in {caller}")
+            }
+            _ => format!("{error}{source}"),
+        };
         self.deliver(
             |providers| providers.fail(&cause, &message),
             |simulator| simulator.fail(&cause, &message),
@@ -287,7 +297,10 @@ impl Reporter {
             errors = format!("{errors}note: {}\n", failed.describe());
         }
         if self.executable.is_some() && errors.contains("error while loading shared libraries") {
-            errors.push_str("note: the node sees a library outside of the system's directories only with `Program::share`\n");
+            let setting = Advice::Share.text(self.is_service);
+            errors = format!(
+                "{errors}note: the node sees a library outside of the system's directories only with {setting}\n"
+            );
         }
         errors
     }
@@ -311,9 +324,9 @@ impl Reporter {
             return Err(self.fail(RunError::NotImplemented { call, caller: call_site(stack).caller }));
         }
         let text = format!(
-            "nodes do not support {call}, so the program got the error {:?}; `Program::fail_on_unsupported` makes this a \
-             failure",
-            io::Error::from_raw_os_error(errno).to_string()
+            "nodes do not support {call}, so the program got the error {:?}{}",
+            io::Error::from_raw_os_error(errno).to_string(),
+            Advice::FailOnUnsupported.text(self.is_service)
         );
         self.providers.warn(&call, &text);
         Ok(())
@@ -340,9 +353,9 @@ impl Reporter {
 
     fn warn_of_panic(&self, Panic { thread, location, message }: &Panic, outcome: &str) {
         let text = format!(
-            "thread {:?} panicked at {location}: {message}. The program {outcome}; `Program::fail_on_panic` makes this \
-             a failure",
-            name(thread)
+            "thread {:?} panicked at {location}: {message}. The program {outcome}{}",
+            name(thread),
+            Advice::FailOnPanic.text(self.is_service)
         );
         self.providers.warn(location, &text);
     }

@@ -78,7 +78,7 @@ impl Setup {
         {
             providers.warn(OTHER_ROOT, OTHER_ROOT);
         }
-        let account = Account::new(settings.user.as_ref(), settings.service.group, layer.as_deref())
+        let account = Account::new(settings.user.as_ref(), &settings.service, layer.as_deref())
             .map_err(|it| refused(settings, it))?;
         let identity =
             Identity { has_users, ..identity(settings, &host, account).map_err(|it| refused(settings, it))? };
@@ -111,7 +111,7 @@ impl Setup {
         check_texts(settings)
             .map_err(|it| RunError::Process(io::Error::new(io::ErrorKind::InvalidInput, it)))?;
         let own = settings.with_inherited();
-        let account = Account::new(own.user.as_ref(), settings.service.group, self.layer.as_deref())
+        let account = Account::new(own.user.as_ref(), &settings.service, self.layer.as_deref())
             .map_err(|it| refused(settings, it))?;
         if !self.identity.has_users && account.user.ids != self.identity.owner {
             return Err(refused(
@@ -224,8 +224,7 @@ fn root_directory(settings: &Settings) -> Result<Option<RootDirectory>, RunError
     }
     let found = root::describe(path, &settings.service.binds).map(Some);
     found.map_err(|error| {
-        let source =
-            io::Error::new(error.kind(), format!("`Program::root` needs a readable directory: {error}"));
+        let source = io::Error::new(error.kind(), format!("the root directory must be readable: {error}"));
         RunError::Setup { path: settings.root.clone().unwrap_or_default(), source }
     })
 }
@@ -290,6 +289,7 @@ fn identity(settings: &Settings, host: &Host, account: Account) -> Result<Identi
         kernel_release,
         first_process,
         has_init: first_process == AFTER_DOCKER_INIT,
+        is_service: settings.service.is_compose,
         domain_name: settings.service.domain_name.clone(),
         directory_order: settings.directory_order.unwrap_or(host.directory_seed),
         address_layout: settings.address_layout,

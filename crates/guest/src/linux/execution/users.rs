@@ -6,6 +6,7 @@ use super::inputs::note_file;
 use crate::linux::node::Layer;
 use crate::linux::root;
 use crate::linux::wire::{Identity, Owner, User};
+use crate::service::Service;
 use crate::settings::Settings;
 
 pub(super) struct Account {
@@ -23,7 +24,7 @@ impl Account {
     /// As in Docker, the files of a root directory decide the groups and the home of an id that they list.
     pub(super) fn new(
         wanted: Option<&(String, u32)>,
-        group: Option<u32>,
+        service: &Service,
         layer: Option<&Layer>,
     ) -> Result<Self, String> {
         let default = Identity::default();
@@ -54,12 +55,14 @@ impl Account {
                 |group: &Vec<&str>| group.get(3).is_some_and(|it| it.split(',').any(|it| it == fields[0]));
             account.user.groups =
                 records(&groups).filter(is_member).filter_map(|it| it[2].parse().ok()).collect();
-            account.user.groups.sort_unstable();
         }
-        if let Some(group) = group {
+        if let Some(group) = service.group {
             account.user.ids.group = group;
             account.user.groups.clear();
         }
+        account.user.groups.extend(&service.added_groups);
+        account.user.groups.sort_unstable();
+        account.user.groups.dedup();
         Ok(account)
     }
 }

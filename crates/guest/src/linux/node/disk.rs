@@ -157,8 +157,8 @@ impl World {
     }
 
     async fn sync_remote_mounts(&self) -> io::Result<()> {
-        for path in self.mounts.remote_paths() {
-            let storage = self.storage(Route { is_remote: true, ..Route::default() }, Some(User::ROOT));
+        for (disk, path) in self.mounts.remote_paths() {
+            let storage = self.storage(Route { remote: Some(*disk), ..Route::default() }, Some(User::ROOT));
             if storage.metadata(path).await?.kind == FileKind::Directory {
                 sync_all(&*storage, path, None).await?;
             } else {
@@ -224,12 +224,9 @@ impl World {
     }
 
     fn storage(&self, route: Route, user: Option<User>) -> Box<dyn Storage> {
-        let storage = self
-            .mounts
-            .remote_storage
-            .as_deref()
-            .filter(|_| route.is_remote)
-            .unwrap_or(self.providers.storage());
+        let storage = route
+            .remote
+            .map_or(self.providers.storage(), |disk| &*self.mounts.remote_disks[usize::from(disk)]);
         let Some(User { ids, groups, is_privileged }) = user else { return storage.clone_box() };
         let user =
             simulator::User { ids: owner(ids), groups, is_privileged, default_owner: owner(self.owner) };

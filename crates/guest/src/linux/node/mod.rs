@@ -37,7 +37,7 @@ use closing::Closing;
 pub(crate) use date::Date;
 use file::OpenFiles;
 pub(crate) use layer::Layer;
-pub(crate) use mounts::{Mounts, is_remote_inode, remote_storage};
+pub(crate) use mounts::{Mounts, is_remote_inode, remote_disks};
 use queue::Queue;
 use reports::Reports;
 use tasks::Task;

@@ -2,6 +2,7 @@
 
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 
 use super::Layer;
 use crate::error::RunError;
@@ -13,13 +14,14 @@ use crate::service::{Mount, Service};
 pub(crate) struct Mounts {
     /// With their paths on the disk. An inner mount comes before the outer one.
     table: Vec<(Vec<u8>, Mount)>,
-    pub(super) remote_storage: Option<Box<dyn Storage>>,
+    pub(super) remote_disks: Vec<Box<dyn Storage>>,
 }
 
 /// The disk of a file, and the way in which it is changed.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Route {
-    pub(super) is_remote: bool,
+    /// The index of the remote disk, or `None` for the node's own.
+    pub(super) remote: Option<u16>,
     pub(super) is_shared: bool,
     /// Whether each change is synced.
     pub(super) syncs: bool,
@@ -33,21 +35,21 @@ impl Mounts {
         layer: Option<&Layer>,
         owner: Owner,
     ) -> Result<Self, RunError> {
-        let remote_storage = remote_storage(service, storage).map(Storage::clone_box);
+        let remote_disks: Vec<_> = remote_disks(service, storage).map(Storage::clone_box).collect();
         let mut table: Vec<_> =
             service.mounts.iter().map(|mount| (disk_path(&mount.target), mount.clone())).collect();
         table.sort_by(|(one, _), (other, _)| other.cmp(one));
         let targets: Vec<&[u8]> = table.iter().map(|(target, _)| &target[..]).collect();
         for (target, mount) in table.iter().rev() {
-            let Some(remote) = &mount.remote else { continue };
-            let disk = remote_storage.as_deref().and_then(Storage::inodes);
+            let Some((index, remote)) = &mount.remote else { continue };
+            let disk = remote_disks.get(usize::from(*index)).and_then(|disk| disk.inodes());
             let (layer, disk) =
                 layer.zip(disk).expect("a remote mount must have a root directory and a storage");
             layer
                 .export(target, &targets, (&*disk, remote), owner)
                 .map_err(|source| RunError::Setup { path: mount.target.clone(), source })?;
         }
-        Ok(Self { table, remote_storage })
+        Ok(Self { table, remote_disks })
     }
 
     /// Checks a request against the mounts of its paths. If they are remote, replaces them with the remote paths.
@@ -67,7 +69,8 @@ impl Mounts {
         if mounts.first() != mounts.last() {
             return Err(io::Error::from_raw_os_error(libc::EXDEV));
         }
-        let Some(Some((target, Mount { remote: Some(remote), is_shared, .. }))) = mounts.first() else {
+        let Some(Some((target, Mount { remote: Some((disk, remote)), is_shared, .. }))) = mounts.first()
+        else {
             return Ok(Route::default());
         };
         let remote = remote.as_os_str().as_bytes();
@@ -76,16 +79,16 @@ impl Mounts {
                 .filter(|rest| !rest.is_empty())
                 .map_or_else(|| remote.to_vec(), |rest| join(remote, rest));
         }
-        Ok(Route { is_remote: true, is_shared: *is_shared, syncs: false })
+        Ok(Route { remote: Some(*disk), is_shared: *is_shared, syncs: false })
     }
 
     pub(super) fn is_read_only(&self, path: &[u8]) -> bool {
         self.find(path).is_some_and(|(_, mount)| mount.is_read_only)
     }
 
-    /// The paths of the node's mounts on the remote storage.
-    pub(super) fn remote_paths(&self) -> impl Iterator<Item = &std::path::Path> {
-        self.table.iter().filter_map(|(_, mount)| mount.remote.as_deref())
+    /// The disks and the paths of the node's remote mounts.
+    pub(super) fn remote_paths(&self) -> impl Iterator<Item = &(u16, PathBuf)> {
+        self.table.iter().filter_map(|(_, mount)| mount.remote.as_ref())
     }
 
     fn find(&self, path: &[u8]) -> Option<&(Vec<u8>, Mount)> {
@@ -96,12 +99,15 @@ impl Mounts {
 impl Route {
     /// The inode number that the node sees for one of the file's disk.
     pub(super) fn inode(self, id: u64) -> u64 {
-        if self.is_remote { id | REMOTE_INODES } else { id }
+        self.remote.map_or(id, |disk| REMOTE_INODES + u64::from(disk) * DISK_INODES + id)
     }
 }
 
-pub(crate) fn remote_storage<'a>(service: &'a Service, own: &dyn Storage) -> Option<&'a dyn Storage> {
-    own.downcast_peer(service.remote_storage.as_deref()?)
+pub(crate) fn remote_disks<'a>(
+    service: &'a Service,
+    own: &dyn Storage,
+) -> impl Iterator<Item = &'a dyn Storage> {
+    service.remote_disks.iter().filter_map(move |disk| own.downcast_peer(&**disk))
 }
 
 pub(crate) fn is_remote_inode(inode: u64) -> bool {
@@ -143,3 +149,5 @@ fn paths_mut(request: &mut DiskRequest) -> Vec<&mut Vec<u8>> {
 
 /// The first remote inode number. The node's disk has lower ones, and its root directory has those from twice this.
 const REMOTE_INODES: u64 = 1 << 46;
+/// The numbers of one remote disk.
+const DISK_INODES: u64 = REMOTE_INODES >> u16::BITS;

@@ -24,7 +24,7 @@ pub(super) fn shortened(text: &str) -> String {
     }
 }
 
-/// Makes strings of the numbers that Python writes although JSON lacks them.
+/// Makes strings of the numbers that Python and C++ write although JSON lacks them.
 pub(super) fn quote_non_finite(text: &str) -> Cow<'_, str> {
     if !NON_FINITE.iter().any(|word| text.contains(word)) {
         return text.into();
@@ -48,5 +48,5 @@ pub(super) fn quote_non_finite(text: &str) -> Cow<'_, str> {
     }
 }
 
-const NON_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
+const NON_FINITE: [&str; 7] = ["NaN", "Infinity", "-Infinity", "nan", "-nan", "inf", "-inf"];
 const CHARACTERS_MAX: usize = 4_000;

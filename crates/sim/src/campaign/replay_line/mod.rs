@@ -88,6 +88,12 @@ impl Replay {
         Self { seed, config: None, tape: None }
     }
 
+    /// See [`Request::without_faults`].
+    pub(crate) fn without_faults() -> Self {
+        let Request { seed, config, tape, .. } = Request::without_faults();
+        Self { seed, config, tape }
+    }
+
     /// The request for this run. It keeps only the hash.
     pub(crate) fn request(&self) -> Request {
         Request { config: self.config, tape: self.tape.clone(), ..Request::of_seed(self.seed) }

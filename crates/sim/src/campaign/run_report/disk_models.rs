@@ -4,6 +4,7 @@ use crate::campaign::replay_line::Replay;
 use crate::disk::DiskModel;
 use crate::kernel::fault_log::FaultFamily;
 use crate::random::stream::combine;
+use crate::report::Advice;
 use crate::run::request::{Outcome, Request, Scenario};
 
 /// A line that says whether the failure of `outcome` remains with ext4, or without a torn page. Empty if the disk model
@@ -48,7 +49,8 @@ pub(super) fn disk_model_text(
         Some(_) => "  on ext4:        it fails too\n".to_owned(),
         None => format!(
             "  on ext4:        {missed}. POSIX allows this loss, and so may other file systems. To search longer with \
-             ext4, call `Test::ext4_disks`\n"
+             ext4, {}\n",
+            Advice::UseExt4.text(outcome.is_compose())
         ),
     }
 }

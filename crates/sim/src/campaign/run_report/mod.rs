@@ -24,7 +24,8 @@ pub(super) fn run_text(
     run: &FailedRun,
     directory: Option<&FailureDirectory>,
 ) -> String {
-    explain(scenario, run, |mut output, explanation| {
+    explain(scenario, run, |parts, explanation| {
+        let mut output = parts.whole();
         let command = test.replay_command(&run.line());
         let _ = writeln!(output, "  reproduce with: {command}");
         match directory {
@@ -39,33 +40,46 @@ pub(super) fn run_text(
 pub(super) fn explain<R>(
     scenario: &dyn Scenario,
     run: &FailedRun,
-    finish: impl FnOnce(String, &Explanation<'_>) -> R,
+    finish: impl FnOnce(Parts, &Explanation<'_>) -> R,
 ) -> R {
     let request = request_with_events(&run.replay);
     let mut outcome = scenario.run(&request);
     let known = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
     let is_divergence = matches!(known.first(), Some(Failure::Divergence(_)));
-    let mut output = heading(run);
+    let mut heading = heading(run);
     if outcome.report.hash != run.hash && !is_divergence {
-        output.push_str("  the run differed when it was repeated for this report\n");
+        heading.push_str("  the run differed when it was repeated for this report\n");
         compare_with_repetitions(scenario, &request, &mut outcome, SEARCH_ATTEMPTS, None);
     }
     let failures =
         if is_divergence || outcome.failure().is_none() { known } else { &outcome.report.failures };
     let explanation = Explanation::new(&outcome, failures);
     let again = |keep| scenario.run(&Request { keep, ..request.clone() });
-    output.push_str(&explanation.text(is_worth_source_lines(&outcome).then_some(&again)));
-    let _ = writeln!(output, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
-    output.push_str(&disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some()));
-    finish(output, &explanation)
+    let mut body = explanation.text(is_worth_source_lines(&outcome).then_some(&again));
+    let _ = writeln!(body, "  ended at {}, event {}", outcome.report.ended_at, outcome.report.events);
+    let disk_model = disk_model_text(scenario, &run.replay, &outcome, run.shrunk.is_some());
+    finish(Parts { heading, body, disk_model }, &explanation)
+}
+
+/// The report of a run.
+pub(super) struct Parts {
+    pub(super) heading: String,
+    body: String,
+    pub(super) disk_model: String,
+}
+
+impl Parts {
+    pub(super) fn whole(self) -> String {
+        self.heading + &self.body + &self.disk_model
+    }
 }
 
 fn heading(run: &FailedRun) -> String {
-    let Some(shrunk) = &run.shrunk else { return format!("seed {}\n", run.seed) };
+    let Some(shrunk) = &run.shrunk else { return format!("{}\n", run.name()) };
     let cut = if shrunk.is_cut_short { ", stopped by a limit" } else { "" };
     format!(
-        "seed {}, shrunk from {} to {} in {}{cut}\n",
-        run.seed,
+        "{}, shrunk from {} to {} in {}{cut}\n",
+        run.name(),
         counted(shrunk.choices_before, "random choice", "random choices"),
         shrunk.tape.len(),
         counted(shrunk.runs as usize, "run", "runs")

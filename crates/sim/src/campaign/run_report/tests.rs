@@ -62,6 +62,8 @@ fn requests(
         cause: outcome.cause().unwrap(),
         failures: outcome.report.failures,
         is_first: true,
+        is_without_faults: false,
+        known_entry: String::new(),
     };
     let requests = Mutex::new(Vec::new());
     let noted = |request: &Request| {

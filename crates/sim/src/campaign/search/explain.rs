@@ -75,13 +75,15 @@ impl Campaign<'_> {
     /// Prints a failure at once, so that it is not lost if the search is interrupted.
     fn announce(&self, run: &FailedRun) {
         let Some(test) = &self.plan.announces_as else { return };
-        let (name, seed) = (&self.plan.name, run.seed);
-        let what_failed = (test.reword)(&run.failures[0].to_string());
+        let what_failed = &run.failures[0];
         let after = if run.has_first_start_crash { " after a crash in a first start" } else { "" };
-        print_now(format_args!(
-            "{name}: seed {seed} failed{after}: {what_failed}\n  reproduce unshrunk with: {}",
-            test.replay_command(&run.line())
-        ));
+        // The command has a short report. Its line is in the regression file.
+        let command = if test.is_command() {
+            String::new()
+        } else {
+            format!("\n  reproduce unshrunk with: {}", test.replay_command(&run.line()))
+        };
+        print_now(format_args!("{}: {} failed{after}: {what_failed}{command}", self.plan.name, run.name()));
     }
 
     /// Saves a run in the regression file. Then shrinks it, and replaces it with the shrunk run.

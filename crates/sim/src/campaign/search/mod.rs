@@ -22,15 +22,17 @@ use crate::campaign::search::code_sites::SiteCorpus;
 use crate::campaign::search::explain::Causes;
 use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
+use crate::failure::Failure;
 use crate::failure::diagnostics::WARNINGS_MAX;
+use crate::failure::known::{Known, entry_for};
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
-use crate::random::choice::ChoiceFamily;
 use crate::random::stream::Stream;
 use crate::run::request::{Outcome, Request, Scenario};
 use crate::scenario::cluster::with_causes;
 use crate::scenario::crash_point::{CrashPoint, KINDS};
+use crate::scenario::supervisor::evidence::Evidence;
 
 /// Runs the campaign.
 ///
@@ -38,6 +40,15 @@ use crate::scenario::crash_point::{CrashPoint, KINDS};
 ///
 /// If the regression file exists, and any line of it cannot be read.
 pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignReport {
+    run_after(plan, scenario, None)
+}
+
+/// Like [`run`]. `start` is the outcome of a Compose file's run without faults, if that was made.
+pub(crate) fn run_after(
+    plan: &CampaignPlan,
+    scenario: &dyn Scenario,
+    start: Option<Outcome>,
+) -> CampaignReport {
     let mut campaign = Campaign {
         plan,
         scenario,
@@ -49,7 +60,7 @@ pub(crate) fn run(plan: &CampaignPlan, scenario: &dyn Scenario) -> CampaignRepor
         causes: Causes::default(),
     };
     with_watch(|| {
-        let _is_stopped = campaign.run_all();
+        let _is_stopped = campaign.run_all(start);
         campaign.explain_first_start_failures();
     });
     campaign.report
@@ -69,18 +80,35 @@ struct Campaign<'a> {
 }
 
 impl Campaign<'_> {
-    fn run_all(&mut self) -> ControlFlow<()> {
+    fn run_all(&mut self, start: Option<Outcome>) -> ControlFlow<()> {
         if let Some(replay) = &self.plan.only {
             let (outcome, cost) = timed(self.scenario, replay, true, self.plan.process.as_ref());
             return self.take(outcome, cost, replay, true);
         }
         self.replay_regressions()?;
+        if let Some(outcome) = start {
+            self.take_without_faults(outcome)?;
+        }
         self.run_seeds()?;
-        if self.plan.has_baseline && !self.causes.has_ordinary() && self.report.work.needs_baseline() {
+        if self.plan.has_baseline && self.report.is_compose() {
+            self.take_without_faults(self.scenario.run(&Request::without_faults()))?;
+        } else if self.plan.has_baseline && !self.causes.has_ordinary() && self.report.work.needs_baseline() {
             let request = Request { is_baseline: true, ..Request::of_seed(self.seed(0)) };
             self.report.work.baseline = self.scenario.run(&request).report.work;
         }
         self.run_crash_points()
+    }
+
+    /// That run is the measure of the work. It counts as a run of the search only if it has a failure, known or not.
+    fn take_without_faults(&mut self, mut outcome: Outcome) -> ControlFlow<()> {
+        self.report.work.baseline = outcome.report.work.take();
+        for (cause, message) in std::mem::take(&mut outcome.report.diagnostics.warnings) {
+            self.report.warnings.entry(cause).or_insert(message);
+        }
+        if outcome.failure().is_none() && outcome.report.diagnostics.known.failures().next().is_none() {
+            return ControlFlow::Continue(());
+        }
+        self.take(outcome, Cost::default(), &Replay::without_faults(), false)
     }
 
     fn replay_regressions(&mut self) -> ControlFlow<()> {
@@ -170,11 +198,11 @@ impl Campaign<'_> {
         (0..size).map(run).collect()
     }
 
-    /// After a failure, only a long search needs branches. Without them, a seed alone reproduces a failed run.
+    /// After a failure, a short search of a Rust test has no branches, so that a seed alone reproduces a failed run.
     fn may_branch(&self) -> bool {
         let is_long =
             matches!(self.plan.control, IterationControl::TimeLimit(_) | IterationControl::CpuTimeLimit(_));
-        self.plan.branches && (is_long || !self.causes.has_ordinary())
+        self.plan.branches && (is_long || self.report.is_compose() || !self.causes.has_ordinary())
     }
 
     /// Gives code sites to the runs with new seeds, but for one in eight runs.
@@ -244,10 +272,12 @@ impl Campaign<'_> {
         if !is_saved || self.plan.only.is_some() {
             self.report.work.add(&outcome);
         }
-        let Outcome { report, checks, config, families_on, notes, .. } = outcome;
+        let Outcome { report, checks, config, families_on, notes, summary, .. } = outcome;
+        if let Some(summary) = summary.filter(|_| self.plan.only.is_none()) {
+            self.take_evidence(summary.evidence, &report.diagnostics.known);
+        }
         self.take_warnings(report.diagnostics.warnings, replay);
         self.report.runs += 1;
-        self.report.was_ready |= !report.is_in_setup;
         self.report.notes.extend(notes);
         self.report.checks.absorb(&checks);
         for family in families_on {
@@ -264,10 +294,18 @@ impl Campaign<'_> {
             self.report.seeds.push(SeedReport { seed, hash, events, simulated, wall: cost.wall, has_failed });
         }
         let Some(cause) = cause else { return ControlFlow::Continue(()) };
+        let is_check = |failure: &&Failure| matches!(failure, Failure::Check { .. });
+        self.report
+            .false_checks
+            .extend(report.failures.iter().filter(is_check).map(|it| it.kind().to_owned()));
+        let words = report.cause.and_then(|cause| cause.words);
+        let is_without_faults = replay.tape == Replay::without_faults().tape;
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
         let run = FailedRun {
             seed: replay.seed,
+            known_entry: entry_for(&report.failures[0], words.as_deref()),
+            is_without_faults,
             failures: report.failures,
             shrunk: None,
             replay,
@@ -277,21 +315,20 @@ impl Campaign<'_> {
             is_first: false,
             has_first_start_crash: report.has_first_start_crash,
         };
-        if self.plan.needs_setup && !self.report.was_ready && !is_saved {
-            // A system that starts with the plain answers of Linux has a bug, if it fails with others.
-            let plain =
-                Request { defaulted: &[ChoiceFamily::Setup], keeps_tape: true, ..run.replay.request() };
-            self.report.was_ready = !self.scenario.run(&plain).report.is_in_setup;
-        }
-        if self.plan.needs_setup && !self.report.was_ready && !is_saved {
-            // This is most likely a mistake in the test, which needs no shrinking and is no regression.
-            let count = self.report.causes.entry(run.cause.clone()).or_default();
-            *count += 1;
-            self.report.failed.push(FailedRun { is_first: *count == 1, ..run });
-            return ControlFlow::Break(());
-        }
         self.take_failure(run, is_saved);
         if self.plan.stops_at_first_failure { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+    }
+
+    fn take_evidence(&mut self, evidence: Evidence, known: &Known) {
+        match &mut self.report.evidence {
+            Some(earlier) => earlier.absorb(evidence),
+            None => self.report.evidence = Some(evidence),
+        }
+        for (text, failure) in &known.hits {
+            let cause = self.report.known.entry(text.clone()).or_default();
+            cause.runs += usize::from(failure.is_some());
+            cause.example = cause.example.take().or_else(|| failure.as_ref().map(ToString::to_string));
+        }
     }
 
     /// Keeps the warnings with new causes. Repeats their run, because only a run that keeps events names source lines.
@@ -311,7 +348,7 @@ impl Campaign<'_> {
 }
 
 /// The time that a run and its repetitions took.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Cost {
     wall: Duration,
     cpu: Duration,

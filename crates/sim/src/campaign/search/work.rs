@@ -7,6 +7,7 @@ use std::time::Duration;
 use crate::failure::escaped;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::progress::{MARKS_MAX, Work};
+use crate::report::Advice;
 use crate::run::request::Outcome;
 use crate::scenario::fault_plan::ChaosKind;
 
@@ -27,6 +28,7 @@ pub(crate) struct WorkSummary {
     servers_max: u32,
     /// The first name that a client looked up in vain.
     unknown_name: Option<String>,
+    is_compose: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -44,6 +46,7 @@ impl WorkSummary {
         let Some(work) = &outcome.report.work else { return };
         self.runs += 1;
         self.chaos = outcome.chaos;
+        self.is_compose = outcome.is_compose();
         self.wants_faults |=
             outcome.has_plans || self.chaos.is_some_and(|(kind, _)| kind != ChaosKind::Given);
         self.has_fault |= outcome.report.has_signals
@@ -82,6 +85,9 @@ impl WorkSummary {
 
     /// Says why the runs did too little work, if they did.
     pub(crate) fn starvation(&self) -> Option<String> {
+        if self.runs == 0 {
+            return None;
+        }
         let is_low =
             |measure: &Measure| self.median(measure).saturating_mul(STARVED_ONE_IN) < self.possible(measure);
         let percent_up = self.median(&Measure::PercentUp);
@@ -97,9 +103,10 @@ impl WorkSummary {
             && self.median(&Measure::Answers) == 0
         {
             let next_step = match &self.unknown_name {
-                Some(name) => format!("No member is called {name:?}"),
-                None => "Check the ports, and that the servers start, or count the work with `mark_progress`"
-                    .to_owned(),
+                Some(name) => {
+                    format!("No {} is called {name:?}", if self.is_compose { "service" } else { "member" })
+                }
+                None => Advice::CheckPorts.text(self.is_compose).to_owned(),
             };
             return Some(format!(
                 "the search is starved: clients tried to connect, but in the median run no server answered. {next_step}"
@@ -107,20 +114,19 @@ impl WorkSummary {
         } else {
             return None;
         };
-        Some(format!(
-            "the search is starved: {symptom}. To let the system work, say when it is ready with `Test::setup`, make \
-             the chaos last longer, or set fewer faults"
-        ))
+        let next_step = Advice::LetSystemWork.text(self.is_compose);
+        Some(format!("the search is starved: {symptom}. To let the system work, {next_step}"))
     }
 
     /// Lines about the faults that the servers did not meet.
     pub(crate) fn untried(&self) -> String {
         let mut text = self.code_sites.clone();
+        let setting = Advice::SetDuration.text(self.is_compose);
         if let Some((_, duration)) = self.chaos.filter(|_| self.wants_faults && !self.has_fault) {
             let _ = writeln!(
                 text,
                 "warning: no fault took effect in any run. Faults and plans of faults end with the clients, or after \
-                 {duration:?}, which `Chaos::for_secs` sets"
+                 {duration:?}, which {setting} sets"
             );
         }
         if self.chaos.is_none() && self.servers_max > 0 && !self.wants_faults && !self.has_fault {
@@ -130,9 +136,11 @@ impl WorkSummary {
             return text;
         };
         if kind == ChaosKind::Swarm && self.servers_max > 1 {
-            text.push_str(
+            let _ = writeln!(
+                text,
                 "not tried: power cuts of a majority or of all servers, rolling restarts, and long partitions, pauses \
-                 and outages; `Chaos::datacenter()` adds them\n",
+                 and outages; {} adds them",
+                Advice::UseDatacenter.text(self.is_compose)
             );
         }
         let time = Duration::from_millis(self.median(&Measure::Millis));
@@ -140,7 +148,7 @@ impl WorkSummary {
             let _ = writeln!(
                 text,
                 "the clients of the median run ended after {time:?}, before most faults were due: let them work for all \
-                 {duration:?} of chaos, or shorten that with `Chaos::for_secs`"
+                 {duration:?} of chaos, or shorten that with {setting}"
             );
         }
         text

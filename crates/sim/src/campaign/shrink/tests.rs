@@ -42,6 +42,7 @@ fn two_faults(request: &Request) -> Outcome {
         dump: None,
         states: std::collections::BTreeMap::new(),
         notes: Vec::new(),
+        summary: None,
     }
 }
 

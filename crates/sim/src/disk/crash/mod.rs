@@ -11,6 +11,7 @@ use samestep_provider_traits::Creation;
 
 use super::Disk;
 use super::contents::{Cached, RangeSet, WriteEffect};
+use super::journal::Journal;
 use super::operation::{Operation, Request};
 use super::tree::InodeId;
 use crate::disk::choice_site::ChoiceSite;
@@ -130,9 +131,18 @@ impl Disk {
             self.close_all(kernel, corruption);
             return;
         }
+        self.catch_up(kernel, corruption);
+        self.crash_metadata(kernel, kind);
+        self.journal = self.journal.take().map(|_| Journal::default());
+        let files: Vec<InodeId> = self.tree.files().map(|(inode, _)| inode).collect();
+        for inode in files {
+            self.crash_file(kernel, corruption, inode, kind);
+        }
+    }
+
+    fn crash_metadata<E>(&mut self, kernel: &mut Kernel<E>, kind: CrashKind) {
         let (node, site) = (self.node, ChoiceSite::CrashNames.of(self.node));
         let lost = if self.journal.is_some() {
-            self.catch_up(kernel, corruption);
             self.crash_journal(kernel, kind)
         } else {
             self.tree.crash(|| {
@@ -147,10 +157,6 @@ impl Disk {
                     self.tree.find(&path).is_err_and(|error| error.kind() != ErrorKind::PermissionDenied);
                 Happened::Undone(path, if is_missing { Undone::Missing } else { Undone::OldEntry })
             });
-        }
-        let files: Vec<InodeId> = self.tree.files().map(|(inode, _)| inode).collect();
-        for inode in files {
-            self.crash_file(kernel, corruption, inode, kind);
         }
     }
 

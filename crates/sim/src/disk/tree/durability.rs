@@ -126,11 +126,16 @@ impl Tree {
         }
         let after = self.paths();
         let reached: BTreeSet<InodeId> = after.values().flat_map(|id| [*id, self.resolve(*id)]).collect();
-        self.inodes.retain(|id, _| *id == ROOT || reached.contains(id));
+        let is_open = |inode: &Inode| matches!(inode, Inode::File(file) if file.user_count > 0);
+        self.inodes.retain(|id, inode| {
+            *id == ROOT || reached.contains(id) || (self.keeps_open_files && is_open(inode))
+        });
         self.has_removed_dirs = false;
         self.count_links();
         self.numbers.keep_only(self.inodes.keys().copied());
-        self.release_all();
+        if !self.keeps_open_files {
+            self.release_all();
+        }
         let differs = |(path, inode): &(&PathBuf, &InodeId), other: &BTreeMap<PathBuf, InodeId>| {
             other.get(*path) != Some(*inode)
         };

@@ -41,6 +41,8 @@ pub(super) struct Tree {
     sector_bytes: usize,
     /// Whether a removed directory is still kept.
     has_removed_dirs: bool,
+    /// Whether other nodes use the files, so that a power cut does not close them.
+    pub(super) keeps_open_files: bool,
     exchange_count: u64,
     pub(super) preloaded: BTreeSet<PathBuf>,
     /// The node's wall clock, for time stamps.
@@ -61,6 +63,7 @@ impl Tree {
             changes: Vec::new(),
             sector_bytes,
             has_removed_dirs: false,
+            keeps_open_files: false,
             exchange_count: 0,
             preloaded: BTreeSet::new(),
             now,

@@ -3,6 +3,7 @@
 //! Incidents are not events: they change no hash and make no decision. They are recorded only if the log keeps its
 //! faults, and none is dropped from a long run.
 
+use std::fmt;
 use std::path::PathBuf;
 
 use samestep_provider_traits::simulator::SiteAction;
@@ -68,6 +69,27 @@ pub(crate) enum Happened {
     Failed,
 }
 
+impl Happened {
+    /// Its line in the log of its node, if it has one.
+    pub(crate) fn log_text(&self) -> Option<&str> {
+        match self {
+            Self::Output(text) => Some(text),
+            Self::Down => Some("-- goes down --"),
+            Self::Rebooted => Some("-- boots again --"),
+            _ => None,
+        }
+    }
+}
+
+/// Sees each incident at once.
+pub(crate) struct OnIncident(pub(crate) Box<dyn FnMut(&Incident)>);
+
+impl fmt::Debug for OnIncident {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("OnIncident")
+    }
+}
+
 /// The state of a path after a crash undid a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Undone {
@@ -92,13 +114,12 @@ impl FaultLog {
 impl<E> Kernel<E> {
     /// Records an incident. Calls `what` only if incidents are kept.
     pub(crate) fn incident(&mut self, node: Option<NodeId>, what: impl FnOnce() -> Happened) {
-        if self.faults.events.is_some() {
-            self.faults.incidents.push(Incident {
-                time: self.now,
-                event: self.trace.count(),
-                node,
-                what: what(),
-            });
+        if self.faults.is_keeping() {
+            let incident = Incident { time: self.now, event: self.trace.count(), node, what: what() };
+            if let Some(OnIncident(hook)) = &mut self.on_incident {
+                hook(&incident);
+            }
+            self.faults.incidents.push(incident);
         }
     }
 

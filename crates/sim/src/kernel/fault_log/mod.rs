@@ -9,6 +9,7 @@ pub(crate) mod incident;
 use std::fmt;
 use std::ops::Range;
 use std::path::Path;
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
@@ -221,12 +222,19 @@ pub struct FaultLog {
     counts: [u64; FaultFamily::ALL.len()],
     events: Option<Vec<FaultEvent>>,
     incidents: Vec<Incident>,
+    /// The paths of disk events, with the numbers of those. Empty unless faults are kept.
+    pub(crate) disk_paths: Vec<(u64, Arc<str>)>,
 }
 
 impl FaultLog {
     /// A log that only counts.
     pub(crate) fn counting() -> Self {
-        Self { counts: [0; FaultFamily::ALL.len()], events: None, incidents: Vec::new() }
+        Self {
+            counts: [0; FaultFamily::ALL.len()],
+            events: None,
+            incidents: Vec::new(),
+            disk_paths: Vec::new(),
+        }
     }
 
     /// A log that counts faults and keeps each of them.
@@ -246,6 +254,11 @@ impl FaultLog {
         if let Some(events) = &mut self.events {
             events.push(FaultEvent { time, family, node, detail: detail() });
         }
+    }
+
+    /// Whether each fault is kept.
+    pub(crate) const fn is_keeping(&self) -> bool {
+        self.events.is_some()
     }
 
     /// Number of faults of `family` that took effect.

@@ -41,7 +41,13 @@ fn entry(faults: &[Fault<'_>], names: &Names<'_>) -> Entry {
     if faults.len() == 1 {
         return Entry::new(start, kind, nodes, format!("{on}{what} ({})", detail(first, names)));
     }
-    let text = format!("{on}{what}: {} times until {}", faults.len(), seconds(last.time));
+    // Each read of a wrong clock is logged, so their number says nothing.
+    let count = if first.family == FaultFamily::ClockDrift {
+        String::new()
+    } else {
+        format!(": {} times", faults.len())
+    };
+    let text = format!("{on}{what}{count} until {}", seconds(last.time));
     let example = |which: &str, fault: &FaultEvent| {
         let on = fault.node.map(|node| format!(" on {}", names.of(node))).unwrap_or_default();
         format!("the {which}{on}: {}", detail(fault, names))

@@ -70,6 +70,10 @@ impl Kind {
 }
 
 impl Entry {
+    pub(super) fn is_minor(&self) -> bool {
+        self.kind == Kind::Minor
+    }
+
     fn new(start: &Incident, kind: Kind, nodes: Vec<NodeId>, text: String) -> Self {
         let Incident { time, event, .. } = *start;
         Self { time, until: None, event, kind, nodes, text, details: Vec::new(), is_severe: false }

@@ -8,8 +8,7 @@ use super::{Entry, Kind};
 use crate::report::words::{counted, excerpt, list, seconds};
 
 pub(in crate::report) fn story_text(story: &[Entry]) -> String {
-    let (minor, major): (Vec<&Entry>, Vec<&Entry>) =
-        story.iter().partition(|entry| entry.kind == Kind::Minor);
+    let (minor, major): (Vec<&Entry>, Vec<&Entry>) = story.iter().partition(|entry| entry.is_minor());
     let mut text = String::new();
     if story.is_empty() {
         text.push_str("  faults: none\n");

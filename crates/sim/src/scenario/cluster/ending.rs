@@ -8,6 +8,7 @@ use samestep_provider_traits::workload::Role;
 
 use super::{Cluster, Stage};
 use crate::failure::Failure;
+use crate::failure::record::Record;
 use crate::kernel::time::SimTime;
 use crate::world::{SimWorld, Span, enter};
 
@@ -158,24 +159,19 @@ impl Stages<'_> {
     /// Turns errors and panics into verdicts of this stage. Only failed checks remain failures.
     fn demote_failures(&self) {
         let (panics, errors) = enter(self.world.shared.id, |core| {
-            let is_check = |failure: &Failure| matches!(failure, Failure::Check { .. });
+            let is_check = |record: &Record| matches!(record.failure, Failure::Check { .. });
             let (checks, errors): (Vec<_>, Vec<_>) = core.failures.drain(..).partition(is_check);
             core.failures = checks;
-            core.diagnostics.cause = None;
             (std::mem::take(&mut core.panics), errors)
         });
         for panic in panics {
             let index = panic.node.and_then(|node| self.cluster.index_of_node(node));
             self.report(index, &panic.to_string());
         }
-        for error in errors.iter().map(Failure::to_string) {
-            // The message of a member's error begins with its name.
-            let of_member = self.cluster.peers().iter().enumerate().find_map(|(index, peer)| {
-                Some((index, error.strip_prefix(peer.name.as_str())?.strip_prefix(": ")?))
-            });
-            match of_member {
-                Some((index, error)) => self.report(Some(index), error),
-                None => self.report(None, &error),
+        for Record { failure, origin, .. } in errors {
+            match origin {
+                Some((node, error)) => self.report(self.cluster.index_of_node(node), &error),
+                None => self.report(None, &failure.to_string()),
             }
         }
     }

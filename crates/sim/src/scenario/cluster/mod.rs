@@ -22,9 +22,9 @@ use samestep_provider_traits::{JoinHandle, TimeProvider};
 
 use crate::assertions::StateRegistry;
 use crate::disk::DiskImage;
-use crate::failure::Failure;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::take_location;
+use crate::failure::record::Record;
 use crate::kernel::Down;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::incident::Happened;
@@ -251,7 +251,7 @@ impl Cluster {
 
     fn ended(&self, index: usize, outcome: Result<(), Box<dyn Error>>) {
         let Ok(world) = self.shared.world.upgrade() else { return };
-        let Member { plan, has_ended, .. } = &self.shared.members[index];
+        let Member { plan, node, has_ended, .. } = &self.shared.members[index];
         if plan.is_auditor {
             // A plan of faults booted it. Its checks run later.
             return;
@@ -269,8 +269,8 @@ impl Cluster {
                     self.restart(&world, index, after, with_causes(error.as_ref()));
                     return;
                 }
-                let message = format!("{}: {}", plan.peer.name, with_causes(error.as_ref()));
-                world.fail(Failure::Error { message });
+                let record = Record::of_member(Some(*node), &plan.peer.name, with_causes(error.as_ref()));
+                enter(world.shared.id, |core| core.record_failure(record));
             }
         }
         if plan.peer.role == Role::Client {

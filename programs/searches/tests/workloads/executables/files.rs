@@ -135,8 +135,8 @@ fn a_malformed_message_fails_or_warns() {
 #[test]
 fn unusual_details_are_accepted() {
     require!(guest_support());
-    let line =
-        assertion("always", true, Some(true)).replace("-1", r#"[NaN, -Infinity, "\"NaN\ud800", 1e999]"#);
+    let line = assertion("always", true, Some(true))
+        .replace("-1", r#"[NaN, -Infinity, inf, -nan, "\"NaN\ud800", 1e999]"#);
     assert_passes(1, sending(format!("\u{FEFF}{line}\r\n\n")));
 }
 

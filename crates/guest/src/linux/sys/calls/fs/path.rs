@@ -12,6 +12,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::{ask, into_stat, note_file, shared, tmpfs};
+use crate::linux::advice::Advice;
 use crate::linux::kernel::FileId;
 use crate::linux::kernel::image::Entry;
 use crate::linux::process::{self, with_files, with_kernel};
@@ -395,9 +396,10 @@ fn warn_if_hidden(link: &Resolved) {
         && !["/dev", "/proc", "/sys"].iter().any(|own| target.starts_with(own))
     {
         let message = format!(
-            "the link {} leads to {}, which the node sees only with `Program::share`",
+            "the link {} leads to {}, which the node sees only with {}",
             on_machine.display(),
-            target.display()
+            target.display(),
+            Advice::Share.text(with_kernel(|kernel| kernel.node.identity.is_service))
         );
         process::report(Report::Warning { message, stack: Stack::Unknown });
     }

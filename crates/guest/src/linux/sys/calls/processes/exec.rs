@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use super::exit::release_futexes;
 use super::loader::{self, Elf, Launch};
+use crate::linux::advice::Advice;
 use crate::linux::kernel::{AddressSpace, Contents, Memory, RunningFile, Source, Wait};
 use crate::linux::process::{self, with_files, with_kernel};
 use crate::linux::sys::calls::arguments::{Fd, Flags, Mode, Ptr, Text};
@@ -87,11 +88,12 @@ pub(in crate::linux::sys) fn execute_first(path: &[u8]) -> Result<(), String> {
     }
     let path = if path.contains(&b'/') { path.to_vec() } else { search(path, &environment)? };
     let has_root = with_kernel(|kernel| kernel.node.root.is_some());
+    let is_service = with_kernel(|kernel| kernel.node.identity.is_service);
     execute(Launch { path, arguments, environment }).map_err(|Refusal { errno, reason, remedy }| match remedy
     {
         Some(remedy) => format!("{reason}; {remedy}"),
         None if errno == libc::ENOENT && has_root => {
-            format!("{reason}; put it into the root directory, or use `Program::share`")
+            format!("{reason}; {}", Advice::ProvideFile.text(is_service))
         }
         None if errno == libc::EACCES => {
             format!(

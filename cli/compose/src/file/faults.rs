@@ -1,0 +1,69 @@
+//! Converts `x-samestep.faults`.
+
+use samestep_sim::FaultFamily;
+
+use super::context::Context;
+use super::error::Result;
+use super::node::Node;
+use super::{FaultKind, Faults, Preset, keys, settings};
+
+/// A name alone is short for a mapping with only `preset`.
+pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults> {
+    if !node.is_map() {
+        return Ok(Faults { preset: node.choice(&PRESETS)?, ..Faults::default() });
+    }
+    keys::FAULTS.check(context, node)?;
+    let mut spare = Vec::new();
+    for (name, at) in settings::distinct(node.list_of("spare")?)? {
+        context.recover(root.declared("services", name, at))?;
+        spare.push(name.to_owned());
+    }
+    let mut without = Vec::new();
+    for item in node.list_of("without")? {
+        let kind = context.recover(item.choice(&KINDS.map(|kind| (kind.name, kind))))?;
+        without.extend(kind.filter(|kind| !without.contains(kind)));
+    }
+    Ok(Faults {
+        preset: context
+            .or_default(node.optional("preset", |node| node.choice(&PRESETS)))?
+            .unwrap_or_default(),
+        spare,
+        without,
+        power_cuts: context.or_default(node.optional("power_cuts", |node| node.count(u32::MAX)))?,
+    })
+}
+
+const PRESETS: [(&str, Preset); 3] =
+    [("datacenter", Preset::Datacenter), ("swarm", Preset::Swarm), ("none", Preset::None)];
+
+/// Together, they have each family that the presets draw.
+pub(super) const KINDS: [FaultKind; 7] = [
+    FaultKind { name: "crash", families: &[FaultFamily::Crash] },
+    FaultKind { name: "restart", families: &[FaultFamily::GracefulReboot] },
+    FaultKind { name: "pause", families: &[FaultFamily::Pause] },
+    FaultKind { name: "partition", families: &[FaultFamily::Partition] },
+    FaultKind {
+        name: "network",
+        families: &[
+            FaultFamily::RandomClose,
+            FaultFamily::ConnectRefused,
+            FaultFamily::PartialWrite,
+            FaultFamily::PartialRead,
+            FaultFamily::Clog,
+            FaultFamily::HalfOpen,
+            FaultFamily::DatagramLoss,
+            FaultFamily::DatagramDuplicate,
+            FaultFamily::DatagramReorder,
+            FaultFamily::SlowLink,
+            FaultFamily::LookupFailure,
+        ],
+    },
+    FaultKind {
+        name: "clock",
+        families: &[FaultFamily::ClockDrift, FaultFamily::ClockStep, FaultFamily::BuggifiedDelay],
+    },
+    FaultKind {
+        name: "disk",
+        families: &[FaultFamily::ShortIo, FaultFamily::DiskStall, FaultFamily::DiskThrottle],
+    },
+];

@@ -1,0 +1,47 @@
+//! The images of all services.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use super::problems::Problems;
+use super::{Result, in_service};
+use crate::file::{File, Service};
+use crate::image::{self, Image, Request};
+
+type Variables = BTreeMap<String, String>;
+
+/// Adds an error for each image that is missing. This is quick, because it unpacks none.
+pub(super) fn find_all(file: &File, variables: &Variables, problems: &mut Problems) {
+    for (service, request) in requests(file, variables) {
+        problems.recover(image::find(&request).map_err(|error| in_service(service)(error.into())));
+    }
+}
+
+/// The images by their names.
+pub(super) fn load_all(
+    file: &File,
+    variables: &Variables,
+    print: &mut dyn FnMut(&str),
+) -> Result<BTreeMap<String, Image>> {
+    let mut problems = Problems::default();
+    let mut images = BTreeMap::new();
+    for (service, request) in requests(file, variables) {
+        let image = image::load(&request, print).map_err(|error| in_service(service)(error.into()));
+        images.extend(problems.recover(image).map(|image| (request.name.to_owned(), image)));
+    }
+    problems.check().map(|()| images)
+}
+
+/// One for each name, with the first service that has it.
+fn requests<'a>(file: &'a File, variables: &'a Variables) -> Vec<(&'a Service, Request<'a>)> {
+    let mut requests: Vec<(&Service, Request)> = Vec::new();
+    for service in &file.services {
+        let is_new = |name: &&String| requests.iter().all(|(_, earlier)| earlier.name != *name);
+        let Some(name) = service.image.as_ref().filter(is_new) else { continue };
+        let archive = file.settings.images.get(name).map(PathBuf::as_path);
+        let request =
+            Request { name, archive, directory: &file.directory, has_build: service.has_build, variables };
+        requests.push((service, request));
+    }
+    requests
+}

@@ -1,0 +1,50 @@
+//! Turns `x-samestep.faults` into the chaos of a test.
+
+use samestep_sim::{Attrition, Chaos};
+
+use crate::file::{Faults, Preset};
+use crate::plan::Plan;
+
+/// The tag of the servers that are not spared, if any is.
+pub(super) const TAG: (&str, &str) = ("faults", "on");
+
+pub(super) fn chaos(plan: &Plan) -> Chaos {
+    let faults = &plan.settings.faults;
+    let mut chaos = match faults.preset {
+        Preset::Datacenter => Chaos::datacenter(),
+        Preset::Swarm => Chaos::swarm(),
+        Preset::None => Chaos::none(),
+    };
+    if faults.preset != Preset::None && !faults.spare.is_empty() {
+        chaos = chaos.attrition(Attrition::default().tag(Some((TAG.0.to_owned(), TAG.1.to_owned()))));
+    }
+    let left_out = faults.without.iter().flat_map(|kind| kind.families);
+    left_out
+        .fold(chaos, |chaos, family| chaos.without(*family))
+        .for_duration(plan.duration())
+        .without_first_start_crashes()
+}
+
+/// The faults that the file rules out, for the result of a search.
+pub(super) fn untried(plan: &Plan) -> Vec<String> {
+    let Faults { preset, spare, without, power_cuts } = &plan.settings.faults;
+    let mut untried = Vec::new();
+    if *preset == Preset::None {
+        return untried;
+    }
+    if !spare.is_empty() {
+        untried.push(format!("crashes, restarts and pauses of {} (`faults.spare`)", spare.join(", ")));
+    }
+    if !without.is_empty() {
+        let names: Vec<&str> = without.iter().map(|kind| kind.name).collect();
+        untried.push(format!("faults of the kinds {} (`faults.without`)", names.join(", ")));
+    }
+    untried.extend(power_cuts.map(|count| match count {
+        0 => "power cuts, so no unsynced data was lost (`faults.power_cuts`)".to_owned(),
+        _ => format!("runs with more power cuts than {count} (`faults.power_cuts`)"),
+    }));
+    if !plan.templates.is_empty() && !plan.settings.crash_templates {
+        untried.push("the loss of files that test commands write (`crash_templates`)".to_owned());
+    }
+    untried
+}

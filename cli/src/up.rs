@@ -1,0 +1,26 @@
+//! `samestep up`.
+
+use samestep_sim::command::{Verdict, up};
+
+use crate::Result;
+use crate::args::UpArgs;
+use crate::files::Files;
+use crate::report::exit_code;
+use crate::terminal::{files_text, log_printer, note, print};
+
+/// Returns the exit code.
+pub(crate) fn run(args: &UpArgs) -> Result<u8> {
+    let files = Files::find(args.project.selection(&args.files))?;
+    let project = files.load()?;
+    note(&format!("{}: one run without faults", project.name()));
+    files.overview(&project).iter().for_each(|line| note(line));
+    let output = files.output(&project, files.default_output())?;
+    let (verdict, run) = up(&output, log_printer(), &|test| project.define(test));
+    let result = match verdict {
+        Verdict::Passed => "PASSED: the system works without faults. `samestep test` adds them",
+        Verdict::Failed => "FAILED: the system fails without any fault",
+        Verdict::Inconclusive(_) => "INCONCLUSIVE: the system never became ready",
+    };
+    print(&format!("\n{}{}\n{result}", run.text, files_text(&run)));
+    Ok(exit_code(verdict))
+}

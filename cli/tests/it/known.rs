@@ -1,0 +1,98 @@
+//! Known causes, and the faults that a file rules out.
+
+use samestep_test_support::require;
+use serde_json::Value;
+
+use crate::project::Project;
+
+#[test]
+fn the_printed_entry_makes_a_cause_known() {
+    let compose = "services: {c: {command: /main, volumes: [./main:/main]}}\nx-samestep:\n  clients: [c]\n  faults: none\n";
+    let project = require!(Project::new(compose));
+    project.script(
+        "main",
+        r#"echo "{\"id\":\"$(date +%N)\",\"msg\":\"order 7 lacks its \$ sign\"}" >&2; exit 1"#,
+    );
+    let text = project.expect("test --runs 2 --shrink 0", 1, "3 x c exited");
+    let entry = &text[text.find("  known:").unwrap()..];
+    project.write("compose.yaml", &format!("{compose}{entry}    - never seen"));
+    project.expect("test --runs 2 --report r.json", 0, "known: no run had \"never seen\"");
+    let report: Value = serde_json::from_str(&project.read("r.json")).unwrap();
+    assert_eq!(report["known"][0]["text"], "lacks its $ sign");
+    assert_eq!(report["known"][0]["runs"], report["runs"]);
+}
+
+#[test]
+fn a_known_assertion_or_client_does_not_end_its_run() {
+    let project = require!(Project::new(
+        "
+services:
+  a: {command: /a, volumes: [./a:/a]}
+  b: {command: sh -c 'sleep 5; echo the cache is cold >&2; exit 1'}
+  c: {command: sh -c 'sleep 9; echo an order is lost >&2; exit $CODE'}
+x-samestep: {clients: [b, c], faults: none, known: [old bug, cache is cold]}
+"
+    ));
+    project.script(
+        "a",
+        r#"echo '{"antithesis_assert": {"message": "old bug", "assert_type": "always", "hit": true, "must_hit": true,' \
+            '"condition": false}}' >>$ANTITHESIS_OUTPUT_DIR/sdk.jsonl; exec sleep infinity"#,
+    );
+    project.write(".env", "CODE=0");
+    project.expect("test --runs 1 --report r.json", 0, "known: 2 x old bug");
+    assert!(project.read("r.json").contains(r#""status": "known""#));
+    project.write(".env", "CODE=1");
+    project.expect("test --runs 1 --shrink 0", 1, "x c exited with code 1: an order is lost");
+}
+
+#[test]
+fn a_known_cause_excuses_no_system_that_never_works() {
+    for (command, text) in [
+        ("echo broken; exit 1", "never became ready"),
+        ("sleep 5; echo broken; exit 1", "nothing was checked"),
+    ] {
+        let project = require!(Project::new(&format!(
+            "services: {{a: {{command: sh -c '{command}'}}, c: {{command: sleep 30}}}}\n\
+             x-samestep: {{clients: [c], known: [broken], faults: none}}"
+        )));
+        project.expect("test --runs 2", 3, text);
+    }
+}
+
+/// One server fails at its second start, and the other only if a write is lost.
+#[test]
+fn a_file_can_spare_a_server_and_limit_its_faults() {
+    let restart = "mkdir /once; sync";
+    let loss = "test ! -e /b || test -s /a; rm -f /a /b; sync; sleep 3; echo 1 >/a; : >/b; sync /b";
+    let cases = [
+        (restart, "{}", 1, "File exists"),
+        (restart, "{spare: [a]}", 0, "not tried: crashes, restarts and pauses of a"),
+        (restart, "{spare: [b]}", 1, "File exists"),
+        (restart, "{without: [crash, restart]}", 0, "not tried: faults of the kinds crash, restart"),
+        (restart, "{power_cuts: 0, without: [restart]}", 1, "File exists"),
+        (loss, "{power_cuts: 1}", 1, "unsynced"),
+        (loss, "{power_cuts: 0}", 0, "not tried: power cuts"),
+    ];
+    for (script, faults, code, text) in cases {
+        let project = require!(Project::new(&format!(
+            "services: {{a: {{command: /main, volumes: [./main:/main]}}, c: {{command: sleep 5}}, \
+             b: {{command: sleep infinity}}}}\n\
+             x-samestep: {{clients: [c], duration: 5s, faults: {faults}}}"
+        )));
+        project.script("main", &format!("{script}\nexec sleep infinity"));
+        project.expect("test --runs 16 --fail-fast --shrink 0", code, text);
+    }
+}
+
+#[test]
+fn a_file_can_leave_out_every_kind_of_fault() {
+    let files = require!(Project::new(
+        "services: {a: {command: sleep infinity}, c: {command: sleep 2}}
+x-samestep: {clients: [c], duration: 2s, faults: {without: [crash, restart, pause, partition, network, clock, disk]}}"
+    ));
+    let project = samestep_compose::Project::load(files.path("compose.yaml")).unwrap();
+    let check = samestep_sim::Check::new().seeds(16).without_regressions().without_process();
+    let report = check.report(|test| project.define(test));
+    assert_eq!(report.inert_families(), []);
+    assert!(samestep_sim::FaultFamily::ALL.into_iter().all(|family| report.acted(family) == 0));
+}

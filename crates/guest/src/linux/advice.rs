@@ -1,0 +1,25 @@
+//! The next steps that messages name. A Rust test and a Compose file have different settings for them.
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Advice {
+    /// The setting that shows a path of the machine.
+    Share,
+    ProvideFile,
+    FailOnUnsupported,
+    FailOnPanic,
+}
+
+impl Advice {
+    pub(crate) const fn text(self, is_service: bool) -> &'static str {
+        let (for_rust, for_compose) = match self {
+            Self::Share => ("`Program::share`", "`x-samestep.share`"),
+            Self::ProvideFile => (
+                "put it into the root directory, or use `Program::share`",
+                "put it into the image or `volumes`, or use `x-samestep.share`",
+            ),
+            Self::FailOnUnsupported => ("; `Program::fail_on_unsupported` makes this a failure", ""),
+            Self::FailOnPanic => ("; `Program::fail_on_panic` makes this a failure", ""),
+        };
+        if is_service { for_compose } else { for_rust }
+    }
+}

@@ -1,0 +1,141 @@
+//! Finds the words that name a cause in the output of a program.
+
+use std::borrow::Cow;
+
+use serde_json::{Map, Value};
+
+/// The line of the output that most likely names the cause. Stack traces follow it in most languages.
+pub(crate) fn error_line(output: &str) -> Option<String> {
+    let lines: Vec<&str> = output.lines().collect();
+    let is_message = |line: &&&str| {
+        line.starts_with(|letter: char| !letter.is_whitespace())
+            && !TRAILERS.iter().any(|it| line.starts_with(it))
+    };
+    let of_rust = lines.windows(2).rfind(|pair| pair[0].contains(" panicked at ")).map(|pair| pair.join(" "));
+    let of_go = lines.iter().rfind(|line| line.starts_with("panic: ") || line.starts_with("fatal error: "));
+    let last = lines.iter().rfind(is_message).or_else(|| lines.iter().rfind(|line| line.contains("--help")));
+    // PostgreSQL logs its shutdown after the cause.
+    let of_postgres = last
+        .filter(|line| line.ends_with("database system is shut down"))
+        .and_then(|_| lines.iter().rfind(|line| line.contains("FATAL: ") || line.contains("PANIC: ")));
+    // A program that rejects an argument often prints its help after the cause.
+    let is_usage = |line: &&str| USAGES.iter().any(|it| line.starts_with(it));
+    let is_help = |rest: &[&str]| {
+        let is_option = |line: &str| line.trim_start().starts_with('-');
+        rest.iter().any(|line| is_option(line) || line.contains("--help"))
+            && rest.iter().filter(is_message).all(|line| is_option(line) || line.ends_with(':'))
+    };
+    let usage = lines.iter().rposition(is_usage).filter(|start| is_help(&lines[start + 1..]));
+    let of_usage = usage.and_then(|start| lines[..start].iter().rfind(is_message));
+    of_rust.or_else(|| of_go.or(of_postgres).or(of_usage).or(last).map(ToString::to_string))
+}
+
+/// Replaces a record of a structured log, in JSON or logfmt, with its message and its error. Other text stays.
+pub(crate) fn unstructured(line: &str) -> Cow<'_, str> {
+    let record = json_record(line).or_else(|| logfmt_record(line));
+    let message = record.and_then(|(prefix, fields)| {
+        let field = |keys: &[&str]| keys.iter().find_map(|key| text_of(fields.get(*key)?));
+        let parts: Vec<&str> = [field(&MESSAGE_KEYS), field(&ERROR_KEYS)].into_iter().flatten().collect();
+        (!parts.is_empty()).then(|| format!("{prefix}{}", parts.join(": ")))
+    });
+    message.map_or(line.into(), Into::into)
+}
+
+/// The text before the record, and its fields.
+fn json_record(line: &str) -> Option<(&str, Map<String, Value>)> {
+    let (prefix, rest) = line.split_at(line.find('{')?);
+    let mut fields: Map<String, Value> = serde_json::Deserializer::from_str(rest).into_iter().next()?.ok()?;
+    // Rust's tracing nests the message.
+    if let Some(Value::Object(inner)) = fields.remove("fields") {
+        fields.extend(inner);
+    }
+    Some((prefix, fields))
+}
+
+fn logfmt_record(line: &str) -> Option<(&str, Map<String, Value>)> {
+    let start = line[..line.find('=')?].rfind(' ').map_or(0, |space| space + 1);
+    let (prefix, mut rest) = line.split_at(start);
+    let mut fields = Map::new();
+    while !rest.is_empty() {
+        let (key, after) = rest.split_once('=').filter(|(key, _)| !key.contains(' '))?;
+        let mut quoted = serde_json::Deserializer::from_str(after).into_iter::<String>();
+        let (value, end) = if after.starts_with('"') {
+            (quoted.next()?.ok()?, quoted.byte_offset())
+        } else {
+            let end = after.find(' ').unwrap_or(after.len());
+            (after[..end].to_owned(), end)
+        };
+        fields.insert(key.to_owned(), value.into());
+        rest = after[end..].trim_start();
+    }
+    Some((prefix, fields))
+}
+
+/// An error can be an object with a message of its own.
+fn text_of(value: &Value) -> Option<&str> {
+    value.as_str().or_else(|| value.get("message")?.as_str())
+}
+
+const TRAILERS: [&str; 7] = [
+    "note: ",
+    "Node.js v",
+    "}",
+    "exit status ",
+    "For more information, try ",
+    "Try '",
+    "/usr/bin/env: use -",
+];
+const USAGES: [&str; 4] = ["Usage:", "usage:", "Usage of ", "Use:"];
+const MESSAGE_KEYS: [&str; 7] = ["msg", "message", "Message", "MESSAGE", "event", "@m", "@mt"];
+const ERROR_KEYS: [&str; 3] = ["error", "err", "error.message"];
+
+#[cfg(test)]
+mod tests {
+    use super::{error_line, unstructured};
+
+    #[test]
+    fn the_error_line_is_the_message_and_not_the_stack_trace() {
+        let cases = [
+            ("retrying\nTraceback:\n  File a.py\nKeyError: 7\n", "KeyError: 7"),
+            ("Error: lost\n    at f (a.js:1) {\n  code: 1\n}\n\nNode.js v20.1.0\n", "Error: lost"),
+            ("panic: lost\n\ngoroutine 1 [running]:\nmain.main()\n\ta.go:1\n", "panic: lost"),
+            (
+                "thread 'main' panicked at a.rs:1:1:\nlost\nstack backtrace:\n",
+                "thread 'main' panicked at a.rs:1:1: lost",
+            ),
+            ("FATAL:  no lock file\nLOG:  database system is shut down\n", "FATAL:  no lock file"),
+            ("psql: FATAL:  starting up\norder 3 is lost\n", "order 3 is lost"),
+            ("d: unknown flag: -x\nUse: d [OPTIONS]\n\nOptions:\n -h  help\n", "d: unknown flag: -x"),
+            ("error: bad -x\n\nUsage: d\n\nFor more information, try '--help'.\n", "error: bad -x"),
+            (
+                "ls: invalid option -- 'y'\nTry 'ls --help' for more information.\n",
+                "ls: invalid option -- 'y'",
+            ),
+            ("d: unknown flag: -x\nUse: d\n -h  help\norder 3 is lost\n", "order 3 is lost"),
+            ("env: no sh\n/usr/bin/env: use -[v]S to pass options in shebang lines\n", "env: no sh"),
+            ("Try 'timeout --help'.\n", "Try 'timeout --help'."),
+            ("starting\nusage: 7 %\norder 3 is lost\n", "order 3 is lost"),
+        ];
+        for (output, expected) in cases {
+            assert_eq!(error_line(output).as_deref(), Some(expected));
+        }
+        assert_eq!(error_line(""), None);
+    }
+
+    #[test]
+    fn a_structured_record_becomes_its_message_and_its_error() {
+        let cases = [
+            (r#"{"level":"fatal","id":"abc","msg":"lost"}"#, "lost"),
+            (r#"a: {"fields":{"message":"no \"x\""}}"#, r#"a: no "x""#),
+            (r#"{"msg":"failed","err":{"type":"E","message":"lost"}}"#, "failed: lost"),
+            (r#"time=x level=ERROR msg="is lost" id=abc error=refused"#, "is lost: refused"),
+            ("a: level=error msg=lost", "a: lost"),
+        ];
+        for (line, expected) in cases {
+            assert_eq!(unstructured(line), expected);
+        }
+        for other in [r#"got {"key":"abc"}"#, "x=1 is wrong, msg=a", "count=3", "{", r#"msg="open"#] {
+            assert_eq!(unstructured(other), other);
+        }
+    }
+}

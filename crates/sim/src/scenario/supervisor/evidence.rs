@@ -1,0 +1,90 @@
+//! The fourth rule: a pass needs a check that ran, and work under faults.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The facts of one run, or of all runs of a search.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Evidence {
+    /// The clients whose exit code was judged.
+    pub(crate) clients: BTreeSet<String>,
+    /// All test commands.
+    pub(crate) commands: BTreeMap<String, CommandSeen>,
+    /// The names of further checks that ran.
+    pub(crate) other_checks: BTreeSet<String>,
+    /// Whether the clients always ended in the first tenth of the faults.
+    pub(crate) has_only_brief_clients: bool,
+    /// The faults that the file rules out, and the data that power cuts spare.
+    pub(crate) untried: BTreeSet<String>,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CommandSeen {
+    pub(crate) is_driver: bool,
+    pub(crate) has_ended: bool,
+}
+
+/// The reason why a search without a failure is no pass.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the messages describe them")]
+pub enum Doubt {
+    NeverReady,
+    NoCheck,
+    NoDriver,
+    BriefClients,
+    Starved,
+}
+
+impl Evidence {
+    pub(crate) fn absorb(&mut self, other: Self) {
+        self.clients.extend(other.clients);
+        for (name, seen) in other.commands {
+            self.commands.entry(name).or_insert(seen).has_ended |= seen.has_ended;
+        }
+        self.other_checks.extend(other.other_checks);
+        self.has_only_brief_clients &= other.has_only_brief_clients;
+        self.untried.extend(other.untried);
+    }
+
+    /// The checks that could have failed. `assertions` is the number of those.
+    pub(crate) fn checks(&self, assertions: usize) -> Vec<String> {
+        let mut checks: Vec<String> =
+            self.clients.iter().map(|it| format!("the exit code of {it}")).collect();
+        let commands = self.commands.values().filter(|it| it.has_ended).count();
+        checks.extend((commands > 0).then(|| format!("the exit codes of test commands ({commands})")));
+        checks.extend(self.other_checks.iter().cloned());
+        let plural = if assertions == 1 { "" } else { "s" };
+        checks.extend((assertions > 0).then(|| format!("{assertions} assertion{plural}")));
+        checks
+    }
+
+    pub(crate) fn doubt(&self, assertions: usize, is_starved: bool) -> Option<Doubt> {
+        let drivers = || self.commands.values().filter(|it| it.is_driver);
+        if self.checks(assertions).is_empty() {
+            Some(Doubt::NoCheck)
+        } else if drivers().next().is_some() && drivers().all(|it| !it.has_ended) {
+            Some(Doubt::NoDriver)
+        } else if self.has_only_brief_clients {
+            Some(Doubt::BriefClients)
+        } else {
+            is_starved.then_some(Doubt::Starved)
+        }
+    }
+}
+
+impl fmt::Display for Doubt {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NeverReady => {
+                "the system never became ready, so no fault was tried. The report of its start has the cause"
+            }
+            Self::NoCheck => {
+                "nothing was checked. List a service whose exit code is the verdict in `x-samestep.clients`, or add \
+                 `always` assertions or a test template"
+            }
+            Self::NoDriver => "no driver has ended in any run. If they do not hang, raise `x-samestep.duration`",
+            Self::BriefClients => "in each run, the clients ended in the first tenth of the faults",
+            Self::Starved => "the system did almost no work while faults acted. The warning says what to change",
+        })
+    }
+}

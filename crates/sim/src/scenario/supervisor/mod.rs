@@ -1,0 +1,331 @@
+//! Supervises the services of a Compose file. samestep-compose runs the programs and reports facts, [`Rules`] judges
+//! them, and this module connects both to the world.
+
+pub(crate) mod evidence;
+pub(crate) mod process;
+pub(crate) mod rules;
+pub(crate) mod summary;
+#[cfg(test)]
+mod tests;
+pub(crate) mod violation;
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::failure::Failure;
+use crate::kernel::NodeId;
+use crate::kernel::fault_log::incident::OUTPUT;
+use crate::scenario::context::SimContext;
+use crate::world::{WorldState, enter, registry};
+use process::{Policy, Process, Role, State};
+use rules::{Rules, Stage};
+use violation::{Exit, Status};
+
+/// The settings of a Compose file that decide its verdicts.
+#[derive(Clone, Debug, Default)]
+pub struct Supervision {
+    /// Each is a member of the test. Its position is its index in the calls of [`Supervisor`].
+    pub services: Vec<Policy>,
+    /// The member whose log has the course of the run.
+    pub narrator: String,
+    /// The limit of each [`Stage`].
+    pub timeout: Duration,
+    /// Whether a call of `setup_complete` replaces the health checks of the start.
+    pub awaits_setup_complete: bool,
+    /// Whether faults are meant to hit servers while clients work.
+    pub needs_lasting_client: bool,
+    /// The names of all test commands, each with whether it is a driver.
+    pub commands: Vec<(String, bool)>,
+    /// The name of the history's checker.
+    pub checker: Option<String>,
+    /// The texts of known causes.
+    pub known: Vec<String>,
+    /// Sentences about the faults that the file rules out.
+    pub untried: Vec<String>,
+}
+
+/// The time for which each undeclared service was up in the run without faults, unless it exited with 0.
+pub(crate) type Uptimes = Arc<BTreeMap<String, Duration>>;
+
+/// The supervisor of one run. Only tasks of that run may call it. Clones share it.
+#[derive(Clone, Debug)]
+pub struct Supervisor(Rc<RefCell<Inner>>);
+
+#[derive(Debug)]
+struct Inner {
+    settings: Supervision,
+    rules: Rules,
+    /// The node of each service.
+    nodes: Vec<NodeId>,
+    narrator: Option<NodeId>,
+    /// `None` until the run without faults was made.
+    reference: Option<Uptimes>,
+    /// Whether the run has ended early, because it needs `reference`.
+    needs_reference: bool,
+    /// The start of the faults, and their duration.
+    faults: Option<(Duration, Duration)>,
+    /// Those of this run, when its last stage was complete.
+    final_uptimes: Option<Uptimes>,
+}
+
+impl Supervisor {
+    /// Pass it to [`Test::supervise`](crate::Test::supervise).
+    pub fn new(settings: Supervision) -> Self {
+        let rules = Rules {
+            processes: settings.services.iter().cloned().map(Process::new).collect(),
+            timeout: settings.timeout,
+            has_setup: settings.awaits_setup_complete.then_some(false),
+            stage: Stage::Start,
+            stage_began_at: Duration::ZERO,
+            healed_at: Duration::ZERO,
+            progressed_at: Duration::ZERO,
+        };
+        Self(Rc::new(RefCell::new(Inner {
+            settings,
+            rules,
+            nodes: Vec::new(),
+            narrator: None,
+            reference: None,
+            needs_reference: false,
+            faults: None,
+            final_uptimes: None,
+        })))
+    }
+
+    /// Adds a test command or a hook, and returns its index.
+    pub fn add_command(&self, name: String) -> usize {
+        let processes = &mut self.0.borrow_mut().rules.processes;
+        processes.push(Process::new(Policy::of_command(name)));
+        processes.len() - 1
+    }
+
+    /// The node of a service boots.
+    pub fn handle_boot(&self, index: usize) {
+        self.with_world(|inner, core, _| {
+            inner.rules.processes[index].handle_boot();
+            // Its program may have ended for good.
+            inner.count_as_up(core, index, false);
+        });
+    }
+
+    /// The program of a service or a command starts.
+    pub fn handle_start(&self, index: usize) {
+        self.with_world(|inner, core, now| {
+            let process = &mut inner.rules.processes[index];
+            if process.state == State::New && process.policy.role != Role::Command {
+                inner.rules.progressed_at = now;
+            }
+            process.handle_start(now);
+            let line = format!("{} starts", process.policy.name);
+            inner.narrate(core, &line);
+            inner.count_as_up(core, index, true);
+        });
+    }
+
+    /// The program no longer runs. A destructor may call this.
+    pub fn handle_down(&self, index: usize) {
+        self.0.borrow_mut().rules.processes[index].handle_down();
+    }
+
+    /// The program has written to standard output, or to standard error.
+    pub fn handle_output(&self, index: usize, is_error: bool, bytes: &[u8]) {
+        self.0.borrow_mut().rules.processes[index].handle_output(is_error, bytes);
+    }
+
+    /// The program has ended by itself. Returns the time of its next start, if it has one.
+    pub fn handle_exit(&self, index: usize, exit: Exit) -> Option<Duration> {
+        self.with_world(|inner, core, now| inner.handle_exit(core, now, index, exit))
+    }
+
+    /// The program has ended after a request to stop. `docker stop` succeeds with any status, so a bad one is a warning.
+    pub fn handle_stop(&self, index: usize, exit: &Exit) {
+        self.with_world(|inner, core, _| {
+            let name = &inner.rules.processes[index].policy.name;
+            let advice =
+                if matches!(exit.status, Status::TimedOut(_)) { ", its `stop_grace_period`" } else { "" };
+            if !exit.is_success() {
+                let text = format!("after a request to stop, {}{advice}", exit.describe(name));
+                core.diagnostics.warn(&format!("stop of {name}"), &text);
+            }
+        });
+    }
+
+    /// A health check has ended. `given_up` is the number of attempts, if Docker would make no more.
+    pub fn handle_health(&self, index: usize, result: Exit, given_up: Option<u32>) {
+        self.with_world(|inner, core, now| {
+            let process = &mut inner.rules.processes[index];
+            let name = &process.policy.name;
+            let line = match (result.is_success(), process.health.passing) {
+                (true, Some(_)) => None,
+                (true, None) => Some(format!("{name} is healthy")),
+                (false, _) => {
+                    Some(format!("{name} is not healthy: {}", narrated(&result, "its health check")))
+                }
+            };
+            if result.is_success() && !process.health.has_passed {
+                inner.rules.progressed_at = now;
+            }
+            process.handle_health(now, result);
+            process.health.given_up = given_up;
+            if let Some(line) = line {
+                inner.narrate(core, &line);
+            }
+            inner.judge(core, now);
+        });
+    }
+
+    /// Syncs all disks, because no crash hits a first start. Then begins the faults.
+    pub fn begin_faults(&self, duration: Duration) {
+        self.with_world(|inner, core, now| {
+            core.disks.sync_all(&mut core.kernel);
+            inner.rules.stage = Stage::Faults;
+            inner.faults = Some((now, duration));
+            inner.narrate(core, "the system is ready, and the workload begins");
+        });
+    }
+
+    /// Ends the faults. Earlier results of health checks no longer count.
+    pub fn end_faults(&self) {
+        self.with_world(|inner, core, now| {
+            inner.rules.healed_at = now;
+            inner.rules.processes.iter_mut().for_each(|process| process.health.passing = None);
+            inner.narrate(
+                core,
+                "no fault acts from here on: clients must end, and servers must stay up for 30 s",
+            );
+        });
+    }
+
+    /// Begins a stage, and returns when it is complete. Never returns if it fails the run.
+    pub async fn complete(&self, stage: Stage, context: &SimContext) {
+        let began_at = self.with_world(|inner, _, now| {
+            inner.rules.stage = stage;
+            inner.rules.stage_began_at = now;
+            now
+        });
+        loop {
+            match self.with_world(|inner, core, now| (inner.judge(core, now), now)) {
+                (Some(true), _) => return,
+                (Some(false), now) => context.sleep(((now - began_at) / 64).clamp(POLL_MIN, POLL_MAX)).await,
+                (None, _) => pending().await,
+            }
+        }
+    }
+
+    /// Ends the last stage.
+    pub fn finish(&self) {
+        self.with_world(|inner, core, now| {
+            inner.final_uptimes = Some(inner.uptimes(now));
+            inner.warn_at_end(core);
+            inner.narrate(core, "all checks are done, and the servers stop");
+        });
+    }
+
+    fn with_world<T>(&self, body: impl FnOnce(&mut Inner, &mut WorldState, Duration) -> T) -> T {
+        let world = registry::current().expect("the caller must be a task of the supervised run");
+        enter(world, |core| {
+            let now = core.kernel.now.since_start();
+            body(&mut self.0.borrow_mut(), core, now)
+        })
+    }
+}
+
+impl Inner {
+    fn handle_exit(
+        &mut self,
+        core: &mut WorldState,
+        now: Duration,
+        index: usize,
+        exit: Exit,
+    ) -> Option<Duration> {
+        self.observe(core);
+        let process = &mut self.rules.processes[index];
+        let name = process.policy.name.clone();
+        if exit.is_success() && process.policy.role == Role::Server && process.need().is_none() {
+            self.needs_reference |= self.reference.is_none();
+            let uptime = self.reference.as_ref().and_then(|uptimes| uptimes.get(&name));
+            process.has_ended_early = uptime.is_some_and(|uptime| now - process.started_at < *uptime);
+        }
+        let line = narrated(&exit, &name);
+        // guest warns of a signal.
+        let is_signal = matches!(exit.status, Status::Signal(_));
+        let is_success = exit.is_success();
+        let restart_at = process.handle_exit(now, exit);
+        let is_expected = is_success && (process.is_job() || process.policy.role == Role::TemplateHost);
+        // Restarts are usual in the first start.
+        if restart_at.is_some() && !is_expected && !is_signal && self.faults.is_some() {
+            core.diagnostics.warn(&format!("restart of {name}"), &format!("a restart hid an exit: {line}"));
+        }
+        if restart_at.is_none() {
+            self.rules.progressed_at = now;
+        }
+        self.narrate(core, &line);
+        self.count_as_up(core, index, false);
+        if self.needs_reference {
+            core.fail(Failure::Error { message: "this run needs the run without faults".to_owned() });
+        }
+        self.judge(core, now);
+        restart_at
+    }
+
+    /// Returns whether the stage is complete, or `None` if the run has failed.
+    fn judge(&mut self, core: &mut WorldState, now: Duration) -> Option<bool> {
+        self.observe(core);
+        // guest reports some errors itself, and the exit of their program adds nothing.
+        while core.failures.is_empty() {
+            let (violation, index) = match self.rules.judge(now) {
+                Ok(is_complete) => return Some(is_complete),
+                Err(found) => found,
+            };
+            let record = violation.to_record();
+            // The system is whole without a client or a command, so the run can still find other bugs.
+            let is_dispensable = |it: &&mut Process| {
+                matches!(it.policy.role, Role::Client | Role::Command) && !it.policy.is_awaited
+            };
+            let process = index.map(|index| &mut self.rules.processes[index]).filter(is_dispensable);
+            match process.and_then(|process| process.last_end.as_mut()).filter(|end| !end.is_excused) {
+                Some(end) if core.diagnostics.known.excuse(&record.failure) => end.is_excused = true,
+                _ => core.record_failure(record),
+            }
+        }
+        None
+    }
+
+    /// Copies the facts that only the world sees.
+    fn observe(&mut self, core: &WorldState) {
+        for (process, node) in self.rules.processes.iter_mut().zip(&self.nodes) {
+            process.has_callers = core.kernel.progress.has_callers(*node);
+        }
+        if let Some(has_setup) = &mut self.rules.has_setup {
+            *has_setup = core.programs.sdk.setup.is_requested();
+        }
+    }
+
+    fn narrate(&self, core: &mut WorldState, line: &str) {
+        core.kernel.record_note(self.narrator, OUTPUT, line);
+    }
+
+    /// A server whose program has exited does not count as up in the measured work.
+    fn count_as_up(&self, core: &mut WorldState, index: usize, is_up: bool) {
+        let Some(node) = self.nodes.get(index) else { return };
+        core.kernel.progress.node_down(*node, core.kernel.now, false);
+        if is_up {
+            core.kernel.progress.node_booted(*node, core.kernel.now);
+        }
+    }
+}
+
+/// The line is an event, so it leaves out guest's reasons: they have source lines only in a run that is explained.
+fn narrated(exit: &Exit, subject: &str) -> String {
+    match exit.status {
+        Status::Broken(_) => format!("{subject} cannot go on"),
+        _ => exit.describe(subject),
+    }
+}
+
+const POLL_MIN: Duration = Duration::from_millis(10);
+const POLL_MAX: Duration = Duration::from_secs(1);

@@ -1,0 +1,237 @@
+//! The facts about one service or command, and the restarts that its policy asks for.
+
+use std::time::Duration;
+
+use super::violation::{Exit, Need, Status};
+use crate::failure::words::error_line;
+
+/// The settings of a service or a command that the rules depend on.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    /// Its name in messages.
+    pub name: String,
+    /// Its declared role.
+    pub role: Role,
+    /// The exits after which it starts again.
+    pub restart: Restart,
+    /// The limit on restarts after errors, in one boot of its node.
+    pub retries: Option<u32>,
+    /// The origin of its health check, if it has one.
+    pub health_check: Option<HealthCheck>,
+    /// Whether another service waits until it has ended.
+    pub is_awaited: bool,
+}
+
+/// Only servers crash and pause.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Role {
+    /// It must stay up. Each service without a declared role is a server.
+    Server,
+    /// The run waits for its exit code.
+    Client,
+    /// A client in which the commands of templates run. Its own program need not end.
+    TemplateHost,
+    /// The system is ready only after it has ended.
+    Job,
+    /// A test command or a hook, which runs beside the program of a service.
+    Command,
+}
+
+/// The values of Compose's `restart`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(missing_docs, reason = "see above")]
+pub enum Restart {
+    #[default]
+    No,
+    OnFailure,
+    Always,
+}
+
+/// The origin of a health check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum HealthCheck {
+    /// The service's `healthcheck`.
+    Own,
+    /// The image. A migration can inherit the check of its application.
+    Inherited,
+}
+
+#[derive(Debug)]
+pub(super) struct Process {
+    pub(super) policy: Policy,
+    pub(super) state: State,
+    pub(super) started_at: Duration,
+    pub(super) last_end: Option<End>,
+    pub(super) has_succeeded: bool,
+    /// The first start after its last error.
+    pub(super) calm_since: Option<Duration>,
+    pub(super) health: Health,
+    pub(super) has_callers: bool,
+    /// Whether it has exited with 0 sooner than its uptime in the run without faults.
+    pub(super) has_ended_early: bool,
+    errors_in_boot: u32,
+    /// The time of the first failure since the delay of restarts was reset.
+    failing_since: Option<Duration>,
+    /// The ends of standard output and standard error.
+    output: [Vec<u8>; 2],
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    /// It waits for its dependencies.
+    New,
+    Running,
+    Restarting,
+    /// A fault or a request has ended it.
+    Down,
+    /// It has exited, and does not start again.
+    Ended,
+}
+
+/// An exit that nobody has asked for.
+#[derive(Debug)]
+pub(super) struct End {
+    pub(super) at: Duration,
+    pub(super) exit: Exit,
+    /// Whether its cause is known, so that the run goes on.
+    pub(super) is_excused: bool,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Health {
+    pub(super) has_passed: bool,
+    /// The first and the last of the checks that have passed since the last fault, exit or failed check.
+    pub(super) passing: Option<(Duration, Duration)>,
+    /// The result of the last check, if it failed.
+    pub(super) symptom: Option<Exit>,
+    /// The number of attempts after which Docker has given up on its first start.
+    pub(super) given_up: Option<u32>,
+}
+
+impl Policy {
+    /// The policy of a test command or a hook.
+    pub const fn of_command(name: String) -> Self {
+        Self {
+            name,
+            role: Role::Command,
+            restart: Restart::No,
+            retries: None,
+            health_check: None,
+            is_awaited: false,
+        }
+    }
+}
+
+impl Process {
+    pub(super) fn new(policy: Policy) -> Self {
+        Self {
+            policy,
+            state: State::New,
+            started_at: Duration::ZERO,
+            last_end: None,
+            has_succeeded: false,
+            calm_since: None,
+            health: Health::default(),
+            has_callers: false,
+            has_ended_early: false,
+            errors_in_boot: 0,
+            failing_since: None,
+            output: Default::default(),
+        }
+    }
+
+    pub(super) const fn handle_boot(&mut self) {
+        self.errors_in_boot = 0;
+    }
+
+    pub(super) fn handle_start(&mut self, now: Duration) {
+        assert_ne!(self.state, State::Running, "a process must end before it starts again");
+        self.state = State::Running;
+        self.started_at = now;
+        self.calm_since.get_or_insert(now);
+    }
+
+    pub(super) fn handle_down(&mut self) {
+        if self.state == State::Running {
+            self.state = State::Down;
+        }
+        self.health.passing = None;
+    }
+
+    /// Returns the time of its next start, if its policy has one.
+    pub(super) fn handle_exit(&mut self, now: Duration, exit: Exit) -> Option<Duration> {
+        let is_success = exit.is_success();
+        self.handle_down();
+        self.has_succeeded |= is_success;
+        self.errors_in_boot += u32::from(!is_success);
+        self.calm_since = self.calm_since.filter(|_| is_success);
+        let has_retries = self.policy.retries.is_none_or(|retries| self.errors_in_boot <= retries);
+        let restarts = match self.policy.restart {
+            _ if !has_retries || matches!(exit.status, Status::Broken(_)) => false,
+            Restart::No => false,
+            Restart::OnFailure => !is_success,
+            Restart::Always => true,
+        };
+        self.state = if restarts { State::Restarting } else { State::Ended };
+        self.last_end = Some(End { at: now, exit, is_excused: false });
+
+        // The delay grows more slowly than Docker's, so that a server is back soon after a fault, while clients still work.
+        if now - self.started_at >= BACKOFF_RESET_TIME || (is_success && self.is_job()) {
+            self.failing_since = None;
+        }
+        let failing_time = now - *self.failing_since.get_or_insert(now);
+        restarts.then(|| now + (failing_time / 4).clamp(DELAY_MIN, DELAY_MAX))
+    }
+
+    pub(super) fn handle_health(&mut self, now: Duration, result: Exit) {
+        let health = &mut self.health;
+        if result.is_success() {
+            health.has_passed = true;
+            health.passing = Some((health.passing.map_or(now, |(first, _)| first), now));
+            health.symptom = None;
+        } else {
+            health.passing = None;
+            health.symptom = Some(result);
+        }
+    }
+
+    pub(super) fn handle_output(&mut self, is_error: bool, bytes: &[u8]) {
+        let tail = &mut self.output[usize::from(is_error)];
+        tail.extend_from_slice(bytes);
+        if tail.len() > 2 * OUTPUT_BYTES_MAX {
+            tail.drain(..tail.len() - OUTPUT_BYTES_MAX);
+        }
+    }
+
+    /// Its last error on standard error, or else its last line on standard output.
+    pub(super) fn last_words(&self) -> Option<String> {
+        self.output.iter().rev().find_map(|tail| error_line(&String::from_utf8_lossy(tail)))
+    }
+
+    /// Whether it is declared as a job, or is an undeclared service that has turned out to be one.
+    pub(super) fn is_job(&self) -> bool {
+        self.policy.role == Role::Job || self.is_inferred_job()
+    }
+
+    pub(super) fn is_inferred_job(&self) -> bool {
+        self.policy.role == Role::Server && self.has_succeeded && self.need().is_none()
+    }
+
+    /// The evidence that this service is meant to keep running.
+    pub(super) fn need(&self) -> Option<Need> {
+        if self.policy.health_check == Some(HealthCheck::Own) {
+            Some(Need::HealthCheck)
+        } else if self.has_callers {
+            Some(Need::Callers)
+        } else {
+            self.has_ended_early.then_some(Need::RunsWithoutFaults)
+        }
+    }
+}
+
+const DELAY_MIN: Duration = Duration::from_secs(1);
+/// Docker's longest delay of a restart.
+const DELAY_MAX: Duration = Duration::from_secs(60);
+/// As in Docker, a start of this length resets the delay.
+const BACKOFF_RESET_TIME: Duration = Duration::from_secs(10);
+const OUTPUT_BYTES_MAX: usize = 16 << 10;

@@ -1,0 +1,124 @@
+//! The facts that a supervised run takes from its search, and those that it passes on.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use super::evidence::{CommandSeen, Evidence};
+use super::process::{Process, Role, State};
+use super::violation::Status;
+use super::{Inner, Supervisor, Uptimes};
+use crate::failure::known::Known;
+use crate::kernel::NodeId;
+use crate::scenario::cluster::MemberPlan;
+use crate::world::WorldState;
+
+#[derive(Debug)]
+pub(crate) struct Summary {
+    pub(crate) evidence: Evidence,
+    pub(crate) uptimes: Uptimes,
+    /// Whether the run is void, because it needs the uptimes of the run without faults.
+    pub(crate) needs_reference: bool,
+}
+
+impl Supervisor {
+    /// Connects the supervisor to a world whose nodes will be `members`.
+    pub(crate) fn attach(&self, core: &mut WorldState, members: &[MemberPlan], reference: Option<Uptimes>) {
+        let inner = &mut *self.0.borrow_mut();
+        let node_of = |name: &str| {
+            let found = (0..).map(NodeId).zip(members).find(|(_, member)| member.peer.name == name);
+            found.expect("each service and the narrator must be members of the test").0
+        };
+        inner.nodes = inner.settings.services.iter().map(|policy| node_of(&policy.name)).collect();
+        inner.narrator = Some(node_of(&inner.settings.narrator));
+        inner.reference = reference;
+        core.diagnostics.known = Known::new(&inner.settings.known);
+    }
+
+    /// Whether the Compose file has added this member.
+    pub(crate) fn knows(&self, name: &str) -> bool {
+        let settings = &self.0.borrow().settings;
+        settings.narrator == name || settings.services.iter().any(|policy| policy.name == name)
+    }
+
+    /// `has_other_checks` says whether the test has a checker, or clients and checks in Rust.
+    pub(crate) fn summary(&self, core: &WorldState, has_other_checks: bool) -> Summary {
+        let inner = self.0.borrow();
+        let mut evidence = inner.evidence();
+        if has_other_checks && inner.final_uptimes.is_some() {
+            let checker = inner.settings.checker.as_ref().map(|name| format!("the history (checker {name})"));
+            evidence.other_checks.insert(checker.unwrap_or_else(|| "the test's own checks".to_owned()));
+        }
+        for node in core.disks.contended_volumes() {
+            evidence.untried.insert(format!(
+                "the loss of some directory entries in {}. Several services change it, and a change by one makes \
+                 the entries of the others durable",
+                core.nodes.get(node).name.trim_matches(['(', ')'])
+            ));
+        }
+        let uptimes =
+            inner.final_uptimes.clone().unwrap_or_else(|| inner.uptimes(core.kernel.now.since_start()));
+        Summary { evidence, uptimes, needs_reference: inner.needs_reference }
+    }
+}
+
+impl Inner {
+    pub(super) fn uptimes(&self, now: Duration) -> Uptimes {
+        let servers =
+            self.with_role(Role::Server).filter(|it| !it.has_succeeded && it.state == State::Running);
+        Arc::new(servers.map(|it| (it.policy.name.clone(), now - it.started_at)).collect())
+    }
+
+    pub(super) fn warn_at_end(&self, core: &mut WorldState) {
+        if self.clients_ended_within(2) {
+            core.diagnostics.warn(EARLY_END, EARLY_END);
+        }
+        for process in self.rules.processes.iter().filter(|process| process.is_inferred_job()) {
+            let name = &process.policy.name;
+            let message = format!(
+                "{name} exits with 0, and nothing connects to it, so it counts as a job. Declare it in `x-samestep` with \
+                 `jobs: [{name}]`, or under `clients` if it must work while faults act"
+            );
+            core.diagnostics.warn(&format!("end of {name}"), &message);
+        }
+    }
+
+    fn evidence(&self) -> Evidence {
+        // An exit that is not the program's own has checked nothing.
+        let has_result = |it: &&Process| {
+            it.last_end.as_ref().is_some_and(|end| !matches!(end.exit.status, Status::Broken(_)))
+        };
+        let command = |(name, is_driver): &(String, bool)| {
+            let has_ended =
+                self.with_role(Role::Command).filter(has_result).any(|it| it.policy.name == *name);
+            (name.clone(), CommandSeen { is_driver: *is_driver, has_ended })
+        };
+        Evidence {
+            clients: self
+                .with_role(Role::Client)
+                .filter(has_result)
+                .map(|it| it.policy.name.clone())
+                .collect(),
+            commands: self.settings.commands.iter().map(command).collect(),
+            has_only_brief_clients: self.clients_ended_within(10),
+            untried: self.settings.untried.iter().cloned().collect(),
+            ..Evidence::default()
+        }
+    }
+
+    /// Whether all clients ended in the first of `parts` parts of the faults. They cannot notice later faults.
+    fn clients_ended_within(&self, parts: u32) -> bool {
+        let Some((began_at, duration)) = self.faults.filter(|_| self.settings.needs_lasting_client) else {
+            return false;
+        };
+        let is_early =
+            |it: &Process| it.last_end.as_ref().is_some_and(|end| end.at < began_at + duration / parts);
+        self.with_role(Role::Client).all(is_early)
+    }
+
+    fn with_role(&self, role: Role) -> impl Iterator<Item = &Process> {
+        self.rules.processes.iter().filter(move |process| process.policy.role == role)
+    }
+}
+
+const EARLY_END: &str = "in some runs, the clients ended in the first half of the faults: let them work for \
+    $SAMESTEP_FAULT_SECONDS, or lower `x-samestep.duration`";

@@ -1,0 +1,236 @@
+//! The violations of the rules, as records. Their sentences and their causes both follow from the record.
+
+use std::fmt;
+use std::time::Duration;
+
+use crate::failure::Failure;
+use crate::failure::cause::{Cause, key_of_text};
+use crate::failure::record::Record;
+use crate::failure::words::{error_line, unstructured};
+
+/// The end of a program.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Exit {
+    pub(super) status: Status,
+    /// The line of its output that names the cause.
+    words: Option<String>,
+}
+
+/// The way in which a program has ended.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Status {
+    /// An exit code.
+    Code(u8),
+    /// The number of a signal.
+    Signal(i32),
+    /// It was killed after this time.
+    TimedOut(Duration),
+    /// It cannot be run, or cannot go on, for this reason. No restart policy covers that.
+    Broken(String),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Violation {
+    Exit {
+        name: String,
+        exit: Exit,
+    },
+    /// A server has exited with 0.
+    Gone {
+        name: String,
+        need: Need,
+    },
+    /// A service that another waits for has used up the `retries` of its health check.
+    GivenUp {
+        name: String,
+        attempts: u32,
+        symptom: Option<Exit>,
+    },
+    /// The list is empty if only the call of `setup_complete` is missing.
+    NotReady {
+        obstacles: Vec<(String, Obstacle)>,
+        timeout: Duration,
+    },
+    Late {
+        name: String,
+        obstacle: Obstacle,
+        timeout: Duration,
+    },
+}
+
+/// The evidence that a service is a server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Need {
+    HealthCheck,
+    Callers,
+    RunsWithoutFaults,
+}
+
+/// The reason why a stage waits for a process.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Obstacle {
+    Failing(Exit),
+    /// With the result of its last health check.
+    Unhealthy(Option<Exit>),
+    Unended {
+        is_client: bool,
+        last_words: Option<String>,
+    },
+    Unstarted,
+}
+
+impl Exit {
+    /// `output` is the end of the program's standard error, or else of its standard output.
+    pub fn new(status: Status, output: &str) -> Self {
+        Self { status, words: error_line(output) }
+    }
+
+    /// Whether the exit code is 0.
+    pub fn is_success(&self) -> bool {
+        self.status == Status::Code(0)
+    }
+
+    pub(super) fn describe(&self, subject: &str) -> String {
+        let words = quoted(": ", self.words.as_deref());
+        match &self.status {
+            Status::Code(code) => format!("{subject} exited with code {code}{words}"),
+            Status::Signal(signal) => format!("{subject} was ended by signal {signal}{words}"),
+            Status::TimedOut(time) => format!("{subject} still ran after {time:?}"),
+            Status::Broken(reason) => format!("{subject}: {reason}"),
+        }
+    }
+
+    /// The status counts only without words, because a script can return the number of its errors.
+    fn key(&self) -> String {
+        match (&self.status, &self.words) {
+            (Status::Broken(text), _) | (_, Some(text)) => key_of_text(text),
+            (status, None) => format!("{status:?}"),
+        }
+    }
+}
+
+impl Violation {
+    pub(super) fn to_record(&self) -> Record {
+        let (key, words) = match self {
+            Self::Exit { name, exit } => {
+                (format!("exit {} {}", stem(name), exit.key()), exit.words.as_deref())
+            }
+            Self::Gone { name, .. } => (format!("gone {}", stem(name)), None),
+            Self::GivenUp { name, symptom, .. } => {
+                (format!("given up {}", stem(name)), symptom.as_ref().and_then(|it| it.words.as_deref()))
+            }
+            Self::NotReady { obstacles, .. } => {
+                let keys: Vec<String> = obstacles.iter().map(|(name, obstacle)| obstacle.key(name)).collect();
+                (format!("not ready {}", keys.join(" ")), obstacles.iter().find_map(|(_, it)| it.words()))
+            }
+            Self::Late { name, obstacle, .. } => (obstacle.key(name), obstacle.words()),
+        };
+        let cause = Cause { key, words: words.map(|words| unstructured(words).into_owned()) };
+        Record { cause: Some(cause), ..Failure::Error { message: self.to_string() }.into() }
+    }
+}
+
+impl Obstacle {
+    /// One obstacle often causes others. The lowest rank is the most likely origin.
+    pub(super) const fn rank(&self) -> u8 {
+        match self {
+            Self::Failing(_) => 0,
+            Self::Unhealthy(_) => 1,
+            Self::Unended { .. } => 2,
+            Self::Unstarted => 3,
+        }
+    }
+
+    fn key(&self, name: &str) -> String {
+        let detail = match self {
+            Self::Failing(exit) | Self::Unhealthy(Some(exit)) => exit.key(),
+            _ => self.words().map(key_of_text).unwrap_or_default(),
+        };
+        format!("obstacle {} {} {detail}", self.rank(), stem(name))
+    }
+
+    fn words(&self) -> Option<&str> {
+        match self {
+            Self::Failing(exit) | Self::Unhealthy(Some(exit)) => exit.words.as_deref(),
+            Self::Unended { last_words, .. } => last_words.as_deref(),
+            Self::Unhealthy(None) | Self::Unstarted => None,
+        }
+    }
+
+    fn in_start(&self, name: &str) -> String {
+        match self {
+            Self::Failing(exit) => format!("{name} keeps failing: {}", exit.describe("its program")),
+            Self::Unhealthy(symptom) => format!("{name} is not healthy: {}", describe(symptom.as_ref())),
+            Self::Unended { .. } => format!("{name} has not ended{}", quoted(LAST_OUTPUT, self.words())),
+            Self::Unstarted => format!("{name} waits for its `depends_on`"),
+        }
+    }
+
+    fn after_healing(&self, name: &str) -> String {
+        const HEALED: &str = "although all faults are healed";
+        match self {
+            Self::Failing(exit) => {
+                format!("{name} is in a crash loop, although no fault acts: {}", exit.describe(name))
+            }
+            Self::Unhealthy(symptom) => {
+                format!("{name} is not healthy, {HEALED}: {}", describe(symptom.as_ref()))
+            }
+            Self::Unended { is_client, .. } => {
+                let role = if *is_client { "the client " } else { "" };
+                format!("{role}{name} has not ended, {HEALED}{}", quoted(LAST_OUTPUT, self.words()))
+            }
+            Self::Unstarted => format!("{name} still waits for its `depends_on`, {HEALED}"),
+        }
+    }
+}
+
+impl fmt::Display for Violation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Exit { name, exit } => f.write_str(&exit.describe(name)),
+            Self::Gone { name, need } => {
+                let (evidence, next_step) = match need {
+                    Need::HealthCheck => ("it has a health check", DECLARE),
+                    Need::Callers => ("other services connect to it", DECLARE),
+                    Need::RunsWithoutFaults => ("it keeps running without faults", ""),
+                };
+                write!(f, "{name} exited with code 0, although {evidence}{next_step}")
+            }
+            Self::GivenUp { name, attempts, symptom } => {
+                let noun = if *attempts == 1 { "attempt" } else { "attempts" };
+                write!(f, "{name} is unhealthy after {attempts} {noun}: {}", describe(symptom.as_ref()))
+            }
+            Self::NotReady { obstacles, timeout } => {
+                let reasons: Vec<String> = obstacles.iter().map(|(name, it)| it.in_start(name)).collect();
+                let reason = if reasons.is_empty() { NO_SETUP.to_owned() } else { reasons.join("; ") };
+                write!(f, "the system is not ready: {reason} (`x-samestep.timeout` is {timeout:?})")
+            }
+            Self::Late { name, obstacle, timeout } => {
+                write!(f, "{} (`x-samestep.timeout` is {timeout:?})", obstacle.after_healing(name))
+            }
+        }
+    }
+}
+
+fn describe(symptom: Option<&Exit>) -> String {
+    symptom
+        .map_or_else(|| "its health check has no result yet".to_owned(), |it| it.describe("its health check"))
+}
+
+/// The words of a program after `prefix`. Of a long structured record, the message remains.
+fn quoted(prefix: &str, words: Option<&str>) -> String {
+    let Some(words) = words else { return String::new() };
+    let shown = if words.len() > LETTERS_MAX { unstructured(words) } else { words.into() };
+    prefix.chars().chain(shown.chars().take(LETTERS_MAX)).collect()
+}
+
+/// Replicas share their causes.
+fn stem(name: &str) -> String {
+    name.replace(char::is_numeric, "")
+}
+
+const LAST_OUTPUT: &str = "; its last output: ";
+const DECLARE: &str = ". A server must keep running in the foreground. If this service is meant to end, list it in `x-samestep.jobs`";
+const NO_SETUP: &str =
+    "no program has called `setup_complete`. If none is meant to, set `x-samestep.ready` to `healthy`";
+const LETTERS_MAX: usize = 500;
