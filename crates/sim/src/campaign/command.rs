@@ -20,6 +20,7 @@ use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::verdict::{KnownCause, Property, Verdict};
 use crate::campaign::{self, CAUSES_SHOWN_MAX, CampaignPlan, CampaignReport, FailedRun, IterationControl};
 use crate::failure::Failure;
+use crate::failure::known::entry_for;
 use crate::failure::stuck::with_watch;
 use crate::report::{Explanation, FailureDirectory, counted};
 use crate::run::inference::Runner;
@@ -130,6 +131,10 @@ impl Search {
 
         let directory = FailureDirectory::for_search(output.directory.clone());
         let unused_faults = unused_faults_text(&report);
+        let mut failures_by_cause: BTreeMap<&String, Vec<&Failure>> = BTreeMap::new();
+        for run in &report.failed {
+            failures_by_cause.entry(&run.cause).or_default().push(&run.failures[0]);
+        }
         let cause = |(index, run): (usize, &FailedRun)| {
             let failures = run.shrunk.as_ref().map_or(&run.failures, |shrunk| &shrunk.failures);
             let mut explained = ExplainedRun::new(failures.first(), run.line());
@@ -140,11 +145,9 @@ impl Search {
                     explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
                 });
             }
-            Cause {
-                run: explained,
-                count: report.causes[&run.cause],
-                known_entry: Some(run.known_entry.clone()),
-            }
+            let of_cause = [&[&run.failures[0]], &failures_by_cause[&run.cause][..]].concat();
+            let known_entry = Some(entry_for(&of_cause, run.words.as_deref()));
+            Cause { run: explained, count: report.causes[&run.cause], known_entry }
         };
         let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
         let reach =

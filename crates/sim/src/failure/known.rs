@@ -34,20 +34,25 @@ impl Known {
     }
 }
 
-/// A text that makes the cause of `failure` known: the longest part of the program's `words` that has no values.
-pub(crate) fn entry_for(failure: &Failure, words: Option<&str>) -> String {
-    let message = failure.to_string();
-    let headline = message.lines().next().unwrap_or_default();
-    let words = match failure {
+/// A text that makes a cause known, from its `failures` and the program's `words` in the first of them. It is the
+/// longest part of those words that has no values. Quoted names and paths count as values only if they vary.
+pub(crate) fn entry_for(failures: &[&Failure], words: Option<&str>) -> String {
+    let messages: Vec<String> = failures.iter().map(ToString::to_string).collect();
+    let words = match failures[0] {
         Failure::Error { .. } => words.unwrap_or_default(),
-        _ if message.starts_with(failure.kind()) => return failure.kind().to_owned(),
+        other if messages[0].starts_with(other.kind()) => return other.kind().to_owned(),
         _ => "",
     };
-    let is_value = |word: &&str| word.contains(|it: char| it.is_numeric() || "\"'\\[]".contains(it));
     let words: Vec<&str> = words.split(' ').collect();
-    let parts = words.split(is_value).map(|part| part.join(" ").trim().to_owned());
-    let longest = parts.filter(|part| message.contains(part)).max_by_key(String::len);
-    longest.filter(|part| part.len() >= ENTRY_BYTES_MIN).unwrap_or_else(|| headline.to_owned())
+    let longest_part = |is_value: fn(&&str) -> bool| {
+        let parts = words.split(is_value).map(|part| part.join(" ").trim().to_owned());
+        let longest = parts.filter(|part| messages[0].contains(part)).max_by_key(String::len);
+        longest.filter(|part| part.len() >= ENTRY_BYTES_MIN)
+    };
+    longest_part(|word| word.contains(char::is_numeric) && !word.contains('/'))
+        .filter(|part| messages.iter().all(|message| message.contains(part)))
+        .or_else(|| longest_part(|word| word.contains(|it: char| it.is_numeric() || "\"'\\[]".contains(it))))
+        .unwrap_or_else(|| messages[0].lines().next().unwrap_or_default().to_owned())
 }
 
 /// A shorter text would match other causes too.
@@ -67,11 +72,20 @@ mod tests {
             (Failure::Check { name: "sums agree".into(), message: "7".into() }, None, "sums agree"),
         ];
         for (failure, words, entry) in cases {
-            assert_eq!(entry_for(&failure, words), entry);
+            assert_eq!(entry_for(&[&failure], words), entry);
             let mut known = Known::new(&[entry.to_owned()]);
             assert!(!known.excuse(&error("a exited with code 1: other")));
             assert!(known.excuse(&failure));
             assert!(known.failures().eq([&failure]));
         }
+    }
+
+    #[test]
+    fn an_entry_keeps_a_quoted_name_unless_it_varies() {
+        let words = r#"[7] lock file "/run/5432.lock" is empty"#;
+        let [one, other] =
+            [words, r#"[8] lock file "pid" is empty"#].map(|it| Failure::Error { message: it.into() });
+        assert_eq!(entry_for(&[&one, &one], Some(words)), r#"lock file "/run/5432.lock" is empty"#);
+        assert_eq!(entry_for(&[&one, &other], Some(words)), "lock file");
     }
 }

@@ -10,6 +10,7 @@ pub(crate) fn error_line(output: &str) -> Option<String> {
     let is_message = |line: &&&str| {
         line.starts_with(|letter: char| !letter.is_whitespace())
             && !TRAILERS.iter().any(|it| line.starts_with(it))
+            && !is_supplement(line)
     };
     let of_rust = lines.windows(2).rfind(|pair| pair[0].contains(" panicked at ")).map(|pair| pair.join(" "));
     let of_go = lines.iter().rfind(|line| line.starts_with("panic: ") || line.starts_with("fatal error: "));
@@ -28,6 +29,14 @@ pub(crate) fn error_line(output: &str) -> Option<String> {
     let usage = lines.iter().rposition(is_usage).filter(|start| is_help(&lines[start + 1..]));
     let of_usage = usage.and_then(|start| lines[..start].iter().rfind(is_message));
     of_rust.or_else(|| of_go.or(of_postgres).or(of_usage).or(last).map(ToString::to_string))
+}
+
+/// PostgreSQL and its clients print such lines after an error. Only a time and a process id come before their label.
+fn is_supplement(line: &str) -> bool {
+    line.split_once(":  ").is_some_and(|(head, _)| {
+        !head.contains(char::is_lowercase)
+            && ["HINT", "DETAIL", "CONTEXT", "STATEMENT"].iter().any(|label| head.ends_with(label))
+    })
 }
 
 /// Replaces a record of a structured log, in JSON or logfmt, with its message and its error. Other text stays.
@@ -104,6 +113,7 @@ mod tests {
                 "thread 'main' panicked at a.rs:1:1: lost",
             ),
             ("FATAL:  no lock file\nLOG:  database system is shut down\n", "FATAL:  no lock file"),
+            ("[1] FATAL:  no lock file\n[1] HINT:  Remove it.\n", "[1] FATAL:  no lock file"),
             ("psql: FATAL:  starting up\norder 3 is lost\n", "order 3 is lost"),
             ("d: unknown flag: -x\nUse: d [OPTIONS]\n\nOptions:\n -h  help\n", "d: unknown flag: -x"),
             ("error: bad -x\n\nUsage: d\n\nFor more information, try '--help'.\n", "error: bad -x"),

@@ -154,7 +154,7 @@ fn a_crash_is_hidden_neither_by_minor_faults_nor_by_many_pauses() {
             "41.000s  db-2 loses power",
             "89.000s  db-1 is paused",
             "minor faults:",
-            "on db-0, a program reads a wrong clock: ",
+            "on db-0, a program reads a wrong clock until 99.9",
         ],
     );
     assert!(text.lines().count() < 60, "{text}");

@@ -63,7 +63,7 @@ fn requests(
         failures: outcome.report.failures,
         is_first: true,
         is_without_faults: false,
-        known_entry: String::new(),
+        words: None,
     };
     let requests = Mutex::new(Vec::new());
     let noted = |request: &Request| {

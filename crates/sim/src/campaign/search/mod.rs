@@ -24,7 +24,7 @@ use crate::campaign::stopwatch::WallTimer;
 use crate::campaign::{CampaignPlan, CampaignReport, FailedRun, IterationControl, SeedReport};
 use crate::failure::Failure;
 use crate::failure::diagnostics::WARNINGS_MAX;
-use crate::failure::known::{Known, entry_for};
+use crate::failure::known::Known;
 use crate::failure::stuck::with_watch;
 use crate::kernel::fault_log::FaultFamily;
 use crate::kernel::trace::Keep;
@@ -304,7 +304,7 @@ impl Campaign<'_> {
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
         let run = FailedRun {
             seed: replay.seed,
-            known_entry: entry_for(&report.failures[0], words.as_deref()),
+            words,
             is_without_faults,
             failures: report.failures,
             shrunk: None,
