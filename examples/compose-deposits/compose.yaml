@@ -21,6 +21,9 @@ services:
       exec redis-server --protected-mode no --appendonly yes --appendfsync always'
     working_dir: /data
     volumes: [/data]
+    healthcheck:
+      test: redis-cli ping | grep -q PONG
+      interval: 1s
   web:
     command: python3 /app/web.py
     volumes: [.:/app:ro]

@@ -7,4 +7,4 @@ if [ ! -d $PGDATA ]; then
 fi
 # A power cut can leave this file empty, and PostgreSQL then refuses to start.
 rm -f $PGDATA/postmaster.pid
-exec postgres -h '*' -k /tmp
+exec postgres -h '*' -k ''
