@@ -196,7 +196,7 @@ Exit codes:
   0  the run passed
   1  the run failed
   2  an error in the arguments, the file or an image
-  3  the system never became ready";
+  3  the system never became ready, or a known failure ended the run";
 
 const REPLAY_HELP: &str = "\
 Examples:

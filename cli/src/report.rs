@@ -73,6 +73,8 @@ impl<'a> Report<'a> {
         let _ = match self.doubt() {
             Some(reason) => writeln!(text, "{known_text}\nINCONCLUSIVE: {reason}"),
             None if causes.is_empty() => {
+                let whole = findings.whole_runs;
+                let runs = if whole < findings.runs { format!("{whole} of {runs}") } else { runs };
                 writeln!(text, "{known_text}\nPASSED: {runs} checked {}", checked.join(", "))
             }
             None => writeln!(text, "{known_text}\nFAILED: {} of {runs}", self.failed_runs()),

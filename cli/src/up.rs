@@ -1,6 +1,6 @@
 //! `samestep up`.
 
-use samestep_sim::command::{Verdict, up};
+use samestep_sim::command::{Doubt, Verdict, up};
 
 use crate::Result;
 use crate::args::UpArgs;
@@ -19,7 +19,8 @@ pub(crate) fn run(args: &UpArgs) -> Result<u8> {
     let result = match verdict {
         Verdict::Passed => "PASSED: the system works without faults. `samestep test` adds them",
         Verdict::Failed => "FAILED: the system fails without any fault",
-        Verdict::Inconclusive(_) => "INCONCLUSIVE: the system never became ready",
+        Verdict::Inconclusive(Doubt::NeverReady) => "INCONCLUSIVE: the system never became ready",
+        Verdict::Inconclusive(_) => "INCONCLUSIVE: a known failure ended the run before its checks",
     };
     print(&format!("\n{}{}\n{result}", run.text, files_text(&run)));
     Ok(exit_code(verdict))

@@ -18,7 +18,10 @@ fn the_printed_entry_makes_a_cause_known() {
     project.write("compose.yaml", &format!("{compose}{entry}    - never seen"));
     project.expect("test --runs 2 --report r.json", 0, "known: no run had \"never seen\"");
     let report: Value = serde_json::from_str(&project.read("r.json")).unwrap();
-    assert_eq!(report["known"][0]["text"], "lacks its $ sign");
+    assert_eq!(
+        report["known"][0]["text"],
+        r#"c exited with code 1: {"id":"..","msg":"order .. lacks its $ sign"}"#
+    );
     assert_eq!(report["known"][0]["runs"], report["runs"]);
 }
 
@@ -49,14 +52,24 @@ x-samestep: {clients: [b, c], faults: none, known: [old bug, cache is cold]}
 fn a_known_cause_excuses_no_system_that_never_works() {
     for (command, text) in [
         ("echo broken; exit 1", "never became ready"),
-        ("sleep 5; echo broken; exit 1", "nothing was checked"),
+        ("sleep 5; echo broken; exit 1", "before their checks"),
     ] {
         let project = require!(Project::new(&format!(
             "services: {{a: {{command: sh -c '{command}'}}, c: {{command: sleep 30}}}}\n\
              x-samestep: {{clients: [c], known: [broken], faults: none}}"
         )));
         project.expect("test --runs 2", 3, text);
+        project.expect("up", 3, "INCONCLUSIVE");
     }
+}
+
+#[test]
+fn an_old_error_does_not_make_a_later_one_known() {
+    let project = require!(Project::new(
+        "services: {c: {command: sh -c 'echo refused >&2; sleep 9; echo an order is lost; exit 1'}}\n\
+         x-samestep: {clients: [c], known: [refused], faults: none}"
+    ));
+    project.expect("test --runs 1 --shrink 0", 1, "x c exited with code 1: an order is lost");
 }
 
 /// One server fails at its second start, and the other only if a write is lost.

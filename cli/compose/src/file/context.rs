@@ -89,9 +89,13 @@ impl Context {
         self.errors.borrow().len()
     }
 
-    /// All errors, with the one that has ended the load.
+    /// All errors in the order of their lines, and then the one that has ended the load.
     pub(super) fn take_errors(&self, last: Option<FileError>) -> Vec<FileError> {
         let mut errors = self.errors.take();
+        errors.sort_by_cached_key(|error| {
+            let (file, line) = error.location.rsplit_once(':').unwrap_or_default();
+            (file.to_owned(), line.parse::<usize>().ok())
+        });
         errors.extend(last.filter(|last| !errors.contains(last)));
         errors
     }

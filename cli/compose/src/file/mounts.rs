@@ -127,8 +127,14 @@ impl<'a> Mounts<'a> {
             [Some(file), None, None] => self.context.existing_path(file.text()?, &file.at).map(Source::Bind),
             [None, Some(content), None] => Ok(Source::Text(content.text()?.to_owned())),
             [None, None, Some(name)] => {
-                let unset = || name.at.error("this variable is not set; set it, or use `file` or `content`");
-                let value = self.context.variable_at(name.text()?, &name.at).ok_or_else(unset)?;
+                let variable = name.text()?;
+                let unset = || {
+                    name.at.error(format!(
+                        "the variable {} is not set; set it, or use `file` or `content`",
+                        quote(variable)
+                    ))
+                };
+                let value = self.context.variable_at(variable, &name.at).ok_or_else(unset)?;
                 self.context.charge(value.len(), &name.at)?;
                 Ok(Source::Text(value.to_owned()))
             }

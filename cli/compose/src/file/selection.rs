@@ -20,8 +20,8 @@ pub struct Selection {
 }
 
 impl Selection {
-    /// Adds the choices of `COMPOSE_*` variables, and the default files. A single directory in place of the files stands
-    /// for the working directory. The result has at least one file.
+    /// Adds the choices of `COMPOSE_*` variables, and the default files. A single directory in place of the files
+    /// replaces the working directory. The result has at least one file.
     pub(crate) fn complete_with(
         mut self,
         variables: &BTreeMap<String, String>,

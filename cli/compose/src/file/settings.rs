@@ -70,7 +70,7 @@ fn known(settings: &Node) -> Result<Vec<String>> {
             .at
             .error(format!("`known` exceeds the limit of {KNOWN_MAX} texts; use shorter ones")));
     }
-    let check = |(text, at): (&str, &Location)| match text.trim() {
+    let check = |(text, at): (&str, &Location)| match text.trim().trim_matches(['.', ' ']) {
         "" => Err(at.error("each cause contains a blank text; remove it")),
         _ => Ok(text.to_owned()),
     };

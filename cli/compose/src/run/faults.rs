@@ -28,10 +28,10 @@ pub(super) fn chaos(plan: &Plan) -> Chaos {
 /// The faults that the file rules out, for the result of a search.
 pub(super) fn untried(plan: &Plan) -> Vec<String> {
     let Faults { preset, spare, without, power_cuts } = &plan.settings.faults;
-    let mut untried = Vec::new();
     if *preset == Preset::None {
-        return untried;
+        return vec!["any fault (`faults` is `none`)".to_owned()];
     }
+    let mut untried = Vec::new();
     if !spare.is_empty() {
         untried.push(format!("crashes, restarts and pauses of {} (`faults.spare`)", spare.join(", ")));
     }

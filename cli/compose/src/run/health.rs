@@ -12,7 +12,7 @@ use crate::file::Condition;
 use crate::plan::Health;
 
 impl Container {
-    /// Passes the results of the health check to the supervisor, until the container has ended for good.
+    /// Passes the results of the health check to the supervisor, until the container has had its last exit.
     pub(super) async fn watch_health(self) {
         let Some(health) = &self.plan().health else { return };
         let checks = async {

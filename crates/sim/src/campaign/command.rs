@@ -64,6 +64,8 @@ pub struct Findings {
     pub verdict: Verdict,
     /// Number of runs. The run without faults counts only if it has a failure, known or not.
     pub runs: usize,
+    /// Number of those that no failure has ended before their checks.
+    pub whole_runs: usize,
     /// Whether the system becomes ready, and then fails without any fault.
     pub fails_without_faults: bool,
     /// The causes that are not known.
@@ -145,8 +147,7 @@ impl Search {
                     explained.write(&(parts.whole() + &unused_faults), explanation, output, &directory);
                 });
             }
-            let of_cause = [&[&run.failures[0]], &failures_by_cause[&run.cause][..]].concat();
-            let known_entry = Some(entry_for(&of_cause, run.words.as_deref()));
+            let known_entry = Some(entry_for(&run.failures[0], &failures_by_cause[&run.cause]));
             Cause { run: explained, count: report.causes[&run.cause], known_entry }
         };
         let causes = report.failed.iter().filter(|run| run.is_first).enumerate().map(cause).collect();
@@ -185,6 +186,7 @@ impl Findings {
         Self {
             verdict: report.verdict(),
             runs: report.runs,
+            whole_runs: report.evidence.as_ref().map_or(0, |evidence| evidence.whole_runs),
             fails_without_faults: false,
             causes: Vec::new(),
             known: report.known.clone(),
@@ -207,6 +209,9 @@ pub fn up(
     let verdict = match outcome.failure() {
         _ if is_never_ready(&outcome) => Verdict::Inconclusive(Doubt::NeverReady),
         Some(_) => Verdict::Failed,
+        None if outcome.summary.as_ref().is_some_and(|it| it.evidence.whole_runs == 0) => {
+            Verdict::Inconclusive(Doubt::CutShort)
+        }
         None => Verdict::Passed,
     };
     let mut run =

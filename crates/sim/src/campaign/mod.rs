@@ -150,8 +150,6 @@ pub(crate) struct FailedRun {
     inputs: Inputs,
     /// See [`Outcome::cause`].
     pub(crate) cause: String,
-    /// The message of the program, if the first failure quotes one.
-    words: Option<String>,
     /// Whether this run represents its cause in the report. That is the first run with the cause that has no crash in a
     /// first start, or else the first of all.
     pub(crate) is_first: bool,

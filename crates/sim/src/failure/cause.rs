@@ -4,14 +4,6 @@
 use crate::failure::Failure;
 use crate::failure::words::unstructured;
 
-/// The cause of a failure whose reporter has more facts than its text.
-#[derive(Clone, Debug)]
-pub(crate) struct Cause {
-    pub(crate) key: String,
-    /// The message of the program, if the failure quotes one.
-    pub(crate) words: Option<String>,
-}
-
 /// The cause of `failure`. For a panic, this is its source location. For an error, it is the message without values.
 pub(crate) fn cause_of(failure: &Failure) -> String {
     let detail = match failure {

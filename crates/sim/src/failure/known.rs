@@ -22,7 +22,7 @@ impl Known {
         }
         let message = failure.to_string();
         let mut is_known = false;
-        for (_, first) in self.hits.iter_mut().filter(|(text, _)| message.contains(*text)) {
+        for (_, first) in self.hits.iter_mut().filter(|(text, _)| matches(&message, text)) {
             first.get_or_insert_with(|| failure.clone());
             is_known = true;
         }
@@ -34,58 +34,81 @@ impl Known {
     }
 }
 
-/// A text that makes a cause known, from its `failures` and the program's `words` in the first of them. It is the
-/// longest part of those words that has no values. Quoted names and paths count as values only if they vary.
-pub(crate) fn entry_for(failures: &[&Failure], words: Option<&str>) -> String {
-    let messages: Vec<String> = failures.iter().map(ToString::to_string).collect();
-    let words = match failures[0] {
-        Failure::Error { .. } => words.unwrap_or_default(),
-        other if messages[0].starts_with(other.kind()) => return other.kind().to_owned(),
-        _ => "",
-    };
-    let words: Vec<&str> = words.split(' ').collect();
-    let longest_part = |is_value: fn(&&str) -> bool| {
-        let parts = words.split(is_value).map(|part| part.join(" ").trim().to_owned());
-        let longest = parts.filter(|part| messages[0].contains(part)).max_by_key(String::len);
-        longest.filter(|part| part.len() >= ENTRY_BYTES_MIN)
-    };
-    longest_part(|word| word.contains(char::is_numeric) && !word.contains('/'))
-        .filter(|part| messages.iter().all(|message| message.contains(part)))
-        .or_else(|| longest_part(|word| word.contains(|it: char| it.is_numeric() || "\"'\\[]".contains(it))))
-        .unwrap_or_else(|| messages[0].lines().next().unwrap_or_default().to_owned())
+/// Whether `message` contains `text`, in which `..` matches any text.
+fn matches(message: &str, text: &str) -> bool {
+    text.split(GAP).try_fold(message, |rest, part| Some(rest.split_once(part)?.1)).is_some()
 }
 
-/// A shorter text would match other causes too.
-const ENTRY_BYTES_MIN: usize = 7;
+/// The narrowest text that makes `failure` and the `others` of its cause known: the headline without its values.
+pub(crate) fn entry_for(failure: &Failure, others: &[&Failure]) -> String {
+    let message = failure.to_string();
+    if !matches!(failure, Failure::Error { .. }) && message.starts_with(failure.kind()) {
+        return failure.kind().to_owned();
+    }
+    let others: Vec<String> = others.iter().take(EXAMPLES_MAX).map(ToString::to_string).collect();
+    let headline = message.lines().next().unwrap_or_default();
+    let mut entry = String::new();
+    for token in tokens(headline).take(TOKENS_MAX) {
+        // Without words, the status is all that identifies an exit.
+        let is_status = ["code ", "signal "].iter().any(|word| entry.ends_with(word));
+        let is_value = token.contains(char::is_numeric) && !is_status;
+        let longer = format!("{entry}{token}");
+        if !is_value && others.iter().all(|other| matches(other, &longer)) {
+            entry = longer;
+        } else {
+            // The punctuation between two values belongs to the gap.
+            let start = entry.rfind(GAP).filter(|start| !entry[*start..].contains(char::is_alphanumeric));
+            entry.truncate(start.unwrap_or_else(|| entry.trim_end_matches('.').len()));
+            entry.push_str(GAP);
+        }
+    }
+    entry.trim_end_matches(['.', ' ']).to_owned()
+}
+
+/// Words, and single other characters.
+fn tokens(mut text: &str) -> impl Iterator<Item = &str> {
+    std::iter::from_fn(move || {
+        let word_bytes = text.find(|it: char| !it.is_alphanumeric()).unwrap_or(text.len());
+        let (token, rest) = text.split_at(word_bytes.max(text.chars().next()?.len_utf8()));
+        text = rest;
+        Some(token)
+    })
+}
+
+const GAP: &str = "..";
+const EXAMPLES_MAX: usize = 16;
+const TOKENS_MAX: usize = 300;
 
 #[cfg(test)]
 mod tests {
     use super::{Failure, Known, entry_for};
 
+    fn error(message: &str) -> Failure {
+        Failure::Error { message: message.to_owned() }
+    }
+
     #[test]
-    fn an_entry_has_no_values_and_excuses_its_failure() {
-        let error = |message: &str| Failure::Error { message: message.to_owned() };
+    fn an_entry_has_no_values_and_excuses_only_its_cause() {
         let cases = [
-            (error("a exited with code 1: order 31 is lost"), Some("order 31 is lost"), "is lost"),
-            (error(r#"a exited: {"msg":"no \"x\" in the log"}"#), Some(r#"no "x" in the log"#), "in the log"),
-            (error("a exited with code 7"), None, "a exited with code 7"),
-            (Failure::Check { name: "sums agree".into(), message: "7".into() }, None, "sums agree"),
+            (error("a exited with code 1: order 31 is lost"), "a exited with code 1: order .. is lost"),
+            (error("a: time=2027-01-01T00:00:10Z msg=lost"), "a: time=.. msg=lost"),
+            (error(r#"a: lock file ".s.5432.lock" is empty"#), r#"a: lock file ".s...lock" is empty"#),
+            (error("a exited with code 7"), "a exited with code 7"),
+            (Failure::Check { name: "sums agree".into(), message: "7".into() }, "sums agree"),
         ];
-        for (failure, words, entry) in cases {
-            assert_eq!(entry_for(&[&failure], words), entry);
+        for (failure, entry) in cases {
+            assert_eq!(entry_for(&failure, &[]), entry);
             let mut known = Known::new(&[entry.to_owned()]);
-            assert!(!known.excuse(&error("a exited with code 1: other")));
+            assert!(!known.excuse(&error("a exited with code 1: order 31 is doubled")));
             assert!(known.excuse(&failure));
             assert!(known.failures().eq([&failure]));
         }
     }
 
     #[test]
-    fn an_entry_keeps_a_quoted_name_unless_it_varies() {
-        let words = r#"[7] lock file "/run/5432.lock" is empty"#;
-        let [one, other] =
-            [words, r#"[8] lock file "pid" is empty"#].map(|it| Failure::Error { message: it.into() });
-        assert_eq!(entry_for(&[&one, &one], Some(words)), r#"lock file "/run/5432.lock" is empty"#);
-        assert_eq!(entry_for(&[&one, &other], Some(words)), "lock file");
+    fn a_word_that_varies_within_a_cause_is_a_value() {
+        let [one, other] = [r#"key "abc" is lost"#, r#"key "xyz" is lost"#].map(error);
+        assert_eq!(entry_for(&one, &[&one]), r#"key "abc" is lost"#);
+        assert_eq!(entry_for(&one, &[&one, &other]), r#"key ".." is lost"#);
     }
 }

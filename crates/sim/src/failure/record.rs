@@ -1,7 +1,6 @@
 //! A failure with the facts that its public text does not keep.
 
 use crate::failure::Failure;
-use crate::failure::cause::Cause;
 use crate::kernel::NodeId;
 
 #[derive(Debug)]
@@ -10,7 +9,7 @@ pub(crate) struct Record {
     /// The node whose error this is, and that error without the node's name.
     pub(crate) origin: Option<(NodeId, String)>,
     /// The cause, if the reporter knows more than the text says.
-    pub(crate) cause: Option<Cause>,
+    pub(crate) cause: Option<String>,
 }
 
 impl Record {

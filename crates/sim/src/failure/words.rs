@@ -11,6 +11,7 @@ pub(crate) fn error_line(output: &str) -> Option<String> {
         line.starts_with(|letter: char| !letter.is_whitespace())
             && !TRAILERS.iter().any(|it| line.starts_with(it))
             && !is_supplement(line)
+            && !line.strip_prefix("Ran ").is_some_and(|rest| rest.starts_with(char::is_numeric))
     };
     let of_rust = lines.windows(2).rfind(|pair| pair[0].contains(" panicked at ")).map(|pair| pair.join(" "));
     let of_go = lines.iter().rfind(|line| line.starts_with("panic: ") || line.starts_with("fatal error: "));
@@ -28,7 +29,24 @@ pub(crate) fn error_line(output: &str) -> Option<String> {
     };
     let usage = lines.iter().rposition(is_usage).filter(|start| is_help(&lines[start + 1..]));
     let of_usage = usage.and_then(|start| lines[..start].iter().rfind(is_message));
-    of_rust.or_else(|| of_go.or(of_postgres).or(of_usage).or(last).map(ToString::to_string))
+    // A program often logs a few steps of its shutdown after the cause.
+    let mut recent = lines.iter().rev().filter(is_message).take(SHUTDOWN_LINES_MAX + 1);
+    let of_log = recent.find(|line| !is_mild(line)).filter(|line| level(line).is_some());
+    of_rust.or_else(|| of_go.or(of_postgres).or(of_usage).or(of_log).or(last).map(ToString::to_string))
+}
+
+/// Whether the line has a log level below that of an error.
+pub(crate) fn is_mild(line: &str) -> bool {
+    level(line).is_some_and(|level| MILD_LEVELS.contains(&level))
+}
+
+/// The first name of a log level that is in upper case, begins the line, or is the value of `level`.
+fn level(line: &str) -> Option<&'static str> {
+    let words = || line.split(|it: char| !it.is_alphanumeric()).filter(|word| !word.is_empty());
+    std::iter::once("level").chain(words()).zip(words()).find_map(|(before, word)| {
+        let is_level = |name: &&str| word == *name || (before == "level" && word.eq_ignore_ascii_case(name));
+        MILD_LEVELS.into_iter().chain(ERROR_LEVELS).find(is_level)
+    })
 }
 
 /// PostgreSQL and its clients print such lines after an error. Only a time and a process id come before their label.
@@ -39,13 +57,21 @@ fn is_supplement(line: &str) -> bool {
     })
 }
 
-/// Replaces a record of a structured log, in JSON or logfmt, with its message and its error. Other text stays.
+/// Replaces a record of a structured log, in JSON or logfmt, with its message, its error and its other phrases. Other
+/// text stays.
 pub(crate) fn unstructured(line: &str) -> Cow<'_, str> {
     let record = json_record(line).or_else(|| logfmt_record(line));
     let message = record.and_then(|(prefix, fields)| {
         let field = |keys: &[&str]| keys.iter().find_map(|key| text_of(fields.get(*key)?));
-        let parts: Vec<&str> = [field(&MESSAGE_KEYS), field(&ERROR_KEYS)].into_iter().flatten().collect();
-        (!parts.is_empty()).then(|| format!("{prefix}{}", parts.join(": ")))
+        let named: Vec<&str> = [field(&MESSAGE_KEYS), field(&ERROR_KEYS)].into_iter().flatten().collect();
+        let is_phrase = |text: &&str| {
+            let words =
+                text.split(' ').filter(|word| word.len() > 1 && word.chars().all(char::is_alphabetic));
+            words.count() > 1 && !text.contains('\n') && !named.contains(text)
+        };
+        let phrases = fields.values().filter_map(Value::as_str).filter(is_phrase);
+        let parts: Vec<&str> = named.iter().copied().chain(phrases).collect();
+        (!named.is_empty()).then(|| format!("{prefix}{}", parts.join(": ")))
     });
     message.map_or(line.into(), Into::into)
 }
@@ -85,8 +111,12 @@ fn text_of(value: &Value) -> Option<&str> {
     value.as_str().or_else(|| value.get("message")?.as_str())
 }
 
-const TRAILERS: [&str; 7] = [
+const TRAILERS: [&str; 11] = [
     "note: ",
+    "-----",
+    "=====",
+    "FAILED (failures=",
+    "FAILED (errors=",
     "Node.js v",
     "}",
     "exit status ",
@@ -94,6 +124,9 @@ const TRAILERS: [&str; 7] = [
     "Try '",
     "/usr/bin/env: use -",
 ];
+const MILD_LEVELS: [&str; 6] = ["TRACE", "DEBUG", "INFO", "NOTICE", "WARN", "WARNING"];
+const ERROR_LEVELS: [&str; 5] = ["ERROR", "SEVERE", "CRITICAL", "FATAL", "PANIC"];
+const SHUTDOWN_LINES_MAX: usize = 3;
 const USAGES: [&str; 4] = ["Usage:", "usage:", "Usage of ", "Use:"];
 const MESSAGE_KEYS: [&str; 7] = ["msg", "message", "Message", "MESSAGE", "event", "@m", "@mt"];
 const ERROR_KEYS: [&str; 3] = ["error", "err", "error.message"];
@@ -114,6 +147,12 @@ mod tests {
             ),
             ("FATAL:  no lock file\nLOG:  database system is shut down\n", "FATAL:  no lock file"),
             ("[1] FATAL:  no lock file\n[1] HINT:  Remove it.\n", "[1] FATAL:  no lock file"),
+            (
+                "AssertionError: lost\n\n------\nRan 1 test in 0.1s\n\nFAILED (failures=1)\n",
+                "AssertionError: lost",
+            ),
+            ("level=error msg=lost\nlevel=info msg=bye\n", "level=error msg=lost"),
+            ("ERROR refused\nit is lost, and has no info\n", "it is lost, and has no info"),
             ("psql: FATAL:  starting up\norder 3 is lost\n", "order 3 is lost"),
             ("d: unknown flag: -x\nUse: d [OPTIONS]\n\nOptions:\n -h  help\n", "d: unknown flag: -x"),
             ("error: bad -x\n\nUsage: d\n\nFor more information, try '--help'.\n", "error: bad -x"),
@@ -140,6 +179,7 @@ mod tests {
             (r#"{"msg":"failed","err":{"type":"E","message":"lost"}}"#, "failed: lost"),
             (r#"time=x level=ERROR msg="is lost" id=abc error=refused"#, "is lost: refused"),
             ("a: level=error msg=lost", "a: lost"),
+            (r#"{"event":"failed","id":"abc","reason":"it is lost"}"#, "failed: it is lost"),
         ];
         for (line, expected) in cases {
             assert_eq!(unstructured(line), expected);

@@ -14,7 +14,6 @@ use samestep_provider_traits::simulator::{
 };
 
 use crate::assertions::{apply_check, apply_message, forward_checks};
-use crate::failure::cause::Cause;
 use crate::failure::record::Record;
 use crate::kernel::NodeId;
 use crate::kernel::fault_log::FaultFamily;
@@ -108,7 +107,7 @@ impl Simulator for NodeHandle {
         enter(self.world, |core| {
             core.programs.verdict_count += 1;
             let name = self.node.map_or("test", |node| &core.nodes.get(node).name);
-            let cause = Some(Cause { key: cause.to_owned(), words: None });
+            let cause = Some(cause.to_owned());
             let record = Record { cause, ..Record::of_member(self.node, name, message.to_owned()) };
             core.record_failure(record);
         });

@@ -54,8 +54,7 @@ impl<'a> Explanation<'a> {
         text + &last_steps(self.outcome, &self.timeline, again)
     }
 
-    /// The faults and the failure. Minor faults and other decisions are shown only if they can be told from noise: if
-    /// few are left, or if the run has no other fault.
+    /// The faults and the failure. Minor faults and other decisions are shown only if few are left, or if the run has no other fault.
     pub(crate) fn brief(&self) -> String {
         let story = &self.timeline.story;
         let major: Vec<Entry> = story.iter().filter(|entry| !entry.is_minor()).cloned().collect();

@@ -9,7 +9,6 @@ use samestep_provider_traits::{JoinError, JoinHandle};
 
 use crate::disk::{DiskImage, DiskModel};
 use crate::failure::Failure;
-use crate::failure::cause::Cause;
 use crate::failure::diagnostics::Diagnostics;
 use crate::failure::panic_hook::panic_message;
 use crate::failure::panic_hook::{quiet, take_location};
@@ -59,7 +58,7 @@ pub(crate) struct RunReport {
     /// The failures, in the order in which they were detected. Empty if the run passed.
     pub(crate) failures: Vec<Failure>,
     /// The cause of the first failure, if its reporter has named one.
-    pub(crate) cause: Option<Cause>,
+    pub(crate) cause: Option<String>,
     pub(crate) diagnostics: Diagnostics,
     pub(crate) coverage: Coverage,
     pub(crate) code_sites: SitesSeen,

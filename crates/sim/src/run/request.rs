@@ -141,7 +141,7 @@ impl Outcome {
     /// The cause of the first failure: see [`cause_of`].
     pub(crate) fn cause(&self) -> Option<String> {
         let failure = self.failure()?;
-        Some(self.report.cause.as_ref().map_or_else(|| cause_of(failure), |cause| cause.key.clone()))
+        Some(self.report.cause.clone().unwrap_or_else(|| cause_of(failure)))
     }
 
     /// Whether the test is that of a Compose file.

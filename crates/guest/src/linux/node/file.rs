@@ -58,7 +58,7 @@ impl OpenFiles {
         for WriteBack { file, offset, bytes } in changes {
             let Some((file, inode, route)) = self.open.borrow().get(&file).cloned() else { continue };
             if route.is_shared {
-                let text = "a service changes a file of a shared volume through `mmap`, which the mappings of other services do not show";
+                let text = "a service changes a file of a shared volume through `mmap`, which the mappings of other services do not show. A failure may come from that; for SQLite, turn WAL mode off";
                 providers.warn(text, text);
             }
             let (mut result, _) = file.write_all_at(bytes.into_vec(), offset).await;

@@ -63,7 +63,6 @@ fn requests(
         failures: outcome.report.failures,
         is_first: true,
         is_without_faults: false,
-        words: None,
     };
     let requests = Mutex::new(Vec::new());
     let noted = |request: &Request| {

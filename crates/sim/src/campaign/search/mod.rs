@@ -298,13 +298,11 @@ impl Campaign<'_> {
         self.report
             .false_checks
             .extend(report.failures.iter().filter(is_check).map(|it| it.kind().to_owned()));
-        let words = report.cause.and_then(|cause| cause.words);
         let is_without_faults = replay.tape == Replay::without_faults().tape;
         let replay =
             if is_saved { replay.clone() } else { Replay { config: Some(config), ..replay.clone() } };
         let run = FailedRun {
             seed: replay.seed,
-            words,
             is_without_faults,
             failures: report.failures,
             shrunk: None,

@@ -6,6 +6,9 @@ use std::fmt;
 /// The facts of one run, or of all runs of a search.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Evidence {
+    pub(crate) runs: usize,
+    /// The runs that lasted until their clients and commands had ended.
+    pub(crate) whole_runs: usize,
     /// The clients whose exit code was judged.
     pub(crate) clients: BTreeSet<String>,
     /// All test commands.
@@ -29,6 +32,7 @@ pub(crate) struct CommandSeen {
 #[expect(missing_docs, reason = "the messages describe them")]
 pub enum Doubt {
     NeverReady,
+    CutShort,
     NoCheck,
     NoDriver,
     BriefClients,
@@ -37,6 +41,8 @@ pub enum Doubt {
 
 impl Evidence {
     pub(crate) fn absorb(&mut self, other: Self) {
+        self.runs += other.runs;
+        self.whole_runs += other.whole_runs;
         self.clients.extend(other.clients);
         for (name, seen) in other.commands {
             self.commands.entry(name).or_insert(seen).has_ended |= seen.has_ended;
@@ -60,7 +66,9 @@ impl Evidence {
 
     pub(crate) fn doubt(&self, assertions: usize, is_starved: bool) -> Option<Doubt> {
         let drivers = || self.commands.values().filter(|it| it.is_driver);
-        if self.checks(assertions).is_empty() {
+        if self.whole_runs * 10 < self.runs {
+            Some(Doubt::CutShort)
+        } else if self.checks(assertions).is_empty() {
             Some(Doubt::NoCheck)
         } else if drivers().next().is_some() && drivers().all(|it| !it.has_ended) {
             Some(Doubt::NoDriver)
@@ -77,6 +85,9 @@ impl fmt::Display for Doubt {
         f.write_str(match self {
             Self::NeverReady => {
                 "the system never became ready, so no fault was tried. The report of its start has the cause"
+            }
+            Self::CutShort => {
+                "known failures ended almost all runs before their checks. Fix them, or avoid them with `x-samestep.faults`"
             }
             Self::NoCheck => {
                 "nothing was checked. List a service whose exit code is the verdict in `x-samestep.clients`, or add \

@@ -107,7 +107,7 @@ impl Supervisor {
     pub fn handle_boot(&self, index: usize) {
         self.with_world(|inner, core, _| {
             inner.rules.processes[index].handle_boot();
-            // Its program may have ended for good.
+            // Its program may have ended without a restart.
             inner.count_as_up(core, index, false);
         });
     }
@@ -133,7 +133,7 @@ impl Supervisor {
 
     /// The program has written to standard output, or to standard error.
     pub fn handle_output(&self, index: usize, is_error: bool, bytes: &[u8]) {
-        self.0.borrow_mut().rules.processes[index].handle_output(is_error, bytes);
+        self.with_world(|inner, _, now| inner.rules.processes[index].handle_output(now, is_error, bytes));
     }
 
     /// The program has ended by itself. Returns the time of its next start, if it has one.
@@ -240,7 +240,7 @@ impl Inner {
         core: &mut WorldState,
         now: Duration,
         index: usize,
-        exit: Exit,
+        mut exit: Exit,
     ) -> Option<Duration> {
         self.observe(core);
         let process = &mut self.rules.processes[index];
@@ -249,6 +249,9 @@ impl Inner {
             self.needs_reference |= self.reference.is_none();
             let uptime = self.reference.as_ref().and_then(|uptimes| uptimes.get(&name));
             process.has_ended_early = uptime.is_some_and(|uptime| now - process.started_at < *uptime);
+        }
+        if exit.words.is_some() {
+            exit.words = process.cause_on_standard_output().or(exit.words);
         }
         let line = narrated(&exit, &name);
         // guest warns of a signal.

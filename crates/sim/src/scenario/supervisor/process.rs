@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::violation::{Exit, Need, Status};
-use crate::failure::words::error_line;
+use crate::failure::words::{error_line, is_mild};
 
 /// The settings of a service or a command that the rules depend on.
 #[derive(Clone, Debug)]
@@ -74,6 +74,8 @@ pub(super) struct Process {
     failing_since: Option<Duration>,
     /// The ends of standard output and standard error.
     output: [Vec<u8>; 2],
+    /// The time of the last write to each of them.
+    written_at: [Duration; 2],
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -88,7 +90,7 @@ pub(super) enum State {
     Ended,
 }
 
-/// An exit that nobody has asked for.
+/// An exit without a fault or a request to stop.
 #[derive(Debug)]
 pub(super) struct End {
     pub(super) at: Duration,
@@ -137,6 +139,7 @@ impl Process {
             errors_in_boot: 0,
             failing_since: None,
             output: Default::default(),
+            written_at: Default::default(),
         }
     }
 
@@ -149,6 +152,7 @@ impl Process {
         self.state = State::Running;
         self.started_at = now;
         self.calm_since.get_or_insert(now);
+        self.output = Default::default();
     }
 
     pub(super) fn handle_down(&mut self) {
@@ -195,7 +199,8 @@ impl Process {
         }
     }
 
-    pub(super) fn handle_output(&mut self, is_error: bool, bytes: &[u8]) {
+    pub(super) fn handle_output(&mut self, now: Duration, is_error: bool, bytes: &[u8]) {
+        self.written_at[usize::from(is_error)] = now;
         let tail = &mut self.output[usize::from(is_error)];
         tail.extend_from_slice(bytes);
         if tail.len() > 2 * OUTPUT_BYTES_MAX {
@@ -206,6 +211,15 @@ impl Process {
     /// Its last error on standard error, or else its last line on standard output.
     pub(super) fn last_words(&self) -> Option<String> {
         self.output.iter().rev().find_map(|tail| error_line(&String::from_utf8_lossy(tail)))
+    }
+
+    /// The cause of an exit is usually on standard error. Returns that of standard output, if the other is only a
+    /// warning, or is much older.
+    pub(super) fn cause_on_standard_output(&self) -> Option<String> {
+        let [output, error] = self.output.each_ref().map(|tail| error_line(&String::from_utf8_lossy(tail)));
+        let lead = self.written_at[0].checked_sub(self.written_at[1])?;
+        let is_warning = is_mild(&error?);
+        output.filter(|output| is_warning || (lead >= STALE_TIME && !is_mild(output)))
     }
 
     /// Whether it is declared as a job, or is an undeclared service that has turned out to be one.
@@ -234,4 +248,5 @@ const DELAY_MIN: Duration = Duration::from_secs(1);
 const DELAY_MAX: Duration = Duration::from_secs(60);
 /// As in Docker, a start of this length resets the delay.
 const BACKOFF_RESET_TIME: Duration = Duration::from_secs(10);
+const STALE_TIME: Duration = Duration::from_secs(1);
 const OUTPUT_BYTES_MAX: usize = 16 << 10;

@@ -34,7 +34,7 @@ pub(super) struct Rules {
     pub(super) stage: Stage,
     pub(super) stage_began_at: Duration,
     pub(super) healed_at: Duration,
-    /// The last time at which a service had its first start, or first became healthy, or a process ended for good.
+    /// The last time at which a service had its first start, or first became healthy, or a process had its last exit.
     pub(super) progressed_at: Duration,
 }
 

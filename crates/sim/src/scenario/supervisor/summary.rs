@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use super::evidence::{CommandSeen, Evidence};
 use super::process::{Process, Role, State};
-use super::violation::Status;
+use super::rules::Stage;
+use super::violation::{LAST_OUTPUT, Status, quoted};
 use super::{Inner, Supervisor, Uptimes};
 use crate::failure::known::Known;
 use crate::kernel::NodeId;
@@ -72,11 +73,20 @@ impl Inner {
         if self.clients_ended_within(2) {
             core.diagnostics.warn(EARLY_END, EARLY_END);
         }
+        let began_at = self.faults.map_or(Duration::ZERO, |(began_at, _)| began_at);
+        let is_early = |it: &&Process| it.last_end.as_ref().is_some_and(|end| end.at < began_at);
+        for name in self.with_role(Role::Client).filter(is_early).map(|it| &it.policy.name) {
+            let message = format!(
+                "the client {name} meets no fault, because the start of the system waits for its end"
+            );
+            core.diagnostics.warn(&message, &message);
+        }
         for process in self.rules.processes.iter().filter(|process| process.is_inferred_job()) {
             let name = &process.policy.name;
             let message = format!(
                 "{name} exits with 0, and nothing connects to it, so it counts as a job. Declare it in `x-samestep` with \
-                 `jobs: [{name}]`, or under `clients` if it must work while faults act"
+                 `jobs: [{name}]`, or under `clients` if it must work while faults act. If it is a server, it has died{}",
+                quoted(LAST_OUTPUT, process.last_words().as_deref())
             );
             core.diagnostics.warn(&format!("end of {name}"), &message);
         }
@@ -92,7 +102,13 @@ impl Inner {
                 self.with_role(Role::Command).filter(has_result).any(|it| it.policy.name == *name);
             (name.clone(), CommandSeen { is_driver: *is_driver, has_ended })
         };
+        // A server can still fail in the last stage, after the checks.
+        let has_checked = self.rules.stage == Stage::Stability
+            && self.with_role(Role::Client).all(|it| it.state == State::Ended)
+            && self.with_role(Role::Command).all(|it| it.state != State::Running);
         Evidence {
+            runs: 1,
+            whole_runs: usize::from(has_checked || self.final_uptimes.is_some()),
             clients: self
                 .with_role(Role::Client)
                 .filter(has_result)

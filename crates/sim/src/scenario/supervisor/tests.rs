@@ -24,12 +24,12 @@ fn clients_jobs_and_commands_must_end_with_0() {
 fn a_client_that_does_not_end_is_named_with_its_last_error() {
     let causes = ["access is denied\n", "the queue is wedged\n"].map(|error| {
         let mut rules = started(Stage::Stability, [policy(Role::Client, Restart::No)]);
-        rules.processes[0].handle_output(true, error.as_bytes());
-        rules.processes[0].handle_output(false, b"trying again\n");
+        rules.processes[0].handle_output(at(1), true, error.as_bytes());
+        rules.processes[0].handle_output(at(9), false, b"trying again\n");
         assert_eq!(rules.judge(at(TIMEOUT - 1)), Ok(false));
         let violation = violation(&rules, TIMEOUT);
         assert!(violation.to_string().contains(error.trim()), "{violation}");
-        violation.to_record().cause.unwrap().key
+        violation.to_record().cause.unwrap()
     });
     assert_ne!(causes[0], causes[1]);
 }
@@ -173,13 +173,40 @@ fn a_pass_needs_a_check_and_work_under_faults() {
 fn causes_differ_by_the_words_of_the_program_and_not_by_its_replica() {
     let key = |name: &str, exit_code, output| {
         let exit = Exit::new(Status::Code(exit_code), output);
-        Violation::Exit { name: name.into(), exit }.to_record().cause.unwrap().key
+        Violation::Exit { name: name.into(), exit }.to_record().cause.unwrap()
     };
     let lost = key("web-1", 1, r#"{"id":"abc","msg":"order 7 is lost"}"#);
     assert_eq!(lost, key("web-2", 9, r#"{"id":"xyz","msg":"order 8 is lost"}"#));
     assert_ne!(lost, key("web-1", 1, r#"{"id":"abc","msg":"refused"}"#));
     assert_ne!(lost, key("worker", 1, r#"{"id":"abc","msg":"order 7 is lost"}"#));
     assert_ne!(key("web", 1, ""), key("web", 2, ""));
+}
+
+#[test]
+fn standard_output_has_the_cause_if_standard_error_is_old_or_only_warns() {
+    let cases = [
+        ("refused", 5, "it is lost", true),
+        ("it is lost", 0, "placed an order", false),
+        ("WARNING: low memory", 0, "the log is corrupt", true),
+        ("it is lost", 5, "level=info msg=bye", false),
+    ];
+    for (error, seconds, output, is_output) in cases {
+        let mut process = Process::new(policy(Role::Server, Restart::No));
+        process.handle_output(at(0), true, error.as_bytes());
+        process.handle_output(at(seconds), false, output.as_bytes());
+        assert_eq!(process.cause_on_standard_output().as_deref(), is_output.then_some(output), "{error}");
+    }
+}
+
+#[test]
+fn runs_that_a_known_failure_cuts_short_check_nothing() {
+    let run = |is_whole| Evidence { runs: 1, whole_runs: usize::from(is_whole), ..Evidence::default() };
+    let mut evidence = run(false);
+    assert_eq!(evidence.doubt(1, false), Some(Doubt::CutShort));
+    evidence.absorb(run(true));
+    assert_eq!(evidence.doubt(1, false), None);
+    (0..9).for_each(|_| evidence.absorb(run(false)));
+    assert_eq!(evidence.doubt(1, false), Some(Doubt::CutShort));
 }
 
 fn policy(role: Role, restart: Restart) -> Policy {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::failure::Failure;
-use crate::failure::cause::{Cause, key_of_text};
+use crate::failure::cause::key_of_text;
 use crate::failure::record::Record;
 use crate::failure::words::{error_line, unstructured};
 
@@ -13,7 +13,7 @@ use crate::failure::words::{error_line, unstructured};
 pub struct Exit {
     pub(super) status: Status,
     /// The line of its output that names the cause.
-    words: Option<String>,
+    pub(super) words: Option<String>,
 }
 
 /// The way in which a program has ended.
@@ -111,21 +111,16 @@ impl Exit {
 
 impl Violation {
     pub(super) fn to_record(&self) -> Record {
-        let (key, words) = match self {
-            Self::Exit { name, exit } => {
-                (format!("exit {} {}", stem(name), exit.key()), exit.words.as_deref())
-            }
-            Self::Gone { name, .. } => (format!("gone {}", stem(name)), None),
-            Self::GivenUp { name, symptom, .. } => {
-                (format!("given up {}", stem(name)), symptom.as_ref().and_then(|it| it.words.as_deref()))
-            }
+        let cause = match self {
+            Self::Exit { name, exit } => format!("exit {} {}", stem(name), exit.key()),
+            Self::Gone { name, .. } => format!("gone {}", stem(name)),
+            Self::GivenUp { name, .. } => format!("given up {}", stem(name)),
             Self::NotReady { obstacles, .. } => {
                 let keys: Vec<String> = obstacles.iter().map(|(name, obstacle)| obstacle.key(name)).collect();
-                (format!("not ready {}", keys.join(" ")), obstacles.iter().find_map(|(_, it)| it.words()))
+                format!("not ready {}", keys.join(" "))
             }
-            Self::Late { name, obstacle, .. } => (obstacle.key(name), obstacle.words()),
+            Self::Late { name, obstacle, .. } => obstacle.key(name),
         };
-        let cause = Cause { key, words: words.map(|words| unstructured(words).into_owned()) };
         Record { cause: Some(cause), ..Failure::Error { message: self.to_string() }.into() }
     }
 }
@@ -218,7 +213,7 @@ fn describe(symptom: Option<&Exit>) -> String {
 }
 
 /// The words of a program after `prefix`. Of a long structured record, the message remains.
-fn quoted(prefix: &str, words: Option<&str>) -> String {
+pub(super) fn quoted(prefix: &str, words: Option<&str>) -> String {
     let Some(words) = words else { return String::new() };
     let shown = if words.len() > LETTERS_MAX { unstructured(words) } else { words.into() };
     prefix.chars().chain(shown.chars().take(LETTERS_MAX)).collect()
@@ -229,7 +224,7 @@ fn stem(name: &str) -> String {
     name.replace(char::is_numeric, "")
 }
 
-const LAST_OUTPUT: &str = "; its last output: ";
+pub(super) const LAST_OUTPUT: &str = "; its last output: ";
 const DECLARE: &str = ". A server must keep running in the foreground. If this service is meant to end, list it in `x-samestep.jobs`";
 const NO_SETUP: &str =
     "no program has called `setup_complete`. If none is meant to, set `x-samestep.ready` to `healthy`";
