@@ -25,7 +25,8 @@ use crate::recovery::report::RecoveryReport;
 /// the reads. Each change is durable on return, under every [`CommitPolicy`](crate::CommitPolicy), and concurrent
 /// appends share syncs. If a future is dropped, its change happens wholly or not at all.
 ///
-/// Clones are handles to the same log. Dropping the last one waits for the calls in progress.
+/// Clones are handles to the same log. Each reports [the loss of a ticket's record](crate::guide::durability#tickets)
+/// once. Dropping the last one waits for the calls in progress.
 ///
 /// ```
 /// use samestep_wal::{Index, LogId, Options, SendWal};
@@ -46,24 +47,27 @@ use crate::recovery::report::RecoveryReport;
 /// # })
 /// # }
 /// ```
-pub struct SendWal<D: Disk = StdDisk>(Arc<Inner<D>>);
+pub struct SendWal<D: Disk = StdDisk> {
+    shared: Arc<Shared>,
+    /// Each clone has its own handle, which reports the loss of a ticket's record once.
+    wal: Arc<Wal<D>>,
+}
 
-struct Inner<D: Disk> {
+struct Shared {
     writes: Worker,
     reads: Worker,
-    wal: Arc<Wal<D>>,
     changes: Arc<Changes>,
 }
 
 impl<D: Disk> Clone for SendWal<D> {
     fn clone(&self) -> Self {
-        Self(Arc::clone(&self.0))
+        Self { shared: Arc::clone(&self.shared), wal: Arc::new(Wal::clone(&self.wal)) }
     }
 }
 
 impl<D: Disk> fmt::Debug for SendWal<D> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_tuple("SendWal").field(&self.0.wal).finish()
+        f.debug_tuple("SendWal").field(&self.wal).finish()
     }
 }
 
@@ -94,7 +98,8 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         };
         let (writes, reads) = (start("samestep-wal-write")?, start("samestep-wal-read")?);
         let (wal, report) = writes.call(|| Wal::open_on(disk, options)).await?;
-        Ok((Self(Arc::new(Inner { writes, reads, wal: Arc::new(wal), changes: Arc::default() })), report))
+        let shared = Arc::new(Shared { writes, reads, changes: Arc::default() });
+        Ok((Self { shared, wal: Arc::new(wal) }, report))
     }
 
     /// Like [`Wal::append`].
@@ -160,17 +165,18 @@ impl<D: Disk + Send + 'static> SendWal<D> {
 
     /// Returns a follower of the durable entries from `from` on.
     pub fn follow(&self, from: Index) -> SendFollower<D> {
-        SendFollower::new(self.clone(), from)
+        // A follower never syncs, so it must not take the report of a loss from the next clone.
+        SendFollower::new(Self { shared: Arc::clone(&self.shared), wal: Arc::clone(&self.wal) }, from)
     }
 
     /// Like [`Wal::state`].
     pub fn state(&self, slot: u16) -> Option<StateRecord> {
-        self.0.wal.state(slot)
+        self.wal.state(slot)
     }
 
     /// The indices of all entries, including those whose appends are in flight.
     pub fn indices(&self) -> Range<Index> {
-        self.0.wal.indices()
+        self.wal.indices()
     }
 
     /// Runs any other call of the blocking API, in order with the changes. The commit policy decides about its
@@ -189,13 +195,13 @@ impl<D: Disk + Send + 'static> SendWal<D> {
     ///
     /// See [`SyncError`].
     pub async fn close(self) -> Result<(), SyncError> {
-        self.run(|wal| wal.clone().close()).await
+        self.run(Wal::close_handle).await
     }
 
     /// Runs `call` on the thread that performs the changes.
     fn enqueue<T: Send + 'static>(&self, call: impl FnOnce(&Wal<D>) -> T + Send + 'static) -> Call<T> {
-        let (wal, changes) = (Arc::clone(&self.0.wal), Arc::clone(&self.0.changes));
-        self.0.writes.call(move || {
+        let (wal, changes) = (Arc::clone(&self.wal), Arc::clone(&self.shared.changes));
+        self.shared.writes.call(move || {
             let output = call(&wal);
             changes.notify();
             output
@@ -206,11 +212,11 @@ impl<D: Disk + Send + 'static> SendWal<D> {
         &self,
         call: impl FnOnce(&Wal<D>) -> T + Send + 'static,
     ) -> Call<T> {
-        let wal = Arc::clone(&self.0.wal);
-        self.0.reads.call(move || call(&wal))
+        let wal = Arc::clone(&self.wal);
+        self.shared.reads.call(move || call(&wal))
     }
 
     pub(super) fn parts(&self) -> (&Wal<D>, &Changes) {
-        (&self.0.wal, &self.0.changes)
+        (&self.wal, &self.shared.changes)
     }
 }

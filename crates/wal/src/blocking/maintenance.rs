@@ -103,6 +103,11 @@ impl<D: Disk> Wal<D> {
     ///
     /// See [`SyncError`]. The log is closed even after an error.
     pub fn close(self) -> Result<(), SyncError> {
+        self.close_handle()
+    }
+
+    /// Like [`Self::close`], for a borrowed handle. A clone might not report this handle's losses.
+    pub(crate) fn close_handle(&self) -> Result<(), SyncError> {
         let (shared, _removals) = (&self.inner.shared, self.lock_removals());
         self.inner.stop_background();
         let (mut state, mut result) = shared.acquire_exclusive(Exclusive::MovesIndices);

@@ -81,6 +81,23 @@ fn a_full_disk_fails_the_call_that_it_hits() {
 }
 
 #[test]
+fn each_clone_learns_that_the_record_of_its_dropped_ticket_is_gone() {
+    let (disk, full) = Switch::full_disk();
+    let other = open(disk, CommitPolicy::StrictSync);
+    let (syncs, closes) = (other.clone(), other.clone());
+    let append = |wal: &SendWal<Hooked>| block_on(wal.run(|wal| wal.append_ticket(b"lost"))).unwrap();
+    let (failing, unseen) = (append(&other), [append(&syncs), append(&closes)]);
+    assert!(matches!(full.during(|| failing.wait()), Err(SyncError::NoSpace(_))));
+    drop(unseen);
+    for wal in [&other, &syncs] {
+        assert!(matches!(block_on(wal.run(samestep_wal::Wal::sync)), Err(SyncError::NoSpace(_))));
+        block_on(wal.run(samestep_wal::Wal::sync)).unwrap();
+    }
+    drop(closes.clone());
+    assert!(closes.indices().is_empty() && matches!(block_on(closes.close()), Err(SyncError::NoSpace(_))));
+}
+
+#[test]
 fn a_follower_gets_durable_entries_and_learns_of_truncation_pruning_and_closing() {
     let wal = open(Hooked::new(|_| Ok(())), CommitPolicy::NoSync);
     let (mut follower, mut slow) = (wal.follow(ONE), wal.follow(ONE));
