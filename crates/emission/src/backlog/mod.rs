@@ -35,6 +35,7 @@ use crate::window::{NumberStatus, Window};
 
 mod record;
 mod refusal;
+mod salvage;
 mod snapshot;
 mod token;
 mod topic;

@@ -140,4 +140,4 @@ const ACKNOWLEDGE: u8 = 66;
 const UNSUBSCRIBE: u8 = 67;
 const RETIRE: u8 = 68;
 /// About the size of a record's other fields and of a log's frame. Tokens contain sums of it.
-const OVERHEAD_BYTES: u64 = 96;
+pub(super) const OVERHEAD_BYTES: u64 = 96;

@@ -137,7 +137,7 @@ impl Topic {
         (name, created, position)
     }
 
-    fn raise_floor(&mut self) {
+    pub(super) fn raise_floor(&mut self) {
         let drained = Position { acknowledged: self.head, from: self.head.end() };
         self.floor = self.slowest().map_or(drained, |(_, position)| position);
     }

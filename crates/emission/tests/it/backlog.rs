@@ -231,6 +231,17 @@ fn limits_and_names_are_refused_with_their_cause() {
 }
 
 #[test]
+fn topics_and_subscriptions_beyond_their_limits_are_refused_until_one_is_removed() {
+    let (mut backlog, log) = (Backlog::new(), &mut Vec::new());
+    (0..65_536).for_each(|topic| backlog.subscribe(&topic.to_string(), "a", log).unwrap());
+    for (topic, what) in [("new", "topics"), ("0", "subscriptions")] {
+        assert_eq!(backlog.subscribe(topic, "b", log), Err(Refusal::TooMany { what, count_max: 65_536 }));
+    }
+    backlog.unsubscribe("0", "a", log).unwrap();
+    backlog.subscribe("new", "b", log).unwrap();
+}
+
+#[test]
 fn every_flipped_bit_of_a_snapshot_or_a_token_is_detected() {
     let mut world = World::default();
     world.run(&one_event(), 1);
