@@ -83,6 +83,12 @@ impl Command {
             _ => 1024,
         }
     }
+
+    /// Like [`Self::bytes`], but 0 unless it has events.
+    #[cfg(feature = "openraft")]
+    pub(crate) fn event_bytes(&self) -> u64 {
+        if matches!(self, Self::Publish { .. }) { self.bytes() as u64 } else { 0 }
+    }
 }
 
 impl Request {

@@ -59,8 +59,11 @@ pub enum Error {
         "the node cannot reach a majority of its cluster: repeat the call; a change may have taken effect"
     )]
     Unavailable,
-    /// A change of the members or a skip was refused, because it needs nodes that do not answer. Nothing changed.
-    #[error("the call needs the nodes {nodes:?}, which do not answer: start them, or correct the members")]
+    /// A change of the members or a skip was refused, because it needs nodes that do not answer, or that belong to
+    /// another cluster. Nothing changed.
+    #[error(
+        "the call needs the nodes {nodes:?}, which do not answer for this cluster: start them, or correct the members"
+    )]
     Unreachable {
         /// The ids of those nodes.
         nodes: Vec<u64>,

@@ -1,7 +1,12 @@
 //! Backlog and lag, for operators.
 
-use std::fmt::Write;
+use std::fmt;
 
+use prometheus_client::collector::Collector;
+use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric, MetricEncoder, text};
+use prometheus_client::metrics::MetricType;
+use prometheus_client::metrics::gauge::ConstGauge;
+use prometheus_client::registry::Registry;
 use samestep_emission::backlog::Backlog;
 
 /// The state of an outbox, as this node knows it.
@@ -12,10 +17,11 @@ pub struct Metrics {
     pub backlog_bytes: u64,
     /// The size at which publishing is refused.
     pub backlog_bytes_max: u64,
+    pub(crate) free_space: FreeSpace,
     /// The id of the cluster's leader. `None` for an embedded outbox, and during an election.
     pub leader: Option<u64>,
-    /// Whether a node has caught up with the present leader's election, and has heard from it within 3 seconds. The
-    /// leader must have heard from a majority, and must answer this node's calls. True for an embedded outbox.
+    /// Whether a node has heard from its leader within 3 seconds, and has applied the changes that were confirmed before
+    /// them. The leader must have heard from a majority, and must answer this node's calls. True for an embedded outbox.
     pub has_quorum: bool,
     /// On the leader, the other nodes in the order of their ids. Otherwise empty.
     pub followers: Vec<FollowerMetrics>,
@@ -83,6 +89,24 @@ pub struct FollowerMetrics {
     pub is_connected: bool,
 }
 
+/// The free bytes of the disk, if its file system reports them. Other programs change them, so they do not count when
+/// two states of an outbox are compared.
+#[derive(Clone, Copy, Debug, Eq)]
+pub(crate) struct FreeSpace(pub(crate) Option<u64>);
+
+/// A gauge without labels: its name after `outbox_`, its help and its value.
+pub(crate) type Gauge = (&'static str, &'static str, u64);
+
+/// The metrics of an outbox, and further gauges of its server.
+#[derive(Debug)]
+struct Exposition(Metrics, Vec<Gauge>);
+
+impl PartialEq for FreeSpace {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
 impl TopicMetrics {
     pub(crate) fn all(backlog: &Backlog) -> Vec<Self> {
         let topics = backlog.topics().map(|(name, floor, subscriber_count)| Self {
@@ -96,69 +120,81 @@ impl TopicMetrics {
 }
 
 impl Metrics {
-    /// The metrics in the text format that Prometheus scrapes. All are gauges, whose names begin with `outbox_`.
+    /// The metrics in the text format that Prometheus scrapes, with the free space of the disk. All are gauges, whose
+    /// names begin with `outbox_`.
     pub fn to_prometheus(&self) -> String {
-        let mut text = String::new();
-        let mut gauge = |name: &str, help: &str, samples: &mut dyn Iterator<Item = (String, u64)>| {
-            let _infallible = writeln!(text, "# HELP outbox_{name} {help}\n# TYPE outbox_{name} gauge");
-            for (labels, value) in samples {
-                let _infallible = writeln!(text, "outbox_{name}{labels} {value}");
-            }
-        };
-        let single = |value: Option<u64>| value.map(|value| (String::new(), value)).into_iter();
-        // Valid names need no escaping.
-        let each = |value: fn(&SubscriberMetrics) -> u64| {
-            let labels =
-                |it: &SubscriberMetrics| format!(r#"{{topic="{}",subscriber="{}"}}"#, it.topic, it.name);
-            self.subscribers.iter().map(move |it| (labels(it), value(it)))
-        };
-        gauge(
-            "backlog_bytes",
-            "Size of the log from the oldest pending event on.",
-            &mut single(Some(self.backlog_bytes)),
-        );
-        gauge(
-            "backlog_bytes_max",
-            "Size at which publishing is refused.",
-            &mut single(Some(self.backlog_bytes_max)),
-        );
-        gauge(
-            "corrupt",
-            "Whether a record of the backlog is corrupt.",
-            &mut single(Some(self.is_corrupt.into())),
-        );
-        gauge("leader", "Id of the leader.", &mut single(self.leader));
-        gauge(
-            "quorum",
-            "Whether this node is in contact with a majority.",
-            &mut single(Some(self.has_quorum.into())),
-        );
-        let followers = |value: fn(&FollowerMetrics) -> u64| {
-            self.followers.iter().map(move |it| (format!(r#"{{node="{}"}}"#, it.id), value(it)))
-        };
-        gauge("follower_lag", "Raft entries that the follower lacks.", &mut followers(|it| it.lag));
-        gauge(
-            "follower_connected",
-            "Whether the follower answers.",
-            &mut followers(|it| it.is_connected.into()),
-        );
-        let unclaimed = self.topics.iter().filter(|it| it.subscriber_count == 0);
-        gauge(
-            "unclaimed",
-            "Events of a topic without a subscriber.",
-            &mut unclaimed.map(|it| (format!(r#"{{topic="{}"}}"#, it.name), it.kept)),
-        );
-        gauge(
-            "acknowledged",
-            "Sequence number of the newest acknowledged event.",
-            &mut each(|it| it.acknowledged),
-        );
-        gauge("lag", "Events that are not acknowledged.", &mut each(|it| it.lag));
-        gauge(
-            "connected",
-            "Whether a consumer reads from this node.",
-            &mut each(|it| it.is_connected.into()),
-        );
+        self.clone().into_prometheus(Vec::new())
+    }
+
+    pub(crate) fn into_prometheus(self, further: Vec<Gauge>) -> String {
+        let (mut registry, mut text) = (Registry::with_prefix("outbox"), String::new());
+        registry.register_collector(Box::new(Exposition(self, further)));
+        text::encode(&mut text, &registry).expect("writing to a `String` must not fail");
         text
+    }
+}
+
+impl Collector for Exposition {
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
+        let Self(metrics, further) = self;
+        let own = [
+            (
+                "backlog_bytes",
+                "Size of the log from the oldest pending event on.",
+                Some(metrics.backlog_bytes),
+            ),
+            ("backlog_bytes_max", "Size at which publishing is refused.", Some(metrics.backlog_bytes_max)),
+            ("disk_free_bytes", "Free space of the disk.", metrics.free_space.0),
+            ("corrupt", "Whether a record of the backlog is corrupt.", Some(metrics.is_corrupt.into())),
+            ("leader", "Id of the leader.", metrics.leader),
+            ("quorum", "Whether this node has caught up with a majority.", Some(metrics.has_quorum.into())),
+        ];
+        let further = further.iter().map(|&(name, help, value)| (name, help, Some(value)));
+        for (name, help, value) in own.into_iter().chain(further) {
+            let sample = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+            value.map(|value| encode_value(value, sample)).transpose()?;
+        }
+
+        let followers = |value: fn(&FollowerMetrics) -> u64| {
+            metrics.followers.iter().map(move |it| ([("node", it.id.to_string())], value(it)))
+        };
+        let help = "Raft entries that the follower lacks.";
+        encode_family(&mut encoder, "follower_lag", help, followers(|it| it.lag))?;
+        let help = "Whether the follower answers.";
+        encode_family(&mut encoder, "follower_connected", help, followers(|it| it.is_connected.into()))?;
+
+        // Valid names need no escaping.
+        let unclaimed = metrics.topics.iter().filter(|it| it.subscriber_count == 0);
+        let unclaimed = unclaimed.map(|it| ([("topic", it.name.clone())], it.kept));
+        encode_family(&mut encoder, "unclaimed", "Events of a topic without a subscriber.", unclaimed)?;
+        let subscribers = |value: fn(&SubscriberMetrics) -> u64| {
+            let labels =
+                |it: &SubscriberMetrics| [("topic", it.topic.clone()), ("subscriber", it.name.clone())];
+            metrics.subscribers.iter().map(move |it| (labels(it), value(it)))
+        };
+        let help = "Sequence number of the newest acknowledged event.";
+        encode_family(&mut encoder, "acknowledged", help, subscribers(|it| it.acknowledged))?;
+        encode_family(&mut encoder, "lag", "Events that are not acknowledged.", subscribers(|it| it.lag))?;
+        let help = "Whether a consumer reads from this node.";
+        encode_family(&mut encoder, "connected", help, subscribers(|it| it.is_connected.into()))
+    }
+}
+
+fn encode_family<const N: usize>(
+    encoder: &mut DescriptorEncoder<'_>,
+    name: &str,
+    help: &str,
+    mut samples: impl Iterator<Item = ([(&'static str, String); N], u64)>,
+) -> fmt::Result {
+    let mut family = encoder.encode_descriptor(name, help, None, MetricType::Gauge)?;
+    samples.try_for_each(|(labels, value)| encode_value(value, family.encode_family(&labels)?))
+}
+
+/// An integer gauge ends at `i64::MAX`, but a limit or a node's id may be higher.
+#[expect(clippy::cast_precision_loss, reason = "Prometheus stores each value as a double")]
+fn encode_value(value: u64, encoder: MetricEncoder<'_>) -> fmt::Result {
+    match i64::try_from(value) {
+        Ok(value) => ConstGauge::new(value).encode(encoder),
+        Err(_) => ConstGauge::new(value as f64).encode(encoder),
     }
 }

@@ -30,8 +30,7 @@ impl Options {
     ///
     /// The backlog is the log from the oldest unacknowledged event on, so one stalled subscriber can block all topics.
     /// An event counts with its topic, its payload and 96 bytes. The disk needs space for this limit and four segments,
-    /// and on a node of a cluster for a Raft log of a few more. A node whose disk has fewer than six segments free
-    /// treats its backlog as full.
+    /// or ten on a node of a cluster. A node refuses events with [`Error::NoSpace`] before its disk is full.
     pub fn backlog_bytes_max(self, backlog_bytes_max: u64) -> Self {
         Self { backlog_bytes_max, ..self }
     }

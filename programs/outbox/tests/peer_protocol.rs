@@ -7,7 +7,8 @@ use std::fmt::Debug;
 use serde::de::DeserializeOwned;
 use tokio::io::{join, sink};
 
-use channel::{Channel, Hello};
+use channel::Channel;
+use hello::Hello;
 use lineage::Lineage;
 use types::{Call, Reply};
 
@@ -16,6 +17,8 @@ mod channel;
 #[path = "../../../crates/outbox/src/command.rs"]
 #[expect(dead_code, reason = "a node uses more of it")]
 mod command;
+#[path = "../../../crates/outbox/src/cluster/protocol/hello.rs"]
+mod hello;
 #[path = "../../../crates/outbox/src/cluster/protocol/types.rs"]
 #[expect(dead_code, reason = "a node uses more of it")]
 mod types;
@@ -34,10 +37,10 @@ async fn a_client_reads_the_replies_of_version_1() {
 
 async fn read<T: Debug + DeserializeOwned>(recorded: &'static [u8], is_client: bool, expected: &str) {
     let stream = Box::new(join(recorded, sink()));
-    let hello = Hello { id: 1, log: [1; 16], lineage: Lineage };
+    let hello = Hello::new(1, [1; 16], Lineage::Founded);
     let (mut channel, peer) =
-        Channel::open(stream, b"the secret of the test", is_client, hello).await.unwrap();
-    assert_eq!((peer.id, peer.log), (2, [2; 16]));
+        Channel::open(stream, b"the secret of the test", is_client, &hello).await.unwrap();
+    assert_eq!((peer.id, peer.log, peer.lineage(), peer.process), (2, [2; 16], Lineage::Founded, None));
     assert!(channel.receive::<bool>().await.unwrap(), "the peer admits this node");
     for line in expected.lines() {
         let message = format!("{:?}", channel.receive::<T>().await.unwrap());
@@ -54,8 +57,14 @@ mod error {
 }
 
 mod lineage {
-    #[derive(Clone, Copy, Debug, Default, serde::Serialize, serde::Deserialize)]
-    pub(crate) struct Lineage;
+    pub(crate) type ClusterId = [u8; 16];
+
+    #[derive(Clone, Copy, Debug, Default, PartialEq, serde::Serialize, serde::Deserialize)]
+    pub(crate) enum Lineage {
+        #[default]
+        Founded,
+        Named(ClusterId),
+    }
 }
 
 mod store {

@@ -8,6 +8,7 @@ use clap::{Parser, Subcommand};
 mod address;
 mod admin;
 mod client;
+mod connections;
 mod failure;
 mod members;
 mod operations;

@@ -12,6 +12,8 @@ use crate::{Cluster, Options, Outbox};
 ///
 /// Changes after the state of SOURCE are lost, and the tokens of lost events are refused. If a cluster has lost its
 /// majority permanently, stop all its nodes and restore from the directory of a survivor. SOURCE stays usable.
+///
+/// From a corrupt directory, the command keeps every readable record, and lists the losses.
 #[derive(clap::Args)]
 pub(super) struct Arguments {
     /// A file that `backup` wrote, or the directory of a stopped server

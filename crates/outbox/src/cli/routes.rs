@@ -14,14 +14,14 @@ use samestep_emission::backlog::check_name;
 
 use super::admin;
 use crate::Outbox;
-use crate::http::{Content, Shared};
+use crate::http::{Content, Gauges, Shared};
 
 #[derive(Clone)]
 pub(super) struct Routes(Arc<(Shared, TowerToHyperService<Router>)>);
 
 impl Routes {
-    pub(super) fn new(outbox: &Outbox, token: Option<&str>) -> Self {
-        let shared = Shared::new(outbox);
+    pub(super) fn new(outbox: &Outbox, token: Option<&str>, streams_max: usize, gauges: Gauges) -> Self {
+        let shared = Shared::new(outbox, streams_max, gauges);
         let router = admin::router(outbox, shared.clone().router(), token);
         Self(Arc::new((shared, TowerToHyperService::new(router))))
     }

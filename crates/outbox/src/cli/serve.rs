@@ -7,10 +7,8 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use hyper::server::conn::http1;
-use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulShutdown;
-use samestep_wal::OpenError;
+use samestep_wal::{OpenError, ReadError};
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tracing::Level;
@@ -18,6 +16,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::prelude::*;
 
 use super::address::parse_members;
+use super::connections::Connections;
 use super::failure::{Context, Failure};
 use super::routes::Routes;
 use super::tls::Tls;
@@ -102,8 +101,15 @@ impl Arguments {
             .backlog_bytes_max(self.backlog_bytes_max)
             .publish_bytes_max(self.publish_bytes_max)
             .segment_bytes(self.segment.segment_bytes);
-        if let Some(cluster) = self.node.into_cluster()? {
+        let tls = self.node.read_tls()?;
+        let cluster = self.node.into_cluster(tls.as_ref())?;
+        let connections = Connections::within_file_limit(cluster.is_some())?;
+        if let Some(cluster) = cluster {
             options = options.cluster(cluster);
+        }
+        let expiry = tls.as_ref().and_then(Tls::expiry_gauge);
+        if let Some(tls) = tls {
+            tokio::spawn(tls.warn_of_expiry());
         }
         let mut stop_signal = pin!(signals::stop()?);
         signals::ignore_hangup()?;
@@ -119,7 +125,10 @@ impl Arguments {
         };
         tracing::info!(address = %listener.local_addr()?, directory = ?self.directory, "listening");
 
-        let connections = GracefulShutdown::new();
+        let counted = connections.clone();
+        let gauges = Arc::new(move || counted.gauges().into_iter().chain(expiry).collect());
+        let routes = Routes::new(&outbox, token.as_deref(), connections.streams_max(), gauges);
+        let graceful = GracefulShutdown::new();
         let stop = async {
             stop_signal.await;
             tracing::info!("stopping");
@@ -130,27 +139,32 @@ impl Arguments {
             }
         };
         let outcome = tokio::select! {
-            never = accept(listener, Routes::new(&outbox, token.as_deref()), &connections) => never,
+            never = connections.accept(listener, routes, &graceful) => never,
             error = watch(&outbox) => Err(error),
             () = stop => Ok(()),
         };
         let closed = outbox.close().await;
-        let _clients_may_stall = timeout(DRAIN_TIMEOUT, connections.shutdown()).await;
+        let _clients_may_stall = timeout(DRAIN_TIMEOUT, graceful.shutdown()).await;
         Ok(outcome.and(closed)?)
     }
 }
 
 impl Node {
-    fn into_cluster(self) -> Result<Option<Cluster>, Failure> {
+    fn read_tls(&self) -> Result<Option<Tls>, Failure> {
+        match (&self.tls_certificate, &self.tls_key, &self.tls_ca) {
+            (Some(certificate), Some(key), Some(ca)) => Tls::read(certificate, key, ca).map(Some),
+            _ => Ok(None),
+        }
+    }
+
+    fn into_cluster(self, tls: Option<&Tls>) -> Result<Option<Cluster>, Failure> {
         let Some((id, secret_file)) = self.id.zip(self.secret_file) else { return Ok(None) };
         let mut cluster = Cluster::new(id, self.peer_port, secrets::read("the secret", &secret_file)?)
             .listen_on(self.peer_ip)
             .founders(self.founders.unwrap_or_default())
             .wait_for_all_founders();
-        if let (Some(certificate), Some(key), Some(ca)) = (self.tls_certificate, self.tls_key, self.tls_ca) {
-            let tls = Tls::read(&certificate, &key, &ca)?;
+        if let Some(tls) = tls {
             cluster = cluster.tls(Arc::clone(&tls.client), Arc::clone(&tls.server));
-            tokio::spawn(tls.warn_of_expiry());
         }
         Ok(Some(cluster))
     }
@@ -164,25 +178,6 @@ fn start_log(level: Level) {
     let output = tracing_subscriber::fmt::layer().with_ansi(false).with_target(false).with_writer(io::stderr);
     // A log on a full disk must not stop the server.
     tracing_subscriber::registry().with(output.log_internal_errors(false)).with(filter).init();
-}
-
-async fn accept(listener: TcpListener, routes: Routes, connections: &GracefulShutdown) -> ! {
-    let mut http = http1::Builder::new();
-    http.timer(TokioTimer::new()).header_read_timeout(HEAD_TIMEOUT).max_buf_size(BUFFER_BYTES_MAX);
-    loop {
-        match listener.accept().await {
-            Ok((stream, _)) => {
-                let _only_slower_without = stream.set_nodelay(true);
-                let service = routes.service();
-                tokio::spawn(connections.watch(http.serve_connection(TokioIo::new(stream), service)));
-            }
-            Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
-            Err(error) => {
-                tracing::warn!(%error, "cannot accept a connection");
-                sleep(Duration::from_secs(1)).await;
-            }
-        }
-    }
 }
 
 /// Logs each change of the readiness, and returns the error that stops the outbox.
@@ -217,17 +212,20 @@ fn advise(directory: &Path, error: Error) -> Error {
             let problem = "permission denied; the server's user must own all its files, also after a restore";
             Error::Unusable { path: directory.into(), problem: problem.into() }
         }
-        Error::Log(cause @ samestep_wal::Error::Open(OpenError::Corrupt(_))) => {
-            Error::corrupt(&directory.join("events"), cause)
+        Error::Log(
+            cause @ (samestep_wal::Error::Open(OpenError::Corrupt(_))
+            | samestep_wal::Error::Read(ReadError::Corrupt(_))),
+        ) => {
+            let problem = format!(
+                "{cause}; `restore` from this directory keeps the readable events and lists the lost ones, or \
+                 restore from a backup"
+            );
+            Error::Unusable { path: directory.join("events"), problem }
         }
         error => error,
     }
 }
 
-/// A connection is closed if the head of its next request takes longer.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(75);
-/// The largest head of a request, and the most that a stalled connection buffers.
-const BUFFER_BYTES_MAX: usize = 64 << 10;
 /// The time for the last responses to reach their clients.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);

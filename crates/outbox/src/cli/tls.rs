@@ -9,10 +9,11 @@ use tokio_rustls::rustls::client::verify_server_cert_signed_by_trust_anchor;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use tokio_rustls::rustls::server::ParsedCertificate;
-use tokio_rustls::rustls::{self, ClientConfig, RootCertStore, ServerConfig, crypto};
+use tokio_rustls::rustls::{self, CertificateError, ClientConfig, RootCertStore, ServerConfig, crypto};
 
 use super::failure::{Context, Failure};
 use super::secrets::read;
+use crate::metrics::Gauge;
 
 pub(super) struct Tls {
     /// For connections to peers.
@@ -54,24 +55,43 @@ impl Tls {
     /// Warns once a day if peers with the same authorities would refuse this node's certificate, now or soon.
     pub(super) async fn warn_of_expiry(self) {
         loop {
-            if let Err(error) = self.verify_after(Duration::ZERO) {
+            if let Err(error) = self.verify_at(after(Duration::ZERO)) {
                 tracing::warn!(%error, "this node's certificate is not valid, so its peers cannot connect");
-            } else if self.verify_after(DAY * NOTICE_DAYS).is_err() {
+            } else if self.verify_at(after(DAY * NOTICE_DAYS)).is_err() {
                 tracing::warn!("this node's certificate expires within {NOTICE_DAYS} days: renew it");
             }
             sleep(DAY).await;
         }
     }
 
-    fn verify_after(&self, delay: Duration) -> Result<(), rustls::Error> {
+    /// The time at which the first certificate of this node's chain expires.
+    pub(super) fn expiry_gauge(&self) -> Option<Gauge> {
+        // The error of a verification names the end of a certificate. Another one of the chain may end even earlier.
+        let expiry_before = |time: &UnixTime| match self.verify_at(*time) {
+            Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext {
+                not_after, ..
+            })) => Some(not_after),
+            _ => None,
+        };
+        let expiry =
+            std::iter::successors(expiry_before(&after(DAY * 10_000 * 366)), expiry_before).last()?;
+        let help = "Unix time at which this node's certificate expires.";
+        Some(("certificate_expiry_timestamp_seconds", help, expiry.as_secs()))
+    }
+
+    fn verify_at(&self, time: UnixTime) -> Result<(), rustls::Error> {
         verify_server_cert_signed_by_trust_anchor(
             &ParsedCertificate::try_from(&self.chain[0])?,
             &self.roots,
             &self.chain[1..],
-            UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs()) + delay),
+            time,
             self.client.crypto_provider().signature_verification_algorithms.all,
         )
     }
+}
+
+fn after(delay: Duration) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(UnixTime::now().as_secs()) + delay)
 }
 
 /// Returns at least one certificate.

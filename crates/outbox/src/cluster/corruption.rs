@@ -2,16 +2,18 @@
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use samestep_wal::{Index, ReadError};
-use tokio::sync::watch;
+use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
 
 use super::Members;
-use super::protocol::link::{Authenticator, Link};
+use super::protocol::authenticator::Authenticator;
+use super::protocol::link::Link;
 use super::protocol::types::{Call, Reply};
 use crate::store::reader::Reader;
 use crate::store::thread::StoreHandle;
@@ -22,11 +24,14 @@ pub(crate) struct Replicas {
     pub(super) authenticator: Authenticator,
     /// The other voters.
     pub(super) peers: watch::Receiver<Members>,
+    /// Consumers take turns, because each read needs a connection.
+    pub(super) turn: Arc<Mutex<()>>,
 }
 
 impl Replicas {
     /// Reads records at the start of `range` from the first peer that has them intact, and keeps the corrupt ones.
     pub(crate) async fn read(&self, range: Range<Index>) -> Option<Vec<Bytes>> {
+        let _turn = self.turn.lock().await;
         let peers = self.peers.borrow().clone();
         for (id, address) in peers {
             let call = Call::Read { first: range.start.get(), end: range.end.get() };

@@ -10,28 +10,29 @@ use openraft::{
     AnyError, BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
     StorageError, StorageIOError, StoredMembership,
 };
-use samestep_emission::backlog::{Backlog, Published};
+use samestep_emission::backlog::Backlog;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{mpsc, watch};
 
 use super::protocol::history::History;
-use super::protocol::types::{Proposal, Serial, Types, decode, encode};
-use crate::command::{Command, Issuer, Outcome};
+use super::protocol::identity::Identity;
+use super::protocol::types::{NAMING_NODE, Proposal, Serial, Types, decode, encode};
+use super::raft_log::retention::Retention;
+use crate::command::{Issuer, Outcome};
 use crate::error::Error;
 use crate::store::Store;
 use crate::store::thread::StoreHandle;
 
 pub(super) struct Machine {
     pub(super) store: StoreHandle,
-    pub(super) segment_bytes: u64,
     /// The issuer of this process.
     pub(super) issuer: Issuer,
+    pub(super) identity: Identity,
     pub(super) progress: Progress,
     /// The backlog's present fingerprint.
     pub(super) fingerprint: u64,
     pub(super) history: History,
-    /// The size of the refused and duplicate events since the last snapshot. Only the Raft log has them.
-    pub(super) refused_bytes: u64,
+    pub(super) retention: Retention,
     /// The durable snapshot.
     pub(super) image: Option<Image>,
     /// The index of its last entry, for the gate of the log's purges.
@@ -103,7 +104,7 @@ impl RaftStateMachine<Types> for Machine {
 
     /// Writes the snapshot now, between two entries. It is small, because the events stay in their log.
     async fn get_snapshot_builder(&mut self) -> Built {
-        self.refused_bytes = 0;
+        self.retention.handle_snapshot();
         let mut progress = self.progress.clone();
         let write = move |store: &mut Store| {
             progress.digests = store.digests().into();
@@ -132,7 +133,7 @@ impl RaftStateMachine<Types> for Machine {
         self.progress = image.progress.clone();
         self.note_history();
         self.set_image(image);
-        Ok(())
+        self.adopt_name().await.map_err(|error| failed(&error))
     }
 
     async fn get_current_snapshot(&mut self) -> Stored<Option<Snapshot<Types>>> {
@@ -145,33 +146,36 @@ impl Machine {
         self.progress.applied.inspect(|applied| self.history.push((applied.index, self.fingerprint)));
     }
 
+    /// Stores the identity of the cluster, if an applied entry has it.
+    pub(super) async fn adopt_name(&self) -> Result<(), Error> {
+        match self.progress.serials.get(&NAMING_NODE) {
+            Some(serial) => self.identity.adopt_name(serial.to_name()).await,
+            None => Ok(()),
+        }
+    }
+
     async fn apply_proposal(&mut self, index: u64, proposal: Proposal) -> Stored<()> {
+        let mut wants_snapshot = self.retention.handle_applied(index, proposal.entry_bytes());
         let Proposal { node, serial, issuer, commands, witness } = proposal;
         if let Some(Err(error)) = witness.map(|witness| self.history.check(witness)) {
             return self.call(|_| Err(error)).await;
         }
         let mut outcomes = None;
         if self.progress.advance(node, serial) {
-            let segment_bytes = self.segment_bytes;
-            let sizes: Vec<_> = commands.iter().map(Command::bytes).collect();
             let execute = move |store: &mut Store| {
-                Ok((
-                    store.execute(commands.iter(), issuer)?,
-                    store.fingerprint(),
-                    store.wants_checkpoint(segment_bytes),
-                ))
+                Ok((store.execute(commands.iter(), issuer)?, store.fingerprint(), store.wants_checkpoint()))
             };
-            let (executed, fingerprint, wants_snapshot) = self.call(execute).await?;
+            let (executed, fingerprint, wants_checkpoint) = self.call(execute).await?;
             self.fingerprint = fingerprint;
-            let refused =
-                sizes.into_iter().zip(&executed).filter(|(_, outcome)| **outcome != Ok(Published::New));
-            self.refused_bytes += refused.map(|(bytes, _)| bytes as u64).sum::<u64>();
             outcomes = Some(executed);
-            if wants_snapshot || self.refused_bytes >= segment_bytes {
-                self.snapshot_wanted.send_replace(());
-            }
+            wants_snapshot |= wants_checkpoint;
         }
-        if issuer.nonce == self.issuer.nonce {
+        if wants_snapshot {
+            self.snapshot_wanted.send_replace(());
+        }
+        if node == NAMING_NODE {
+            self.adopt_name().await.map_err(|error| failed(&error))?;
+        } else if issuer.nonce == self.issuer.nonce {
             let _proposer_may_be_gone = self.applied.send(Applied { serial, index, outcomes });
         }
         Ok(())
@@ -216,6 +220,13 @@ impl Progress {
 }
 
 impl Image {
+    /// The snapshot with which `store` was opened, unless it precedes all entries. Gives `store` its digests.
+    pub(super) async fn load(store: &StoreHandle, progress: &Progress) -> Result<Option<Self>, Error> {
+        let digests = progress.digests.clone();
+        let backlog = store.call(move |store| store.set_digests(&digests).map(|()| store.state())).await?;
+        Ok(progress.applied.map(|_| Self { progress: progress.clone(), backlog: backlog.into() }))
+    }
+
     pub(super) fn decode(bytes: &[u8]) -> io::Result<(Self, Backlog)> {
         let image: Self = decode(bytes)?;
         let backlog = Backlog::restore(&image.backlog).map_err(io::Error::other)?;

@@ -1,16 +1,16 @@
 //! A node of a replicated outbox. openraft orders the commands, and each node applies them to its own store.
 
+use std::fmt;
 use std::path::PathBuf;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
-use std::{fmt, io};
 
 use openraft::{Config, LogIdOptionExt, LogIndexOptionExt, SnapshotPolicy};
 use samestep_wal::SendWal;
 use tokio::net::TcpListener;
 use tokio::runtime;
-use tokio::sync::{mpsc, watch};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -21,6 +21,7 @@ use crate::store::Store;
 use crate::store::thread::StoreThread;
 
 mod append;
+mod catch_up;
 mod corruption;
 mod eligibility;
 mod followers;
@@ -37,19 +38,21 @@ pub(crate) mod restore;
 mod server;
 
 pub(crate) use corruption::Replicas;
-use eligibility::{Eligibility, Guard};
+use eligibility::{Guard, is_founding};
 use followers::Followers;
 use forwarder::Forwarder;
 use machine::{Image, Machine, Progress};
-use network::Network;
+use network::{HEARTBEAT_INTERVAL, Network};
 use options::Cluster;
 use proposer::Proposer;
+use protocol::authenticator::{Authenticator, CALLBACKS_MAX};
 use protocol::history::History;
-use protocol::link::Authenticator;
+use protocol::identity::Identity;
 pub(crate) use protocol::types::Members;
 use protocol::types::{Raft, Serial};
+use raft_log::retention::{self, Retention};
 use reach::{Prober, Reach};
-use server::{CONTACT_TIMEOUT, Server};
+use server::Server;
 
 pub(crate) struct Node {
     pub(crate) replicas: Replicas,
@@ -66,10 +69,10 @@ impl Node {
         directory: PathBuf,
         segment_bytes: u64,
         issuer: Issuer,
-        Cluster { id, address, secret, founders, waits_for_all_founders, transport }: Cluster,
+        cluster: Cluster,
     ) -> Result<(StoreThread, Self), Error> {
-        Error::check_range("the length of the cluster's secret", secret.len() as u64, 16, 4096)?;
-        Error::check_range("the number of founders", founders.len() as u64, 0, MEMBERS_MAX)?;
+        cluster.check(&directory)?;
+        let Cluster { id, address, secret, founders, waits_for_all_founders, transport } = cluster;
 
         // Recover the store and the Raft log, and check that they belong together.
         let (thread, metadata) = StoreThread::open(directory.clone(), segment_bytes, true, issuer)
@@ -84,10 +87,9 @@ impl Node {
         let last = raft_log::check(&mut log, &directory, progress.applied).await?;
         raft_log::end_leadership(&mut log, id).await?;
         let guard = Guard::open(store.clone(), last, founders.clone()).await?;
-        let digests = progress.digests.clone();
-        let backlog =
-            store.call(move |store| store.set_digests(&digests).map(|()| store.state())).await?.into();
-        let image = progress.applied.map(|_| Image { progress: progress.clone(), backlog });
+        let identity =
+            Identity::open((id, log_id, issuer.nonce), &founders, !is_founding(last), store.clone()).await?;
+        let image = Image::load(&store, &progress).await?;
 
         // The state machine announces each durable snapshot, and the Raft log purges no entry beyond it.
         let (durable, covered) = watch::channel(progress.applied.map(|id| id.index));
@@ -101,42 +103,41 @@ impl Node {
         let (voters_seen, peers) = watch::channel(Members::new());
 
         // Start openraft with its network, state machine and log.
-        let is_empty = guard.clone();
-        let is_empty = Arc::new(move || is_empty.eligibility() == Eligibility::New);
+        let callbacks = Arc::new(Semaphore::new(CALLBACKS_MAX));
         let authenticator =
-            Authenticator { id, log: log_id, is_empty, transport, secret, store: store.clone(), stop };
+            Authenticator { id, identity, transport, secret, store: store.clone(), stop, callbacks };
         let followers = Followers::default();
-        let replicas = Replicas { authenticator: authenticator.clone(), peers };
+        let replicas = Replicas { authenticator: authenticator.clone(), peers, turn: Arc::default() };
+        let retention = Retention::new(segment_bytes, progress.applied.index());
+        let purges = retention.purges();
         let network = Network {
             followers: followers.clone(),
             replicas: replicas.clone(),
             authenticator: authenticator.clone(),
             snapshot_wanted: snapshot_wanted.clone(),
+            purges: purges.clone(),
         };
         let machine = Machine {
             store: store.clone(),
-            segment_bytes,
             issuer,
+            identity: authenticator.identity.clone(),
             progress,
             fingerprint: store.call(|store| Ok(store.fingerprint())).await?,
             history: History::default(),
-            refused_bytes: 0,
+            retention,
             image,
             durable,
             snapshot_wanted,
             applied,
         };
         machine.note_history();
+        machine.adopt_name().await?;
         let history = machine.history.clone();
         let raft_log = log.wal().clone();
-        let log = log.purge_after(move |index| {
-            let mut covered = covered.clone();
-            async move {
-                covered.wait_for(|covered| *covered >= Some(index)).await.map(drop).map_err(io::Error::other)
-            }
-        });
+        let log = raft_log::purge_within(log, covered);
         let raft =
             Raft::new(id, Arc::new(config(segment_bytes)), network, log, machine).await.map_err(stopped)?;
+        authenticator.identity.attach(raft.metrics());
 
         // The server answers peers, and the proposer takes the requests of local callers.
         let server = Server {
@@ -148,12 +149,12 @@ impl Node {
             history,
             started: Instant::now(),
             leader_heard: watch::Sender::new(None),
+            catch_up: Arc::default(),
             handover: Arc::default(),
         };
         let proposer = Proposer {
             node: id,
             issuer,
-            segment_bytes,
             serial: Serial::default(),
             store: store.clone(),
             forwarder: Forwarder::new(server.clone()),
@@ -163,7 +164,9 @@ impl Node {
         let mut tasks = JoinSet::new();
         tasks.spawn(server.clone().listen(listener));
         let prober = Prober::new(authenticator, server.reach.clone());
+        tasks.spawn(retention::purge(raft.clone(), purges));
         tasks.spawn(guard.watch(raft, prober, Arc::clone(&server.handover), voters_seen));
+        tasks.spawn(server.clone().name_cluster());
         tasks.spawn(corruption::scrub(store));
         tasks.spawn(replicas.clone().repair());
         tasks.spawn(proposer.run(queue));
@@ -282,14 +285,13 @@ async fn supervise(
 fn config(segment_bytes: u64) -> Config {
     Config {
         // openraft also stops waiting for an append after this time.
-        heartbeat_interval: 250,
+        heartbeat_interval: HEARTBEAT_INTERVAL.as_millis().try_into().expect("the interval must be short"),
         election_timeout_min: 750,
         election_timeout_max: 1250,
         // The guard decides.
         enable_elect: false,
-        // The store asks for snapshots by bytes. This bounds the entries that write nothing.
+        // `Retention` bounds the log in bytes. These two bound the number of its entries.
         snapshot_policy: SnapshotPolicy::LogsSinceLast(segment_bytes / 256),
-        // A follower that is further behind gets the events that it lacks, which costs about the same.
         max_in_snapshot_log_to_keep: (segment_bytes >> 16).min(256),
         ..Config::default()
     }
@@ -300,5 +302,6 @@ fn stopped(cause: impl fmt::Display) -> Error {
 }
 
 pub(crate) const CALL_TIMEOUT: Duration = Duration::from_secs(10);
+const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);
 const ANCHOR_INTERVAL: Duration = Duration::from_secs(2);
 const MEMBERS_MAX: u64 = 9;

@@ -11,7 +11,7 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse,
     SnapshotResponse, VoteRequest, VoteResponse,
 };
-use openraft::{BasicNode, RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
+use openraft::{BasicNode, LogId, RaftNetwork, RaftNetworkFactory, Snapshot, Vote};
 use samestep_wal::{Index, ReadError};
 use tokio::sync::watch;
 
@@ -19,9 +19,11 @@ use super::append::Appender;
 use super::corruption::{self, Replicas};
 use super::followers::Followers;
 use super::machine::Image;
+use super::protocol::authenticator::Authenticator;
 use super::protocol::channel::invalid;
-use super::protocol::link::{Authenticator, Link};
+use super::protocol::link::Link;
 use super::protocol::types::{Call, Reply, Types};
+use super::raft_log::retention::Purge;
 
 #[derive(Clone)]
 pub(super) struct Network {
@@ -30,11 +32,15 @@ pub(super) struct Network {
     pub(super) authenticator: Authenticator,
     /// Asks for a new snapshot.
     pub(super) snapshot_wanted: watch::Sender<()>,
+    pub(super) purges: watch::Receiver<Purge>,
 }
 
 pub(super) struct Peer {
     id: u64,
+    /// The connection for short calls.
     link: Link,
+    /// The connection for entries and records.
+    bulk: Link,
     appender: Appender,
     network: Network,
 }
@@ -46,8 +52,8 @@ impl RaftNetworkFactory<Types> for Network {
 
     async fn new_client(&mut self, id: u64, node: &BasicNode) -> Peer {
         let [link, bulk] = [(); 2].map(|()| Link::new(self.authenticator.clone(), id, node.addr.clone()));
-        let appender = Appender::new(id, link.clone(), bulk, self.followers.clone());
-        Peer { id, link, appender, network: self.clone() }
+        let appender = Appender::new(id, link.clone(), bulk.clone(), self.followers.clone());
+        Peer { id, link, bulk, appender, network: self.clone() }
     }
 }
 
@@ -57,6 +63,12 @@ impl RaftNetwork<Types> for Peer {
         request: AppendEntriesRequest<Types>,
         _: RPCOption,
     ) -> Rpc<AppendEntriesResponse<u64>> {
+        let overdue = self.network.purges.borrow().overdue;
+        if request.entries.first().is_some_and(|entry| Some(entry.log_id.index) <= overdue) {
+            return Err(
+                Unreachable::new(&io::Error::other("the peer is too slow, and needs a snapshot")).into()
+            );
+        }
         self.appender.append(request).await.map_err(|error| Unreachable::new(&error).into())
     }
 
@@ -86,6 +98,7 @@ impl RaftNetwork<Types> for Peer {
         let last = snapshot.meta.last_log_id;
         tokio::select! {
             closed = cancel => Err(closed.into()),
+            higher = self.send_heartbeats(vote, last) => Ok(SnapshotResponse::new(higher)),
             reply = self.transfer(vote, snapshot) => match reply {
                 Ok(Reply::Snapshot(response)) => {
                     if response.vote == vote {
@@ -108,6 +121,25 @@ impl RaftNetwork<Types> for Peer {
 }
 
 impl Peer {
+    /// Keeps the peer from starting elections during a transfer, in which openraft sends nothing. Returns the peer's
+    /// vote if it is higher than `vote`.
+    async fn send_heartbeats(&self, vote: Vote<u64>, committed: Option<LogId<u64>>) -> Vote<u64> {
+        loop {
+            tokio::time::sleep(HEARTBEAT_INTERVAL).await;
+            let heartbeat = AppendEntriesRequest {
+                vote,
+                prev_log_id: None,
+                entries: Vec::new(),
+                leader_commit: committed,
+            };
+            match self.link.call(Call::Append(heartbeat)).await {
+                Ok(Reply::Append(AppendEntriesResponse::HigherVote(higher))) => return higher,
+                Ok(Reply::Append(_)) => self.network.followers.acknowledge(self.id, vote, None),
+                _ => {}
+            }
+        }
+    }
+
     /// Sends the pending events that the peer lacks, and then the state. So a retry continues where this attempt ended.
     async fn transfer(
         &self,
@@ -123,7 +155,7 @@ impl Peer {
         let (needed_from, mut first, mut records) = (needed_from.get(), needed_from.get(), Vec::new());
         loop {
             let (is_opening, sent_end) = (records.is_empty(), first + records.len() as u64);
-            first = match self.link.call(Call::Records { needed_from, first, records }).await? {
+            first = match self.bulk.call(Call::Records { needed_from, first, records }).await? {
                 // The peer compares the records that it has already.
                 Reply::Records(next) if is_opening => {
                     next.min(end.get()).saturating_sub(OVERLAP).max(needed_from)
@@ -148,7 +180,7 @@ impl Peer {
                 }
             };
         }
-        self.link.call(Call::Snapshot { vote, meta, image: image.into() }).await
+        self.bulk.call(Call::Snapshot { vote, meta, image: image.into() }).await
     }
 }
 
@@ -156,6 +188,7 @@ fn unreachable(outcome: io::Result<Reply>) -> Unreachable {
     Unreachable::new(&outcome.err().unwrap_or_else(|| io::Error::other("the peer is not ready")))
 }
 
+pub(super) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(250);
 const CHUNK_BYTES: u64 = 1 << 20;
 /// Number of records that a transfer repeats.
 const OVERLAP: u64 = 4;

@@ -2,13 +2,16 @@
 
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::Path;
 use std::sync::Arc;
 
 #[cfg(feature = "rustls")]
 use tokio_rustls::rustls::{ClientConfig, ServerConfig};
 
-use super::Members;
 use super::protocol::transport::Transport;
+use super::protocol::types::NAMING_NODE;
+use super::{MEMBERS_MAX, Members};
+use crate::error::Error;
 
 /// The settings of one node of a replicated outbox, with the feature `openraft`.
 ///
@@ -20,8 +23,11 @@ use super::protocol::transport::Transport;
 /// Peers authenticate each message with the secret (HMAC-SHA-256). The feature `rustls` adds `Cluster::tls`, which
 /// also encrypts it.
 ///
+/// Each cluster has a random identity, and a node with data talks to no other cluster. Only the process that answers at
+/// a member's address can act as that member, so each node must be able to connect to all others.
+///
 /// If a node's directory is lost or corrupt, replace the node under a new id with
-/// [`Outbox::set_members`](crate::Outbox::set_members). Its peers stop a node that was emptied. A node whose directory
+/// [`Outbox::set_members`](crate::Outbox::set_members). Its peers refuse a node that was emptied. A node whose directory
 /// was copied waits until all other voters have answered it. `docs/outbox-operations.md` in the repository has the
 /// rules.
 ///
@@ -50,7 +56,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// The node `id`, which listens for peers on `port` of 127.0.0.1. All nodes need the same `secret` of 16 to 4,096
-    /// random bytes, which no other cluster has.
+    /// random bytes. The id `0x6964656e74697479` is reserved.
     pub fn new(id: u64, port: u16, secret: impl AsRef<[u8]>) -> Self {
         let address = (Ipv4Addr::LOCALHOST, port).into();
         Self {
@@ -69,8 +75,8 @@ impl Cluster {
         self
     }
 
-    /// Sets the first members of a new cluster, as pairs of id and `host:port`. Pass the same list to each of them. A
-    /// node that has been started before, or that is not in the list, ignores it.
+    /// Sets the first members of a new cluster, as pairs of id and `host:port`. Founders with different lists refuse
+    /// each other. A node that has been started before, or that is not in the list, ignores it.
     pub fn founders(self, founders: impl IntoIterator<Item = (u64, impl Into<String>)>) -> Self {
         Self { founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(), ..self }
     }
@@ -91,6 +97,17 @@ impl Cluster {
     #[cfg(feature = "rustls")]
     pub fn tls(self, client: Arc<ClientConfig>, server: Arc<ServerConfig>) -> Self {
         Self { transport: Transport { tls: Some((client.into(), server.into())) }, ..self }
+    }
+
+    /// `directory` is for the error.
+    pub(super) fn check(&self, directory: &Path) -> Result<(), Error> {
+        Error::check_range("the length of the cluster's secret", self.secret.len() as u64, 16, 4096)?;
+        Error::check_range("the number of founders", self.founders.len() as u64, 0, MEMBERS_MAX)?;
+        if self.id == NAMING_NODE {
+            let problem = format!("the node id {NAMING_NODE} is reserved; choose another");
+            return Err(Error::Unusable { path: directory.into(), problem });
+        }
+        Ok(())
     }
 }
 

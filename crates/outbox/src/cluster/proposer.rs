@@ -20,7 +20,6 @@ use crate::store::thread::StoreHandle;
 pub(super) struct Proposer {
     pub(super) node: u64,
     pub(super) issuer: Issuer,
-    pub(super) segment_bytes: u64,
     pub(super) serial: Serial,
     pub(super) store: StoreHandle,
     pub(super) forwarder: Forwarder,
@@ -38,31 +37,43 @@ impl Proposer {
                 group.push(request);
             }
             group.retain(|request| !request.reply.is_closed());
-            let outcomes = self.commit(&group).await;
-            Request::reply_to_all(group, outcomes);
+            match self.screen(&group).await {
+                Ok(refusals) => group = reply_to_refused(group, refusals),
+                Err(error) => Request::reply_to_all(group.drain(..), Err(error)),
+            }
+            if !group.is_empty() {
+                let outcomes = self.commit(commands_of(&group), &group).await;
+                Request::reply_to_all(group, outcomes);
+            }
         }
     }
 
-    async fn commit(&mut self, group: &[Request]) -> Result<Vec<Outcome>, Error> {
+    /// The refusal of each request that need not enter the log. The result is empty if there is room for all.
+    async fn screen(&mut self, group: &[Request]) -> Result<Vec<Option<Error>>, Error> {
+        let (bytes, issuer) = (group.iter().map(|request| request.command.event_bytes()).sum(), self.issuer);
+        if self.store.call(move |store| Ok(store.has_room(bytes, issuer))).await? {
+            return Ok(Vec::new());
+        }
+        // This node may lack an acknowledgement, or the first copy of a repeated call.
+        self.commit(Vec::new(), group).await?;
+        let commands = commands_of(group);
+        self.store.call(move |store| store.screen(&commands, issuer)).await
+    }
+
+    async fn commit(&mut self, commands: Vec<Command>, group: &[Request]) -> Result<Vec<Outcome>, Error> {
         if self.serial.session == 0 {
             self.serial.session = self.propose(Vec::new(), group).await?.index;
         }
         self.serial.number += 1;
-        let commands = group.iter().map(|request| request.command.clone()).collect();
         // There are no outcomes if this node got the first copy inside a snapshot.
         self.propose(commands, group).await?.outcomes.ok_or(Error::Unavailable)
     }
 
     /// Repeats a proposal until it is applied, or until all callers in `group` have given up.
     async fn propose(&mut self, commands: Vec<Command>, group: &[Request]) -> Result<Applied, Error> {
-        let (mut issuer, segment_bytes) = (self.issuer, self.segment_bytes);
-        if commands.iter().any(|command| matches!(command, Command::Publish { .. })) {
-            let ceiling = self.store.call(move |store| Ok(store.backlog_ceiling(segment_bytes))).await?;
-            issuer.backlog_bytes_max = issuer.backlog_bytes_max.min(ceiling.unwrap_or(u64::MAX));
-        }
-        let Self { node, serial, forwarder, applied, .. } = self;
+        let Self { node, issuer, serial, forwarder, applied, .. } = self;
         let commit_wait = COMMIT_WAIT + transfer_time(commands.iter().map(Command::bytes).sum());
-        let proposal = Proposal { node: *node, serial: *serial, issuer, commands, witness: None };
+        let proposal = Proposal { node: *node, serial: *serial, issuer: *issuer, commands, witness: None };
         let repeat = async {
             while !group.iter().all(|request| request.reply.is_closed()) {
                 let vote = forwarder.vote();
@@ -90,6 +101,23 @@ impl Proposer {
             None => Err(self.store.call(Store::check_usable).await.err().unwrap_or(Error::Unavailable)),
         }
     }
+}
+
+fn commands_of(group: &[Request]) -> Vec<Command> {
+    group.iter().map(|request| request.command.clone()).collect()
+}
+
+/// Returns the requests without a refusal.
+fn reply_to_refused(group: Vec<Request>, refusals: Vec<Option<Error>>) -> Vec<Request> {
+    let mut refusals = refusals.into_iter();
+    let reply = |request| match refusals.next().flatten() {
+        Some(refusal) => {
+            Request::reply_to_all([request], Err(refusal));
+            None
+        }
+        None => Some(request),
+    };
+    group.into_iter().filter_map(reply).collect()
 }
 
 const GROUP_BYTES: usize = 512 << 10;

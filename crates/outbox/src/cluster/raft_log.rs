@@ -1,16 +1,20 @@
 //! Opens a node's Raft log, and checks it against the store.
 
+use std::io;
 use std::path::Path;
 
 use openraft::storage::RaftLogStorage;
 use openraft::{LogId, Vote};
 use samestep_wal::{OpenError, OpenraftStore, Wal};
+use tokio::sync::watch;
 
 use super::protocol::types::Types;
 use super::stopped;
 use crate::error::{Error, REPLACE};
 use crate::store;
 use crate::store::thread::StoreHandle;
+
+pub(super) mod retention;
 
 /// Opens the Raft log, which must be the one that this store was first opened with. Also returns its identity.
 pub(super) async fn open(
@@ -68,6 +72,19 @@ pub(super) async fn end_leadership(log: &mut OpenraftStore<Types>, id: u64) -> R
         log.save_vote(&Vote { committed: false, ..vote }).await.map_err(stopped)?;
     }
     Ok(())
+}
+
+/// Makes each purge of `log` wait until `covered`, the last entry of the durable snapshot, has reached it.
+pub(super) fn purge_within(
+    log: OpenraftStore<Types>,
+    covered: watch::Receiver<Option<u64>>,
+) -> OpenraftStore<Types> {
+    log.purge_after(move |index| {
+        let mut covered = covered.clone();
+        async move {
+            covered.wait_for(|covered| *covered >= Some(index)).await.map(drop).map_err(io::Error::other)
+        }
+    })
 }
 
 /// Replaces the log's advice for corrupt files. A restored or truncated log would have lost acknowledged entries.

@@ -1,7 +1,7 @@
 //! Probes of the other members, and the outcome of the latest one of each.
 //!
-//! Each node makes its own connections. So a node with a wrong port or certificate reaches its peers, although they
-//! cannot reach it. Raft alone would let it lead, and then the others could not pass their calls to it.
+//! Each node makes its own connections, so a node may reach peers that can no longer reach it. Raft alone would let it
+//! lead, and then the others could not pass their calls to it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -12,7 +12,8 @@ use openraft::raft::VoteResponse;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::protocol::link::{Authenticator, Link};
+use super::protocol::authenticator::Authenticator;
+use super::protocol::link::Link;
 use super::{CONTACT_TIMEOUT, Members};
 
 /// Keeps a connection to each other member, and records the outcomes in a [`Reach`].
@@ -93,7 +94,7 @@ impl Reach {
             Err(error) => {
                 let is_logged = since.elapsed() >= CONTACT_TIMEOUT;
                 if is_logged && !was_logged {
-                    tracing::warn!(peer = id, ?address, %error, "cannot reach a peer");
+                    tracing::warn!(peer = id, ?address, error = error.to_string(), "cannot reach a peer");
                 }
                 Probe::Failed { since, cause: error.to_string(), is_logged }
             }

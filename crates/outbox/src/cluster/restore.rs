@@ -5,69 +5,19 @@ use std::path::Path;
 
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
-use openraft::{
-    BasicNode, CommittedLeaderId, EntryPayload, LogId, LogIdOptionExt, Membership, RaftLogReader,
-    StoredMembership, Vote,
-};
-use samestep_wal::OpenraftStore;
+use openraft::{BasicNode, CommittedLeaderId, LogId, Membership, StoredMembership, Vote};
 
 use super::machine::Progress;
 use super::options::Cluster;
 use super::protocol::lineage::Lineage;
-use super::protocol::types::{Proposal, Types, encode};
+use super::protocol::types::encode;
 use super::{raft_log, stopped};
 use crate::error::Error;
 use crate::store::thread::StoreHandle;
 
-/// The entries of a stopped node after its snapshot.
-pub(crate) struct Tail {
-    log: OpenraftStore<Types>,
-    progress: Progress,
-    end: u64,
-}
+mod tail;
 
-impl Tail {
-    /// `store` is the node's, and `metadata` are those of its snapshot. Gives `store` its digests.
-    pub(crate) async fn open(
-        directory: &Path,
-        segment_bytes: u64,
-        store: &StoreHandle,
-        metadata: &[u8],
-    ) -> Result<Self, Error> {
-        let progress = Progress::decode(directory, metadata)?;
-        let digests = progress.digests.clone();
-        let identity =
-            store.call(move |store| store.set_digests(&digests).map(|()| store.identity())).await?;
-        let (id, _) = identity.ok_or_else(|| Error::corrupt(directory, "it has never run as a node"))?;
-        let (mut log, _) = raft_log::open(directory, segment_bytes, id, store).await?;
-        // After a crash, the log may end with entries that an installed snapshot has replaced.
-        let last = raft_log::check(&mut log, directory, progress.applied).await?;
-        let end = last.max(progress.applied).next_index();
-        Ok(Self { log, progress, end })
-    }
-
-    /// Applies all entries to `target`, which has the state of the snapshot. A node does not know which of its last
-    /// entries were confirmed, and the callers of the others do not know their outcome.
-    pub(crate) async fn apply(mut self, target: &StoreHandle) -> Result<(), Error> {
-        let mut next = self.progress.applied.next_index();
-        while next < self.end {
-            let entries = self.log.limited_get_log_entries(next, self.end).await.map_err(stopped)?;
-            assert!(
-                entries.first().is_some_and(|entry| entry.log_id.index == next),
-                "the log must have no gap"
-            );
-            next += entries.len() as u64;
-            for entry in entries {
-                if let EntryPayload::Normal(Proposal { node, serial, issuer, commands, .. }) = entry.payload
-                    && self.progress.advance(node, serial)
-                {
-                    target.call(move |store| store.execute(commands.iter(), issuer)).await?;
-                }
-            }
-        }
-        self.log.wal().clone().close().await.map_err(Error::log)
-    }
-}
+pub(crate) use tail::Tail;
 
 /// The only member of a restored cluster.
 pub(crate) struct Founder {

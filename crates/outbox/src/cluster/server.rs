@@ -1,27 +1,28 @@
 //! Answers the calls of peers, and those that this node makes on itself.
 
-use std::io::{self, Cursor};
-use std::sync::Arc;
+use std::io::Cursor;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::raft::AppendEntriesResponse;
-use openraft::{LeaderId, LogId, ServerState, Snapshot, Vote};
+use openraft::{LeaderId, LogId, LogIdOptionExt, ServerState, Snapshot, Vote};
 use samestep_wal::Index;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::{OwnedSemaphorePermit, RwLock, Semaphore, watch};
-use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::{RwLock, watch};
+use tokio::time::Instant;
 
+use super::CONTACT_TIMEOUT;
+use super::catch_up::CatchUp;
 use super::corruption;
 use super::eligibility::{Eligibility, Guard};
 use super::followers::Followers;
 use super::machine::Image;
-use super::protocol::channel::IDLE_TIMEOUT;
+use super::protocol::authenticator::Authenticator;
 use super::protocol::history::{self, History};
-use super::protocol::link::Authenticator;
 use super::protocol::types::{Call, Raft, Reply};
 use super::reach::Reach;
 use crate::error::{Error, REPLACE};
+
+mod connections;
 
 #[derive(Clone)]
 pub(super) struct Server {
@@ -34,23 +35,12 @@ pub(super) struct Server {
     pub(super) started: Instant,
     /// The time at which a leader was last heard.
     pub(super) leader_heard: watch::Sender<Option<Instant>>,
+    pub(super) catch_up: Arc<Mutex<CatchUp>>,
     /// A proposal holds it for reading, and a handover for writing.
     pub(super) handover: Arc<RwLock<()>>,
 }
 
 impl Server {
-    pub(super) async fn listen(self, listener: TcpListener) {
-        let (mut connections, strangers) = (JoinSet::new(), Arc::new(Semaphore::new(STRANGERS_MAX)));
-        while let Ok(stranger) = Arc::clone(&strangers).acquire_owned().await {
-            match listener.accept().await {
-                Ok((stream, _)) => drop(connections.spawn(self.clone().serve(stream, stranger))),
-                // The process may be out of descriptors.
-                Err(_) => sleep(Duration::from_millis(100)).await,
-            }
-            while connections.try_join_next().is_some() {}
-        }
-    }
-
     /// Whether this node has recently heard from a majority, or from the leader.
     pub(super) fn has_heard(&self) -> bool {
         let metrics = self.raft.metrics();
@@ -64,14 +54,8 @@ impl Server {
         self.has_heard() || self.started.elapsed() < CONTACT_TIMEOUT
     }
 
-    async fn serve(self, stream: TcpStream, stranger: OwnedSemaphorePermit) -> io::Result<()> {
-        let mut channel = timeout(HANDSHAKE_TIMEOUT, self.authenticator.accept(stream)).await??;
-        drop(stranger);
-        loop {
-            let call = channel.receive().await?;
-            let reply = self.answer(call).await.unwrap_or(Reply::NotYet);
-            timeout(IDLE_TIMEOUT, channel.send(&reply)).await??;
-        }
+    pub(super) fn catch_up(&self) -> MutexGuard<'_, CatchUp> {
+        self.catch_up.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns `None` if the call failed. A failure of Raft or of the store also stops the node.
@@ -95,13 +79,22 @@ impl Server {
                         .await
                         .ok()?;
                 }
+                // The heartbeats of a transfer have no position, and an old commit index.
+                let has_position = request.prev_log_id.is_some() || !request.entries.is_empty();
+                let committed = request.leader_commit.next_index();
                 let response = raft.append_entries(request).await.ok()?;
                 if !matches!(response, AppendEntriesResponse::HigherVote(_)) {
+                    if has_position {
+                        self.catch_up().handle_commit(committed, Instant::now());
+                    }
                     self.leader_heard.send_replace(Some(Instant::now()));
                 }
                 Reply::Append(response)
             }
             Call::Records { needed_from, first, records } => {
+                self.catch_up().handle_records(records.iter().map(|record| record.len() as u64).sum());
+                // A leader of an earlier release sends no heartbeats during a transfer.
+                self.leader_heard.send_replace(Some(Instant::now()));
                 let received = store
                     .call(move |store| store.receive(Index::new(needed_from), Index::new(first), &records));
                 Reply::Records(received.await.map_err(|error| self.stop(error)).ok()?.get())
@@ -159,8 +152,4 @@ impl Server {
     }
 }
 
-/// Maximum number of connections that are not authenticated yet.
-const STRANGERS_MAX: usize = 128;
 const READ_BYTES: u64 = 256 << 10;
-const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(2);
-pub(super) const CONTACT_TIMEOUT: Duration = Duration::from_secs(3);

@@ -31,8 +31,9 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup, is one of another outbox, or has
-    /// changes that this outbox lacks. A restored outbox counts as another, unless both backups have an event in common.
+    /// [`Error::Unusable`] if a pending event is corrupt, or if `file` is no backup, is one of another outbox, has
+    /// changes that this outbox lacks, or cannot be compared. A restored outbox counts as another, unless both backups
+    /// have an event in common.
     /// [`Error::Unavailable`] without a majority: then restore from the directory of a stopped node.
     pub async fn backup(&self, file: impl Into<PathBuf>) -> Result<(), Error> {
         let (path, runtime) = (file.into(), &self.0.runtime);

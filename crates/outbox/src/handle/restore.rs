@@ -18,6 +18,7 @@ use crate::options::Options;
 use crate::store::Store;
 use crate::store::backup::{Decoder, Head};
 use crate::store::import::{CHUNK_BYTES, Marker, Read};
+use crate::store::salvage::Salvage;
 use crate::store::thread::StoreThread;
 
 /// The state that [`Outbox::restore`] has kept. Later changes are lost. Its text explains that to an operator.
@@ -31,6 +32,8 @@ pub struct Restored {
     /// Each topic whose pending events were corrupt in a directory, with their number. Subscribers must
     /// [skip](crate::Topic::skip_corrupt) them.
     pub corrupt: Vec<(String, u64)>,
+    /// A line for an operator about each corrupt part of a directory, and about each loss. Empty if it was intact.
+    pub losses: Vec<String>,
 }
 
 /// A backup, or an open directory.
@@ -41,6 +44,7 @@ struct Source {
     tail: Option<Tail>,
     /// The store of a directory.
     thread: Option<StoreThread>,
+    losses: Vec<String>,
 }
 
 impl Outbox {
@@ -48,6 +52,8 @@ impl Outbox {
     ///
     /// `source` is a [backup](Self::backup), or the directory of a stopped outbox or node. It stays usable. Changes
     /// after its state are lost, and the tokens of lost events get [`Refusal::UnknownToken`](crate::Refusal).
+    ///
+    /// From a corrupt directory, the restore keeps every readable record. Check [`Restored::losses`].
     ///
     /// Without a cluster in `options`, the result is an embedded outbox. With one, the node must be the only founder. It
     /// starts a new cluster, to which `set_members` adds empty nodes. The nodes of the old cluster cannot take part.
@@ -74,7 +80,7 @@ impl Outbox {
     ///
     /// # Errors
     ///
-    /// [`Error::Unusable`] or [`Error::Log`] if `source` is corrupt or in use, or if `directory` is not empty. After a
+    /// [`Error::Unusable`] or [`Error::Log`] if `source` is unreadable or in use, or if `directory` is not empty. After a
     /// failure or a crash, `directory` cannot be opened until a restore has succeeded.
     pub async fn restore(
         source: impl Into<PathBuf>,
@@ -91,10 +97,12 @@ impl Outbox {
         let (thread, _) = StoreThread::open(directory.clone(), segment_bytes, true, NO_ISSUER).await?;
         let target = &thread.handle;
         target.call(|store| store.import(source.head, source.read)).await?;
+        let losses = source.losses;
         #[cfg(feature = "openraft")]
-        if let Some(tail) = source.tail {
-            tail.apply(target).await?;
-        }
+        let losses = match source.tail {
+            Some(tail) => [losses, target.call(|store| tail.apply(store)).await?].concat(),
+            None => losses,
+        };
         if let Some(thread) = source.thread {
             thread.handle.call(Store::close).await?;
         }
@@ -104,8 +112,9 @@ impl Outbox {
             Some(founder) => founder.create_log(&directory, segment_bytes, target).await?,
             None => metadata,
         };
-        let restored =
-            target.call(move |store| store.checkpoint(&metadata).and_then(|_| Restored::of(store))).await?;
+        let restored = target
+            .call(move |store| store.checkpoint(&metadata).and_then(|_| Restored::of(store, losses)))
+            .await?;
         target.call(Store::close).await?;
         blocking(&runtime, || marker.remove()).await.map(|()| restored)
     }
@@ -123,6 +132,7 @@ impl Source {
             #[cfg(feature = "openraft")]
             tail: None,
             thread: None,
+            losses: Vec::new(),
         })
     }
 
@@ -133,6 +143,11 @@ impl Source {
             return Err(Error::Unusable { path: path.into(), problem });
         }
         let is_node = cfg!(feature = "openraft") && path.join("raft").exists();
+        let owned = path.to_owned();
+        let salvage = move || Salvage::is_needed(&owned).then(|| Self::salvage(&owned, is_node)).transpose();
+        if let Some(source) = blocking(&Handle::current(), salvage).await? {
+            return Ok(source);
+        }
         #[cfg_attr(
             not(feature = "openraft"),
             expect(unused_variables, reason = "only a node has more state")
@@ -155,15 +170,51 @@ impl Source {
             #[cfg(feature = "openraft")]
             tail,
             thread: Some(thread),
+            losses: Vec::new(),
+        })
+    }
+
+    fn salvage(path: &Path, is_node: bool) -> Result<Self, Error> {
+        let mut salvage = Salvage::open(path)?;
+        #[cfg(feature = "openraft")]
+        if is_node {
+            let (tail, digests) = Tail::salvage(path, &mut salvage)?;
+            let losses = std::mem::take(&mut salvage.losses);
+            let (head, read) = salvage.into_source(digests);
+            return Ok(Self { head, read, tail: Some(tail), thread: None, losses });
+        }
+        if is_node || salvage.raft_log.is_some() {
+            return Err(Error::corrupt(path, "it belongs to a node, whose Raft log cannot be read"));
+        }
+        salvage.replay_tail(path)?;
+        let (digests, losses) = (std::mem::take(&mut salvage.metadata), std::mem::take(&mut salvage.losses));
+        let (head, read) = salvage.into_source(digests);
+        Ok(Self {
+            head,
+            read,
+            #[cfg(feature = "openraft")]
+            tail: None,
+            thread: None,
+            losses,
         })
     }
 }
 
 impl Restored {
-    fn of(store: &mut Store) -> Result<Self, Error> {
-        let corrupt = store.census()?.missing().map(|(topic, count)| (topic.into(), count)).collect();
+    fn of(store: &mut Store, mut losses: Vec<String>) -> Result<Self, Error> {
+        let census = store.census()?;
+        let corrupt = census.missing().map(|(topic, count)| (topic.into(), count)).collect();
+        losses.extend(census.gaps().map(|(topic, gap)| match (gap.start, gap.end - 1) {
+            (first, last) if first == last => format!("topic {topic}: event {first} is lost"),
+            (first, last) => format!("topic {topic}: events {first} to {last} are lost"),
+        }));
         let backlog = store.backlog()?;
-        Ok(Self { topics: TopicMetrics::all(backlog), producers: backlog.producers().collect(), corrupt })
+        Ok(Self {
+            topics: TopicMetrics::all(backlog),
+            producers: backlog.producers().collect(),
+            corrupt,
+            losses,
+        })
     }
 }
 
@@ -175,6 +226,9 @@ impl fmt::Display for Restored {
         }
         for Origin { producer, number } in &self.producers {
             writeln!(f, "producer {producer}: restored up to number {number}")?;
+        }
+        for line in &self.losses {
+            writeln!(f, "{line}")?;
         }
         for (topic, count) in &self.corrupt {
             writeln!(f, "topic {topic}: {count} of the pending events are corrupt, and must be skipped")?;

@@ -1,6 +1,7 @@
 //! The outbox over HTTP, for curl and browsers.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
@@ -14,11 +15,13 @@ use futures_util::{StreamExt, stream};
 use samestep_emission::backlog::{Published, Refusal, Token};
 use samestep_emission::{Origin, ProducerId};
 use serde_json::json;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::error::Error;
 use crate::event::Event;
 use crate::handle::Outbox;
 use crate::handle::subscription::Subscription;
+use crate::metrics::Gauge;
 
 mod batch;
 mod upload;
@@ -56,7 +59,7 @@ impl Outbox {
     ///
     /// Streams end when the outbox is [closed](Self::close), so close it at the start of a graceful shutdown.
     pub fn router<S>(&self) -> Router<S> {
-        Shared::new(self).router()
+        Shared::new(self, Semaphore::MAX_PERMITS, Arc::new(Vec::new)).router()
     }
 }
 
@@ -65,7 +68,14 @@ impl Outbox {
 pub(crate) struct Shared {
     outbox: Outbox,
     uploads: Uploads,
+    /// Has a permit for each further stream of events.
+    streams: Arc<Semaphore>,
+    streams_max: usize,
+    gauges: Gauges,
 }
+
+/// Returns the gauges of the server around the routes.
+pub(crate) type Gauges = Arc<dyn Fn() -> Vec<Gauge> + Send + Sync>;
 
 pub(crate) struct Failure(pub(crate) StatusCode, pub(crate) String);
 
@@ -77,8 +87,9 @@ pub(crate) enum Content {
 }
 
 impl Shared {
-    pub(crate) fn new(outbox: &Outbox) -> Self {
-        Self { outbox: outbox.clone(), uploads: Uploads::new() }
+    pub(crate) fn new(outbox: &Outbox, streams_max: usize, gauges: Gauges) -> Self {
+        let streams = Arc::new(Semaphore::new(streams_max));
+        Self { outbox: outbox.clone(), uploads: Uploads::new(), streams, streams_max, gauges }
     }
 
     pub(crate) fn router<S>(self) -> Router<S> {
@@ -107,7 +118,7 @@ impl Shared {
         headers: &HeaderMap,
         body: Body,
     ) -> Result<StatusCode, Failure> {
-        let Self { outbox, uploads } = self;
+        let Self { outbox, uploads, .. } = self;
         let origin = single_header(headers, "idempotency-key")?.map(parse_origin).transpose()?;
         let bytes_max = outbox.publish_bytes_max();
         let published = match content {
@@ -130,7 +141,7 @@ impl Shared {
 }
 
 async fn subscribe(
-    State(outbox): State<Outbox>,
+    State(Shared { outbox, streams, streams_max, .. }): State<Shared>,
     Path((topic, name)): Path<(String, String)>,
     RawQuery(query): RawQuery,
     headers: HeaderMap,
@@ -138,21 +149,25 @@ async fn subscribe(
     let after = parameter(query.as_deref(), "after");
     let last_id = single_header(&headers, "last-event-id")?.filter(|id| !id.is_empty());
     let token = last_id.or(after).filter(|text| !text.is_empty()).map(parse_token).transpose()?;
-    let body = match outbox.topic(&topic).resume(&name, token).await {
-        Ok(subscription) => {
-            let events = stream::unfold(subscription, next_text);
-            Body::from_stream(stream::iter([RETRY.to_owned()]).chain(events).map(Ok::<_, Infallible>))
-        }
-        // A browser never reconnects after a status other than 200.
-        Err(error) if status_of(&error).is_server_error() => {
-            Body::from(RETRY.to_owned() + &failure_text(&error))
-        }
-        Err(error) => return Err(error.into()),
+    // A browser never reconnects after a status other than 200, so a passing failure is an event.
+    let fail = |problem: &str| {
+        (STREAM_HEADERS, [(header::CONNECTION, "close")], RETRY.to_owned() + &failure_text(problem))
     };
-    // Without the last one, nginx holds events back until its buffer is full.
-    let headers =
-        [("content-type", "text/event-stream"), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
-    Ok((headers, body).into_response())
+    let Ok(permit) = streams.try_acquire_owned() else {
+        let problem = format!(
+            "the server has reached its limit of {streams_max} streams: close some, or raise its limit of open files"
+        );
+        return Ok(fail(&problem).into_response());
+    };
+    match outbox.topic(&topic).resume(&name, token).await {
+        Ok(subscription) => {
+            let texts =
+                stream::iter([RETRY.to_owned()]).chain(stream::unfold((subscription, permit), next_text));
+            Ok((STREAM_HEADERS, Body::from_stream(texts.map(Ok::<_, Infallible>))).into_response())
+        }
+        Err(error) if status_of(&error).is_server_error() => Ok(fail(&error.chain()).into_response()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// axum would answer it with `subscribe`, which replaces the consumer.
@@ -161,7 +176,7 @@ async fn refuse_head() -> impl IntoResponse {
 }
 
 async fn ack(
-    State(Shared { outbox, uploads }): State<Shared>,
+    State(Shared { outbox, uploads, .. }): State<Shared>,
     Path((topic, name)): Path<(String, String)>,
     body: Body,
 ) -> Result<StatusCode, Failure> {
@@ -200,16 +215,19 @@ async fn ready(State(outbox): State<Outbox>) -> Result<&'static str, Failure> {
     }
 }
 
-async fn metrics(State(outbox): State<Outbox>) -> Result<impl IntoResponse, Failure> {
-    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], outbox.metrics().await?.to_prometheus()))
+async fn metrics(State(Shared { outbox, gauges, .. }): State<Shared>) -> Result<impl IntoResponse, Failure> {
+    let text = outbox.metrics().await?.into_prometheus(gauges());
+    Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text))
 }
 
-async fn next_text(mut subscription: Subscription) -> Option<(String, Subscription)> {
+async fn next_text(
+    (mut subscription, permit): (Subscription, OwnedSemaphorePermit),
+) -> Option<(String, (Subscription, OwnedSemaphorePermit))> {
     let text = match tokio::time::timeout(KEEP_ALIVE, subscription.next()).await {
-        Ok(item) => item?.map_or_else(|error| failure_text(&error), |event| event_text(&event)),
+        Ok(item) => item?.map_or_else(|error| failure_text(&error.chain()), |event| event_text(&event)),
         Err(_) => ":\n\n".into(),
     };
-    Some((text, subscription))
+    Some((text, (subscription, permit)))
 }
 
 /// JSON has no raw line break, so a payload cannot begin a field. All events have one type, so no listener misses one.
@@ -221,8 +239,8 @@ fn event_text(Event { payload, token, .. }: &Event) -> String {
     format!("id: {token}\ndata: {{\"seq\":{},{data}}}\n\n", token.seq())
 }
 
-fn failure_text(error: &Error) -> String {
-    format!("event: failure\ndata: {}\n\n", json!({ "error": error.chain() }))
+fn failure_text(problem: &str) -> String {
+    format!("event: failure\ndata: {}\n\n", json!({ "error": problem }))
 }
 
 pub(crate) fn json_response(value: &serde_json::Value) -> Response {
@@ -297,6 +315,9 @@ impl IntoResponse for Failure {
     }
 }
 
+/// Without the last one, nginx holds events back until its buffer is full.
+const STREAM_HEADERS: [(&str, &str); 3] =
+    [("content-type", "text/event-stream"), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
 /// Makes a browser reconnect after a second.
 const RETRY: &str = "retry: 1000\n\n";
 /// A comment after this time keeps proxies from closing the stream, and reveals a client that is gone.

@@ -31,7 +31,7 @@ pub(crate) struct Decoder {
     hasher: Hasher,
 }
 
-/// A backup that is being written. Dropping it removes the file.
+/// A backup that is being written, under a lock. Dropping it removes the file.
 pub(crate) struct PartialFile {
     file: File,
     partial: PathBuf,
@@ -111,6 +111,19 @@ impl Decoder {
         Ok((decoder, head))
     }
 
+    /// Opens an earlier backup. Without its head, nothing shows whose events it has.
+    fn open_to_replace(path: &Path) -> Result<(Self, Head), Error> {
+        Self::open(path).map_err(|error| match error {
+            Error::Unusable { path, problem } => {
+                let cause = problem.split(';').next().unwrap_or_default();
+                let problem =
+                    format!("{cause}, so it cannot be compared; move it away, or choose another file");
+                Error::Unusable { path, problem }
+            }
+            error => error,
+        })
+    }
+
     /// Reads about 1 MiB of the records that are left, which have the indices `rest`.
     pub(crate) fn read(&mut self, rest: Range<Index>) -> Result<Vec<Bytes>, Error> {
         let (mut records, mut bytes) = (Vec::new(), 0);
@@ -182,14 +195,24 @@ impl PartialFile {
             let problem = "it exists, and is no earlier backup; choose another file".into();
             return Err(Error::Unusable { path, problem });
         }
-        let mut partial = path.clone().into_os_string();
-        partial.push(format!(".{}.partial", super::random()?));
-        let mut options = File::options();
-        #[cfg(unix)]
-        std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-        let file = options.write(true).create_new(true).open(&partial);
-        let file = file.map_err(|error| Error::file("write", &path, error))?;
-        Ok(Self { file, partial: partial.into(), path })
+        if path.exists() {
+            Decoder::open_to_replace(&path)?;
+        }
+        remove_abandoned(path.parent().unwrap_or(&path));
+        loop {
+            let mut partial = path.clone().into_os_string();
+            partial.push(format!(".{}{PARTIAL_SUFFIX}", super::random()?));
+            let mut options = File::options();
+            #[cfg(unix)]
+            std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+            let file = options.write(true).create_new(true).open(&partial);
+            let file = file.map_err(|error| Error::file("write", &path, error))?;
+            let _without_locks_nothing_is_removed = file.lock();
+            // Another backup may have removed the file before it was locked.
+            if Path::new(&partial).exists() {
+                return Ok(Self { file, partial: partial.into(), path });
+            }
+        }
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) -> Result<(), Error> {
@@ -199,7 +222,7 @@ impl PartialFile {
     /// Verifies the whole file, and gives it its name durably.
     pub(crate) fn finish(self) -> Result<Head, Error> {
         let (mut decoder, head) = Decoder::open(&self.partial)?;
-        let old = Decoder::open(&self.path).ok();
+        let old = self.path.exists().then(|| Decoder::open_to_replace(&self.path)).transpose()?;
         let mut conflicts = old.as_ref().is_some_and(|(_, old)| !head.can_be_reached_from(old));
         let mut has_same_origin = old.as_ref().is_none_or(|(_, old)| head.has_same_origin(old));
         let Range { start, end } = head.indices();
@@ -235,6 +258,27 @@ impl Drop for PartialFile {
     }
 }
 
+/// Removes the partial files of killed backups from `directory`, whatever their targets were.
+fn remove_abandoned(directory: &Path) {
+    let is_partial = |name: &str| {
+        let random = name.strip_suffix(PARTIAL_SUFFIX).and_then(|rest| Some(rest.rsplit_once('.')?.1));
+        random.is_some_and(|it| it.len() == 32 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))
+    };
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        let mut start = Vec::new();
+        if is_partial(&entry.file_name().to_string_lossy())
+            && entry.file_type().is_ok_and(|kind| kind.is_file())
+            && let Ok(file) = File::options().read(true).write(true).open(entry.path())
+            && file.try_lock().is_ok()
+            && (&file).take(MAGIC.len() as u64).read_to_end(&mut start).is_ok()
+            && MAGIC.starts_with(&start)
+        {
+            let _repeated_by_the_next_backup = fs::remove_file(entry.path());
+        }
+    }
+}
+
+const PARTIAL_SUFFIX: &str = ".partial";
 const MAGIC: &[u8] = b"samestep backup";
 const VERSION: u8 = 2;
 const CHUNK_BYTES: usize = 1 << 20;

@@ -77,18 +77,28 @@ impl Digests {
         let producer_count = backlog.producers().len();
         backlog.replay(entry.payload)?;
         if backlog.producers().len() < producer_count {
-            let kept: BTreeSet<_> = backlog.producers().map(|origin| origin.producer).collect();
-            let retired = self.producers.keys().find(|producer| !kept.contains(producer)).copied();
-            if let Some(producer) = retired {
-                self.retire(producer);
-            }
+            self.retain_producers_of(backlog);
         }
-        if let Some(digest) = entry.aux.checked_sub(AUX_BASE).and_then(|digest| digest.try_into().ok())
-            && let Some(Event { origin: Some(origin), .. }) = Event::decode(entry.index, entry.payload)?
+        self.note(entry.index, entry.payload, entry.aux);
+        Ok(())
+    }
+
+    /// Remembers the digest in the `aux` of a replayed record, if it has one.
+    pub(super) fn note(&mut self, index: Index, record: &[u8], aux: u64) {
+        if let Some(digest) = aux.checked_sub(AUX_BASE).and_then(|digest| digest.try_into().ok())
+            && let Ok(Some(Event { origin: Some(origin), .. })) = Event::decode(index, record)
         {
             self.insert(origin, digest);
         }
-        Ok(())
+    }
+
+    /// Forgets the producers that `backlog` has retired.
+    pub(super) fn retain_producers_of(&mut self, backlog: &Backlog) {
+        let kept: BTreeSet<_> = backlog.producers().map(|origin| origin.producer).collect();
+        let retired: Vec<_> = self.producers.keys().copied().filter(|it| !kept.contains(it)).collect();
+        for producer in retired {
+            self.retire(producer);
+        }
     }
 
     pub(super) fn encode(&self) -> Vec<u8> {

@@ -17,6 +17,8 @@ use crate::error::Error;
 #[cfg(feature = "openraft")]
 mod anchor;
 pub(crate) mod backup;
+#[cfg(feature = "openraft")]
+mod capacity;
 pub(crate) mod census;
 mod digests;
 pub(crate) mod feed;
@@ -28,6 +30,7 @@ mod repairs;
 #[cfg(feature = "openraft")]
 mod replica;
 mod report;
+pub(crate) mod salvage;
 mod snapshot_file;
 pub(crate) mod thread;
 
@@ -38,6 +41,7 @@ use removal::RemovalCheck;
 
 pub(crate) struct Store {
     directory: PathBuf,
+    segment_bytes: u64,
     wal: Wal,
     removal: RemovalCheck,
     reader: Reader,
@@ -87,6 +91,7 @@ impl Store {
             removal: RemovalCheck::of(&directory.join("events")),
             reader: Reader::open(&directory, wal.clone())?,
             directory,
+            segment_bytes,
             wal,
             backlog: Backlog::new(),
             preview: None,
@@ -113,6 +118,7 @@ impl Store {
             return Err(Error::Unusable { path: store.directory, problem });
         }
         let metadata = store.load()?;
+        store.mark_directory();
         if is_replica {
             store.load_preview();
         }
@@ -183,11 +189,11 @@ impl Store {
     }
 
     /// Whether enough log was written or acknowledged to repay a snapshot.
-    pub(crate) fn wants_checkpoint(&self, segment_bytes: u64) -> bool {
+    pub(crate) fn wants_checkpoint(&self) -> bool {
         let (old, new) = (self.checkpoint, Checkpoint::of(&self.backlog, 0));
         let progress =
             (new.total_bytes - old.total_bytes).max(new.freed_bytes.saturating_sub(old.freed_bytes));
-        !self.is_stale && progress >= segment_bytes.max(4 * old.snapshot_bytes)
+        !self.is_stale && progress >= self.segment_bytes.max(4 * old.snapshot_bytes)
     }
 
     /// Writes a snapshot with `metadata`, prunes the log, and returns the snapshot of the backlog.
@@ -311,6 +317,11 @@ impl Store {
     }
 
     fn prune(&mut self) -> Result<(), Error> {
+        // A full disk stops a node. A backup or a transfer only fails, so it yields before any event is refused.
+        #[cfg(feature = "openraft")]
+        if self.is_replica && !self.holds.is_empty() && self.check_disk(1).is_err() {
+            self.holds.clear();
+        }
         let holds = self.holds.iter().filter_map(|hold| Some(*hold.upgrade()?));
         let first = holds.fold(self.backlog.needed_from().min(self.checkpoint.next_index), Index::min);
         first.previous().map_or(Ok(()), |last| self.wal.prune_through(last).map_err(Error::log))?;
@@ -357,6 +368,16 @@ impl Store {
         Ok(metadata)
     }
 
+    /// Writes the snapshot of an empty backlog, unless there is one. It shows that the directory has had a log.
+    fn mark_directory(&self) {
+        if !snapshot_file::exists(&self.directory)
+            && let Err(error) =
+                snapshot_file::write(&self.directory, self.wal.log_id(), &[], &Backlog::new().snapshot())
+        {
+            tracing::warn!(error = error.chain(), "outbox cannot write its first snapshot");
+        }
+    }
+
     fn warn_if_full(&mut self, outcome: &Outcome) {
         let was_full = std::mem::replace(&mut self.is_full, matches!(outcome, Err(Refusal::Full { .. })));
         if let (Err(refusal), false, true) = (outcome, was_full, self.is_full) {
@@ -383,8 +404,11 @@ fn open_log(directory: &Path, segment_bytes: u64, is_replica: bool) -> Result<Wa
         samestep_wal::Options::default().commit(commit).segment_bytes(segment_bytes).prepares_segments(true);
     let path = directory.join("events");
     let opened = match Wal::open(&path, options.clone()) {
-        Err(samestep_wal::OpenError::NotFound) if snapshot_file::exists(directory) => {
-            return Err(Error::corrupt(&path, "the log is missing"));
+        Err(samestep_wal::OpenError::NotFound) if has_had_log(directory) => {
+            return Err(Error::corrupt(
+                &path,
+                "the log is missing, perhaps because its volume is not mounted",
+            ));
         }
         Err(samestep_wal::OpenError::NotFound) => Wal::open(&path, options.new_log_id(random()?)),
         opened => opened,
@@ -400,6 +424,23 @@ fn open_log(directory: &Path, segment_bytes: u64, is_replica: bool) -> Result<Wa
         );
     }
     Ok(wal)
+}
+
+/// Earlier releases wrote no snapshot at first, but the other files also follow the log.
+fn has_had_log(directory: &Path) -> bool {
+    snapshot_file::exists(directory) || ["reserve", "raft"].iter().any(|name| directory.join(name).exists())
+}
+
+/// The space that this process can use on the disk of `directory`, if the file system reports it.
+#[cfg(unix)]
+fn free_bytes(directory: &Path) -> Option<u64> {
+    let disk = rustix::fs::statvfs(directory).ok().filter(|disk| disk.f_blocks > 0)?;
+    Some(disk.f_bavail.saturating_mul(disk.f_frsize))
+}
+
+#[cfg(not(unix))]
+fn free_bytes(_: &Path) -> Option<u64> {
+    None
 }
 
 fn sync_directory(path: &Path) -> std::io::Result<()> {

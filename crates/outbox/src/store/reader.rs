@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use samestep_wal::{Index, ReadError, Wal};
@@ -17,16 +17,27 @@ pub(crate) struct Reader {
     /// The records that were found corrupt, and have no copy in `repairs`.
     corrupt: Arc<Mutex<BTreeSet<Index>>>,
     repairs: Arc<Mutex<Repairs>>,
+    turns: Arc<Turns>,
 }
+
+/// Bounds the number of concurrent reads, because each opens files.
+#[derive(Debug, Default)]
+struct Turns {
+    taken: Mutex<usize>,
+    returned: Condvar,
+}
+
+struct Turn<'a>(&'a Turns);
 
 impl Reader {
     pub(super) fn open(directory: &Path, wal: Wal) -> Result<Self, Error> {
         let repairs = Arc::new(Mutex::new(Repairs::open(directory, wal.log_id())?));
-        Ok(Self { wal, corrupt: Arc::default(), repairs })
+        Ok(Self { wal, corrupt: Arc::default(), repairs, turns: Arc::default() })
     }
 
     /// Reads the records at the start of `range`, and blocks. Reports corruption only if the first one is corrupt.
     pub(crate) fn read(&self, range: Range<Index>, bytes_max: u64) -> Result<Vec<Bytes>, ReadError> {
+        let _turn = self.turns.take();
         match self.wal.entries(range.clone(), bytes_max) {
             Err(ReadError::Corrupt(_)) => {}
             entries => return Ok(entries?.into_iter().map(|entry| entry.payload).collect()),
@@ -93,8 +104,47 @@ impl Reader {
     }
 }
 
+impl Turns {
+    fn take(&self) -> Turn<'_> {
+        let waited = self.returned.wait_while(lock(&self.taken), |taken| *taken == READS_MAX);
+        *waited.unwrap_or_else(PoisonError::into_inner) += 1;
+        Turn(self)
+    }
+}
+
+impl Drop for Turn<'_> {
+    fn drop(&mut self) {
+        *lock(&self.0.taken) -= 1;
+        self.0.returned.notify_one();
+    }
+}
+
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+const READS_MAX: usize = 8;
 const SINGLE_READS_MAX: usize = 256;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_read_beyond_the_limit_waits_for_a_turn() {
+        let turns = Turns::default();
+        let count = || {
+            let _turn = turns.take();
+            std::thread::yield_now();
+            *lock(&turns.taken)
+        };
+        let held: Vec<_> = (1..READS_MAX).map(|_| turns.take()).collect();
+        std::thread::scope(|scope| {
+            for _ in 0..4 {
+                scope.spawn(|| (0..200).for_each(|_| assert_eq!(count(), READS_MAX)));
+            }
+        });
+        drop(held);
+        assert_eq!(count(), 1);
+    }
+}

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use samestep_emission::backlog::Backlog;
 use samestep_wal::{Index, LogId, StateRecord};
 
+use super::salvage::Salvaged;
 use super::{NODE_SLOT, Store};
 use crate::error::Error;
 
@@ -28,23 +29,29 @@ impl Store {
         self.put_state(slot, 0, payload)
     }
 
-    /// Whether peer `id` has the Raft log that it had at the first contact. A node that lost its log has forgotten its
-    /// votes and acknowledgements, so it must not take part under its old id.
-    pub(crate) fn recognize(&self, id: u64, raft_log: [u8; 16]) -> Result<bool, Error> {
-        let mut known = self.node_state(PEERS_SLOT).unwrap_or_default();
-        if let Some(peer) = known.chunks(PEER_BYTES).find(|peer| peer.starts_with(&id.to_le_bytes())) {
-            return Ok(peer.ends_with(&raft_log));
+    /// The Raft log that each peer had at the first contact. A node that lost its log has forgotten its votes and
+    /// acknowledgements, so it must not take part under its old id.
+    pub(crate) fn peer_logs(&self) -> BTreeMap<u64, [u8; 16]> {
+        let known = self.node_state(PEERS_SLOT).unwrap_or_default();
+        let decode = |peer: &[u8]| Some((u64::from_le_bytes(*peer.first_chunk()?), *peer.last_chunk()?));
+        known.chunks(PEER_BYTES).filter_map(decode).collect()
+    }
+
+    /// Adds a peer to [`Self::peer_logs`], unless its id is there.
+    pub(crate) fn remember_peer(&self, id: u64, raft_log: [u8; 16]) -> Result<(), Error> {
+        if self.peer_logs().contains_key(&id) {
+            return Ok(());
         }
+        let mut known = self.node_state(PEERS_SLOT).unwrap_or_default();
         known.extend(id.to_le_bytes().into_iter().chain(raft_log));
         known.drain(..known.len().saturating_sub(PEERS_MAX * PEER_BYTES));
-        self.set_node_state(PEERS_SLOT, known).map(|()| true)
+        self.set_node_state(PEERS_SLOT, known)
     }
 
     /// The identities of the Raft logs of this node, and of the peers that it has met.
     pub(crate) fn raft_logs(&self) -> Vec<[u8; 16]> {
-        let own = self.node_state(NODE_SLOT).unwrap_or_default();
-        let peers = self.node_state(PEERS_SLOT).unwrap_or_default();
-        peers.chunks(PEER_BYTES).chain([&own[..]]).filter_map(|node| node.last_chunk().copied()).collect()
+        let own = self.node_state(NODE_SLOT).and_then(|log| log.try_into().ok());
+        self.peer_logs().into_values().chain(own).collect()
     }
 
     /// The snapshot of the backlog.
@@ -61,15 +68,6 @@ impl Store {
     /// The index after the last applied record.
     pub(crate) fn applied_end(&self) -> Index {
         self.backlog.next_index()
-    }
-
-    /// The size of the backlog, if it must not grow because the disk is almost full. A full disk stops a node, and both
-    /// logs need new segments for the acknowledgements that free space.
-    pub(crate) fn backlog_ceiling(&self, segment_bytes: u64) -> Option<u64> {
-        let disk = rustix::fs::statvfs(&self.directory).ok().filter(|disk| disk.f_blocks > 0)?;
-        let needed = 6 * segment_bytes + 2 * self.checkpoint.snapshot_bytes;
-        Some(self.backlog.bytes())
-            .filter(|bytes| *bytes > 0 && disk.f_bavail.saturating_mul(disk.f_frsize) < needed)
     }
 
     pub(crate) fn fingerprint(&self) -> u64 {
@@ -100,6 +98,27 @@ impl Store {
         self.drop_old_preview();
         self.checkpoint(metadata)?;
         self.feed.refresh(&self.backlog);
+        Ok(())
+    }
+
+    /// The fingerprint after each prefix of `records` that continues the backlog, beginning with the empty one.
+    pub(crate) fn fingerprints_after(&self, records: &[Salvaged]) -> Vec<u64> {
+        let mut backlog = self.backlog.clone();
+        let later = records
+            .iter()
+            .map_while(|(record, _)| backlog.replay(record).ok().map(|()| backlog.fingerprint()));
+        std::iter::once(self.fingerprint()).chain(later).collect()
+    }
+
+    /// Appends and applies `records`, which [continue the backlog](Self::fingerprints_after).
+    pub(crate) fn extend(&mut self, records: &[Salvaged]) -> Result<(), Error> {
+        for (record, aux) in records {
+            let index = self.backlog.next_index();
+            self.append(index, &[record], &BTreeMap::new())?;
+            self.backlog.replay(record).map_err(|error| Error::corrupt(&self.directory, error))?;
+            self.digests.note(index, record, *aux);
+        }
+        self.digests.retain_producers_of(&self.backlog);
         Ok(())
     }
 

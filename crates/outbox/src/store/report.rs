@@ -1,8 +1,8 @@
 //! The state of a store, for operators.
 
-use super::Store;
+use super::{Store, free_bytes};
 use crate::error::Error;
-use crate::metrics::{Metrics, SubscriberMetrics, TopicMetrics};
+use crate::metrics::{FreeSpace, Metrics, SubscriberMetrics, TopicMetrics};
 
 impl Store {
     /// The metrics of an embedded outbox. A node adds those of its cluster.
@@ -19,6 +19,7 @@ impl Store {
         Ok(Metrics {
             backlog_bytes: backlog.bytes(),
             backlog_bytes_max,
+            free_space: FreeSpace(free_bytes(&self.directory.join("events"))),
             leader: None,
             has_quorum: true,
             followers: Vec::new(),

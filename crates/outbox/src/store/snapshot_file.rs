@@ -35,29 +35,35 @@ pub(super) fn read(directory: &Path, log: LogId) -> Result<Option<(Vec<u8>, Back
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(Error::file("read", &path, error)),
     };
-    let corrupt = || Error::corrupt(&path, "the file is corrupt");
+    decode(&path, log, &bytes).map(|(metadata, backlog)| Some((metadata, backlog, bytes.len())))
+}
+
+/// Returns the metadata and the backlog. `path` is for errors.
+pub(super) fn decode(path: &Path, log: LogId, bytes: &[u8]) -> Result<(Vec<u8>, Backlog), Error> {
+    let corrupt =
+        || Error::corrupt(path, "the file is corrupt (a restore from its directory corrects one wrong byte)");
     let (content, checksum) = bytes.split_last_chunk().ok_or_else(corrupt)?;
     let rest =
         content.strip_prefix(MAGIC).filter(|_| u32::from_le_bytes(*checksum) == crc32fast::hash(content));
     let (&version, rest) = rest.and_then(<[u8]>::split_first).ok_or_else(corrupt)?;
     if version != VERSION {
         let problem = format!("it has format version {version}; use a newer release");
-        return Err(Error::Unusable { path, problem });
+        return Err(Error::Unusable { path: path.into(), problem });
     }
-    let rest = rest
-        .strip_prefix(log.as_bytes())
-        .ok_or_else(|| Error::corrupt(&path, "it belongs to another log"))?;
+    let rest =
+        rest.strip_prefix(log.as_bytes()).ok_or_else(|| Error::corrupt(path, "it belongs to another log"))?;
     let (length, rest) = rest.split_first_chunk().ok_or_else(corrupt)?;
     let (metadata, state) =
         rest.split_at_checked(u32::from_le_bytes(*length) as usize).ok_or_else(corrupt)?;
-    let backlog = Backlog::restore(state).map_err(|error| Error::corrupt(&path, error))?;
-    Ok(Some((metadata.to_vec(), backlog, bytes.len())))
+    let backlog = Backlog::restore(state).map_err(|error| Error::corrupt(path, error))?;
+    Ok((metadata.to_vec(), backlog))
 }
 
+/// A dangling link counts, because its volume may not be mounted.
 pub(super) fn exists(directory: &Path) -> bool {
-    directory.join(NAME).exists()
+    directory.join(NAME).symlink_metadata().is_ok()
 }
 
-const NAME: &str = "snapshot";
+pub(super) const NAME: &str = "snapshot";
 const MAGIC: &[u8] = b"samestep store";
 const VERSION: u8 = 1;

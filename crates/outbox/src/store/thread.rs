@@ -44,7 +44,7 @@ impl StoreThread {
             match Store::open(directory, segment_bytes, is_replica) {
                 Ok((store, metadata)) => {
                     let _caller_may_be_gone = report.send(Ok(metadata));
-                    serve(store, &jobs, segment_bytes, issuer);
+                    serve(store, &jobs, issuer);
                 }
                 Err(error) => drop(report.send(Err(error))),
             }
@@ -88,7 +88,7 @@ impl StoreHandle {
     }
 }
 
-fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, segment_bytes: u64, issuer: Issuer) {
+fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, issuer: Issuer) {
     loop {
         let mut group = Vec::new();
         let mut next = jobs.recv().ok().or(Some(Job::Stop));
@@ -99,7 +99,7 @@ fn serve(mut store: Store, jobs: &mpsc::Receiver<Job>, segment_bytes: u64, issue
         }
         if !group.is_empty() {
             store.serve(group, issuer);
-            if store.wants_checkpoint(segment_bytes)
+            if store.wants_checkpoint()
                 && let Err(error) = store.checkpoint_embedded()
             {
                 tracing::warn!(error = error.chain(), "outbox cannot write a snapshot, so its log grows");

@@ -120,6 +120,44 @@ async fn a_backup_does_not_replace_that_of_another_outbox() {
 }
 
 #[tokio::test]
+async fn a_backup_does_not_replace_a_file_that_it_cannot_compare() {
+    let root = tempdir().unwrap();
+    let (outbox, file) = (open(&root.path().join("outbox")).await, root.path().join("file"));
+    outbox.backup(&file).await.unwrap();
+    let whole = fs::read(&file).unwrap();
+    for (offset, cause) in [(15, "format version 3"), (30, "corrupt")] {
+        let mut bytes = whole.clone();
+        bytes[offset] ^= 1;
+        fs::write(&file, &bytes).unwrap();
+        let error = outbox.backup(&file).await.unwrap_err().to_string();
+        assert!(error.contains(cause) && error.contains("cannot be compared"), "{error}");
+        assert_eq!(fs::read(&file).unwrap(), bytes);
+    }
+}
+
+#[tokio::test]
+async fn a_backup_removes_only_the_files_of_killed_backups() {
+    let (directory, backups) = (tempdir().unwrap(), tempdir().unwrap());
+    let partial = |name: &str| backups.path().join(format!("{name}.{}.partial", "0a".repeat(16)));
+    let files = [
+        (partial("today"), "samestep backup and more", false),
+        (partial("yesterday"), "", false),
+        (partial("running"), "samestep backup", true),
+        (partial("foreign"), "other content", true),
+        (backups.path().join("today.partial"), "samestep backup", true),
+    ];
+    for (path, content, _) in &files {
+        fs::write(path, content).unwrap();
+    }
+    let running = fs::File::open(partial("running")).unwrap();
+    running.lock().unwrap();
+    open(directory.path()).await.backup(backups.path().join("today")).await.unwrap();
+    for (path, _, is_kept) in files {
+        assert_eq!(path.exists(), is_kept, "{path:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_restored_outbox_keeps_the_backup_of_the_events_that_it_lost() {
     let root = tempdir().unwrap();
     let [old, early, late, new] = ["old", "early", "late", "new"].map(|name| root.path().join(name));

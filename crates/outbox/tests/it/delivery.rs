@@ -170,3 +170,22 @@ async fn stalled_consumers_do_not_make_a_quiet_topic_scan_the_log() {
     std::fs::remove_file(directory.path().join("events/seg-00000000000000000002.wal")).unwrap();
     assert_eq!(quiet.next().await.unwrap().unwrap().payload, vec![1; 2000]);
 }
+
+#[tokio::test]
+async fn calls_beyond_the_memory_for_requests_wait_and_succeed() {
+    let directory = tempdir().unwrap();
+    let (outbox, payload) =
+        (Outbox::open(directory.path()).await.unwrap(), bytes::Bytes::from(vec![0; 1 << 20]));
+    let publish = |outbox: Outbox, payload| async move { outbox.publish("orders", payload).await.unwrap() };
+    let calls: JoinSet<_> = (0..24).map(|_| publish(outbox.clone(), payload.clone())).collect();
+    calls.join_all().await;
+    assert_eq!(outbox.metrics().await.unwrap().topics[0].published, 24);
+}
+
+#[tokio::test]
+async fn any_limit_can_be_exported() {
+    let directory = tempdir().unwrap();
+    let outbox = Outbox::open_with(directory.path(), small().backlog_bytes_max(u64::MAX)).await.unwrap();
+    let text = outbox.metrics().await.unwrap().to_prometheus();
+    assert!(text.contains("\noutbox_backlog_bytes_max 1844674407370955"), "{text}");
+}

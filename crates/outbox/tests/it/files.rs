@@ -9,7 +9,7 @@ use tempfile::tempdir;
 
 use crate::{expect, flip_bit, open, publish, small};
 
-fn copy(from: &Path, to: &Path) {
+pub(crate) fn copy(from: &Path, to: &Path) {
     let _may_be_missing = fs::remove_dir_all(to);
     if from.is_dir() {
         fs::create_dir(to).unwrap();
@@ -90,6 +90,23 @@ async fn mismatched_files_are_refused() {
     }
     let _first = open(&new).await;
     assert!(matches!(Outbox::open(&new).await, Err(Error::Log(_))), "the directory is in use");
+}
+
+#[tokio::test]
+async fn an_empty_log_directory_is_no_new_outbox() {
+    // An earlier release has written no snapshot yet.
+    for (has_events, other_file) in [(false, "reserve"), (true, "snapshot")] {
+        let directory = tempdir().unwrap();
+        let (outbox, events) = (open(directory.path()).await, directory.path().join("events"));
+        if has_events {
+            outbox.publish("orders", "order").await.unwrap();
+        }
+        outbox.close().await.unwrap();
+        let _may_be_missing = fs::remove_file(directory.path().join(other_file));
+        fs::remove_dir_all(&events).and_then(|()| fs::create_dir(&events)).unwrap();
+        let error = Outbox::open(directory.path()).await.unwrap_err().to_string();
+        assert!(error.contains("the log is missing"), "{error}");
+    }
 }
 
 #[tokio::test]

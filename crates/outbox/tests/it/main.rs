@@ -5,6 +5,7 @@ mod backup;
 mod delivery;
 mod files;
 mod inspection;
+mod salvage;
 
 use std::fs;
 use std::path::Path;

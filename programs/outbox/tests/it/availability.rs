@@ -1,36 +1,42 @@
-//! Slow links, full disks, corrupt records and mistakes of an operator, in simulated time.
+//! Slow links, corrupt records and mistakes of an operator, in simulated time.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use samestep_outbox::{Error, Options, Refusal};
+use samestep_outbox::{Error, Options};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
 
-use crate::site::{Site, block_on, simulate, simulate_on_disk};
+use crate::reach::readiness;
+use crate::site::{Site, block_on, simulate};
+
+/// Passes the connections to port 8000 + `id` on to node `id`. Each carries `bytes_per_second`.
+pub(crate) async fn slow_link(id: u16, bytes_per_second: u32) {
+    let throttle = move |mut from: OwnedReadHalf, mut to: OwnedWriteHalf| async move {
+        let mut buffer = vec![0; 1 << 16];
+        while let Ok(count @ 1..) = from.read(&mut buffer).await {
+            sleep(Duration::from_secs(count as u64) / bytes_per_second).await;
+            let _peer_may_be_gone = to.write_all(&buffer[..count]).await;
+        }
+    };
+    let listener = TcpListener::bind(("127.0.0.1", 8000 + id)).await.unwrap();
+    tokio::spawn(async move {
+        while let Ok((client, _)) = listener.accept().await {
+            let Ok(server) = TcpStream::connect(("127.0.0.1", 7000 + id)).await else { continue };
+            let (client, server) = (client.into_split(), server.into_split());
+            tokio::spawn(throttle(client.0, server.1));
+            tokio::spawn(throttle(server.0, client.1));
+        }
+    });
+}
 
 /// Each connection between the nodes carries 80 kB per second.
 async fn site_with_slow_links() -> Site {
-    async fn throttle(mut from: OwnedReadHalf, mut to: OwnedWriteHalf) {
-        let mut buffer = vec![0; 1 << 16];
-        while let Ok(count @ 1..) = from.read(&mut buffer).await {
-            sleep(Duration::from_secs(count as u64) / 80_000).await;
-            let _peer_may_be_gone = to.write_all(&buffer[..count]).await;
-        }
-    }
     for id in 1..=3 {
-        let listener = TcpListener::bind(("127.0.0.1", 8000 + id)).await.unwrap();
-        tokio::spawn(async move {
-            while let Ok((client, _)) = listener.accept().await {
-                let Ok(server) = TcpStream::connect(("127.0.0.1", 7000 + id)).await else { continue };
-                let (client, server) = (client.into_split(), server.into_split());
-                tokio::spawn(throttle(client.0, server.1));
-                tokio::spawn(throttle(server.0, client.1));
-            }
-        });
+        slow_link(id, 80_000).await;
     }
     let mut site = Site::new();
     site.public_port = 8000;
@@ -57,6 +63,32 @@ fn an_event_that_outlasts_an_election_timeout_is_confirmed_without_an_election()
 }
 
 #[test]
+fn a_follower_reports_its_progress_and_is_ready_once_it_has_caught_up() {
+    /// With small segments, the leader has purged the entries, and sends the records.
+    async fn catch_up(segment_bytes: u64, progress: &str) {
+        let mut site = site_with_slow_links().await;
+        site.options = site.options.segment_bytes(segment_bytes);
+        let [leader, _, behind] = site.found().await;
+        site.stop(&[behind]).await;
+        for _ in 0..8 {
+            site.publish(leader, &" ".repeat(80_000)).await;
+        }
+        site.start(&[behind], &[]).await;
+        sleep(Duration::from_secs(5)).await;
+        let response = readiness(site.node(behind)).await;
+        assert!(response.contains(&format!("this node is catching up: it has {progress}")), "{response}");
+        assert!(site.node(leader).metrics().await.unwrap().followers.iter().all(|it| it.is_connected));
+        while !site.node(behind).metrics().await.unwrap().has_quorum {
+            assert!(site.node(leader).metrics().await.unwrap().has_quorum, "the leader is deposed");
+            sleep(Duration::from_millis(100)).await;
+        }
+        assert_eq!(site.node(behind).metrics().await.unwrap().topics[0].published, 8);
+    }
+    simulate(|| block_on(catch_up(2 << 20, "applied")));
+    simulate(|| block_on(catch_up(64 << 10, "received")));
+}
+
+#[test]
 fn members_without_a_majority_are_refused() {
     simulate(|| {
         block_on(async {
@@ -75,6 +107,9 @@ fn members_without_a_majority_are_refused() {
                 );
                 site.publish(healthy, "a").await;
             }
+            let too_many =
+                site.node(healthy).set_members(site.members(&[1, 2, 3, 4, 5, 6, 7, 8, 9, 10])).await;
+            assert!(matches!(too_many, Err(Error::OutOfRange { max: 9, .. })), "{too_many:?}");
             site.start(&[4], &[]).await;
             site.node(healthy).set_members(site.members(&[leader, healthy, 4])).await.unwrap();
             site.stop(&[leader]).await;
@@ -83,8 +118,9 @@ fn members_without_a_majority_are_refused() {
     });
 }
 
-fn flip_bit(directory: &Path, payload: &[u8]) {
-    for path in fs::read_dir(directory.join("events")).unwrap().map(|entry| entry.unwrap().path()) {
+/// Corrupts the first `payload` in the directory of a log.
+pub(crate) fn flip_bit(log: &Path, payload: &[u8]) {
+    for path in fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path()) {
         let mut bytes = fs::read(&path).unwrap();
         if let Some(at) = bytes.windows(payload.len()).position(|window| window == payload) {
             bytes[at] ^= 1;
@@ -106,7 +142,7 @@ fn a_corrupt_node_reports_it_and_repairs_itself_from_its_peers() {
             sleep(Duration::from_secs(1)).await;
             site.stop(&[1, 2, 3]).await;
             for (id, payload) in [("1", "first"), ("2", "second"), ("3", "first")] {
-                flip_bit(Path::new(id), payload.as_bytes());
+                flip_bit(&Path::new(id).join("events"), payload.as_bytes());
             }
             site.start(&[1, 3], &[]).await;
             sleep(Duration::from_secs(5)).await;
@@ -154,29 +190,6 @@ fn metrics_show_each_lost_follower_and_the_backlog_after_a_restart() {
             for line in ["quorum 0", "backlog_bytes 101", "unclaimed{topic=\"typo\"} 1"] {
                 assert!(text.contains(&format!("\noutbox_{line}\n")), "{text}");
             }
-        });
-    });
-}
-
-#[test]
-fn a_node_refuses_events_before_its_disk_is_full() {
-    simulate_on_disk(300 << 10, || {
-        block_on(async {
-            let mut site = Site::new();
-            site.start(&[1], &[1]).await;
-            let mut orders = site.node(1).subscribe("billing", "orders").await.unwrap();
-            let mut last = None;
-            // The refused events must not fill the Raft log either.
-            for _ in 0..100 {
-                match site.node(1).publish("orders", vec![0; 5000]).await {
-                    Ok(()) => last = orders.next().await,
-                    Err(error) => assert!(matches!(error, Error::Refused(Refusal::Full { .. })), "{error}"),
-                }
-            }
-            let last = last.unwrap().unwrap();
-            assert!(last.token.seq() > 10);
-            orders.ack(&last).await.unwrap();
-            site.publish(1, "a").await;
         });
     });
 }

@@ -58,15 +58,9 @@ fn bad_requests_get_a_clear_status_and_change_nothing() {
     let acknowledgement = format!("{}\n", tokens[1]);
     assert_eq!(status(ACK, "", acknowledgement.as_bytes()), 204);
     let state = || {
-        client
-            .send("GET /metrics", "", b"")
-            .unwrap()
-            .1
-            .text()
-            .split("outbox_connected")
-            .next()
-            .unwrap()
-            .to_owned()
+        let text = client.send("GET /metrics", "", b"").unwrap().1.text();
+        let is_stable = |line: &&str| !line.contains("outbox_connect") && !line.contains("outbox_disk");
+        text.lines().filter(is_stable).collect::<Vec<_>>().join("\n")
     };
     let (before, large) = (state(), vec![0; (1 << 20) + 1]);
     let repeat = format!("{:1500}", "1 2");

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use samestep_outbox::{Cluster, Outbox};
+use samestep_outbox::{Cluster, Error, Outbox};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::sleep;
@@ -15,7 +15,7 @@ async fn open_on_a_wrong_port(site: &Site, id: u16) -> Outbox {
 }
 
 /// The response to `GET /ready`.
-async fn readiness(outbox: &Outbox) -> String {
+pub(crate) async fn readiness(outbox: &Outbox) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut stream = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
     let server = tokio::spawn(axum::serve(listener, outbox.router::<()>()).into_future());
@@ -26,7 +26,7 @@ async fn readiness(outbox: &Outbox) -> String {
     response
 }
 
-async fn expect_obstacle(outbox: &Outbox, text: &str) {
+pub(crate) async fn expect_obstacle(outbox: &Outbox, text: &str) {
     let response = readiness(outbox).await;
     assert!(response.contains(" 503 ") && response.contains(text), "{response}");
     assert!(!outbox.metrics().await.unwrap().has_quorum);
@@ -51,7 +51,7 @@ fn an_unreachable_node_does_not_take_the_leadership() {
 }
 
 #[test]
-fn an_unreachable_node_leads_if_no_other_can_and_its_follower_is_not_ready() {
+fn an_unreachable_node_does_not_lead_although_no_other_can() {
     simulate(|| {
         block_on(async {
             let mut site = Site::new();
@@ -62,11 +62,12 @@ fn an_unreachable_node_leads_if_no_other_can_and_its_follower_is_not_ready() {
             site.start(&[behind], &[]).await;
             let unreachable = open_on_a_wrong_port(&site, leader).await;
             sleep(Duration::from_secs(12)).await;
-            unreachable.publish("orders", "b").await.unwrap();
-            let cause = format!(
-                "cannot reach the leader, node {leader} at 127.0.0.1:700{leader}: Connection refused"
-            );
+            assert!(matches!(unreachable.publish("orders", "b").await, Err(Error::Unavailable)));
+            let cause = format!("node {leader} at 127.0.0.1:700{leader}: Connection refused");
             expect_obstacle(site.node(behind), &cause).await;
+            unreachable.close().await.unwrap();
+            site.start(&[leader], &[]).await;
+            assert_eq!(site.delivered(behind).await.unwrap(), "a");
         });
     });
 }

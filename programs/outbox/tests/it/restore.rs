@@ -1,12 +1,14 @@
 //! A new cluster from a backup, or from one survivor.
 
 use std::fs;
+use std::path::Path;
 use std::time::Duration;
 
 use samestep_outbox::{Error, Origin, Outbox, ProducerId, Published, Refusal};
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use crate::site::{Site, block_on, simulate};
+use crate::availability::flip_bit;
+use crate::site::{Site, block_on, copy, simulate};
 
 #[test]
 fn a_followers_backup_becomes_a_cluster_that_old_nodes_cannot_join() {
@@ -29,7 +31,7 @@ fn a_followers_backup_becomes_a_cluster_that_old_nodes_cannot_join() {
             site.start(&[1, 2, 3], &[1, 2, 3]).await;
             assert_eq!(site.delivered(2).await.unwrap(), "a b lost");
             let grown = site.node(1).set_members(site.members(&[1, 2, 3]));
-            timeout(Duration::from_secs(10), grown).await.unwrap_err();
+            assert!(matches!(grown.await, Err(Error::Unreachable { nodes }) if nodes == [2, 3]));
             site.publish(1, "c").await;
 
             site.stop(&[2, 3]).await;
@@ -109,6 +111,49 @@ fn a_survivor_keeps_the_entries_after_its_snapshot_and_stays_usable() {
             }
             site.start(&[survivor, other], &[]).await;
             assert_eq!(site.delivered(other).await.unwrap(), "a b");
+        });
+    });
+}
+
+#[test]
+fn a_survivor_with_one_corrupt_log_loses_nothing_and_with_two_one_event() {
+    simulate(|| {
+        block_on(async {
+            let mut site = Site::new();
+            site.start(&[1], &[1]).await;
+            let mut orders = site.node(1).topic("orders").subscribe("billing").await.unwrap();
+            for payload in ["first", "second", "third", "fourth"] {
+                site.publish(1, payload).await;
+            }
+            let first = orders.next().await.unwrap().unwrap();
+            orders.ack(&first).await.unwrap();
+            site.publish(1, "fifth").await;
+            site.stop(&[1]).await;
+            let cases: [(&[&str], _, _); 5] = [
+                (&["raft"], "second", "second third fourth fifth"),
+                (&["raft"], "fifth", "second third fourth fifth"),
+                (&["events"], "second", "second third fourth fifth"),
+                (&["events", "raft"], "third", "second fourth fifth"),
+                // The acknowledgement of the lost event must not drop the next one.
+                (&["events", "raft"], "first", "second third fourth fifth"),
+            ];
+            for (logs, payload, kept) in cases {
+                copy("1", "corrupt");
+                for log in logs {
+                    flip_bit(&Path::new("corrupt").join(log), payload.as_bytes());
+                }
+                let losses = Outbox::restore("corrupt", "2", site.options_of(2, &[2])).await.unwrap().losses;
+                assert!(losses[0].starts_with(logs[0]), "{losses:?}");
+                assert!(losses.len() == 1 || logs.len() == 2 || payload == "fifth", "{losses:?}");
+                assert!(
+                    logs.len() == 1 || losses.iter().any(|line| line.contains("incomplete")),
+                    "{losses:?}"
+                );
+                site.start(&[2], &[]).await;
+                assert_eq!(site.delivered(2).await.unwrap(), kept, "{logs:?} {payload}");
+                site.stop(&[2]).await;
+                fs::remove_dir_all("2").unwrap();
+            }
         });
     });
 }

@@ -78,7 +78,12 @@ impl Server {
                     // If this node is a member of that cluster, its leader will call.
                     Ok(_) => return,
                     Err(error) if attempt % 50 == 10 => {
-                        tracing::info!(peer = id, ?address, %error, "a new cluster waits for all its founders");
+                        tracing::info!(
+                            peer = id,
+                            ?address,
+                            error = error.to_string(),
+                            "a new cluster waits for all its founders"
+                        );
                     }
                     Err(_) => {}
                 }

@@ -7,9 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use openraft::{BasicNode, ChangeMembers};
+use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
 use crate::cluster::forwarder::Forwarder;
+use crate::cluster::protocol::authenticator::is_rejection;
 use crate::cluster::protocol::link::Link;
 use crate::cluster::protocol::types::{Call, Reply};
 use crate::cluster::server::Server;
@@ -48,15 +50,15 @@ impl Server {
     pub(in crate::cluster) async fn set_members(&self, members: Members) -> Option<Reply> {
         let metrics = self.raft.metrics().borrow().clone();
         let (current, replication) = (metrics.membership_config.membership(), metrics.replication?);
+        // A new node takes the identity from its first call.
+        self.authenticator.identity.view().lineage.has_identity().then_some(())?;
         let is_voter = |id: &u64| current.voter_ids().any(|voter| voter == *id);
         let nodes: BTreeMap<_, _> =
             members.into_iter().map(|(id, address)| (id, BasicNode::new(address))).collect();
         let changed: Vec<_> = nodes.iter().filter(|(id, node)| current.get_node(id) != Some(node)).collect();
         if !changed.is_empty() {
-            for (&id, node) in changed.into_iter().filter(|(id, _)| is_voter(id)) {
-                if Link::new(self.authenticator.clone(), id, node.addr.clone()).probe().await.is_err() {
-                    return Some(Reply::Silent(vec![id]));
-                }
+            if let Some(refused) = self.refused_among(changed, is_voter).await {
+                return Some(Reply::Silent(refused));
             }
             self.raft.change_membership(ChangeMembers::SetNodes(nodes), true).await.ok()?;
             return None;
@@ -76,6 +78,27 @@ impl Server {
             self.raft.change_membership(ChangeMembers::RemoveNodes(learners), false).await.ok()?;
         }
         self.raft.change_membership(voters, false).await.ok().map(|_| Reply::Done)
+    }
+
+    /// Those of `nodes` that must not get their address: voters that do not answer there, and nodes of other clusters.
+    /// A new node may start later.
+    async fn refused_among(
+        &self,
+        nodes: Vec<(&u64, &BasicNode)>,
+        is_voter: impl Fn(&u64) -> bool,
+    ) -> Option<Vec<u64>> {
+        let probe = |(&id, node): (&u64, &BasicNode)| {
+            let link = Link::new(self.authenticator.clone(), id, node.addr.clone());
+            async move { (id, link.probe().await) }
+        };
+        let (mut probes, mut refused) = (nodes.into_iter().map(probe).collect::<JoinSet<_>>(), Vec::new());
+        while let Some(Ok((id, outcome))) = probes.join_next().await {
+            if outcome.is_err_and(|error| is_voter(&id) || is_rejection(&error)) {
+                refused.push(id);
+            }
+        }
+        refused.sort_unstable();
+        Some(refused).filter(|refused| !refused.is_empty())
     }
 
     /// Waits until a majority of `voters` has acknowledged a heartbeat. Otherwise returns those that have not.

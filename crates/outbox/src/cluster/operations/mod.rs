@@ -3,4 +3,5 @@
 mod founding;
 mod handover;
 mod members;
+mod naming;
 mod readiness;

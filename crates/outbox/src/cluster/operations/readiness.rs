@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use openraft::LogIdOptionExt;
+
 use crate::cluster::eligibility::Eligibility;
 #[cfg(feature = "cli")]
 use crate::cluster::protocol::link::Link;
@@ -25,6 +27,11 @@ impl Node {
                     "this node cannot reach the leader, {failure}; check that node's port and certificate, or stop it"
                 ));
             }
+            if !metrics.state.is_leader() {
+                let checked = server.catch_up().check(metrics.last_applied.next_index());
+                checked.map_err(|progress| format!("this node is catching up: {progress}"))?;
+            }
+            // A new leader announces a low commit index until its first entry is committed.
             let is_current = metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id);
             return is_current.then_some(()).ok_or_else(|| "this node is catching up".into());
         }
@@ -34,9 +41,14 @@ impl Node {
         let is_leaving = members.get_joint_config().last().is_some_and(|new| !new.contains(&own))
             && !members.learner_ids().any(|id| id == own);
         Err(if members.nodes().next().is_none() {
-            match server.reach.missing_founder() {
-                Some(failure) => format!("this node is no member yet, and waits for the founder {failure}"),
-                None => "this node is no member yet: start all founders, or add it to the members".into(),
+            match (server.reach.missing_founder(), server.authenticator.identity.objection()) {
+                (Some(failure), _) => {
+                    format!("this node is no member yet, and waits for the founder {failure}")
+                }
+                (None, Some(objection)) => format!("this node is no member yet: {objection}"),
+                (None, None) => {
+                    "this node is no member yet: start all founders, or add it to the members".into()
+                }
             }
         } else if is_leaving {
             "this node is removed from its cluster: stop it".into()

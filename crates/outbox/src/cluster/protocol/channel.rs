@@ -4,13 +4,13 @@ use std::io;
 use std::time::Duration;
 
 use hmac::{Hmac, KeyInit, Mac};
+use serde::Serialize;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::time::timeout;
 
-use super::lineage::Lineage;
+use super::hello::Hello;
 use super::transport::Stream;
 use super::types::{decode, encode};
 use crate::store;
@@ -24,23 +24,13 @@ pub(crate) struct Channel {
     received: u64,
 }
 
-/// The first frame in each direction.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(crate) struct Hello {
-    pub(crate) id: u64,
-    /// The identity of the node's Raft log.
-    pub(crate) log: [u8; 16],
-    #[serde(default)]
-    pub(crate) lineage: Lineage,
-}
-
 impl Channel {
     /// Exchanges nonces and greetings. On return, the peer has proved that it knows `secret`.
     pub(crate) async fn open(
         stream: Box<dyn Stream>,
         secret: &[u8],
         is_client: bool,
-        hello: Hello,
+        hello: &Hello,
     ) -> io::Result<(Self, Hello)> {
         let mut stream = BufReader::new(stream);
         let own = [MAGIC, store::random().map_err(io::Error::other)?.as_bytes()].concat();
@@ -61,7 +51,7 @@ impl Channel {
             .chain_update(client)
             .chain_update(server);
         let mut channel = Self { stream, session, is_client, sent: 0, received: 0 };
-        channel.send(&hello).await?;
+        channel.send(hello).await?;
         let other = channel.receive_up_to(HELLO_BYTES_MAX).await?;
         Ok((channel, other))
     }

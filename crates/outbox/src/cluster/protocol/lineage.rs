@@ -1,6 +1,6 @@
-//! Keeps a restored cluster apart from the one that it replaces.
+//! The cluster to which a node belongs.
 //!
-//! The two may have the same secret, ids and addresses, but their logs differ. So no node takes part in both.
+//! Two clusters may have the same secret, ids and addresses, but their logs differ. So no node takes part in both.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,20 +8,36 @@ use super::types::{decode, encode};
 use crate::error::Error;
 use crate::store::{self, Store};
 
-/// The cluster to which a node's directory belongs.
+/// The random identity of a cluster.
+pub(crate) type ClusterId = [u8; 16];
+
+/// A node's knowledge of its cluster. It only grows: from `Undecided` to any other, and from `Founded` to `Named`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Lineage {
-    /// A cluster that founders have started. The first release knows no other.
+    /// A cluster that founders have started, and whose identity this node has not learned yet.
     #[default]
     Founded,
-    /// The node has no entry yet, so it can join any cluster.
+    /// The node has no data, so it can join any cluster.
     Undecided,
     /// The cluster that one restore has started.
-    Restored([u8; 16]),
+    Restored(ClusterId),
+    /// A cluster that founders have started. Earlier releases take it for `Founded`.
+    Named(ClusterId),
+}
+
+/// The relation between the clusters of two nodes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kinship {
+    Same,
+    Foreign,
+    /// One of the nodes has no data.
+    Open,
+    /// Both have data, and one does not know the identity of its cluster.
+    Unproven,
 }
 
 impl Lineage {
-    /// `is_empty` says that the node has no entry.
+    /// `is_empty` says that the node has no data.
     pub(crate) fn of(store: &Store, is_empty: bool) -> Self {
         let stored = store.node_state(LINEAGE_SLOT).and_then(|bytes| decode(&bytes).ok());
         stored.unwrap_or(if is_empty { Self::Undecided } else { Self::Founded })
@@ -32,17 +48,24 @@ impl Lineage {
         Self::Restored(*store::random()?.as_bytes()).save(store)
     }
 
-    /// Whether the node of `store`, which has this lineage, may talk to `peer`. An undecided node joins a restored one.
-    pub(crate) fn meet(self, peer: Self, store: &Store) -> Result<bool, Error> {
-        match (self, peer) {
-            (Self::Undecided, Self::Restored(_)) => peer.save(store).map(|()| true),
-            (Self::Undecided, _) | (_, Self::Undecided) => Ok(true),
-            _ => Ok(self == peer),
-        }
+    /// Stores the identity. The lineages without one follow from the node's data.
+    pub(crate) fn save(self, store: &Store) -> Result<(), Error> {
+        if self.has_identity() { store.set_node_state(LINEAGE_SLOT, encode(&self)) } else { Ok(()) }
     }
 
-    fn save(self, store: &Store) -> Result<(), Error> {
-        store.set_node_state(LINEAGE_SLOT, encode(&self))
+    pub(crate) fn has_identity(self) -> bool {
+        matches!(self, Self::Restored(_) | Self::Named(_))
+    }
+
+    pub(crate) fn kinship(self, peer: Self) -> Kinship {
+        match (self, peer) {
+            (Self::Undecided, _) | (_, Self::Undecided) => Kinship::Open,
+            (Self::Founded, Self::Founded | Self::Named(_)) | (Self::Named(_), Self::Founded) => {
+                Kinship::Unproven
+            }
+            _ if self == peer => Kinship::Same,
+            _ => Kinship::Foreign,
+        }
     }
 }
 

@@ -1,79 +1,20 @@
-//! The admission of peers, and calls over connections to them.
+//! Calls over a connection to a peer.
 
 use std::io;
-use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::Vote;
 use openraft::raft::{VoteRequest, VoteResponse};
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::timeout;
 
-use super::channel::{Channel, Hello, IDLE_TIMEOUT, invalid, transfer_time};
-use super::lineage::Lineage;
-use super::transport::{Stream, Transport};
+use super::authenticator::Authenticator;
+use super::channel::{IDLE_TIMEOUT, invalid, transfer_time};
 use super::types::{Call, Reply, encode};
-use crate::error::{Error, REPLACE};
-use crate::store::thread::StoreHandle;
-
-/// The credentials of this node, and its memory of the others.
-#[derive(Clone)]
-pub(crate) struct Authenticator {
-    pub(crate) id: u64,
-    /// The identity of the node's Raft log.
-    pub(crate) log: [u8; 16],
-    /// Whether the node has no entry yet. It changes only on the store's thread.
-    pub(crate) is_empty: Arc<dyn Fn() -> bool + Send + Sync>,
-    pub(crate) transport: Transport,
-    pub(crate) secret: Arc<[u8]>,
-    pub(crate) store: StoreHandle,
-    /// Stops this node.
-    pub(crate) stop: mpsc::Sender<Error>,
-}
 
 /// Makes one call at a time on one peer. A task owns the connection, so a caller that gives up does not break it.
 #[derive(Clone, Debug)]
 pub(crate) struct Link(mpsc::Sender<(Call, oneshot::Sender<io::Result<Reply>>)>);
-
-impl Authenticator {
-    /// Authenticates a connection from a peer.
-    pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<Channel> {
-        self.admit(self.transport.accept(stream).await?, None).await
-    }
-
-    async fn connect(&self, id: u64, address: &str) -> io::Result<Channel> {
-        self.admit(self.transport.connect(address).await?, Some(id)).await
-    }
-
-    /// `expected` is the id of the peer, if this node has connected to it.
-    async fn admit(&self, stream: Box<dyn Stream>, expected: Option<u64>) -> io::Result<Channel> {
-        let is_empty = Arc::clone(&self.is_empty);
-        let lineage = self.store.call(move |store| Ok(Lineage::of(store, is_empty())));
-        let hello = Hello { id: self.id, log: self.log, lineage: lineage.await.map_err(io::Error::other)? };
-        let (mut channel, peer) = Channel::open(stream, &self.secret, expected.is_some(), hello).await?;
-        if expected.is_some_and(|id| id != peer.id) {
-            return Err(invalid(&format!("the address belongs to node {}", peer.id)));
-        }
-        let is_empty = Arc::clone(&self.is_empty);
-        let recognized = self.store.call(move |store| {
-            let is_related = Lineage::of(store, is_empty()).meet(peer.lineage, store)?;
-            is_related.then(|| store.recognize(peer.id, peer.log)).transpose()
-        });
-        let Some(is_known) = recognized.await.map_err(io::Error::other)? else {
-            let problem = "belongs to another cluster, because each restore starts one; keep the nodes of one cluster, \
-                           and replace the others with empty ones";
-            return Err(invalid(&format!("node {} {problem}", peer.id)));
-        };
-        channel.send(&is_known).await?;
-        if !channel.receive::<bool>().await? {
-            let cause = format!("node {} knows this id with another directory; {REPLACE}", peer.id);
-            let _may_be_stopped = self.stop.try_send(Error::Stopped { cause });
-            return Err(invalid("the peer has refused this node"));
-        }
-        if is_known { Ok(channel) } else { Err(invalid(&format!("node {} has lost its directory", peer.id))) }
-    }
-}
 
 impl Link {
     /// Connects at the first call, and again after a failure.
@@ -93,14 +34,20 @@ impl Link {
                 };
                 let body = encode(&call);
                 let exchange = async {
+                    // The peer judges the calls of a connection by the lineage in its greeting.
+                    let lineage = authenticator.identity.view().lineage;
                     let mut channel = match connection.take() {
-                        Some(channel) => channel,
-                        None => authenticator.connect(id, &address).await?,
+                        Some((channel, greeted_as)) if greeted_as == lineage => channel,
+                        _ => authenticator.connect(id, &address).await?,
                     };
                     channel.send_encoded(&body).await?;
-                    let reply = channel.receive().await?;
-                    connection = Some(channel);
-                    Ok(reply)
+                    match channel.receive().await? {
+                        Reply::Refused(reason) => Err(invalid(&reason)),
+                        reply => {
+                            connection = Some((channel, lineage));
+                            Ok(reply)
+                        }
+                    }
                 };
                 let outcome = timeout(timeout_of(&call) + transfer_time(body.len()), exchange)
                     .await
@@ -108,7 +55,12 @@ impl Link {
                 let refusal =
                     outcome.as_ref().err().filter(|error| error.kind() == io::ErrorKind::InvalidData);
                 if let Some(error) = refusal.filter(|_| !was_refused) {
-                    tracing::warn!(peer = id, ?address, %error, "cannot authenticate a peer");
+                    tracing::warn!(
+                        peer = id,
+                        ?address,
+                        error = error.to_string(),
+                        "cannot authenticate a peer"
+                    );
                 }
                 was_refused = refusal.is_some();
                 let _caller_may_be_gone = reply.send(outcome);

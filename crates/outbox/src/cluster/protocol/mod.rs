@@ -1,7 +1,11 @@
 //! The messages between nodes, and the connections that carry them.
 
+pub(super) mod admission;
+pub(super) mod authenticator;
 pub(super) mod channel;
+pub(super) mod hello;
 pub(super) mod history;
+pub(super) mod identity;
 pub(super) mod lineage;
 pub(super) mod link;
 pub(super) mod transport;

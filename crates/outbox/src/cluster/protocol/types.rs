@@ -84,6 +84,36 @@ pub(crate) enum Reply {
     /// The new members need these nodes, which do not answer. The first release takes this for a failed call.
     Silent(Vec<u64>),
     Read(Vec<Bytes>),
+    /// The caller may not act as its member, for this reason. Earlier releases take this for a failed call.
+    Refused(String),
+}
+
+impl Proposal {
+    /// About the size of its entry in the Raft log, and no less.
+    pub(crate) fn entry_bytes(&self) -> u64 {
+        let bytes = |command: &Command| match command {
+            Command::Publish { events, .. } => {
+                48 + events.iter().map(|(topic, payload)| topic.len() + payload.len() + 8).sum::<usize>()
+            }
+            Command::Subscribe { topic, name }
+            | Command::Acknowledge { topic, name, .. }
+            | Command::Unsubscribe { topic, name } => 136 + topic.len() + name.len(),
+            Command::RetireProducer(_) | Command::Barrier => 32,
+        };
+        320 + self.commands.iter().map(bytes).sum::<usize>() as u64
+    }
+}
+
+impl Serial {
+    /// The serial that carries the identity of a cluster. See [`NAMING_NODE`].
+    pub(crate) fn from_name(name: [u8; 16]) -> Self {
+        let (&[session, number], _) = name.as_chunks() else { unreachable!("16 bytes must be two numbers") };
+        Self { session: u64::from_le_bytes(session), number: u64::from_le_bytes(number) }
+    }
+
+    pub(crate) fn to_name(self) -> [u8; 16] {
+        (u128::from(self.number) << 64 | u128::from(self.session)).to_le_bytes()
+    }
 }
 
 pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
@@ -93,3 +123,6 @@ pub(crate) fn encode(value: &impl Serialize) -> Vec<u8> {
 pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> io::Result<T> {
     rmp_serde::from_slice(bytes).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
+
+/// No node has this id. The serial of its only proposal is the identity of the cluster.
+pub(crate) const NAMING_NODE: u64 = u64::from_be_bytes(*b"identity");

@@ -1,0 +1,102 @@
+//! Restores from directories with a wrong byte.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use samestep_outbox::{Error, Origin, Outbox, ProducerId, Refusal};
+use samestep_test_support::size;
+use tempfile::tempdir;
+
+use crate::files::copy;
+use crate::{expect, flip_bit, open, small};
+
+/// Leaves the events 3 to 20 of `orders` pending, in several segments, before and after a snapshot.
+async fn fill(directory: &Path) {
+    let outbox = open(directory).await;
+    let mut orders = outbox.topic("orders").subscribe("billing").await.unwrap();
+    for number in 1..=20 {
+        let origin = Origin { producer: ProducerId::new(7), number };
+        outbox.publish_batch([("orders", format!("{number:400}"))], Some(origin)).await.unwrap();
+    }
+    let second = expect(&mut orders, 1..=2).await;
+    orders.ack(&second).await.unwrap();
+    outbox.close().await.unwrap();
+}
+
+/// The numbers of the events that `billing` gets, if it skips the corrupt ones.
+async fn drain(directory: &Path) -> Vec<u64> {
+    let (outbox, mut numbers) = (open(directory).await, Vec::new());
+    let orders = outbox.topic("orders");
+    loop {
+        orders.skip_corrupt("billing").await.unwrap();
+        let events = orders.peek(None, 99).await.unwrap();
+        let Some(last) = events.last() else { return numbers };
+        numbers.extend(
+            events.iter().map(|it| str::from_utf8(&it.payload).unwrap().trim().parse::<u64>().unwrap()),
+        );
+        orders.ack("billing", last.token).await.unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_corrupt_event_after_the_snapshot_stops_the_outbox_and_is_the_only_loss_of_a_restore() {
+    let root = tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| root.path().join(name));
+    fill(&old).await;
+    flip_bit(&old, b"   19");
+    Outbox::open_with(&old, small()).await.unwrap_err();
+    let restored = Outbox::restore(&old, &new, small()).await.unwrap();
+    assert_eq!(restored.corrupt, [("orders".into(), 1)]);
+    assert!(restored.to_string().contains("\ntopic orders: event 19 is lost\n"), "{restored}");
+
+    let outbox = open(&new).await;
+    let repeat = async |number| {
+        let origin = Origin { producer: ProducerId::new(7), number };
+        outbox.publish_batch([("orders", "99")], Some(origin)).await
+    };
+    assert!(matches!(repeat(20).await, Err(Error::Refused(Refusal::Reused { .. }))));
+    repeat(19).await.unwrap();
+    outbox.close().await.unwrap();
+    assert_eq!(drain(&new).await, (3..=18).chain([20, 99]).collect::<Vec<_>>());
+}
+
+#[tokio::test]
+async fn a_wrong_byte_in_any_file_costs_at_most_one_event_and_is_listed() {
+    let root = tempdir().unwrap();
+    let [whole, old, new] = ["whole", "old", "new"].map(|name| root.path().join(name));
+    fill(&whole).await;
+    let mut files: Vec<_> =
+        fs::read_dir(whole.join("events")).unwrap().map(|it| it.unwrap().file_name()).collect();
+    files.sort();
+    for file in files.iter().map(|name| Path::new("events").join(name)).chain([PathBuf::from("snapshot")]) {
+        let bytes = fs::read(whole.join(&file)).unwrap();
+        // Most bytes are padding, so the sample has few of them.
+        let is_sampled = |offset: &usize| !b" \0".contains(&bytes[*offset]) || offset % 200 == 199;
+        for offset in (0..bytes.len()).filter(is_sampled).step_by(size(13, 1)) {
+            copy(&whole, &old);
+            let mut changed = bytes.clone();
+            changed[offset] ^= 0x5a;
+            fs::write(old.join(&file), changed).unwrap();
+            let restored = Outbox::restore(&old, &new, small()).await;
+            let restored = restored.unwrap_or_else(|error| panic!("{file:?} {offset}: {error}"));
+            let numbers = drain(&new).await;
+            let lost = (3..=20).filter(|number| !numbers.contains(number)).count();
+            assert!(
+                numbers.is_sorted() && lost <= restored.losses.len().min(1),
+                "{file:?} {offset}: {numbers:?}"
+            );
+            fs::remove_dir_all(&new).unwrap();
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_missing_segment_costs_only_its_events() {
+    let root = tempdir().unwrap();
+    let [old, new] = ["old", "new"].map(|name| root.path().join(name));
+    fill(&old).await;
+    fs::remove_file(old.join("events/seg-00000000000000000002.wal")).unwrap();
+    let report = Outbox::restore(&old, &new, small()).await.unwrap().to_string();
+    assert!(report.contains("topic orders: events 9 to 16 are lost"), "{report}");
+    assert_eq!(drain(&new).await, (3..=8).chain(17..=20).collect::<Vec<_>>());
+}
