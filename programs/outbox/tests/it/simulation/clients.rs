@@ -8,13 +8,14 @@ use samestep_sim::{SimContext, assert_reachable, mark_progress};
 
 use super::http::{Request, Response};
 use super::ledger::Event;
-use super::{Outcome, Shared, pause};
+use super::{Disks, Outcome, Shared, pause, wait_until};
 
 /// Publishes until the operator is done, and then up to a large event, if the run has such events.
 pub(super) async fn produce(node: SimContext, shared: Rc<Shared>) -> Outcome {
     let (producer, size) = (node.number(), shared.plan.size);
     let mut machine = producer % size;
     loop {
+        wait_until(&node, || !shared.is_quiet.get()).await;
         let number = shared.ledger.borrow().confirmed[producer] + 1;
         let is_last = shared.is_operator_done.get() && number.is_multiple_of(LARGE_EVERY);
         let headers = &format!("Idempotency-Key: {producer}:{number}\r\n");
@@ -35,7 +36,8 @@ pub(super) async fn produce(node: SimContext, shared: Rc<Shared>) -> Outcome {
                 pause(&node, if shared.is_operator_done.get() { 10 } else { 1200 }).await;
                 continue;
             }
-            Some(Response { status: 429 | 507, .. }) => assert_reachable!("a full disk refuses an event"),
+            Some(Response { status: 429, .. }) => assert_reachable!("a full backlog refuses an event"),
+            Some(Response { status: 507, .. }) => assert_reachable!("a full disk refuses an event"),
             Some(Response { status: 500.., .. }) | None => {}
             Some(response) => return Err(refused(request.line, response).await),
         }
@@ -48,7 +50,12 @@ pub(super) async fn produce(node: SimContext, shared: Rc<Shared>) -> Outcome {
 pub(super) async fn consume(node: SimContext, shared: Rc<Shared>) -> Outcome {
     let mut consumer = Consumer { node, shared, epoch: 0, position: 0 };
     while !consumer.is_done() {
+        wait_until(&consumer.node, || !consumer.shared.is_quiet.get()).await;
         consumer.read_stream().await?;
+        // A full backlog gets no further event before an acknowledgement.
+        if !consumer.shared.is_quiet.get() && consumer.epoch == consumer.shared.ledger.borrow().epoch {
+            consumer.acknowledge().await?;
+        }
         pause(&consumer.node, 500).await;
     }
     while !consumer.acknowledge().await? {
@@ -148,7 +155,13 @@ impl Consumer {
 /// The padding fills segments. On a slow link, a large event takes longer than a heartbeat interval.
 fn payload(shared: &Shared, producer: usize, number: u64) -> String {
     let is_large = shared.plan.has_large_events && number.is_multiple_of(LARGE_EVERY);
-    format!("{producer} {number}") + &" ".repeat(if is_large { 64 << 10 } else { 700 })
+    let padding = match (shared.plan.disks, is_large) {
+        (Disks::Documented, true) => 30 << 10,
+        (Disks::Documented, false) => 8 << 10,
+        (_, true) => 64 << 10,
+        (_, false) => 700,
+    };
+    format!("{producer} {number}") + &" ".repeat(padding)
 }
 
 async fn refused(call: &str, response: Response) -> Box<dyn std::error::Error> {

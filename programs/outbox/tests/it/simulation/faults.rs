@@ -1,4 +1,4 @@
-//! Slow links and full disks.
+//! Slow links, and small or full disks.
 
 use std::rc::Rc;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use samestep_provider_traits::StorageProvider;
 use samestep_sim::{FaultContext, NodeId, StorageConfiguration, assert_reachable};
 
+use super::machine::{BACKLOG_BYTES_MAX, SEGMENT_BYTES};
 use super::{Outcome, Shared};
 
 /// Limits the bandwidth between the servers. The limit outlasts the other faults, so the cluster must work with it.
@@ -18,6 +19,28 @@ pub(super) async fn slow_links(faults: FaultContext) -> Outcome {
     }
     assert_reachable!("the links are slow");
     Ok(())
+}
+
+/// Leaves each outbox the backlog's limit and ten segments. The operator's chores get more.
+pub(super) async fn documented_disks(faults: FaultContext, shared: Rc<Shared>) -> Outcome {
+    let (world, roomy) = (faults.world(), StorageConfiguration::default());
+    let mut capacities = vec![None; shared.machines.len()];
+    loop {
+        // The faults end with this task, and then no chore could get its space.
+        let has_ended = !faults.sleep(Duration::from_millis(20)).await;
+        for node in world.nodes() {
+            let Some(machine) = shared.machine_of(&world.node_name(node)) else { continue };
+            let other_bytes = shared.machines[machine].borrow().other_bytes.filter(|_| !has_ended);
+            let capacity = other_bytes.map(|bytes| bytes + BACKLOG_BYTES_MAX + 10 * SEGMENT_BYTES);
+            if std::mem::replace(&mut capacities[machine], capacity) != capacity {
+                let capacity_bytes = capacity.unwrap_or(roomy.capacity_bytes);
+                world.configure_storage(node, &StorageConfiguration { capacity_bytes, ..roomy.clone() });
+            }
+        }
+        if has_ended {
+            return Ok(());
+        }
+    }
 }
 
 /// Leaves one disk after another almost no space, for some seconds.

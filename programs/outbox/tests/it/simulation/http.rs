@@ -32,7 +32,7 @@ impl<'a> Request<'a> {
         let Self { line, headers, body } = self;
         let epoch = shared.ledger.borrow().epoch;
         let exchange = async {
-            let stream = node.connect(&format!("outbox-{machine}:80")).await.ok()?;
+            let stream = node.connect(&format!("{}:80", shared.host(machine))).await.ok()?;
             (shared.ledger.borrow().epoch == epoch).then_some(())?;
             let text = format!("{line} HTTP/1.0\r\nContent-Length: {}\r\n{headers}\r\n{body}", body.len());
             stream.write_all(text.into_bytes()).await.0.ok()?;

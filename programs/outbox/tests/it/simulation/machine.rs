@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::time::Duration;
 use std::{env, io};
@@ -12,7 +12,8 @@ use samestep_provider_traits::workload::Shutdown;
 use samestep_provider_traits::{File as _, OpenOptions, StorageProvider};
 use samestep_sim::{SimContext, assert_reachable};
 
-use super::{Outcome, Plan, Shared};
+use super::archive::Archive;
+use super::{Disks, Outcome, Plan, Shared};
 
 /// The orders for one machine, and its state.
 #[derive(Default)]
@@ -28,6 +29,10 @@ pub(super) struct Machine {
     /// Whether the operator has given the node an empty or older directory.
     pub(super) has_lost_data: bool,
     pub(super) asks_for_replacement: bool,
+    /// The result of [`Chore::Pack`].
+    pub(super) archive: Option<Archive>,
+    /// The size of the operator's files, beside the outbox. `None` from a chore until the next start.
+    pub(super) other_bytes: Option<u64>,
 }
 
 #[derive(Clone, Default)]
@@ -47,23 +52,23 @@ pub(super) enum Chore {
     RestoreDirectory(&'static str),
     /// Restores the outbox from a backup with these bytes.
     RestoreFile(Vec<u8>),
+    /// Reads the directory of the outbox.
+    Pack,
+    /// Replaces the directory of the outbox.
+    Unpack(Archive),
 }
 
 impl Machine {
     pub(super) fn new(number: usize, plan: &Plan) -> Self {
         let founder_count = if plan.is_grown { 1 } else { plan.size };
-        let founders = (0..founder_count).map(|number| member(number as u64, number)).collect::<Vec<_>>();
+        let founders = (0..founder_count).map(|it| format!("{it}=outbox-{it}:7000")).collect::<Vec<_>>();
         Self {
             id: plan.is_cluster.then_some(number as u64),
             founders: (plan.is_cluster && number < founder_count).then(|| founders.join(",")),
-            is_enabled: true,
+            is_enabled: number < plan.size,
             ..Self::default()
         }
     }
-}
-
-pub(super) fn member(id: u64, machine: usize) -> String {
-    format!("{id}=outbox-{machine}:7000")
 }
 
 /// The shipped executable. Its file `/etc/secret` is the cluster's secret, and the token of the administrator.
@@ -83,16 +88,23 @@ pub(super) async fn succeeds(node: &SimContext, program: Program) -> Outcome<boo
 
 /// One boot of the machine.
 pub(super) async fn supervise(node: SimContext, shared: Rc<Shared>) -> Outcome {
-    let machine = &shared.machines[node.number()];
+    let number = shared.machine_of(node.name()).unwrap();
+    let machine = &shared.machines[number];
     while !node.shutdown().is_requested() {
         let (chore, is_enabled) = (machine.borrow().chores.front().cloned(), machine.borrow().is_enabled);
         let has_failed = match chore {
             Some(chore) => {
-                let is_done = perform(&node, &shared, chore).await?;
+                machine.borrow_mut().other_bytes = None;
+                let is_done = perform(&node, &shared, number, chore).await?;
                 machine.borrow_mut().chores.drain(..usize::from(is_done));
                 !is_done
             }
-            None if is_enabled => !serve(&node, &shared).await?,
+            None if is_enabled && machine.borrow().other_bytes.is_none() => {
+                let (copy, backup) = (size_of_tree(&node, COPY).await, size_of_tree(&node, BACKUP).await);
+                machine.borrow_mut().other_bytes = Some(copy + backup);
+                false
+            }
+            None if is_enabled => !serve(&node, &shared, number).await?,
             None => false,
         };
         node.sleep(Duration::from_millis(if has_failed { 1500 } else { 50 })).await;
@@ -109,9 +121,12 @@ impl Drop for Running {
     }
 }
 
-async fn serve(node: &SimContext, shared: &Rc<Shared>) -> Outcome<bool> {
-    let (number, signals) = (node.number(), Signals::default());
-    let mut server = executable(shared).args(["serve", "--directory", DIRECTORY, SEGMENT_BYTES]);
+async fn serve(node: &SimContext, shared: &Rc<Shared>, number: usize) -> Outcome<bool> {
+    let signals = Signals::default();
+    let mut server = executable(shared).args(["serve", "--directory", DIRECTORY]).arg(segment_size(shared));
+    if shared.plan.disks == Disks::Documented {
+        server = server.arg(format!("--backlog-bytes-max={BACKLOG_BYTES_MAX}"));
+    }
     server = server.args(["--listen=0.0.0.0:80", "--admin-token-file=/etc/secret"]);
     {
         let mut machine = shared.machines[number].borrow_mut();
@@ -124,7 +139,7 @@ async fn serve(node: &SimContext, shared: &Rc<Shared>) -> Outcome<bool> {
     }
     let running = Running(Rc::clone(shared), number);
     let (shared, shutdown) = (Rc::clone(shared), node.shutdown().requested());
-    let server = server.on_line(move |line| read_log(&mut shared.machines[number].borrow_mut(), line));
+    let server = server.on_line(move |line| read_log(&shared, number, line));
     let server = server.stop_when(async move {
         tokio::select! {
             biased;
@@ -141,38 +156,65 @@ async fn serve(node: &SimContext, shared: &Rc<Shared>) -> Outcome<bool> {
     outcome
 }
 
-fn read_log(machine: &mut Machine, line: &str) {
+fn read_log(shared: &Shared, number: usize, line: &str) {
+    let mut machine = shared.machines[number].borrow_mut();
     assert!(!line.contains("panicked at"), "the server has panicked: {line}");
     if line.contains("replace this node under a new id") {
         assert!(machine.has_lost_data, "an intact node asks for its replacement: {line}");
         machine.asks_for_replacement = true;
     }
     if line.contains("No space left") {
+        assert!(shared.plan.disks == Disks::Full, "a disk of the documented size is full: {line}");
         assert_reachable!("a write of a server meets a full disk");
     }
 }
 
-async fn perform(node: &SimContext, shared: &Shared, chore: Chore) -> Outcome<bool> {
+async fn perform(node: &SimContext, shared: &Shared, number: usize, chore: Chore) -> Outcome<bool> {
     let files = |paths: &[&str]| succeeds(node, Program::new(replace_directory).args(paths));
     let source = match chore {
         Chore::Remove(directory) => return files(&[directory]).await,
         Chore::Copy { from, to } => return files(&[to, from]).await,
+        Chore::Pack => {
+            let archive = Archive::pack(node.storage(), DIRECTORY).await?;
+            shared.machines[number].borrow_mut().archive = Some(archive);
+            return Ok(true);
+        }
+        Chore::Unpack(archive) => {
+            return Ok(files(&[DIRECTORY]).await? && archive.unpack(node.storage()).await.is_ok());
+        }
         Chore::RestoreDirectory(directory) => directory,
         Chore::RestoreFile(bytes) => {
-            let Ok(file) = node.storage().open(Path::new("backup"), OpenOptions::create_empty(WRITE)).await
+            let Ok(file) = node.storage().open(Path::new(BACKUP), OpenOptions::create_empty(WRITE)).await
             else {
                 return Ok(false);
             };
             if file.write_all_at(bytes, 0).await.0.and(file.close().await).is_err() {
                 return Ok(false);
             }
-            "backup"
+            BACKUP
         }
     };
-    let id = shared.machines[node.number()].borrow().id;
-    let restore = executable(shared).args(["restore", source, "--directory", DIRECTORY, SEGMENT_BYTES]);
-    let restore = restore.args(id.map(|id| format!("--founder={}", member(id, node.number()))));
+    let id = shared.machines[number].borrow().id;
+    let restore =
+        executable(shared).args(["restore", source, "--directory", DIRECTORY]).arg(segment_size(shared));
+    let restore = restore.args(id.map(|id| format!("--founder={}", shared.member(id, number))));
     Ok(files(&[DIRECTORY]).await? && succeeds(node, restore).await?)
+}
+
+fn segment_size(shared: &Shared) -> String {
+    format!("--segment-bytes={}", if shared.plan.disks == Disks::Documented { SEGMENT_BYTES } else { 8192 })
+}
+
+/// The size of the files in or at `path`, which may be missing.
+async fn size_of_tree(node: &SimContext, path: &str) -> u64 {
+    let (mut bytes, mut unread) = (0, vec![PathBuf::from(path)]);
+    while let Some(path) = unread.pop() {
+        match node.storage().list(&path).await {
+            Ok(entries) => unread.extend(entries.into_iter().map(|entry| path.join(entry.name))),
+            Err(_) => bytes += node.storage().metadata(&path).await.map_or(0, |file| file.len),
+        }
+    }
+    bytes
 }
 
 /// A program that durably removes its first argument, and replaces it by a copy of the second, if there is one.
@@ -199,5 +241,9 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 pub(super) const DIRECTORY: &str = "outbox";
-const SEGMENT_BYTES: &str = "--segment-bytes=8192";
+pub(super) const COPY: &str = "copy";
+const BACKUP: &str = "backup";
+// The settings for [`Disks::Documented`].
+pub(super) const SEGMENT_BYTES: u64 = 64 << 10;
+pub(super) const BACKLOG_BYTES_MAX: u64 = 128 << 10;
 const WRITE: OpenOptions = OpenOptions::read_write();

@@ -1,9 +1,12 @@
 //! The shipped server as an executable, on one machine and on three.
 //!
-//! Each run has the faults of [`Chaos::datacenter`], and some have slow links or full disks. An [operator](operator)
-//! works on the machines meanwhile. The [ledger](ledger) checks each delivered event. After the faults, each node must
-//! deliver all confirmed events. `SIM_CPU_TIME=600` searches for ten minutes.
+//! Each run has the faults of [`Chaos::datacenter`]. Some have slow links, and most have [small disks](Disks). An
+//! [operator](operator) works on the machines meanwhile, and on a spare one. The [ledger](ledger) checks each delivered
+//! event. After the faults, each node must deliver all confirmed events.
+//!
+//! `SIM_CPU_TIME=600` searches for ten minutes.
 
+mod archive;
 mod clients;
 mod faults;
 mod http;
@@ -20,6 +23,7 @@ use std::time::Duration;
 
 use samestep_sim::{Chaos, Check, SimContext, Test};
 
+use archive::Archive;
 use ledger::{Ledger, PRODUCERS};
 use machine::Machine;
 use operator::{Action, Operator};
@@ -43,7 +47,14 @@ fn each_procedure_of_the_operator_loses_nothing() {
         let check = Check::new().seeds(1).ignore_environment().without_regressions();
         let report = check.check_every(0).without_process().shrink_runs_max(0).report(|test| {
             let agenda = Action::possible(size).to_vec();
-            let plan = Plan { size, is_cluster, is_grown: false, has_large_events: false, agenda };
+            let plan = Plan {
+                size,
+                is_cluster,
+                is_grown: false,
+                has_large_events: false,
+                disks: Disks::Roomy,
+                agenda,
+            };
             define(test, plan, secret.clone());
             test.liveness_limit(Duration::from_secs(600));
         });
@@ -60,8 +71,18 @@ struct Plan {
     /// Whether the cluster starts with one founder.
     is_grown: bool,
     has_large_events: bool,
+    disks: Disks,
     /// The operator skips the actions that would begin after the faults.
     agenda: Vec<Action>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Disks {
+    Roomy,
+    /// Each outbox has the space that `serve --help` asks for, and its backlog is often full. No write may fail.
+    Documented,
+    /// Other programs fill them for some seconds.
+    Full,
 }
 
 /// The state that the members of a run share. No fault affects it.
@@ -69,11 +90,32 @@ struct Shared {
     plan: Plan,
     /// A file of the host, with the cluster's secret. That is also the token of the administrator.
     secret: PathBuf,
+    /// The last one is the spare.
     machines: Vec<RefCell<Machine>>,
+    /// The id and the directory of a node of an earlier cluster.
+    old_node: RefCell<Option<(u64, Archive)>>,
+    /// Whether the clients pause.
+    is_quiet: Cell<bool>,
     ledger: RefCell<Ledger>,
     is_set_up: Cell<bool>,
     is_operator_done: Cell<bool>,
     producers_left: Cell<usize>,
+}
+
+impl Shared {
+    fn host(&self, machine: usize) -> String {
+        if machine == self.plan.size { SPARE.into() } else { format!("outbox-{machine}") }
+    }
+
+    /// An item of a list of members.
+    fn member(&self, id: u64, machine: usize) -> String {
+        format!("{id}={}:7000", self.host(machine))
+    }
+
+    /// The index in `machines` of the node with `name`.
+    fn machine_of(&self, name: &str) -> Option<usize> {
+        (0..self.machines.len()).find(|machine| self.host(*machine) == name)
+    }
 }
 
 type Outcome<T = ()> = Result<T, Box<dyn Error>>;
@@ -90,6 +132,8 @@ fn search(size: usize, seeds: usize) {
             is_cluster: size > 1 || test.pick(3) == 2,
             is_grown: size > 1 && test.pick(2) == 1,
             has_large_events: has_slow_links || test.pick(4) == 3,
+            disks: [Disks::Roomy, Disks::Documented, Disks::Documented, Disks::Full]
+                [usize::try_from(test.pick(4)).unwrap()],
             agenda,
         };
         let shared = define(test, plan, secret.clone());
@@ -97,8 +141,12 @@ fn search(size: usize, seeds: usize) {
         if has_slow_links {
             test.inject("slow links", faults::slow_links);
         }
-        if test.pick(3) == 2 {
-            test.inject("full disks", |faults| faults::full_disks(faults, shared));
+        match shared.plan.disks {
+            Disks::Roomy => {}
+            Disks::Documented => {
+                test.inject("small disks", |faults| faults::documented_disks(faults, shared));
+            }
+            Disks::Full => test.inject("full disks", |faults| faults::full_disks(faults, shared)),
         }
     });
     assert!(report.is_ok(), "{}", report.text());
@@ -111,9 +159,11 @@ fn search(size: usize, seeds: usize) {
 fn define(test: &mut Test, plan: Plan, secret: PathBuf) -> Rc<Shared> {
     let size = plan.size;
     let shared = Rc::new(Shared {
-        machines: (0..size).map(|number| RefCell::new(Machine::new(number, &plan))).collect(),
+        machines: (0..=size).map(|number| RefCell::new(Machine::new(number, &plan))).collect(),
         plan,
         secret,
+        old_node: RefCell::default(),
+        is_quiet: Cell::new(false),
         ledger: RefCell::default(),
         is_set_up: Cell::new(false),
         is_operator_done: Cell::new(false),
@@ -121,6 +171,9 @@ fn define(test: &mut Test, plan: Plan, secret: PathBuf) -> Rc<Shared> {
     });
     // A range gives a single machine a number too.
     test.node("outbox", size..=size, member(&shared, machine::supervise));
+    if size > 1 {
+        test.node(SPARE, 1, member(&shared, machine::supervise));
+    }
     test.setup("founder", member(&shared, |node, shared| Operator::new(node, shared).set_up()));
     test.client("operator", member(&shared, |node, shared| Operator::new(node, shared).work()));
     test.clients("producer", PRODUCERS, member(&shared, clients::produce));
@@ -154,4 +207,5 @@ async fn pause(node: &SimContext, millis_max: u64) {
 }
 
 const SECRET: &str = "sixteen-or-more-bytes";
+const SPARE: &str = "spare";
 const CHAOS_SECONDS: u64 = 30;

@@ -1,4 +1,5 @@
-//! An operator who follows docs/outbox-operations.md, but at any time and in an unlucky order.
+//! An operator who follows docs/outbox-operations.md, but at any time and in an unlucky order, and makes
+//! [mistakes](outsiders).
 //!
 //! At most one node of a cluster lacks its data at a time, unless all are restored. The operator makes none of the
 //! rollbacks that a node cannot detect.
@@ -7,16 +8,18 @@ use std::path::Path;
 use std::rc::Rc;
 use std::time::Duration;
 
-use samestep_provider_traits::{File, OpenOptions, RandomProvider, StorageProvider, TimeProvider};
+use samestep_provider_traits::{RandomProvider, StorageProvider, TimeProvider};
 use samestep_sim::{SimContext, assert_reachable};
 
 use super::clients::subscription;
 use super::http::Request;
 use super::ledger::Mark;
-use super::machine::{Chore, DIRECTORY, executable, member, succeeds};
-use super::{Outcome, SECRET, Shared, pause, wait_until};
+use super::machine::{COPY, Chore, DIRECTORY, executable, succeeds};
+use super::{Outcome, SECRET, Shared, archive, pause, wait_until};
 
-#[derive(Clone, Copy, Debug)]
+mod outsiders;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Action {
     /// Backs up a running node. Later empties all machines, and restores the file on one.
     RestoreBackup,
@@ -31,15 +34,28 @@ pub(super) enum Action {
     /// Replaces a node by an empty one with a new id.
     Replace,
     HandOver,
+    /// Starts a copy of a node on the spare machine.
+    StartCopy,
+    /// Starts a node of an earlier cluster with the same ids on the spare machine.
+    StartOldNode,
+    /// Founds a second cluster on the spare machine, and names the nodes of both as the members of one.
+    MixClusters,
 }
 
 impl Action {
     pub(super) fn possible(size: usize) -> &'static [Self] {
-        use Action::{
-            Empty, HandOver, Replace, RestoreAllCopies, RestoreBackup, RestoreOneCopy, RestoreSurvivor,
-        };
-        let all =
-            &[RestoreBackup, RestoreSurvivor, RestoreAllCopies, RestoreOneCopy, Empty, Replace, HandOver];
+        let all = &[
+            Self::RestoreBackup,
+            Self::RestoreSurvivor,
+            Self::RestoreAllCopies,
+            Self::StartCopy,
+            Self::StartOldNode,
+            Self::RestoreOneCopy,
+            Self::Empty,
+            Self::Replace,
+            Self::MixClusters,
+            Self::HandOver,
+        ];
         if size == 1 { &all[..3] } else { all }
     }
 }
@@ -56,11 +72,11 @@ impl Operator {
 
     /// Forms the cluster, and subscribes all consumers before the first event.
     pub(super) async fn set_up(self) -> Outcome {
-        if self.shared.plan.is_grown {
-            self.set_members(0).await?;
-            // Once it is emptied, a sole founder would found a second cluster.
-            self.shared.machines[0].borrow_mut().founders = None;
+        if self.shared.plan.agenda.contains(&Action::StartOldNode) {
+            self.grow().await?;
+            self.retire_cluster().await;
         }
+        self.grow().await?;
         for machine in self.all() {
             let name = format!("subscriber=\"reader-{machine}\"");
             while !self.get("/metrics", machine).await.contains(&name) {
@@ -76,7 +92,7 @@ impl Operator {
 
     pub(super) async fn work(self) -> Outcome {
         let end = self.node.chaos_time().map(|time| self.node.time().now() + time);
-        for action in &self.shared.plan.agenda {
+        for (step, action) in (0..).zip(&self.shared.plan.agenda) {
             pause(&self.node, 4000).await;
             if end.is_some_and(|end| self.node.time().now() > end) {
                 break;
@@ -93,6 +109,9 @@ impl Operator {
                     assert_reachable!("the operator empties a node");
                 }
                 Action::Replace => self.replace(machine).await?,
+                Action::StartCopy => self.start_copy(machine).await?,
+                Action::StartOldNode => self.start_old_node().await,
+                Action::MixClusters => self.mix_clusters(machine, SECOND_CLUSTER_ID + step).await?,
                 Action::HandOver => {
                     if self.command(machine, &["hand-over"]).await? {
                         assert_reachable!("the operator asks for a handover");
@@ -105,6 +124,16 @@ impl Operator {
         Ok(())
     }
 
+    /// Adds the other machines to a sole founder.
+    async fn grow(&self) -> Outcome {
+        if self.shared.plan.is_grown {
+            self.set_members(0).await?;
+            // Once it is emptied, a sole founder would found a second cluster.
+            self.shared.machines[0].borrow_mut().founders = None;
+        }
+        Ok(())
+    }
+
     async fn restore_backup(&self, machine: usize) -> Outcome {
         // A file from before a restore is not replaced.
         let _may_be_missing = self.node.storage().remove(Path::new("backup")).await;
@@ -113,9 +142,7 @@ impl Operator {
             pause(&self.node, 2000).await;
         }
         self.shared.ledger.borrow_mut().end_backup();
-        let file = self.node.storage().open(Path::new("backup"), OpenOptions::read_only()).await?;
-        let (read, bytes) = file.read_exact_at(vec![0; file.metadata().await?.len.try_into()?], 0).await;
-        read?;
+        let bytes = archive::read(self.node.storage(), Path::new("backup")).await?;
         pause(&self.node, 3000).await;
         self.found_again(machine, mark, vec![Chore::RestoreFile(bytes)]).await?;
         assert_reachable!("the operator restores a backup of a running node");
@@ -252,7 +279,7 @@ impl Operator {
 
     /// Gives a stopped node an unused id, and no founders.
     fn renew(&self, machine: usize) {
-        let unused = self.shared.machines.iter().filter_map(|it| Some(it.borrow().id? + 1)).max();
+        let unused = self.all().filter_map(|it| Some(self.shared.machines[it].borrow().id? + 1)).max();
         let mut machine = self.shared.machines[machine].borrow_mut();
         machine.id = unused;
         machine.founders = None;
@@ -262,18 +289,22 @@ impl Operator {
 
     /// Makes the nodes of all machines the members, through the node on `machine`.
     async fn set_members(&self, machine: usize) -> Outcome {
-        let members = self.all().map(|it| member(self.shared.machines[it].borrow().id.unwrap(), it));
-        let members = members.collect::<Vec<_>>().join(",");
+        let members = self.members();
         while !self.command(machine, &["set-members", &members]).await? {
             pause(&self.node, 2000).await;
         }
         Ok(())
     }
 
+    fn members(&self) -> String {
+        let member = |it: usize| self.shared.member(self.shared.machines[it].borrow().id.unwrap(), it);
+        self.all().map(member).collect::<Vec<_>>().join(",")
+    }
+
     /// Runs a subcommand against `machine`, and interrupts it if it takes long.
     async fn command(&self, machine: usize, arguments: &[&str]) -> Outcome<bool> {
         let program = executable(&self.shared).args(arguments).arg("--admin-token-file=/etc/secret");
-        let run = succeeds(&self.node, program.arg(format!("--server=outbox-{machine}:80")));
+        let run = succeeds(&self.node, program.arg(format!("--server={}:80", self.shared.host(machine))));
         self.node.time().timeout(Duration::from_secs(20), run).await.unwrap_or(Ok(false))
     }
 
@@ -332,4 +363,5 @@ impl Operator {
     }
 }
 
-const COPY: &str = "copy";
+/// Above the ids of the first cluster.
+const SECOND_CLUSTER_ID: u64 = 1000;
