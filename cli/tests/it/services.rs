@@ -351,7 +351,8 @@ fn a_rust_test_has_the_verdict_of_the_command() {
         ("a: {command: sleep infinity}", "", 3, "nothing was checked"),
         ("a: {command: sleep infinity}, c: {command: 'true'}", "clients: [c]", 3, "first tenth"),
         (erratic, "clients: [c]", 1, "it keeps running without faults"),
-        (erratic, "clients: [c], known: [keeps running]", 0, "known: "),
+        (erratic, "clients: [c], known: [keeps running]", 3, "before their checks"),
+        ("c: {command: sh -c 'sleep 2; exit 7'}", "clients: [c], known: [code 7]", 0, "known: "),
     ];
     for (services, settings, code, text) in cases {
         let files = require!(Project::new(&format!(
