@@ -351,7 +351,7 @@ pub trait File: Clone + 'static {
     }
 
     /// Writes all of `buf` like [`Self::write_all_at`], and then syncs like [`Self::sync_data`]. If this call succeeds,
-    /// the bytes are durable. On io_uring the write and the sync are linked and take one submission.
+    /// the bytes are durable. On io_uring, the write and the sync of a lone writer take one submission.
     ///
     /// # Errors
     ///

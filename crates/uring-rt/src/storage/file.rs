@@ -29,15 +29,14 @@ use crate::storage::close::{PendingClose, close_dropped};
 use crate::storage::pending_writes::{WriteEpoch, Writes};
 use crate::storage::shared_read_index::SharedReads;
 use crate::sys::{
-    AT_ONCE_BYTES_MAX, AwaitMode, Completion, CompletionHandler, DmaBuffer, RingId, Stat, Submission, Tag,
-    read_at_once,
+    AT_ONCE_BYTES_MAX, Completion, CompletionHandler, DmaBuffer, RingId, Stat, Submission, Tag, read_at_once,
 };
 
 /// An open file.
 ///
-/// Reads and writes pass the caller's buffer to the kernel, without a copy. Only one sync runs at a time, and all syncs
-/// that are requested meanwhile share the next one. After a sync fails, all later syncs of this open file fail, because
-/// written data may be lost.
+/// Reads and writes pass the caller's buffer to the kernel, without a copy. Only one sync runs at a time. Callers share
+/// it until it is submitted, at the next turn of the event loop, and later callers share the next one. After a sync
+/// fails, all later syncs of this open file fail, because written data may be lost.
 #[derive(Clone)]
 pub struct UringFile {
     state: Rc<State>,
@@ -77,8 +76,13 @@ struct Syncs {
     /// Number of syncs that were started.
     begun: Cell<u64>,
     is_in_flight: Cell<bool>,
-    /// The sync in flight is linked to a write: it starts only if the write completes in full.
-    is_linked: Cell<bool>,
+    /// The driver's batch of deferred operations that has the last sync. `None` if that sync is linked to a write: it
+    /// starts only if the write completes in full.
+    batch: Cell<Option<u64>>,
+    /// Number of callers since the last sync ended.
+    callers: Cell<u32>,
+    /// The last sync had several callers, or writes ran beside it.
+    is_contended: Cell<bool>,
     /// Number of the last sync that succeeded, and of the last one that also synced all metadata.
     data_done: Cell<u64>,
     all_done: Cell<u64>,
@@ -278,12 +282,13 @@ impl UringFile {
         ended.unwrap_or_else(|error| Err(io::Error::other(error)))
     }
 
-    /// Syncs the file, or shares a sync that starts after this call.
+    /// Syncs the file, or shares a sync that is submitted after the earlier writes have completed.
     async fn sync(self, extent: Extent) -> io::Result<()> {
         let state = &self.state;
         state.writes.wait_for_earlier().await;
         state.writes.take_error()?;
-        state.synced(extent, state.syncs.begun.get()).await
+        let is_deferred = state.syncs.batch.get() == Some(state.core.driver.borrow().deferred_batch());
+        state.synced(extent, state.syncs.begun.get() - u64::from(is_deferred)).await
     }
 }
 
@@ -378,6 +383,7 @@ impl State {
 
     /// Waits for a sync that started after sync number `after`. Starts one if none is in flight.
     async fn synced(self: &Rc<Self>, extent: Extent, after: u64) -> io::Result<()> {
+        self.syncs.callers.set(self.syncs.callers.get().saturating_add(1));
         self.waiters
             .until(|| {
                 let syncs = &self.syncs;
@@ -407,22 +413,24 @@ impl State {
         };
         let owner = Rc::clone(self) as Rc<dyn CompletionHandler>;
         let mut driver = self.core.driver.borrow_mut();
-        let started = driver.start(RingId::Main, prepared, Some(owner), tag, AwaitMode::Detached);
+        let started = driver.start_deferred(RingId::Main, prepared, owner, tag);
         started.map_err(|_| io::Error::other("the operation failed, because its runtime was shut down"))?;
-        self.note_sync_begun(false);
+        self.note_sync_begun(Some(driver.deferred_batch()));
         Ok(())
     }
 
-    fn note_sync_begun(&self, is_linked: bool) {
+    /// A linked sync has no `batch`.
+    fn note_sync_begun(&self, batch: Option<u64>) {
         self.op_started();
         self.syncs.begun.set(self.syncs.begun.get() + 1);
         self.syncs.is_in_flight.set(true);
-        self.syncs.is_linked.set(is_linked);
+        self.syncs.batch.set(batch);
     }
 
     fn sync_ended(&self, result: i32, extent: Extent) {
         let syncs = &self.syncs;
         syncs.is_in_flight.set(false);
+        syncs.is_contended.set(syncs.callers.take() > 1 || !self.writes.is_idle());
         match result {
             0.. => {
                 syncs.data_done.set(syncs.begun.get());
@@ -432,7 +440,7 @@ impl State {
             }
             // The linked write was short or failed, so the sync did not start. Any other error is a failure of the file
             // system.
-            _ if result == -libc::ECANCELED && syncs.is_linked.get() => {}
+            _ if result == -libc::ECANCELED && syncs.batch.get().is_none() => {}
             _ => {
                 let error = io::Error::from_raw_os_error(-result);
                 syncs.failure.replace(Some((error.kind(), error.to_string())));
@@ -631,8 +639,8 @@ impl File for UringFile {
         self.state.options.is_direct()
     }
 
-    /// Writes and syncs as the trait describes. The write and the sync are linked and submitted together; a short write
-    /// is continued.
+    /// Writes and syncs as the trait describes. For a lone writer, the write and the sync are linked and submitted
+    /// together; a short write is continued. Concurrent writers share their syncs instead.
     fn write_all_and_sync<B: IoBuf>(
         &self,
         buf: B,
@@ -646,12 +654,12 @@ impl File for UringFile {
                 Ok(fd) => fd,
                 Err(error) => return (Err(error), buf),
             };
-            state.writes.wait_for_earlier().await;
             let failure = state.writes.take_error().err().or_else(|| state.syncs.failure());
             if let Some(error) = failure {
                 return (Err(error), buf);
             }
-            if len == 0 || state.syncs.is_in_flight.get() {
+            let Syncs { is_in_flight, is_contended, .. } = &state.syncs;
+            if len == 0 || !state.writes.is_idle() || is_in_flight.get() || is_contended.get() {
                 return file.write_all_then_sync(buf, offset).await;
             }
             // A write that waits for its turn cannot be linked to a sync, which does not wait.

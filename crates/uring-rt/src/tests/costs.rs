@@ -10,7 +10,7 @@ use samestep_test_support::{kernel, require};
 use crate::sys::OPERATIONS_VISITED;
 use crate::{DriverChoice, Runtime, UringProviders, UringUnixStream};
 
-fn on_both_drivers(mut test: impl AsyncFnMut(UringProviders, &Runtime)) {
+pub(super) fn on_both_drivers(mut test: impl AsyncFnMut(UringProviders, &Runtime)) {
     for driver in [DriverChoice::Threads, DriverChoice::Ring] {
         if driver == DriverChoice::Ring {
             require!(kernel::io_uring());

@@ -11,6 +11,7 @@ mod scheduled;
 mod shared;
 mod shares;
 mod streams;
+mod syncs;
 
 use std::cell::RefCell;
 use std::future::Future;

@@ -163,7 +163,7 @@ impl State {
         let op = OpFuture::start_linked(&self.core, write, sync, &owner, (write_tag(set), TAG_SYNC_DATA));
         if op.is_started() {
             self.op_started();
-            self.note_sync_begun(true);
+            self.note_sync_begun(None);
         } else {
             self.writes.end(set);
         }

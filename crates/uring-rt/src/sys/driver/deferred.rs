@@ -1,6 +1,6 @@
 //! Operations that reach the ring only at its next turn, and can be retracted for free until then.
 //!
-//! A server often starts a receive and drops the connection within one poll.
+//! A server often starts a receive and drops the connection within one poll. A deferred sync can be shared until then.
 
 use std::rc::Rc;
 
@@ -35,8 +35,14 @@ impl Driver {
         Some(self.take(key))
     }
 
+    /// The number of the batch that collects deferred operations. No ring has an operation of this batch yet.
+    pub(crate) fn deferred_batch(&self) -> u64 {
+        self.deferred_batch
+    }
+
     #[inline(never)]
     pub(super) fn push_deferred(&mut self) {
+        self.deferred_batch += 1;
         for index in 0..self.deferred.len() {
             self.push(RingId::Main, &[self.deferred[index]]);
         }

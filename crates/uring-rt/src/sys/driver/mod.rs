@@ -126,6 +126,7 @@ pub(crate) struct Driver {
     cqes: Vec<Cqe>,
     /// Submissions for the main ring, see [`Self::start_deferred`].
     deferred: Vec<Sqe>,
+    deferred_batch: u64,
     /// Memory that is registered with all rings, including those created later.
     arena: Option<Rc<DmaArena>>,
     counters: DriverCounters,
@@ -210,6 +211,7 @@ impl Driver {
             preempt_flags: Rc::default(),
             cqes: Vec::new(),
             deferred: Vec::new(),
+            deferred_batch: 0,
             arena: None,
             counters: DriverCounters::default(),
             counters_before: Vec::new(),
