@@ -138,7 +138,7 @@ impl Runtime {
             zero_copy_bytes: None,
             shutdown_patience: Duration::from_secs(30),
             spin_before_park: Duration::ZERO,
-            timer_slack: Duration::ZERO,
+            timer_slack: Duration::from_micros(50),
             latency_sampling: None,
             stalls: None,
             placement: Placement::Unbound,
@@ -318,9 +318,9 @@ impl RuntimeBuilder {
         Self { spin_before_park: at_most, ..self }
     }
 
-    /// Sets how late a timer may fire, so that one wake-up serves many timers. Default: zero, each timer wakes the
-    /// shard at its deadline. With a slack, timers wake an idle shard only at multiples of it. No timer fires early,
-    /// and timers keep their order. tokio and monoio behave like a slack of 2 ms.
+    /// Sets how late a timer may fire, so that one wake-up serves many timers. Default: 50 µs, as for a sleeping thread
+    /// on Linux. Timers wake an idle shard only at multiples of the slack; with zero, each wakes it at its deadline. No
+    /// timer fires early, and timers keep their order. tokio and monoio behave like a slack of 2 ms.
     pub fn timer_slack(self, at_most: Duration) -> Self {
         Self { timer_slack: at_most, ..self }
     }
