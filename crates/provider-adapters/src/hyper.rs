@@ -9,7 +9,7 @@ use std::fmt;
 use std::future::Future;
 use std::io;
 use std::pin::Pin;
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use hyper::rt::{Executor, Read, ReadBufCursor, Sleep, Timer, Write};
@@ -30,8 +30,7 @@ impl<S> Read for PollStream<S> {
 
 impl<S> Write for PollStream<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        ready!(self.poll_batch(cx));
-        self.get_mut().poll_write(cx, bytes)
+        Write::poll_write_vectored(self, cx, &[io::IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -39,8 +38,8 @@ impl<S> Write for PollStream<S> {
         cx: &mut Context<'_>,
         slices: &[io::IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        ready!(self.poll_batch(cx));
-        self.get_mut().poll_write_vectored(cx, slices)
+        let this = self.get_mut();
+        this.queue(slices).map_or_else(|| this.poll_write_vectored(cx, slices), |len| Poll::Ready(Ok(len)))
     }
 
     fn is_write_vectored(&self) -> bool {

@@ -181,10 +181,18 @@ pub trait TcpStream: Clone + 'static {
         None
     }
 
-    /// Whether the task should yield once before it sends a reply, so that the runtime can batch the replies of several
-    /// connections. This is a hint for speed. The default returns `false`.
+    /// Copies a short reply, if the runtime can send it together with those of other connections. Returns `false` if it
+    /// has taken nothing, as the default does; then use [`Self::poll_send`].
     ///
-    /// An implementation returns `true` at most once per receive, so a caller may ask before each send.
+    /// After `true`, flush by a `poll_send` without bytes. That is ready when the socket has the reply, or returns its
+    /// error. Later sends follow the reply. If a drop or a close finds no room for it in the socket, the connection is reset.
+    fn queue_send(&self, slices: &[IoSlice<'_>]) -> bool {
+        let _ = slices;
+        false
+    }
+
+    /// Returns `false`.
+    #[deprecated = "use `queue_send`"]
     fn should_defer_send(&self) -> bool {
         false
     }

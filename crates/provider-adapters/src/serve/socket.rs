@@ -8,7 +8,7 @@ use std::io::{self, ErrorKind, IoSlice};
 use std::mem;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex};
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll, Waker};
 
 use samestep_provider_traits::TcpStream;
 use send_wrapper::SendWrapper;
@@ -124,28 +124,18 @@ impl<S: 'static> Shared<S> {
 }
 
 impl<S> Shared<S> {
+    fn local(&mut self) -> Option<&mut PollStream<S>> {
+        match &mut self.transport {
+            Transport::Local(stream) if stream.valid() => Some(stream),
+            _ => None,
+        }
+    }
+
     fn keep(&mut self, waiter: Waiter, waker: &Waker) {
         match &mut self.wakers[waiter as usize] {
             Some(kept) => kept.clone_from(waker),
             empty => *empty = Some(waker.clone()),
         }
-    }
-}
-
-impl<S: 'static> Socket<S> {
-    fn write(
-        &self,
-        cx: &mut Context<'_>,
-        call: impl FnOnce(Pin<&mut (dyn Io + 'static)>, &mut Context<'_>) -> Poll<io::Result<usize>>,
-    ) -> Poll<io::Result<usize>> {
-        let mut shared = lock(&self.0);
-        match &shared.transport {
-            Transport::Local(stream) if stream.valid() => ready!(stream.poll_batch(cx)),
-            _ => return shared.poll(Waiter::Writer, cx, call).map(unless_closed),
-        }
-        let written = shared.poll(Waiter::Writer, cx, call);
-        shared.activity.note_write(written.is_pending());
-        written.map(unless_closed)
     }
 }
 
@@ -168,7 +158,7 @@ impl<S: 'static> AsyncRead for Socket<S> {
 
 impl<S: 'static> AsyncWrite for Socket<S> {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.write(cx, |io, cx| io.poll_write(cx, bytes))
+        self.poll_write_vectored(cx, &[IoSlice::new(bytes)])
     }
 
     fn poll_write_vectored(
@@ -176,7 +166,15 @@ impl<S: 'static> AsyncWrite for Socket<S> {
         cx: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.write(cx, |io, cx| io.poll_write_vectored(cx, slices))
+        let mut shared = lock(&self.0);
+        let Some(stream) = shared.local() else {
+            let written = shared.poll(Waiter::Writer, cx, |io, cx| io.poll_write_vectored(cx, slices));
+            return written.map(unless_closed);
+        };
+        let written = hyper::rt::Write::poll_write_vectored(Pin::new(&mut *stream), cx, slices);
+        let is_blocked = written.is_pending() || stream.has_queued();
+        shared.activity.note_write(is_blocked);
+        written
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -184,7 +182,13 @@ impl<S: 'static> AsyncWrite for Socket<S> {
     }
 
     fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        lock(&self.0).poll(Waiter::Writer, cx, AsyncWrite::poll_flush).map(unless_closed)
+        let mut shared = lock(&self.0);
+        let has_queued = shared.local().is_some_and(|stream| stream.has_queued());
+        let flushed = shared.poll(Waiter::Writer, cx, AsyncWrite::poll_flush);
+        if has_queued {
+            shared.activity.note_write(flushed.is_pending());
+        }
+        flushed.map(unless_closed)
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {

@@ -26,7 +26,9 @@ pub(super) struct DirectReading<S> {
 pub(super) struct DirectWriting<S> {
     send: fn(&S, &mut Context<'_>, &[IoSlice<'_>]) -> Count,
     #[cfg(feature = "hyper")]
-    pub(super) should_defer: fn(&S) -> bool,
+    queue: fn(&S, &[IoSlice<'_>]) -> bool,
+    /// The socket may not have the last bytes yet.
+    pub(super) has_queued: bool,
     begin_shutdown: fn(&S) -> ShutdownFuture,
     is_shut: bool,
     /// The shutdown while it is in flight.
@@ -88,7 +90,8 @@ impl<S> DirectWriting<S> {
         Some(Self {
             send: |stream, cx, slices| stream.poll_send(cx, slices).expect("`poll_send` must stay available"),
             #[cfg(feature = "hyper")]
-            should_defer: S::should_defer_send,
+            queue: S::queue_send,
+            has_queued: false,
             begin_shutdown: |stream| Box::pin(stream.shutdown()),
             is_shut: false,
             shutdown: None,
@@ -100,18 +103,38 @@ impl<S> DirectWriting<S> {
         if self.is_shut {
             return Poll::Ready(Err(already_shut_down()));
         }
+        self.poll_send(stream, cx, slices)
+    }
+
+    /// Returns whether the stream has taken all bytes.
+    #[cfg(feature = "hyper")]
+    pub(super) fn queue(&mut self, stream: &S, slices: &[IoSlice<'_>]) -> bool {
+        let is_queued = !self.is_shut && self.failure.is_none() && (self.queue)(stream, slices);
+        self.has_queued |= is_queued;
+        is_queued
+    }
+
+    pub(super) fn poll_flush(&mut self, stream: &S, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.has_queued {
+            ready!(self.poll_send(stream, cx, &[]))?;
+            self.has_queued = false;
+        }
+        Poll::Ready(self.check())
+    }
+
+    fn poll_send(&mut self, stream: &S, cx: &mut Context<'_>, slices: &[IoSlice<'_>]) -> Count {
         self.check()?;
         (self.send)(stream, cx, slices)
             .map_err(|error| self.failure.insert(Box::new(Failure::new(error))).report())
     }
 
     /// Returns the error of an earlier send.
-    pub(super) fn check(&mut self) -> io::Result<()> {
+    fn check(&mut self) -> io::Result<()> {
         self.failure.as_mut().map_or(Ok(()), |failure| Err(failure.report()))
     }
 
     pub(super) fn poll_shutdown(&mut self, stream: &S, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.check()?;
+        ready!(self.poll_flush(stream, cx))?;
         if !std::mem::replace(&mut self.is_shut, true) {
             self.shutdown = Some((self.begin_shutdown)(stream));
         }

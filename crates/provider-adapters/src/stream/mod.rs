@@ -23,7 +23,7 @@ use writing::Writing;
 /// If the stream has [`poll_send`](TcpStream::poll_send), as those of all providers in this project do, a write passes
 /// its bytes straight to the socket. They need no flush, and are delivered after a drop. If the stream has
 /// [`poll_recv`](TcpStream::poll_recv), as on uring-rt and tokio, a read fills the caller's buffer. An idle value then
-/// holds no buffer.
+/// holds no buffer. Through hyper's trait, a short reply may be [queued](TcpStream::queue_send) until the next flush.
 ///
 /// Otherwise bytes are copied through buffers of this value, one for reading and two for writing:
 ///
@@ -110,16 +110,18 @@ impl<S> PollStream<S> {
         }
     }
 
-    /// Yields if the stream [asks for it](TcpStream::should_defer_send).
-    ///
-    /// Only hyper gets this, because it always flushes. A TLS stream would keep the bytes of a caller that does not.
+    /// [Queues](TcpStream::queue_send) a reply if the stream takes it, and returns its length. Only hyper gets this,
+    /// because it always flushes.
     #[cfg(feature = "hyper")]
-    pub(crate) fn poll_batch(&self, cx: &Context<'_>) -> Poll<()> {
-        if matches!(&self.writing, Mode::Direct(writing) if (writing.should_defer)(&self.stream)) {
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        Poll::Ready(())
+    pub(crate) fn queue(&mut self, slices: &[io::IoSlice<'_>]) -> Option<usize> {
+        let Mode::Direct(writing) = &mut self.writing else { return None };
+        writing.queue(&self.stream, slices).then(|| slices.iter().map(|slice| slice.len()).sum())
+    }
+
+    /// Whether a queued reply was not flushed yet.
+    #[cfg(feature = "serve")]
+    pub(crate) fn has_queued(&self) -> bool {
+        matches!(&self.writing, Mode::Direct(writing) if writing.has_queued)
     }
 
     /// Takes bytes while the buffer has capacity. Returns their number, which is at least one unless `bytes` is empty.
@@ -142,7 +144,7 @@ impl<S> PollStream<S> {
     /// Waits until the stream has all written bytes.
     pub(crate) fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match &mut self.writing {
-            Mode::Direct(writing) => Poll::Ready(writing.check()),
+            Mode::Direct(writing) => writing.poll_flush(&self.stream, cx),
             Mode::Buffered(writing) => writing.poll_flush(cx),
         }
     }

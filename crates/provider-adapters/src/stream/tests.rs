@@ -24,8 +24,8 @@ struct Peer {
     written: Vec<u8>,
     is_shut: bool,
     is_reset: bool,
-    /// If present, the stream has `poll_send`, and asks this many times to defer a send.
-    deferrals: Option<u32>,
+    /// If present, the stream has `poll_send`, and queues each reply here until the window opens.
+    queued: Option<Vec<u8>>,
     /// Woken when the window grows.
     writer: Option<Waker>,
     /// Addresses of the buffers of all operations.
@@ -82,15 +82,18 @@ impl TcpStream for Scripted {
 
     fn poll_send(&self, _: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Option<Poll<io::Result<usize>>> {
         let mut peer = self.0.borrow_mut();
-        peer.deferrals?;
-        Some(Poll::Ready(io::Write::write_vectored(&mut peer.written, slices)))
+        let Peer { queued, window, written, .. } = &mut *peer;
+        let queued = queued.as_mut()?;
+        if *window < queued.len() {
+            return Some(Poll::Pending);
+        }
+        written.append(queued);
+        Some(Poll::Ready(io::Write::write_vectored(written, slices)))
     }
 
-    fn should_defer_send(&self) -> bool {
+    fn queue_send(&self, slices: &[io::IoSlice<'_>]) -> bool {
         let mut peer = self.0.borrow_mut();
-        let left = peer.deferrals.and_then(|left| left.checked_sub(1));
-        peer.deferrals = left.or(peer.deferrals);
-        left.is_some()
+        peer.queued.as_mut().is_some_and(|queued| io::Write::write_vectored(queued, slices).is_ok())
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
@@ -161,20 +164,21 @@ fn write_accepts_up_to_the_free_capacity() {
 
 #[cfg(all(feature = "hyper", feature = "tokio-io"))]
 #[test]
-fn only_hyper_defers_a_send() {
+fn only_hyper_queues_a_send_and_its_flush_waits_for_the_socket() {
     use std::pin::Pin;
 
-    let peer = Rc::new(RefCell::new(Peer { deferrals: Some(2), ..Peer::default() }));
+    use hyper::rt::Write;
+
+    let peer = Rc::new(RefCell::new(Peer { queued: Some(Vec::new()), ..Peer::default() }));
     let mut stream = PollStream::new(Scripted(Rc::clone(&peer)));
     assert_eq!(over(tokio::io::AsyncWrite::poll_write(Pin::new(&mut stream), &mut cx(), b"a")), Ok(1));
-    let counter = Arc::new(Wakes::default());
-    let waker = Waker::from(Arc::clone(&counter));
-    let cx = &mut Context::from_waker(&waker);
-    let (mut stream, slices) = (stream.into_send(), [io::IoSlice::new(b"b")]);
-    assert!(hyper::rt::Write::poll_write(Pin::new(&mut stream), cx, b"b").is_pending());
-    assert!(hyper::rt::Write::poll_write_vectored(Pin::new(&mut stream), cx, &slices).is_pending());
-    assert_eq!(counter.0.load(Ordering::Relaxed), 2);
-    assert_eq!(over(hyper::rt::Write::poll_write(Pin::new(&mut stream), cx, b"b")), Ok(1));
+    let mut stream = stream.into_send();
+    assert_eq!(over(Write::poll_write(Pin::new(&mut stream), &mut cx(), b"b")), Ok(1));
+    assert!(Write::poll_flush(Pin::new(&mut stream), &mut cx()).is_pending());
+    assert!(Write::poll_shutdown(Pin::new(&mut stream), &mut cx()).is_pending());
+    assert_eq!((&*written(&peer), peer.borrow().is_shut), ("a", false));
+    peer.borrow_mut().allow(1);
+    assert_eq!(over(Write::poll_flush(Pin::new(&mut stream), &mut cx())), Ok(()));
     assert_eq!(written(&peer), "ab");
 }
 

@@ -20,19 +20,16 @@ impl ShardCore {
         budget::spend_bytes(bytes);
     }
 
-    /// Whether the completions that are being dispatched are enough for [batched replies](Self::defer_reply).
+    /// Whether the completions that are being dispatched are enough for [batched replies](Self::may_queue_send).
     pub(crate) fn is_reaping_batch(&self) -> bool {
         self.reaped.get() >= BATCH_MIN
     }
 
-    /// Whether the running task should yield before it sends a reply. If so, the turn of the loop gets one more poll.
-    ///
-    /// The shard then runs the handlers of a batch of requests in a row, and their sends in a row. Each stays in the
-    /// CPU's caches, and a local client is woken less often.
-    pub(crate) fn defer_reply(&self) -> bool {
-        let is_deferred = !self.queue_now.borrow().is_empty() && self.ring_now() == RingId::Main;
-        self.deferred_replies.set(self.deferred_replies.get().saturating_add(is_deferred.into()));
-        is_deferred
+    /// Whether a reply of the running task may wait for the next turn of the ring. A lone reply would gain nothing.
+    pub(crate) fn may_queue_send(&self) -> bool {
+        let driver = self.driver.borrow();
+        let has_others = !self.queue_now.borrow().is_empty() || driver.has_submissions();
+        has_others && driver.may_be_bypassed() && self.ring_now() == RingId::Main
     }
 
     /// Sends all operations through the ring from now on, so that it can sample, disturb or refuse them.
@@ -68,7 +65,7 @@ impl ShardCore {
     }
 }
 
-/// A deferred reply costs a second poll. So a shard with fewer requests per turn answers each at once.
-const BATCH_MIN: usize = 16;
+/// A queued reply costs a second poll. So a shard with fewer requests per turn answers each at once.
+const BATCH_MIN: usize = 4;
 /// A cancellation takes one turn of the rings, unless hundreds of completions are ahead of it.
 const TURNS_MAX: usize = 16;

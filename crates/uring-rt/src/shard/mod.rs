@@ -92,8 +92,6 @@ pub(crate) struct ShardCore {
     is_dispatching: Cell<bool>,
     /// The number of effects in the last dispatch of reaped completions.
     reaped: Cell<usize>,
-    /// The number of tasks that have [yielded before a reply](Self::defer_reply) in this turn of the loop.
-    deferred_replies: Cell<u32>,
     /// Whether sockets and pipes may bypass the ring, see [`Self::may_call_directly`].
     has_direct_calls: Cell<bool>,
     /// Number of operations that may still be done [at once](Self::may_act_at_once) before the next turn of the loop.
@@ -154,7 +152,6 @@ impl ShardCore {
             has_direct_calls: Cell::new(true),
             is_dispatching: Cell::new(false),
             reaped: Cell::new(0),
-            deferred_replies: Cell::new(0),
             timer_slack_ns: Cell::new(1),
             driver: RefCell::new(driver),
             timers: RefCell::new(Wheel::new()),
@@ -240,8 +237,7 @@ impl ShardCore {
         stand_in: &TaskRef,
         mut poll_program: impl FnMut() -> ControlFlow<T>,
     ) -> ControlFlow<T> {
-        let (mut left, mut extra_max) = (POLLS_MAX, POLLS_MAX);
-        self.deferred_replies.set(0);
+        let mut left = POLLS_MAX;
         let mut flow = ControlFlow::Continue(());
         let mut is_enough = false;
         while !is_enough && let Some(turn) = self.queues.next_turn() {
@@ -276,10 +272,7 @@ impl ShardCore {
                 }
             }
             let polls = left_before - left - polls_of_program;
-            if left == 0 {
-                left = self.deferred_replies.get().min(std::mem::take(&mut extra_max));
-                is_enough |= left == 0;
-            }
+            is_enough |= left == 0;
             self.end_slice(queue, began, polls);
             Counters::count(&self.counters.polls, u64::from(polls));
             // Submits an urgent queue's operations now, before other queues get their turns.

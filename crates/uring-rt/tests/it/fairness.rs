@@ -13,9 +13,7 @@ use samestep_provider_traits::{
     TimeProvider, UdpSocket,
 };
 use samestep_test_support::{HANG_TIMEOUT, wait_until};
-use samestep_uring_rt::{
-    Latency, Shares, Signal, TaskGroup, UringProviders, UringUnixStream, run_shards, shard_channel,
-};
+use samestep_uring_rt::{Latency, Shares, Signal, TaskGroup, UringProviders, run_shards, shard_channel};
 
 use crate::machine::{ANY_PORT, builders, drivers, is_readable};
 
@@ -162,45 +160,6 @@ fn a_busy_shard_takes_sixty_events_per_turn() {
             }
             assert_eq!(runtime.stats().receive_buffers_out, 60, "{machine:?}");
         });
-    }
-}
-
-/// A lone request is answered at once. In a batch, all handlers run before the sends, and both in one turn of the loop.
-#[test]
-fn replies_are_deferred_once_and_only_in_a_batch() {
-    for machine in drivers() {
-        for (requests, deferred) in [(1, 0), (15, 0), (20, 20), (60, 60)] {
-            machine.with_runtime(async |world, runtime| {
-                let pairs: Vec<_> = (0..requests).map(|_| world.network().unix_pair().unwrap()).collect();
-                for (near, _) in &pairs {
-                    world.time().timeout(Duration::ZERO, near.read(vec![0; 1])).await.unwrap_err();
-                }
-                for (_, far) in &pairs {
-                    far.with_fd(|fd| Ok(rustix::io::write(fd, b"x")?)).unwrap();
-                }
-                while runtime.stats().receive_buffers_out < requests {
-                    world.task().yield_now().await;
-                }
-                let (turns, replies) = (runtime.stats().turns, Rc::new(Cell::new(0)));
-                let reply = |(near, _): &(UringUnixStream, _)| {
-                    let (near, tasks, replies) = (near.clone(), world.task().clone(), Rc::clone(&replies));
-                    world.task().spawn("reply", async move {
-                        while near.should_defer_send() {
-                            tasks.yield_now().await;
-                            replies.set(replies.get() + 1);
-                        }
-                    })
-                };
-                let tasks: Vec<_> = pairs.iter().map(reply).collect();
-                // This task stays in the queue, so that the last reply has another task to wait for.
-                world.task().yield_now().await;
-                assert_eq!(replies.get(), 0);
-                for task in tasks {
-                    task.await.unwrap();
-                }
-                assert_eq!((replies.get(), runtime.stats().turns), (deferred, turns), "{machine:?}");
-            });
-        }
     }
 }
 

@@ -19,6 +19,7 @@ mod machine;
 mod observability;
 mod preempt;
 mod process;
+mod queued_sends;
 mod readers;
 mod scheduled;
 mod shards;

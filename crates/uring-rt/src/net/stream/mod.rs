@@ -2,6 +2,7 @@
 
 mod detach;
 mod futures;
+mod queued;
 mod receive;
 mod send;
 mod waiters;
@@ -44,8 +45,10 @@ struct State {
     /// The number of `UringStream`s. Operations in flight also keep the state, but are not counted.
     handles: Cell<u32>,
     may_zero_copy: bool,
-    /// The last bytes arrived in a batch with those of other streams, and no reply was deferred since.
+    /// The last bytes arrived in a batch with those of other streams, and have had no reply since.
     is_in_batch: Cell<bool>,
+    /// The first reply is sent directly, because many connections end after it.
+    has_replied: Cell<bool>,
     /// The sending side was shut down.
     is_shut: Cell<bool>,
     receiving: Receiving,
@@ -98,6 +101,7 @@ impl State {
             handles: Cell::new(1),
             may_zero_copy,
             is_in_batch: Cell::default(),
+            has_replied: Cell::default(),
             is_shut: Cell::default(),
             receiving: Receiving::new(),
             sending: OnceCell::new(),
@@ -157,6 +161,7 @@ impl CompletionHandler for State {
             // This is the buffer of a send whose future was dropped after its end.
             _ if completion.was_reported => {}
             TAG_SEND => self.sent(&completion),
+            TAG_QUEUED_SEND => self.sent_queued(completion),
             TAG_WRITABLE => self.became_writable(completion.result),
             TAG_RECEIVE | TAG_READABLE => self.received(completion),
             _ => {}
@@ -205,11 +210,10 @@ impl TcpStream for UringStream {
         Some(self.state().poll_send(cx, slices))
     }
 
-    /// Returns `true` once after bytes that arrived among at least 16 events, if other tasks of the queue are ready. In
-    /// a queue with a latency goal it never does.
-    fn should_defer_send(&self) -> bool {
-        let state = self.state();
-        state.is_in_batch.take() && state.core.defer_reply()
+    /// Takes a reply of at most 2 KiB to bytes that arrived among at least 4 events. Takes none in a queue with a latency
+    /// goal, on the threads driver, or as the first reply of a connection.
+    fn queue_send(&self, slices: &[IoSlice<'_>]) -> bool {
+        self.state().queue_send(slices)
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
@@ -224,6 +228,9 @@ impl TcpStream for UringStream {
 
     async fn close(self) -> io::Result<()> {
         let state = self.state();
+        if let Err(error) = state.settle_queued_send().await {
+            return self.reset().await.and(Err(error));
+        }
         // This comes first, because it also ends a send to a peer that does not read.
         let shut = self.fd().map_or(Ok(()), |fd| shut_socket(&fd, Shutdown::Both));
         state.end_receive();
@@ -320,6 +327,7 @@ fn drop_last_handle(state: &Rc<State>) {
     }
     state.end_receive();
     state.cancel_writable();
+    state.cancel_queued_send();
     // After a shutdown the peer already has the end of the stream, so the close can wait for the next turn.
     if !state.is_shut.get() {
         state.core.reap_cancelled(|| Rc::strong_count(state) == 1);
@@ -345,6 +353,7 @@ const TAG_RECEIVE: Tag = 1;
 const TAG_READABLE: Tag = 2;
 const TAG_SEND: Tag = 3;
 const TAG_WRITABLE: Tag = 4;
+const TAG_QUEUED_SEND: Tag = 5;
 /// Linux refuses longer times for `TCP_KEEPIDLE` and `TCP_KEEPINTVL`.
 const KEEP_ALIVE_SECONDS_MAX: u64 = 32_767;
 

@@ -12,6 +12,7 @@ use std::task::{Context, Poll, ready};
 use rustix::event::epoll;
 use samestep_provider_traits::{BufResult, IoBuf};
 
+use super::queued::QueuedSend;
 use super::waiters::Waiters;
 use super::{State, TAG_SEND, TAG_WRITABLE};
 use crate::base::budget;
@@ -25,9 +26,10 @@ use crate::sys::{AT_ONCE_BYTES_MAX, Completion, CompletionHandler, OnDrop, Submi
 pub(super) struct Sending {
     /// A send is in flight. A zero-copy send stays so after its result, for as long as the peer does not take the
     /// bytes.
-    is_in_flight: Cell<bool>,
+    pub(super) is_in_flight: Cell<bool>,
     /// The send in flight, until it has its result.
-    send: Cell<Option<Key>>,
+    pub(super) send: Cell<Option<Key>>,
+    pub(super) queued: Cell<QueuedSend>,
     /// The operation that waits until the socket is writable.
     wait: Cell<Option<Key>>,
     /// The peer has shut down its sending side. From then on, the kernel's ring ends every wait on the socket at once.
@@ -38,7 +40,7 @@ pub(super) struct Sending {
 }
 
 impl State {
-    fn sending(&self) -> &Sending {
+    pub(super) fn sending(&self) -> &Sending {
         self.sending.get_or_init(Box::default)
     }
 
@@ -133,6 +135,7 @@ impl State {
         cx: &Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
+        ready!(self.poll_queued_send(cx))?;
         let Some(first) = slices.iter().position(|slice| !slice.is_empty()) else {
             return Poll::Ready(Ok(0));
         };

@@ -113,8 +113,8 @@ impl TcpStream for UringUnixStream {
         self.0.poll_send(cx, slices)
     }
 
-    fn should_defer_send(&self) -> bool {
-        self.0.should_defer_send()
+    fn queue_send(&self, slices: &[IoSlice<'_>]) -> bool {
+        self.0.queue_send(slices)
     }
 
     fn shutdown(&self) -> impl Future<Output = io::Result<()>> + use<> {
