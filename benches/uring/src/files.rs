@@ -79,6 +79,7 @@ pub(crate) async fn appends<P: Peer>(
             done
         }
     };
+    let operations = peer.operations();
     let clock = Stopwatch::start();
     let mut done = 0;
     for task in (0..writers).map(|_| peer.spawn(write_some())).collect::<Vec<_>>() {
@@ -86,7 +87,12 @@ pub(crate) async fn appends<P: Peer>(
     }
     let figures = clock.stop(count);
     assert_eq!(done, count, "each block was written");
-    figures
+    match operations.zip(peer.operations()) {
+        Some((before, after)) => {
+            figures.with(WRITES_PER_SYNC, count as f64 / (after - before - count) as f64)
+        }
+        None => figures,
+    }
 }
 
 /// Reads or writes the file from front to back in chunks of `chunk` bytes, with `STREAM_CHUNKS` in flight. For
@@ -211,6 +217,8 @@ fn mark_of(block: u64) -> [u8; 8] {
     (block ^ 0xa5a5_0000_5a5a_0000).to_le_bytes()
 }
 
+/// Name of a figure.
+pub(crate) const WRITES_PER_SYNC: &str = "writes-per-sync";
 pub(crate) const BLOCK_BYTES: usize = 4096;
 /// Number of chunks that a stream keeps in flight.
 pub(crate) const STREAM_CHUNKS: u64 = 8;

@@ -9,6 +9,7 @@ use samestep_bench_harness::table::{self, count, digits};
 use crate::Result;
 use crate::client::{P50, P99};
 use crate::enters::ENTERS;
+use crate::files::WRITES_PER_SYNC;
 use crate::rows::{ALL, ROWS, Row, Subject};
 use crate::tasks::{BYTES, LATE};
 
@@ -73,7 +74,7 @@ pub(crate) fn print_row(row: &Row, measured: &[SubjectResult], elapsed: Duration
     let unit = row.work.unit();
     let baseline = measured.iter().find(|measured| measured.subject == Subject::Baseline);
     let tokio = measured.iter().find(|measured| measured.subject.to_string() == "tokio");
-    let columns: [(String, Cell<'_>); 13] = [
+    let columns: [(String, Cell<'_>); 14] = [
         (format!("{unit}s/s"), &|of| median(of.rates()).map(count)),
         ("MB/s".to_owned(), &|of| Some(count(median(of.rates())? * row.work.bytes()? as f64 / 1e6))),
         ("min to max".to_owned(), &|of| table::range(of.rates(), count)),
@@ -83,6 +84,7 @@ pub(crate) fn print_row(row: &Row, measured: &[SubjectResult], elapsed: Duration
         (format!("instructions/{unit}"), &|of| counted(of.instructions.as_ref(), count)),
         (format!("system calls/{unit}"), &|of| counted(of.calls.as_ref(), digits)),
         (format!("enters/{unit}"), &|of| of.extra(ENTERS).map(digits)),
+        ("writes/sync".to_owned(), &|of| of.extra(WRITES_PER_SYNC).map(digits)),
         ("late us".to_owned(), &|of| of.extra(LATE).map(digits)),
         ("p50 us".to_owned(), &|of| of.extra(P50).map(digits)),
         ("p99 us".to_owned(), &|of| of.extra(P99).map(digits)),

@@ -395,7 +395,7 @@ impl Subject {
             Self::Ours if matches!(work, Work::Append { .. }) => "ours, write_all_and_sync",
             Self::Ours if matches!(work, Work::Call(_)) => "ours, submit_to",
             Self::Ours => "ours",
-            Self::OursVariant if matches!(work, Work::TimersFire) => "ours, timer_slack 2 ms",
+            Self::OursVariant if matches!(work, Work::TimersFire) => "ours, timer_slack 250 us",
             Self::OursVariant => "ours, write_at and sync_data",
             Self::Fio => "fio",
             #[cfg(feature = "peers")]

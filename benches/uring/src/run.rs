@@ -9,7 +9,7 @@ use clap::Args;
 use samestep_bench_harness::{Machine, Sample, counters, rounds};
 
 use crate::report::{self, SubjectResult};
-use crate::rows::{ALL, ROWS, Row, Subject};
+use crate::rows::{ALL, ROWS, Row, Subject, Work};
 use crate::{Result, files, one, system};
 
 /// The measurements to run.
@@ -134,9 +134,15 @@ fn one_command(row: &Row, subject: Subject, size: u64, dir: &Path, blocks: u64) 
     let mut command = Command::new(std::env::current_exe().unwrap_or_default());
     command.args(["one", row.name]).arg(subject.to_string()).arg(size.to_string());
     command.arg("--folder").arg(dir).arg("--blocks").arg(blocks.to_string());
+    if matches!(row.work, Work::Reads { .. } | Work::Append { .. } | Work::Stream { .. }) {
+        command.env("GLIBC_TUNABLES", HUGE_PAGES);
+    }
     command
 }
 
+/// Our buffers for direct I/O are on transparent huge pages by default. With this, those of all others are too: glibc
+/// 2.35 or newer then serves each allocation from a heap of huge pages.
+const HUGE_PAGES: &str = "glibc.malloc.hugetlb=1:glibc.malloc.mmap_max=0:glibc.malloc.top_pad=33554432";
 /// Length of the data file in blocks: 256 MiB.
 pub(crate) const BLOCKS: u64 = 1 << 16;
 const BLOCKS_QUICK: u64 = 1 << 11;

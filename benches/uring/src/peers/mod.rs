@@ -143,6 +143,11 @@ pub(crate) trait Peer: Clone + 'static {
     fn enters(&self) -> Option<u64> {
         None
     }
+
+    /// Number of operations on the ring so far, if the runtime counts them.
+    fn operations(&self) -> Option<u64> {
+        None
+    }
 }
 
 /// The handle of a task, for runtimes that report a cancelled task as an error.
@@ -167,7 +172,7 @@ pub(crate) enum Setup {
     Plain,
     /// Default settings, with timers.
     Timers,
-    /// Our runtime, with timers as late as those of tokio and monoio.
+    /// Our runtime, with a longer slack of timers.
     CoarseTimers,
     /// Pinned to this core. Spins for a millisecond before it sleeps, if the runtime can.
     Spinning(usize),

@@ -62,7 +62,7 @@ impl Peer for Ours {
             builder = builder.spin_before_park(SPIN);
         }
         if setup == Setup::CoarseTimers {
-            builder = builder.timer_slack(Duration::from_millis(2));
+            builder = builder.timer_slack(Duration::from_micros(250));
         }
         let runtime = builder.build().expect("the runtime starts, with threads as a fallback");
         let ours = Self::on(&runtime).expect("the root is a directory");
@@ -160,6 +160,10 @@ impl Peer for Ours {
 
     fn enters(&self) -> Option<u64> {
         Some(self.stats.read().enters)
+    }
+
+    fn operations(&self) -> Option<u64> {
+        Some(self.stats.read().operations)
     }
 }
 
