@@ -6,8 +6,6 @@
 mod context;
 mod dotenv;
 mod error;
-mod faults;
-mod include;
 mod interpolation;
 mod keys;
 mod merge;

@@ -283,6 +283,11 @@ impl Disk {
         self.tree.commit();
     }
 
+    /// Empties the journal after a crash, if the disk has one.
+    pub(super) fn reset_journal(&mut self) {
+        self.journal = self.journal.take().map(|_| Journal::default());
+    }
+
     /// Makes the lengths and extents durable that writebacks of some files have recorded.
     pub(super) fn keep_writebacks(&mut self, is_kept: impl Fn(InodeId) -> bool) {
         if let Some(transaction) = self.journal.as_mut().and_then(|journal| journal.transaction.as_mut()) {

@@ -11,7 +11,6 @@ use samestep_provider_traits::Creation;
 
 use super::Disk;
 use super::contents::{Cached, RangeSet, WriteEffect};
-use super::journal::Journal;
 use super::operation::{Operation, Request};
 use super::tree::InodeId;
 use crate::disk::choice_site::ChoiceSite;
@@ -133,7 +132,7 @@ impl Disk {
         }
         self.catch_up(kernel, corruption);
         self.crash_metadata(kernel, kind);
-        self.journal = self.journal.take().map(|_| Journal::default());
+        self.reset_journal();
         let files: Vec<InodeId> = self.tree.files().map(|(inode, _)| inode).collect();
         for inode in files {
             self.crash_file(kernel, corruption, inode, kind);

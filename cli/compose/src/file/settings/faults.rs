@@ -2,10 +2,10 @@
 
 use samestep_sim::FaultFamily;
 
-use super::context::Context;
-use super::error::Result;
-use super::node::Node;
-use super::{FaultKind, Faults, Preset, keys, settings};
+use crate::file::context::Context;
+use crate::file::error::Result;
+use crate::file::node::Node;
+use crate::file::{FaultKind, Faults, Preset, keys, settings};
 
 /// A name alone is short for a mapping with only `preset`.
 pub(super) fn read(context: &Context, root: &Node, node: &Node) -> Result<Faults> {
@@ -37,7 +37,7 @@ const PRESETS: [(&str, Preset); 3] =
     [("datacenter", Preset::Datacenter), ("swarm", Preset::Swarm), ("none", Preset::None)];
 
 /// Together, they have each family that the presets draw.
-pub(super) const KINDS: [FaultKind; 7] = [
+const KINDS: [FaultKind; 7] = [
     FaultKind { name: "crash", families: &[FaultFamily::Crash] },
     FaultKind { name: "restart", families: &[FaultFamily::GracefulReboot] },
     FaultKind { name: "pause", families: &[FaultFamily::Pause] },

@@ -1,5 +1,7 @@
 //! Combines documents with the projects that they include, and services with the services that they extend.
 
+mod include;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -7,7 +9,7 @@ use std::rc::Rc;
 use super::context::{Context, DEPTH_MAX};
 use super::error::{Location, Result};
 use super::node::{Map, Node, Rule, Value};
-use super::{include, interpolation, keys, yaml};
+use super::{interpolation, keys, yaml};
 
 /// Returns one interpolated tree without `extends`. Keys with two forms have the one that [`normalize`] gives them.
 pub(super) fn documents(context: &Context, documents: Vec<Node>, start: &Location) -> Result<Node> {

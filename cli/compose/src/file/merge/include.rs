@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::rc::Rc;
 
-use super::context::Context;
-use super::error::{Location, Result};
-use super::node::{Node, Value};
-use super::{dotenv, keys, selection, yaml};
+use crate::file::context::Context;
+use crate::file::error::{Location, Result};
+use crate::file::node::{Node, Value};
+use crate::file::{dotenv, keys, selection, yaml};
 
 /// Returns the documents of the included files. A project in `seen` has none, because it was included before.
 pub(super) fn documents(

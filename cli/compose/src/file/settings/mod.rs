@@ -1,5 +1,7 @@
 //! Converts the top-level `x-samestep`.
 
+mod faults;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -8,7 +10,7 @@ use samestep_sim::command::Date;
 use super::context::Context;
 use super::error::{Location, Result, quote};
 use super::node::Node;
-use super::{Disk, Ready, Settings, faults, keys};
+use super::{Disk, Ready, Settings, keys};
 
 pub(super) fn read(context: &Context, root: &Node) -> Result<Settings> {
     let Some(node) = root.get(keys::EXTENSION) else { return Ok(Settings::default()) };
