@@ -301,7 +301,7 @@ impl ExplainedRun {
         match directory.try_write(&files) {
             Ok(path) => self.directory = Some(path),
             Err(error) => {
-                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display())
+                _ = writeln!(self.text, "  cannot write to {}: {error}", output.directory.display());
             }
         }
     }

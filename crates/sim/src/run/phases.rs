@@ -55,7 +55,7 @@ pub(crate) fn run_test(define: &dyn Fn(&mut Test), request: &Request) -> Outcome
 pub(crate) fn run_inspected(
     define: &dyn Fn(&mut Test) -> Option<Inspection>,
     request: &Request,
-    reference: Option<Uptimes>,
+    mut reference: Option<Uptimes>,
 ) -> Outcome {
     let tape = request.tape.as_ref().or(request.setup.as_ref()).cloned();
     let mut test = Test::new(Choices::of(request.seed, tape, request.keeps_tape).without_branches());
@@ -70,6 +70,7 @@ pub(crate) fn run_inspected(
         test.supervisor.is_some() && test.choices.given(ChoiceFamily::Setup, WITHOUT_FAULTS) == 1;
     let has_faults = !request.is_baseline && !is_whole_without_faults;
     if !has_faults {
+        reference = Some(Uptimes::default());
         chaos = chaos.as_ref().map(Chaos::baseline);
         test.injectors.clear();
     }
@@ -79,10 +80,7 @@ pub(crate) fn run_inspected(
     let fixed_date = test.date;
     // Lines of the first version that were shrunk by the second have its decisions.
     let version = if request.tape.is_some() { version.max(Version::V2) } else { version };
-    let parts = Parts {
-        has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
-        has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
-    };
+    let parts = parts_of(&test);
     let faults = chaos.clone().unwrap_or_else(Chaos::quiet).resolve(&mut test.choices, version, parts);
     let families_on = faults.families();
     let crash_point = CrashPoint::given(&mut test.choices);
@@ -102,7 +100,6 @@ pub(crate) fn run_inspected(
         until_event: request.until_event,
         dump: None,
     };
-    let is_inspected = inspection.is_some();
     let supervisor = test.supervisor.clone();
     let mut summary = None;
     let inspected = RefCell::new(None);
@@ -114,12 +111,7 @@ pub(crate) fn run_inspected(
         }
         configure_core(world, &test, chaos.as_ref(), request, (version, date));
         let ready = prepare_members(world, &mut test);
-        connect_observers(
-            world,
-            &test,
-            request,
-            if has_faults { reference } else { Some(Uptimes::default()) },
-        );
+        connect_observers(world, &test, request, reference);
         let judges_servers = test.judges_servers && version >= Version::V3;
         let cluster =
             Cluster::new(world, std::mem::take(&mut test.members), test.state.clone(), judges_servers);
@@ -128,7 +120,7 @@ pub(crate) fn run_inspected(
         let phases = Phases {
             fault_stop: FaultStop::new(world, &cluster),
             awaits_setup_complete: test.awaits_setup_complete,
-            is_inspected,
+            is_inspected: inspected.borrow().is_some(),
             cluster,
             duration,
             ready,
@@ -169,6 +161,13 @@ pub(crate) fn run_inspected(
     let chaos = chaos.map(|chaos| (chaos.kind(), chaos.duration()));
     let caveat = caveat(&report, version, date, fixed_date);
     Outcome { caveat, chaos, has_plans, summary, ..finish(report, checks, config, families_on, watch) }
+}
+
+fn parts_of(test: &Test) -> Parts {
+    Parts {
+        has_servers: test.members.iter().any(|member| member.peer.role == Role::Server),
+        has_setup: !test.setups.is_empty() && !test.awaits_setup_complete,
+    }
 }
 
 /// See [`Outcome::caveat`]. `fixed_date` is that of the test.

@@ -216,7 +216,9 @@ fn policy(role: Role, restart: Restart) -> Policy {
 /// All processes have started at time 0, and so has the stage.
 fn started<const N: usize>(stage: Stage, policies: [Policy; N]) -> Rules {
     let mut processes = Vec::from(policies.map(Process::new));
-    processes.iter_mut().for_each(|process| process.handle_start(at(0)));
+    for process in &mut processes {
+        process.handle_start(at(0));
+    }
     Rules {
         processes,
         timeout: at(TIMEOUT),
