@@ -53,7 +53,7 @@ async fn flush(stream: &UringStream) -> io::Result<usize> {
 /// Fills the socket, and shrinks its buffer, so that late acknowledgements free no room. Returns the number of bytes.
 fn fill(stream: &UringStream) -> usize {
     let write = |fd: std::os::fd::BorrowedFd<'_>| {
-        let send = || rustix::net::send(fd, &[0; 1 << 16], rustix::net::SendFlags::DONTWAIT).ok();
+        let send = || rustix::net::send(fd, &[0; 1 << 14], rustix::net::SendFlags::DONTWAIT).ok();
         let count = std::iter::from_fn(send).sum();
         rustix::net::sockopt::set_socket_send_buffer_size(fd, 1)?;
         Ok(count)
@@ -109,13 +109,11 @@ fn a_flush_waits_for_room_in_the_socket() {
         let filled = fill(&stream);
         assert!(queue(&stream, &[7; 2048]));
         world.time().timeout(Duration::from_millis(5), flush(&stream)).await.unwrap_err();
-        let reader = std::thread::spawn(move || {
-            let mut bytes = vec![1; filled + 2048];
-            peer.read_exact(&mut bytes).unwrap();
-            assert!(bytes[filled..] == [7; 2048]);
-        });
+        peer.read_exact(&mut vec![1; filled]).unwrap();
         flush(&stream).await.unwrap();
-        reader.join().unwrap();
+        let mut reply = [0; 2048];
+        peer.read_exact(&mut reply).unwrap();
+        assert_eq!(reply, [7; 2048]);
     });
 }
 
@@ -150,4 +148,15 @@ fn an_end_without_a_flush_delivers_the_reply_or_resets_the_connection() {
             assert_eq!(read, if is_full { Err(ErrorKind::ConnectionReset) } else { Ok(2048) });
         });
     }
+}
+
+#[test]
+fn a_reset_follows_the_reply() {
+    on(DriverChoice::Ring, async |world, _| {
+        let (stream, mut peer) = batch(world, 8, true).await.remove(0);
+        assert!(queue(&stream, b"reply"));
+        stream.reset().await.unwrap();
+        peer.read_exact(&mut [0; 5]).unwrap();
+        assert_eq!(peer.read(&mut [0]).unwrap_err().kind(), ErrorKind::ConnectionReset);
+    });
 }

@@ -240,6 +240,9 @@ impl TcpStream for UringStream {
 
     async fn reset(self) -> io::Result<()> {
         let state = self.state();
+        // A direct send would have passed the reply to the socket by now.
+        state.cancel_queued_send();
+        state.core.reap_cancelled(|| !state.is_queued_send_in_flight());
         if let Ok(fd) = self.fd() {
             // This sends the reset now, even if the ring or a child process still has the socket. A sandbox may refuse
             // it.

@@ -108,7 +108,7 @@ impl State {
         Ok(())
     }
 
-    fn is_queued_send_in_flight(&self) -> bool {
+    pub(super) fn is_queued_send_in_flight(&self) -> bool {
         matches!(self.queued_send(), QueuedSend::InFlight | QueuedSend::Cancelled)
     }
 
