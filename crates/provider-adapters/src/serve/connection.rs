@@ -27,7 +27,7 @@ use super::body::{RequestBody, ResponseBody};
 use super::relay::relay;
 use super::socket::{Io, Owner, socket};
 use super::streams::{NextRole, Role, Streams};
-use super::tcp::{limit_silence, linger};
+use super::tcp::{has_unread_bytes, limit_silence, linger};
 use super::timeouts::{HeadTimer, drained, idle_connection, silence};
 use super::tokio_context::TokioContext;
 use super::tunnel::intercept;
@@ -139,7 +139,7 @@ where
                 self.time.sleep(GRACE).await;
             };
             Box::pin(unless_interrupted(self.upgraded(upgraded, &owner), grace)).await;
-        } else if activity.may_receive() {
+        } else if activity.may_receive() || has_unread_bytes(stream) {
             drop(owner);
             Box::pin(linger(stream, activity, &self.time)).await;
         }

@@ -1,5 +1,6 @@
 //! The work below HTTP: a limit on the silence of a client, and a close without a reset.
 
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use samestep_provider_traits::{TcpStream, TimeProvider};
@@ -11,6 +12,12 @@ use super::activity::Activity;
 pub(super) fn limit_silence(stream: &impl TcpStream, timeout: Duration) {
     stream.set_keep_alive(Some(timeout));
     stream.set_user_timeout(timeout);
+}
+
+/// Whether the client has sent bytes after the last request, such as pipelined requests. Discards the first of them.
+pub(super) fn has_unread_bytes(stream: &impl TcpStream) -> bool {
+    let received = stream.poll_recv(&mut Context::from_waker(Waker::noop()), &mut Vec::with_capacity(1));
+    matches!(received, Some(Poll::Ready(Ok(1..))))
 }
 
 /// A lingering close: ends the sending side, and discards bytes until the client closes or stays silent.

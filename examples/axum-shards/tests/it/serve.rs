@@ -165,6 +165,17 @@ fn silent_clients_do_not_block_the_shutdown() {
     }
 }
 
+#[test]
+fn a_reply_reaches_a_client_that_has_pipelined_further_requests() {
+    const LENGTH: usize = 1 << 20;
+    check(&Router::new().route("/", get(async || vec![7_u8; LENGTH])), None, |server| {
+        let mut stream = connect(server.address);
+        let requests = "GET / HTTP/1.1\r\nConnection: close\r\n\r\n".repeat(800);
+        stream.write_all(requests.as_bytes()).unwrap();
+        assert!(stream.read_to_end(&mut Vec::new()).unwrap() > LENGTH);
+    });
+}
+
 /// An HTTP/1.0 reply ends with its connection, so only a reset shows that it is incomplete.
 #[test]
 fn a_body_that_fails_resets_the_connection() {
